@@ -56,41 +56,40 @@ impl Version {
 
 /// Values with the version that they were made from; the newest are kept.
 struct Kept<K, T> {
-    values: Mutex<VecDeque<(K, T)>>,
+    slots: Mutex<VecDeque<(K, Slot<T>)>>,
     most: usize,
-    /// Held while a value is made, so that no two callers make the same one.
-    making: Mutex<()>,
 }
+
+/// Locked while its value is made, so that no two callers make the same one.
+type Slot<T> = Arc<Mutex<Option<T>>>;
 
 impl<K: PartialEq, T: Clone> Kept<K, T> {
     fn new(most: usize) -> Self {
         Self {
-            values: Mutex::default(),
+            slots: Mutex::default(),
             most,
-            making: Mutex::default(),
         }
     }
 
     /// The value for a key, made by `make` if it is not kept.
     fn value<E>(&self, key: K, make: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
-        if let Some(value) = self.find(&key) {
-            return Ok(value);
+        let slot = self.slot(key);
+        let mut value = slot.lock().unwrap_or_else(PoisonError::into_inner);
+        match &*value {
+            Some(value) => Ok(value.clone()),
+            None => Ok(value.insert(make()?).clone()),
         }
-        let _making = self.making.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(value) = self.find(&key) {
-            return Ok(value);
-        }
-        let value = make()?;
-        let mut values = self.values.lock().unwrap_or_else(PoisonError::into_inner);
-        values.push_front((key, value.clone()));
-        values.truncate(self.most);
-        Ok(value)
     }
 
-    fn find(&self, key: &K) -> Option<T> {
-        let values = self.values.lock().unwrap_or_else(PoisonError::into_inner);
-        let found = values.iter().find(|(of, _)| of == key);
-        found.map(|(_, value)| value.clone())
+    fn slot(&self, key: K) -> Slot<T> {
+        let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, slot)) = slots.iter().find(|(of, _)| *of == key) {
+            return Arc::clone(slot);
+        }
+        let slot = Slot::default();
+        slots.push_front((key, Arc::clone(&slot)));
+        slots.truncate(self.most);
+        slot
     }
 }
 
@@ -174,7 +173,11 @@ impl Library {
             return Ok(Arc::new(None));
         }
         self.pairs.value(key, || {
-            let (of_a, of_b) = (self.run(a)?, self.run(b)?);
+            let (of_a, of_b) = std::thread::scope(|scope| {
+                // Reads the second run meanwhile; the call below finds it, or repeats its error.
+                scope.spawn(|| self.run(b));
+                anyhow::Ok((self.run(a)?, self.run(b)?))
+            })?;
             Ok(Arc::new(compare::pair((&a.key, &of_a), (&b.key, &of_b))?))
         })
     }
