@@ -17,7 +17,7 @@ use roundhouse_core::run::{ModelAt, RunSpec};
 use roundhouse_core::workers::interpreter::minor;
 use roundhouse_proto::endpoint::BASE_URL_ENDPOINT;
 use roundhouse_proto::{JobKind, Language};
-use roundhouse_worker::evaluate::language::{Interpreter, Toolchain};
+use roundhouse_worker::evaluate::language::{Installation, Toolchain};
 
 use crate::client::block_on;
 use crate::client::table::print;
@@ -48,7 +48,7 @@ use roundhouse_storage::data_dir::{STATE_DIR, state_dir_of, write_state_link};
 /// Starts or resumes a run, and follows it to its end.
 pub fn run(args: &RunArgs) -> anyhow::Result<ExitCode> {
     with_interpreter(args.python.as_deref(), async |interpreter| match &args.resume {
-        Some(run_dir) => resume(args, run_dir, interpreter.name()).await,
+        Some(run_dir) => resume(args, run_dir, &interpreter.name).await,
         None => start(args, interpreter).await,
     })
 }
@@ -59,12 +59,12 @@ pub fn run(args: &RunArgs) -> anyhow::Result<ExitCode> {
 /// There is no such interpreter, or `work` fails.
 pub fn with_interpreter(
     python: Option<&Path>,
-    work: impl AsyncFnOnce(&Interpreter) -> anyhow::Result<ExitCode>,
+    work: impl AsyncFnOnce(&Installation) -> anyhow::Result<ExitCode>,
 ) -> anyhow::Result<ExitCode> {
     // Before anything is created: without an interpreter no program can be judged.
-    let interpreter = Interpreter::resolve(python)?;
+    let interpreter = Installation::find(python)?;
     tracing::info!(
-        interpreter = interpreter.name(),
+        interpreter = interpreter.name,
         "using this interpreter for programs"
     );
     block_on(work(&interpreter))
@@ -89,7 +89,7 @@ fn endpoints(args: &RunArgs) -> anyhow::Result<Endpoints> {
     Ok(endpoints)
 }
 
-async fn start(args: &RunArgs, interpreter: &Interpreter) -> anyhow::Result<ExitCode> {
+async fn start(args: &RunArgs, interpreter: &Installation) -> anyhow::Result<ExitCode> {
     let spec = &args.spec;
     presets::check(spec)?;
     let endpoints = endpoints(args)?;
@@ -113,7 +113,7 @@ async fn start(args: &RunArgs, interpreter: &Interpreter) -> anyhow::Result<Exit
 /// The run cannot start or continue.
 pub async fn begin(
     args: &RunArgs,
-    interpreter: &Interpreter,
+    interpreter: &Installation,
     inputs: &RunInputs,
     servers: ModelServers,
     given: impl FnOnce(&Loaded) -> anyhow::Result<Option<Given>>,

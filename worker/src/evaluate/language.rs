@@ -24,6 +24,34 @@ pub(crate) const MAIN_FILE: &str = "main.py";
 /// The file of a program that a toolchain has built.
 pub(crate) const PROGRAM_FILE: &str = "program";
 
+/// A Python interpreter that starts and is new enough.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Installation {
+    /// Name and full version, such as `CPython 3.11.7`.
+    pub name: String,
+    /// The real executable, never a shim.
+    pub executable: PathBuf,
+}
+
+impl Installation {
+    /// Finds `wanted`, a path or a command on the PATH, or `python3`. The shim of a version manager is asked once for
+    /// the real executable, which is then used.
+    ///
+    /// # Errors
+    /// See [`InterpreterError`].
+    pub fn find(wanted: Option<&Path>) -> Result<Self, InterpreterError> {
+        python::find(wanted.unwrap_or(Path::new("python3")))
+    }
+
+    /// Asks it for all that a sandbox needs, which takes several times as long as finding it.
+    ///
+    /// # Errors
+    /// See [`InterpreterError`].
+    pub fn examine(&self) -> Result<Interpreter, InterpreterError> {
+        python::examine(self.clone())
+    }
+}
+
 /// A Python interpreter that has reported its version and paths.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Interpreter {
@@ -87,13 +115,12 @@ pub enum InterpreterError {
 }
 
 impl Interpreter {
-    /// Finds the interpreter: `wanted`, a path or a command on the PATH, or `python3`. Starts it twice. The shim of a
-    /// version manager is asked once for the real executable, which is then used.
+    /// Finds and examines an [`Installation`].
     ///
     /// # Errors
     /// See [`InterpreterError`].
     pub fn resolve(wanted: Option<&Path>) -> Result<Self, InterpreterError> {
-        python::resolve(wanted.unwrap_or(Path::new("python3")))
+        Installation::find(wanted)?.examine()
     }
 
     /// Returns those of `modules` that programs cannot import, because they are not installed or not available in the

@@ -23,7 +23,7 @@ use roundhouse_proto::{
 use roundhouse_worker::evaluate::Cancellation;
 use roundhouse_worker::evaluate::isolation;
 use roundhouse_worker::evaluate::isolation::{Admission, Host, IsolationFlags};
-use roundhouse_worker::evaluate::language::{Interpreter, Toolchain};
+use roundhouse_worker::evaluate::language::{Installation, Toolchain};
 use roundhouse_worker::evaluate::pool::{Evaluation, Pool, sandboxes_for};
 use serde::Serialize;
 
@@ -217,14 +217,13 @@ pub fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
         limits: usual_limits(&loaded.info),
         time_limit: args.time_limit,
     };
-    let interpreter = Interpreter::resolve(args.python.as_deref())?;
+    let interpreter = Installation::find(args.python.as_deref())?;
     test_packages::check(&interpreter, problems.iter().copied())?;
     // Fails before an hour of judging, not after it.
     let target = args.write_quarantine.as_deref().map(Target::open).transpose()?;
-    let interpreter_name = interpreter.name().to_owned();
     let cores = std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
     let entry = std::env::current_exe().context("find this program's own file")?;
-    let pool = Pool::start(entry, interpreter, toolchains, sandboxes_for(cores));
+    let pool = Pool::start(entry, interpreter.examine()?, toolchains, sandboxes_for(cores));
     let pool = pool.context("create the sandboxes")?;
     match isolation::admit(pool.found(), args.isolation.agreed(), &Host::look()) {
         Admission::Granted(None) => {}
@@ -240,7 +239,7 @@ pub fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
         let entries = quarantine::entries(&problems, &verified.programs);
         let comparator = rule.comparators.comparator.to_string();
         let (limits, _) = rule.of(Language::Python3);
-        let report = Report::of(&loaded.info, comparator, limits, &interpreter_name, entries);
+        let report = Report::of(&loaded.info, comparator, limits, &interpreter.name, entries);
         note!("{}", quarantined(&report.counts(), verified.problems));
         target.write(&report)?;
     }

@@ -15,7 +15,7 @@ use serde::Deserialize;
 pub use start::start_of;
 
 use super::command::{self, CommandError};
-use super::{Interpreter, InterpreterError, MAIN_FILE};
+use super::{Installation, Interpreter, InterpreterError, MAIN_FILE};
 
 /// How long an interpreter may take to answer; a cold start from a network disk takes seconds.
 const ANSWER_SECONDS_MAX: u64 = 60;
@@ -26,14 +26,20 @@ const MINOR_MIN: u32 = 8;
 /// Characters of an invalid answer in the message.
 const ANSWER_CHARS_MAX: usize = 300;
 
-/// Prints the real executable. In a virtual environment, it has to be started by its name there.
-const WHERE: &str = "import sys; print(sys.executable if sys.prefix != getattr(sys, 'base_prefix', sys.prefix) \
-                     else __import__('os').path.realpath(sys.executable))";
+/// Prints its implementation, its version and the real executable, also under Python 2. In a virtual environment, it has
+/// to be started by its name there. The import of `platform` takes longer than the start of CPython.
+const WHERE: &str = r#"
+import os, sys
+is_cpython = hasattr(sys, "implementation") and sys.implementation.name == "cpython"
+print("CPython" if is_cpython else __import__("platform").python_implementation())
+print(sys.version.split()[0])
+print(sys.executable if sys.prefix != getattr(sys, "base_prefix", sys.prefix) else os.path.realpath(sys.executable))
+"#;
 
-/// Prints its version and paths, and compiles the modules in its arguments: a name, a source, and so on. Loads C modules
+/// Prints its paths, and compiles the modules in its arguments: a name, a source, and so on. Loads C modules
 /// for the libraries that they need.
 const WHAT: &str = r#"
-import json, marshal, os, platform, sys, sysconfig
+import json, marshal, os, sys, sysconfig
 from importlib.util import MAGIC_NUMBER, find_spec
 names = ["_bz2", "_ctypes", "_decimal", "_hashlib", "_lzma", "_sqlite3", "_ssl", "_uuid", "readline", "zlib", "numpy"]
 try:
@@ -61,10 +67,6 @@ while len(links) < 40 and os.path.islink(link):
     links.append(link)
     link = os.path.normpath(os.path.join(os.path.dirname(link), os.readlink(link)))
 print(json.dumps({
-    "implementation": platform.python_implementation(),
-    "version": platform.python_version(),
-    "major": sys.version_info[0],
-    "minor": sys.version_info[1],
     "executables": links + [link, os.path.realpath(link)],
     "prefixes": [sys.prefix, sys.exec_prefix, sys.base_prefix, sys.base_exec_prefix],
     "modules": [sysconfig.get_paths()[name] for name in ("stdlib", "platstdlib")],
@@ -133,10 +135,6 @@ for name in sys.argv[1:]:
 
 #[derive(Debug, Deserialize)]
 struct Answer {
-    implementation: String,
-    version: String,
-    major: u32,
-    minor: u32,
     executables: Vec<PathBuf>,
     prefixes: Vec<PathBuf>,
     modules: Vec<PathBuf>,
@@ -146,13 +144,27 @@ struct Answer {
     compiled: Vec<Vec<u8>>,
 }
 
-pub(super) fn resolve(wanted: &Path) -> Result<Interpreter, InterpreterError> {
+pub(super) fn find(wanted: &Path) -> Result<Installation, InterpreterError> {
     // The shim of a version manager needs the caller's environment to choose a version.
-    let real = ask(Command::new(wanted).args(["-c", WHERE]), wanted)?;
-    let executable = PathBuf::from(real.trim_end());
+    let answer = ask(Command::new(wanted).args(["-c", WHERE]), wanted)?;
+    let [implementation, version, executable] = Vec::from_iter(answer.lines())[..] else {
+        return Err(unusable(wanted, &format!("it answered `{}`", answer.trim())));
+    };
+    let (name, executable) = (format!("{implementation} {version}"), PathBuf::from(executable));
+    let numbers = version.split('.').map_while(|number| number.parse::<u32>().ok());
+    if numbers.lt([3, MINOR_MIN]) {
+        let path = wanted.display().to_string();
+        return Err(InterpreterError::TooOld { path, name });
+    }
     if !executable.is_absolute() {
         return Err(unusable(wanted, "it does not know its own path"));
     }
+    Ok(Installation { name, executable })
+}
+
+pub(super) fn examine(
+    Installation { name, executable }: Installation,
+) -> Result<Interpreter, InterpreterError> {
     let environment = environment(&executable);
     let mut question = Command::new(&executable);
     question
@@ -164,19 +176,12 @@ pub(super) fn resolve(wanted: &Path) -> Result<Interpreter, InterpreterError> {
     let text = ask(&mut question, &executable)?;
     let answer: Answer =
         serde_json::from_str(&text).map_err(|error| unusable(&executable, &format!("{error}: {text}")))?;
-    let name = format!("{} {}", answer.implementation, answer.version);
-    if (answer.major, answer.minor) < (3, MINOR_MIN) {
-        return Err(InterpreterError::TooOld {
-            path: wanted.display().to_string(),
-            name,
-        });
-    }
     let argument = executable
         .to_str()
         .ok_or_else(|| unusable(&executable, "its path is not UTF-8"))?;
     // Other implementations start and exit differently.
-    let (servers, server_files) = match answer.implementation.as_str() {
-        "CPython" => (servers::servers(argument), servers::files(&answer.compiled)),
+    let (servers, server_files) = match name.split(' ').next() {
+        Some("CPython") => (servers::servers(argument), servers::files(&answer.compiled)),
         _ => (Vec::new(), Vec::new()),
     };
     Ok(Interpreter {
@@ -355,6 +360,10 @@ mod tests {
 
     use super::*;
 
+    fn resolve(wanted: &Path) -> Result<Interpreter, InterpreterError> {
+        Interpreter::resolve(Some(wanted))
+    }
+
     /// Written by a child process: a file that this process has open for writing, if only while another test forks,
     /// cannot be executed.
     fn script(directory: &Path, name: &str, text: &str) -> PathBuf {
@@ -400,10 +409,6 @@ mod tests {
         }
         std::os::unix::fs::symlink("libpython3.11.so.1.0", prefix.join("lib/libpython3.11.so")).unwrap();
         let answer = Answer {
-            implementation: "CPython".to_owned(),
-            version: "3.11.2".to_owned(),
-            major: 3,
-            minor: 11,
             compiled: Vec::new(),
             executables: vec![prefix.join("bin/python3"), prefix.join("bin/python3.11")],
             prefixes: vec![prefix.to_owned()],
@@ -526,9 +531,11 @@ mod tests {
             [0, 1].map(|place| real.servers()[place].holds)
         );
         let directory = tempfile::tempdir().unwrap();
-        let text = "#!/bin/sh\ncase \"$2\" in\n*json*) echo '{\"implementation\": \"PyPy\", \"version\": \"3.10.14\", \
-                    \"major\": 3, \"minor\": 10, \"executables\": [], \"prefixes\": [], \"modules\": [], \
-                    \"packages\": [], \"mapped\": []}' ;;\n*) echo \"$0\" ;;\nesac\n";
+        let text = r#"#!/bin/sh
+            case "$2" in
+            *json*) echo '{"executables": [], "prefixes": [], "modules": [], "packages": [], "mapped": []}' ;;
+            *) printf '%s\n' PyPy 3.10.14 "$0" ;;
+            esac"#;
         let other = resolve(&script(directory.path(), "pypy3", text)).unwrap();
         assert_eq!((other.servers(), other.server_files()), (&[][..], &[][..]));
         for mode in [StartMode::Fast, StartMode::Natural, StartMode::Fresh] {
@@ -556,9 +563,7 @@ mod tests {
         let old = script(
             directory.path(),
             "old",
-            "#!/bin/sh\ncase \"$2\" in\n*json*) echo '{\"implementation\": \"CPython\", \"version\": \"3.6.15\", \
-             \"major\": 3, \"minor\": 6, \"executables\": [], \"prefixes\": [], \"modules\": [], \"packages\": [], \"mapped\": []}' ;;\n\
-             *) echo \"$0\" ;;\nesac\n",
+            "#!/bin/sh\necho CPython; echo 3.6.15; echo \"$0\"\n",
         );
         let error = resolve(&old).unwrap_err().to_string();
         assert_eq!(
