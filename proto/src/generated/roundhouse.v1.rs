@@ -1987,7 +1987,7 @@ pub struct ProblemDetails {
     /// The verdict of the first failed test, such as WA; empty if none failed, or until the coordinator has read the report.
     #[prost(string, tag = "4")]
     pub verdict: ::prost::alloc::string::String,
-    /// Why there is no program, or the infrastructure error; at most 4 KiB.
+    /// Why there is no program, the infrastructure error, or `not_judgeable`; at most 4 KiB.
     #[prost(string, tag = "5")]
     pub reason: ::prost::alloc::string::String,
     /// Tests that passed.

@@ -60,6 +60,8 @@ impl Progress {
         let count = |result| run.rows.iter().filter(|row| row.result == result).count() as u64;
         [self.passed, self.failed, self.errors] =
             [Outcome::Passed, Outcome::Failed, Outcome::Error].map(count);
+        // They stay in the denominator of Pass@1.
+        self.failed += count(Outcome::NotJudgeable);
         self.generated = self.generated.max(self.done());
     }
 

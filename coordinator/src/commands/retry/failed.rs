@@ -61,6 +61,13 @@ pub(super) async fn retry(client: &Client, args: &RetryArgs, run: &SeenRun) -> a
     let text = text.context("fetch the settings of the run")?;
     let parent: RunSpec = serde_json::from_slice(&text).context("read the settings of the run")?;
     let spec = second_try(parent, &failed.positions, stamp())?;
+    if spec.problems.is_empty() {
+        note!(
+            "the problems that run {} has not passed are not judgeable; nothing to do",
+            brief(run.run)
+        );
+        return Ok(exit_code::NOTHING_TO_DO.into());
+    }
     let submitted = hand_over(client, &spec, "", BTreeMap::new()).await?;
     let problems_n = spec.problems.len();
     if args.of.json {
@@ -121,7 +128,7 @@ async fn failed(client: &Client, run: &SeenRun) -> anyhow::Result<Failed> {
     Ok(failed)
 }
 
-/// The run that retries the problems of `parent` at these positions.
+/// The run that retries the problems of `parent` at these positions, except those that are not judgeable.
 fn second_try(parent: RunSpec, positions: &BTreeSet<u32>, started: Stamp) -> anyhow::Result<RunSpec> {
     let mut spec = RunSpec {
         started,
@@ -130,7 +137,8 @@ fn second_try(parent: RunSpec, positions: &BTreeSet<u32>, started: Stamp) -> any
         ..parent
     };
     spec.problems
-        .retain(|problem| positions.contains(&problem.position));
+        .retain(|problem| positions.contains(&problem.position) && !problem.lacks_interactor);
+    let positions = BTreeSet::from_iter(spec.problems.iter().map(|problem| problem.position));
     if let Some(quarantine) = &mut spec.quarantine {
         quarantine
             .problems
@@ -199,6 +207,15 @@ mod tests {
         assert_eq!(of(&[2, 4], parent.started).run, spec.run, "the same again");
         let others = [of(&[2], FINISHED).run, parent.run];
         assert!(!others.contains(&spec.run));
+    }
+
+    #[test]
+    fn problem_without_its_interactor_is_not_paid_for_again() {
+        let mut parent = sample();
+        parent.problems[1].lacks_interactor = true;
+        let spec = second_try(parent, &[2, 4].into(), FINISHED).unwrap();
+        let positions: Vec<u32> = spec.problems.iter().map(|problem| problem.position).collect();
+        assert_eq!((positions, spec.quarantine.unwrap().problems), (vec![4], vec![]));
     }
 
     #[tokio::test]

@@ -4,6 +4,7 @@ use roundhouse_core::limits::pricing::Money;
 use roundhouse_proto::wire::v1;
 
 use super::{Outcome, Row, RunData, Spending};
+use crate::report::summary::NOT_JUDGEABLE;
 
 impl RunData {
     /// The results of a run so far.
@@ -22,6 +23,7 @@ fn row(problem: v1::ProblemDetails) -> Row {
     Row {
         result: match problem.state() {
             v1::ProblemState::Passed => Outcome::Passed,
+            v1::ProblemState::Failed if problem.reason == NOT_JUDGEABLE => Outcome::NotJudgeable,
             v1::ProblemState::Failed => Outcome::Failed,
             v1::ProblemState::Error => Outcome::Error,
             v1::ProblemState::Open | v1::ProblemState::Unspecified => Outcome::Open,
@@ -60,4 +62,21 @@ fn count(n: u64) -> u32 {
 
 fn dollars(micros: u64) -> f64 {
     Money::of_micros(micros).dollars()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn problem_that_is_not_judgeable_is_not_shown_as_failed() {
+        for (reason, outcome) in [("", Outcome::Failed), (NOT_JUDGEABLE, Outcome::NotJudgeable)] {
+            let problem = v1::ProblemDetails {
+                state: v1::ProblemState::Failed.into(),
+                reason: reason.to_owned(),
+                ..v1::ProblemDetails::default()
+            };
+            assert_eq!(row(problem).result, outcome);
+        }
+    }
 }

@@ -13,6 +13,7 @@ use roundhouse_core::views::summary::ProblemOutcome;
 use roundhouse_proto::wire::{Fields, REASON_MAX_BYTES, v1};
 use roundhouse_proto::{Digest, EvaluationReport, Payload, TestSet, Verdict};
 use roundhouse_results::report::evaluation::Evaluation;
+use roundhouse_results::report::summary::NOT_JUDGEABLE;
 use roundhouse_storage::blobs::Blobs;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 use tonic::Status;
@@ -116,6 +117,9 @@ impl Reports {
                     let failed = report.as_ref().filter(|_| passed < total);
                     let verdict = failed.and_then(|report| self.verdict(report, &mut reading));
                     details.verdict = verdict.map_or("", Verdict::code).to_owned();
+                    if spec.lacks_interactor && !problem.outcome.is_pass() {
+                        details.reason = NOT_JUDGEABLE.to_owned();
+                    }
                 }
             }
             details
