@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 
 use super::request::{Kind, Program};
 
-/// Languages without a `compile_result`: a syntax error is a failed run.
-const INTERPRETED: [&str; 3] = ["python3", "pypy3", "javascript"];
+/// Languages whose build step only checks the syntax. As in SandboxFusion, a syntax error is a failed run there.
+const ONLY_CHECKED: [&str; 2] = ["pypy3", "javascript"];
 /// The `return_code` of a program that was killed.
 const KILLED: i32 = -9;
 /// Characters up to which a reply repeats a text of a passed test whole, and those of each end of a longer one.
@@ -96,7 +96,10 @@ fn run(program: &Program, result: &CaseResult) -> Value {
         Verdict::TimeLimit | Verdict::RuntimeError | Verdict::CompileError => ("Failed", String::new()),
         Verdict::InternalError => return NotJudged(result.stderr_tail.clone()).reply(),
     };
-    let (compiled, ran) = if INTERPRETED.contains(&program.language.as_str()) {
+    let language = program.language;
+    let (compiled, ran) = if language.definition().compile.is_none()
+        || ONLY_CHECKED.contains(&language.as_str())
+    {
         (None, Some(command(result)))
     } else if result.verdict == Verdict::CompileError {
         (Some(command(result)), None)
