@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Instant;
 
-use roundhouse_tests::sweep::sample_or_whole;
 use roundhouse_tests::{Place, json, named_by, shared};
 use serde_json::{Value, json};
 
@@ -18,7 +18,11 @@ const HARNESSES: &str = include_str!("harnesses.py");
 /// The time limit that the harnesses get for a test, in seconds.
 const SECONDS: &str = "10";
 /// Problems in the form of LiveCodeBench, and the tests of each.
-const METHODS: (usize, usize) = (100, 15);
+const METHODS: (usize, usize) = (400, 15);
+/// The tasks of MBPP+ whose reference solutions compute longest. They take 95 % of the CPU time of all 378.
+const MBPP_SLOW: [u32; 20] = [
+    84, 96, 123, 162, 247, 255, 256, 271, 300, 301, 389, 392, 453, 583, 589, 592, 599, 603, 630, 745,
+];
 
 /// For each problem, how many of its programs pass, if any does.
 type Passed = BTreeMap<String, u64>;
@@ -58,14 +62,22 @@ pub(crate) fn mbpp_plus() {
     let Some(file) = named_by("ROUNDHOUSE_MBPP_PLUS", "file of MBPP+", "MBPP+") else {
         return;
     };
-    let problems = Vec::from_iter(lines(Path::new(&file)).into_iter().step_by(sample_or_whole(3, 1)));
-    compare(&Comparison {
-        name: "MBPP+",
-        package: "evalplus",
-        problems: &problems,
-        samples: Some(references(&problems)),
-        rounds: 1,
-    });
+    let all = lines(Path::new(&file));
+    let is_quick = |line: &&String| {
+        !MBPP_SLOW
+            .iter()
+            .any(|id| line.contains(&format!("\"Mbpp/{id}\"")))
+    };
+    let quick = Vec::from_iter(all.iter().filter(is_quick).cloned());
+    for (name, problems) in [("MBPP+", all), ("MBPP+ without its 20 slowest tasks", quick)] {
+        compare(&Comparison {
+            name,
+            package: "evalplus",
+            problems: &problems,
+            samples: Some(references(&problems)),
+            rounds: 1,
+        });
+    }
 }
 
 /// Made-up problems in the form of LiveCodeBench, whose own have gigabytes. Every fifth program is wrong.
@@ -149,8 +161,9 @@ fn compare(comparison: &Comparison<'_>) {
     harness
         .args(["-c", HARNESSES, package, &cores().to_string(), SECONDS])
         .current_dir(place.path());
-    // Not measured: EvalPlus computes the expected outputs in its first run, and keeps them.
+    let begun = Instant::now();
     let first = harness.output().unwrap();
+    let first_ms = begun.elapsed().as_secs_f64() * 1e3;
     if !first.status.success() {
         let said = String::from_utf8_lossy(&first.stderr);
         return println!("{name}: LEFT OUT: {}", said.lines().last().unwrap_or_default());
@@ -183,6 +196,10 @@ fn compare(comparison: &Comparison<'_>) {
     ratio("programs/s against the harness", theirs / ours, ">= 4");
     if !differing.is_empty() {
         work = format!("{work} (other verdicts for {} problems)", differing.len());
+    }
+    // It computes the expected outputs in its first run, and keeps them.
+    if package == "evalplus" {
+        row(&work, ours, &format!("{peer}, first run"), first_ms);
     }
     row(&work, ours, &peer, theirs);
 }
