@@ -438,7 +438,7 @@ impl Slots {
             run_priority,
             cancellation: sandboxes.clone(),
         };
-        let mut report = pool.evaluate(evaluation).await?;
+        let mut report = pool.evaluate(evaluation.with_cheapest_start()).await?;
         self.judged.count(&report);
         // Most outputs are correct, and users look only at the others.
         for case in report

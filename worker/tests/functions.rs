@@ -1,5 +1,6 @@
 //! Function tasks in real sandboxes: whatever a program does, only the end of its case is a pass.
 
+mod batches;
 mod real_data;
 mod starts;
 

@@ -6,7 +6,7 @@
 //! interpreter's memory for the driver can find the token. Only a separate process could hide it, but could not test
 //! the values that the program returns.
 
-use std::io::{self, Write};
+use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 
 use roundhouse_proto::{Clip, Digest};
@@ -26,15 +26,19 @@ const TOKEN_SALT: &[u8] = b"the end of a case\0";
 /// # Errors
 /// No file in memory could be created or opened.
 pub(crate) fn stdin(program: &[u8], entry_point: &str, case: &[u8]) -> io::Result<OwnedFd> {
-    let mut text = token(program, case).into_bytes();
-    text.push(b' ');
-    for byte in entry_point.bytes() {
-        write!(text, "{byte:02x}")?;
-    }
-    text.push(b'\n');
-    text.extend_from_slice(case);
-    let sealed = sandbox::seal(&text)?;
+    let sealed = sandbox::seal(&input(program, entry_point, case))?;
     sandbox::reopen(sealed.as_fd())
+}
+
+/// What the driver reads for a test case.
+pub(crate) fn input(program: &[u8], entry_point: &str, case: &[u8]) -> Vec<u8> {
+    let name: String = entry_point.bytes().map(|byte| format!("{byte:02x}")).collect();
+    [format!("{} {name}\n", token(program, case)).as_bytes(), case].concat()
+}
+
+/// The whole report of a test case that has passed.
+pub(crate) fn passed(token: &str) -> Vec<u8> {
+    format!("{token} passed\n").into_bytes()
 }
 
 /// The token before the driver's report.
@@ -60,7 +64,7 @@ impl DriverReport {
     pub(crate) fn new(program: &[u8], case: &[u8], chars: u32) -> Self {
         let token = token(program, case);
         Self {
-            passed: format!("{token} passed\n").into_bytes(),
+            passed: passed(&token),
             wrong: format!("{token} wrong\n").into_bytes(),
             invalid: format!("{token} invalid\n").into_bytes(),
             line: Vec::new(),

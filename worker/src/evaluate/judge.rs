@@ -3,6 +3,7 @@
 //! Every run is a process of its own. If a sandbox fails, it is replaced and the run is repeated once. Decides nothing
 //! about other test cases.
 
+mod batch;
 mod checked;
 
 use std::borrow::Cow;
@@ -82,6 +83,13 @@ impl Resources {
         }
     }
 
+    /// Whether a program begins with a batch, which is the fast start of a function.
+    pub(crate) fn has_batch(&self, work: &EvaluateWork, program: &[u8]) -> bool {
+        work.language == Language::Python3
+            && work.entry_point.is_some()
+            && (self.start_of)(program, work.execution.start) == StartMode::Fast
+    }
+
     /// Name and version of what runs programs in a language; None if this host has nothing for it.
     pub(crate) fn name_of(&self, language: Language) -> Option<&str> {
         match language {
@@ -127,19 +135,21 @@ impl Judge<'_> {
                 return Err(Stopped);
             }
             tries += 1;
-            let ran = match step.purpose {
-                Purpose::Compile => self.compile(&mut sandboxes.python, step),
+            let single = |ran| Outcome::Ran(Box::new(ran));
+            let outcome = match step.purpose {
+                Purpose::Batch => self.run_batch(&mut sandboxes.python).map(Outcome::Passed),
+                Purpose::Compile => self.compile(&mut sandboxes.python, step).map(single),
                 Purpose::Judge
                 | Purpose::Compare
                 | Purpose::AskAgain
                 | Purpose::CompareAgain
-                | Purpose::Repeat => self.try_case(sandboxes, step),
+                | Purpose::Repeat => self.try_case(sandboxes, step).map(single),
             };
-            match ran {
-                Ok(ran) if (self.is_stopped)() && ran.crossed == Some(Crossed::Stopped) => {
+            match outcome {
+                Ok(Outcome::Ran(ran)) if (self.is_stopped)() && ran.crossed == Some(Crossed::Stopped) => {
                     return Err(Stopped);
                 }
-                Ok(ran) => return Ok(Outcome::Ran(Box::new(ran))),
+                Ok(outcome) => return Ok(outcome),
                 Err(RunError::NotServed(reason)) => return Ok(Outcome::NotServed(reason)),
                 Err(RunError::Unjudged(failure)) => return Ok(Outcome::Failed(failure)),
                 Err(RunError::Failed(failure)) => {

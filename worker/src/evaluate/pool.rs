@@ -38,6 +38,8 @@ use crate::evaluate::language::{Interpreter, Toolchain};
 
 /// Programs that wait or run, for urgent ones and for others each; further ones wait outside the queue.
 const QUEUE_MAX: usize = 256;
+/// Test cases from which it pays to start an interpreter that compiles the program once.
+const FAST_START_CASES_MIN: usize = 3;
 
 /// Why there are no sandboxes.
 #[derive(Debug, thiserror::Error)]
@@ -98,6 +100,16 @@ pub struct Evaluation {
     pub run_priority: i8,
     /// Cancels the evaluation, as dropping its future does.
     pub cancellation: Cancellation,
+}
+
+impl Evaluation {
+    /// Gives up the fast start if there are too few test cases to pay for the interpreter that it needs.
+    pub(crate) fn with_cheapest_start(mut self) -> Self {
+        if self.tests.cases.len() < FAST_START_CASES_MIN {
+            self.work.execution.start = self.work.execution.start.max(StartMode::Natural);
+        }
+        self
+    }
 }
 
 /// Sandboxes with their threads. After a drop, each thread ends with its current run.
@@ -455,7 +467,11 @@ impl Shared {
             },
         };
         let cases = u32::try_from(tests.cases.len()).expect("a test set has fewer than 2^32 cases");
-        TestPlan::new(rules, cases, self.resources.start_of(work, &evaluation.program))
+        let test_plan = TestPlan::new(rules, cases, self.resources.start_of(work, &evaluation.program));
+        match self.resources.has_batch(work, &evaluation.program) {
+            true => test_plan.with_batch(),
+            false => test_plan,
+        }
     }
 
     fn add(&self, test_plan: TestPlan, job: Job) {

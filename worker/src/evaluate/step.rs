@@ -28,6 +28,8 @@ pub(crate) struct Step {
 /// The purpose of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Purpose {
+    /// To pass many test cases of a function in one process.
+    Batch,
     /// To judge the test case.
     Judge,
     /// To check whether the program compiles, without running it.
@@ -48,7 +50,7 @@ impl Step {
         match self.purpose {
             Purpose::Judge => self.start != StartMode::Fresh,
             Purpose::Compare | Purpose::AskAgain | Purpose::CompareAgain => true,
-            Purpose::Compile | Purpose::Repeat => false,
+            Purpose::Batch | Purpose::Compile | Purpose::Repeat => false,
         }
     }
 }
@@ -58,6 +60,8 @@ impl Step {
 pub(crate) enum Outcome {
     /// The program ran.
     Ran(Box<Ran>),
+    /// A batch has passed these test cases, and says nothing about the others.
+    Passed(Vec<Ran>),
     /// The fork server does not support the program.
     NotServed(String),
     /// The infrastructure failed, also in a second sandbox.

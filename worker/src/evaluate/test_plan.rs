@@ -3,6 +3,7 @@
 //! A state machine without clock, threads or I/O. Several sandboxes may run test cases ahead, but the plan evaluates
 //! them in order, and each decision depends only on earlier test cases. So the report does not depend on the number of
 //! sandboxes. The rules:
+//! - A function may begin with a batch. What that passes counts as run ahead, and is audited like any forked run.
 //! - Nothing runs beside the first test case: most programs that cannot run fail there.
 //! - If a forked start does not support the program, the rest of it uses the next slower start.
 //! - If the program does not compile, its first test case reports that, and the others are not run.
@@ -19,7 +20,7 @@
 //! - After `timeouts_max` timeouts the other test cases count as timeouts. With `stop_on_first_failure` they get the
 //!   verdict of the failed one. Both are marked as not run.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use roundhouse_proto::{Audit, CaseResult, Clip, StartMode, Verdict};
 use roundhouse_sandbox::Overtime;
@@ -34,6 +35,8 @@ use super::step::{Outcome, Purpose, Ran, Step, Suspect};
 const INTERNAL_ERRORS_MAX: u32 = 3;
 /// How many test cases may run ahead of the first one without a result.
 const AHEAD_MAX: u32 = 64;
+/// Why no other run ends with [`Outcome::Passed`].
+const ONLY_BATCH: &str = "only a batch passes several test cases";
 /// Precedes the reason in the standard error of a test case with an infrastructure error.
 pub(crate) const NOT_JUDGED: &str = "not judged: ";
 
@@ -82,6 +85,8 @@ pub(crate) struct TestPlan {
     parallelism: Parallelism,
     /// Outcomes of later test cases, all with the same `start`.
     ahead: BTreeMap<u32, Outcome>,
+    /// The test cases that a batch has passed.
+    batched: BTreeSet<u32>,
     /// At most one for each test case.
     running: Vec<Running>,
     compile_checked: bool,
@@ -116,10 +121,12 @@ enum Parallelism {
 /// The state of the first test case without a result. Each arrow is a finished run; any state may be skipped.
 ///
 /// ```text
-/// Judging ─► Compiling ─► Comparing ─► AskingAgain ─► ComparingAgain ─► Repeating ─► settled
+/// Batching ─► Judging ─► Compiling ─► Comparing ─► AskingAgain ─► ComparingAgain ─► Repeating ─► settled
 /// ```
 #[derive(Debug)]
 enum Stage {
+    /// The batch is not finished; only before the first test case.
+    Batching,
     /// Its first run is not finished.
     Judging,
     /// The program may not compile.
@@ -161,6 +168,7 @@ impl TestPlan {
             start,
             parallelism: Parallelism::NotYet,
             ahead: BTreeMap::new(),
+            batched: BTreeSet::new(),
             running: Vec::new(),
             compile_checked: false,
             confirmed: false,
@@ -170,6 +178,14 @@ impl TestPlan {
             internal_errors: 0,
             audit: Audit::default(),
             stability: Stability::Stable,
+        }
+    }
+
+    /// Begins with a batch.
+    pub(crate) fn with_batch(self) -> Self {
+        Self {
+            stage: Stage::Batching,
+            ..self
         }
     }
 
@@ -191,6 +207,7 @@ impl TestPlan {
         }
         let head = self.head();
         let (purpose, start, entry) = match &self.stage {
+            Stage::Batching => (Purpose::Batch, self.start, Entry::Shared),
             Stage::Judging => return self.peek_first(head),
             Stage::Compiling(_) => (Purpose::Compile, StartMode::Fresh, Entry::Shared),
             Stage::Comparing(compared) => (Purpose::Compare, StartMode::Fresh, compared.entry),
@@ -296,6 +313,7 @@ impl TestPlan {
                 }
             }
             Outcome::Failed(failure) => self.fail(&failure),
+            Outcome::Passed(_) => unreachable!("{ONLY_BATCH}"),
             Outcome::Ran(ran) => {
                 let is_checked = std::mem::replace(&mut self.compile_checked, true);
                 if !is_checked && ran.looks_uncompiled {
@@ -312,6 +330,14 @@ impl TestPlan {
         match std::mem::replace(&mut self.stage, Stage::Judging) {
             // A further run starts only in the states below, and ends in the state in which it started.
             Stage::Judging => {}
+            // If the batch could not run, the first test case will find the cause.
+            Stage::Batching => {
+                let Outcome::Passed(passed) = outcome else { return };
+                for ran in passed {
+                    self.batched.insert(ran.result.case);
+                    self.ahead.insert(ran.result.case, Outcome::Ran(Box::new(ran)));
+                }
+            }
             Stage::Compiling(mut ran) => {
                 if outcome.is_refusal() {
                     ran.result.verdict = Verdict::CompileError;
@@ -326,7 +352,9 @@ impl TestPlan {
                     self.stage = Stage::ComparingAgain(compared, fresh);
                 }
                 // The load or chance made the difference, or it is unknown.
-                Outcome::Ran(_) | Outcome::Failed(_) => self.differ_by_nature(compared, fresh),
+                Outcome::Ran(_) | Outcome::Passed(_) | Outcome::Failed(_) => {
+                    self.differ_by_nature(compared, fresh);
+                }
                 Outcome::NotServed(reason) => {
                     self.fall_back(&reason);
                     self.differ_by_nature(compared, fresh);
@@ -334,12 +362,13 @@ impl TestPlan {
             },
             Stage::ComparingAgain(compared, fresh) => match outcome {
                 Outcome::Ran(again) if agree(&again, &fresh) => self.mismatch(&compared, fresh),
-                Outcome::Ran(_) | Outcome::NotServed(_) | Outcome::Failed(_) => {
+                Outcome::Ran(_) | Outcome::Passed(_) | Outcome::NotServed(_) | Outcome::Failed(_) => {
                     self.differ_by_nature(compared, fresh);
                 }
             },
             Stage::Repeating(start) => match outcome {
                 Outcome::Ran(ran) => self.settle_by(*ran),
+                Outcome::Passed(_) => unreachable!("{ONLY_BATCH}"),
                 Outcome::NotServed(reason) if start == self.start && start != StartMode::Fresh => {
                     self.fall_back(&reason);
                     self.stage = Stage::Repeating(self.start);
@@ -383,6 +412,7 @@ impl TestPlan {
     fn compare(&mut self, compared: Compared, outcome: Outcome) {
         let fresh = match outcome {
             Outcome::Ran(fresh) => fresh,
+            Outcome::Passed(_) => unreachable!("{ONLY_BATCH}"),
             Outcome::NotServed(reason) => return self.not_compared(compared, &SandboxFailure(reason)),
             Outcome::Failed(failure) => return self.not_compared(compared, &failure),
         };
@@ -390,6 +420,9 @@ impl TestPlan {
         if agree(&compared.forked, &fresh) {
             let (stands, start) = compared.stands(fresh, self.start);
             self.finish(stands, start);
+        } else if self.batched.contains(&self.head()) {
+            // A fork for this test case alone would not repeat a fault of the batch.
+            self.stage = Stage::ComparingAgain(compared, fresh);
         } else {
             // The forked start is repeated first: differences by load or chance rarely repeat.
             self.stage = Stage::AskingAgain(compared, fresh);

@@ -30,8 +30,6 @@ const TIMEOUT_MAX: f64 = 600.0;
 /// The defaults of `run_timeout`, in milliseconds.
 const SHORT_TIMEOUT_MS: u64 = 10_000;
 const LONG_TIMEOUT_MS: u64 = 20_000;
-/// Tests from which it pays to start an interpreter that compiles the program once.
-const FAST_START_TESTS_MIN: usize = 3;
 /// SandboxFusion's names of languages that have another one here.
 const OTHER_NAMES: [(&str, &str); 2] = [("python", "python3"), ("nodejs", "javascript")];
 const NO_FILES: &str = "programs have standard input and output only";
@@ -115,10 +113,6 @@ impl Program {
             Kind::Outputs { run_all_cases, .. } => (Comparator::SandboxFusion, !run_all_cases),
             Kind::Run | Kind::Asserts { .. } => (Comparator::Any, false),
         };
-        let start = match cases.len() {
-            ..FAST_START_TESTS_MIN => fastest.max(StartMode::Natural),
-            _ => fastest,
-        };
         Evaluation {
             work: EvaluateWork {
                 program: Payload::Inline(Bytes::new()),
@@ -133,7 +127,7 @@ impl Program {
                 entry_point: None,
                 // A program may draw random numbers, and `tests` does not cover the expected outputs.
                 execution: Execution {
-                    start,
+                    start: fastest,
                     reuse: false,
                     ..Execution::default()
                 },
@@ -145,6 +139,7 @@ impl Program {
             run_priority: 0,
             cancellation: Cancellation::default(),
         }
+        .with_cheapest_start()
     }
 }
 

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
 mod audits;
+mod batches;
 
 use roundhouse_proto::Digest;
 use roundhouse_sandbox::Crossed;
@@ -151,6 +152,7 @@ impl Scripted {
                 Comes::Right => Comes::Right,
                 _ => Comes::Uncompiled,
             },
+            (Purpose::Batch, _) => Comes::NotServed,
             (Purpose::AskAgain, _) => self.again,
             (Purpose::CompareAgain, _) => self.fresh_again,
             (Purpose::Repeat, _) => self.alone,
@@ -180,7 +182,14 @@ fn auditing() -> Rules {
 
 /// Runs a plan with one sandbox. Returns its verdicts and the runs, in order.
 fn follow(rules: Rules, start: StartMode, scripts: &[Scripted]) -> (Verdicts, Vec<Step>) {
-    let mut test_plan = TestPlan::new(rules, u32::try_from(scripts.len()).unwrap(), start);
+    finish(
+        TestPlan::new(rules, u32::try_from(scripts.len()).unwrap(), start),
+        scripts,
+    )
+}
+
+/// As [`follow`], for a plan that may have begun.
+fn finish(mut test_plan: TestPlan, scripts: &[Scripted]) -> (Verdicts, Vec<Step>) {
     let mut steps = Vec::new();
     while let Some(step) = test_plan.peek() {
         assert!(steps.len() < 10 * scripts.len(), "no end: {steps:?}");

@@ -11,7 +11,8 @@
 # Without such a line the program ended before its case did, whatever its exit status.
 #
 # With ROUNDHOUSE_ZYGOTE, the directory of `zygote.py`, this is a fork server. It forks after the prelude, before it has
-# read anything of a program or a case. All else is the same with and without it.
+# read anything of a program or a case. All else is the same with and without it, but only a fork takes a batch of cases
+# (`batch.py`).
 def drive():
     import _ast
     import gc
@@ -32,11 +33,15 @@ def drive():
 
     def connect(directory):
         sys.path.insert(0, directory)
+        known = set(modules)
+        import batch
         import zygote
 
         del sys.path[0]
         zygote.forget(directory)
-        return zygote.Link()
+        for name in set(modules) - known:
+            del modules[name]
+        return zygote.Link(), batch.Batch(names, split, function)
 
     def read_all(file):
         with open(file, "rb", 0, closefd=file != 0) as opened:
@@ -47,6 +52,18 @@ def drive():
             run(compile(code, "case", "exec", dont_inherit=True), names)
         except any_error as error:
             return ascii(error)
+
+    def split(text):
+        # The word, the function's name, and the code before and after the program, without the prelude. Both keep their
+        # line numbers, so that a report names the right ones.
+        head, _, case = text.partition(b"\n")
+        word, _, name = head.partition(b" ")
+        name = bytes.fromhex(name.decode()).decode()
+        before, line, after = case.partition(b"\n#: program\n")
+        if not line:
+            return word, name, b"", case
+        rest = before[len(prelude.encode()) :]
+        return word, name, rest and b"\n" * prelude.count("\n") + rest, b"\n" * (before.count(b"\n") + 2) + after
 
     def compile_case(case):
         # A tree takes longer than the code, and only an assertion at the top level needs it.
@@ -72,7 +89,7 @@ def drive():
             leave(1)
         write(told, word + outcome)
 
-    def function():
+    def function(name):
         owner, _, method = name.rpartition(".")
         if owner and owner not in names:
             return names[method]
@@ -101,10 +118,10 @@ def drive():
     # A server outlives the program, so it must import nothing from the program's directory.
     work = sys.path.pop(0)
     directory = os.environ.pop("ROUNDHOUSE_ZYGOTE", None)
-    link = directory and connect(directory)
     for name in imports.split():
         __import__(name)
     invalid = prepare(prelude)
+    link, batch = connect(directory) if directory else (None, None)
     sys.path.insert(0, work)
     numpy_random = modules.get("numpy.random")
     if link:
@@ -122,19 +139,20 @@ def drive():
         gc.freeze()
 
     own, told = process(), os.dup(1)
-    head, _, case = read_all(0).partition(b"\n")
-    word, _, name = head.partition(b" ")
-    name = bytes.fromhex(name.decode()).decode()
+    text = read_all(0)
     nothing = os.open(os.devnull, os.O_RDWR)
     os.dup2(nothing, 0)
     os.dup2(nothing, 1)
     os.close(nothing)
-    before, line, after = case.partition(b"\n#: program\n")
-    if line:
-        # As many lines as before, so that a report names the right one.
-        case = b"\n" * (before.count(b"\n") + 2) + after
-        before = before[len(prelude.encode()) :]
-        invalid = invalid or before and prepare(b"\n" * prelude.count("\n") + before)
+    if text.startswith(b"batch\0"):
+        try:
+            for line in batch.passes(read_all("main.py"), text.split(b"\0")[1:]):
+                write(told, line)
+        finally:
+            leave(0)
+    word, name, before, case = split(text)
+    del text
+    invalid = invalid or before and prepare(before)
     if invalid:
         tell(b" invalid\n" + invalid.encode())
         leave(0)
@@ -157,7 +175,7 @@ def drive():
 
     try:
         run(program, names)
-        names["candidate"] = function()
+        names["candidate"] = function(name)
     except any_error as error:
         fail(error)
     if case_error is not None:

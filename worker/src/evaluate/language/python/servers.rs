@@ -31,8 +31,9 @@ pub(crate) const NATURAL: usize = 1;
 /// Index of the first server for function tasks.
 pub(super) const FIRST_DRIVER: usize = 2;
 
-/// Names and sources of the modules that a server imports for every program. The interpreter compiles them once.
-pub(super) const MODULES: [(&str, &str); 2] = [
+/// Names and sources of the modules that the servers import. The interpreter compiles them once.
+pub(super) const MODULES: [(&str, &str); 3] = [
+    ("batch", include_str!("batch.py")),
     ("zygote", include_str!("zygote.py")),
     ("fast_program", include_str!("fast_program.py")),
 ];
