@@ -2,6 +2,11 @@
 gate:
     bash .ci/run
 
+# The checks that need a compile pass of their own: a coordinator without local workers, and the links of the API docs.
+lint:
+    cargo clippy --locked -p roundhouse-coordinator --no-default-features -- -D warnings
+    RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked
+
 # The wire code, after a change of proto/schema.
 wire:
     cargo run -p roundhouse-proto --features codegen --bin generate-wire
@@ -12,5 +17,5 @@ dist:
     deploy/dist.sh
 
 # The same and a Python package, with checksums: what a release consists of. The version is that of Cargo.toml.
-release:
+release: lint
     deploy/dist.sh --wheel

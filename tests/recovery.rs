@@ -11,12 +11,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 
 use roundhouse_tests::processes::{children, command_line, is_alive, kill_9, tree};
-use roundhouse_tests::run_outcome::{RunOutcome, assert_calls_are_unique, run_outcome};
+use roundhouse_tests::run_outcome::{RunOutcome, assert_calls_are_unique, run_outcome, undisturbed};
+use roundhouse_tests::sweep::sample_or_whole;
 use roundhouse_tests::{Place, coordinator, entries, runs, wait_until};
-
-fn undisturbed() -> Vec<RunOutcome> {
-    undisturbed_with(&[])
-}
 
 fn undisturbed_with(flags: &[&str]) -> Vec<RunOutcome> {
     let place = Place::new();
@@ -79,7 +76,7 @@ fn resume(place: &Place, run_dir: &Path) {
 #[test]
 fn run_killed_at_any_moment_resumes_to_the_same_result() {
     let expected = undisturbed();
-    for rounds_before in [0, 1, 7, 20] {
+    for rounds_before in [0, 1, 7, 20].into_iter().step_by(sample_or_whole(2, 1)) {
         let place = Place::new();
         let mut parent = start(&place);
         let run_dir = run_dir(&place);

@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::processes::{kill_9, terminate, tree};
-use roundhouse_tests::run_outcome::run_outcome;
+use roundhouse_tests::run_outcome::{run_outcome, undisturbed};
 use roundhouse_tests::{Place, Ran, coordinator, entries, wait_until};
 
 use super::{assert_code, run_dir, text_of};
@@ -156,9 +156,7 @@ fn ids(said: &str, begin: &str) -> Vec<String> {
 
 #[test]
 fn run_whose_allocation_dies_continues_in_another_one_with_the_results_of_one_machine() {
-    let alone = Place::new();
-    assert_code(&alone.coordinator(&["run", "--model", "reference"]), 0);
-
+    let expected = undisturbed();
     let fleet = Fleet::start_with(&["--grace-eval", "1"]);
     let slurm = Slurm::new(&fleet.place);
     let limits = ["--slots", "2", "--max-workers", "1", "--idle-timeout", "2s"];
@@ -177,7 +175,7 @@ fn run_whose_allocation_dies_continues_in_another_one_with_the_results_of_one_ma
         "{}",
         text_of(&fleet, "submit.err")
     );
-    assert_eq!(run_outcome(&run_dir(&fleet)), run_outcome(&alone.run_dir()));
+    assert_eq!(run_outcome(&run_dir(&fleet)), expected);
     assert_eq!(slurm.state(first), "FAILED");
     assert!(submitted().len() > 1, "{}", text_of(&fleet, "eval.err"));
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use roundhouse_tests::model_server::sessions::Sessions;
 use roundhouse_tests::model_server::{Answer, ModelServer, Tokens};
 use roundhouse_tests::run_outcome::run_outcome;
+use roundhouse_tests::sweep::sample_or_whole;
 use roundhouse_tests::{Place, Ran, coordinator, json, runs};
 use serde_json::{Value, json};
 
@@ -48,7 +49,7 @@ fn token_usage(run_dir: &std::path::Path) -> Value {
 #[test]
 fn faults_of_the_model_server_change_no_program_verdict_or_token_total() {
     let place = Place::new();
-    let sessions = Sessions::of_jsonl(&write_sums(&place, PROBLEMS));
+    let sessions = Sessions::of_jsonl(&write_sums(&place, sample_or_whole(10, PROBLEMS)));
     let calm = sessions.clone();
     let server = ModelServer::start(move |request| calm.answer(request));
     let (undisturbed, _) = run(&place, &server, "calm", &[]);

@@ -4,7 +4,7 @@ use std::fs;
 
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::processes::terminate;
-use roundhouse_tests::run_outcome::run_outcome;
+use roundhouse_tests::run_outcome::{run_outcome, undisturbed};
 use roundhouse_tests::{Place, json, wait_until};
 use serde_json::{Value, json};
 
@@ -75,9 +75,7 @@ fn important_run_has_its_verdicts_while_a_long_one_goes_on() {
 
 #[test]
 fn backup_of_a_running_coordinator_continues_on_another_machine() {
-    let undisturbed = Place::new();
-    assert_code(&undisturbed.coordinator(&["run", "--model", "reference"]), 0);
-    let expected = run_outcome(&undisturbed.run_dir());
+    let expected = undisturbed();
 
     let mut lost = Fleet::start();
     lost.join(&BOTH, &[]);

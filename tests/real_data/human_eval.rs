@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use roundhouse_tests::model_server::{Answer, ModelServer, Reply};
+use roundhouse_tests::sweep::sample_or_whole;
 use roundhouse_tests::{Place, json, shared};
 use serde_json::Value;
 
@@ -24,7 +25,8 @@ fn published_completions_get_their_published_verdicts() {
             .map(|line| serde_json::from_str(line).unwrap())
             .collect()
     };
-    let problems = rows("HumanEval.jsonl");
+    let problems = Vec::from_iter(rows("HumanEval.jsonl").into_iter().step_by(sample_or_whole(4, 1)));
+    let ids: Vec<&str> = problems.iter().map(|problem| text(problem, "task_id")).collect();
     let published = rows("verdicts.jsonl");
     for (file, is_fenced) in [("sessions_doubao.jsonl", false), ("sessions_gpt35.jsonl", true)] {
         let sessions = rows(file);
@@ -53,6 +55,8 @@ fn published_completions_get_their_published_verdicts() {
         let flags = [
             "--model",
             "m",
+            "--ids",
+            &ids.join(","),
             "--method",
             "direct",
             "--workers",
@@ -71,7 +75,7 @@ fn published_completions_get_their_published_verdicts() {
             .collect();
         let expected: BTreeMap<&str, bool> = published
             .iter()
-            .filter(|verdict| verdict["file"] == file)
+            .filter(|verdict| verdict["file"] == file && ids.contains(&text(verdict, "task_id")))
             .map(|verdict| (text(verdict, "task_id"), verdict["passed"] == true))
             .collect();
         assert_eq!(verdicts, expected, "{file}");

@@ -1,10 +1,11 @@
 //! The outcome of a run, without anything that may differ between two runs with the same answers.
 
+use std::fs::{self, File};
 use std::path::Path;
 
 use serde_json::Value;
 
-use crate::json;
+use crate::{Place, coordinator, json};
 
 /// The outcome of one problem.
 #[derive(Clone, Debug, PartialEq)]
@@ -40,6 +41,26 @@ pub fn run_outcome(run_dir: &Path) -> Vec<RunOutcome> {
             }
         })
         .collect()
+}
+
+/// The outcome of an undisturbed `run --model reference`. Many tests compare with it, so the first one keeps it beside
+/// the test program until the coordinator is built again.
+pub fn undisturbed() -> Vec<RunOutcome> {
+    let dir = std::env::current_exe()
+        .expect("a test knows its own file")
+        .with_extension("undisturbed");
+    fs::create_dir_all(&dir).expect("the build directory is writable");
+    let lock = File::open(&dir).expect("it was just made");
+    lock.lock().expect("the build directory has locks");
+    let kept = dir.join("summary.json");
+    let changed = |file: &Path| fs::metadata(file).and_then(|data| data.modified()).ok();
+    if changed(&kept) < changed(&coordinator()) {
+        let place = Place::new();
+        let ran = place.coordinator(&["run", "--model", "reference"]);
+        assert_eq!(ran.code, Some(0), "{}", ran.stderr);
+        fs::copy(place.run_dir().join("summary.json"), kept).expect("the run has a summary");
+    }
+    run_outcome(&dir)
 }
 
 /// The model calls of a run: problem, speaker, round and retry number.
