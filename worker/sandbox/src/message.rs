@@ -105,6 +105,7 @@ pub(crate) struct Ending {
     pub(crate) limit: Option<Limit>,
     pub(crate) cpu_us: u64,
     pub(crate) wall_us: u64,
+    pub(crate) has_slept: bool,
     pub(crate) memory_bytes: u64,
 }
 

@@ -26,6 +26,8 @@ pub(crate) const RUNNING: &str = "running a program";
 const PIECE_BYTES: usize = 64 << 10;
 /// Size requested for the pipe of standard output; the system may give less.
 const PIPE_BYTES: usize = 256 << 10;
+/// A pipe with less than this does not block its writer.
+const PIPE_BYTES_MIN: u64 = 4 << 10;
 /// Mode of the pipes: programs of another user may open them as `/dev/stdout`, to write.
 const PIPE_MODE: u32 = 0o622;
 /// Bytes of standard error that are kept, the last ones.
@@ -102,6 +104,8 @@ pub struct RunEnd {
     pub cpu_ms: u64,
     /// Time from its start to the end of its first process, in milliseconds, rounded down.
     pub wall_ms: u64,
+    /// Whether it slept for nearly all of its wall limit, and not because its output was read too slowly.
+    pub has_slept: bool,
     /// Largest resident memory in bytes: of one process, or of all together if that exceeded the limit.
     pub memory_bytes: u64,
     /// The last bytes of standard error, at most 8 KiB.
@@ -307,6 +311,7 @@ impl Output<'_> {
             crossed: limit.or(self.crossed),
             cpu_ms: ending.cpu_us / 1000,
             wall_ms: ending.wall_us / 1000,
+            has_slept: ending.has_slept && self.stdout_bytes.max(self.stderr_bytes) < PIPE_BYTES_MIN,
             memory_bytes: ending.memory_bytes,
             stderr_tail: self.stderr_tail,
         }

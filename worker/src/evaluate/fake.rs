@@ -166,6 +166,7 @@ impl Runner for FakeSandbox {
 pub(crate) fn ended(ended: Ended) -> RunEnd {
     RunEnd {
         ended,
+        has_slept: false,
         crossed: None,
         cpu_ms: 1,
         wall_ms: 2,

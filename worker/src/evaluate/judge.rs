@@ -328,6 +328,13 @@ impl Judge<'_> {
         let is_uncertain = match (entry, company) {
             // This run decides.
             (Entry::Alone, _) => false,
+            // It would sleep on an idle host too, unless it waits for an interactor.
+            _ if end.has_slept
+                && end.crossed == Some(Crossed::Wall)
+                && !self.work.comparator.is_interactive() =>
+            {
+                false
+            }
             (Entry::Shared, Company::Beside) => true,
             // However little CPU time it used: the host may have given it no more.
             (Entry::Shared, Company::Alone) => {

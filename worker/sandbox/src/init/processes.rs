@@ -54,11 +54,14 @@ pub(super) struct Count {
     pub(super) largest_bytes: u64,
     /// Sum of resident sizes; a page that several share counts several times.
     pub(super) sum_bytes: u64,
+    /// Whether it is one thread, which waits for a timer or an event and not for a processor or a disk.
+    pub(super) is_asleep: bool,
 }
 
 /// The fields used of `/proc/<pid>/stat`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Stat {
+    is_asleep: bool,
     parent: ProcessId,
     waited_us: u64,
     threads: u64,
@@ -77,6 +80,7 @@ impl Processes {
         let page = rustix::param::page_size() as u64;
         for (pid, stat) in self.programs() {
             let resident = stat.resident_pages * page;
+            count.is_asleep = count.pids.is_empty() && stat.threads == 1 && stat.is_asleep;
             count.pids.push(pid);
             count.cpu_us += sys::cpu_of_process_us(pid).unwrap_or(0) + stat.waited_us;
             count.largest_bytes = count.largest_bytes.max(resident);
@@ -225,6 +229,7 @@ impl Stat {
         let fields: Vec<_> = line.split_ascii_whitespace().collect();
         let number = |at: usize| fields.get(at - 3)?.parse::<u64>().ok();
         Some(Self {
+            is_asleep: fields.first() == Some(&"S"),
             parent: number(4)?.try_into().ok()?,
             waited_us: (number(16)? + number(17)?) * TICK_US,
             threads: number(20)?,
@@ -259,6 +264,7 @@ mod tests {
 
     fn stat(parent: ProcessId) -> Stat {
         Stat {
+            is_asleep: false,
             parent,
             waited_us: 0,
             threads: 1,
@@ -273,6 +279,7 @@ mod tests {
         assert_eq!(
             Stat::parse(line),
             Some(Stat {
+                is_asleep: true,
                 parent: 3,
                 waited_us: 150_000,
                 threads: 2,

@@ -31,6 +31,8 @@ const MEASURE_PAUSE_MIN: Duration = Duration::from_millis(2);
 const SUM_EVERY: Duration = Duration::from_millis(100);
 /// Longest wait for a fork server to report the end of a killed program; shorter than the worker waits for the init.
 const SERVER_REPORTS_WITHIN: Duration = Duration::from_secs(2);
+/// The share of its wall limit that a program must sleep to rule out the load of the host as the cause of a timeout.
+const ASLEEP_SHARE_MIN: f64 = 0.95;
 
 /// Why the init cannot continue.
 pub(super) enum Fatal {
@@ -116,6 +118,10 @@ struct Seen {
     killed_at: Option<Instant>,
     summed_at: Option<Instant>,
     pace: Pace,
+    /// When the program was measured last.
+    measured_at: Option<Instant>,
+    /// How long it is known to have slept.
+    slept: Duration,
 }
 
 impl Watch<'_> {
@@ -257,6 +263,13 @@ impl Watch<'_> {
         let (cpu_us, memory_bytes) = self.processes.usage_of_orphans();
         let count = self.processes.count(self.pid());
         let total_us = seen.reaped_cpu_us + cpu_us + count.cpu_us;
+        if let Some(before) = seen.measured_at.replace(now)
+            && count.is_asleep
+            && total_us == seen.measured_cpu_us
+        {
+            // In a longer gap the whole host may have stood still.
+            seen.slept += (now - before).min(2 * MEASURE_EVERY_ON_HOST);
+        }
         seen.measured_cpu_us = seen.measured_cpu_us.max(total_us);
         seen.memory_bytes = seen.memory_bytes.max(count.largest_bytes).max(memory_bytes);
         let sum_is_due = seen.summed_at.is_none_or(|at| now - at >= SUM_EVERY);
@@ -320,6 +333,7 @@ impl Watch<'_> {
             },
             cpu_us,
             wall_us: wall.as_micros().try_into().unwrap_or(u64::MAX),
+            has_slept: seen.slept >= self.limits.wall().mul_f64(ASLEEP_SHARE_MIN),
             memory_bytes: seen.memory_bytes,
         }
     }

@@ -91,6 +91,25 @@ fn a_program_with_overtime_is_killed_well_beyond_its_limit() {
 }
 
 #[test]
+fn only_a_program_that_waits_by_itself_has_slept() {
+    let Some(mut fixture) = fixture("only_a_program_that_waits_by_itself_has_slept") else {
+        return;
+    };
+    let mut has_slept = |word, wall_ms| {
+        let (end, _) = fixture.run(&[word], b"", RunLimits { wall_ms, ..LIMITS });
+        assert_eq!(end.crossed, Some(Crossed::Wall), "{word}");
+        end.has_slept
+    };
+    // On a busy host, its start may take too much of a short limit.
+    assert!(
+        [1_000, 4_000, 16_000]
+            .into_iter()
+            .any(|ms| has_slept("sleep", ms))
+    );
+    assert!(!has_slept("spin", 700) && !has_slept("stop", 700));
+}
+
+#[test]
 fn the_cpu_time_of_children_counts_while_they_live() {
     let Some(mut fixture) = fixture("the_cpu_time_of_children_counts_while_they_live") else {
         return;

@@ -240,6 +240,17 @@ fn timeout_caused_by_the_program_is_not_repeated() {
 }
 
 #[test]
+fn timeout_of_a_program_that_has_slept_is_not_repeated() {
+    let (report, log) = judge(&work(), &["a"], |_| {
+        let (output, mut end) = killed(Crossed::Wall, 1, 6000)?;
+        end.has_slept = true;
+        Ok((output, end))
+    });
+    assert_eq!(verdicts(&report), "TLE");
+    assert_eq!(log, ["start", "load p", "run a"]);
+}
+
+#[test]
 fn timeout_beside_another_program_is_repeated_alone() {
     let resources = Arc::new(resources());
     let runs = AtomicU32::new(0);
