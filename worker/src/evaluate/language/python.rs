@@ -4,12 +4,15 @@ pub(crate) mod drivers;
 pub(crate) mod servers;
 mod start;
 
+use std::collections::BTreeSet;
 use std::io;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::Duration;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 
 pub use start::start_of;
@@ -40,6 +43,7 @@ print(sys.executable if sys.prefix != getattr(sys, "base_prefix", sys.prefix) el
 /// for the libraries that they need.
 const WHAT: &str = r#"
 import json, marshal, os, sys, sysconfig
+from binascii import b2a_base64
 from importlib.util import MAGIC_NUMBER, find_spec
 names = ["_bz2", "_ctypes", "_decimal", "_hashlib", "_lzma", "_sqlite3", "_ssl", "_uuid", "readline", "zlib", "numpy"]
 try:
@@ -75,7 +79,7 @@ print(json.dumps({
     ],
     "mapped": sorted(mapped),
     "compiled": [
-        list(MAGIC_NUMBER + bytes(12) + marshal.dumps(compile(source, "<%s>" % name, "exec")))
+        b2a_base64(MAGIC_NUMBER + bytes(12) + marshal.dumps(compile(source, "<%s>" % name, "exec"))).decode().strip()
         for name, source in zip(sys.argv[1::2], sys.argv[2::2])
     ],
 }))
@@ -140,8 +144,9 @@ struct Answer {
     modules: Vec<PathBuf>,
     packages: Vec<PathBuf>,
     mapped: Vec<PathBuf>,
+    /// In base64.
     #[serde(default)]
-    compiled: Vec<Vec<u8>>,
+    compiled: Vec<String>,
 }
 
 pub(super) fn find(wanted: &Path) -> Result<Installation, InterpreterError> {
@@ -179,9 +184,11 @@ pub(super) fn examine(
     let argument = executable
         .to_str()
         .ok_or_else(|| unusable(&executable, "its path is not UTF-8"))?;
+    let compiled: Result<Vec<_>, _> = answer.compiled.iter().map(|text| STANDARD.decode(text)).collect();
+    let compiled = compiled.map_err(|error| unusable(&executable, &error.to_string()))?;
     // Other implementations start and exit differently.
     let (servers, server_files) = match name.split(' ').next() {
-        Some("CPython") => (servers::servers(argument), servers::files(&answer.compiled)),
+        Some("CPython") => (servers::servers(argument), servers::files(&compiled)),
         _ => (Vec::new(), Vec::new()),
     };
     Ok(Interpreter {
@@ -252,7 +259,7 @@ fn runtime(answer: &Answer) -> Vec<PathBuf> {
         .chain(answer.modules.iter().flat_map(|directory| modules(directory)))
         .chain(of_packages.filter(|entry| is_offered(entry)))
         .chain(answer.executables.iter().cloned())
-        .chain(answer.mapped.iter().flat_map(|file| libraries(file)))
+        .chain(libraries(&answer.mapped))
         .filter(|path| path.is_absolute() && path.exists())
         .collect();
     // A directory sorts before its contents.
@@ -286,19 +293,20 @@ fn is_offered(entry: &Path) -> bool {
     PACKAGES.contains(&stem)
 }
 
-/// A shared library under all its names: programs load it by a shorter name than the file often has.
-fn libraries(file: &Path) -> Vec<PathBuf> {
-    let stem = |path: &Path| {
-        let name = path.file_name()?.to_str()?;
-        Some(name.split_once(".so")?.0.to_owned())
-    };
-    match (stem(file), file.parent()) {
-        (Some(wanted), Some(directory)) => {
-            let named_so = |path: &PathBuf| stem(path).is_some_and(|stem| stem == wanted);
-            entries(directory).into_iter().filter(named_so).collect()
-        }
-        (_, _) => Vec::new(),
-    }
+/// Shared libraries under all their names: programs load one by a shorter name than its file often has.
+fn libraries(files: &[PathBuf]) -> Vec<PathBuf> {
+    let stem = |path: &Path| Some(path.with_file_name(path.file_name()?.to_str()?.split_once(".so")?.0));
+    // The directories of the system are long, and readable as a whole.
+    let is_own = |file: &&PathBuf| !SYSTEM_RUNTIME.iter().any(|system| file.starts_with(system));
+    let wanted: BTreeSet<PathBuf> = files
+        .iter()
+        .filter(is_own)
+        .filter_map(|file| stem(file))
+        .collect();
+    let directories: BTreeSet<&Path> = wanted.iter().filter_map(|stem| stem.parent()).collect();
+    let all = directories.into_iter().flat_map(entries);
+    all.filter(|path| stem(path).is_some_and(|stem| wanted.contains(&stem)))
+        .collect()
 }
 
 /// The entries of a directory; empty if it cannot be read.
