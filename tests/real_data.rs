@@ -15,7 +15,7 @@ fn real_problems_with_an_accepted_program_pass_and_the_others_fail() {
         return;
     };
     let problems = shared.join("data/code_contests/test.parquet");
-    let place = Place::new();
+    let (place, n) = (Place::new(), sample_or_whole(4, 16));
     let ran = place.coordinator(&[
         "run",
         "--problems",
@@ -24,6 +24,8 @@ fn real_problems_with_an_accepted_program_pass_and_the_others_fail() {
         "reference",
         "--workers",
         "4",
+        "--limit",
+        &n.to_string(),
     ]);
     assert_eq!(ran.code, Some(0), "{}", ran.stderr);
     let summary = json(&place.run_dir().join("summary.json"));
@@ -34,8 +36,10 @@ fn real_problems_with_an_accepted_program_pass_and_the_others_fail() {
         .filter(|result| result["passed"] == true)
         .map(|result| result["position"].as_u64().unwrap())
         .collect();
-    assert_eq!(passed, [1, 3, 4, 6, 8, 10, 12, 14, 16]);
-    assert_eq!(summary["summary"]["total"], 16);
+    let mut expected = vec![1, 3, 4, 6, 8, 10, 12, 14, 16];
+    expected.retain(|position| *position <= n);
+    assert_eq!(passed, expected);
+    assert_eq!(summary["summary"]["total"], n);
     assert_eq!(summary["summary"]["errors"], 0);
 }
 

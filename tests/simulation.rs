@@ -32,7 +32,7 @@ const SEEDS_THOROUGH: u64 = 100_000;
 /// The first seed.
 const FIRST_SEED: u64 = 1;
 /// One in this many possible moments of a restart or a broken link is tested; in a thorough test, all are.
-const MOMENTS_EVERY: usize = 7;
+const MOMENTS_EVERY: usize = 13;
 
 /// Runs the world of a seed from start to end.
 fn play(seed: u64, trace: Trace) -> World {

@@ -8,6 +8,7 @@ use roundhouse_tests::model_server::ModelServer;
 use roundhouse_tests::model_server::sessions::Sessions;
 use roundhouse_tests::processes::terminate;
 use roundhouse_tests::run_outcome::{assert_calls_are_unique, run_outcome};
+use roundhouse_tests::sweep::sample_or_whole;
 use roundhouse_tests::{Place, entries, json, wait_until};
 
 use super::{KEY, assert_code, only_run, run_dir, text_of, write_sums};
@@ -191,9 +192,9 @@ fn fetched_run_directory_equals_the_coordinators() {
 }
 
 #[test]
-fn hundred_recorded_problems_run_exactly_once_on_four_workers() {
+fn many_recorded_problems_run_exactly_once_on_four_workers() {
     let recorded = Place::new();
-    let problems = write_sums(&recorded, 100);
+    let problems = write_sums(&recorded, sample_or_whole(25, 100));
     let problems = problems.to_str().unwrap();
     let sessions = Sessions::of_jsonl(Path::new(problems));
     let server = ModelServer::start(move |request| sessions.answer(request));

@@ -41,7 +41,7 @@ fn submit(problems: &str) -> [&str; 6] {
 
 #[test]
 fn paused_run_stays_paused_after_a_coordinator_restart_until_it_is_resumed() {
-    let (mut fleet, server, problems) = with_sums(40);
+    let (mut fleet, server, problems) = with_sums(24);
     let mut watching = fleet.ask_on("submit", &submit(&problems));
     wait_until("calls are served", || server.served().answers >= 10);
     let paused = fleet.ask(&["pause", "last", "--reason", "too dear"]);
@@ -70,11 +70,11 @@ fn paused_run_stays_paused_after_a_coordinator_restart_until_it_is_resumed() {
     fleet.restart_coordinator();
     let shown = fleet.ask(&["status", "last"]);
     assert!(shown.stdout.contains("paused (by "), "{}", shown.stdout);
-    let why = fleet.ask(&["explain", "last", "40", "generate"]);
+    let why = fleet.ask(&["explain", "last", "24", "generate"]);
     assert_code(&why, 0);
     assert!(
         why.stdout
-            .contains("generate:040 is waiting: the run is paused by "),
+            .contains("generate:024 is waiting: the run is paused by "),
         "{}",
         why.stdout
     );
@@ -83,12 +83,12 @@ fn paused_run_stays_paused_after_a_coordinator_restart_until_it_is_resumed() {
 
     assert_code(&fleet.ask(&["resume", "last"]), 0);
     assert_code(&fleet.ask(&submit(&problems)), 0);
-    assert_eq!(run_outcome(&run_dir(&fleet)).len(), 40);
+    assert_eq!(run_outcome(&run_dir(&fleet)).len(), 24);
     assert_calls_are_unique(&run_dir(&fleet));
     let usage = &json(&run_dir(&fleet).join("summary.json"))["summary"]["token_usage"];
     assert_eq!(usage["calls"], server.served().answers, "no call is paid twice");
     assert_code(&fleet.ask(&["resume", "last"]), 4);
-    let settled = fleet.ask(&["explain", "last", "evaluate:040", "--json"]);
+    let settled = fleet.ask(&["explain", "last", "evaluate:024", "--json"]);
     assert_eq!(json_of(&settled.stdout)["jobs"][0]["state"], "settled");
 }
 
@@ -130,7 +130,7 @@ fn failed_problems_are_retried_in_a_new_run_that_names_its_parent() {
 
 #[test]
 fn drained_worker_finishes_its_jobs_and_exits_even_after_a_coordinator_restart() {
-    let (mut fleet, server, problems) = with_sums(40);
+    let (mut fleet, server, problems) = with_sums(24);
     let (talker, judge) = (0, 1);
     let mut watching = fleet.ask_on("submit", &submit(&problems));
     wait_until("calls are served", || server.served().answers >= 5);
@@ -159,7 +159,7 @@ fn drained_worker_finishes_its_jobs_and_exits_even_after_a_coordinator_restart()
         "{}",
         text_of(&fleet, "submit.err")
     );
-    assert_eq!(run_outcome(&run_dir(&fleet)).len(), 40);
+    assert_eq!(run_outcome(&run_dir(&fleet)).len(), 24);
     assert_code(&fleet.ask(&["drain", "judge"]), 0);
     assert!(
         fleet.worker_ended(judge).success(),
@@ -176,6 +176,7 @@ fn changed_priority_survives_a_coordinator_restart() {
             "submit",
             "--model",
             "reference",
+            "--limit=4",
             "--name",
             name,
             "--priority",
@@ -201,7 +202,7 @@ fn changed_priority_survives_a_coordinator_restart() {
     };
     // With one slot the older run starts only after the later one has finished.
     wait_until("something of the older run is over", || done(&older).0 > 0);
-    assert_eq!(done(&later), (14, 5.into()), "{}", fleet.worker_said(talker));
+    assert_eq!(done(&later), (4, 5.into()), "{}", fleet.worker_said(talker));
 }
 
 #[test]

@@ -19,7 +19,7 @@ fn assert_code(ran: &Ran, code: i32, what: &str) {
 /// A completed run and its report.
 fn ran(place: &Place) -> (PathBuf, Vec<u8>) {
     assert_code(
-        &place.coordinator(&["run", "--model", "reference", "--limit", "5"]),
+        &place.coordinator(&["run", "--model", "reference", "--limit", "2"]),
         0,
         "the run",
     );

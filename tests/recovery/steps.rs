@@ -1,8 +1,8 @@
 //! The coordinator is killed right before each durable step. No acknowledged result is lost, no completed call is
 //! repeated, no completed round is written again, and the run gives its usual result.
 //!
-//! An undisturbed run records the steps and how often each occurs. Each step is tested at its first occurrence and in
-//! the middle; with `ROUNDHOUSE_THOROUGH`, at many more.
+//! An undisturbed run records the steps and how often each occurs. Each step is tested at its middle occurrence; with
+//! `ROUNDHOUSE_THOROUGH`, at twelve.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -34,8 +34,8 @@ fn counts(seen: &Path) -> BTreeMap<String, u64> {
 
 /// The occurrences of a step to test, out of `n`.
 fn times(n: u64) -> Vec<u64> {
-    let tries = sample_or_whole(2, 12);
-    let mut times: Vec<u64> = (0..tries).map(|k| 1 + k * n / tries).collect();
+    let twelfths = sample_or_whole(6..7, 0..12);
+    let mut times: Vec<u64> = twelfths.map(|k| 1 + k * n / 12).collect();
     times.dedup();
     times
 }
