@@ -28,10 +28,12 @@ use self::world::World;
 /// Number of seeds, normally and in a thorough test.
 const SEEDS: u64 = 1;
 const SEEDS_THOROUGH: u64 = 50;
+/// Copies of the bundled problems: enough for a run to outlast its faults.
+const COPIES: usize = 5;
 
 #[test]
 fn answers_of_workers_suspended_past_their_grace_period_are_counted_once_or_as_lost() {
-    let expected = World::new(None).undisturbed();
+    let expected = World::new(2, None).undisturbed();
     // This seed has short grace periods: the jobs of the suspended workers are reassigned long before the workers
     // continue.
     let frozen = [0, WORKERS - 1].map(|worker| Fault {
@@ -39,20 +41,20 @@ fn answers_of_workers_suspended_past_their_grace_period_are_counted_once_or_as_l
         after: Duration::ZERO,
         lasts: Duration::from_secs(20),
     });
-    let outcome = World::new(Some(2)).disturbed_by(&frozen);
+    let outcome = World::new(2, Some(2)).disturbed_by(&frozen);
     Outcome::assert_same(&expected, &outcome, &frozen);
 }
 
 #[test]
 fn random_faults_do_not_change_the_outcome() {
-    let expected = World::new(None).undisturbed();
+    let expected = World::new(COPIES, None).undisturbed();
     let seeds = match only_seed() {
         Some(seed) => seed..=seed,
         None => 1..=sample_or_whole(SEEDS, SEEDS_THOROUGH),
     };
     for seed in seeds {
         let played = catch_unwind(|| {
-            let (outcome, faults) = World::new(Some(seed)).disturbed(seed);
+            let (outcome, faults) = World::new(COPIES, Some(seed)).disturbed(seed);
             Outcome::assert_same(&expected, &outcome, &faults);
         });
         if let Err(cause) = played {

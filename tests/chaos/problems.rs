@@ -1,4 +1,4 @@
-//! About sixty problems made from the bundled ones: each is copied several times under another name and with another
+//! Problems made from the bundled ones: each is copied several times under another name and with another
 //! statement, so that each copy has its own session.
 
 use std::fs;
@@ -7,11 +7,8 @@ use std::path::Path;
 use roundhouse_tests::workspace;
 use serde_json::{Value, json};
 
-/// Copies of each bundled problem.
-const TIMES: usize = 5;
-
-/// Writes the problems to `path`.
-pub(crate) fn write(path: &Path) {
+/// Writes so many copies of each problem to `path`.
+pub(crate) fn write(path: &Path, copies: usize) {
     let bundled = workspace().join("coordinator/dataset/bundled/problems.jsonl");
     let text = fs::read_to_string(bundled).unwrap();
     let rows: Vec<Value> = text
@@ -19,7 +16,7 @@ pub(crate) fn write(path: &Path) {
         .map(|line| serde_json::from_str(line).unwrap())
         .collect();
     let mut lines = String::new();
-    for time in 1..=TIMES {
+    for time in 1..=copies {
         for row in &rows {
             let mut row = row.clone();
             let of = |key: &str| row[key].as_str().unwrap().to_owned();

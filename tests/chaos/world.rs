@@ -35,11 +35,12 @@ pub(crate) struct World {
 }
 
 impl World {
-    /// A running cluster. With a seed, the coordinator's disk can be filled, if this host allows it.
-    pub(crate) fn new(seed: Option<u64>) -> Self {
+    /// A cluster that runs so many copies of the bundled problems. With a seed, the coordinator's disk can be filled,
+    /// if this host allows it.
+    pub(crate) fn new(copies: usize, seed: Option<u64>) -> Self {
         let place = Place::new();
         let file = place.path().join("problems.jsonl");
-        problems::write(&file);
+        problems::write(&file, copies);
         let sessions = Sessions::of_jsonl(&file);
         let server = ModelServer::start(move |request| {
             std::thread::park_timeout(ANSWER_DELAY);
