@@ -195,7 +195,7 @@ fn compare(comparison: &Comparison<'_>) {
     line("judged", ours);
     ratio("programs/s against the harness", theirs / ours, ">= 4");
     if !differing.is_empty() {
-        work = format!("{work} (other verdicts for {} problems)", differing.len());
+        work = format!("{work} (verdicts that differ: {})", differing.len());
     }
     // It computes the expected outputs in its first run, and keeps them.
     if package == "evalplus" {
