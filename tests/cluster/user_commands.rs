@@ -176,7 +176,6 @@ fn changed_priority_survives_a_coordinator_restart() {
             "submit",
             "--model",
             "reference",
-            "--limit=4",
             "--name",
             name,
             "--priority",
@@ -202,7 +201,7 @@ fn changed_priority_survives_a_coordinator_restart() {
     };
     // With one slot the older run starts only after the later one has finished.
     wait_until("something of the older run is over", || done(&older).0 > 0);
-    assert_eq!(done(&later), (4, 5.into()), "{}", fleet.worker_said(talker));
+    assert_eq!(done(&later), (14, 5.into()), "{}", fleet.worker_said(talker));
 }
 
 #[test]
