@@ -94,13 +94,25 @@ pub struct CaseResult {
     pub exit_code: Option<i32>,
     /// The signal that ended the process.
     pub signal: Option<i32>,
-    /// Standard output.
+    /// Standard output; for a failed test of a function, the value that the function returned.
     pub stdout: Clip,
     /// The last lines of standard error.
     pub stderr_tail: String,
     /// What a checker or an interactor said, if it did not accept the output; or why its acceptance is doubtful.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub assessment: Option<Box<Assessment>>,
+    /// The last call of the function, for a failed test of a separate task.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub call: Option<Box<FailedCall>>,
+}
+
+/// The last call of a function in a test that failed. Both texts are untrusted Python text of bounded length.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FailedCall {
+    /// The arguments of the call.
+    pub arguments: String,
+    /// The value that the test expected; empty if it is unknown.
+    pub expected: String,
 }
 
 /// What a checker or an interactor said about an output that it did not accept.

@@ -42,7 +42,7 @@ pub use access::Access;
 pub use address::CoordinatorAddress;
 pub use comparator::Comparator;
 pub use digest::{Digest, Payload};
-pub use evaluation::{Assessment, Audit, CaseResult, Clip, EvaluationReport, Isolation};
+pub use evaluation::{Assessment, Audit, CaseResult, Clip, EvaluationReport, FailedCall, Isolation};
 pub use ids::{CoordinatorId, JobId, JobKind, LeaseId, ProcessId, RunId, WorkerId};
 pub use language::Language;
 pub use limits::Limits;
@@ -52,7 +52,7 @@ pub use session::{
     FinalChoice, FinishReason, GenerationOutcome, Method, ProgramRules, REASONING_MAX_TOKENS, RepeatRules,
     Sampling, SessionEvent, SessionSettings, Speaker, StopReason, TesterMode, Usage,
 };
-pub use task::{Harness, TaskType};
+pub use task::{Harness, Separation, TaskType};
 pub use verdict::Verdict;
 pub use wire::WireError;
 pub use work::{

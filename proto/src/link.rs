@@ -43,6 +43,8 @@ pub struct Hello {
     pub runs_checked_interactors: bool,
     /// Whether it runs the harness of a function task. An older release would judge the tests without it.
     pub runs_harnesses: bool,
+    /// Whether it runs the tests of a separate task in another process. An older release would run them joined.
+    pub separates_tests: bool,
     /// Strength of its sandbox; None for a worker that runs no programs.
     pub isolation: Option<Isolation>,
     /// CPU cores of its host.

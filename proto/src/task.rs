@@ -29,24 +29,66 @@ pub enum TaskType<H = Digest> {
         entry_point: String,
         /// What runs before the program, in its module.
         harness: Option<H>,
+        /// Whether the tests run in the program's process.
+        separation: Separation,
     },
 }
 
+/// Where the tests of a function run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Separation {
+    /// In the program's process, where the program can forge its verdict. Older releases know no other way.
+    Joined,
+    /// In another process and another sandbox. The program receives only the arguments of calls.
+    Separate,
+}
+
+/// Reads the field `separate` of a message or a file.
+impl From<bool> for Separation {
+    fn from(separate: bool) -> Self {
+        if separate { Self::Separate } else { Self::Joined }
+    }
+}
+
 impl<H> TaskType<H> {
-    /// A function task without a harness.
+    /// A joined function task without a harness.
     pub fn function(entry_point: impl Into<String>) -> Self {
-        Self::Function {
-            entry_point: entry_point.into(),
-            harness: None,
-        }
+        Self::of(Some(entry_point.into()), None)
     }
 
-    /// The type that files and messages express by the optional name of a function.
+    /// The type that files and messages express by the optional name of a function. A function task is joined.
     pub fn of(entry_point: Option<String>, harness: Option<H>) -> Self {
         match entry_point {
             None => Self::Stdio,
-            Some(entry_point) => Self::Function { entry_point, harness },
+            Some(entry_point) => Self::Function {
+                entry_point,
+                harness,
+                separation: Separation::Joined,
+            },
         }
+    }
+
+    /// The same type with this separation, if it is a function task.
+    #[must_use]
+    pub fn with_separation(mut self, new: Separation) -> Self {
+        match &mut self {
+            Self::Stdio => {}
+            Self::Function { separation, .. } => *separation = new,
+        }
+        self
+    }
+
+    /// Where the tests run, if it is a function task.
+    pub fn separation(&self) -> Option<Separation> {
+        match self {
+            Self::Stdio => None,
+            Self::Function { separation, .. } => Some(*separation),
+        }
+    }
+
+    /// Whether it is a function task whose tests run in another process than the program.
+    pub fn is_separate(&self) -> bool {
+        self.separation() == Some(Separation::Separate)
     }
 
     /// Whether the program reads standard input and writes standard output.
@@ -79,7 +121,12 @@ impl<H> TaskType<H> {
     pub fn map_harness<T>(&self, convert: impl FnOnce(&H) -> Option<T>) -> TaskType<T> {
         match self {
             Self::Stdio => TaskType::Stdio,
-            Self::Function { entry_point, harness } => TaskType::Function {
+            Self::Function {
+                entry_point,
+                harness,
+                separation,
+            } => TaskType::Function {
+                separation: *separation,
                 entry_point: entry_point.clone(),
                 harness: harness.as_ref().and_then(convert),
             },
@@ -134,17 +181,19 @@ pub fn code_of(test: &str) -> &str {
     line.map_or(test, |at| &test[at + PROGRAM_LINE.len()..])
 }
 
-/// The JSON form. Older releases know the first two variants, on which the ids of their runs depend. They refuse any
-/// other, and so never judge a test without its harness.
+/// The JSON form, on which the ids of runs depend. A release refuses the variants that were added after it, and so never
+/// judges a test without its harness or its separation. It would ignore an unknown key beside `function`, so a separate
+/// task has no such key.
 #[derive(Serialize, Deserialize)]
 #[serde(
     untagged,
-    expecting = "expected null, the name of a function, or an object with `function` and `harness`"
+    expecting = "expected null, the name of a function, or an object with `harness` and `function` or `separate`"
 )]
 enum Stored<H> {
     Stdio,
     Function(String),
     WithHarness { function: String, harness: H },
+    Separate { separate: String, harness: Option<H> },
 }
 
 impl<H> From<Stored<H>> for TaskType<H> {
@@ -153,6 +202,9 @@ impl<H> From<Stored<H>> for TaskType<H> {
             Stored::Stdio => Self::Stdio,
             Stored::Function(name) => Self::function(name),
             Stored::WithHarness { function, harness } => Self::of(Some(function), Some(harness)),
+            Stored::Separate { separate, harness } => {
+                Self::of(Some(separate), harness).with_separation(Separation::Separate)
+            }
         }
     }
 }
@@ -161,10 +213,18 @@ impl<H> From<TaskType<H>> for Stored<H> {
     fn from(task: TaskType<H>) -> Self {
         match task {
             TaskType::Stdio => Self::Stdio,
-            TaskType::Function { entry_point, harness } => match harness {
-                None => Self::Function(entry_point),
-                Some(harness) => Self::WithHarness {
+            TaskType::Function {
+                entry_point,
+                harness,
+                separation,
+            } => match (separation, harness) {
+                (Separation::Joined, None) => Self::Function(entry_point),
+                (Separation::Joined, Some(harness)) => Self::WithHarness {
                     function: entry_point,
+                    harness,
+                },
+                (Separation::Separate, harness) => Self::Separate {
+                    separate: entry_point,
                     harness,
                 },
             },
@@ -189,6 +249,27 @@ mod tests {
             let json = serde_json::to_string(&task).unwrap();
             assert_eq!(serde_json::from_str::<TaskType>(&json).unwrap(), task);
             assert_eq!(serde_json::from_str::<Option<&str>>(&json).ok(), older);
+        }
+    }
+
+    #[test]
+    fn older_releases_read_only_joined_tasks() {
+        #[derive(Serialize, Deserialize)]
+        #[serde(untagged)]
+        enum Older {
+            Function(String),
+            WithHarness { function: String, harness: Digest },
+        }
+        for harness in [None, Some(Digest::of(b""))] {
+            let joined = TaskType::of(Some("f".to_owned()), harness);
+            let json = serde_json::to_string(&joined).unwrap();
+            let older: Older = serde_json::from_str(&json).unwrap();
+            assert_eq!(serde_json::to_string(&older).unwrap(), json);
+
+            let separate = joined.with_separation(Separation::Separate);
+            let json = serde_json::to_string(&separate).unwrap();
+            assert_eq!(serde_json::from_str::<TaskType>(&json).unwrap(), separate);
+            assert!(serde_json::from_str::<Older>(&json).is_err(), "{json}");
         }
     }
 

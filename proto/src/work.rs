@@ -72,7 +72,7 @@ pub struct GenerateWork {
     pub recording: Option<Digest>,
     /// Name of the model's endpoint; None for the offline models.
     pub endpoint: Option<String>,
-    /// What the program has to be. It names no harness, since a session runs no tests itself.
+    /// What the program has to be. It is joined and names no harness, since a session runs no tests itself.
     pub task: TaskType,
     /// Number of this sample of the problem, from 0. It is added to a `seed` in the options of the settings.
     pub sample: u32,

@@ -47,6 +47,7 @@ fn hello(n: usize) -> Hello {
         runs_interactors: false,
         runs_checked_interactors: false,
         runs_harnesses: false,
+        separates_tests: false,
     }
 }
 

@@ -188,6 +188,7 @@ impl Worker {
             runs_interactors: false,
             runs_checked_interactors: false,
             runs_harnesses: false,
+            separates_tests: false,
             languages: if is_evaluating {
                 let interpreters = self.member.interpreters.iter();
                 let interpreters = interpreters.map(|name| (Language::Python3, (*name).to_owned()));

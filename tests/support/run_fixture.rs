@@ -268,6 +268,7 @@ impl Fixture {
             },
             stderr_tail: String::new(),
             assessment: None,
+            call: None,
         };
         let report = EvaluationReport {
             reused: false,

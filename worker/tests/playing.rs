@@ -64,6 +64,7 @@ impl SessionPort for Desk {
             stdout: Clip::default(),
             stderr_tail: String::new(),
             assessment: None,
+            call: None,
         };
         let n = u32::try_from(cases.cases.len()).unwrap();
         Ok(EvaluationReport {

@@ -186,6 +186,7 @@ fn report() -> EvaluationReport {
         stdout: Clip::default(),
         stderr_tail: String::new(),
         assessment: None,
+        call: None,
     };
     EvaluationReport {
         cases: vec![case],
@@ -210,6 +211,7 @@ fn hello(slots: BTreeMap<Role, u32>) -> Hello {
         runs_interactors: false,
         runs_checked_interactors: false,
         runs_harnesses: false,
+        separates_tests: false,
         name: format!("bench {worker}"),
         cores: slots.values().copied().max().unwrap_or(1),
         slots,

@@ -1108,6 +1108,10 @@ pub struct EvaluateWork {
     /// read it, so it is sent only to one with `Hello.runs_harnesses`.
     #[prost(bytes = "bytes", optional, tag = "13")]
     pub harness: ::core::option::Option<::prost::bytes::Bytes>,
+    /// With `entry_point`: whether the cases run in another process than the program. An older worker would not read it, so
+    /// it is sent only to one with `Hello.separates_tests`.
+    #[prost(bool, tag = "14")]
+    pub separate: bool,
 }
 /// How the processes of a program come into being, and when none is needed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1250,6 +1254,10 @@ pub struct Hello {
     /// Whether it runs the harness of a function task; false from an older worker, which must not get such a job.
     #[prost(bool, tag = "22")]
     pub runs_harnesses: bool,
+    /// Whether it runs the tests of a function in another process than the program; false from an older worker, which must
+    /// not get such a job.
+    #[prost(bool, tag = "23")]
+    pub separates_tests: bool,
 }
 /// An endpoint whose models a worker can reach; no address and no key.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2608,6 +2616,19 @@ pub struct CaseResult {
     /// The partial score that it gave, as a decimal number.
     #[prost(string, optional, tag = "12")]
     pub score: ::core::option::Option<::prost::alloc::string::String>,
+    /// The last call of the function, if the case failed and ran in another process than the program.
+    #[prost(message, optional, tag = "13")]
+    pub call: ::core::option::Option<FailedCall>,
+}
+/// The last call of a function in a case that failed.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FailedCall {
+    /// Its arguments, as Python text.
+    #[prost(string, tag = "1")]
+    pub arguments: ::prost::alloc::string::String,
+    /// The value that the case expected, as Python text; empty if it is unknown.
+    #[prost(string, tag = "2")]
+    pub expected: ::prost::alloc::string::String,
 }
 /// What one program came to on one test set.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2763,6 +2784,9 @@ pub struct Problem {
     /// With `entry_point`: the Python source that runs before the program.
     #[prost(string, optional, tag = "10")]
     pub harness: ::core::option::Option<::prost::alloc::string::String>,
+    /// With `entry_point`: whether the cases run in another process than the program.
+    #[prost(bool, tag = "11")]
+    pub separate: bool,
 }
 /// What the offline model answers with.
 #[derive(Clone, PartialEq, ::prost::Message)]

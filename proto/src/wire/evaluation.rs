@@ -3,7 +3,7 @@
 use super::bounds::CASES_MAX;
 use super::fields::{number_of, same_words};
 use super::{BLOB_VERSION, Fields, WireError, v1};
-use crate::evaluation::{Assessment, Audit, CaseResult, Clip, EvaluationReport};
+use crate::evaluation::{Assessment, Audit, CaseResult, Clip, EvaluationReport, FailedCall};
 use crate::verdict::Verdict;
 
 same_words!(Verdict {
@@ -55,6 +55,7 @@ impl From<CaseResult> for v1::CaseResult {
             stderr_tail: result.stderr_tail,
             checker_message: assessment.message,
             score: assessment.score,
+            call: result.call.map(|call| (*call).into()),
         }
     }
 }
@@ -79,6 +80,27 @@ impl TryFrom<v1::CaseResult> for CaseResult {
                 fields.reason("checker_message", result.checker_message)?,
                 fields.optional_name("score", result.score)?,
             ),
+            call: fields.optional("call", result.call)?.map(Box::new),
+        })
+    }
+}
+
+impl From<FailedCall> for v1::FailedCall {
+    fn from(call: FailedCall) -> Self {
+        Self {
+            arguments: call.arguments,
+            expected: call.expected,
+        }
+    }
+}
+
+impl TryFrom<v1::FailedCall> for FailedCall {
+    type Error = WireError;
+    fn try_from(call: v1::FailedCall) -> Result<Self, WireError> {
+        let fields = Fields::of("FailedCall");
+        Ok(Self {
+            arguments: fields.text("arguments", call.arguments)?,
+            expected: fields.text("expected", call.expected)?,
         })
     }
 }

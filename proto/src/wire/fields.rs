@@ -12,7 +12,7 @@ use super::WireError;
 use super::bounds::{DIGESTS_MAX, NAME_MAX_BYTES, REASON_MAX_BYTES, TEXT_MAX_BYTES};
 use crate::comparator::Comparator;
 use crate::digest::Digest;
-use crate::task::TaskType;
+use crate::task::{Separation, TaskType};
 
 /// Reads the fields of the message with this name.
 #[derive(Clone, Copy, Debug)]
@@ -214,18 +214,21 @@ impl Fields {
         text.map(|text| self.name(field, text)).transpose()
     }
 
-    /// The type of a task, from the fields `entry_point` and `harness`.
+    /// The type of a task, from the fields `entry_point`, `harness` and `separate`.
     ///
     /// # Errors
-    /// The name is too long, or there is a harness without one.
-    pub fn task<H>(self, entry_point: Option<String>, harness: Option<H>) -> Result<TaskType<H>, WireError> {
-        if entry_point.is_none() && harness.is_some() {
+    /// The name is too long, or there is a harness or a separation without one.
+    pub fn task<H>(
+        self,
+        entry_point: Option<String>,
+        harness: Option<H>,
+        separation: Separation,
+    ) -> Result<TaskType<H>, WireError> {
+        if entry_point.is_none() && (harness.is_some() || separation == Separation::Separate) {
             return Err(self.missing("entry_point"));
         }
-        Ok(TaskType::of(
-            self.optional_name("entry_point", entry_point)?,
-            harness,
-        ))
+        let entry_point = self.optional_name("entry_point", entry_point)?;
+        Ok(TaskType::of(entry_point, harness).with_separation(separation))
     }
 
     /// An informational text of at most [`REASON_MAX_BYTES`].

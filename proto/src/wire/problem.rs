@@ -119,6 +119,7 @@ impl From<Problem> for v1::Problem {
             incorrect_solutions: all(problem.incorrect_solutions),
             entry_point: problem.task.entry_point().map(str::to_owned),
             harness: problem.task.harness().map(|harness| harness.source().to_owned()),
+            separate: problem.task.is_separate(),
         }
     }
 }
@@ -144,7 +145,11 @@ impl TryFrom<v1::Problem> for Problem {
                 problem.incorrect_solutions,
                 PROGRAMS_MAX,
             )?,
-            task: fields.task(problem.entry_point, harness.as_deref().map(Harness::new))?,
+            task: fields.task(
+                problem.entry_point,
+                harness.as_deref().map(Harness::new),
+                problem.separate.into(),
+            )?,
         })
     }
 }

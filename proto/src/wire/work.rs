@@ -5,6 +5,7 @@ use super::fields::{number_of, same_words};
 use super::languages::custom_id;
 use super::{BLOB_VERSION, Fields, WireError, v1};
 use crate::digest::{Digest, Payload};
+use crate::task::Separation;
 use crate::work::{EvaluateWork, Execution, GenerateWork, PromptSet, StartMode, Work};
 
 same_words!(StartMode { Fast, Natural, Fresh });
@@ -70,7 +71,7 @@ impl TryFrom<v1::GenerateWork> for GenerateWork {
             prompts: fields.optional_digest("prompts", work.prompts.as_ref())?,
             recording: fields.optional_digest("recording", work.recording.as_ref())?,
             endpoint: fields.optional_name("endpoint", work.endpoint)?,
-            task: fields.task(work.entry_point, None)?,
+            task: fields.task(work.entry_point, None, Separation::Joined)?,
             sample: fields.number("sample", work.sample)?,
             skip_cached_answers: work.asks_anew,
         })
@@ -146,6 +147,7 @@ impl From<EvaluateWork> for v1::EvaluateWork {
             output_chars: work.output_chars.into(),
             entry_point: work.task.entry_point().map(str::to_owned),
             harness: work.task.harness().copied().map(Into::into),
+            separate: work.task.is_separate(),
             execution: Some(work.execution.into()),
         }
     }
@@ -166,7 +168,7 @@ impl TryFrom<v1::EvaluateWork> for EvaluateWork {
             timeouts_max: fields.number("timeouts_max", work.timeouts_max)?,
             stop_on_first_failure: work.stop_on_first_failure,
             output_chars: fields.number("output_chars", work.output_chars)?,
-            task: fields.task(work.entry_point, harness)?,
+            task: fields.task(work.entry_point, harness, work.separate.into())?,
             execution: fields.required("execution", work.execution)?,
         })
     }

@@ -602,6 +602,7 @@ pub(crate) fn not_run(case: u32, verdict: Verdict) -> CaseResult {
         stdout: Clip::default(),
         stderr_tail: String::new(),
         assessment: None,
+        call: None,
     }
 }
 

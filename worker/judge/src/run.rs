@@ -441,6 +441,7 @@ impl Judge<'_> {
             stdout,
             stderr_tail: last_lines(&end.stderr_tail),
             assessment: None,
+            call: None,
         }
     }
 }

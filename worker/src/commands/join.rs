@@ -217,6 +217,7 @@ async fn join(args: &JoinArgs, known: Option<CoordinatorId>) -> anyhow::Result<E
         runs_interactors: true,
         runs_checked_interactors: true,
         runs_harnesses: true,
+        separates_tests: true,
     };
     let offered = judging.clone();
     let refresh = move |hello: &mut Hello| {

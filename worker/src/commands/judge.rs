@@ -409,6 +409,7 @@ mod tests {
             },
             stderr_tail: "a\nb".to_owned(),
             assessment: None,
+            call: None,
         };
         let id = serde_json::json!("x");
         let text = serde_json::to_string(&judged(&id, &result, Isolation::FullNocg)).unwrap();

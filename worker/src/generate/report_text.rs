@@ -264,6 +264,7 @@ mod tests {
             stdout: whole(stdout),
             stderr_tail: stderr.to_owned(),
             assessment: None,
+            call: None,
         }
     }
 

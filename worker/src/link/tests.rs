@@ -198,6 +198,7 @@ fn hello() -> Hello {
         runs_interactors: false,
         runs_checked_interactors: false,
         runs_harnesses: false,
+        separates_tests: false,
     }
 }
 

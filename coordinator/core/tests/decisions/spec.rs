@@ -297,6 +297,7 @@ pub(crate) fn hello(n: u8, generation: u32, evaluation: u32) -> Box<Hello> {
         runs_interactors: false,
         runs_checked_interactors: false,
         runs_harnesses: false,
+        separates_tests: false,
     })
 }
 

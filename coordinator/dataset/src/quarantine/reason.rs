@@ -330,6 +330,7 @@ mod tests {
             },
             stderr_tail: stderr.to_owned(),
             assessment: None,
+            call: None,
         }
     }
 

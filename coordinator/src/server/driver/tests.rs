@@ -135,6 +135,7 @@ fn joined(link: usize) -> Event {
             runs_interactors: false,
             runs_checked_interactors: false,
             runs_harnesses: false,
+            separates_tests: false,
         }),
     }
 }

@@ -139,6 +139,7 @@ impl From<Hello> for v1::Hello {
             runs_interactors: hello.runs_interactors,
             runs_checked_interactors: hello.runs_checked_interactors,
             runs_harnesses: hello.runs_harnesses,
+            separates_tests: hello.separates_tests,
             custom_session_languages: custom.into_iter().map(custom_id).collect(),
             session_languages: built_in.into_iter().map(number_of::<_, v1::Language>).collect(),
             isolation: hello.isolation.map(number_of::<_, v1::Isolation>),
@@ -171,6 +172,7 @@ impl TryFrom<v1::Hello> for Hello {
             runs_interactors: hello.runs_interactors,
             runs_checked_interactors: hello.runs_checked_interactors,
             runs_harnesses: hello.runs_harnesses,
+            separates_tests: hello.separates_tests,
             isolation: hello
                 .isolation
                 .map(|number| fields.choice::<v1::Isolation, _>("isolation", number))

@@ -105,7 +105,8 @@ pub(super) fn problem() -> Problem {
         memory_limit_bytes: Some(0),
         solutions: vec![program(0), program(7)],
         incorrect_solutions: vec![program(u32::MAX)],
-        task: crate::TaskType::of(Some("f".to_owned()), Some(crate::Harness::new("import math"))),
+        task: crate::TaskType::of(Some("f".to_owned()), Some(crate::Harness::new("import math")))
+            .with_separation(crate::Separation::Separate),
     }
 }
 
@@ -139,6 +140,12 @@ pub(super) fn report() -> EvaluationReport {
         },
         stderr_tail: "Traceback".to_owned(),
         assessment: crate::Assessment::new("points 0.5".to_owned(), Some("0.5".to_owned())),
+        call: (verdict == WrongAnswer).then(|| {
+            Box::new(crate::FailedCall {
+                arguments: "[1], 'a'".to_owned(),
+                expected: "2".to_owned(),
+            })
+        }),
     };
     EvaluationReport {
         reused: true,
@@ -313,7 +320,8 @@ pub(super) fn evaluate(comparator: Comparator) -> EvaluateWork {
         timeouts_max: 3,
         stop_on_first_failure: true,
         output_chars: 100_000,
-        task: crate::TaskType::of(Some("f".to_owned()), Some(Digest::of(b"harness"))),
+        task: crate::TaskType::of(Some("f".to_owned()), Some(Digest::of(b"harness")))
+            .with_separation(crate::Separation::Separate),
     }
 }
 
@@ -383,6 +391,7 @@ pub(super) fn hello() -> Hello {
         runs_interactors: true,
         runs_checked_interactors: true,
         runs_harnesses: true,
+        separates_tests: true,
     }
 }
 
@@ -425,6 +434,7 @@ pub(super) fn worker_msgs() -> Vec<WorkerMsg> {
         runs_interactors: false,
         runs_checked_interactors: false,
         runs_harnesses: false,
+        separates_tests: false,
         ..hello()
     };
     let isolations = [Isolation::None, Isolation::Partial, Isolation::FullNocg].map(|isolation| Hello {

@@ -156,6 +156,7 @@ pub(super) fn report(wrong: &[Option<&str>]) -> EvaluationReport {
         },
         stderr_tail: String::new(),
         assessment: None,
+        call: None,
     };
     EvaluationReport {
         reused: false,

@@ -64,6 +64,7 @@ fn with((route, mut request): Sample, pointer: &str, value: Value) -> Result<Pro
 fn result(verdict: Verdict) -> CaseResult {
     CaseResult {
         assessment: None,
+        call: None,
         verdict,
         case: 0,
         not_run: false,

@@ -85,6 +85,7 @@ mod tests {
             stdout: Clip::default(),
             stderr_tail: String::new(),
             assessment: None,
+            call: None,
         }
     }
 

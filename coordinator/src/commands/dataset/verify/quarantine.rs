@@ -109,6 +109,7 @@ mod tests {
             },
             stderr_tail: String::new(),
             assessment: None,
+            call: None,
         });
         Judged {
             problem: source_id.to_owned(),

@@ -224,6 +224,7 @@ fn report(verdicts: &[Verdict]) -> EvaluationReport {
         stdout: Clip::default(),
         stderr_tail: String::new(),
         assessment: None,
+        call: None,
     };
     EvaluationReport {
         cases: (0..).zip(verdicts).map(case).collect(),

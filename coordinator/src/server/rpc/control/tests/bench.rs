@@ -145,6 +145,7 @@ pub(super) async fn join_idle_worker(channel: &Channel) {
         runs_interactors: false,
         runs_checked_interactors: false,
         runs_harnesses: false,
+        separates_tests: false,
     };
     let (say, said) = mpsc::channel::<v1::WorkerMsg>(64);
     for msg in [
