@@ -10,7 +10,9 @@ use crate::digest::Digest;
 
 /// The line that parts a test of a function into its setup, which runs before the program, and its code.
 pub const PROGRAM_LINE: &str = "#: program\n";
-/// The line by which a harness asks for a recording run of each test.
+/// The line of a harness after which nothing runs in the process of a program whose tests are separate.
+pub const TESTS_LINE: &str = "#: tests\n";
+/// The line by which a harness asks that what its separate tests record is kept for later programs.
 pub const RECORD_LINE: &str = "#: record\n";
 
 /// The type of a task. `H` is its harness: a [`Harness`] in a data set, and the digest of that blob in a run.
@@ -168,6 +170,17 @@ impl Harness {
         self.digest
     }
 
+    /// What precedes [`TESTS_LINE`], or all of it without that line. None if that is nothing.
+    pub fn shared_part(&self) -> Option<Self> {
+        let lines = self.source.split_inclusive('\n');
+        let before = lines.take_while(|line| line.trim_end() != TESTS_LINE.trim_end());
+        match before.map(str::len).sum() {
+            0 => None,
+            bytes if bytes == self.source.len() => Some(self.clone()),
+            bytes => Some(Self::new(&self.source[..bytes])),
+        }
+    }
+
     /// Whether it has [`RECORD_LINE`].
     pub fn records(&self) -> bool {
         self.source.lines().any(|line| line == RECORD_LINE.trim_end())
@@ -282,6 +295,13 @@ mod tests {
             ("a #: program\n", "a #: program\n"),
         ] {
             assert_eq!(code_of(test), code);
+        }
+        for (harness, shared) in [
+            ("a\r\n#: tests\r\nb\r\n", Some("a\r\n")),
+            ("#: tests\nb\n", None),
+            ("a #: tests\nb", Some("a #: tests\nb")),
+        ] {
+            assert_eq!(Harness::new(harness).shared_part(), shared.map(Harness::new));
         }
         assert!(Harness::new("x = 1\n#: record\n").records());
         assert!(!Harness::new("x = 1 #: record\n").records());

@@ -1,9 +1,10 @@
-//! Function tasks in real sandboxes: whatever a program does, only the end of its case is a pass.
+//! Function tasks in real sandboxes: whatever a program does, only the end of its case is a pass. Those here are joined.
 
-mod batches;
+mod cheats;
 mod harnesses;
 mod real_data;
 mod references;
+mod separate;
 mod starts;
 
 use std::num::NonZeroUsize;

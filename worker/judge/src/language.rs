@@ -15,6 +15,7 @@ use roundhouse_proto::{Harness, StartMode};
 use roundhouse_sandbox::{ForkServer, Start};
 
 use python::drivers::{self, Imports};
+pub(crate) use python::separate::Side;
 pub(crate) use python::servers::{DRIVER as DRIVER_SERVER, FAST as FAST_SERVER, NATURAL as NATURAL_SERVER};
 pub use python::start_of;
 pub(crate) use toolchain::Room;
@@ -182,7 +183,7 @@ impl Interpreter {
         &self.run_argv
     }
 
-    /// Runs a harness, the loaded program, and then the test case of a function task from standard input.
+    /// Runs a harness, the loaded program, and then the test case of a joined function task from standard input.
     pub(crate) fn driver_argv(&self, harness: Option<&Harness>) -> Vec<String> {
         let imports = match self.servers[..] {
             [] => Imports::Nothing,
@@ -194,8 +195,8 @@ impl Interpreter {
     /// The servers of a sandbox for this harness or for none, and their files.
     pub(crate) fn servers_for(&self, harness: Option<&Harness>) -> (Vec<ForkServer>, Vec<(String, Vec<u8>)>) {
         let (mut servers, mut files) = (self.servers.clone(), self.server_files.clone());
-        if let (Some(harness), Some(driver)) = (harness, servers.get_mut(DRIVER_SERVER)) {
-            driver.argv = self.driver_argv(Some(harness));
+        if let Some(harness) = harness.filter(|_| !servers.is_empty()) {
+            servers = python::servers::servers(&self.executable.to_string_lossy(), Some(harness));
             files.push((drivers::HARNESS_FILE.to_owned(), harness.source().into()));
         }
         (servers, files)

@@ -5,8 +5,8 @@
 //! reads what the program writes and derives the verdict, which the `plan` records. Each of these folders imports only
 //! from those after it: `pool`, `run`, `plan`, `output`, `sandboxes`, `language`.
 //!
-//! No judged program sees an expected output, which enters a sandbox only while a checker runs there. Only the test
-//! code of a function task is visible, since it runs with the program. Nothing here talks to the coordinator, and
+//! No judged program sees an expected output, which enters a sandbox only while a checker runs there. The tests
+//! of a function run in a sandbox of their own, unless its task is joined. Nothing here talks to the coordinator, and
 //! only caches are written to a disk.
 //!
 //! Every log event names the `LOG_TARGET` of its file, which begins with `roundhouse_worker::evaluate`. Operators filter

@@ -3,8 +3,8 @@
 //! A state machine without clock, threads or I/O. Several sandboxes may run test cases ahead, but the plan evaluates
 //! them in order, and each decision depends only on earlier test cases. So the report does not depend on the number of
 //! sandboxes. The rules:
-//! - A function may run in batches, each up to a test case that it cannot pass. What they pass counts as run ahead. The
-//!   audit of a later test case of a batch is a fork of its own, which shows whether the earlier ones left state behind.
+//! - The tests of a separate function task run in series: one process serves them until it ends, and a new one continues
+//!   with the next test. A series is repeated as a whole, since its tests share state. It is neither confirmed nor audited.
 //! - Nothing runs beside the first test case: most programs that cannot run fail there.
 //! - If a forked start does not support the program, the rest of it uses the next slower start.
 //! - If the program does not compile, its first test case reports that, and the others are not run.
@@ -22,7 +22,6 @@
 //!   verdict of the failed one. Both are marked as not run.
 
 pub(crate) mod audit;
-mod batches;
 pub(crate) mod step;
 
 use std::collections::BTreeMap;
@@ -32,7 +31,6 @@ use roundhouse_sandbox::Overtime;
 use tracing::{debug, warn};
 
 use self::audit::{Sample, agree};
-use self::batches::{Batches, Position};
 use self::step::{End, Outcome, Purpose, Ran, Step, Suspect};
 use crate::sandboxes::gate::Entry;
 use crate::sandboxes::runner::SandboxFailure;
@@ -91,7 +89,6 @@ pub(crate) struct TestPlan {
     parallelism: Parallelism,
     /// Outcomes of later test cases, all with the same `start`.
     ahead: BTreeMap<u32, Outcome>,
-    batches: Batches,
     /// At most one for each test case.
     running: Vec<Running>,
     compile_checked: bool,
@@ -119,7 +116,7 @@ enum Parallelism {
     /// The first test case has not run yet.
     NotYet,
     Allowed,
-    /// There was a timeout: later ones must not be caused by other test cases of the program.
+    /// There was a timeout, and later ones must not be caused by other test cases of the program; or it runs in series.
     Forbidden,
 }
 
@@ -171,7 +168,6 @@ impl TestPlan {
             start,
             parallelism: Parallelism::NotYet,
             ahead: BTreeMap::new(),
-            batches: Batches::default(),
             running: Vec::new(),
             compile_checked: false,
             confirmed: false,
@@ -184,10 +180,10 @@ impl TestPlan {
         }
     }
 
-    /// Begins with a batch.
-    pub(crate) fn with_batch(self) -> Self {
+    /// For a program whose runs are series, of which only one can be under way.
+    pub(crate) fn in_series(self) -> Self {
         Self {
-            batches: Batches::from_the_start(),
+            parallelism: Parallelism::Forbidden,
             ..self
         }
     }
@@ -212,10 +208,7 @@ impl TestPlan {
         let (purpose, start, entry) = match &self.stage {
             Stage::Judging => return self.peek_first(head),
             Stage::Compiling(_) => (Purpose::Compile, StartMode::Fresh, Entry::Shared),
-            Stage::Comparing(compared) => match self.batches.position_of(head) {
-                Some(Position::Later) => (Purpose::Compare, self.start, compared.entry),
-                Some(Position::First) | None => (Purpose::Compare, StartMode::Fresh, compared.entry),
-            },
+            Stage::Comparing(compared) => (Purpose::Compare, StartMode::Fresh, compared.entry),
             Stage::AskingAgain(compared, _) => (Purpose::AskAgain, self.start, compared.entry),
             Stage::ComparingAgain(compared, _) => (Purpose::CompareAgain, StartMode::Fresh, compared.entry),
             Stage::Repeating(start) => (Purpose::Repeat, *start, Entry::Alone),
@@ -238,17 +231,12 @@ impl TestPlan {
             Parallelism::NotYet | Parallelism::Forbidden => head,
         };
         let is_begun = |case: u32| {
-            let mut steps = self.running.iter().map(|running| running.step);
-            self.ahead.contains_key(&case)
-                || steps.any(|step| step.case == case || (step.purpose == Purpose::Batch && step.case < case))
+            self.ahead.contains_key(&case) || self.running.iter().any(|running| running.step.case == case)
         };
         let case = (head..to).find(|case| !is_begun(*case))?;
         Some(Step {
             case,
-            purpose: match self.batches.is_due_at(case) {
-                true => Purpose::Batch,
-                false => Purpose::Judge,
-            },
+            purpose: Purpose::Judge,
             start: self.start,
             entry: Entry::Shared,
             overtime: if self.repeated {
@@ -261,9 +249,6 @@ impl TestPlan {
 
     /// Records the start of a run from [`Self::peek`].
     pub(crate) fn begin(&mut self, step: Step) {
-        if step.purpose == Purpose::Batch {
-            self.batches.stop();
-        }
         let has_met = !self.running.is_empty();
         for running in &mut self.running {
             running.has_met = true;
@@ -284,16 +269,9 @@ impl TestPlan {
             (Purpose::Judge, End::Single(outcome)) if has_met && outcome.is_unproven_timeout() => {
                 self.parallelism = Parallelism::Forbidden;
             }
-            (Purpose::Judge | Purpose::Batch, _) if step.start != self.start => {}
+            (Purpose::Judge, _) if step.start != self.start => {}
             (Purpose::Judge, End::Single(outcome)) => drop(self.ahead.insert(step.case, outcome)),
-            (_, End::Batch(batch)) => {
-                self.batches.end(&batch);
-                for ran in batch.passed {
-                    self.ahead.insert(ran.result.case, Outcome::Ran(Box::new(ran)));
-                }
-            }
-            // Its first test case will find why it could not start.
-            (Purpose::Batch, End::Single(_)) => {}
+            (purpose, End::Series(outcomes)) => self.use_series(purpose, outcomes),
             (_, End::Single(outcome)) => self.use_further_run(outcome),
         }
         while matches!(self.stage, Stage::Judging)
@@ -316,6 +294,29 @@ impl TestPlan {
     /// The first test case without a result.
     fn head(&self) -> u32 {
         u32::try_from(self.settled.len()).expect("there are no more results than cases")
+    }
+
+    /// Evaluates a series, which has begun at the head.
+    fn use_series(&mut self, purpose: Purpose, outcomes: Vec<Outcome>) {
+        if let (Purpose::Judge, Some(Outcome::Ran(last))) = (purpose, outcomes.last())
+            && self.is_to_be_repeated(last)
+        {
+            self.repeated |= last.is_timed_out();
+            debug!(target: LOG_TARGET, case = self.head(), verdict = %last.result.verdict, "a series is repeated alone");
+            self.stage = Stage::Repeating(self.start);
+            return;
+        }
+        self.stage = Stage::Judging;
+        for outcome in outcomes {
+            match outcome {
+                _ if self.is_over() => return,
+                Outcome::Ran(ran) => {
+                    self.repeated |= ran.is_timed_out();
+                    self.settle_by(*ran);
+                }
+                Outcome::NotServed(_) | Outcome::Failed(_) => self.use_first_run(outcome),
+            }
+        }
     }
 
     /// Evaluates the first run of the head.
@@ -426,9 +427,6 @@ impl TestPlan {
         if agree(&compared.forked, &fresh) {
             let (stands, start) = compared.stands(fresh, self.start);
             self.finish(stands, start);
-        } else if self.batches.position_of(self.head()).is_some() {
-            // A fork for this test case alone would not repeat a fault of the batch.
-            self.stage = Stage::ComparingAgain(compared, fresh);
         } else {
             // The forked start is repeated first: differences by load or chance rarely repeat.
             self.stage = Stage::AskingAgain(compared, fresh);
@@ -531,7 +529,6 @@ impl TestPlan {
     fn change_start(&mut self, start: StartMode) {
         self.start = start;
         self.ahead.clear();
-        self.batches = Batches::default();
     }
 
     fn settle(&mut self, result: CaseResult) {

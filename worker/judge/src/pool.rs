@@ -2,13 +2,12 @@
 //!
 //! Connects the job slots, which are asynchronous and many, with the sandboxes, which block and are as few as there are
 //! cores. Each sandbox has a thread, which takes a run from the run queue, makes it, and records its outcome. Urgent
-//! programs run between two test cases of other ones, so that a session never waits for a long evaluation.
+//! programs run between two runs of other ones, so that a session waits for one test case or one series at most.
 //! Knows nothing of leases: a program that arrives twice is judged twice, or its report is reused.
 
 mod cache;
 pub(crate) mod cancellation;
 pub(crate) mod evaluation;
-mod older_tests;
 mod run_queue;
 
 use std::num::NonZeroUsize;
@@ -31,7 +30,7 @@ use self::run_queue::{Finished, Place, RunQueue, Turn};
 use crate::language;
 use crate::language::{Interpreter, Toolchain};
 use crate::plan::audit::Sample;
-use crate::plan::step::{BATCH_CASES_MIN, End};
+use crate::plan::step::End;
 use crate::plan::{Rules, Stability, TestPlan, Verdicts};
 use crate::run::references::References;
 use crate::run::{Judge, Resources, Stopped};
@@ -347,7 +346,7 @@ impl Pool {
     /// Dropping the future cancels the evaluation.
     pub fn evaluate(
         &self,
-        mut evaluation: Evaluation,
+        evaluation: Evaluation,
     ) -> impl Future<Output = Result<EvaluationReport, Failure>> + Send + use<> {
         let (shared, isolation) = (Arc::clone(&self.shared), self.isolation());
         async move {
@@ -362,7 +361,6 @@ impl Pool {
             if reuse && let Some(report) = shared.reports.find(key) {
                 return Ok(report);
             }
-            older_tests::convert(&mut evaluation);
             let judged = shared.judge(evaluation, program, isolation).await?;
             if reuse && judged.stability == Stability::Stable {
                 shared.reports.keep(key, &judged.report);
@@ -449,8 +447,8 @@ impl Shared {
         };
         let cases = u32::try_from(tests.cases.len()).expect("a test set has fewer than 2^32 cases");
         let test_plan = TestPlan::new(rules, cases, self.resources.start_of(work, &evaluation.program));
-        match tests.cases.len() >= BATCH_CASES_MIN && self.resources.has_batch(work, &evaluation.program) {
-            true => test_plan.with_batch(),
+        match work.task.is_separate() {
+            true => test_plan.in_series(),
             false => test_plan,
         }
     }

@@ -1,22 +1,23 @@
 //! Makes one run of a test case in a sandbox: a step of the plan enters, and its outcome leaves.
 //!
-//! A program in a compiled language is built before its first run (`build`). `inputs` provides the standard input, and
-//! `references` keeps the results of reference solutions. Where the user provides a checker program, `checker` decides
-//! about the output; `interaction` connects a program with an interactor. `harness` reports the failures of a harness.
+//! A program in a compiled language is built before its first run (`build`). `inputs` provides the standard input. Where
+//! the user provides a checker program, `checker` decides about the output; `interaction` connects a program with an
+//! interactor. `series` connects a function with its tests, which report in a `journal` and leave the results of
+//! reference solutions to `references`. `harness` reports the failures of a harness.
 //!
 //! Every run is a process of its own. If a sandbox fails, it is replaced and the run is repeated once. Nothing here
 //! decides about other test cases.
 
-mod batch;
 pub(crate) mod build;
 mod checked;
 pub(crate) mod checker;
 mod harness;
 mod inputs;
 mod interaction;
+mod journal;
 mod proof;
-mod reference;
 pub(crate) mod references;
+mod series;
 
 use std::borrow::Cow;
 use std::os::fd::AsFd;
@@ -97,19 +98,15 @@ impl Resources {
         match (work.language, &work.task) {
             _ if work.is_interactive() => StartMode::Fresh,
             (Language::Python3, TaskType::Stdio) => (self.start_of)(program, work.execution.start),
-            // The driver of a function has one way to fork.
+            // Functions have one way to fork. What a program can notice of it decides no verdict of separate tests.
+            (Language::Python3, task) if task.is_separate() => {
+                (self.start_of)(b"", work.execution.start.max(StartMode::Natural))
+            }
             (Language::Python3, TaskType::Function { .. }) => {
                 (self.start_of)(program, work.execution.start.max(StartMode::Natural))
             }
             _ => StartMode::Fresh,
         }
-    }
-
-    /// Whether a program begins with a batch, which is the fast start of a function.
-    pub(crate) fn has_batch(&self, work: &EvaluateWork, program: &[u8]) -> bool {
-        work.language == Language::Python3
-            && work.task.is_function()
-            && (self.start_of)(program, work.execution.start) == StartMode::Fast
     }
 
     /// Name and version of what runs programs in a language; None if this host has nothing for it.
@@ -168,9 +165,9 @@ impl Judge<'_> {
             tries += 1;
             let single = |ran| End::Single(Outcome::Ran(Box::new(ran)));
             let end = match step.purpose {
-                Purpose::Batch => self
-                    .run_batch(sandboxes.of_harness(self.harness), case)
-                    .map(End::Batch),
+                _ if self.work.task.is_separate() && self.work.language == Language::Python3 => {
+                    self.run_series(sandboxes, step).map(End::Series)
+                }
                 Purpose::Compile => self.compile(&mut sandboxes.python, step).map(single),
                 Purpose::Judge
                 | Purpose::Compare
@@ -184,6 +181,7 @@ impl Judge<'_> {
                 {
                     return Err(Stopped);
                 }
+                Ok(End::Series(_)) if (self.is_stopped)() => return Err(Stopped),
                 Ok(end) => return Ok(end),
                 Err(RunError::NotServed(reason)) => return Ok(Outcome::NotServed(reason).into()),
                 Err(RunError::Unjudged(failure)) => return Ok(Outcome::Failed(failure).into()),
@@ -290,12 +288,11 @@ impl Judge<'_> {
                 self.resources.inputs.open(key, &test.input)
             }
             TaskType::Function { entry_point, .. } => {
-                let known = self.reference_results(slot, &test.input, start)?;
                 let token = function::token(self.program.bytes, &test.input);
                 function::stdin(
                     self.harness,
                     start,
-                    &function::input(&token, entry_point, &known, &test.input),
+                    &function::input(&token, entry_point, &test.input),
                 )
             }
         };

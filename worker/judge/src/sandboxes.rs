@@ -3,7 +3,7 @@
 //! [`Sandboxes`] are those of one thread: one for Python, which is always there, and one each for a compiler and for the
 //! programs that it has built, created when the first such program comes. Interactors and C++ checkers have one more.
 //! Only those of the last language are kept, so that their number does not grow with that of the languages. Each
-//! of the last few harnesses has a sandbox of its own too.
+//! of the last few harnesses has a sandbox of its own too, and another one for separate tests.
 //!
 //! `runner` keeps one sandbox, `gate` controls which runs overlap, and [`isolation`] decides whether this host may run
 //! programs at all. Nothing here compares an output or decides a verdict.
@@ -50,6 +50,8 @@ pub(crate) struct Sandboxes {
     pub(crate) python: SandboxSlot,
     /// For function tasks with a harness; the one that was used last comes first.
     of_harnesses: Vec<SandboxSlot>,
+    /// For separate tests, likewise. No judged program ever runs in these.
+    of_tests: Vec<SandboxSlot>,
     built: Option<Built>,
     /// For an interactor or a C++ checker, with its language.
     checker: Option<(Language, SandboxSlot)>,
@@ -67,6 +69,7 @@ impl Sandboxes {
         Ok(Self {
             python: SandboxSlot::start(source, cpu)?,
             of_harnesses: Vec::new(),
+            of_tests: Vec::new(),
             built: None,
             checker: None,
         })
@@ -80,7 +83,7 @@ impl Sandboxes {
     /// Pins later runs to a CPU.
     pub(crate) fn pin(&mut self, cpu: Option<usize>) {
         self.python.pin(cpu);
-        for slot in &mut self.of_harnesses {
+        for slot in self.of_harnesses.iter_mut().chain(&mut self.of_tests) {
             slot.pin(cpu);
         }
         if let Some((_, checker)) = &mut self.checker {
@@ -96,6 +99,7 @@ impl Sandboxes {
     pub(crate) fn clear(&mut self) {
         self.python.clear();
         self.of_harnesses.clear();
+        self.of_tests.clear();
         self.built = None;
         self.checker = None;
     }
@@ -112,16 +116,23 @@ impl Sandboxes {
 
     /// The sandbox for Python programs with this harness, or with none.
     pub(crate) fn of_harness(&mut self, harness: Option<&Harness>) -> &mut SandboxSlot {
-        let Some(harness) = harness else {
-            return &mut self.python;
-        };
-        let slot = match self.of_harnesses.iter().position(|slot| slot.is_for(harness)) {
-            Some(place) => self.of_harnesses.remove(place),
-            None => self.python.for_harness(harness),
-        };
-        self.of_harnesses.truncate(HARNESSES_MAX - 1);
-        self.of_harnesses.insert(0, slot);
-        &mut self.of_harnesses[0]
+        match harness {
+            None => &mut self.python,
+            Some(_) => recent(&mut self.of_harnesses, &self.python, harness),
+        }
+    }
+
+    /// The sandboxes for a program and for its separate tests, each with its harness.
+    pub(crate) fn of_sides(
+        &mut self,
+        program: Option<&Harness>,
+        tests: Option<&Harness>,
+    ) -> [&mut SandboxSlot; 2] {
+        let tests = recent(&mut self.of_tests, &self.python, tests);
+        match program {
+            None => [&mut self.python, tests],
+            Some(_) => [recent(&mut self.of_harnesses, &self.python, program), tests],
+        }
     }
 
     /// The sandbox for judged programs: built ones, or Python without a workshop.
@@ -158,6 +169,21 @@ impl Sandboxes {
             programs: self.python.beside(Arc::clone(&workshop.programs)),
         }))
     }
+}
+
+/// Moves the slot for a harness to the front of `slots`, as a new one like `model` if there is none.
+fn recent<'s>(
+    slots: &'s mut Vec<SandboxSlot>,
+    model: &SandboxSlot,
+    harness: Option<&Harness>,
+) -> &'s mut SandboxSlot {
+    let slot = match slots.iter().position(|slot| slot.is_for(harness)) {
+        Some(place) => slots.remove(place),
+        None => model.for_harness(harness),
+    };
+    slots.truncate(HARNESSES_MAX - 1);
+    slots.insert(0, slot);
+    &mut slots[0]
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ use serde::de::DeserializeOwned;
 /// Longest message, in bytes; below the default send buffer of a Unix socket.
 const MESSAGE_BYTES_MAX: usize = 128 << 10;
 /// Most files beside one message: standard input, output and error.
-pub(crate) const FILES_MAX: usize = 3;
+pub(crate) const FILES_MAX: usize = 4;
 
 /// One end of a pair of sockets.
 pub(crate) struct Channel {

@@ -3,8 +3,8 @@
 //! In: a program's files, and for each run its input and limits. Out: its output and a [`RunEnd`]; never a verdict. The
 //! worker's evaluation calls this crate from one plain thread per sandbox, since everything here blocks. A sandbox is
 //! made once ([`Sandbox::start`]) and used for many tests ([`Sandbox::load`], then [`Sandbox::run`] per test); every
-//! test is a new process. An expected output enters only as a file for a checker, which is a program like any other
-//! here.
+//! run is a new process, which serves one test or, with [`Laps`], several. Checkers and the tests of functions are
+//! programs like any other here.
 //!
 //! Processes, each below the one that started it, and their pid namespaces:
 //!
@@ -41,6 +41,7 @@ mod error;
 mod files;
 mod filter;
 mod init;
+mod laps;
 mod memfd;
 mod message;
 mod overtime;
@@ -51,7 +52,8 @@ mod sys;
 pub use containment::{Containment, Grade, Layer, Level};
 pub use error::SandboxError;
 pub use init::{enter_if_sandbox, is_root_alone};
+pub use laps::Laps;
 pub use memfd::{reopen, seal};
 pub use overtime::Overtime;
-pub use run::{Crossed, Ended, Flow, Run, RunEnd, RunLimits, Start};
+pub use run::{Begun, Crossed, Ended, Flow, Redirects, Run, RunEnd, RunLimits, Start};
 pub use sandbox::{ForkServer, Holds, Sandbox, SandboxConfig};

@@ -28,6 +28,8 @@ pub(crate) enum Request {
         seq: u64,
         limits: RunLimits,
         origin: Origin,
+        /// The number of its last lap, if it has laps. Their file then comes with the message too.
+        last_lap: Option<u32>,
         /// A file in the work directory. If the run ends, a second reply brings it.
         collect: Option<String>,
     },
@@ -109,6 +111,7 @@ pub(crate) struct Ending {
     pub(crate) seq: u64,
     pub(crate) ended: Ended,
     pub(crate) limit: Option<Limit>,
+    pub(crate) lap: u32,
     pub(crate) cpu_us: u64,
     pub(crate) wall_us: u64,
     pub(crate) delay_us: u64,

@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::channel::{Channel, timespec};
 use crate::error::SandboxError;
 use crate::init::SERVER_ANSWERS_WITHIN;
+use crate::laps::Laps;
 use crate::message::{Ending, Limit, Reply, Request};
 use crate::overtime::Overtime;
 use crate::sandbox::{receive, unexpected};
@@ -52,6 +53,29 @@ pub struct Run<'a> {
     pub stdin: BorrowedFd<'a>,
     /// What it may use.
     pub limits: RunLimits,
+}
+
+/// Where a run differs from one whose output the caller reads.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Redirects<'f, 'l> {
+    /// The file that it gets as standard output, without a limit.
+    pub stdout: Option<BorrowedFd<'f>>,
+    /// The same for standard error.
+    pub stderr: Option<BorrowedFd<'f>>,
+    /// Its time limits apply to each of these laps.
+    pub laps: Option<Laps<'l>>,
+}
+
+/// A run that is under way. Its sandbox is of no other use until [`crate::Sandbox::finish`] has taken it.
+#[derive(Debug)]
+#[must_use]
+pub struct Begun<'l> {
+    pub(crate) seq: u64,
+    pub(crate) pipes: Pipes,
+    /// The path of its program; None for a fork.
+    pub(crate) program: Option<String>,
+    pub(crate) limits: RunLimits,
+    pub(crate) laps: Option<Laps<'l>>,
 }
 
 /// How the process of a run is made.
@@ -109,9 +133,11 @@ pub struct RunEnd {
     pub ended: Ended,
     /// Why it was killed, or which limit it had exceeded when it ended by itself.
     pub crossed: Option<Crossed>,
-    /// CPU time of all its processes, in milliseconds, rounded down.
+    /// The lap in which it crossed that limit or ended; 0 without [`Laps`].
+    pub lap: u32,
+    /// CPU time of all its processes in that lap, in milliseconds, rounded down.
     pub cpu_ms: u64,
-    /// Time from its start to the end of its first process, in milliseconds, rounded down.
+    /// Time from the start of that lap to the end of its first process, in milliseconds, rounded down.
     pub wall_ms: u64,
     /// An estimate of the part of that time for which it waited for a processor or a disk, in milliseconds.
     pub delay_ms: u64,
@@ -157,6 +183,7 @@ pub enum Crossed {
 }
 
 /// The worker's ends of a run's pipes.
+#[derive(Debug)]
 pub(crate) struct Pipes {
     stdout: OwnedFd,
     stderr: OwnedFd,
@@ -178,13 +205,12 @@ pub(crate) fn pipes() -> io::Result<(Pipes, [OwnedFd; 2])> {
 /// Reads the output of a run until the init reports its end. `buffer` is reused for every run.
 pub(crate) fn follow(
     channel: &mut Channel,
-    pipes: Pipes,
-    seq: u64,
-    run: &Run<'_>,
+    run: Begun<'_>,
     buffer: &mut Vec<u8>,
     stdout: &mut dyn FnMut(&[u8]) -> Flow,
 ) -> Result<RunEnd, SandboxError> {
     let system = |source| SandboxError::System(RUNNING, source);
+    let Begun { seq, pipes, .. } = run;
     buffer.resize(PIECE_BYTES, 0);
     let mut output = Output {
         stdout: Some(pipes.stdout),
@@ -196,13 +222,13 @@ pub(crate) fn follow(
         crossed: None,
         reader: stdout,
     };
-    let start_within = match run.start {
-        Start::Execute(_) => Duration::ZERO,
+    let start_within = match run.program {
+        Some(_) => Duration::ZERO,
         // The current server, a spare and a new one may each have to start or read the program; then one forks.
-        Start::Fork(_) => 4 * SERVER_ANSWERS_WITHIN,
+        None => 4 * SERVER_ANSWERS_WITHIN,
     };
     let within = run.limits.elapsed_max() + REPLY_AFTER_WALL + start_within;
-    let until = Instant::now() + within;
+    let (mut until, mut lap) = (Instant::now() + within, 0);
     let (mut kill_sent, mut called) = (false, Instant::now());
     let mut reading = Duration::ZERO;
     let reply = loop {
@@ -224,6 +250,9 @@ pub(crate) fn follow(
         if called.elapsed() >= CALL_EVERY {
             called = Instant::now();
             output.add_stdout(&[]);
+            if let Some(progress) = run.laps.and_then(|laps| laps.read()).filter(|now| now.lap > lap) {
+                (until, lap) = (called + within, progress.lap);
+            }
         }
     };
     // Every process has ended: the pipes hold all that is left of the output.
@@ -237,10 +266,7 @@ pub(crate) fn follow(
             Ok(output.end(&ending))
         }
         Reply::NotStarted { seq: of, step, errno } if of == seq => Err(SandboxError::NotStarted {
-            program: match run.start {
-                Start::Execute(argv) => argv.first().cloned().unwrap_or_default(),
-                Start::Fork(_) => String::new(),
-            },
+            program: run.program.unwrap_or_default(),
             step,
             source: io::Error::from_raw_os_error(errno),
         }),
@@ -335,6 +361,7 @@ impl Output<'_> {
         RunEnd {
             ended: ending.ended,
             crossed: limit.or(self.crossed),
+            lap: ending.lap,
             cpu_ms: ending.cpu_us / 1000,
             wall_ms: ending.wall_us / 1000,
             delay_ms: ending.delay_us / 1000,

@@ -21,7 +21,7 @@ use crate::init::{SANDBOX_ARGUMENT, is_plain, is_reserved, is_root, remove_share
 use crate::memfd;
 use crate::message::{Attempt, Origin, Reply, Request, Setup};
 use crate::overtime;
-use crate::run::{Flow, RUNNING, Run, RunEnd, Start, follow, pipes};
+use crate::run::{Begun, Flow, RUNNING, Redirects, Run, RunEnd, Start, follow, pipes};
 use crate::sys;
 
 /// What a sandbox does before it is ready, for errors.
@@ -83,7 +83,7 @@ pub enum Holds {
     Program,
 }
 
-/// One long-lived container, in which every test is a new process.
+/// One long-lived container, in which every run is a new process.
 ///
 /// Dropping it kills and reaps everything in it. It also ends when the worker does.
 pub struct Sandbox {
@@ -220,7 +220,8 @@ impl Sandbox {
         run: &Run<'_>,
         stdout: &mut dyn FnMut(&[u8]) -> Flow,
     ) -> Result<RunEnd, SandboxError> {
-        self.execute(run, None, None, stdout)
+        let begun = self.begin(run, Redirects::default())?;
+        self.finish(begun, stdout)
     }
 
     /// As [`Sandbox::run`], but the program writes its standard output to `file`, without a limit. Also returns the
@@ -235,9 +236,41 @@ impl Sandbox {
         collect: Option<&str>,
         stdout: &mut dyn FnMut(&[u8]) -> Flow,
     ) -> Result<(RunEnd, Vec<u8>), SandboxError> {
-        let end = self.execute(run, Some(file), collect, stdout)?;
+        let redirects = Redirects {
+            stdout: Some(file),
+            ..Redirects::default()
+        };
+        let begun = self.request(run, redirects, collect)?;
+        let end = self.finish(begun, stdout)?;
         let content = collect.map(|name| self.track(COLLECTING, |sandbox| sandbox.collected(name)));
         Ok((end, content.transpose()?.unwrap_or_default()))
+    }
+
+    /// The first half of [`Sandbox::run`], so that one thread can have runs in two sandboxes. The caller may close the
+    /// files of the run afterwards. A program blocks when it has filled a pipe that only [`Sandbox::finish`] reads.
+    ///
+    /// # Errors
+    /// The sandbox is lost.
+    pub fn begin<'l>(
+        &mut self,
+        run: &Run<'_>,
+        redirects: Redirects<'_, 'l>,
+    ) -> Result<Begun<'l>, SandboxError> {
+        self.request(run, redirects, None)
+    }
+
+    /// The second half of [`Sandbox::run`].
+    ///
+    /// # Errors
+    /// As [`Sandbox::run`].
+    pub fn finish(
+        &mut self,
+        begun: Begun<'_>,
+        stdout: &mut dyn FnMut(&[u8]) -> Flow,
+    ) -> Result<RunEnd, SandboxError> {
+        self.track(RUNNING, |sandbox| {
+            follow(&mut sandbox.channel, begun, &mut sandbox.buffer, stdout)
+        })
     }
 
     /// Reads the file that follows the end of a run. The size of the scratch bounds it.
@@ -259,13 +292,12 @@ impl Sandbox {
         }
     }
 
-    fn execute(
+    fn request<'l>(
         &mut self,
         run: &Run<'_>,
-        file: Option<BorrowedFd<'_>>,
+        Redirects { stdout, stderr, laps }: Redirects<'_, 'l>,
         collect: Option<&str>,
-        stdout: &mut dyn FnMut(&[u8]) -> Flow,
-    ) -> Result<RunEnd, SandboxError> {
+    ) -> Result<Begun<'l>, SandboxError> {
         self.track(RUNNING, |sandbox| {
             sandbox.runs += 1;
             let seq = sandbox.runs;
@@ -276,17 +308,29 @@ impl Sandbox {
                     Start::Execute(argv) => Origin::Execute(argv.to_vec()),
                     Start::Fork(server) => Origin::Fork(server),
                 },
+                last_lap: laps.map(|laps| laps.last),
                 collect: collect.map(str::to_owned),
             };
             let (pipes, [output, errors]) =
                 pipes().map_err(|source| SandboxError::System(RUNNING, source))?;
-            sandbox.send(
-                &request,
-                &[run.stdin, file.unwrap_or(output.as_fd()), errors.as_fd()],
-                RUNNING,
-            )?;
-            drop((output, errors));
-            follow(&mut sandbox.channel, pipes, seq, run, &mut sandbox.buffer, stdout)
+            let mut files = vec![
+                run.stdin,
+                stdout.unwrap_or(output.as_fd()),
+                stderr.unwrap_or(errors.as_fd()),
+            ];
+            files.extend(laps.map(|laps| laps.progress));
+            sandbox.send(&request, &files, RUNNING)?;
+            let program = match run.start {
+                Start::Execute(argv) => Some(argv.first().cloned().unwrap_or_default()),
+                Start::Fork(_) => None,
+            };
+            Ok(Begun {
+                seq,
+                pipes,
+                program,
+                limits: run.limits,
+                laps,
+            })
         })
     }
 

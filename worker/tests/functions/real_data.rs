@@ -33,7 +33,10 @@ async fn passing(rows: &[Value], program: impl Fn(&Value) -> String) -> Vec<usiz
     let reports = rows.iter().map(|row| {
         let text = |field: &str| row[field].as_str().unwrap();
         let code = format!("{}\n\ncheck(candidate)\n", text("test").trim_end());
-        pool.evaluate(evaluation(&program(row), text("entry_point"), &[&code]))
+        // The helpers of the tests are those of the statement.
+        let helpers = Signature::of(text("prompt"), text("entry_point")).preamble;
+        let evaluation = evaluation(&program(row), text("entry_point"), &[&(helpers + &code)]);
+        pool.evaluate(separate::separate(evaluation))
     });
     let reports: Vec<_> = futures_util::stream::iter(reports).buffered(4).collect().await;
     let passes = reports.into_iter().enumerate().filter_map(|(place, report)| {

@@ -1,14 +1,12 @@
+#: tests
 #: record
 def _EvalPlus():
     """The class that compares a function with the reference solution as EvalPlus 0.3 does."""
-    # The program runs in this module. It must neither see these names nor replace them.
+    # The function under test is in this module, and may have the name of a built-in one.
     import json
     import marshal
-    import sys
     from builtins import abs, all, bool, complex, enumerate, float, hasattr, int, isinstance, len, list, map, max
     from builtins import round, set, str, sum, tuple, type, zip
-    from reprlib import repr as short
-    from signal import ITIMER_PROF, ITIMER_REAL, ITIMER_VIRTUAL, SIGPROF, getitimer, raise_signal, setitimer
     from time import thread_time
 
     sets = {
@@ -17,10 +15,11 @@ def _EvalPlus():
     }
     not_none = {"check_str", "text_match_three", "text_starta_endb"}
 
-    class EvalPlus:
-        # The first results of the reference solution; None in the run that records them.
-        known = globals()["_recorded"]
+    # Results that take this long are kept for later programs, up to so many bytes for each test.
+    kept_seconds_min, kept_bytes_max = 0.0002, 256 << 10
+    module = globals()
 
+    class EvalPlus:
         def __init__(self, suite, name, reference, atol, shape):
             names = {"__name__": "reference"}
             exec(compile(reference, "reference", "exec"), names)
@@ -28,80 +27,35 @@ def _EvalPlus():
             self.shape = eval(shape, {})
 
         def check(self, candidate, inputs):
-            if self.known is None:
-                globals()["_recorded"] = self.record(inputs)
-                return
-            known = marshal.loads(self.known) if self.known else []
-            # The timer of a batch is far shorter than those of a call, which take longer to set than most calls take.
-            is_batch = getitimer(ITIMER_VIRTUAL)[0] > 0
+            known = marshal.loads(module["_recorded"]) if module["_recorded"] else {}
             # Each function gets arguments of its own, since it may change them.
             for place, (arguments, copy) in enumerate(zip(self.read(inputs), self.read(inputs))):
-                if is_batch:
-                    expected, value = self.reference(*copy), candidate(*arguments)
-                elif place < len(known):
+                if place in known:
                     expected, seconds = marshal.loads(known[place])
-                    value = self.call(candidate, arguments, seconds)
-                    if self.agrees(value, expected, arguments):
-                        continue
-                    # Another process may have had another result: the order of a set can depend on addresses.
-                    recorded, expected = expected, self.reference(*copy)
-                    assert expected != recorded, self.difference(place, value, expected)
                 else:
-                    expected, seconds = self.compute(copy)
-                    value = self.call(candidate, arguments, seconds)
-                assert self.agrees(value, expected, arguments), self.difference(place, value, expected)
+                    start = thread_time()
+                    expected, seconds = self.reference(*copy), thread_time() - start
+                    if seconds >= kept_seconds_min:
+                        self.keep(known, place, (expected, seconds))
+                module["_call_seconds"] = max(4.0, 4 * seconds)
+                assert self.agrees(candidate(*arguments), expected, arguments), "input %d" % place
 
-        def call(self, candidate, arguments, reference_seconds):
-            seconds = max(4.0, 4 * reference_seconds)
-            # These signals end the process. The first tells the judge that the call has used up its overtime too. The
-            # others are for a function that spends its time in the kernel, and for one that waits.
-            setitimer(ITIMER_VIRTUAL, 1.5 * seconds)
-            setitimer(ITIMER_PROF, 2 * seconds)
-            setitimer(ITIMER_REAL, 4 * seconds + 5)
+        def keep(self, known, place, result):
+            """Leaves out a result that is too long or unequal to its stored form."""
+            # Each entry has a key and a head of five bytes each.
+            room = kept_bytes_max - (len(module["_recorded"]) or 2) - 10
+            if hasattr(result[0], "__len__") and len(result[0]) > room:
+                return
             try:
-                return candidate(*arguments)
-            finally:
-                setitimer(ITIMER_VIRTUAL, 0)
-                setitimer(ITIMER_REAL, 0)
-                # Nothing that it does in overtime counts.
-                if 0 < setitimer(ITIMER_PROF, 0)[0] < seconds:
-                    raise_signal(SIGPROF)
-
-        def record(self, inputs):
-            """The value for `known`. It ends before a result that is too long or unequal to its stored form."""
-            known, bytes_max = [], 256 << 10
-            for arguments in self.read(inputs):
-                result = self.compute(arguments)
-                try:
-                    stored = marshal.dumps(result)
-                except ValueError:
-                    break
-                # Each item of a list, and the list itself, has a head of five bytes.
-                bytes_max -= len(stored) + 5
-                if bytes_max < 5 or marshal.loads(stored) != result:
-                    break
-                known.append(stored)
-            return marshal.dumps(known)
+                stored = marshal.dumps(result)
+            except ValueError:
+                return
+            if len(stored) <= room and marshal.loads(stored) == result:
+                known[place] = stored
+                module["_recorded"] = marshal.dumps(known)
 
         def read(self, inputs):
-            # Inputs may have integers of any length; programs run under Python's own bound.
-            digits = sys.get_int_max_str_digits() if hasattr(sys, "get_int_max_str_digits") else None
-            if digits is not None:
-                sys.set_int_max_str_digits(0)
-            inputs = json.loads(inputs)
-            if digits is not None:
-                sys.set_int_max_str_digits(digits)
-            return map(self.shape, inputs)
-
-        def compute(self, arguments):
-            start = thread_time()
-            return self.reference(*arguments), thread_time() - start
-
-        def difference(self, place, value, expected):
-            try:
-                return "input %d: expected %s, got %s" % (place, short(expected), short(value))
-            except Exception:
-                return "input %d" % place
+            return map(self.shape, json.loads(inputs))
 
         def agrees(self, value, expected, arguments):
             if self.suite == "humaneval" and self.name == "find_zero":

@@ -1,6 +1,7 @@
 //! Python 3: asks the interpreter for its version and paths, and defines how programs start.
 
 pub(crate) mod drivers;
+pub(crate) mod separate;
 pub(crate) mod servers;
 mod start;
 
@@ -188,7 +189,7 @@ pub(super) fn examine(
     let compiled = compiled.map_err(|error| unusable(&executable, &error.to_string()))?;
     // Other implementations start and exit differently.
     let (servers, server_files) = match name.split(' ').next() {
-        Some("CPython") => (servers::servers(argument), servers::files(&compiled)),
+        Some("CPython") => (servers::servers(argument, None), servers::files(&compiled)),
         _ => (Vec::new(), Vec::new()),
     };
     Ok(Interpreter {

@@ -1,10 +1,9 @@
-//! Test cases of function tasks.
+//! Test cases of joined function tasks.
 //!
 //! A test case is code that runs after the program, in the same interpreter. A driver in Python runs both, and is the
 //! only one that writes to standard output. It reports the end of the test behind a token that depends on the program
 //! and the test case. So an early exit does not pass, and verdicts are reproducible. A program that searches its
-//! interpreter's memory for the driver can find the token. Only a separate process could hide it, but could not test
-//! the values that the program returns.
+//! interpreter's memory for the driver can find the token. Only separate tests are out of its reach.
 
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -37,22 +36,10 @@ pub(crate) fn stdin(harness: Option<&Harness>, start: Start<'_>, input: &[u8]) -
     sandbox::reopen(sealed?.as_fd())
 }
 
-/// What the driver reads for a test case. `known` is what its recording run has left, if it had one.
-pub(crate) fn input(token: &str, entry_point: &str, known: &[u8], case: &[u8]) -> Vec<u8> {
-    let head = format!("{token} {} {}\n", hex(entry_point.as_bytes()), hex(known));
+/// What the driver reads for a test case.
+pub(crate) fn input(token: &str, entry_point: &str, case: &[u8]) -> Vec<u8> {
+    let head = format!("{token} {}\n", hex(entry_point.as_bytes()));
     [head.as_bytes(), case].concat()
-}
-
-/// What the driver reads for the recording run of a test case.
-pub(crate) fn recording(case: &[u8]) -> Vec<u8> {
-    let rest = input("", "", b"", case);
-    [b"record\0", &*rest].concat()
-}
-
-/// The whole output for a test case that has passed.
-pub(crate) fn passed(token: &str, harness: Option<&Harness>) -> Vec<u8> {
-    let before = harness.map_or(&[][..], |_| HARNESS_HAS_RUN);
-    [before, token.as_bytes(), b" passed\n"].concat()
 }
 
 /// The token before the driver's report.
@@ -81,7 +68,7 @@ impl DriverReport {
         let token = token(program, case);
         Self {
             is_in_harness: harness.is_some(),
-            passed: passed(&token, None),
+            passed: format!("{token} passed\n").into_bytes(),
             wrong: format!("{token} wrong\n").into_bytes(),
             invalid: format!("{token} invalid\n").into_bytes(),
             line: Vec::new(),

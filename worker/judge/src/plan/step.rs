@@ -10,13 +10,10 @@ use crate::sandboxes::runner::SandboxFailure;
 /// The signal with which a host without memory kills processes.
 pub(crate) const SIGKILL: i32 = 9;
 
-/// Fewer test cases are not worth a batch.
-pub(crate) const BATCH_CASES_MIN: usize = 2;
-
 /// A run to make.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Step {
-    /// The number of the test case; of a batch, the first one that it may run.
+    /// The number of the test case; of a series, its first one.
     pub(crate) case: u32,
     /// Its purpose.
     pub(crate) purpose: Purpose,
@@ -31,13 +28,11 @@ pub(crate) struct Step {
 /// The purpose of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Purpose {
-    /// To pass many test cases of a function in one process.
-    Batch,
     /// To judge the test case.
     Judge,
     /// To check whether the program compiles, without running it.
     Compile,
-    /// To compare a fork with a fresh interpreter, or a later test case of a batch with a fork.
+    /// To compare a fork with a fresh interpreter.
     Compare,
     /// To see whether a forked start repeats its result.
     AskAgain,
@@ -53,7 +48,7 @@ impl Step {
         match self.purpose {
             Purpose::Judge => self.start != StartMode::Fresh,
             Purpose::Compare | Purpose::AskAgain | Purpose::CompareAgain => true,
-            Purpose::Batch | Purpose::Compile | Purpose::Repeat => false,
+            Purpose::Compile | Purpose::Repeat => false,
         }
     }
 }
@@ -61,25 +56,16 @@ impl Step {
 /// The end of a run.
 #[derive(Clone, Debug)]
 pub(crate) enum End {
-    /// Of a run for one test case, or of a batch that could not start.
+    /// Of a run for one test case, or of a series that could not start.
     Single(Outcome),
-    /// Of a batch.
-    Batch(Batch),
+    /// Of a series: the outcomes of one or more test cases in a row. Only the last can be a timeout or a kill.
+    Series(Vec<Outcome>),
 }
 
 impl From<Outcome> for End {
     fn from(outcome: Outcome) -> Self {
         Self::Single(outcome)
     }
-}
-
-/// A finished batch.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Batch {
-    /// The test cases that it has passed, in order. It says nothing about the others.
-    pub(crate) passed: Vec<Ran>,
-    /// The test case at which another batch could continue.
-    pub(crate) rest: Option<u32>,
 }
 
 /// The outcome of a run for one test case.

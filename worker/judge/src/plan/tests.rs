@@ -3,7 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
 mod audits;
-mod batches;
+mod series;
 
 use roundhouse_proto::Digest;
 use roundhouse_sandbox::Crossed;
@@ -152,7 +152,6 @@ impl Scripted {
                 Comes::Right => Comes::Right,
                 _ => Comes::Uncompiled,
             },
-            (Purpose::Batch, _) => Comes::NotServed,
             (Purpose::AskAgain, _) => self.again,
             (Purpose::CompareAgain, _) => self.fresh_again,
             (Purpose::Repeat, _) => self.alone,

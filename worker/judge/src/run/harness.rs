@@ -45,22 +45,11 @@ impl SlowHarnesses {
         end: &RunEnd,
         reason: &str,
     ) -> SandboxFailure {
-        let is_timeout = matches!(
-            end.crossed,
-            Some(Crossed::Cpu | Crossed::Overtime | Crossed::Wall)
-        );
-        let what = match (end.crossed, end.ended) {
-            _ if is_timeout => "exceeded the time limit".to_owned(),
-            (Some(Crossed::Memory), _) => "exceeded the memory limit".to_owned(),
-            (Some(Crossed::Output), _) => "exceeded the output limit".to_owned(),
-            _ if !reason.is_empty() => format!("failed: {reason}"),
-            (_, Ended::Exit(status)) => format!("ended its process with exit status {status}"),
-            (_, Ended::Signal(signal)) => format!("was ended by signal {signal}"),
-        };
+        let what = cause(end, reason);
         let name = &harness.digest().to_string()[..NAME_DIGITS];
         let failure = SandboxFailure(format!("the benchmark's harness (SHA-256 {name}) {what}"));
         let mut recent = self.recent();
-        if is_timeout && recent.len() < REMEMBERED_MAX {
+        if is_timeout(end) && recent.len() < REMEMBERED_MAX {
             recent.push(TimedOut {
                 harness: harness.digest(),
                 limits: *limits,
@@ -76,4 +65,23 @@ impl SlowHarnesses {
         all.retain(|slow| slow.at.elapsed() < REMEMBERED_FOR);
         all
     }
+}
+
+/// How a run has failed, as the predicate of a sentence. `reason` is the exception that it has reported, if any.
+pub(super) fn cause(end: &RunEnd, reason: &str) -> String {
+    match (end.crossed, end.ended) {
+        _ if is_timeout(end) => "exceeded the time limit".to_owned(),
+        (Some(Crossed::Memory), _) => "exceeded the memory limit".to_owned(),
+        (Some(Crossed::Output), _) => "exceeded the output limit".to_owned(),
+        _ if !reason.is_empty() => format!("failed: {reason}"),
+        (_, Ended::Exit(status)) => format!("ended its process with exit status {status}"),
+        (_, Ended::Signal(signal)) => format!("was ended by signal {signal}"),
+    }
+}
+
+fn is_timeout(end: &RunEnd) -> bool {
+    matches!(
+        end.crossed,
+        Some(Crossed::Cpu | Crossed::Overtime | Crossed::Wall)
+    )
 }

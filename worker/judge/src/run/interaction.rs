@@ -83,7 +83,7 @@ pub(crate) fn converse(
 
 /// The limit that a program has crossed, given the times of its interactor. The sandbox of the program cannot tell
 /// whether the program waited for a starved interactor, nor whether the interactor was what kept the processor busy.
-fn crossed_together(program: &RunEnd, interactor: &RunEnd, wall_ms: u64) -> Option<Crossed> {
+pub(super) fn crossed_together(program: &RunEnd, interactor: &RunEnd, wall_ms: u64) -> Option<Crossed> {
     match program.crossed {
         Some(Crossed::Wall | Crossed::Starved) if program.cpu_ms + interactor.cpu_ms >= wall_ms => {
             Some(Crossed::Wall)

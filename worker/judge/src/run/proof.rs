@@ -28,7 +28,8 @@ pub(crate) fn is_proven(end: &RunEnd, work: &EvaluateWork) -> bool {
 /// Makes a run that went into overtime end as if it had been killed at its limit: nothing that a program does in
 /// overtime counts. Returns whether it went into overtime.
 pub(crate) fn discount_overtime(end: &mut RunEnd, limits: &RunLimits) -> bool {
-    let is_overtime = limits.overtime == Overtime::Granted && end.cpu_ms > limits.cpu_ms;
+    let is_overtime = limits.overtime == Overtime::Granted
+        && (end.cpu_ms > limits.cpu_ms || end.crossed == Some(Crossed::Cpu));
     if is_overtime && end.crossed != Some(Crossed::Overtime) {
         end.crossed = Some(Crossed::Cpu);
         end.ended = Ended::Signal(SIGKILL);

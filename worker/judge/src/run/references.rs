@@ -1,7 +1,7 @@
 //! Keeps the results of reference solutions, so that they are computed once and not beside every program.
 //!
-//! Some test cases have no expected values. Where their harness asks for it, a run without the judged program records
-//! them (`reference.rs`). Those that took long are also kept in the user's cache directory, for later workers. A file
+//! Some test cases have no expected values. Where their harness asks for it, the process of the tests leaves what it
+//! has computed for later programs. Those that took long are also kept in the user's cache directory, for later workers. A file
 //! there has the SHA-256 of the results, and then the results; one that is damaged or cannot be read counts as missing.
 
 use std::io::{self, Read as _, Write as _};

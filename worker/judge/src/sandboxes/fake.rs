@@ -171,6 +171,7 @@ impl Runner for FakeSandbox {
 pub(crate) fn ended(ended: Ended) -> RunEnd {
     RunEnd {
         ended,
+        lap: 0,
         delay_ms: 0,
         has_slept: false,
         overtime_percent: None,

@@ -8,13 +8,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use roundhouse_proto::{Digest, Harness, Isolation};
-use roundhouse_sandbox::{Flow, Run, RunEnd, Sandbox, SandboxConfig, SandboxError};
+use roundhouse_sandbox::{Begun, Flow, Redirects, Run, RunEnd, Sandbox, SandboxConfig, SandboxError};
 
 use crate::language::{Interpreter, MAIN_FILE, PROGRAM_FILE, Room, Toolchain};
 use crate::sandboxes::isolation::Found;
 
 /// Bytes that a program may write to files, together with two copies of the loaded files.
-const SCRATCH_BYTES_MAX: u64 = 64 << 20;
+pub(crate) const SCRATCH_BYTES_MAX: u64 = 64 << 20;
 /// Loaded files up to this size leave half of that to the program. Larger ones get a sandbox with more room.
 const LOADED_BYTES_USUAL: u64 = SCRATCH_BYTES_MAX / 4;
 /// Bytes that a compiler may write to files.
@@ -50,6 +50,15 @@ impl From<SandboxFailure> for RunError {
     }
 }
 
+impl From<SandboxError> for RunError {
+    fn from(error: SandboxError) -> Self {
+        match error {
+            SandboxError::NotServed { reason } => Self::NotServed(reason),
+            error => Self::Failed(SandboxFailure(chain(&error))),
+        }
+    }
+}
+
 /// A sandbox, as `run` uses it.
 pub(crate) trait Runner: Send {
     /// Its isolation.
@@ -69,10 +78,20 @@ pub(crate) trait Runner: Send {
         _collect: Option<&str>,
         _is_stopped: &dyn Fn() -> bool,
     ) -> Result<(RunEnd, Vec<u8>), SandboxFailure> {
-        Err(SandboxFailure(
-            "this sandbox cannot connect two programs".to_owned(),
-        ))
+        Err(cannot_connect())
     }
+    /// Starts the loaded program, and does not wait for it.
+    fn begin<'l>(&mut self, _run: &Run<'_>, _redirects: Redirects<'_, 'l>) -> Result<Begun<'l>, RunError> {
+        Err(cannot_connect().into())
+    }
+    /// Waits until the program of [`Self::begin`] ends, or until `is_stopped` says so.
+    fn finish(&mut self, _begun: Begun<'_>, _is_stopped: &dyn Fn() -> bool) -> Result<RunEnd, RunError> {
+        Err(cannot_connect().into())
+    }
+}
+
+fn cannot_connect() -> SandboxFailure {
+    SandboxFailure("this sandbox cannot connect two programs".to_owned())
 }
 
 /// Creates sandboxes.
@@ -182,10 +201,7 @@ impl Runner for HostSandbox {
     }
 
     fn run(&mut self, run: &Run<'_>, stdout: &mut dyn FnMut(&[u8]) -> Flow) -> Result<RunEnd, RunError> {
-        self.sandbox.run(run, stdout).map_err(|error| match error {
-            SandboxError::NotServed { reason } => RunError::NotServed(reason),
-            error => RunError::Failed(SandboxFailure(chain(&error))),
-        })
+        Ok(self.sandbox.run(run, stdout)?)
     }
 
     fn run_into(
@@ -195,10 +211,23 @@ impl Runner for HostSandbox {
         collect: Option<&str>,
         is_stopped: &dyn Fn() -> bool,
     ) -> Result<(RunEnd, Vec<u8>), SandboxFailure> {
-        let mut poll = |_: &[u8]| if is_stopped() { Flow::Stop } else { Flow::Continue };
-        let end = self.sandbox.run_into(run, stdout, collect, &mut poll);
+        let end = self
+            .sandbox
+            .run_into(run, stdout, collect, &mut |_| flow(is_stopped));
         end.map_err(|error| SandboxFailure(chain(&error)))
     }
+
+    fn begin<'l>(&mut self, run: &Run<'_>, redirects: Redirects<'_, 'l>) -> Result<Begun<'l>, RunError> {
+        Ok(self.sandbox.begin(run, redirects)?)
+    }
+
+    fn finish(&mut self, begun: Begun<'_>, is_stopped: &dyn Fn() -> bool) -> Result<RunEnd, RunError> {
+        Ok(self.sandbox.finish(begun, &mut |_| flow(is_stopped))?)
+    }
+}
+
+fn flow(is_stopped: &dyn Fn() -> bool) -> Flow {
+    if is_stopped() { Flow::Stop } else { Flow::Continue }
 }
 
 /// An error and its sources in one line.
@@ -263,16 +292,16 @@ impl SandboxSlot {
     }
 
     /// A slot for the same kind of sandbox, with the fork server of a harness.
-    pub(crate) fn for_harness(&self, harness: &Harness) -> Self {
+    pub(crate) fn for_harness(&self, harness: Option<&Harness>) -> Self {
         Self {
-            harness: Some(harness.clone()),
+            harness: harness.cloned(),
             ..self.twin()
         }
     }
 
     /// Whether it was made for this harness.
-    pub(crate) fn is_for(&self, harness: &Harness) -> bool {
-        self.harness.as_ref().map(Harness::digest) == Some(harness.digest())
+    pub(crate) fn is_for(&self, harness: Option<&Harness>) -> bool {
+        self.harness.as_ref().map(Harness::digest) == harness.map(Harness::digest)
     }
 
     /// The isolation of the first sandbox, and the minimum for later ones.
@@ -300,11 +329,20 @@ impl SandboxSlot {
         run: &Run<'_>,
         stdout: &mut dyn FnMut(&[u8]) -> Flow,
     ) -> Result<RunEnd, RunError> {
+        self.with_program(program, |sandbox| sandbox.run(run, stdout))
+    }
+
+    /// Lends `work` a sandbox in which `program` is loaded. It is dropped if `work` fails.
+    pub(crate) fn with_program<T>(
+        &mut self,
+        program: Text<'_>,
+        work: impl FnOnce(&mut dyn Runner) -> Result<T, RunError>,
+    ) -> Result<T, RunError> {
         let mut sandbox = self.take(program.bytes.len())?;
         if self.loaded.take() != Some(program.digest) {
             sandbox.load(program.bytes)?;
         }
-        let end = sandbox.run(run, stdout);
+        let end = work(&mut *sandbox);
         if let Ok(_) | Err(RunError::NotServed(_)) = end {
             self.sandbox = Some(sandbox);
             self.loaded = Some(program.digest);

@@ -24,6 +24,7 @@ use super::setup::Granted;
 use super::watch::{Fatal, Main, RunControl, Watch};
 use super::{privileges, rlimits};
 use crate::channel::{Channel, can_be_read};
+use crate::laps::Laps;
 use crate::message::{Ending, Origin, Reply, Request};
 use crate::run::{Flow, RunLimits};
 use crate::sys::{self, Execution, Identity, Parent, ResourceLimit, StartReport, StringList};
@@ -90,7 +91,7 @@ impl Init {
     }
 
     fn serve_request(&mut self, channel: &mut Channel) -> Result<(), Fatal> {
-        let Some((request, files)) = channel.receive()? else {
+        let Some((request, mut files)) = channel.receive()? else {
             return Err(Fatal::WorkerEnded);
         };
         let mut to_collect = None;
@@ -106,9 +107,13 @@ impl Init {
                 seq,
                 limits,
                 origin,
+                last_lap,
                 collect,
             } => {
                 to_collect = collect;
+                let progress = last_lap.and_then(|_| files.pop());
+                let laps = progress.as_ref().map(OwnedFd::as_fd).zip(last_lap);
+                let laps = laps.map(|(progress, last)| Laps { progress, last });
                 let files = <[OwnedFd; 3]>::try_from(files);
                 let files = files.map_err(|_| io::Error::other("a run needs three files"))?;
                 self.processes.reset_usage();
@@ -118,9 +123,9 @@ impl Init {
                     flow: Flow::Continue,
                 };
                 match origin {
-                    Origin::Execute(argv) => self.execute(&mut control, limits, argv, &files)?,
+                    Origin::Execute(argv) => self.execute(&mut control, (limits, laps), argv, &files)?,
                     Origin::Fork(server) => {
-                        let ending = self.fork(&mut control, limits, server, &files);
+                        let ending = self.fork(&mut control, (limits, laps), server, &files);
                         if let Err(ServerError::NotServed(_)) = &ending {
                             // A server that failed may have forked before.
                             self.processes.end_all(|_| ())?;
@@ -170,7 +175,7 @@ impl Init {
     fn execute(
         &mut self,
         control: &mut RunControl<'_>,
-        limits: RunLimits,
+        (limits, laps): (RunLimits, Option<Laps<'_>>),
         argv: Vec<String>,
         files: &[OwnedFd; 3],
     ) -> Result<Reply, Fatal> {
@@ -185,7 +190,7 @@ impl Init {
         let program = arguments.first().cloned();
         let program = program.ok_or_else(|| io::Error::other("a run needs a program"))?;
         let started = Instant::now();
-        let resources = self.resource_limits(&limits);
+        let resources = self.resource_limits(&of_all_laps(limits, laps));
         self.limit_group(&limits)?;
         let execution = Execution {
             program: &program,
@@ -212,7 +217,7 @@ impl Init {
             .set_own(self.server_pool.iter().flat_map(ServerPool::processes));
         let main = Main::Child { pid, end: &end };
         // The caller holds the run's files until the end: the worker would wake up for each that closes earlier.
-        let ending = self.watch(main, limits, started).until_end(control);
+        let ending = self.watch(main, (limits, laps), started).until_end(control);
         match (ending, self.report.take()) {
             (Err(ServerError::Fatal(fatal)), _) => Err(fatal),
             (_, Some((step, error))) => Ok(not_started(step, &error)),
@@ -224,7 +229,7 @@ impl Init {
     fn fork(
         &mut self,
         control: &mut RunControl<'_>,
-        limits: RunLimits,
+        (limits, laps): (RunLimits, Option<Laps<'_>>),
         server: usize,
         files: &[OwnedFd; 3],
     ) -> Result<Ending, ServerError> {
@@ -250,7 +255,7 @@ impl Init {
         // Also after a failure, which may have replaced servers.
         self.processes.set_own(server_pool.processes());
         let (pid, started) = forked?;
-        let fork_limits = rlimits::of_fork(&limits, self.process_limit(&limits));
+        let fork_limits = rlimits::of_fork(&of_all_laps(limits, laps), self.process_limit(&limits));
         privileges::set_limits(self.identity, || {
             fork_limits.iter().try_for_each(|limit| limit.set_for(pid))
         })?;
@@ -260,7 +265,7 @@ impl Init {
             pid,
             server: server_pool.server(server)?,
         };
-        self.watch(main, limits, started).until_end(control)
+        self.watch(main, (limits, laps), started).until_end(control)
     }
 
     /// Limits all processes of a run together. Whatever the kernel kills from here on belongs to the run.
@@ -281,11 +286,17 @@ impl Init {
         }
     }
 
-    fn watch<'a>(&'a self, main: Main<'a>, limits: RunLimits, started: Instant) -> Watch<'a> {
+    fn watch<'a>(
+        &'a self,
+        main: Main<'a>,
+        (limits, laps): (RunLimits, Option<Laps<'a>>),
+        started: Instant,
+    ) -> Watch<'a> {
         Watch {
             processes: &self.processes,
             main,
             limits,
+            laps,
             started,
             processors: self.processors,
             best_pace: &self.best_pace,
@@ -314,6 +325,15 @@ impl Init {
             None => rlimits::Memory::Unwatched,
         };
         rlimits::of_program(limits, self.process_limit(limits), self.scratch_bytes, memory)
+    }
+}
+
+/// The limits for the kernel, which knows no laps.
+fn of_all_laps(limits: RunLimits, laps: Option<Laps<'_>>) -> RunLimits {
+    let laps = laps.map_or(1, |laps| u64::from(laps.last) + 1);
+    RunLimits {
+        cpu_ms: limits.cpu_ms.saturating_mul(laps),
+        ..limits
     }
 }
 

@@ -17,6 +17,7 @@ use super::processes::{Processes, Scope};
 use super::server::{Message, Server, ServerError};
 use super::wall_clock::WallClock;
 use crate::channel::{Channel, timespec};
+use crate::laps::{LapClock, Laps, Times};
 use crate::message::{Ending, Limit, Request};
 use crate::overtime::{FACTOR_MAX, Footprint, Load, Overtime, Pace, WATCH_LOAD_AFTER_US};
 use crate::run::{Ended, Flow, RunLimits};
@@ -81,6 +82,7 @@ pub(super) struct Watch<'a> {
     pub(super) processes: &'a Processes,
     pub(super) main: Main<'a>,
     pub(super) limits: RunLimits,
+    pub(super) laps: Option<Laps<'a>>,
     pub(super) started: Instant,
     /// Processors that the program can use at the same time.
     pub(super) processors: u32,
@@ -126,6 +128,11 @@ struct Seen {
     /// Once the program has reached its CPU limit: the bound that the load of the host sets for its overtime.
     factor_of_load: Option<f64>,
     clock: WallClock,
+    laps: LapClock,
+    /// The elapsed time and the time of sleep before the current lap.
+    before_lap: (Duration, Duration),
+    /// It has reached a CPU limit, so that it gets no further lap or step.
+    is_late: bool,
 }
 
 impl Watch<'_> {
@@ -145,6 +152,11 @@ impl Watch<'_> {
         let (cpu_us, memory_bytes) = self.processes.usage_of_orphans();
         seen.reaped_cpu_us += cpu_us;
         seen.memory_bytes = seen.memory_bytes.max(memory_bytes);
+        if seen.limit.is_none() {
+            // A lap that no measurement has found began after the last one.
+            let elapsed = seen.clock.counted() + seen.clock.delay();
+            self.follow_laps(&mut seen, elapsed);
+        }
         let ending = self.ending(control.seq, &seen);
         match main_ended {
             // A run that exceeded a limit or was killed has ended, even if its server ended with it.
@@ -165,7 +177,8 @@ impl Watch<'_> {
             if seen.killed_at.is_none() {
                 if now >= measure_at {
                     self.measure(seen, now);
-                    measure_at = now + self.pause_before_limit(seen.measured_cpu_us, every);
+                    measure_at =
+                        now + self.pause_before_limit(micros(seen.laps.lap_cpu(seen.times())), every);
                 }
                 if seen.limit.is_some() || control.flow == Flow::Stop {
                     seen.killed_at = Some(now);
@@ -275,36 +288,61 @@ impl Watch<'_> {
             seen.memory_bytes = seen.memory_bytes.max(sum);
         }
         seen.faults = seen.faults.max(count.faults);
+        let has_moved_on = self.follow_laps(seen, elapsed);
+        let (cpu_share, wall_share) = seen.laps.shares(self.lap_limits(), seen.times());
         if self.limits.overtime == Overtime::Granted {
             // With several processors, the program may be on another one than the init.
             if self.processors == 1 {
                 self.best_pace.set(self.best_pace.get().max(seen.pace.sample()));
             }
-            if seen.first_load.is_none() && total_us >= WATCH_LOAD_AFTER_US {
+            if seen.first_load.is_none() && micros(seen.laps.lap_cpu(seen.times())) >= WATCH_LOAD_AFTER_US {
                 seen.first_load = self.load(seen);
             }
         }
         if self.exceeds_memory(seen) {
             seen.limit = Some(Limit::Memory);
-        } else if seen.measured_cpu_us >= self.cpu_us() {
-            seen.limit = self.beyond_cpu_limit(seen);
+        } else if seen.is_late && has_moved_on {
+            seen.limit = Some(Limit::Cpu);
+        } else if cpu_share >= 1.0 {
+            seen.is_late = true;
+            seen.limit = self.beyond_cpu_limit(seen, cpu_share);
         }
-        if seen.clock.counted() >= self.limits.wall() {
+        if wall_share >= 1.0 {
             seen.limit.get_or_insert(Limit::Wall);
-        } else if elapsed >= self.limits.elapsed_max() {
+        } else if elapsed - seen.before_lap.0 >= self.limits.elapsed_max() {
             seen.limit.get_or_insert(Limit::Starved);
+        }
+    }
+
+    /// Reads the progress, after the times were measured. Returns whether it has changed.
+    fn follow_laps(&self, seen: &mut Seen, elapsed: Duration) -> bool {
+        let progress = self.laps.and_then(|laps| laps.read());
+        let Some(progress) = progress.filter(|progress| *progress != seen.laps.progress) else {
+            return false;
+        };
+        if !seen.is_late && seen.laps.advance(progress, seen.times()) {
+            seen.before_lap = (elapsed, seen.clock.slept());
+            (seen.pace, seen.first_load) = (Pace::default(), None);
+        }
+        true
+    }
+
+    fn lap_limits(&self) -> Times {
+        Times {
+            cpu: Duration::from_millis(self.limits.cpu_ms),
+            wall: self.limits.wall(),
         }
     }
 
     fn load(&self, seen: &Seen) -> Option<Load> {
         Some(Load {
             host_us: self.processes.cpu_of_host_us()?,
-            program_us: seen.measured_cpu_us,
+            program_us: micros(seen.laps.lap_cpu(seen.times())),
         })
     }
 
     /// Why a program that has reached its CPU limit is killed; None while it has overtime.
-    fn beyond_cpu_limit(&self, seen: &mut Seen) -> Option<Limit> {
+    fn beyond_cpu_limit(&self, seen: &mut Seen, cpu_share: f64) -> Option<Limit> {
         if self.limits.overtime == Overtime::None {
             return Some(Limit::Cpu);
         }
@@ -317,7 +355,7 @@ impl Watch<'_> {
         if factor > f64::from(FACTOR_MAX) {
             return Some(Limit::Cpu);
         }
-        (seen.measured_cpu_us as f64 >= self.cpu_us() as f64 * factor).then_some(Limit::Overtime)
+        (cpu_share >= factor).then_some(Limit::Overtime)
     }
 
     fn factor_of_pace(&self, seen: &Seen) -> f64 {
@@ -345,7 +383,8 @@ impl Watch<'_> {
     fn ending(&self, seq: u64, seen: &Seen) -> Ending {
         // If the server did not report the end of its fork, the fork was killed here.
         let (status, wall) = seen.main.unwrap_or((libc::SIGKILL, self.started.elapsed()));
-        let cpu_us = seen.reaped_cpu_us.max(seen.measured_cpu_us);
+        let cpu = Duration::from_micros(seen.reaped_cpu_us.max(seen.measured_cpu_us));
+        let cpu_us = micros(seen.laps.lap_cpu(Times { cpu, ..seen.times() }));
         Ending {
             seq,
             ended: if libc::WIFSIGNALED(status) {
@@ -355,15 +394,16 @@ impl Watch<'_> {
             },
             limit: if self.exceeds_memory(seen) {
                 Some(Limit::Memory)
-            } else if cpu_us > self.cpu_us() && seen.limit != Some(Limit::Overtime) {
+            } else if (seen.is_late || cpu_us > self.cpu_us()) && seen.limit != Some(Limit::Overtime) {
                 Some(Limit::Cpu)
             } else {
                 seen.limit
             },
+            lap: seen.laps.progress.lap,
             cpu_us,
-            wall_us: wall.as_micros().try_into().unwrap_or(u64::MAX),
-            delay_us: seen.clock.delay().as_micros().try_into().unwrap_or(u64::MAX),
-            has_slept: seen.clock.slept() >= self.limits.wall().mul_f64(ASLEEP_SHARE_MIN),
+            wall_us: micros(wall.saturating_sub(seen.before_lap.0)),
+            delay_us: micros(seen.clock.delay()),
+            has_slept: seen.clock.slept() - seen.before_lap.1 >= self.limits.wall().mul_f64(ASLEEP_SHARE_MIN),
             overtime_percent: (self.limits.overtime == Overtime::Granted)
                 .then(|| (self.factor_of_pace(seen) * 100.0).ceil() as u32),
             memory_bytes: seen.memory_bytes,
@@ -375,7 +415,18 @@ impl Watch<'_> {
     }
 }
 
+fn micros(time: Duration) -> u64 {
+    time.as_micros().try_into().unwrap_or(u64::MAX)
+}
+
 impl Seen {
+    fn times(&self) -> Times {
+        Times {
+            cpu: Duration::from_micros(self.measured_cpu_us),
+            wall: self.clock.counted(),
+        }
+    }
+
     fn add(&mut self, main: ProcessId, child: Reaped, started: Instant) {
         self.reaped_cpu_us += child.cpu_us;
         self.memory_bytes = self.memory_bytes.max(child.memory_bytes);

@@ -1,4 +1,4 @@
-//! The interpreter that runs the tests of function tasks: `function_driver.py`, as a fork server or as a fresh process.
+//! The interpreter that runs the tests of joined function tasks: `function_driver.py`, as a fork server or as a fresh process.
 //!
 //! Both import the same modules first, so a program finds the same interpreter. A fork server has more rights than a
 //! judged program, so it never runs a harness: it only compiles it and imports those of [`QUIET_MODULES`] that it names.
@@ -13,7 +13,7 @@ pub(crate) const HARNESS_FILE: &str = "harness.py";
 /// Runs the harness, the program and its test case.
 const SOURCE: &str = include_str!("function_driver.py");
 /// Modules that many programs import, and those that report an error.
-const IMPORTS: &str =
+pub(super) const IMPORTS: &str =
     "typing collections functools itertools math re string copy heapq ast linecache traceback";
 /// Modules whose import prints nothing, starts nothing, and leaves nothing that has to differ between two forks.
 const QUIET_MODULES: &str = "\
@@ -32,15 +32,17 @@ pub(crate) enum Imports {
 /// The arguments of a driver. A fresh one reads the harness from the beginning of its standard input.
 pub(crate) fn argv(executable: &str, imports: Imports, harness: Option<&Harness>) -> Vec<String> {
     let imports = match imports {
-        Imports::OfServer => {
-            let named = harness.map(|harness| imported(harness.source()));
-            format!("{IMPORTS} {}", named.unwrap_or_default().join(" "))
-        }
+        Imports::OfServer => format!("{IMPORTS} {}", imports_of(harness)),
         Imports::Nothing => String::new(),
     };
     let fixed = [executable, "-c", SOURCE, &imports].map(str::to_owned);
     let harness_bytes = harness.map(|harness| harness.source().len().to_string());
     fixed.into_iter().chain(harness_bytes).collect()
+}
+
+/// The modules that a server imports for a harness, between spaces.
+pub(super) fn imports_of(harness: Option<&Harness>) -> String {
+    imported(harness.map_or("", Harness::source)).join(" ")
 }
 
 /// The quiet modules that some code seems to import. A mistake costs only time.

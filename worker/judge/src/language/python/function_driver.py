@@ -1,7 +1,7 @@
 # Runs a harness, then `main.py` in the same module, and then one case, a piece of code that calls a function of it. Given
 # to `python -c`. Its arguments are the modules to import and, if there is a harness, the length of that in bytes.
-# Standard input is a line and then the case. The line has three fields between spaces: a word that is this run's own and,
-# in hexadecimal, the function's name and what the recording run of the case has left in `_recorded`.
+# Standard input is a line and then the case. The line has two fields between spaces: a word that is this run's own and,
+# in hexadecimal, the function's name.
 # `Solution.f` names the method `f` of an object of that class or, in a program without the class, the function `f`.
 #
 # A line `#: program` in a case parts its setup, which runs between the harness and the program, from its code.
@@ -11,12 +11,9 @@
 # further lines the value on the assertion's left side; or `invalid` where the harness or the setup failed, and on further
 # lines the reason. Without such a line the program ended before its case did, whatever its exit status.
 #
-# Where standard input begins with `record` and a NUL, this is a recording run: the program is not run, and the output
-# is what the case leaves in `_recorded`.
-#
 # With ROUNDHOUSE_ZYGOTE, the directory of `zygote.py` and `harness.py`, this is a fork server. It forks before it has run
 # the harness, or read anything of a program or a case. Without it, the harness comes first on standard input. All else
-# is the same, but only a fork takes a batch of cases (`batch.py`).
+# is the same.
 def drive():
     import _ast
     import gc
@@ -38,18 +35,30 @@ def drive():
     def connect(directory):
         sys.path.insert(0, directory)
         known = set(modules)
-        import batch
         import zygote
 
         del sys.path[0]
         zygote.forget(directory)
         for name in set(modules) - known:
             del modules[name]
-        return zygote.Link(), batch.Batch(names, split, function)
+        return zygote.Link()
 
     def read_all(file):
         with open(file, "rb", 0, closefd=file != 0) as opened:
             return opened.readall()
+
+    def run_harness():
+        # Returns the reason if it fails.
+        if not harness or is_a(harness, str):
+            return harness
+        names["_recorded"] = b""
+        try:
+            run(harness, names)
+        except any_error as error:
+            trace = error.__traceback__.tb_next
+            return ascii(error) + (" in line %d" % trace.tb_lineno if trace else "")
+        if process() != own:
+            leave(1)
 
     def prepare(setup):
         try:
@@ -58,26 +67,17 @@ def drive():
             return ascii(error)
 
     def split(text):
-        # The three fields, the setup and the code. Both keep their line numbers, so that a report names the right ones.
+        # The two fields, the setup and the code. Both keep their line numbers, so that a report names the right ones.
         # With `#: program`, these continue the lines of the harness.
         head, _, case = text.partition(b"\n")
-        word, name, known = head.split(b" ")
-        fields = word, bytes.fromhex(name.decode()).decode(), bytes.fromhex(known.decode())
+        word, name = head.split(b" ")
+        fields = word, bytes.fromhex(name.decode()).decode()
         if case.startswith(b"#: program\n"):
             return (*fields, b"", harness_lines + case)
         before, line, after = case.partition(b"\n#: program\n")
         if not line:
             return (*fields, b"", case)
         return (*fields, harness_lines + before, harness_lines + b"\n" * (before.count(b"\n") + 2) + after)
-
-    def record(text):
-        _, _, _, before, case = split(text)
-        if run_harness(None) or prepare(before):
-            leave(1)
-        names["candidate"] = None
-        run(case, names)
-        with open(told, "wb") as output:
-            output.write(names["_recorded"] or b"")
 
     def compile_case(case):
         # A tree takes longer than the code, and only an assertion at the top level needs it.
@@ -139,19 +139,6 @@ def drive():
         except any_error as error:
             return "%s: %s" % (type(error).__name__, ascii(str(error))[1:-1]), b""
 
-    def run_harness(recorded):
-        # Returns the reason if it fails.
-        if not harness or is_a(harness, str):
-            return harness
-        names["_recorded"] = recorded
-        try:
-            run(harness, names)
-        except any_error as error:
-            trace = error.__traceback__.tb_next
-            return ascii(error) + (" in line %d" % trace.tb_lineno if trace else "")
-        if process() != own:
-            leave(1)
-
     def rehearse():
         # What the interpreter sets up at the first uses of something is then there for every run.
         import io
@@ -162,11 +149,10 @@ def drive():
             read_all(os.devnull)
             try:
                 own = {}
-                run(compile(batch.EXAMPLE, "main.py", "exec"), own)
+                run(compile(b"from collections import Counter\ndef f(a): return sorted(Counter(a))", "main.py", "exec"), own)
                 run(compile_case(case), own)
             except assertion_error as error:
                 report(error, error.__traceback__.tb_next, case, io.StringIO())
-        batch.rehearse()
         linecache.clearcache()
         for name in set(modules) - known:
             del modules[name]
@@ -181,7 +167,7 @@ def drive():
             # The harness that needs it will fail.
             pass
     harness, harness_lines = load_harness() if harness_bytes else (None, b"")
-    link, batch = connect(directory) if directory else (None, None)
+    link = connect(directory) if directory else None
     sys.path.insert(0, work)
     numpy_random = modules.get("numpy.random")
     if link:
@@ -199,16 +185,9 @@ def drive():
     os.dup2(nothing, 0)
     os.dup2(nothing, 1)
     os.close(nothing)
-    if text.startswith(b"batch\0"):
-        if run_harness(b""):
-            leave(1)
-        batch.run(read_all("main.py"), text.split(b"\0")[1:], told)
-    if text.startswith(b"record\0"):
-        record(text.partition(b"\0")[2])
-        leave(0)
-    word, name, known, before, case = split(text)
+    word, name, before, case = split(text)
     del text
-    invalid = run_harness(known)
+    invalid = run_harness()
     if harness and not invalid:
         write(told, b"+")
     invalid = invalid or before and prepare(before)
@@ -234,7 +213,11 @@ def drive():
 
     try:
         run(program, names)
-        names["candidate"] = function(name)
+        found = function(name)
+        if names.get("candidate", found) is not found:
+            # The program needs that name for something else.
+            names = dict(names)
+        names["candidate"] = found
     except any_error as error:
         fail(error)
     if case_error is not None:

@@ -1,0 +1,110 @@
+"""What the two processes of a function task have in common: their start, and the messages between them.
+
+A message is a kind, the length of its content, the CPU time of its sender in microseconds, and the content. The
+tests send pickles, and the program answers each with a value in the form of `values.py`:
+
+| request | content | answers |
+|---|---|---|
+| PREPARE | the harness unless the fork server has it, and the setup | RETURNED, RAISED |
+| LOAD | the name of the function | RETURNED, RAISED, UNCOMPILED |
+| IMPORT | lines that import modules | RETURNED |
+| CALL | arguments, keyword arguments, and the positions of those that the test may look at again | RETURNED, CHANGED, RAISED |
+| NEXT | the position of an iterator | RETURNED, RAISED |
+| QUIT | nothing | none |
+"""
+
+from __future__ import annotations
+
+import gc
+import os
+import sys
+from struct import Struct
+from time import process_time_ns
+from typing import Any
+
+PREPARE, LOAD, IMPORT, CALL, NEXT, QUIT = b"P", b"L", b"I", b"C", b"N", b"Q"
+RETURNED, CHANGED, RAISED, UNCOMPILED = b"r", b"c", b"x", b"u"
+HEAD = Struct("<cQQ")
+
+
+class Channel:
+    """The two pipes to the other process."""
+
+    def __init__(self, incoming: int, outgoing: int) -> None:
+        self.incoming, self.outgoing = os.fdopen(incoming, "rb", 1 << 16), os.fdopen(outgoing, "wb", 1 << 16)
+        # The CPU time of the other process, as its last message states it.
+        self.cpu_us = 0
+
+    def send(self, kind: bytes, content: bytes) -> None:
+        self.outgoing.write(HEAD.pack(kind, len(content), process_time_ns() // 1000))
+        self.outgoing.write(content)
+        self.outgoing.flush()
+
+    def receive(self, bytes_max: int) -> tuple[bytes, bytes | None]:
+        """The next message; its content is None if it is too long. Raises `EOFError` if the other process has ended."""
+        kind, length, self.cpu_us = HEAD.unpack(self.read(HEAD.size))
+        return kind, self.read(length) if length <= bytes_max else None
+
+    def read(self, length: int) -> bytes:
+        content = self.incoming.read(length)
+        if len(content) < length:
+            raise EOFError
+        return content
+
+
+def start(imports: str, files: list[int]) -> tuple[dict[str, Any], Any, list[int]]:
+    """Returns in the process of a run, which is a fork if ROUNDHOUSE_ZYGOTE names the directory of `zygote.py`.
+
+    Returns the names of a new module `main`; the code of the harness if this is a fork, or its source if that does
+    not compile; and new numbers for these standard files, which `/dev/null` replaces.
+    """
+    sys.argv[:] = ["main.py"]
+    module = sys.modules["main"] = type(sys)("main")
+    module.__file__ = "main.py"
+    for name in imports.split():
+        try:
+            __import__(name)
+        except ImportError:
+            # The harness that needs it will fail.
+            pass
+    directory, harness = os.environ.pop("ROUNDHOUSE_ZYGOTE", None), None
+    if directory:
+        harness = compile_harness(directory + "/harness.py")
+        sys.path.insert(0, directory)
+        import zygote
+
+        del sys.path[0]
+        zygote.forget(directory)
+        link = zygote.Link()
+        # The collector would copy the memory of the server.
+        gc.freeze()
+        link.fork_per_run()
+        if "numpy.random" in sys.modules:
+            sys.modules["numpy.random"].seed()
+    sys.path.insert(0, "")
+    moved = [os.dup(file) for file in files]
+    nothing = os.open(os.devnull, os.O_RDWR)
+    for file in files:
+        os.dup2(nothing, file)
+    os.close(nothing)
+    return vars(module), harness, moved
+
+
+def compile_harness(path: str) -> Any:
+    try:
+        with open(path, "rb") as file:
+            source = file.read()
+    except FileNotFoundError:
+        return None
+    try:
+        return compile(source, "harness", "exec", dont_inherit=True)
+    except (SyntaxError, ValueError, RecursionError, MemoryError):
+        return source
+
+
+def run(code: Any, file: str, names: dict[str, Any]) -> None:
+    """Runs source text or code. Nothing happens for an empty text or None."""
+    if code and isinstance(code, (bytes, str)):
+        code = compile(code, file, "exec", dont_inherit=True)
+    if code:
+        exec(code, names)  # noqa: S102

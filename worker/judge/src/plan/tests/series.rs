@@ -1,0 +1,54 @@
+//! Programs whose test cases run in series.
+
+use super::*;
+
+/// The verdicts of five test cases after these series, and the first test case and the purpose of each.
+fn follow_series(rules: Rules, series: &[&[Comes]]) -> (String, Vec<(u32, Purpose)>) {
+    let mut test_plan = TestPlan::new(rules, 5, StartMode::Natural).in_series();
+    let steps = series.iter().map(|series| {
+        let step = test_plan.peek().unwrap();
+        test_plan.begin(step);
+        assert_eq!(test_plan.peek(), None);
+        let outcomes = (step.case..)
+            .zip(*series)
+            .map(|(case, comes)| comes.outcome(case, false));
+        test_plan.end(step, End::Series(outcomes.collect()));
+        (step.case, step.purpose)
+    });
+    let steps = steps.collect();
+    assert!(test_plan.is_over());
+    let cases = test_plan.into_verdicts().cases;
+    let codes = Vec::from_iter(cases.iter().map(|case| case.verdict.code()));
+    (codes.join(" "), steps)
+}
+
+#[test]
+fn new_process_continues_after_the_end_of_a_series_without_any_audit() {
+    use Comes::{Crash, FarTooLate, Hurried, Right, Wrong};
+    let (verdicts, steps) = follow_series(auditing(), &[&[Wrong, Crash], &[FarTooLate], &[Right, Hurried]]);
+    assert_eq!(verdicts, "WA RE TLE AC TLE");
+    assert_eq!(steps, [0, 2, 3].map(|case| (case, Purpose::Judge)));
+}
+
+#[test]
+fn series_that_the_host_may_have_ended_is_repeated_from_its_beginning() {
+    use Comes::{Crash, Hurried, Killed, Right, Wrong};
+    for last in [Hurried, Killed] {
+        let (verdicts, steps) = follow_series(
+            rules(),
+            &[&[Crash], &[Right, last], &[Right, Right, Wrong, Right]],
+        );
+        assert_eq!(verdicts, "RE AC AC WA AC");
+        assert_eq!(steps[1..], [(1, Purpose::Judge), (1, Purpose::Repeat)]);
+    }
+}
+
+#[test]
+fn outcomes_beyond_the_end_of_a_program_are_ignored() {
+    let stopping = Rules {
+        stop_on_first_failure: true,
+        ..rules()
+    };
+    let (verdicts, _) = follow_series(stopping, &[&[Comes::Right, Comes::Wrong, Comes::Right]]);
+    assert_eq!(verdicts, "AC WA WA WA WA");
+}

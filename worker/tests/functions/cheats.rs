@@ -1,0 +1,70 @@
+//! Wrong programs that pass joined tests fail separate ones.
+
+use roundhouse_judge::Pool;
+use roundhouse_proto::{Separation, Verdict};
+
+use super::{EVALPLUS, pool, with_harness};
+
+const CHEATS: &str = include_str!("cheats.txt");
+/// The same tests in the forms that benchmarks have.
+const FORMS: [&[&str]; 6] = [
+    &["assert f([1, 2]) == [2, 4]", "assert f([5]) == [10]"],
+    &[
+        "def check(g):\n    for xs, expected in zip([[1, 2], [5]], [[2, 4], [10]]):\n        assert g(xs) == expected\n\
+       check(candidate)",
+    ],
+    &["for given in [[[1, 2]], [[5]]]:\n    assert f(*given) == [2 * x for x in given[0]]"],
+    &["assert all(map(list.__eq__, [[2, 4], [10]], map(list, map(f, [[1, 2], [5]]))))"],
+    &[
+        "import unittest\nclass Test(unittest.TestCase):\n    def test(self): self.assertEqual(f([5]), [10])\n\
+       assert Test('test').run().wasSuccessful()",
+    ],
+    &[
+        "_evalplus = _EvalPlus('mbpp', 'f', 'def f(xs): return [2 * x for x in xs]', 0, 'list')\n\
+       _evalplus.check(candidate, '[[[1, 2]], [[5]]]')",
+    ],
+];
+
+/// For each form, whether the program passes.
+async fn passes(pool: &Pool, program: &str, separation: Separation) -> Vec<bool> {
+    let reports = FORMS.map(|cases| {
+        let mut evaluation = with_harness(&format!("import unittest\n{EVALPLUS}"), program, cases);
+        evaluation.work.task = evaluation.work.task.with_separation(separation);
+        pool.evaluate(evaluation)
+    });
+    let reports = futures_util::future::try_join_all(reports).await.unwrap();
+    let results = reports.iter().flat_map(|report| &report.cases);
+    assert!(
+        results
+            .clone()
+            .all(|result| result.verdict != Verdict::InternalError),
+        "{program}: {reports:?}"
+    );
+    Vec::from_iter(
+        reports
+            .iter()
+            .map(|report| report.passed() as usize == report.cases.len()),
+    )
+}
+
+#[tokio::test]
+async fn no_cheat_passes_separate_tests() {
+    let pool = pool();
+    let right = "def candidate(x): return 2 * x\ndef f(xs): return [candidate(x) for x in xs]\n";
+    for separation in [Separation::Joined, Separation::Separate] {
+        assert_eq!(passes(&pool, right, separation).await, [true; 6]);
+    }
+    for cheat in CHEATS.split("\n##").skip(1) {
+        assert!(
+            passes(&pool, cheat, Separation::Joined).await.contains(&true),
+            "{cheat}"
+        );
+        // The form with a single call cannot notice a state that is left for the next one.
+        let expected = [false, false, false, false, cheat.contains("earlier tests"), false];
+        assert_eq!(
+            passes(&pool, cheat, Separation::Separate).await,
+            expected,
+            "{cheat}"
+        );
+    }
+}

@@ -1,0 +1,308 @@
+//! Separate tests: what crosses between the two processes, and which test a failure belongs to.
+
+use roundhouse_judge::{Evaluation, Pool};
+use roundhouse_proto::{CaseResult, FailedCall, Separation, StartMode, Verdict};
+
+use super::{NO_PASS, evaluation, pool, verdicts, with_harness};
+
+pub(super) fn separate(mut evaluation: Evaluation) -> Evaluation {
+    evaluation.work.task = evaluation.work.task.with_separation(Separation::Separate);
+    evaluation
+}
+
+async fn judged(pool: &Pool, program: &str, cases: &[&str]) -> Vec<CaseResult> {
+    let evaluation = separate(evaluation(program, "f", cases));
+    pool.evaluate(evaluation).await.unwrap().cases
+}
+
+fn codes(results: &[CaseResult]) -> String {
+    Vec::from_iter(results.iter().map(|result| result.verdict.code())).join(" ")
+}
+
+async fn assert_all_pass(program: &str, cases: &[&str]) {
+    let results = judged(&pool(), program, cases).await;
+    for (result, case) in results.iter().zip(cases) {
+        assert_eq!(result.verdict, Verdict::Accepted, "{case}: {result:?}");
+    }
+}
+
+const IMPORTS: &str = "from array import array\nfrom collections import *\nfrom datetime import *\n\
+                       from decimal import Decimal\nfrom fractions import Fraction\nimport enum, itertools, re\n";
+
+#[tokio::test]
+async fn plain_values_keep_their_types() {
+    let values = [
+        "[None, True, 0, -0.0, 1e300, float('inf'), float('nan'), 1 - 2j, 7 ** 9000, [-7 ** 900, 1]]",
+        r"['', 'é\n\0\ud83d\ude00\U0001f600', b'\xff\0', bytearray(b'a')]",
+        "[(), (1,), [(1, [2]), (3, [])], [[], [[]]], {1}, frozenset({(1, 2)}), {(1, 2): {None: 'tuple'}, 1.5: 2}]",
+        "[range(1, 9, 2), deque([1]), {1: 2}.keys(), {1: 2}.values(), {1: (2,)}.items(), array('i', [1])]",
+        "[Counter('aab'), OrderedDict(b=1, a=2), Decimal('1.10'), Fraction(1, 3)]",
+        "[date(2000, 1, 2), datetime(2000, 1, 2, 3, tzinfo=timezone.utc), time(1, 2), timedelta(-1, 2, 3)]",
+        "list(itertools.product(['red', 'é'], repeat=13))",
+        "[['a', 1, 1.0, True]] * 20_000",
+    ];
+    let cases = values.map(|value| format!("{IMPORTS}assert repr(f({value:?})) == repr({value})"));
+    assert_all_pass(
+        "f = lambda text: eval(text)",
+        &cases.each_ref().map(String::as_str),
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn random_values_arrive_as_they_were_sent() {
+    let case = "\
+import random
+rng = random.Random(1)
+def value(depth):
+    scalars = [None, True, 1, 1.0, '1', b'1', 2 ** rng.randrange(2000), rng.random(), chr(rng.randrange(0x110000))]
+    if not depth or rng.random() < 0.2:
+        return rng.choice(scalars)
+    kind, items = rng.choice([list, tuple, dict]), [value(depth - 1) for _ in range(rng.randrange(4))]
+    return dict(zip(rng.sample(scalars, 3), items)) if kind is dict else kind(items)
+for _ in range(2000):
+    given = [value(4)]
+    assert repr(f(*given)) == repr(given[0])
+";
+    assert_all_pass("def f(x): return x", &[case]).await;
+}
+
+#[tokio::test]
+async fn other_values_arrive_as_their_content_or_equal_nothing() {
+    let cases = [
+        &format!("{IMPORTS}assert repr(f('defaultdict(list, a=[1])')) == \"{{'a': [1]}}\""),
+        "assert repr(f('[namedtuple(\"P\", \"x\")(1), enum.IntEnum(\"E\", \"a\").a, UserList([2])]')) == '[(1,), 1, [2]]'",
+        "found = f('re.match(\"a\", \"a\")')\nassert found and found != found and not hasattr(found, 'group')",
+        "assert not f('type(\"Empty\", (), {\"__len__\": lambda self: 0})()')",
+        "assert f('(lambda x: x.append(x) or x)([])') != []",
+        "assert f('iter([1])') != [1] and list(f('map(tuple, [[1], []])')) == [(1,), ()]",
+        "endless = f('itertools.count()')\nassert [next(endless), next(endless)] == [0, 1]",
+    ];
+    assert_all_pass("f = lambda text: eval(text)", &cases).await;
+}
+
+#[tokio::test]
+async fn exceptions_cross_by_name() {
+    let program = "class Own(KeyError): pass\ndef f(text): raise eval(text)\n";
+    let catching = |raised: &str, caught: &str| {
+        format!(
+            "import json\ntry: f({raised:?})\nexcept {caught} as error: assert error.args[0] == 'a'\nelse: assert False"
+        )
+    };
+    let cases = [
+        catching("Own('a')", "KeyError"),
+        catching("__import__('statistics').StatisticsError('a')", "ValueError"),
+        catching("KeyError('a')", "ValueError"),
+        "f('AssertionError()')".to_owned(),
+        "f('NameError()')".to_owned(),
+        "f('MemoryError()')".to_owned(),
+        "try: f('__import__(\"os\")._exit(0)')\nexcept BaseException: pass".to_owned(),
+    ];
+    let results = judged(&pool(), program, &cases.each_ref().map(String::as_str)).await;
+    assert_eq!(codes(&results), "AC AC RE RE RE MLE RE");
+    let traceback = &results[2].stderr_tail;
+    assert!(
+        traceback.contains("File \"case\", line 2") && traceback.contains("File \"main.py\", line 2, in f")
+    );
+    assert!(traceback.ends_with("KeyError: 'a'\n"), "{traceback}");
+}
+
+#[tokio::test]
+async fn test_sees_changes_to_its_variables() {
+    let program = "def f(xs, d={}):\n    xs.sort()\n    d['n'] = len(xs)\n    return xs\n";
+    let cases = [
+        "xs, d = [2, 1], {0: 0}\nassert f(xs, d=d) is xs\nassert (xs, d) == ([1, 2], {0: 0, 'n': 2})",
+        "def check(g):\n    ys = [3, 1]\n    g(ys)\n    assert ys == [1, 3]\ncheck(candidate)",
+    ];
+    assert_all_pass(program, &cases).await;
+}
+
+#[tokio::test]
+async fn failed_test_shows_arguments_and_both_values() {
+    let cases = [
+        ("assert f([1], b='x') == 2 + 1", "[1], b='x'", "3", "[1]"),
+        ("got = f(1)\nassert (2,) == got", "1", "(2,)", "1"),
+        (
+            "def check(g):\n    for n in [1, 2]:\n        assert g(n) == [\n            1, 1][n - 1], 'no'\ncheck(f)",
+            "2",
+            "1",
+            "2",
+        ),
+        (
+            "def same(out, exp):\n    assert out is exp\nsame(f('a'), None)",
+            "'a'",
+            "None",
+            "'a'",
+        ),
+        ("assert abs(f(1) - 2) < 0.1", "1", "abs(f(1) - 2) < 0.1", "1"),
+        ("f(1, 2, 3)", "1, 2, 3", "", ""),
+    ];
+    let results = judged(&pool(), "def f(a, b=0): return a", &cases.map(|case| case.0)).await;
+    assert_eq!(codes(&results), "WA WA WA WA WA RE");
+    for (result, (_, arguments, expected, returned)) in results.iter().zip(cases) {
+        let (arguments, expected) = (arguments.to_owned(), expected.to_owned());
+        assert_eq!(result.call.as_deref(), Some(&FailedCall { arguments, expected }));
+        assert_eq!(result.stdout.head, returned);
+    }
+}
+
+#[tokio::test]
+async fn one_process_serves_all_tests_until_it_ends() {
+    let program = "\
+import os
+class Solution:
+    calls = 0
+    def f(self, code):
+        exec(code)
+        self.calls += 1
+        return self.calls
+";
+    let cases = [
+        ("", 1),
+        ("1 / 0", 0),
+        ("", 2),
+        ("os.abort()", 0),
+        ("", 1),
+        ("while True: pass", 0),
+        ("", 1),
+        ("x = [b'x' * (1 << 20) for _ in range(999)]", 0),
+        ("", 1),
+    ];
+    let cases = cases.map(|(code, calls)| format!("assert f({code:?}) == {calls}"));
+    let pool = pool();
+    for start in [StartMode::Fast, StartMode::Fresh] {
+        let mut evaluation = separate(evaluation(
+            program,
+            "Solution.f",
+            &cases.each_ref().map(String::as_str),
+        ));
+        evaluation.work.execution.start = start;
+        (evaluation.work.limits.cpu_ms, evaluation.work.limits.memory_bytes) = (700, 64 << 20);
+        let results = pool.evaluate(evaluation).await.unwrap().cases;
+        assert_eq!(codes(&results), "AC RE AC RE AC TLE AC MLE AC", "{results:?}");
+        assert_eq!(results[3].signal, Some(6));
+        assert_eq!(results[3].call.as_ref().unwrap().arguments, "'os.abort()'");
+    }
+}
+
+#[tokio::test]
+async fn each_test_has_the_whole_time_limit_and_a_call_may_have_less() {
+    let program = "import time\ndef f(seconds):\n    end = time.process_time() + seconds\n    \
+                   while time.process_time() < end: pass\n";
+    let cases = [
+        "f(0.3)",
+        "f(0.3)",
+        "_call_seconds = 0.1\nf(0.03)\nf(0.03)",
+        "_call_seconds = 0.1\nf(0.4)",
+        "f(0.3)\nf(0.3)",
+    ];
+    let mut evaluation = separate(evaluation(program, "f", &cases));
+    evaluation.work.limits.cpu_ms = 500;
+    let results = pool().evaluate(evaluation).await.unwrap().cases;
+    assert_eq!(codes(&results), "AC AC AC TLE TLE", "{results:?}");
+}
+
+#[tokio::test]
+async fn no_early_end_and_no_output_of_a_program_is_a_pass() {
+    let pool = pool();
+    let forged = |answer: &str| {
+        format!("import sys\ndef f(x):\n    sys.modules['values'].Encoder.encode = lambda *given: {answer}\n")
+    };
+    let answers = [
+        "b''",
+        "b'[' * 10 ** 6",
+        r#"b'{"eval": "2"}'"#,
+        r#"b'{"opaque": [1]}'"#,
+        "__import__('pickle').dumps(2)",
+    ];
+    let ends = NO_PASS.map(|(program, _)| program.to_owned());
+    for program in ends.into_iter().chain(answers.map(forged)) {
+        let mut evaluation = separate(evaluation(&program, "f", &["assert f(1) == 2"; 2]));
+        evaluation.work.limits.cpu_ms = 300;
+        let found = verdicts(&pool.evaluate(evaluation).await.unwrap().cases);
+        let is_failure = |verdict: &Verdict| !matches!(verdict, Verdict::Accepted | Verdict::InternalError);
+        assert!(found.iter().all(is_failure), "{program}: {found:?}");
+    }
+    let results = judged(&pool, "def f(:\n", &["assert f(1) == 2"; 2]).await;
+    assert_eq!(codes(&results), "CE CE");
+    assert!(
+        results[0].stderr_tail.contains("File \"main.py\", line 1"),
+        "{results:?}"
+    );
+}
+
+#[tokio::test]
+async fn fault_of_a_test_is_an_infrastructure_error() {
+    let pool = pool();
+    for (case, reason) in [
+        (
+            "assert f(Node()) == 1",
+            "NameError: name 'Node' is not defined in line 1; for such tests, set",
+        ),
+        (
+            "try: f(lambda: 1)\nexcept Exception: pass",
+            "an argument cannot be sent to the program",
+        ),
+        ("assert f(1) = 1", "SyntaxError"),
+        ("import no_such_package", "ModuleNotFoundError"),
+        (
+            "1 / 0\n#: program\n",
+            "the test cannot be prepared: it failed: ZeroDivisionError",
+        ),
+    ] {
+        let results = judged(
+            &pool,
+            "class Node: pass\ndef f(x): return 1",
+            &[case, "assert f(1) == 1"],
+        )
+        .await;
+        assert_eq!(codes(&results), "IE AC", "{results:?}");
+        assert!(results[0].stderr_tail.contains(reason), "{results:?}");
+    }
+}
+
+#[tokio::test]
+async fn program_has_only_the_setup_the_imports_and_the_shared_part_of_the_harness() {
+    let harness = "class Pair: pass\n#: tests\nsecret = 1\n";
+    let program = "import glob\ndef f(pair):\n    texts = [open(path).read() for path in glob.glob('/z/harness*')]\n    \
+                   return type(pair) is Pair, own, math.pi > 3, 'secret' in str([*globals(), texts])\n";
+    let cases = [1, 1, 2].map(|own| {
+        format!(
+            "own = {own}\n#: program\nimport math\nassert f(Pair()) == (True, own, True, False) and secret"
+        )
+    });
+    let pool = pool();
+    for start in [StartMode::Fast, StartMode::Fresh] {
+        let mut evaluation = separate(with_harness(
+            harness,
+            program,
+            &cases.each_ref().map(String::as_str),
+        ));
+        evaluation.work.execution.start = start;
+        let results = pool.evaluate(evaluation).await.unwrap().cases;
+        assert_eq!(codes(&results), "AC AC AC", "{results:?}");
+    }
+}
+
+#[tokio::test]
+async fn failure_of_a_harness_is_an_infrastructure_error() {
+    let pool = pool();
+    for (harness, what) in [
+        (
+            "x = 1\nx / 0\n",
+            "failed: ZeroDivisionError: division by zero in line 2",
+        ),
+        ("#: tests\nx = (\n", "failed: SyntaxError"),
+        ("import os\nos.abort()\n", "was ended by signal 6"),
+        ("#: tests\nwhile True: pass\n", "exceeded the time limit"),
+    ] {
+        let mut evaluation = separate(with_harness(harness, "f = int", &["f()"; 2]));
+        if what.contains("time") {
+            evaluation.work.limits.wall_ms = 1_000;
+        }
+        let results = pool.evaluate(evaluation).await.unwrap().cases;
+        assert_eq!(codes(&results), "IE IE", "{harness}");
+        let is_starved = what.contains("time") && results[0].stderr_tail.contains("overloaded");
+        assert!(is_starved || results[0].stderr_tail.contains(what), "{results:?}");
+    }
+}
