@@ -277,7 +277,7 @@ pub fn stuck_hint(stuck: &Stuck, resume: &str) -> String {
         Stuck::NoSessions { .. } | Stuck::NoInterpreter { .. } => {
             format!("press Ctrl-C, then choose an installed interpreter: `{resume} --python PATH`")
         }
-        Stuck::NoHarnesses => format!("press Ctrl-C, then resume with `{resume}`"),
+        Stuck::NoFeature { .. } => format!("press Ctrl-C, then resume with `{resume}`"),
         Stuck::NoCheckers => format!("press Ctrl-C, install `g++`, then resume with `{resume}`"),
         Stuck::OtherInterpreters { bound, .. } => {
             format!("press Ctrl-C, then choose a {bound} interpreter: `{resume} --python PATH`")

@@ -145,11 +145,11 @@ impl Coordinator {
                 Some(Stuck::OtherInterpreters { bound, offered })
             }
             needs if self.fleet.serves(Role::Eval, needs) => None,
-            // The workers of every release that runs harnesses also run interactors.
-            _ if run.judge_needs.has_harness && run.judge_needs.language.is_none() => {
-                Some(Stuck::NoHarnesses)
-            }
-            _ => Some(Stuck::NoCheckers),
+            // Every worker that has one of these features also runs interactors.
+            _ => match (run.judge_needs.functions, run.judge_needs.language) {
+                (Some(feature), None) => Some(Stuck::NoFeature { feature }),
+                (None, _) | (_, Some(_)) => Some(Stuck::NoCheckers),
+            },
         }
     }
 
@@ -222,7 +222,7 @@ fn is_about_sessions(reason: &Stuck) -> bool {
             | Stuck::NoTime { role: Role::Eval, .. }
             | Stuck::NoInterpreter { .. }
             | Stuck::NoCheckers
-            | Stuck::NoHarnesses
+            | Stuck::NoFeature { .. }
             | Stuck::OtherInterpreters { .. }
     )
 }

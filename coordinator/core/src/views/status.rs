@@ -42,8 +42,8 @@ pub enum Stuck {
     NoInterpreter { language: Language },
     /// No evaluation worker that judges the run's programs can also run its checkers or interactors.
     NoCheckers,
-    /// Every evaluation worker that judges the run's programs is too old for the harness of its tests.
-    NoHarnesses,
+    /// Every evaluation worker that judges the run's programs is too old for its function tasks.
+    NoFeature { feature: FunctionFeature },
     /// The run is bound to one interpreter version, and the connected workers have only others.
     OtherInterpreters {
         /// Such as `CPython 3.11`.
@@ -51,6 +51,16 @@ pub enum Stuck {
         /// Versions of the workers, sorted.
         offered: Vec<String>,
     },
+}
+
+/// A feature of function tasks that workers of older releases lack. The variants are in the order of their releases, so
+/// a worker that has one also has those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum FunctionFeature {
+    /// A harness runs before the program.
+    Harness,
+    /// The tests run in another process than the program.
+    Separation,
 }
 
 impl Stuck {
@@ -111,9 +121,13 @@ impl fmt::Display for Stuck {
             Self::NoCheckers => f.write_str(
                 "no evaluation worker can run both the programs and their checkers or interactors",
             ),
-            Self::NoHarnesses => f.write_str(
-                "no evaluation worker can run the harness of the tests: those that could judge the programs are of an \
-                 older release",
+            Self::NoFeature { feature } => write!(
+                f,
+                "no evaluation worker can {}: those that could judge the programs are of an older release",
+                match feature {
+                    FunctionFeature::Harness => "run the harness of the tests",
+                    FunctionFeature::Separation => "separate a program from its tests",
+                }
             ),
             Self::OtherInterpreters { bound, offered } => write!(
                 f,

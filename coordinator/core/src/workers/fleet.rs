@@ -17,7 +17,7 @@ pub(crate) use self::endpoints::Refusal;
 use self::test_sets::TestSets;
 use crate::event::LinkId;
 use crate::leases::table::PoisonSuspicion;
-use crate::views::status::WorkerView;
+use crate::views::status::{FunctionFeature, WorkerView};
 use crate::workers::interpreter;
 use crate::workers::needs::Needs;
 
@@ -80,8 +80,16 @@ impl Worker {
                     && judge.language.is_none_or(|language| self.judges(language))
                     && (self.hello.runs_interactors || !judge.is_interactive)
                     && (self.hello.runs_checked_interactors || !judge.has_checked_interactor)
-                    && (self.hello.runs_harnesses || !judge.has_harness)
+                    && judge.functions.is_none_or(|feature| self.has(feature))
             }
+        }
+    }
+
+    /// Whether it announced this feature.
+    fn has(&self, feature: FunctionFeature) -> bool {
+        match feature {
+            FunctionFeature::Harness => self.hello.runs_harnesses,
+            FunctionFeature::Separation => self.hello.separates_tests,
         }
     }
 

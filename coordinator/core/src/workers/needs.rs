@@ -4,7 +4,8 @@ use std::borrow::Cow;
 
 use roundhouse_proto::{Comparator, Language};
 
-use crate::run::RunSpec;
+use crate::run::{ProblemSpec, RunSpec};
+use crate::views::status::FunctionFeature;
 
 /// The requirements of one job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +44,7 @@ impl<'a> Needs<'a> {
     }
 }
 
-/// What the checkers, interactors and harnesses of a run require. All its evaluations share this, since they share a
+/// What the checkers, interactors and function tasks of a run require. All its evaluations share this, since they share a
 /// queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct JudgeNeeds {
@@ -53,8 +54,8 @@ pub(crate) struct JudgeNeeds {
     pub(crate) is_interactive: bool,
     /// Whether a checker follows one of the interactors.
     pub(crate) has_checked_interactor: bool,
-    /// Whether a problem has a harness.
-    pub(crate) has_harness: bool,
+    /// The newest feature that one of its function tasks uses.
+    pub(crate) functions: Option<FunctionFeature>,
 }
 
 impl JudgeNeeds {
@@ -63,7 +64,7 @@ impl JudgeNeeds {
         language: None,
         is_interactive: false,
         has_checked_interactor: false,
-        has_harness: false,
+        functions: None,
     };
 
     pub(crate) fn of(spec: &RunSpec) -> Self {
@@ -71,10 +72,14 @@ impl JudgeNeeds {
             language: spec.comparators().find_map(Comparator::language),
             is_interactive: spec.comparators().any(Comparator::is_interactive),
             has_checked_interactor: spec.comparators().any(Comparator::is_checked_interactor),
-            has_harness: spec
-                .problems
-                .iter()
-                .any(|problem| problem.task.harness().is_some()),
+            functions: spec.problems.iter().filter_map(newest_feature).max(),
         }
+    }
+}
+
+fn newest_feature(problem: &ProblemSpec) -> Option<FunctionFeature> {
+    match problem.task.is_separate() {
+        true => Some(FunctionFeature::Separation),
+        false => problem.task.harness().map(|_| FunctionFeature::Harness),
     }
 }

@@ -149,7 +149,7 @@ fn hint(stuck: &Stuck, url: &Url) -> String {
                 .to_owned()
         }
         Stuck::NoKey { endpoint, .. } => format!("{} and a working key", with_a_key(endpoint)),
-        Stuck::NoHarnesses => {
+        Stuck::NoFeature { .. } => {
             format!("start a worker of this release with `worker join --role eval --slots 8 {flags}`")
         }
         Stuck::NoCheckers => format!(
