@@ -115,6 +115,13 @@ pub struct FailedCall {
     pub expected: String,
 }
 
+impl FailedCall {
+    /// The expected value, if it is known.
+    pub fn known_expected(&self) -> Option<&str> {
+        Some(self.expected.as_str()).filter(|value| !value.is_empty())
+    }
+}
+
 /// What a checker or an interactor said about an output that it did not accept.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Assessment {

@@ -46,7 +46,8 @@ const EXIT_INCOMPLETE: u8 = 3;
 pub struct JudgeArgs {
     /// File with one program per line, as JSON: id, language, source, input, expected; optional: limits, comparator
     /// (also `checker:FILE` or `interactor:FILE`, in Python or C++), entry_point (a function that input, then Python code,
-    /// calls), harness (Python code that runs before that function's program). `-` reads standard input
+    /// calls), harness (Python code that runs before that function's program), separate (true runs input in another
+    /// process than the program). `-` reads standard input
     #[arg(long, value_name = "FILE")]
     cases: Option<PathBuf>,
     /// Serve SandboxFusion's HTTP API at this address; port 0 picks a free port, which is printed. An address other than
@@ -135,6 +136,10 @@ struct Judged<'a> {
     checker_message: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     score: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    arguments: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expected: Option<&'a str>,
     isolation: Isolation,
 }
 
@@ -316,6 +321,8 @@ fn judged<'a>(id: &'a serde_json::Value, result: &'a CaseResult, isolation: Isol
         stderr_tail: &result.stderr_tail,
         checker_message: result.assessment.as_ref().map(|said| said.message.as_str()),
         score: result.assessment.as_ref().and_then(|said| said.points()),
+        arguments: result.call.as_ref().map(|call| call.arguments.as_str()),
+        expected: result.call.as_ref().and_then(|call| call.known_expected()),
         isolation,
     }
 }
@@ -332,7 +339,7 @@ fn write(judged: &Judged<'_>) -> io::Result<()> {
 mod tests {
     #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
-    use roundhouse_proto::Clip;
+    use roundhouse_proto::{Clip, FailedCall};
 
     use super::*;
 
@@ -394,7 +401,7 @@ mod tests {
 
     #[test]
     fn result_is_one_line_of_json_with_every_key() {
-        let result = CaseResult {
+        let mut result = CaseResult {
             case: 0,
             verdict: Verdict::RuntimeError,
             not_run: false,
@@ -420,5 +427,19 @@ mod tests {
                 "é".repeat(2000)
             )
         );
+        for (expected, keys) in [
+            ("3", r#""arguments":"1, 2","expected":"3","#),
+            ("", r#""arguments":"1, 2","#),
+        ] {
+            result.call = Some(Box::new(FailedCall {
+                arguments: "1, 2".to_owned(),
+                expected: expected.to_owned(),
+            }));
+            let with_call = serde_json::to_string(&judged(&id, &result, Isolation::FullNocg)).unwrap();
+            assert_eq!(
+                with_call,
+                text.replace("\"isolation", &format!("{keys}\"isolation"))
+            );
+        }
     }
 }

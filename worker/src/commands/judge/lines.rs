@@ -51,8 +51,8 @@ pub(super) enum LineError {
     Unknown { field: String, expected: &'static str },
 }
 
-const FIELDS: &str =
-    "`id`, `language`, `source`, `input`, `expected`, `limits`, `comparator`, `entry_point` or `harness`";
+const FIELDS: &str = "`id`, `language`, `source`, `input`, `expected`, `limits`, `comparator`, `entry_point`, \
+                      `harness` or `separate`";
 const LIMIT_FIELDS: &str = "`cpu_ms`, `wall_ms`, `memory_bytes`, `output_bytes` or `processes`";
 const ID: &str = "a string or a number";
 const COUNT: &str = "a whole number above 0";
@@ -105,7 +105,19 @@ fn task(fields: &mut Map<String, Value>) -> Result<TaskType<Harness>, LineError>
             "a function's name, since the line has a `harness`",
         ));
     }
-    Ok(TaskType::of(entry_point, harness.as_deref().map(Harness::new)))
+    let separate = match fields.remove("separate") {
+        None | Some(Value::Null) => false,
+        Some(Value::Bool(separate)) => separate,
+        Some(other) => return Err(wrong("separate", &other, "true or false")),
+    };
+    if entry_point.is_none() && separate {
+        return Err(missing(
+            "entry_point",
+            "a function's name, since the line has `separate`",
+        ));
+    }
+    let task = TaskType::of(entry_point, harness.as_deref().map(Harness::new));
+    Ok(task.with_separation(separate.into()))
 }
 
 fn limits(value: Option<Value>) -> Result<Limits, LineError> {
@@ -231,6 +243,9 @@ mod tests {
         assert_eq!(checked, Ok(Rule::Checker(file)));
         let function = parse(&with("entry_point", json!("f"))).map(|line| line.task);
         assert_eq!(function, Ok(TaskType::function("f")));
+        let mut separate = with("entry_point", json!("f"));
+        separate["separate"] = json!(true);
+        assert_eq!(parse(&separate).map(|line| line.task.is_separate()), Ok(true));
         let limits = Limits {
             cpu_ms: 1000,
             wall_ms: 6000,
@@ -300,11 +315,19 @@ mod tests {
             (
                 with("comparater", json!("exact")),
                 "unknown field `comparater`; expected `id`, `language`, `source`, `input`, `expected`, \
-                 `limits`, `comparator`, `entry_point` or `harness`",
+                 `limits`, `comparator`, `entry_point`, `harness` or `separate`",
             ),
             (
                 with("harness", json!("import math")),
                 "field `entry_point` is missing: expected a function's name, since the line has a `harness`",
+            ),
+            (
+                with("separate", json!(true)),
+                "field `entry_point` is missing: expected a function's name, since the line has `separate`",
+            ),
+            (
+                with("separate", json!("yes")),
+                "field `separate` is a string: expected true or false",
             ),
             (
                 with("entry_point", json!(1)),
