@@ -236,6 +236,9 @@ impl<W: Write> Console<W> {
         if let Some(line) = texts.harness_idioms(figures.harness_idioms.as_ref(), figures.total) {
             self.line(&line);
         }
+        if figures.problems_joined > 0 {
+            self.fill(texts.problems_joined, &[&figures.problems_joined]);
+        }
         self.fill(texts.total_time, &[&seconds(times.total_cs)]);
         for (template, part) in [
             (texts.generation_share, times.generation_cs),

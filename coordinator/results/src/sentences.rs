@@ -99,6 +99,8 @@ pub struct Texts {
     named_score: &'static str,
     base_and_plus: &'static str,
     harness_idioms: &'static str,
+    /// Of REPORT.txt, too.
+    pub problems_joined: &'static str,
     /// In lower case, so that a search for Pass@1 finds one line.
     pass_at: &'static str,
     pub total_time: &'static str,
@@ -293,6 +295,7 @@ pub const ZH: Texts = Texts {
     named_score: "  - 分数 {}: {}% ({}/{})",
     base_and_plus: "  - 基础测试: {}% ({}/{}), 加上扩展测试: {}% ({}/{})",
     harness_idioms: "  - 已通过、但写法可能被基准的官方评测判错的程序: {} ({}); 不计这些程序: {}% ({}/{})",
+    problems_joined: "  - 测试与程序在同一进程中运行的题目: {} (这样的程序可以伪造判定结果)",
     total_time: "⏱️  总耗时: {} 秒",
     generation_share: "   - 代码生成: {} 秒 ({}%)",
     evaluation_share: "   - 代码评估: {} 秒 ({}%)",
@@ -403,6 +406,7 @@ pub const EN: Texts = Texts {
     named_score: "  - Score {}: {}% ({}/{})",
     base_and_plus: "  - Base tests: {}% ({}/{}), with the added tests: {}% ({}/{})",
     harness_idioms: "  - Passing programs that the benchmark's own harness may fail: {} ({}); without them: {}% ({}/{})",
+    problems_joined: "  - Problems whose tests ran in the program's process: {} (such a program can forge its verdict)",
     total_time: "⏱️  Total time: {} s",
     generation_share: "   - Generation: {} s ({}%)",
     evaluation_share: "   - Evaluation: {} s ({}%)",

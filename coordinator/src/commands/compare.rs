@@ -58,6 +58,8 @@ struct Outcome {
     source_id: Option<String>,
     passed: bool,
     outcome: Option<run_data::Outcome>,
+    entry_point: Option<String>,
+    joined: Option<bool>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -167,6 +169,8 @@ pub(super) fn pair(a: (&str, &RunData), b: (&str, &RunData)) -> anyhow::Result<O
         source_id: Some(row.source_id.clone()).filter(|id| !id.is_empty()),
         passed: row.result == run_data::Outcome::Passed,
         outcome: Some(row.result),
+        entry_point: None,
+        joined: Some(row.is_joined),
     };
     let compared = |(name, run): (&str, &RunData)| {
         anyhow::Ok(Compared {

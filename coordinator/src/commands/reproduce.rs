@@ -78,6 +78,12 @@ fn words(args: &ReproduceArgs, recipe: &Recipe) -> anyhow::Result<Vec<String>> {
             env!("CARGO_PKG_VERSION")
         );
     }
+    if recipe.has_joined {
+        note!(
+            "tests of the run ran in the program's process; where the benchmark now separates them, verdicts may \
+             differ"
+        );
+    }
     let mut words = Vec::new();
     let mut flag = |name: &str, value: String| words.extend([name.to_owned(), value]);
     let command = match &recipe.source {

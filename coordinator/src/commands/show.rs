@@ -40,7 +40,7 @@ pub struct ShowArgs {
 }
 
 /// What the files contain about a problem.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 struct Shown {
     problem: String,
     statement: String,
@@ -190,7 +190,14 @@ impl Shown {
                 shown(&difference.output)
             ));
         }
-        lines.extend(test.returned.iter().map(|value| format!("returned {value}")));
+        for (name, value) in [
+            ("arguments", &test.arguments),
+            ("expected", &test.expected),
+            ("returned", &test.returned),
+        ] {
+            let value = value.iter().filter(|value| !value.is_empty());
+            lines.extend(value.map(|value| format!("{name} {value}")));
+        }
         for (title, text) in [
             ("input", self.input.as_deref()),
             ("checker", Some(test.checker_message.as_str())),
@@ -224,4 +231,30 @@ fn first_lines(text: &str) -> Vec<String> {
 fn one_line_kept(line: &str) -> String {
     let indent = line.len() - line.trim_start_matches([' ', '\t']).len();
     format!("{}{}", &line[..indent], one_line(line, LINE_CHARS_MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
+
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn failed_call_is_shown_without_control_characters() {
+        let test = json!({"test": 1, "tier": "public", "verdict": "WA", "cpu_s": 0, "wall_s": 0, "memory_bytes": 0,
+            "arguments": "1,\n2", "expected": "3", "returned": "4\u{1b}[2J"});
+        let evaluation =
+            json!({"verdict": "WA", "passed": 0, "total": 1, "first_failed": 1, "tests": [test]});
+        let shown = Shown {
+            evaluation: Some(serde_json::from_value(evaluation).unwrap()),
+            ..Shown::default()
+        };
+        let text = shown.text();
+        assert!(
+            text.ends_with("\narguments 1, 2\nexpected 3\nreturned 4 [2J\n\n"),
+            "{text}"
+        );
+    }
 }

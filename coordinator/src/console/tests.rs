@@ -44,6 +44,19 @@ fn printed_in(lang: Lang, print: impl FnOnce(&mut Console<&mut Vec<u8>>)) -> Str
     String::from_utf8(out).unwrap()
 }
 
+#[test]
+fn joined_problems_get_a_line_only_if_there_are_any() {
+    let results = |problems_joined| {
+        let figures = Figures {
+            problems_joined,
+            ..Figures::of(&Fixture::sample().run)
+        };
+        printed_in(Lang::En, |console| console.results(&figures))
+    };
+    assert!(results(2).contains(": 2 (such a program can forge its verdict)\n"));
+    assert!(!results(0).contains("forge"));
+}
+
 /// The sample run from its first line to its last.
 fn print_sample(console: &mut Console<&mut Vec<u8>>) {
     console.header("CodeContests", Some(Method::default()));

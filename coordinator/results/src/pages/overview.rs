@@ -17,7 +17,7 @@ const SUMMARY_BYTES_MIN: usize = 2 << 20;
 /// Bytes at the beginning of summary.json that identify it, with its length: they have the score and the times.
 const HEAD_BYTES: u64 = 4 << 10;
 /// Version of the second line; to be raised when [`RunData`] changes.
-const VERSION: u32 = 1;
+const VERSION: u32 = 2;
 
 /// The file for the bytes of summary.json and ledger.jsonl; None for a small run.
 pub fn of(summary: &[u8], ledger: &[u8]) -> Option<Bytes> {

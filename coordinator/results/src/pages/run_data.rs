@@ -16,7 +16,7 @@ use serde_json::Value;
 pub use self::changes::Change;
 use self::changes::{Programs, RoundResult};
 use crate::report::SCHEMA_VERSION;
-use crate::report::summary::SummaryError;
+use crate::report::summary::{SummaryError, is_joined};
 
 /// A run.
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -64,6 +64,8 @@ pub struct Row {
     pub difficulty: String,
     /// Its tags in the data set.
     pub tags: Vec<String>,
+    /// Whether its tests ran in the program's process.
+    pub is_joined: bool,
     /// What happened between its rounds.
     pub changes: Vec<Change>,
 }
@@ -231,6 +233,8 @@ struct Entry {
     #[serde(default)]
     rounds: u32,
     error: Option<Failure>,
+    entry_point: Option<String>,
+    joined: Option<bool>,
     #[serde(default)]
     difficulty: String,
     #[serde(default)]
@@ -269,6 +273,7 @@ impl Entry {
             id: self.instance_id,
             difficulty: self.difficulty,
             tags: self.tags,
+            is_joined: is_joined(self.joined, self.entry_point.as_deref()),
             changes: changes::of(&self.session_history, &self.round_results, result),
             source_id: self.source_id.unwrap_or_default(),
             result,

@@ -65,6 +65,8 @@ fn hostile_files() -> ProblemFiles {
         exit_code: Some(1),
         signal: None,
         stderr: format!("  File \"/w/main.py\", line 1, in f\n{HOSTILE}"),
+        arguments: Some(format!("arguments {HOSTILE}")),
+        expected: Some(format!("value {HOSTILE}")),
         returned: Some(HOSTILE.to_owned()),
         checker_message: HOSTILE.to_owned(),
         score: None,
@@ -132,6 +134,40 @@ fn assert_harmless(page: &str) {
     for attribute in page.split("=\"").skip(1) {
         let value = attribute.split('"').next().unwrap();
         assert!(!value.contains(['<', '>']), "{value}");
+    }
+}
+
+#[test]
+fn failed_call_is_on_the_problem_page_and_in_the_report() {
+    let run = hostile_run();
+    for page in [
+        super::problem::page(&frame(Lang::En), ("r", &run), HOSTILE, &hostile_files()).unwrap(),
+        report::html(Lang::En, &run, &[(HOSTILE.to_owned(), hostile_files())]).unwrap(),
+    ] {
+        assert!(
+            page.contains("<h3>Arguments</h3><pre class=\"text\">arguments "),
+            "{page}"
+        );
+        assert!(
+            page.contains("<h3>Expected value</h3><pre class=\"text\">value "),
+            "{page}"
+        );
+    }
+}
+
+#[test]
+fn problem_page_says_whether_the_tests_ran_joined() {
+    for (mut result, is_joined) in [
+        (json!({}), false),
+        (json!({"entry_point": "f", "joined": false}), false),
+        (json!({"entry_point": "f", "joined": true}), true),
+        // An older release wrote this one.
+        (json!({"entry_point": "f"}), true),
+    ] {
+        (result["instance_id"], result["passed"]) = (json!("p"), json!(true));
+        let run = RunData::parse(&summary(&[result]), b"").unwrap();
+        let page = super::problem::page(&frame(Lang::En), ("r", &run), "p", &ProblemFiles::default());
+        assert_eq!(page.unwrap().contains("could forge its verdict"), is_joined);
     }
 }
 

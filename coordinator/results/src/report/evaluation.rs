@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use roundhouse_core::run::{ProblemSpec, RunSpec, limits_of};
 use roundhouse_proto::checker;
 use roundhouse_proto::{
-    Case, CaseResult, Clip, Comparator, EvaluationReport, Language, Limits, TestSet, Verdict,
+    Case, CaseResult, Clip, Comparator, EvaluationReport, FailedCall, Language, Limits, TestSet, Verdict,
 };
 use serde::{Deserialize, Serialize};
 
@@ -18,7 +18,7 @@ pub const EVALUATION_FILE: &str = "evaluation.json";
 /// Name of the file with the first failed test; only where a test failed.
 pub const FAILED_TEST_FILE: &str = "failed_test.jsonl";
 
-/// Characters of a line that are shown where two outputs differ.
+/// Characters of a line that are shown where two outputs differ, and of a value in a call of a function.
 const LINE_CHARS_MAX: usize = 200;
 /// Numbers closer than this count as equal in the search for the first difference.
 const SAME_WITHIN: f64 = 1e-5;
@@ -64,6 +64,12 @@ pub struct Test {
     /// The end of standard error.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub stderr: String,
+    /// The arguments of the last call in a failed test of a separate task.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub arguments: Option<String>,
+    /// The value that such a test expected, if it is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expected: Option<String>,
     /// The value that a function returned, if it is wrong.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub returned: Option<String>,
@@ -182,6 +188,7 @@ impl Test {
         let has_output = !is_function && !run.comparator_of(problem).is_interactive();
         let is_wrong = result.verdict == Verdict::WrongAnswer && !result.not_run;
         let output = &result.stdout;
+        let call = result.call.as_deref();
         Self {
             test: result.case + 1,
             tier: case.map_or("", |case| case.tier.as_str()).to_owned(),
@@ -199,6 +206,8 @@ impl Test {
                 .map(|said| said.message.clone())
                 .unwrap_or_default(),
             score: result.assessment.as_ref().and_then(|said| said.points()),
+            arguments: call.map(|call| cut(&call.arguments)),
+            expected: call.and_then(FailedCall::known_expected).map(cut),
             returned: (is_wrong && is_function && !output.head.is_empty())
                 .then(|| cut(&format!("{}{}", output.head, output.tail))),
             difference: case
@@ -281,6 +290,9 @@ struct Again<'a> {
     entry_point: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     harness: Option<String>,
+    /// Older workers refuse a line with this key, and can still run a joined test.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    separate: bool,
 }
 
 impl<'a> Again<'a> {
@@ -308,13 +320,57 @@ impl<'a> Again<'a> {
             comparator: run.comparator_of(problem).to_string(),
             entry_point: problem.task.entry_point(),
             harness: None,
+            separate: problem.task.is_separate(),
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
+
+    use roundhouse_proto::{Separation, TaskType};
+    use roundhouse_tests::run_fixture::Fixture;
+    use serde_json::{Value, json};
+
     use super::*;
+    use crate::report::judged::Judged;
+
+    #[test]
+    fn failed_test_of_a_separate_task_shows_its_call_and_runs_again_separately() {
+        let fixture = Fixture::sample();
+        let (run, blobs) = (&fixture.run, fixture.reader());
+        let mut problem = run.spec.problems[0].clone();
+        problem.task = TaskType::function("f").with_separation(Separation::Separate);
+        let Judged { report, tests } = Judged::read(&problem, &run.problems[0], &blobs).unwrap();
+        let mut report = report.unwrap();
+        let calls = [
+            (Verdict::WrongAnswer, "1, 2", "3"),
+            (Verdict::RuntimeError, &*"x".repeat(300), ""),
+        ];
+        for (result, (verdict, arguments, expected)) in report.cases.iter_mut().zip(calls) {
+            result.verdict = verdict;
+            result.stdout = Clip {
+                head: "4".to_owned(),
+                ..Clip::default()
+            };
+            result.call = Some(Box::new(FailedCall {
+                arguments: arguments.to_owned(),
+                expected: expected.to_owned(),
+            }));
+        }
+        let files = evaluation_files(&run.spec, &problem, b"", (&report, &tests), &blobs).unwrap();
+        let [evaluation, again]: [Value; 2] = [0, 1].map(|i| serde_json::from_slice(&files[i].1).unwrap());
+        let shown = |test: usize| {
+            json!(["arguments", "expected", "returned"].map(|key| &evaluation["tests"][test][key]))
+        };
+        assert_eq!(shown(0), json!(["1, 2", "3", "4"]));
+        assert_eq!(
+            shown(1),
+            json!([format!("{}…", "x".repeat(LINE_CHARS_MAX)), null, null])
+        );
+        assert_eq!(again["separate"], true);
+    }
 
     fn differs(expected: &str, head: &str, left_out: u64) -> Option<(usize, Option<String>, Option<String>)> {
         let output = Clip {

@@ -1,9 +1,11 @@
 //! The figures of a run for the console, summary.json and REPORT.txt, computed once.
 
+use std::collections::BTreeSet;
+
 use roundhouse_core::record::LostCalls;
-use roundhouse_core::run::ModelAt;
+use roundhouse_core::run::{ModelAt, RunSpec};
 use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary, RunSummary, RunTimes};
-use roundhouse_proto::{Audit, SessionEvent, Usage};
+use roundhouse_proto::{Audit, Separation, SessionEvent, Usage};
 use serde::Serialize;
 
 use super::harness::HarnessIdioms;
@@ -22,6 +24,8 @@ pub struct Figures {
     pub passed: usize,
     /// Problems.
     pub problems: usize,
+    /// Those of them whose tests run in the program's process.
+    pub problems_joined: usize,
     /// pass@k, for k from 1.
     pub pass_at: Vec<PassAt>,
     /// Problems without a verdict because of an infrastructure error.
@@ -73,6 +77,7 @@ impl Figures {
             total: run.problems.len(),
             passed: run.passed(),
             problems: run.spec.problems_n(),
+            problems_joined: problems_joined(&run.spec),
             pass_at: pass_at(run),
             errors: count(|outcome| matches!(outcome, ProblemOutcome::Error(_))),
             open: count(|outcome| matches!(outcome, ProblemOutcome::Open)),
@@ -135,6 +140,16 @@ impl Figures {
             .total()
             .map(|total| ratio(total as f64, self.problems as f64))
     }
+}
+
+/// Counts the joined problems, however many samples each has.
+fn problems_joined(run: &RunSpec) -> usize {
+    let joined = run
+        .problems
+        .iter()
+        .filter(|problem| problem.task.separation() == Some(Separation::Joined));
+    let rows: BTreeSet<u32> = joined.map(|problem| run.data_set.row_of(problem)).collect();
+    rows.len()
 }
 
 /// The lowest and highest Pass@1 that an unfinished run can still reach.

@@ -96,6 +96,7 @@ impl Page {
         if let Some(line) = texts.harness_idioms(summary.harness_idioms.as_ref(), summary.total) {
             self.line(&line);
         }
+        self.fill_positive(texts.problems_joined, summary.problems_joined as u64);
         // Computed in whole hundredths, so that the parts add up in old files, too.
         let total = centiseconds(summary.time_cost.total);
         let generation = centiseconds(summary.time_cost.generation).min(total);

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::provenance::Provenance;
-use super::summary::{SummaryError, SummaryFile};
+use super::summary::{SummaryError, SummaryFile, is_joined};
 
 /// What gave a run its score.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -25,6 +25,8 @@ pub struct Recipe {
     pub flags: Vec<String>,
     /// Whether problems had checkers or interactors that do not come with the data set.
     pub needs_checkers: bool,
+    /// Whether the tests of a function ran in the program's process. No flag asks for that: the benchmark decides.
+    pub has_joined: bool,
 }
 
 /// Where the judged programs came from.
@@ -50,6 +52,8 @@ struct Sample {
     #[serde(default)]
     sample: u32,
     stop_reason: Option<String>,
+    entry_point: Option<String>,
+    joined: Option<bool>,
 }
 
 impl Recipe {
@@ -79,6 +83,9 @@ impl Recipe {
         flags.extend(judging_flags(&run, is_given));
         Ok(Self {
             needs_checkers: !run.checkers.is_empty() && !has_checkers_of_data_set(&run),
+            has_joined: results
+                .iter()
+                .any(|result| is_joined(result.joined, result.entry_point.as_deref())),
             version: run.version,
             data_set: run.data_set,
             prompts: run.prompts,

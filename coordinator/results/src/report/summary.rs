@@ -137,6 +137,9 @@ pub(crate) struct Summary {
     pub(crate) open: usize,
     /// None in files with one sample of each problem.
     pub(crate) problems: Option<usize>,
+    /// Those of them whose tests run in the program's process.
+    #[serde(default)]
+    pub(crate) problems_joined: usize,
     #[serde(default)]
     pub(crate) pass_at_k: Vec<PassAt>,
     pub(crate) started: Option<String>,
@@ -315,6 +318,9 @@ pub(crate) struct ProblemResult {
     pub(crate) source_id: String,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) entry_point: Option<String>,
+    /// Only for function tasks; see [`is_joined`].
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) joined: Option<bool>,
     #[serde(default)]
     pub(crate) name: String,
     #[serde(default)]
@@ -353,6 +359,12 @@ pub(crate) struct ProblemResult {
     /// Only where the data set has any.
     #[serde(skip_deserializing, skip_serializing_if = "is_default")]
     pub(crate) tags: Vec<String>,
+}
+
+/// Whether the tests of a result with these keys ran in the program's process. Older releases wrote no `joined`, and ran
+/// every function task that way.
+pub fn is_joined(joined: Option<bool>, entry_point: Option<&str>) -> bool {
+    joined.unwrap_or(entry_point.is_some())
 }
 
 /// The limits of each test of a problem, and where they come from: the `problem`, the `run` because the problem has
@@ -409,6 +421,7 @@ impl Summary {
             total: self.total,
             passed: self.passed,
             problems: self.problems.unwrap_or(self.total),
+            problems_joined: self.problems_joined,
             pass_at: self.pass_at_k,
             errors: self.errors,
             open: self.open,

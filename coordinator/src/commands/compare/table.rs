@@ -9,6 +9,7 @@ use serde::Serialize;
 use super::{Compared, Outcome};
 use roundhouse_results::pages::run_data;
 use roundhouse_results::report::paired::{Paired, Solved};
+use roundhouse_results::report::summary::is_joined;
 use roundhouse_results::run_dir::name::SAMPLE_PREFIX;
 use roundhouse_results::sentences::Texts;
 use roundhouse_text::csv::row;
@@ -64,6 +65,10 @@ impl Pair {
                 .iter()
                 .filter(|(path, _)| differs(path))
                 .map(|(_, name)| *name)
+                .chain(
+                    ids.differ_in_separation(run_a, run_b)
+                        .then_some("separation of tests"),
+                )
                 .collect(),
             paired: Paired::of(&ids.solved(run_a), &ids.solved(run_b)),
             tokens: runs.map(|run| run.summary.token_usage["total"].as_u64()),
@@ -187,6 +192,21 @@ impl Ids {
         }
     }
 
+    /// Whether a problem ran joined in only one of the runs. Files of other programs have no provenance, and do not say.
+    fn differ_in_separation(&self, a: &Compared, b: &Compared) -> bool {
+        let joined = |result: &Outcome| is_joined(result.joined, result.entry_point.as_deref());
+        let of_a: BTreeMap<&str, bool> = a
+            .results
+            .iter()
+            .map(|result| (self.id(result), joined(result)))
+            .collect();
+        let differs = |result| {
+            of_a.get(self.id(result))
+                .is_some_and(|in_a| *in_a != joined(result))
+        };
+        [a, b].iter().all(|run| run.summary.provenance.is_object()) && b.results.iter().any(differs)
+    }
+
     fn solved(&self, run: &Compared) -> BTreeMap<String, Solved> {
         let mut solved = BTreeMap::<String, Solved>::new();
         for result in &run.results {
@@ -273,6 +293,20 @@ mod tests {
             markdown.contains("\n|  | B passed | B failed |\n|---|---|---|\n| A passed | 0 | 5 |\n"),
             "{markdown}"
         );
+    }
+
+    #[test]
+    fn joined_run_differs_from_a_separate_one() {
+        let run = |joined| {
+            let mut run = compared("direct", &[("p", Some(true))]);
+            (run.results[0].entry_point, run.results[0].joined) = (Some("f".to_owned()), joined);
+            run
+        };
+        let differing = |a, b| Pair::of(("a", &run(a)), ("b", &run(b))).differing;
+        // An older release wrote no `joined`.
+        assert_eq!(differing(None, Some(false)), ["separation of tests"]);
+        assert_eq!(differing(Some(false), Some(true)), ["separation of tests"]);
+        assert_eq!(differing(None, Some(true)), [""; 0]);
     }
 
     #[test]

@@ -40,7 +40,7 @@ fn row(problem: v1::ProblemDetails) -> Row {
         seconds: calls.duration_ms.saturating_add(problem.evaluation_ms) as f64 / 1_000.0,
         difficulty: problem.difficulty,
         tags: problem.tags,
-        changes: Vec::new(),
+        ..Row::default()
     }
 }
 

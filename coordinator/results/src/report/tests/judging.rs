@@ -3,7 +3,7 @@
 use roundhouse_core::run::{
     LimitsRule, MemoryRule, Quarantine, QuarantineReason, QuarantinedProblem, TimeRule,
 };
-use roundhouse_proto::{Audit, Comparator, Digest, Execution, StartMode};
+use roundhouse_proto::{Audit, Comparator, Digest, Execution, Separation, StartMode, TaskType};
 
 use super::*;
 use crate::report::summary::RunFigures;
@@ -24,6 +24,31 @@ fn quarantined(positions: &[u32]) -> Fixture {
 
 fn summary(fixture: &Fixture) -> Value {
     serde_json::from_slice(&summary_json(fixture)).unwrap()
+}
+
+#[test]
+fn joined_problems_are_marked_and_counted() {
+    let mut fixture = Fixture::mixed();
+    assert!(!readable(&summary_json(&fixture)).contains("伪造"));
+    let problems = &mut Arc::make_mut(&mut fixture.run.spec).problems;
+    problems[0].task = TaskType::function("f");
+    problems[1].task = TaskType::function("f").with_separation(Separation::Separate);
+    let value = summary(&fixture);
+    assert_eq!(value["summary"]["problems_joined"], 1);
+    let joined = [0, 1, 2].map(|i| value["results"][i].get("joined").cloned());
+    assert_eq!(joined, [Some(json!(true)), Some(json!(false)), None]);
+    for (lang, line) in [
+        (Lang::Zh, ": 1 (这样的程序可以伪造判定结果)\n"),
+        (Lang::En, ": 1 (such a program can forge its verdict)\n"),
+    ] {
+        Arc::make_mut(&mut fixture.run.spec).lang = lang;
+        let bytes = summary_json(&fixture);
+        assert!(readable(&bytes).contains(line), "{}", readable(&bytes));
+        assert_eq!(
+            RunFigures::from_summary(&bytes).unwrap().figures.problems_joined,
+            1
+        );
+    }
 }
 
 #[test]
