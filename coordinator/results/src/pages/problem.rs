@@ -18,7 +18,7 @@ const CHARS_MAX: usize = 100_000;
 /// Most tests in the table, and answers in the transcript.
 const ROWS_MAX: usize = 1_000;
 /// What stands before the number of a line of the program in a traceback.
-const FRAME_START: &str = "/main.py\", line ";
+const FRAME_START: &str = "main.py\", line ";
 
 /// The files in the directory of a problem; what is missing is empty.
 #[derive(Debug, Default)]
@@ -181,8 +181,10 @@ fn shared(a: &str, b: &str) -> usize {
 /// `main.cpp:12`, the innermost frame first.
 fn failing_line(stderr: &str) -> Option<usize> {
     let number = |text: &str| text.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok();
-    if let Some((_, after)) = stderr.rsplit_once(FRAME_START) {
-        return number(after);
+    // The file of a function's program has no directory.
+    let mut frames = stderr.rmatch_indices(FRAME_START).map(|(at, _)| at);
+    if let Some(at) = frames.find(|at| stderr[..*at].ends_with(['/', '"'])) {
+        return number(&stderr[at + FRAME_START.len()..]);
     }
     let stderr = stderr.to_ascii_lowercase();
     let lines = stderr
@@ -215,6 +217,8 @@ mod tests {
         let traceback = "Traceback (most recent call last):\n  File \"/w/main.py\", line 7, in <module>\n    f()\n  \
                          File \"/w/main.py\", line 5, in f\n    int('x')\n  File \"/usr/lib/python3/json.py\", line 9, in g\n";
         assert_eq!(failing_line(traceback), Some(5));
+        let of_function = "  File \"main.py\", line 2, in f\n  File \"/lib/domain.py\", line 9, in g\n";
+        assert_eq!(failing_line(of_function), Some(2));
         assert_eq!(
             failing_line("\tat Main.f(Main.java:4)\n\tat Main.main(Main.java:9)"),
             Some(4)
