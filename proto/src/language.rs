@@ -13,7 +13,7 @@ use arrayvec::ArrayString;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub use definition::{Definition, LANGUAGE_FILE_VARIABLE, LanguageFileError, load_user_file};
-pub use lexer::Lexer;
+pub use lexer::{Lexer, is_word, words};
 
 /// Characters of the name of a user's language.
 const NAME_CHARS_MAX: usize = 15;

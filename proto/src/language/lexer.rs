@@ -10,6 +10,8 @@ const BEFORE_PATTERN: [char; 9] = ['(', '[', ',', '=', ':', '!', '&', '|', '?'];
 #[derive(Clone, Copy, Debug)]
 pub struct Lexer {
     language: &'static Definition,
+    /// A bit for each ASCII character that can change the state.
+    signs: u128,
     /// The string or comment that continues on the next line.
     span: Option<Span>,
     brackets: usize,
@@ -37,8 +39,15 @@ enum SpanKind {
 impl Lexer {
     /// The state before the first line.
     pub fn new(language: &'static Definition) -> Self {
+        let pairs = language.block_comments.iter().chain(&language.raw_quotes);
+        let marks = pairs.map(|(start, _)| start).chain([&language.comment]);
+        let marks = marks.chain(&language.long_quotes).chain(&language.quotes);
+        let firsts = marks.filter_map(|mark| mark.bytes().next()).filter(u8::is_ascii);
         Self {
             language,
+            signs: firsts
+                .chain(*b"'()[]{}\\")
+                .fold(0, |bits, first| bits | 1 << first),
             span: None,
             brackets: 0,
             is_continued: false,
@@ -86,8 +95,11 @@ impl Lexer {
                     _ => {}
                 }
                 self.is_continued = rest == "\\";
-                shown.push(sign);
-                rest = &rest[sign.len_utf8()..];
+                let is_plain = |byte: &u8| byte.is_ascii() && self.signs >> byte & 1 == 0;
+                let plain = rest[sign.len_utf8()..].bytes().take_while(is_plain).count();
+                let (text, after) = rest.split_at(sign.len_utf8() + plain);
+                shown.push_str(text);
+                rest = after;
                 continue;
             };
             let length = span.length(&rest[opening..]);
@@ -96,10 +108,31 @@ impl Lexer {
             }
             let (text, after) = rest.split_at(length.map_or(rest.len(), |length| opening + length));
             let is_comment = matches!(span.kind, SpanKind::LineComment | SpanKind::BlockComment);
-            shown.extend(text.chars().map(|_| if is_comment { ' ' } else { '"' }));
+            shown.push_str(&if is_comment { " " } else { "\"" }.repeat(text.chars().count()));
             rest = after;
         }
         shown
+    }
+
+    /// The statements of code whose statements end with their lines, as Python's do. Each comes as it is written, and on
+    /// one line as [`Self::read`] returns it. Empty lines and comments between them are left out.
+    pub fn statements(mut self, code: &str) -> Vec<(&str, String)> {
+        let mut statements: Vec<(&str, String)> = Vec::new();
+        let mut end = 0;
+        for line in code.split_inclusive('\n') {
+            let last = statements.last_mut().filter(|_| self.is_open());
+            let shown = self.read(line.trim_end_matches(['\r', '\n']));
+            match last {
+                Some((written, joined)) => {
+                    *written = &code[end - written.len()..end + line.len()];
+                    joined.extend([" ", &shown]);
+                }
+                None => statements.push((line, shown)),
+            }
+            end += line.len();
+        }
+        statements.retain(|(_, shown)| !shown.trim().is_empty());
+        statements
     }
 
     /// The string or comment that begins with `text`, and the length of its opening mark. `before` is the line so far.
@@ -131,16 +164,28 @@ impl Span {
             return None;
         }
         let has_escapes = matches!(self.kind, SpanKind::LineString | SpanKind::LongString);
+        let first = self.end.chars().next();
         let mut signs = text.char_indices();
         while let Some((at, sign)) = signs.next() {
             if has_escapes && sign == '\\' {
                 signs.next();
-            } else if text[at..].starts_with(self.end) {
+            } else if first.is_none_or(|first| first == sign) && text[at..].starts_with(self.end) {
                 return Some(at + self.end.len());
             }
         }
         None
     }
+}
+
+/// The names, keywords and numbers in a text.
+pub fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|letter| !is_word(letter))
+        .filter(|word| !word.is_empty())
+}
+
+/// Whether a name can contain this character.
+pub fn is_word(letter: char) -> bool {
+    letter.is_alphanumeric() || letter == '_'
 }
 
 /// Whether the apostrophe that begins `text` opens a character such as `'{'` or `'\n'`. Others mark a lifetime or separate
@@ -170,6 +215,19 @@ mod tests {
         assert!(lexer.is_open() && !lexer.is_in_text());
         lexer.read("'never closed");
         assert!(!lexer.is_open());
+    }
+
+    #[test]
+    fn statement_has_all_of_its_lines() {
+        let statements = Lexer::python().statements("# a\n\nf('é',  # (\r\n\n2)\r\n  x = 1");
+        let expected = [
+            ("f('é',  # (\r\n\n2)\r\n", "f(\"\"\",       2)"),
+            ("  x = 1", "  x = 1"),
+        ];
+        assert_eq!(
+            statements,
+            expected.map(|(written, shown)| (written, shown.to_owned()))
+        );
     }
 
     #[test]

@@ -10,6 +10,7 @@ use std::sync::{Arc, LazyLock};
 use minijinja::syntax::SyntaxConfig;
 use minijinja::value::{Enumerator, ObjectRepr, ValueKind};
 use minijinja::{AutoEscape, Environment, Error, ErrorKind, UndefinedBehavior, Value as Jinja};
+use roundhouse_proto::language::words;
 use roundhouse_text::line::one_line;
 use roundhouse_text::quote::quoted;
 
@@ -179,11 +180,6 @@ impl Template {
             _ => RowError::Refused { reason },
         })
     }
-}
-
-fn words(text: &str) -> impl Iterator<Item = &str> {
-    let words = text.split(|letter: char| !letter.is_alphanumeric() && letter != '_');
-    words.filter(|word| !word.is_empty())
 }
 
 /// The value as a variable of a template.

@@ -1,6 +1,6 @@
 //! Looks at the Python code of a test: which function it is about, and whether it checks anything.
 
-use roundhouse_proto::language::Lexer;
+use roundhouse_proto::language::{Lexer, is_word, words};
 use roundhouse_proto::task::code_of;
 
 /// The function that the first of these assertions is about; `code` is the reference solution.
@@ -17,8 +17,8 @@ pub(crate) fn tested_function(tests: &[String], code: &str) -> Option<String> {
 pub(crate) fn checks_nothing(test: &str, function: &str) -> bool {
     let (mut defined, mut run) = (Vec::new(), Vec::new());
     let mut is_in_definition = false;
-    let statements = statements(code_of(test));
-    for statement in &statements {
+    let statements = Lexer::python().statements(code_of(test));
+    for (_, statement) in &statements {
         if !statement.starts_with([' ', '\t']) {
             let starts = ["def ", "async def ", "class ", "if __name__"];
             is_in_definition = starts.iter().any(|start| statement.starts_with(start));
@@ -39,32 +39,9 @@ pub(crate) fn checks_nothing(test: &str, function: &str) -> bool {
     !run.iter().any(checks)
 }
 
-/// The statements of Python code, each on one line and without comments and the contents of strings.
-fn statements(code: &str) -> Vec<String> {
-    let mut lexer = Lexer::python();
-    let mut statements: Vec<String> = Vec::new();
-    for line in code.lines() {
-        match statements.last_mut().filter(|_| lexer.is_open()) {
-            Some(last) => last.push_str(&lexer.read(line)),
-            None => statements.push(lexer.read(line)),
-        }
-    }
-    statements.retain(|statement| !statement.trim().is_empty());
-    statements
-}
-
-fn words(text: &str) -> impl Iterator<Item = &str> {
-    text.split(|letter| !is_word(letter))
-        .filter(|word| !word.is_empty())
-}
-
 /// Whether the text is a Python identifier.
 pub(crate) fn is_name(text: &str) -> bool {
     !text.starts_with(|first: char| first.is_ascii_digit()) && !text.is_empty() && text.chars().all(is_word)
-}
-
-fn is_word(letter: char) -> bool {
-    letter.is_alphanumeric() || letter == '_'
 }
 
 /// The function that a test is about: the last one that `code` defines at its top level and that the test calls; where
