@@ -5,16 +5,18 @@
 
 mod cases;
 mod functions;
+mod names;
 mod pickled;
 mod programs;
 pub(crate) mod python;
+mod separation;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use jiff::civil::Date;
 use roundhouse_core::run::category::Category;
-use roundhouse_proto::{Language, Problem, Program, TaskType, TestSet};
+use roundhouse_proto::{Language, Problem, Program, Separation, TaskType, TestSet};
 
 pub(crate) use self::functions::{checks_nothing, is_name, tested_function};
 use crate::benchmark::template::TextSource;
@@ -101,7 +103,7 @@ impl Layout {
             Some(class) => format!("{class}.{name}"),
             None => name,
         });
-        let problem = Problem {
+        let mut problem = Problem {
             position,
             source_id,
             statement,
@@ -112,8 +114,31 @@ impl Layout {
             task: TaskType::of(entry_point, tests.harness),
             tests: TestSet { cases: tests.cases },
         };
+        match mapping.separation {
+            _ if problem.task.is_stdio() => {}
+            Some(Separation::Joined) => {}
+            // These tests only compare the result of a call with a value.
+            _ if mapping.has_only_pairs() && !mapping.is_custom => {
+                problem.task = problem.task.with_separation(Separation::Separate);
+            }
+            stated => {
+                let needs = separation::needs(&problem, mapping);
+                if stated.is_some() || needs.obstacle.is_none() {
+                    cases::separate(&mut problem, &needs.additions, inflated)?;
+                }
+            }
+        }
         let checker = Some(checker).filter(|text| !text.trim().is_empty());
         Ok(Unpacked { problem, checker })
+    }
+
+    /// Why the tests of one of its problems run in the program's process; none if they do not.
+    pub fn why_joined(&self, problem: &Problem) -> Option<String> {
+        match (problem.task.separation()?, self.mapping.separation) {
+            (Separation::Separate, _) => None,
+            (Separation::Joined, Some(_)) => Some("the benchmark has `separate = false`".to_owned()),
+            (Separation::Joined, None) => separation::needs(problem, &self.mapping).obstacle,
+        }
     }
 
     /// The top-level fields with the id, the date and the category of a problem.

@@ -10,13 +10,14 @@ mod fuzz;
 mod livecodebench;
 mod parquet_file;
 mod real_data;
+mod separation;
 mod tables;
 
 use std::error::Error as _;
 use std::io::Write as _;
 
 use bytes::Bytes;
-use roundhouse_proto::{Case, Language, Problem, Program, TaskType, TestSet, Tier};
+use roundhouse_proto::{Case, Language, Problem, Program, Separation, TaskType, TestSet, Tier};
 
 use super::*;
 

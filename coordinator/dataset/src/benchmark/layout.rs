@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use roundhouse_core::run::benchmark::{BenchmarkRules, SCORES_MAX, is_label};
 use roundhouse_proto::wire::REASON_MAX_BYTES;
-use roundhouse_proto::{Comparator, Digest, Language, Limits, TaskType, Tier};
+use roundhouse_proto::{Comparator, Digest, Language, Limits, Separation, TaskType, Tier};
 use roundhouse_text::limits::{MemoryLimit, TimeLimit};
 use roundhouse_text::quote::quoted;
 use toml::Spanned;
@@ -64,6 +64,8 @@ pub(crate) struct RowMapping {
     pub(crate) harness: String,
     /// Writes the test of a function from an input and an output.
     pub(crate) call: Template,
+    /// The separation of all function tasks; without it, each problem decides.
+    pub(crate) separation: Option<Separation>,
     /// Whether it is a user's. Its tests and the names of its fields are then checked for common slips.
     pub(crate) is_custom: bool,
 }
@@ -94,6 +96,15 @@ pub(crate) enum TestForm {
     Code(TextSource),
     /// A list, and this writes the code of a test from each item.
     CodeForEach(TextSource),
+}
+
+impl RowMapping {
+    /// Whether all tests are inputs and outputs, so that [`Self::call`] writes all tests of a function.
+    pub(crate) fn has_only_pairs(&self) -> bool {
+        self.tests
+            .iter()
+            .all(|test| matches!(test.form, TestForm::Pairs { .. }))
+    }
 }
 
 impl TestSource {
@@ -177,6 +188,7 @@ impl Layout {
         let keys = match task {
             TaskType::Stdio => vec![
                 ("harness", !self.mapping.harness.is_empty()),
+                ("separate", self.mapping.separation.is_some()),
                 ("function", self.mapping.function.is_some()),
             ],
             TaskType::Function { .. } => vec![
@@ -260,6 +272,7 @@ fn mapping(keys: &LayoutKeys, files: &mut Files) -> Result<RowMapping, Mistake> 
         tests,
         harness: harness(&keys.judging, files)?,
         call: call(&keys.judging, files)?,
+        separation: keys.judging.separate.map(Separation::from),
         is_custom: files.is_directory(),
     })
 }

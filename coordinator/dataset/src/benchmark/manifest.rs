@@ -149,6 +149,7 @@ pub(super) struct JudgingKeys {
     pub(super) preamble: Option<Text>,
     pub(super) harness: Option<Spanned<Names>>,
     pub(super) call: Option<Text>,
+    pub(super) separate: Option<bool>,
     pub(super) usual_packages: Vec<Text>,
     pub(super) count_harness_idioms: bool,
 }

@@ -9,7 +9,8 @@ use std::io::BufReader;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use roundhouse_proto::{Case, Harness, Tier};
+use roundhouse_proto::task::code_of;
+use roundhouse_proto::{Case, Harness, Problem, Separation, TaskType, Tier};
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
 use super::{
@@ -89,6 +90,32 @@ pub(super) fn read(
         });
     }
     reader.finish()
+}
+
+/// Makes a function task separate, and puts each addition before the code of its test. The harness would be no place for
+/// them, since each distinct one costs a worker new sandboxes.
+pub(super) fn separate(
+    problem: &mut Problem,
+    additions: &[String],
+    inflated: &mut Inflated,
+) -> Result<(), RowError> {
+    let mut harness = problem.task.harness().map_or("", Harness::source).to_owned();
+    let cases = problem.tests.cases.iter_mut().zip(additions);
+    for (case, addition) in cases.filter(|(_, addition)| !addition.is_empty()) {
+        inflated.spend(addition.len())?;
+        let test = String::from_utf8_lossy(&case.input);
+        let (setup, code) = test.split_at(test.len() - code_of(&test).len());
+        case.input = Bytes::from([setup, addition, code].concat());
+        for line in packages::imported(addition).into_iter().map(loading) {
+            if !harness.contains(&line) {
+                harness.push_str(&line);
+            }
+        }
+    }
+    let entry_point = problem.task.entry_point().map(str::to_owned);
+    let harness = (!harness.is_empty()).then(|| Harness::new(&harness));
+    problem.task = TaskType::of(entry_point, harness).with_separation(Separation::Separate);
+    Ok(())
 }
 
 /// Whether one of these fields is there, and is neither null nor an empty text. Table libraries write those for a missing value.
@@ -362,11 +389,7 @@ impl TestReader<'_> {
                 harness.push_str(JSON_READER);
             }
             // Packages are loaded before the program: where one is missing, the tests are at fault and not the program.
-            harness.extend(
-                self.packages
-                    .iter()
-                    .map(|name| format!("__import__(\"{name}\")\n")),
-            );
+            harness.extend(self.packages.iter().map(|name| loading(name)));
         }
         Ok(Tests {
             cases: self.cases,
@@ -374,6 +397,11 @@ impl TestReader<'_> {
             harness: (!harness.is_empty()).then(|| Harness::new(&harness)),
         })
     }
+}
+
+/// The line of a harness that loads a package.
+fn loading(package: &str) -> String {
+    format!("__import__(\"{package}\")\n")
 }
 
 /// The tests of a row that has its inputs and outputs as two lists, or those of its only test.

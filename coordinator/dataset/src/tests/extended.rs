@@ -17,7 +17,7 @@ fn mbpp_plus_row_has_its_base_tests_and_the_added_ones() {
     let numpy = roundhouse_proto::Harness::new("__import__(\"numpy\")\n");
     assert_eq!(
         problem.task,
-        roundhouse_proto::TaskType::of(Some("f".to_owned()), Some(numpy))
+        TaskType::of(Some("f".to_owned()), Some(numpy)).with_separation(Separation::Separate)
     );
     assert_eq!(
         problem.tests.cases,
@@ -47,9 +47,10 @@ fn evalplus_row_is_judged_beside_its_reference_solution_with_a_case_for_each_kin
     assert_eq!(problem.solutions, [program(0, solution)]);
     let code = std::str::from_utf8(&problem.tests.cases[1].input).unwrap();
     assert!(
-        code.ends_with("\n#: program\n_evalplus.check(candidate, \"[[2],[3]]\")\n"),
+        code.ends_with("\n_evalplus.check(candidate, \"[[2],[3]]\")\n"),
         "{code}"
     );
+    assert!(problem.task.is_separate());
     assert!(code.starts_with("_evalplus = ") && problem.task.harness().unwrap().records());
     assert!(packages::of_tests(&loaded.problems).is_empty());
 }

@@ -14,7 +14,7 @@ fn human_eval_row_asks_for_a_function_with_one_hidden_case() {
         loaded.problems,
         vec![Problem {
             solutions: vec![program(0, &format!("{statement}    return x + 1\n"))],
-            task: roundhouse_proto::TaskType::function("f"),
+            task: TaskType::function("f").with_separation(Separation::Separate),
             ..problem(1, "HumanEval/0", statement, vec![case(Tier::Private, check, "")])
         }]
     );
@@ -39,7 +39,7 @@ fn mbpp_row_shows_its_tests_and_every_one_is_a_public_case_with_the_code_before_
         "Write a function to get pi. Your code should pass these tests:\n\nassert math.isclose(pi(), 3)\n";
     let of = |name: &str, source: &str, problem| Problem {
         solutions: vec![program(0, source)],
-        task: roundhouse_proto::TaskType::function(name),
+        task: TaskType::function(name).with_separation(Separation::Separate),
         ..problem
     };
     assert_eq!(

@@ -99,6 +99,7 @@ fn human_eval_is_read_with_one_hidden_case_and_one_program_each() {
     for problem in &loaded.problems {
         assert_eq!(problem.tests.cases.len(), 1, "{}", problem.source_id);
         assert_eq!(problem.solutions.len(), 1, "{}", problem.source_id);
+        assert!(problem.task.is_separate(), "{}", problem.source_id);
         let entry_point = problem.task.entry_point().unwrap();
         let signature = format!("def {entry_point}(");
         assert!(problem.statement.contains(&signature), "{}", problem.source_id);

@@ -1,0 +1,428 @@
+//! Decides whether the tests of a function task can run in another process than the program, and gives them the helpers
+//! and imports that they would otherwise take from the program.
+//!
+//! `docs/judging.md` says what crosses between the two processes. The rules here are approximate. In doubt a problem is
+//! joined, since a wrong separation fails correct programs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use roundhouse_proto::task::{TESTS_LINE, code_of};
+use roundhouse_proto::{Harness, Language, Problem};
+use roundhouse_text::quote::quoted;
+
+use super::names::{Block, LITERAL, Role, Token, blocks, free, is_listed};
+use crate::benchmark::RowMapping;
+
+/// The built-in names that behave alike in both processes, so not `eval`, `getattr`, `id` or `open`. The harness
+/// defines `_value` for tests with long arguments.
+const BUILTINS: &str = "_value __name__ abs all any ascii bin bool bytearray bytes chr complex dict divmod enumerate \
+    filter float format frozenset hash hex int isinstance iter len list map max min next object oct ord pow print range \
+    repr reversed round set slice sorted staticmethod str sum super tuple type zip ArithmeticError AssertionError \
+    AttributeError BaseException Exception IndexError KeyError LookupError NameError NotImplementedError OverflowError \
+    RecursionError RuntimeError StopIteration TypeError ValueError ZeroDivisionError";
+/// The modules that a separate problem may use, and that its tests need not import. Others may share files, streams or
+/// objects between the program and its tests.
+const MODULES: &str = "array base64 bisect calendar cmath collections copy dataclasses datetime decimal enum \
+    fractions functools hashlib heapq itertools json math numpy operator random re statistics string struct sys \
+    textwrap time typing unicodedata unittest";
+/// The attributes of plain values, of a generator of random numbers, and of what runs a `TestCase`.
+const PLAIN_ATTRIBUTES: &str = "add append capitalize clear copy count date day days decode denominator difference \
+    discard encode endswith extend find format get hour imag index insert intersection is_integer isalnum isalpha \
+    isdigit isdisjoint islower isoformat isspace issubset issuperset isupper items join keys lower lstrip minute \
+    month numerator pop real remove replace reverse rstrip second setdefault sort split splitlines startswith \
+    strftime strip swapcase title total_seconds union update upper values year zfill choice choices randint random \
+    randrange sample shuffle uniform addTest errors failures loadTestsFromTestCase run testsRun wasSuccessful";
+/// Names of the standard library that watch or change their own process, also from a harness.
+const INSTRUMENTS: &str = "alarm faulthandler inspect mock setitimer setprofile settrace signal Timer";
+/// Those by which a test shares state with the program, or depends on the identity of a result.
+const SHARING: &str = "argv assertIs assertIsNot assertLogs assertWarns getcontext modules seed \
+    set_int_max_str_digits setrecursionlimit stderr stdin stdout";
+/// The methods through which a test can work on an object without naming an attribute.
+const PROTOCOLS: &str = "__call__ __contains__ __eq__ __getitem__ __iter__ __len__ __repr__ __str__";
+
+/// What the tests of a problem need.
+#[derive(Debug, Default)]
+pub(super) struct Needs {
+    /// For each test, the code to put before its own; mostly empty.
+    pub(super) additions: Vec<String>,
+    /// Why they need the program's process, as a sentence without its full stop.
+    pub(super) obstacle: Option<String>,
+}
+
+/// What the tests of a function task need. It reads the reference solution, and never a judged program.
+pub(super) fn needs(problem: &Problem, mapping: &RowMapping) -> Needs {
+    let entry_point = problem.task.entry_point().unwrap_or("");
+    let (class, function) = entry_point.rsplit_once('.').unwrap_or(("", entry_point));
+    let harness = format!("\n{}", problem.task.harness().map_or("", Harness::source));
+    let (shared, checks) = harness
+        .split_once(&format!("\n{TESTS_LINE}"))
+        .unwrap_or((&harness, ""));
+    // A result that is only compared with data is plain, whatever the reference solution uses.
+    let mut solutions = problem.solutions.iter().filter(|_| !mapping.has_only_pairs());
+    let reference = solutions.rfind(|program| program.language == Language::Python3);
+    let [shared, checks, reference] = [shared, checks, reference.map_or("", |it| &it.source)].map(blocks);
+    let mut statement = blocks(&problem.statement);
+    if !statement.iter().all(is_of_program) {
+        statement.clear();
+    }
+    let classes = reference
+        .iter()
+        .chain(&statement)
+        .filter(|block| block.keyword() == "class");
+    let classes = Vec::from_iter(classes.filter(|block| !block.globals().any(|name| name.text == class)));
+    let variables = reference.iter().flat_map(Block::globals);
+    let variables = variables.filter(|name| name.role == Role::Variable);
+    let context = Context {
+        function,
+        shared: by_name(&shared),
+        checks: by_name(&checks),
+        statement: by_name(&statement),
+        reference: by_name(&reference),
+        reference_reads: &free(&reference) | &variables.map(|name| name.text.as_str()).collect(),
+        has_classes: !classes.is_empty(),
+    };
+    let is_object = |block: &&Block| {
+        block.globals().any(|name| name.text == function) || PROTOCOLS.split(' ').any(|name| block.has(name))
+    };
+    let object = classes
+        .into_iter()
+        .find(is_object)
+        .and_then(|block| block.globals().next());
+    let object = object.map(|name| format!("the tests may work on objects of {}", quoted(&name.text)));
+    let service = context
+        .shared
+        .iter()
+        .find(|(name, (block, _))| block.keyword() == "def" && context.reference_reads.contains(*name));
+    let service = service.map(|(name, _)| format!("the program calls {} of the harness", quoted(name)));
+    let instrument = library_name(&shared, INSTRUMENTS).or_else(|| library_name(&checks, INSTRUMENTS));
+    let instrument = instrument.map(|name| format!("the harness uses {}", quoted(name)));
+    let mut modules = reference.iter().flat_map(Block::tokens).filter_map(module_of);
+    let module = modules.find(|module| !is_listed(MODULES, module));
+    let module = module.map(|name| format!("the reference solution uses {}", quoted(name)));
+    let mut needs = Needs {
+        additions: Vec::new(),
+        obstacle: instrument.or(service).or(object).or(module),
+    };
+    for case in &problem.tests.cases {
+        let (addition, obstacle) = context.test(std::str::from_utf8(&case.input).unwrap_or(""));
+        needs.additions.push(addition);
+        needs.obstacle = needs.obstacle.or(obstacle);
+    }
+    needs
+}
+
+/// The last block that binds each name in a module, and the token with which it does.
+type Globals<'b> = BTreeMap<&'b str, (&'b Block, &'b Token)>;
+
+/// The parts of a problem beside its tests.
+struct Context<'b> {
+    function: &'b str,
+    /// The part of the harness that runs in both processes.
+    shared: Globals<'b>,
+    /// The rest of it. That was written for two processes, so its definitions are not examined.
+    checks: Globals<'b>,
+    /// Empty unless the statement is a program.
+    statement: Globals<'b>,
+    reference: Globals<'b>,
+    /// The globals of the reference solution that a test could set.
+    reference_reads: BTreeSet<&'b str>,
+    /// Whether a result may be an object of the program's own class.
+    has_classes: bool,
+}
+
+/// What some code is run for.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Purpose {
+    /// It only builds arguments, so it never sees a result.
+    Arguments,
+    Checks,
+}
+
+impl Context<'_> {
+    /// The code to put before that of a test, and why the test needs the program's process. It follows each name that
+    /// the test does not bind to its definition.
+    fn test(&self, test: &str) -> (String, Option<String>) {
+        let code = code_of(test);
+        let [setup, own] = [&test[..test.len() - code.len()], code].map(blocks);
+        let mut obstacle = library_name(&setup, INSTRUMENTS).map(uses);
+        let set = own.iter().flat_map(Block::globals).find(|name| {
+            !matches!(name.role, Role::Imported(_)) && self.reference_reads.contains(&*name.text)
+        });
+        obstacle = obstacle.or(set.map(|name| format!("a test sets {} for the program", quoted(&name.text))));
+        let setup = by_name(&setup);
+        let (mut imports, mut helpers, mut seen) = (BTreeSet::new(), Vec::new(), BTreeSet::new());
+        let mut pending = vec![(&own[..], Purpose::Checks)];
+        while let Some((part, purpose)) = pending.pop() {
+            let mut scope = Scope::of(part, self);
+            let checking = scope.checking_names();
+            for name in free(part) {
+                let purpose = if checking.contains(name) {
+                    purpose
+                } else {
+                    Purpose::Arguments
+                };
+                let given = setup.get(name).or(self.shared.get(name));
+                let imported = self.reference.get(name).filter(|(_, it)| module_of(it).is_some());
+                let (block, token) = match (given, self.helper(name).or(imported)) {
+                    _ if self.is_function(name) || self.checks.contains_key(name) => continue,
+                    (Some(found), _) if name != "_value" => found,
+                    _ if is_listed(BUILTINS, name) => continue,
+                    (_, Some(found)) => found,
+                    _ if is_listed(MODULES, name) && !self.reference.contains_key(name) => {
+                        imports.insert(format!("import {name}\n"));
+                        scope.modules.insert(name, name);
+                        continue;
+                    }
+                    _ => {
+                        obstacle = obstacle.or_else(|| Some(uses(name)));
+                        continue;
+                    }
+                };
+                if let Some(module) = module_of(token) {
+                    scope.modules.insert(name, module);
+                    imports.extend(given.is_none().then(|| block.source.clone()));
+                } else if seen.insert((name, purpose)) {
+                    helpers.extend(given.is_none().then_some(*block));
+                    pending.push((std::slice::from_ref(block), purpose));
+                    // An object of such a class would come back opaque. A name with `_` is a matcher, or the like.
+                    if block.keyword() == "class" && purpose == Purpose::Checks && !name.starts_with('_') {
+                        obstacle = obstacle.or_else(|| Some(uses(name)));
+                    }
+                }
+            }
+            obstacle = obstacle.or_else(|| scope.obstacle(purpose));
+        }
+        let class = own
+            .iter()
+            .flat_map(|block| &block.statements)
+            .find(|tokens| tokens[0].text == "class" && !tokens.iter().any(|token| token.text == "TestCase"));
+        // The blocks are in one slice, so their addresses have the order of the statement.
+        helpers.sort_by_key(|block| std::ptr::from_ref(*block));
+        helpers.dedup_by_key(|block| std::ptr::from_ref(*block));
+        let helpers = helpers.iter().map(|block| block.source.clone());
+        let addition = imports.into_iter().chain(helpers).collect();
+        (
+            addition,
+            obstacle.or(class.map(|_| "a test defines a class".to_owned())),
+        )
+    }
+
+    fn is_function(&self, name: &str) -> bool {
+        name == "candidate" || name == self.function
+    }
+
+    /// The statement's import, constant or finished function with this name. The program has its own copy of the
+    /// statement, so a class or a variable there is not that of the tests.
+    fn helper(&self, name: &str) -> Option<&(&Block, &Token)> {
+        self.statement.get(name).filter(|(block, token)| {
+            let is_kept = |(own, _): &(&Block, &Token)| own.statements == block.statements;
+            let is_finished = match block.keyword() {
+                "def" => block.has("return") || block.has("yield"),
+                keyword => keyword == name && name == name.to_uppercase(),
+            };
+            module_of(token).is_some() || is_finished && self.reference.get(name).is_none_or(is_kept)
+        })
+    }
+}
+
+/// The code of a test, or of one definition that it uses.
+struct Scope<'a> {
+    blocks: &'a [Block],
+    context: &'a Context<'a>,
+    /// The top-level module of each imported name.
+    modules: BTreeMap<&'a str, &'a str>,
+    variables: BTreeSet<&'a str>,
+    parameters: BTreeSet<&'a str>,
+    functions: BTreeSet<&'a str>,
+    /// The names after `if isinstance(`. The code reads their attributes only if they have them.
+    guarded: BTreeSet<&'a str>,
+    has_numpy: bool,
+}
+
+impl<'a> Scope<'a> {
+    fn of(blocks: &'a [Block], context: &'a Context<'a>) -> Self {
+        let tokens = || blocks.iter().flat_map(Block::tokens);
+        let names = |role| {
+            tokens()
+                .filter(|it| it.role == role)
+                .map(|it| &*it.text)
+                .collect()
+        };
+        let statements = blocks.iter().flat_map(|block| &block.statements);
+        let functions = statements.clone().filter(|it| text(it, 0) == "def");
+        let guards =
+            statements.filter(|it| matches!(text(it, 0), "if" | "elif") && text(it, 1) == "isinstance");
+        Self {
+            blocks,
+            context,
+            modules: tokens()
+                .filter_map(|it| Some((&*it.text, module_of(it)?)))
+                .collect(),
+            variables: names(Role::Variable),
+            parameters: names(Role::Parameter),
+            functions: functions.map(|tokens| text(tokens, 1)).collect(),
+            guarded: guards.map(|tokens| text(tokens, 3)).collect(),
+            has_numpy: tokens().any(|it| matches!(&*it.text, "np" | "numpy")),
+        }
+    }
+
+    fn statements(&self) -> impl Iterator<Item = &'a [Token]> + use<'a> {
+        self.blocks
+            .iter()
+            .flat_map(|block| &block.statements)
+            .map(Vec::as_slice)
+    }
+
+    /// For each token, whether it is among the arguments of a call of the function. A parameter may be the function.
+    fn in_arguments(&self, tokens: &[Token]) -> Vec<bool> {
+        let mut call = None;
+        let is_inside = |(at, token): (usize, &Token)| {
+            call = call.filter(|depth| token.depth > *depth);
+            let is_inside = call.is_some();
+            if at > 0 && token.text == "(" && self.may_be_function(&tokens[at - 1]) {
+                call = call.or(Some(token.depth));
+            }
+            is_inside
+        };
+        tokens.iter().enumerate().map(is_inside).collect()
+    }
+
+    fn may_be_function(&self, token: &Token) -> bool {
+        let name = token.text.as_str();
+        token.role == Role::Used && (self.context.is_function(name) || self.parameters.contains(name))
+    }
+
+    /// The names outside the arguments of the function.
+    fn checking_names(&self) -> BTreeSet<&'a str> {
+        let tokens = self
+            .statements()
+            .flat_map(|it| it.iter().zip(self.in_arguments(it)));
+        tokens
+            .filter(|(_, is_argument)| !is_argument)
+            .map(|(it, _)| &*it.text)
+            .collect()
+    }
+
+    fn obstacle(&self, purpose: Purpose) -> Option<String> {
+        let module = self.modules.values().copied().find(|it| !is_listed(MODULES, it));
+        let listed = || {
+            [INSTRUMENTS, SHARING]
+                .into_iter()
+                .find_map(|it| library_name(self.blocks, it))
+        };
+        module.or_else(listed).map(uses).or_else(|| {
+            self.statements().find_map(|tokens| {
+                let in_arguments = self.in_arguments(tokens);
+                let token = |at| self.token_obstacle(tokens, at, &in_arguments, purpose);
+                let discards = || self.discards_result(tokens, &in_arguments);
+                let discarded = || discards().then(|| "a test discards the result of a call".to_owned());
+                (0..tokens.len()).find_map(token).or_else(discarded)
+            })
+        })
+    }
+
+    fn token_obstacle(
+        &self,
+        tokens: &[Token],
+        at: usize,
+        in_arguments: &[bool],
+        purpose: Purpose,
+    ) -> Option<String> {
+        let near = |offset: isize| text(tokens, at.wrapping_add_signed(offset));
+        let (token, name) = (&tokens[at], near(0));
+        let is_key = near(-1) == "=" && near(-2) == "key" && !in_arguments[at];
+        let is_obstacle = match &token.role {
+            Role::Attribute(root) if self.context.is_function(root) => true,
+            // The test replaces a part of a module, or compares the type of a result with one.
+            Role::Attribute(root) if self.modules.contains_key(&**root) => near(1) == "=",
+            Role::Used if self.modules.contains_key(name) => {
+                (tokens[0].text == "assert" && tokens.iter().any(|it| is_listed("isinstance type", &it.text)))
+                    || text(tokens, 2) == "assertIsInstance"
+            }
+            Role::Attribute(root) => {
+                let is_own = root == near(-2) && (root == "self" || self.guarded.contains(&**root));
+                let is_plain = is_listed(PLAIN_ATTRIBUTES, name) && !self.context.has_classes;
+                purpose == Purpose::Checks && !is_own && !is_plain
+            }
+            Role::Used if self.context.is_function(name) => matches!(near(-1), "@" | "with"),
+            // The test passes its own function, or calls a result, or asks for the identity of one.
+            Role::Used if self.functions.contains(name) => near(1) != "(" && !is_key,
+            Role::Used if self.variables.contains(name) => {
+                near(1) == "(" || near(-1) == "is" || (near(-2), near(-1)) == ("is", "not")
+            }
+            Role::Syntax => match name {
+                "lambda" => !is_key,
+                "for" if in_arguments[at] => is_in_generator(tokens, at, self),
+                "(" if near(-1) == ")" => return Some("a test calls the result of a call".to_owned()),
+                _ => matches!(name, "await" | "global"),
+            },
+            _ => false,
+        };
+        is_obstacle.then(|| uses(name))
+    }
+
+    /// Whether the statement is only a call of the function, and changes to its arguments would not come back.
+    fn discards_result(&self, tokens: &[Token], in_arguments: &[bool]) -> bool {
+        let [function, _, arguments @ .., _] = tokens else {
+            return false;
+        };
+        let is_call = self.may_be_function(function) && !in_arguments[2..tokens.len() - 1].contains(&false);
+        let is_plain = |(at, token): (usize, &Token)| match token.role {
+            Role::Used => token.depth == 1 && !self.has_numpy && !is_listed("( [ .", text(arguments, at + 1)),
+            _ => token.text != "*" || text(arguments, at + 1) == LITERAL,
+        };
+        is_call && !arguments.iter().enumerate().all(is_plain)
+    }
+}
+
+/// Whether this `for` makes a generator that no other call consumes.
+fn is_in_generator(tokens: &[Token], at: usize, scope: &Scope<'_>) -> bool {
+    let opener = tokens[..at]
+        .iter()
+        .rposition(|token| token.depth < tokens[at].depth);
+    opener
+        .filter(|opener| *opener > 0 && tokens[*opener].text == "(")
+        .is_some_and(|opener| {
+            let callee = &tokens[opener - 1];
+            callee.role == Role::Syntax || scope.may_be_function(callee)
+        })
+}
+
+fn uses(name: &str) -> String {
+    format!("a test uses {}", quoted(name))
+}
+
+fn text(tokens: &[Token], at: usize) -> &str {
+    tokens.get(at).map_or("", |token| &token.text)
+}
+
+fn by_name(blocks: &[Block]) -> Globals<'_> {
+    let named = blocks
+        .iter()
+        .flat_map(|block| block.globals().map(move |name| (&*name.text, (block, name))));
+    named.collect()
+}
+
+fn module_of(token: &Token) -> Option<&str> {
+    match &token.role {
+        Role::Imported(module) => Some(module),
+        _ => None,
+    }
+}
+
+/// The first name of a list that the blocks import or use as an attribute.
+fn library_name<'b>(blocks: &'b [Block], list: &str) -> Option<&'b str> {
+    let tokens = blocks.iter().flat_map(Block::tokens);
+    let names =
+        tokens.filter(|token| matches!(token.role, Role::Imported(_) | Role::Path | Role::Attribute(_)));
+    names.map(|token| &*token.text).find(|name| is_listed(list, name))
+}
+
+/// Whether a block is code that only defines names, or a docstring, and so no prose.
+fn is_of_program(block: &Block) -> bool {
+    let assigns = block
+        .tokens()
+        .next()
+        .is_some_and(|first| first.role == Role::Variable);
+    assigns && block.has("=") || matches!(block.keyword(), "class" | "def" | "from" | "import" | LITERAL)
+}
