@@ -12,7 +12,7 @@ use crate::client::table::{print, print_json};
 use crate::console::messages::warning;
 use crate::spec::benchmark::Choice;
 use crate::spec::inputs::load_named;
-use roundhouse_dataset::{DatasetError, Loaded};
+use roundhouse_dataset::{DatasetError, Layout, Loaded};
 use roundhouse_text::number::thousands;
 use roundhouse_text::quote::plain;
 
@@ -78,6 +78,7 @@ struct Overview {
     problems: usize,
     problems_without_tests: usize,
     problems_with_time_limit: usize,
+    problems_joined: usize,
     tests: Tests,
     test_bytes: u64,
     solutions: usize,
@@ -104,6 +105,9 @@ struct Line {
     incorrect_solutions: usize,
     time_limit_ms: Option<u64>,
     memory_limit_bytes: Option<u64>,
+    /// Why the tests of a function run in the program's process.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    joined: Option<String>,
 }
 
 impl Tests {
@@ -130,7 +134,7 @@ impl Overview {
         for unpacked in loaded.unpack(&loaded.problems, &[Language::Python3]) {
             let unpacked = unpacked?;
             warnings.extend(unpacked.warnings().map(|warning| warning.to_string()));
-            list.push(line(&unpacked.problem));
+            list.push(line(&unpacked.problem, &loaded.info.layout));
         }
         let sum = |of: fn(&Tests) -> usize| list.iter().map(|line| of(&line.tests)).sum();
         let info = &loaded.info;
@@ -147,6 +151,7 @@ impl Overview {
             problems: list.len(),
             problems_without_tests: list.iter().filter(|line| line.tests.total() == 0).count(),
             problems_with_time_limit: list.iter().filter(|line| line.time_limit_ms.is_some()).count(),
+            problems_joined: list.iter().filter(|line| line.joined.is_some()).count(),
             tests: Tests {
                 public: sum(|tests| tests.public),
                 private: sum(|tests| tests.private),
@@ -200,6 +205,13 @@ impl Overview {
         head("test bytes", thousands(self.test_bytes));
         head("without tests", self.problems_without_tests.to_string());
         head("with time limit", self.problems_with_time_limit.to_string());
+        if self.problems_joined > 0 {
+            let count = self.problems_joined;
+            head(
+                "joined",
+                format!("{count} (their tests run in the program's process)"),
+            );
+        }
         head(
             "python3",
             format!(
@@ -228,9 +240,10 @@ impl Overview {
             let limit = line
                 .time_limit_ms
                 .map_or_else(|| "-".to_owned(), |limit| format!("{limit} ms"));
+            let joined = line.joined.as_ref().map(|reason| format!("  joined: {reason}"));
             let _ = writeln!(
                 out,
-                "{:>8}  {:<12} {id:<width$} {:>6} {:>7} {:>9} {:>9} {:>9} {limit:>10}",
+                "{:>8}  {:<12} {id:<width$} {:>6} {:>7} {:>9} {:>9} {:>9} {limit:>10}{}",
                 line.position,
                 line.name,
                 line.tests.public,
@@ -238,13 +251,14 @@ impl Overview {
                 line.tests.generated,
                 line.solutions,
                 line.incorrect_solutions,
+                joined.unwrap_or_default(),
             );
         }
         out
     }
 }
 
-fn line(problem: &Problem) -> Line {
+fn line(problem: &Problem, layout: &Layout) -> Line {
     let cases = problem.tests.cases.iter();
     Line {
         position: problem.position,
@@ -258,6 +272,7 @@ fn line(problem: &Problem) -> Line {
         incorrect_solutions: problem.incorrect_solutions.len(),
         time_limit_ms: problem.time_limit_ms,
         memory_limit_bytes: problem.memory_limit_bytes,
+        joined: layout.why_joined(problem),
     }
 }
 
@@ -304,6 +319,24 @@ position  name         source id   public private generated solutions incorrect 
                 overview.sha256,
                 ROWS.len()
             )
+        );
+    }
+
+    #[test]
+    fn joined_problem_is_counted_and_has_its_reason() {
+        let rows = r#"{"task_id":1,"text":"t","test_list":["assert f(1)"]}
+                      {"task_id":2,"text":"t","test_list":["assert f(Node(1))"]}"#;
+        let loaded = roundhouse_dataset::load_bytes("p.jsonl", rows.as_bytes()).unwrap();
+        let table = Overview::of("p.jsonl", &loaded).unwrap().table();
+        let notes = table
+            .lines()
+            .filter_map(|line| Some(line.split_once("joined")?.1.trim()));
+        assert_eq!(
+            Vec::from_iter(notes),
+            [
+                "1 (their tests run in the program's process)",
+                ": a test uses `Node`"
+            ]
         );
     }
 
