@@ -2,6 +2,7 @@
 
 pub mod benchmark;
 pub mod category;
+mod judging;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
@@ -325,7 +326,7 @@ impl RunSpec {
 
     /// The comparator for a problem's own tests.
     pub fn comparator_of(&self, problem: &ProblemSpec) -> Comparator {
-        problem.comparator.unwrap_or(self.evaluation.comparator)
+        self.evaluation.comparator_of(problem)
     }
 
     /// The comparators of the run and of its problems.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use roundhouse_core::run::benchmark::Scores;
 use roundhouse_core::run::{ProblemSpec, RunSpec};
 use roundhouse_core::views::summary::RunSummary;
-use roundhouse_proto::{CaseResult, Verdict};
+use roundhouse_proto::CaseResult;
 use serde::{Deserialize, Serialize};
 
 use super::BlobReader;
@@ -49,22 +49,10 @@ impl SuitesCount {
         }
     }
 
-    /// `cases` are those of the evaluation report; none without a report. As in Pass@1, a problem without tests fails.
+    /// `cases` are those of the evaluation report; none without a report.
     pub(super) fn add(&mut self, spec: &ProblemSpec, cases: &[CaseResult]) {
         for (name, tiers) in &self.scores {
-            let of_cases =
-                (spec.tiers.iter()).flat_map(|(tier, count)| std::iter::repeat_n(tier, *count as usize));
-            let mut required = of_cases
-                .enumerate()
-                .filter(|(_, tier)| tiers.contains(tier))
-                .peekable();
-            let passes = |(number, _)| {
-                cases
-                    .get(number)
-                    .is_some_and(|case: &CaseResult| case.verdict == Verdict::Accepted)
-            };
-            let is_passed = required.peek().is_some() && required.all(passes);
-            *self.passed.entry(name.clone()).or_default() += usize::from(is_passed);
+            *self.passed.entry(name.clone()).or_default() += usize::from(spec.passes(tiers, cases));
         }
     }
 

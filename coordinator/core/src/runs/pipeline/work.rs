@@ -4,12 +4,9 @@ use roundhouse_proto::{EvaluateWork, GenerateWork, JobId, JobKind, Separation, T
 
 use super::Run;
 use crate::record::JobOutcome;
-use crate::run::limits_of;
 
 /// Most characters of an output that the report of a round's tests keeps.
 const ROUND_OUTPUT_CHARS: u32 = 1_000;
-/// Most characters of a wrong output that the final report keeps.
-const FINAL_OUTPUT_CHARS: u32 = 1_000;
 
 impl Run {
     /// The work item of a job, including all that earlier attempts left behind.
@@ -46,38 +43,24 @@ impl Run {
         let subject = self.job(id)?.subject.as_deref()?;
         let session = &self.spec.session;
         let evaluation = &self.spec.evaluation;
+        let work = evaluation.work(spec, session.language, subject.program.clone(), subject.cases);
         // A round's program is judged like a final one.
-        let is_final = !matches!(id.kind, JobKind::RoundTests { .. });
+        if !matches!(id.kind, JobKind::RoundTests { .. }) {
+            return Some(Work::Evaluate(work));
+        }
         Some(Work::Evaluate(EvaluateWork {
-            program: subject.program.clone(),
-            language: session.language,
-            tests: subject.cases,
-            limits: if is_final {
-                limits_of(evaluation, spec)
-            } else {
-                session.limits
-            },
+            limits: session.limits,
             // A problem's checker or interactor trusts its cases, so it gets none that a model wrote.
-            comparator: if is_final || session.tester == TesterMode::Public {
-                self.spec.comparator_of(spec)
+            comparator: if session.tester == TesterMode::Public {
+                work.comparator
             } else {
                 session.comparator
             },
-            ignore_exit_status: evaluation.ignore_exit_status,
-            timeouts_max: evaluation.timeouts_max,
-            stop_on_first_failure: is_final && evaluation.stop_on_first_failure,
-            output_chars: if is_final {
-                FINAL_OUTPUT_CHARS
-            } else {
-                ROUND_OUTPUT_CHARS
-            },
+            stop_on_first_failure: false,
+            output_chars: ROUND_OUTPUT_CHARS,
             // Tests between rounds decide no score, and recorded prompts quote the tracebacks of joined tests.
-            task: if is_final {
-                spec.task.clone()
-            } else {
-                spec.task.clone().with_separation(Separation::Joined)
-            },
-            execution: evaluation.execution,
+            task: work.task.with_separation(Separation::Joined),
+            ..work
         }))
     }
 }
