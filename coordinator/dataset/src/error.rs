@@ -308,7 +308,7 @@ impl RowError {
     }
 }
 
-fn known_benchmarks() -> String {
+pub(super) fn known_benchmarks() -> String {
     let titles = crate::Benchmark::built_in()
         .iter()
         .map(|benchmark| benchmark.title.as_str());

@@ -11,6 +11,7 @@
 
 pub mod benchmark;
 pub mod bundled;
+pub mod judging;
 pub mod quarantine;
 
 mod category;
@@ -25,6 +26,7 @@ mod parse;
 mod rows;
 pub mod samples;
 mod selection;
+pub mod sent;
 mod spool;
 mod utf16;
 mod value;

@@ -1,0 +1,179 @@
+//! Joins a benchmark's rules, a problem and a user's choices into what the judge needs.
+//!
+//! A run, `coordinator dataset verify` and the judging service all decide here, so that they give the same verdicts.
+
+use bytes::Bytes;
+use roundhouse_core::run::{EvaluationSettings, LimitsRule, MemoryRule, ProblemSpec, TimeRule};
+use roundhouse_proto::{Comparator, Digest, Language, Problem, TestSet, Tier};
+use roundhouse_text::limits::{MemoryLimit, TimeLimit};
+
+use crate::quarantine::reason::is_interactive;
+use crate::{Layout, Unpacked};
+
+/// What a user chooses about judging. The benchmark decides whatever is None.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Choices {
+    /// The language of the programs.
+    pub language: Language,
+    /// The tiers of tests to run, in the order of [`Tier::ALL`].
+    pub tiers: Vec<Tier>,
+    /// How outputs are compared.
+    pub comparator: Option<Comparator>,
+    /// The CPU time of each test.
+    pub time_limit: Option<TimeLimit>,
+    /// The memory of each test.
+    pub memory_limit: Option<MemoryLimit>,
+    /// After how many timeouts the remaining tests count as timed out; 0 runs all.
+    pub timeouts_max: Option<u32>,
+    /// Whether the first failed test ends the evaluation.
+    pub stop_on_first_failure: bool,
+}
+
+/// How the outputs of one problem are compared.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ProblemRule {
+    /// The comparator.
+    pub comparator: Comparator,
+    /// The text of its checker or interactor.
+    pub text: Option<Bytes>,
+    /// Whether it is the problem's own, and not that of the run.
+    pub is_own: bool,
+    /// Whether the problem is interactive and has no interactor.
+    pub lacks_interactor: bool,
+}
+
+impl Choices {
+    /// All tests by the benchmark's own rules.
+    pub fn usual(language: Language) -> Self {
+        Self {
+            language,
+            tiers: Tier::ALL.to_vec(),
+            comparator: None,
+            time_limit: None,
+            memory_limit: None,
+            timeouts_max: None,
+            stop_on_first_failure: false,
+        }
+    }
+
+    /// The settings for the problems of a layout.
+    pub fn settings(&self, layout: &Layout) -> EvaluationSettings {
+        let usual = EvaluationSettings::default();
+        let mut limits = layout.limits;
+        let time = self
+            .time_limit
+            .map_or(TimeRule::Run, |limit| limit.apply(&mut limits, self.language));
+        let memory = match self.memory_limit {
+            None => MemoryRule::Run,
+            Some(MemoryLimit::Fixed { bytes }) => {
+                limits.memory_bytes = bytes;
+                MemoryRule::Run
+            }
+            Some(MemoryLimit::Problem) => MemoryRule::Problem {
+                floor_bytes: u64::from(self.language.definition().memory_floor_mib) << 20,
+            },
+        };
+        let usual_timeouts_max = match layout.scores_that_need_all_tests()[..] {
+            [] => usual.timeouts_max,
+            _ => 0,
+        };
+        EvaluationSettings {
+            tiers: self.tiers.clone(),
+            comparator: self.comparator.unwrap_or(layout.comparator),
+            limits,
+            limits_rule: LimitsRule { time, memory },
+            timeouts_max: self.timeouts_max.unwrap_or(usual_timeouts_max),
+            stop_on_first_failure: self.stop_on_first_failure,
+            ..usual
+        }
+    }
+
+    /// A named score that would be wrong, because these choices may end an evaluation before its tests.
+    pub fn spoiled_score<'l>(&self, layout: &'l Layout) -> Option<&'l str> {
+        let ends_early = self.stop_on_first_failure || self.timeouts_max.is_some_and(|most| most > 0);
+        let scores = layout.scores_that_need_all_tests();
+        scores.first().copied().filter(|_| ends_early)
+    }
+}
+
+impl ProblemRule {
+    /// The rule of a problem. What the user has `chosen` comes first, then the row's checker, which `read_checker` completes,
+    /// then the benchmark's checker, and then its comparator.
+    ///
+    /// # Errors
+    /// Those of `read_checker`.
+    pub fn of<E>(
+        layout: &Layout,
+        Unpacked { problem, checker }: &Unpacked,
+        chosen: Option<(Comparator, Option<Bytes>)>,
+        read_checker: impl FnOnce(&str) -> Result<(Comparator, Vec<u8>), E>,
+    ) -> Result<Self, E> {
+        let of_benchmark = layout.checker.as_ref().filter(|_| problem.task.is_stdio());
+        Ok(match (chosen, checker, of_benchmark) {
+            (Some((comparator, text)), ..) => Self::common(problem, comparator, text),
+            (None, Some(source), _) => {
+                let (comparator, text) = read_checker(source)?;
+                Self::own(problem, comparator, text.into())
+            }
+            (None, None, Some((comparator, text))) => Self::own(problem, *comparator, text.clone().into()),
+            (None, None, None) => Self::common(problem, layout.comparator, None),
+        })
+    }
+
+    /// The rule of a problem that has this checker or interactor of its own.
+    pub fn own(problem: &Problem, comparator: Comparator, text: Bytes) -> Self {
+        Self {
+            is_own: true,
+            ..Self::common(problem, comparator, Some(text))
+        }
+    }
+
+    fn common(problem: &Problem, comparator: Comparator, text: Option<Bytes>) -> Self {
+        Self {
+            comparator,
+            text,
+            is_own: false,
+            lacks_interactor: problem.task.is_stdio()
+                && !comparator.is_interactive()
+                && is_interactive(&problem.statement),
+        }
+    }
+}
+
+/// Whether programs in a language can be judged on a problem. The tests of a function are Python code.
+pub fn allows_language(problem: &Problem, language: Language) -> bool {
+    language == Language::Python3 || !problem.task.is_function()
+}
+
+/// The tests of a problem in these tiers, in the order of the tiers.
+pub fn tests_of(problem: &Problem, tiers: &[Tier]) -> TestSet {
+    let of_tier = |tier| problem.tests.cases.iter().filter(move |case| case.tier == tier);
+    TestSet {
+        cases: tiers.iter().copied().flat_map(of_tier).cloned().collect(),
+    }
+}
+
+/// The first sample of a problem that is judged on `tests`. It lacks the addresses of test sets, which the caller stores.
+pub fn spec_of(problem: &Problem, rule: &ProblemRule, tests: &TestSet) -> ProblemSpec {
+    let tiers = tests.cases.chunk_by(|one, next| one.tier == next.tier);
+    ProblemSpec {
+        position: problem.position,
+        sample: 0,
+        name: problem.name(),
+        source_id: problem.source_id.clone(),
+        statement: Digest::of(problem.statement.as_bytes()),
+        tests: None,
+        tiers: tiers
+            .map(|cases| (cases[0].tier, u32::try_from(cases.len()).unwrap_or(u32::MAX)))
+            .collect(),
+        public_cases: None,
+        reference: None,
+        recording: None,
+        given: None,
+        comparator: rule.is_own.then_some(rule.comparator),
+        lacks_interactor: rule.lacks_interactor,
+        task: problem.task.by_digest(),
+        time_limit_ms: problem.time_limit_ms,
+        memory_limit_bytes: problem.memory_limit_bytes,
+    }
+}

@@ -1,0 +1,103 @@
+//! Rows that a client sends inside its requests. Each is read as if it were the only row of a file.
+
+use std::sync::Arc;
+
+use crate::benchmark::layout_of;
+use crate::error::{RowError, known_benchmarks, listed};
+use crate::parse::{ParseError, parse};
+use crate::rows::Inflated;
+use crate::value::Value;
+use crate::{Benchmark, Layout, Unpacked};
+
+/// A row that is not read yet: an object, or a text with the JSON of one.
+#[derive(Debug, Default)]
+pub struct SentRow(Value);
+
+/// Parses one request or a list of requests, and takes the field `name` out of each. Returns the rest, and a row for each
+/// request. Unlike the rest, a row may have all that Python writes, and its numbers keep their digits.
+///
+/// # Errors
+/// Says why the text is not JSON.
+pub fn split(text: &str, name: &str) -> Result<(serde_json::Value, Vec<SentRow>), String> {
+    let mut body = parse(text).map_err(|error| not_json(&error).to_string())?;
+    let requests = match &mut body {
+        Value::List(requests) => requests.as_mut_slice(),
+        request => std::slice::from_mut(request),
+    };
+    let take = |request: &mut Value| match request {
+        Value::Object(fields) => SentRow(fields.take(name).unwrap_or_default()),
+        _ => SentRow::default(),
+    };
+    let rows = requests.iter_mut().map(take).collect();
+    let rest = serde_json::from_str(&body.to_json());
+    let rest = rest.map_err(|_| format!("NaN, infinite numbers and deep nesting are for `{name}` only"))?;
+    Ok((rest, rows))
+}
+
+impl SentRow {
+    /// Reads it as a row of `benchmark`, or else of the built-in benchmark that recognises it. Packed and generated tests may
+    /// come to `bytes_max`.
+    ///
+    /// # Errors
+    /// Names the field that cannot be used. [`RowError::Inflated`] means that the tests are too large.
+    pub fn read(
+        self,
+        benchmark: Option<&Benchmark>,
+        bytes_max: u64,
+    ) -> Result<(Arc<Layout>, Unpacked), RowError> {
+        let value = match self.0 {
+            Value::Text(text) => parse(&text).map_err(|error| not_json(&error))?,
+            value => value,
+        };
+        let Value::Object(row) = value else {
+            return Err(RowError::NotObject { found: value.kind() });
+        };
+        let layout = layout_of(benchmark, &row).ok_or_else(|| RowError::Refused {
+            reason: format!(
+                "no benchmark has rows with the fields {}; known are the rows of {}",
+                listed(&Vec::from_iter(row.names().map(str::to_owned))),
+                known_benchmarks()
+            ),
+        })?;
+        layout.head(&row)?;
+        let unpacked = layout.read(row, 1, &mut Inflated { left: bytes_max })?;
+        Ok((layout, unpacked))
+    }
+}
+
+fn not_json(error: &ParseError) -> RowError {
+    RowError::Json {
+        position: format!("line {}, column {}", error.line, error.column),
+        reason: error.reason,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
+
+    use super::*;
+
+    const REQUESTS: &str = r#"[{"a": 1, "row": {"task_id": 1, "text": "", "code": "def f(): pass", "n": NaN,
+        "test_list": ["assert f() == 1"]}}, 2]"#;
+
+    #[test]
+    fn rows_are_taken_out_of_their_requests() {
+        let (rest, rows) = split(REQUESTS, "row").unwrap();
+        assert_eq!(rest, serde_json::json!([{"a": 1, "row": null}, 2]));
+        let [row, none] = rows.try_into().unwrap();
+        let (layout, unpacked) = row.read(None, 1_000).unwrap();
+        assert_eq!(
+            (&*layout.title, unpacked.problem.task.entry_point()),
+            ("MBPP", Some("f"))
+        );
+        assert_eq!(none.read(None, 1_000), Err(RowError::NotObject { found: "null" }));
+        assert!(split(REQUESTS, "a").is_err());
+    }
+
+    #[test]
+    fn tests_may_not_grow_beyond_the_limit() {
+        let row = split(REQUESTS, "row").unwrap().1.remove(0);
+        assert_eq!(row.read(None, 10), Err(RowError::Inflated));
+    }
+}
