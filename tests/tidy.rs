@@ -79,6 +79,18 @@ fn only_the_default_features_pull_in_the_judge_and_the_sandbox() {
 }
 
 #[test]
+fn worker_reads_benchmarks_only_with_the_judge_and_has_no_store() {
+    let full = dependencies("roundhouse-worker", &[]);
+    let reduced = dependencies("roundhouse-worker", &["--no-default-features"]);
+    for part in ["roundhouse-core", "roundhouse-dataset"] {
+        assert!(full.contains(part) && !reduced.contains(part), "{part}");
+    }
+    for banned in ["roundhouse-results", "roundhouse-storage", "sled"] {
+        assert!(!full.contains(banned), "roundhouse-worker pulls in {banned}");
+    }
+}
+
+#[test]
 fn judge_pulls_in_no_network() {
     let dependencies = dependencies("roundhouse-judge", &[]);
     for banned in ["tonic", "hyper", "reqwest", "roundhouse-worker"] {

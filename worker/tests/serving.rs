@@ -1,5 +1,7 @@
 //! `worker judge --listen`, as its clients and its operator see it.
 
+mod answers;
+
 use std::process::Command;
 
 use base64::Engine;
@@ -161,6 +163,9 @@ fn web_pages_and_bad_requests_are_refused_with_a_message() {
         (run, &HEADERS.replace("appl", "text/plain; appl"), &good, 415),
         (run, "host: localhost\r\n", &good, 415),
         ("OPTIONS /run_code", HEADERS, "", 405),
+        ("GET /judge", HEADERS, "", 405),
+        ("POST /judge", HEADERS, "{", 422),
+        ("POST /judge", HEADERS, &" ".repeat(1001), 413),
         ("POST /run_jupyter", HEADERS, &good, 404),
         (run, HEADERS, "{", 422),
         // More than the buffers of a connection hold.
@@ -269,6 +274,11 @@ fn sandbox_that_keeps_dying_is_never_a_failed_program() {
         "SandboxError"
     );
     assert_eq!(disturbed("/submit", request).0, 500);
+    let request = answers::answer(&answers::contest(), endless()["code"].as_str().unwrap());
+    let request = with(with(request, "time_limit", "600s"), "tiers", ["public"]);
+    let batch = disturbed("/judge", json!([request])).1;
+    assert_eq!(Vec::from_iter(batch[0].as_object().unwrap().keys()), ["error"]);
+    assert_eq!(disturbed("/judge", request).0, 500);
     assert_eq!(
         service.client.post("/run_code", &python("")).result()["status"],
         "Success"

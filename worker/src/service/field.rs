@@ -17,10 +17,15 @@ impl Field {
     pub(super) fn parse(body: &[u8]) -> Result<Self, Refusal> {
         let value = serde_json::from_slice(body);
         let value = value.map_err(|error| Refusal::Invalid(format!("the body is not JSON: {error}")))?;
-        Ok(Self {
+        Ok(Self::whole(value))
+    }
+
+    /// The whole body, which is parsed already.
+    pub(super) fn whole(value: Value) -> Self {
+        Self {
             path: String::new(),
             value,
-        })
+        }
     }
 
     /// Takes a field out of this object.
@@ -108,7 +113,8 @@ impl Field {
         self.refuse(&format!("is {fault}; expected {what}"))
     }
 
-    fn refuse(&self, why: &str) -> Refusal {
+    /// The error that says `why` after its name.
+    pub(super) fn refuse(&self, why: &str) -> Refusal {
         Refusal::Invalid(match self.path.as_str() {
             "" => format!("the body {why}"),
             path => format!("field `{path}` {why}"),

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 
 use super::refusal::Refusal;
 
@@ -15,6 +15,9 @@ use super::refusal::Refusal;
 const HELD_BYTES_MAX: usize = 1 << 30;
 /// Further bytes for the replies to batches that have begun.
 const REPLY_BYTES_MAX: usize = 1 << 30;
+
+/// Most requests whose rows are unpacked at once. Each may take several times the memory of its tests.
+const READERS_MAX: usize = 8;
 
 /// The limits that the operator sets.
 #[derive(Clone, Copy, Debug)]
@@ -40,6 +43,7 @@ pub(super) struct Queue {
     bytes: AtomicUsize,
     turns: Semaphore,
     turns_max: usize,
+    readers: Arc<Semaphore>,
 }
 
 /// The right to have one program in the pool.
@@ -66,6 +70,7 @@ impl Queue {
             bytes: AtomicUsize::new(0),
             turns: Semaphore::new(turns),
             turns_max: turns,
+            readers: Arc::new(Semaphore::new(turns.min(READERS_MAX))),
         })
     }
 
@@ -79,6 +84,14 @@ impl Queue {
         (before < self.limits.requests)
             .then_some(place)
             .ok_or(Refusal::Full)
+    }
+
+    /// Waits for the right to unpack the rows of a request.
+    pub(super) async fn reader(&self) -> Result<OwnedSemaphorePermit, Refusal> {
+        let reader = tokio::time::timeout(self.limits.wait, Arc::clone(&self.readers).acquire_owned()).await;
+        Ok(reader
+            .map_err(|_| Refusal::Waited)?
+            .expect("the semaphore is never closed"))
     }
 
     /// Waits for the first turn of a request.
@@ -114,11 +127,24 @@ impl Place {
     pub(super) fn receive(&mut self, bytes: usize) -> Result<(), Refusal> {
         self.count(bytes);
         if self.bytes > self.queue.limits.body_bytes {
-            Err(Refusal::TooLong(self.queue.limits.body_bytes))
-        } else if self.queue.bytes.load(Relaxed) > HELD_BYTES_MAX {
-            Err(Refusal::Full)
-        } else {
-            Ok(())
+            return Err(Refusal::TooLong(self.queue.limits.body_bytes));
+        }
+        self.check_room()
+    }
+
+    /// Counts the bytes of the unpacked request instead of its body.
+    pub(super) fn unpacked(&mut self, bytes: usize) -> Result<(), Refusal> {
+        self.queue
+            .bytes
+            .fetch_sub(std::mem::take(&mut self.bytes), Relaxed);
+        self.count(bytes);
+        self.check_room()
+    }
+
+    fn check_room(&self) -> Result<(), Refusal> {
+        match self.queue.bytes.load(Relaxed) > HELD_BYTES_MAX {
+            true => Err(Refusal::Full),
+            false => Ok(()),
         }
     }
 
@@ -175,6 +201,10 @@ mod tests {
         assert_eq!(queue.enter()?.receive(HELD_BYTES_MAX - 1), Err(Refusal::Full));
         drop(reply);
         assert_eq!((queue.requests(), queue.bytes.load(Relaxed)), (0, 0));
+        let mut packed = queue.enter()?;
+        packed.receive(1)?;
+        packed.unpacked(HELD_BYTES_MAX)?;
+        assert_eq!(queue.enter()?.unpacked(1), Err(Refusal::Full));
         Ok(())
     }
 }

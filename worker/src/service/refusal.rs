@@ -18,7 +18,7 @@ pub(super) enum Refusal {
     Host,
     #[error("requests of web pages are refused: expected no Origin header")]
     Origin,
-    #[error("this path is not supported; expected `/run_code`, `/submit`, `/v1/ping` or `/status`")]
+    #[error("this path is not supported; expected `/judge`, `/run_code`, `/submit`, `/v1/ping` or `/status`")]
     Path,
     #[error("expected the method {0}")]
     Method(&'static str),
@@ -26,6 +26,8 @@ pub(super) enum Refusal {
     ContentType,
     #[error("expected a body of at most {0} bytes; send less at once, or raise `--body-limit`")]
     TooLong(usize),
+    #[error("expected rows that unpack to at most {0} bytes together; send fewer at once")]
+    Unpacked(usize),
     #[error("the body of the request did not arrive whole and in time")]
     Incomplete,
     #[error("{0}")]
@@ -50,7 +52,7 @@ impl Refusal {
             Self::Path => (StatusCode::NOT_FOUND, None),
             Self::Method(method) => (StatusCode::METHOD_NOT_ALLOWED, Some((ALLOW, *method))),
             Self::ContentType => (StatusCode::UNSUPPORTED_MEDIA_TYPE, None),
-            Self::TooLong(_) => (StatusCode::PAYLOAD_TOO_LARGE, None),
+            Self::TooLong(_) | Self::Unpacked(_) => (StatusCode::PAYLOAD_TOO_LARGE, None),
             Self::Incomplete => (StatusCode::REQUEST_TIMEOUT, None),
             Self::Invalid(_) => (StatusCode::UNPROCESSABLE_ENTITY, None),
             // 503 would be usual, but verl repeats a request only after 504.

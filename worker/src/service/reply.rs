@@ -18,7 +18,14 @@ const ECHO_END_CHARS: usize = 498;
 pub(super) struct NotJudged(pub(super) String);
 
 impl NotJudged {
-    /// The reply of `/run_code`, or in a batch.
+    /// Fails if any test has no verdict.
+    pub(super) fn check(results: &[CaseResult]) -> Result<(), Self> {
+        let mut results = results.iter();
+        let failed = results.find(|result| result.verdict == Verdict::InternalError);
+        failed.map_or(Ok(()), |failed| Err(Self(failed.stderr_tail.clone())))
+    }
+
+    /// The reply of `/run_code`, or in a batch for SandboxFusion's paths.
     pub(super) fn reply(&self) -> Value {
         run_reply("SandboxError", &self.0, None, None)
     }
@@ -26,12 +33,7 @@ impl NotJudged {
 
 /// The reply for a program with these results, one for each test.
 pub(super) fn of(program: &Program, results: &[CaseResult]) -> Result<Value, NotJudged> {
-    if let Some(failed) = results
-        .iter()
-        .find(|result| result.verdict == Verdict::InternalError)
-    {
-        return Err(NotJudged(failed.stderr_tail.clone()));
-    }
+    NotJudged::check(results)?;
     let first = results.first().expect("a program has at least one test");
     let test = |passed: bool, result, info: Value| json!({"passed": passed, "exec_info": run(program, result), "test_info": info});
     Ok(match &program.kind {

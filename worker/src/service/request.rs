@@ -21,13 +21,13 @@ use super::refusal::Refusal;
 /// Programs in a batch.
 const BATCH_MAX: usize = 4096;
 /// Tests of a program.
-const TESTS_MAX: usize = 10_000;
+pub(super) const TESTS_MAX: usize = 10_000;
 /// Bytes of a program, of an answer with one, or of the code of a test.
 const CODE_BYTES_MAX: usize = 8 << 20;
 /// Bytes of the output of a run; also the characters that a reply has of all runs of a program.
 const OUTPUT_BYTES_MAX: u32 = 16 << 20;
-/// Longest `run_timeout`, in seconds.
-const TIMEOUT_MAX: f64 = 600.0;
+/// Longest time limit of a test, in seconds.
+pub(super) const TIMEOUT_MAX: f64 = 600.0;
 /// The defaults of `run_timeout`, in milliseconds.
 const SHORT_TIMEOUT_MS: u64 = 10_000;
 const LONG_TIMEOUT_MS: u64 = 20_000;
@@ -36,7 +36,7 @@ const OTHER_NAMES: [(&str, &str); 2] = [("python", "python3"), ("nodejs", "javas
 const NO_FILES: &str = "programs have standard input and output only";
 
 /// What the service offers to programs.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Offer {
     /// The languages of its sandboxes.
     pub(crate) languages: Vec<Language>,
@@ -46,7 +46,7 @@ pub(crate) struct Offer {
     pub(crate) start: StartMode,
 }
 
-/// A path that runs programs.
+/// A path of SandboxFusion that runs programs.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Route {
     RunCode,
@@ -55,9 +55,9 @@ pub(super) enum Route {
 
 /// The programs of a request.
 #[derive(Debug)]
-pub(super) enum Order {
-    One(Box<Program>),
-    Batch(Vec<Program>),
+pub(super) enum Order<T = Program> {
+    One(Box<T>),
+    Batch(Vec<T>),
 }
 
 /// A program with at least one test.
@@ -89,17 +89,25 @@ pub(super) enum Kind {
     },
 }
 
+impl<T> Order<T> {
+    /// Parses one request, or each of a list. One invalid request in a batch makes the whole invalid.
+    pub(super) fn of(
+        body: Field,
+        mut parse: impl FnMut(Field) -> Result<T, Refusal>,
+    ) -> Result<Self, Refusal> {
+        Ok(match body.value.is_array() {
+            true => Self::Batch(body.items(BATCH_MAX)?.map(parse).collect::<Result<_, _>>()?),
+            false => Self::One(Box::new(parse(body)?)),
+        })
+    }
+}
+
 impl Order {
-    /// Parses a body. One invalid request in a batch makes the whole invalid.
+    /// Parses a body.
     pub(super) fn parse(route: Route, body: &[u8], offer: &Offer) -> Result<Self, Refusal> {
-        let program = |request| match route {
+        Self::of(Field::parse(body)?, |request| match route {
             Route::RunCode => run_code(request, offer),
             Route::Submit => submit(request, offer),
-        };
-        let body = Field::parse(body)?;
-        Ok(match body.value.is_array() {
-            true => Self::Batch(body.items(BATCH_MAX)?.map(program).collect::<Result<_, _>>()?),
-            false => Self::One(Box::new(program(body)?)),
         })
     }
 }
@@ -283,7 +291,7 @@ impl Submission {
     }
 }
 
-fn code(field: Field) -> Result<String, Refusal> {
+pub(super) fn code(field: Field) -> Result<String, Refusal> {
     match field.value.as_str() {
         Some(text) if text.len() > CODE_BYTES_MAX => {
             Err(field.expected(&format!("at most {CODE_BYTES_MAX} bytes")))
@@ -292,7 +300,7 @@ fn code(field: Field) -> Result<String, Refusal> {
     }
 }
 
-fn language(field: &Field, offer: &Offer) -> Result<Language, Refusal> {
+pub(super) fn language(field: &Field, offer: &Offer) -> Result<Language, Refusal> {
     let name = field.value.as_str().unwrap_or_default();
     let name = OTHER_NAMES
         .iter()

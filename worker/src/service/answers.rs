@@ -1,0 +1,245 @@
+//! `POST /judge`: a model's answer and a row of a benchmark enter, and the verdict of a run leaves.
+//!
+//! The rules are not here: [`roundhouse_dataset::judging`] has those of judging, and [`crate::generate`] finds and assembles
+//! the program. Nothing is lowered or ignored in silence, since that would change a score: the request is refused instead.
+
+mod packages;
+mod reply;
+mod request;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use roundhouse_core::run::ProblemSpec;
+use roundhouse_core::run::benchmark::Scores;
+use roundhouse_dataset::judging::{self, ProblemRule};
+use roundhouse_dataset::sent::{self, SentRow};
+use roundhouse_dataset::{Layout, RowError, Unpacked};
+use roundhouse_judge::language::Interpreter;
+use roundhouse_judge::{Cancellation, Evaluation};
+use roundhouse_proto::checker::{self, TESTLIB};
+use roundhouse_proto::work::Priority;
+use roundhouse_proto::{Comparator, Digest, FinishReason, Limits, Payload, Problem};
+
+use self::packages::Packages;
+use self::request::Request;
+use super::field::Field;
+use super::refusal::Refusal;
+use super::request::{Offer, Order, TESTS_MAX, TIMEOUT_MAX};
+use crate::generate::assembly::Assembly;
+use crate::generate::extraction;
+use crate::generate::signature::{Function, Signature};
+
+/// The field of a request that has the row.
+const ROW: &str = "row";
+/// Bytes of the unpacked tests, checkers and programs of one request, even if it is a batch.
+const UNPACKED_BYTES_MAX: usize = 512 << 20;
+/// The warning for a problem that a run reports as not judgeable if its program fails.
+const NO_INTERACTOR: &str = "the problem is interactive and has no interactor, so a right program may fail";
+
+/// Turns the bodies of requests into answers to judge. It blocks, for seconds if the rows are large.
+#[derive(Debug)]
+pub(super) struct Reader {
+    offer: Offer,
+    packages: Packages,
+}
+
+/// An answer that is ready to be judged.
+#[derive(Debug)]
+pub(super) struct Answer {
+    /// It has the program with all additions; an empty one if the answer has none.
+    evaluation: Evaluation,
+    /// The program as the model wrote it.
+    extracted: Option<String>,
+    /// The missing lines that were added to it.
+    patched: Vec<String>,
+    finish: FinishReason,
+    /// The title of the benchmark.
+    benchmark: String,
+    problem: ProblemSpec,
+    scores: Scores,
+    warnings: Vec<String>,
+}
+
+impl Reader {
+    pub(super) fn new(offer: Offer, interpreter: Interpreter) -> Self {
+        Self {
+            offer,
+            packages: Packages::new(interpreter),
+        }
+    }
+
+    /// Reads a body. Returns its answers and the bytes that they hold. One invalid request in a batch makes the whole invalid.
+    pub(super) fn read(&self, body: Vec<u8>) -> Result<(Order<Answer>, usize), Refusal> {
+        let parts = String::from_utf8(body)
+            .map_err(|error| error.to_string())
+            .and_then(|text| sent::split(&text, ROW));
+        let (rest, rows) = parts.map_err(|why| Refusal::Invalid(format!("the body is invalid: {why}")))?;
+        let (mut rows, mut held) = (rows.into_iter(), 0);
+        let order = Order::of(Field::whole(rest), |request| {
+            let request = Request::parse(request, &self.offer)?;
+            let row = rows.next().expect("each request has a row");
+            let answer = self.answer(&request, row, UNPACKED_BYTES_MAX - held)?;
+            held += answer.bytes();
+            match held <= UNPACKED_BYTES_MAX {
+                true => Ok(answer),
+                false => Err(Refusal::Unpacked(UNPACKED_BYTES_MAX)),
+            }
+        })?;
+        Ok((order, held))
+    }
+
+    fn answer(&self, request: &Request, row: SentRow, bytes_max: usize) -> Result<Answer, Refusal> {
+        let refuse = |why: String| request.row.refuse(&format!("cannot be judged: {why}"));
+        let (layout, unpacked) = match row.read(request.benchmark, bytes_max as u64) {
+            Err(RowError::Inflated) => return Err(Refusal::Unpacked(UNPACKED_BYTES_MAX)),
+            read => read.map_err(|error| refuse(error.to_string()))?,
+        };
+        let (problem, choices) = (&unpacked.problem, &request.choices);
+        let rule = self
+            .rule(&layout, &unpacked, choices.comparator)
+            .map_err(refuse)?;
+        let tests = judging::tests_of(problem, &choices.tiers);
+        let spec = judging::spec_of(problem, &rule, &tests);
+        check_problem(request, &layout, problem, &spec).map_err(refuse)?;
+
+        let mut settings = choices.settings(&layout);
+        settings.execution.start = self.offer.start;
+        let digest = Digest::of(&tests.to_bytes());
+        let work = settings.work(&spec, choices.language, Payload::Inline(Bytes::new()), digest);
+        self.check_limits(work.limits).map_err(refuse)?;
+        let needed = roundhouse_dataset::packages::of_tests([problem]);
+        if let Some(why) = self.packages.lack(&needed)? {
+            return Err(refuse(format!("{why}, which its tests need")));
+        }
+        let lack = self.packages.lack(layout.usual_packages(choices.language))?;
+        let warning = lack.map(|why| format!("{why}, which programs can use in the benchmark's own harness"));
+        let interactive = spec.lacks_interactor.then(|| NO_INTERACTOR.to_owned());
+
+        let name = problem.task.entry_point();
+        let signature = name.map(|name| Signature::of(&problem.statement, name));
+        let function = name.zip(signature.as_ref());
+        let assembly = Assembly {
+            language: choices.language,
+            function: function.map(|(name, signature)| Function { name, signature }),
+            preamble: &layout.preamble,
+            adds_missing: !request.no_patch,
+        };
+        let extracted = extraction::program(
+            &request.answer,
+            choices.language,
+            request.finish,
+            assembly.function,
+        );
+        let assembled = extracted.as_deref().map(|code| assembly.assemble(code));
+        let (program, patched) = assembled.map_or_else(Default::default, |done| (done.program, done.added));
+        let evaluation = Evaluation {
+            work,
+            program: program.into(),
+            tests: Arc::new(tests),
+            checker: rule.text,
+            harness: problem.task.harness().cloned(),
+            priority: Priority::NORMAL,
+            run_priority: 0,
+            cancellation: Cancellation::default(),
+        };
+        Ok(Answer {
+            evaluation: evaluation.with_cheapest_start(),
+            extracted,
+            patched,
+            finish: request.finish,
+            benchmark: layout.title.clone(),
+            problem: spec,
+            scores: layout.rules(&choices.tiers).scores,
+            warnings: warning.into_iter().chain(interactive).collect(),
+        })
+    }
+
+    fn rule(
+        &self,
+        layout: &Layout,
+        unpacked: &Unpacked,
+        chosen: Option<Comparator>,
+    ) -> Result<ProblemRule, String> {
+        let read_checker = |source: &str| {
+            let directory = std::path::Path::new(".");
+            if !directory.join(TESTLIB).is_file() {
+                return Err(format!(
+                    "its checker needs `{TESTLIB}` in the working directory of the service; a `comparator` judges without it"
+                ));
+            }
+            checker::of_data_set(source, directory).map_err(|error| format!("read its checker: {error}"))
+        };
+        let chosen = chosen.map(|comparator| (comparator, None));
+        let rule = ProblemRule::of(layout, unpacked, chosen, read_checker)?;
+        match rule.comparator.language() {
+            Some(language) if !self.offer.languages.contains(&language) => Err(format!(
+                "its checker needs `{language}`, which is not a language of this service"
+            )),
+            Some(_) | None => Ok(rule),
+        }
+    }
+
+    fn check_limits(&self, limits: Limits) -> Result<(), String> {
+        if limits.cpu_ms as f64 > TIMEOUT_MAX * 1000.0 {
+            return Err(format!(
+                "a test may have at most {TIMEOUT_MAX} s; send a lower `time_limit`"
+            ));
+        }
+        if limits.memory_bytes > self.offer.memory_bytes {
+            return Err(format!(
+                "its tests get {} MiB of memory, but the service allows {} MiB; raise `--memory-limit`, or send a lower \
+                 `memory_limit`",
+                limits.memory_bytes.div_ceil(1 << 20),
+                self.offer.memory_bytes >> 20
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// Refuses a problem that cannot be judged as the request asks.
+fn check_problem(
+    request: &Request,
+    layout: &Layout,
+    problem: &Problem,
+    spec: &ProblemSpec,
+) -> Result<(), String> {
+    let language = request.choices.language;
+    let why = if !judging::allows_language(problem, language) {
+        format!("it asks for a function, and functions are judged in `python3` only, not in `{language}`")
+    } else if let Some(score) = request.choices.spoiled_score(layout) {
+        format!(
+            "the score `{score}` needs all tests to run; leave out `stop_on_first_failure` and `timeouts_max`"
+        )
+    } else if problem.tests.cases.is_empty() {
+        "it has no tests".to_owned()
+    } else if spec.cases_n() == 0 {
+        "it has no tests in the requested `tiers`".to_owned()
+    } else if spec.cases_n() as usize > TESTS_MAX {
+        format!("it has more than {TESTS_MAX} tests")
+    } else {
+        return Ok(());
+    };
+    Err(why)
+}
+
+impl Answer {
+    /// The work for the pool; None if the answer has no program.
+    pub(super) fn evaluation(&self) -> Option<Evaluation> {
+        self.extracted.as_ref().map(|_| self.evaluation.clone())
+    }
+
+    /// The approximate memory that it holds.
+    fn bytes(&self) -> usize {
+        let Evaluation {
+            program,
+            tests,
+            checker,
+            ..
+        } = &self.evaluation;
+        let cases = tests.cases.iter();
+        let of_cases = cases.map(|case| size_of_val(case) + case.input.len() + case.expected.len());
+        2 * program.len() + checker.as_ref().map_or(0, Bytes::len) + of_cases.sum::<usize>()
+    }
+}

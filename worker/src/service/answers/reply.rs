@@ -1,0 +1,43 @@
+//! Words the results of an answer as the reply of `/judge`. Pure.
+
+use roundhouse_core::views::evaluation::Evaluation;
+use roundhouse_proto::{EvaluationReport, FinishReason, Separation, Tier};
+use serde_json::{Value, json};
+
+use super::Answer;
+use crate::service::reply::NotJudged;
+
+impl Answer {
+    /// The reply for an answer with this report, or without a program.
+    pub(in crate::service) fn reply(&self, report: Option<&EvaluationReport>) -> Result<Value, NotJudged> {
+        let results = report.map_or(&[][..], |report| &report.cases);
+        NotJudged::check(results)?;
+        let (work, tests) = (&self.evaluation.work, &self.evaluation.tests);
+        let judged = report.map(|report| Evaluation::of_task(&work.task, work.comparator, report, tests));
+        let verdict = match (&judged, self.finish) {
+            (Some(judged), _) => &judged.verdict,
+            (None, FinishReason::Length) => "TRUNCATED",
+            (None, FinishReason::Stop | FinishReason::ContentFilter) => "NO_CODE",
+        };
+        let passes = |tiers: &[Tier]| self.problem.passes(tiers, results);
+        let scores = self
+            .scores
+            .iter()
+            .map(|(name, tiers)| (name.clone(), passes(tiers).into()));
+        Ok(json!({
+            "passed": passes(&Tier::ALL),
+            "verdict": verdict,
+            "scores": serde_json::Map::from_iter(scores),
+            "benchmark": self.benchmark,
+            "source_id": self.problem.source_id,
+            "joined": work.task.separation() == Some(Separation::Joined),
+            "program": self.extracted,
+            "patched": self.patched,
+            "warnings": self.warnings,
+            "passed_tests": judged.as_ref().map_or(0, |judged| judged.passed),
+            "total": tests.cases.len(),
+            "first_failed": judged.as_ref().and_then(|judged| judged.first_failed),
+            "tests": judged.as_ref().map_or(&[][..], |judged| &judged.tests),
+        }))
+    }
+}

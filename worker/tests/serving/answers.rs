@@ -1,0 +1,248 @@
+//! `POST /judge`: answers to the rows of benchmarks, by the rules of a run.
+
+use roundhouse_tests::judge_service::{HEADERS, JudgeService};
+use serde_json::{Value, json};
+
+use super::{service, with};
+
+/// A request with this code in a model's answer.
+pub(super) fn answer(row: &Value, code: &str) -> Value {
+    json!({"row": row, "answer": format!("<think>\n```python\nwrong\n```\n</think>So:\n```python\n{code}\n```\nDone.")})
+}
+
+/// A problem that reads a number and prints twice as much.
+pub(super) fn contest() -> Value {
+    json!({
+        "name": "twice", "description": "Double it.", "time_limit": {"seconds": 1, "nanos": 0},
+        "public_tests": {"input": ["2\n"], "output": ["4\n"]},
+        "private_tests": {"input": ["3\n", "0\n"], "output": ["6\n", "0\n"]},
+    })
+}
+
+fn function() -> Value {
+    json!({
+        "task_id": 7, "text": "Double it.", "code": "def twice(n): return 2 * n",
+        "test_list": ["assert twice(2) == 4", "assert twice(3) == 6"],
+    })
+}
+
+fn replies(service: &JudgeService, requests: &[Value]) -> Vec<Value> {
+    let replies = service.client.post("/judge", &json!(requests)).result();
+    replies.as_array().unwrap().clone()
+}
+
+/// Such as `false WA: AC WA AC`.
+fn verdicts(reply: &Value) -> String {
+    let tests = reply["tests"].as_array().unwrap().iter();
+    let tests = String::from_iter(tests.map(|test| format!(" {}", test["verdict"].as_str().unwrap())));
+    format!(
+        "{} {}:{tests}",
+        reply["passed"],
+        reply["verdict"].as_str().unwrap()
+    )
+}
+
+fn assert_verdicts(service: &JudgeService, cases: &[(Value, &str)]) -> Vec<Value> {
+    let (requests, expected): (Vec<_>, Vec<_>) = cases.iter().cloned().unzip();
+    let replies = replies(service, &requests);
+    assert_eq!(Vec::from_iter(replies.iter().map(verdicts)), expected);
+    replies
+}
+
+#[test]
+fn reply_has_the_program_and_each_test() {
+    let service = service(&["--slots", "1"]);
+    let code = "print(math.prod([int(input())] * 2))";
+    let mut reply = service.client.post("/judge", &answer(&contest(), code)).result();
+    for test in reply["tests"].as_array_mut().unwrap() {
+        for measure in ["cpu_s", "wall_s", "memory_bytes"] {
+            assert!(test.as_object_mut().unwrap().remove(measure).unwrap().is_number());
+        }
+    }
+    let test = |n: u32, tier: &str| json!({"test": n, "tier": tier, "verdict": "AC", "exit_code": 0, "signal": null});
+    let difference = json!({"line": 1, "expected": "6", "output": "9"});
+    let failed = with(
+        with(test(2, "private"), "verdict", "WA"),
+        "difference",
+        difference,
+    );
+    let expected = json!({
+        "passed": false, "verdict": "WA", "scores": {}, "benchmark": "CodeContests", "source_id": "twice",
+        "joined": false, "program": format!("{code}\n"), "patched": ["import math"], "warnings": [],
+        "passed_tests": 2, "total": 3, "first_failed": 2, "tests": [test(1, "public"), failed, test(3, "private")],
+    });
+    assert_eq!(reply, expected);
+}
+
+#[test]
+fn interactive_problem_is_judged_with_a_warning() {
+    let service = service(&["--slots", "1"]);
+    let row = with(contest(), "description", "This is an interactive problem.");
+    let replies = assert_verdicts(&service, &[(answer(&row, "print(4)"), "false WA: AC WA WA")]);
+    assert!(
+        replies[0]["warnings"][0]
+            .as_str()
+            .unwrap()
+            .contains("no interactor")
+    );
+}
+
+#[test]
+fn optional_fields_act_as_the_flags_of_a_run() {
+    let service = service(&["--slots", "2"]);
+    let to = |code| answer(&contest(), code);
+    let (square, float) = (to("print(int(input()) ** 2)"), to("print(int(input()) * 2.0)"));
+    let endless = with(to("while 1: print(end='')"), "timeouts_max", 1);
+    let greedy = with(to("print(len(b'x' * (64 << 20)))"), "tiers", ["public"]);
+    let cut = json!({"row": contest(), "answer": "```python\nn = int(input())\nprint(n *"});
+    let replies = assert_verdicts(
+        &service,
+        &[
+            (
+                with(endless, "time_limit", "problem*0.1"),
+                "false TLE: TLE TLE TLE",
+            ),
+            (
+                with(square.clone(), "stop_on_first_failure", true),
+                "false WA: AC WA WA",
+            ),
+            (with(square, "tiers", ["public"]), "true AC: AC"),
+            (float.clone(), "true AC: AC AC AC"),
+            (with(float, "comparator", "exact"), "false WA: WA WA WA"),
+            (with(greedy, "memory_limit", "32MiB"), "false MLE: MLE"),
+            (with(to("print(math.pi)"), "no_patch", true), "false RE: RE RE RE"),
+            (with(cut, "finish_reason", "length"), "false TRUNCATED:"),
+            (
+                json!({"row": contest(), "answer": "I cannot solve this."}),
+                "false NO_CODE:",
+            ),
+        ],
+    );
+    for reply in &replies[..2] {
+        assert_eq!(reply["tests"][2]["not_run"], true);
+    }
+}
+
+#[test]
+fn function_must_reach_the_end_of_its_tests() {
+    let service = service(&["--slots", "2"]);
+    let continued = json!({
+        "task_id": "own/1", "entry_point": "twice", "canonical_solution": "    return 2 * n\n",
+        "prompt": "import operator\n\ndef twice(n):\n    \"\"\"Doubles it.\"\"\"\n",
+        "test": "def check(candidate):\n    assert candidate(2) == 4\n",
+    });
+    let replies = assert_verdicts(
+        &service,
+        &[
+            (
+                answer(&function(), "def twice(n): return n * n"),
+                "false WA: AC WA",
+            ),
+            (
+                answer(&function(), "def twice(n): return n + n"),
+                "true AC: AC AC",
+            ),
+            (answer(&continued, "    return operator.mul(n, 2)"), "true AC: AC"),
+        ],
+    );
+    assert_eq!(replies[0]["tests"][1]["returned"], "9");
+    let exits = answer(&function(), "import sys\ndef twice(n): sys.exit(0)");
+    assert_eq!(service.client.post("/judge", &exits).result()["passed_tests"], 0);
+}
+
+#[test]
+fn benchmark_brings_its_preamble_its_harness_and_its_limits() {
+    let service = service(&["--slots", "2", "--memory-limit", "4GiB"]);
+    let row = |kind: &str, metadata: Value| {
+        let tests = json!([{"input": "2", "output": "4", "testtype": kind}]).to_string();
+        json!({"question_id": "q", "question_content": "Double it.", "public_test_cases": tests, "metadata": metadata.to_string()})
+    };
+    let (stdio, method) = (
+        row("stdin", json!({})),
+        row("functional", json!({"func_name": "twice"})),
+    );
+    let class = "class Solution:\n    def twice(self, n: int) -> int: return prod([n, 2])";
+    let right = answer(&stdio, "print(prod([int(input()), 2]))");
+    assert_verdicts(
+        &service,
+        &[
+            (right.clone(), "true AC: AC"),
+            (answer(&method, class), "true AC: AC"),
+        ],
+    );
+    let small = self::service(&["--slots", "1", "--memory-limit", "1GiB"]);
+    let (status, reply) = small.client.post("/judge", &right).reply();
+    assert!(status == 422 && reply.to_string().contains("4096 MiB"), "{reply}");
+}
+
+#[test]
+fn named_scores_count_their_tiers_and_rows_keep_their_numbers() {
+    let service = service(&["--slots", "2", "--memory-limit", "4GiB"]);
+    let huge = format!("1{}1", "0".repeat(400));
+    let row = format!(
+        r#"{{"task_id": "HumanEval/0", "entry_point": "kind", "prompt": "def kind(x):\n", "atol": 0,
+            "canonical_solution": "    return str(x)[-1]\n", "base_input": [[{huge}]], "plus_input": [[NaN]]}}"#
+    );
+    let scores = |row: &str, code: &str| {
+        let answer = json!(format!("```python\ndef kind(x): return {code}\n```"));
+        let body = format!(r#"{{"answer": {answer}, "row": {row}}}"#);
+        let reply = service.client.send("POST /judge", HEADERS, &body).result();
+        json!([reply["passed"], reply["scores"]])
+    };
+    assert_eq!(scores(&row, "'1'"), json!([false, {"base": true, "plus": false}]));
+    let as_text = json!(row).to_string();
+    assert_eq!(
+        scores(&as_text, "'1' if x == x else 'n'"),
+        json!([true, {"base": true, "plus": true}])
+    );
+}
+
+#[test]
+fn request_that_cannot_be_judged_is_refused_with_its_cause() {
+    let service = service(&["--slots", "1"]);
+    let good = answer(&contest(), "print(4)");
+    let field = |name, value: Value| with(good.clone(), name, value);
+    let row = |name, value: Value| field("row", with(contest(), name, value));
+    let importing = with(
+        function(),
+        "test_list",
+        ["import no_such_package\nassert twice(2) == 4"],
+    );
+    let checked = json!({"id": "a", "description": "", "checker": "int main() {}", "test_cases": [{"input": "", "output": ""}]});
+    for (request, cause) in [
+        (field("timelimit", json!("1s")), "unknown field `timelimit`"),
+        (field("answer", json!(null)), "`answer` is missing"),
+        (field("row", json!(null)), "expected an object"),
+        (
+            field("row", json!({"a": 1})),
+            "no benchmark has rows with the fields `a`",
+        ),
+        (field("row", importing), "cannot import `no_such_package`"),
+        (field("row", checked), "needs `testlib.h`"),
+        (field("benchmark", json!("./humaneval")), "expected one of `"),
+        (field("benchmark", json!("humaneval")), "`task_id` is missing"),
+        (field("language", json!("cpp")), "a language of this service"),
+        (
+            field("comparator", json!("checker:a.py")),
+            "a built-in comparator",
+        ),
+        (
+            field("tiers", json!(["generated"])),
+            "no tests in the requested `tiers`",
+        ),
+        (field("time_limit", json!(2)), "such as `10s`"),
+        (field("time_limit", json!("601s")), "at most 600 s"),
+        (field("memory_limit", json!("8GiB")), "raise `--memory-limit`"),
+        (
+            json!([good, row("public_tests", json!(3))]),
+            "field `[1].row` cannot be judged: field `public_tests`",
+        ),
+    ] {
+        let (status, reply) = service.client.post("/judge", &request).reply();
+        let detail = reply["detail"].as_str().unwrap_or_default();
+        assert!(
+            status == 422 && detail.contains(cause),
+            "{cause}: {status} {reply}"
+        );
+    }
+}
