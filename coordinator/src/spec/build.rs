@@ -19,11 +19,12 @@ use uuid::Uuid;
 
 use crate::console::exit_code;
 use crate::spec::args::{ProblemNames, SpecArgs};
-use crate::spec::checker::{Judging, ProblemRule};
+use crate::spec::checker::Judging;
 use crate::spec::inputs::{Origin, RunInputs};
 use crate::spec::model_servers::{ModelServers, shell_word};
 use crate::spec::presets::{self, SessionChoices};
 use crate::spec::survey::Survey;
+use roundhouse_dataset::judging::{self, Choices, ProblemRule};
 use roundhouse_dataset::samples::{Sample, Samples};
 use roundhouse_dataset::{BlobSpool, Loaded, ProblemHead};
 use roundhouse_results::recording::REFERENCE_MODEL;
@@ -107,6 +108,16 @@ pub(super) fn calls_of(args: &SpecArgs, inputs: &RunInputs) -> anyhow::Result<Ca
     args.calls.settings(others.chain([inputs.model.as_str()]))
 }
 
+/// What the flags choose about judging programs in a language, except for the comparator, which may be in a file.
+fn choices_of(args: &SpecArgs, language: Language) -> Choices {
+    Choices {
+        tiers: args.tests.0.clone(),
+        timeouts_max: args.timeouts_max,
+        stop_on_first_failure: args.stop_on_first_failure,
+        ..args.judging.choices(language)
+    }
+}
+
 impl<'a> Plan<'a> {
     /// The run that flags describe. Unpacks its problems one at a time, and prints warnings about them.
     ///
@@ -120,9 +131,7 @@ impl<'a> Plan<'a> {
         given: Option<&'a Given>,
     ) -> anyhow::Result<Self> {
         presets::check(args)?;
-        if let Some(score) = loaded.info.layout.scores_that_need_all_tests().first()
-            && (args.stop_on_first_failure || args.timeouts_max.is_some_and(|most| most > 0))
-        {
+        if let Some(score) = choices_of(args, args.language).spoiled_score(&loaded.info.layout) {
             return Err(crate::console::exit_code::usage(format!(
                 "the score `{score}` leaves out earlier tests, so it needs all tests to run\n\
                  hint: leave out `--stop-on-first-failure` and `--timeouts-max`"
@@ -177,7 +186,7 @@ impl<'a> Plan<'a> {
 
     fn check_language(&self, problem: &Problem) -> anyhow::Result<()> {
         let language = self.language();
-        if language == Language::Python3 || !problem.task.is_function() {
+        if judging::allows_language(problem, language) {
             return Ok(());
         }
         Err(exit_code::usage(format!(
@@ -325,12 +334,8 @@ impl Plan<'_> {
 
     /// Writes the large parts of a problem to blobs.
     fn problem(&mut self, problem: &Problem, name: String, rule: &ProblemRule) -> io::Result<ProblemSpec> {
-        let of_tier = |tier: Tier| problem.tests.cases.iter().filter(move |case| case.tier == tier);
-        // Cases are numbered over public, private, generated, in that order.
-        let chosen = &self.args.tests.0;
-        let judged: Vec<Case> = chosen.iter().flat_map(|tier| of_tier(*tier)).cloned().collect();
-        let count = |tier: &Tier| (*tier, u32::try_from(of_tier(*tier).count()).unwrap_or(u32::MAX));
-        let tiers = chosen.iter().map(count).filter(|(_, n)| *n > 0).collect();
+        let judged = judging::tests_of(problem, &self.args.tests.0);
+        let spec = judging::spec_of(problem, rule, &judged);
         let is_reference = self.model == REFERENCE_MODEL;
         let reference = is_reference.then(|| reference_material(problem, self.language()).to_bytes());
         let blobs = &mut self.blobs;
@@ -340,27 +345,17 @@ impl Plan<'_> {
         if let Some(text) = rule.text.as_ref().filter(|_| rule.is_own) {
             blobs.put(text)?;
         }
-        let mut test_set = |cases: Vec<Case>| match cases.is_empty() {
+        let mut test_set = |tests: TestSet| match tests.cases.is_empty() {
             true => Ok(None),
-            false => blobs.put(&TestSet { cases }.to_bytes()).map(Some),
+            false => blobs.put(&tests.to_bytes()).map(Some),
         };
         Ok(ProblemSpec {
-            position: problem.position,
-            sample: 0,
             name,
-            source_id: problem.source_id.clone(),
             tests: test_set(judged)?,
-            tiers,
-            public_cases: test_set(of_tier(Tier::Public).cloned().collect())?,
+            public_cases: test_set(judging::tests_of(problem, &[Tier::Public]))?,
             statement: blobs.put(problem.statement.as_bytes())?,
             reference: reference.map(|material| blobs.put(&material)).transpose()?,
-            recording: None,
-            given: None,
-            comparator: rule.is_own.then_some(rule.comparator),
-            lacks_interactor: rule.lacks_interactor,
-            task: problem.task.by_digest(),
-            time_limit_ms: problem.time_limit_ms,
-            memory_limit_bytes: problem.memory_limit_bytes,
+            ..spec
         })
     }
 
@@ -370,7 +365,6 @@ impl Plan<'_> {
         let choices = SessionChoices::of(args, self.playback.map(Playback::settings));
         let language = self.language();
         let layout = &self.loaded.info.layout;
-        let (limits, limits_rule) = args.judging.limits(language, layout.limits);
         let comparator = self.judging.rules.comparator;
         let session = SessionSettings {
             method: choices.method,
@@ -424,19 +418,10 @@ impl Plan<'_> {
             prompts: self.templates.addresses.clone(),
             evaluation: EvaluationSettings {
                 execution: args.judging.execution(),
-                tiers: args.tests.0.clone(),
                 comparator,
-                limits,
-                limits_rule,
                 ignore_exit_status: args.ignore_exit_status,
-                timeouts_max: args
-                    .timeouts_max
-                    .unwrap_or(match layout.scores_that_need_all_tests()[..] {
-                        [] => EvaluationSettings::default().timeouts_max,
-                        _ => 0,
-                    }),
-                stop_on_first_failure: args.stop_on_first_failure,
                 mixed_versions: args.mixed_versions,
+                ..choices_of(args, language).settings(layout)
             },
             parallel: !args.sequential,
             staged: args.staged,

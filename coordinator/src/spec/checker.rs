@@ -5,6 +5,7 @@ mod directory;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::{Context, bail};
 use bytes::Bytes;
@@ -14,9 +15,9 @@ use roundhouse_proto::checker::{self, CHECKER_BYTES_MAX, CheckerFile, CheckerKin
 use crate::console::messages::warning;
 use crate::spec::args::SpecArgs;
 use crate::spec::args::judging::RuleChoice;
+use roundhouse_dataset::judging::ProblemRule;
 use roundhouse_dataset::quarantine::QuarantineFile;
-use roundhouse_dataset::quarantine::reason::is_interactive;
-use roundhouse_dataset::{Benchmark, Loaded, Unpacked};
+use roundhouse_dataset::{Benchmark, Layout, Loaded, Unpacked};
 use roundhouse_text::quote::quoted;
 
 /// The comparator and the quarantine of a run.
@@ -64,23 +65,11 @@ pub struct Rules {
     pub text: Option<Bytes>,
     /// The checkers and interactors in the directory, by position.
     files: BTreeMap<u32, CheckerFile>,
-    /// The checker of the benchmark, unless the flag turns it off.
-    of_benchmark: Option<(Comparator, Bytes)>,
-    /// Where the checkers of the data set may find `testlib.h`; None if the flag turns them off.
-    testlib_directories: Option<Vec<PathBuf>>,
-}
-
-/// How the outputs of one problem are compared.
-#[derive(Clone, Debug, PartialEq)]
-pub struct ProblemRule {
-    /// The comparator.
-    pub comparator: Comparator,
-    /// The text of its checker or interactor.
-    pub text: Option<Bytes>,
-    /// Whether it is the problem's own, and not that of the run.
-    pub is_own: bool,
-    /// Whether the problem is interactive and has no interactor.
-    pub lacks_interactor: bool,
+    /// Whether the flag gives the comparator, which turns off the checkers of the data set.
+    is_chosen: bool,
+    layout: Arc<Layout>,
+    /// Where those checkers may find `testlib.h`.
+    testlib_directories: Vec<PathBuf>,
 }
 
 impl Rules {
@@ -111,13 +100,13 @@ impl Rules {
                 .map(Path::to_owned),
         );
         directories.dedup();
-        let of_benchmark = loaded.info.layout.checker.clone().filter(|_| rule.is_none());
         Ok(Self {
             comparator,
             text,
             files: files.transpose()?.unwrap_or_default(),
-            of_benchmark: of_benchmark.map(|(checker, text)| (checker, text.into())),
-            testlib_directories: rule.is_none().then_some(directories),
+            is_chosen: rule.is_some(),
+            layout: Arc::clone(&loaded.info.layout),
+            testlib_directories: directories,
         })
     }
 
@@ -125,37 +114,22 @@ impl Rules {
     ///
     /// # Errors
     /// Its checker cannot be read or is not a program.
-    pub fn of(&self, Unpacked { problem, checker }: &Unpacked) -> anyhow::Result<ProblemRule> {
-        let own = match (
-            self.files.get(&problem.position),
-            checker,
-            &self.testlib_directories,
-        ) {
-            (Some(file), ..) => Some(read_checker(file)?),
-            (None, Some(text), Some(directories)) => Some(
-                of_data_set(text, directories)
-                    .with_context(|| format!("read the checker of problem {}", quoted(&problem.source_id)))?,
-            ),
-            (None, ..) => self.of_benchmark.clone().filter(|_| problem.task.is_stdio()),
+    pub fn of(&self, unpacked: &Unpacked) -> anyhow::Result<ProblemRule> {
+        let problem = &unpacked.problem;
+        if let Some(file) = self.files.get(&problem.position) {
+            let (comparator, text) = read_checker(file)?;
+            return Ok(ProblemRule::own(problem, comparator, text));
+        }
+        let chosen = self.is_chosen.then(|| (self.comparator, self.text.clone()));
+        let read = |source: &str| {
+            anyhow::Ok(checker::of_data_set(
+                source,
+                testlib_in(&self.testlib_directories)?,
+            )?)
         };
-        let comparator = own
-            .as_ref()
-            .map_or(self.comparator, |(comparator, _)| *comparator);
-        Ok(ProblemRule {
-            comparator,
-            is_own: own.is_some(),
-            text: own.map(|(_, text)| text).or_else(|| self.text.clone()),
-            lacks_interactor: problem.task.is_stdio()
-                && !comparator.is_interactive()
-                && is_interactive(&problem.statement),
-        })
+        ProblemRule::of(&self.layout, unpacked, chosen, read)
+            .with_context(|| format!("read the checker of problem {}", quoted(&problem.source_id)))
     }
-}
-
-/// A checker that comes with a data set, with the `testlib.h` of the first of these directories that has one.
-fn of_data_set(text: &str, directories: &[PathBuf]) -> anyhow::Result<(Comparator, Bytes)> {
-    let (comparator, text) = checker::of_data_set(text, testlib_in(directories)?)?;
-    Ok((comparator, text.into()))
 }
 
 fn testlib_in(directories: &[PathBuf]) -> anyhow::Result<&PathBuf> {

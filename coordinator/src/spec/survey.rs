@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use roundhouse_dataset::judging::ProblemRule;
 use roundhouse_dataset::{Layout, Unpacked, Warning, packages};
 use roundhouse_proto::{Language, TaskType};
 use roundhouse_text::quote::quoted;
 
 use crate::console::messages::{self, warning};
-use crate::spec::checker::ProblemRule;
 
 /// Facts about the selected problems.
 #[derive(Debug, Default)]

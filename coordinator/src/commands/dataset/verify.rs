@@ -15,7 +15,7 @@ use anyhow::Context;
 use bytes::Bytes;
 use clap::Args;
 use futures_util::{StreamExt, TryStreamExt};
-use roundhouse_core::run::{QuarantineReason, TimeRule};
+use roundhouse_core::run::{EvaluationSettings, ProblemSpec, QuarantineReason};
 use roundhouse_judge::Cancellation;
 use roundhouse_judge::isolation;
 use roundhouse_judge::isolation::{Admission, Host, IsolationFlags};
@@ -23,7 +23,7 @@ use roundhouse_judge::language::{Installation, Toolchain};
 use roundhouse_judge::{Evaluation, Pool, sandboxes_for};
 use roundhouse_proto::work::Priority;
 use roundhouse_proto::{
-    CaseResult, Digest, EvaluateWork, Language, Limits, Payload, Problem, Program, TestSet, Verdict,
+    CaseResult, Digest, EvaluateWork, Language, Payload, Problem, Program, TestSet, Verdict,
 };
 use serde::Serialize;
 
@@ -33,10 +33,12 @@ use crate::console::messages::note;
 use crate::console::{exit_code, messages};
 use crate::spec::args::judging::RuleChoice;
 use crate::spec::benchmark::Choice;
-use crate::spec::checker::{ProblemRule, Rules, check_flags};
+use crate::spec::checker::{Rules, check_flags};
 use crate::spec::inputs::load_named;
 use crate::spec::survey::Survey;
 use crate::spec::test_packages;
+use roundhouse_dataset::Layout;
+use roundhouse_dataset::judging::{self, Choices, ProblemRule};
 use roundhouse_dataset::quarantine::{Report, Target};
 use roundhouse_dataset::{DatasetError, Selection, Unpacked};
 use roundhouse_text::limits::TimeLimit;
@@ -125,26 +127,22 @@ struct Rule {
     comparators: Rules,
     /// Most characters of an output that are kept.
     output_chars: u32,
-    /// The limits of each test without the flag.
-    limits: Limits,
+    layout: Arc<Layout>,
     /// The flag.
     time_limit: Option<TimeLimit>,
 }
 
 impl Rule {
-    /// The limits of each test, and when the problem's own time limit applies instead.
-    fn of(&self, language: Language) -> (Limits, TimeRule) {
-        let mut limits = self.limits;
-        let time = self
-            .time_limit
-            .map_or(TimeRule::Run, |limit| limit.apply(&mut limits, language));
-        (limits, time)
-    }
-
-    fn limits(&self, problem: &Problem, language: Language) -> Limits {
-        let (mut limits, time) = self.of(language);
-        time.apply(&mut limits, problem.time_limit_ms);
-        limits
+    /// The settings for programs in a language.
+    fn settings(&self, language: Language) -> EvaluationSettings {
+        let choices = Choices {
+            comparator: Some(self.comparators.comparator),
+            time_limit: self.time_limit,
+            timeouts_max: Some(1),
+            stop_on_first_failure: true,
+            ..Choices::usual(language)
+        };
+        choices.settings(&self.layout)
     }
 }
 
@@ -234,7 +232,7 @@ pub fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
             Some(_) => OUTPUT_CHARS_TO_COMPARE,
             None => OUTPUT_CHARS,
         },
-        limits: loaded.info.layout.limits,
+        layout: Arc::clone(&loaded.info.layout),
         time_limit: args.time_limit,
     };
     let interpreter = Installation::find(args.python.as_deref())?;
@@ -274,7 +272,7 @@ pub fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
             entries.push(quarantine::entry(&problem, &suspects[&*problem.source_id]));
         }
         let comparator = rule.comparators.comparator.to_string();
-        let (limits, _) = rule.of(Language::Python3);
+        let limits = rule.settings(Language::Python3).limits;
         let report = Report::of(&loaded.info, comparator, limits, &interpreter.name, entries);
         note!("{}", quarantined(&report.counts(), verified.problems));
         target.write(&report)?;
@@ -326,11 +324,12 @@ async fn judge_all(
         let (problem, own) = (&unpacked.problem, rule.comparators.of(&unpacked)?);
         let tests = Arc::new(problem.tests.clone());
         let digest = Digest::of(&tests.to_bytes());
+        let spec = judging::spec_of(problem, &own, &tests);
         let judge = |(kind, program): (Kind, &Program)| {
             judge(
                 rule,
                 pool,
-                (problem, &own),
+                (problem, &spec, &own),
                 (Arc::clone(&tests), digest),
                 kind,
                 program.clone(),
@@ -374,27 +373,20 @@ fn summarise(problems: usize, programs: Vec<Judged>) -> Verified {
 fn judge(
     rule: &Rule,
     pool: &Pool,
-    (problem, own): (&Problem, &ProblemRule),
+    (problem, spec, own): (&Problem, &ProblemSpec, &ProblemRule),
     (tests, digest): (Arc<TestSet>, Digest),
     kind: Kind,
     program: Program,
 ) -> impl Future<Output = anyhow::Result<Judged>> + use<> {
     let text = Bytes::from(program.source);
     let has_tests = !tests.cases.is_empty();
-    let limits = rule.limits(problem, program.language);
+    let settings = rule.settings(program.language);
+    let work = settings.work(spec, program.language, Payload::Inline(text.clone()), digest);
+    let limits = work.limits;
     let report = pool.evaluate(Evaluation {
         work: EvaluateWork {
-            execution: roundhouse_proto::Execution::default(),
-            program: Payload::Inline(text.clone()),
-            language: program.language,
-            tests: digest,
-            limits,
-            comparator: own.comparator,
-            ignore_exit_status: false,
-            timeouts_max: 1,
-            stop_on_first_failure: true,
-            task: problem.task.by_digest(),
             output_chars: rule.output_chars,
+            ..work
         },
         program: text,
         tests,

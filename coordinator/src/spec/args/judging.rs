@@ -4,10 +4,10 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 use clap::Args;
-use roundhouse_core::run::{LimitsRule, MemoryRule, TimeRule};
+use roundhouse_dataset::judging::Choices;
 use roundhouse_proto::checker::CheckerFile;
 use roundhouse_proto::comparator::UnknownComparator;
-use roundhouse_proto::{Comparator, Execution, Language, Limits, StartMode};
+use roundhouse_proto::{Comparator, Execution, Language, StartMode};
 
 use roundhouse_text::limits::{AuditRate, MemoryLimit, TimeLimit};
 
@@ -61,23 +61,13 @@ impl JudgingArgs {
         }
     }
 
-    /// The limits of each test, and when those of the problem apply; `usual` are the limits without flags.
-    pub fn limits(&self, language: Language, usual: Limits) -> (Limits, LimitsRule) {
-        let mut limits = usual;
-        let time = self
-            .time_limit
-            .map_or(TimeRule::Run, |limit| limit.apply(&mut limits, language));
-        let memory = match self.memory_limit {
-            None => MemoryRule::Run,
-            Some(MemoryLimit::Fixed { bytes }) => {
-                limits.memory_bytes = bytes;
-                MemoryRule::Run
-            }
-            Some(MemoryLimit::Problem) => MemoryRule::Problem {
-                floor_bytes: u64::from(language.definition().memory_floor_mib) << 20,
-            },
-        };
-        (limits, LimitsRule { time, memory })
+    /// The usual choices with these limits.
+    pub fn choices(&self, language: Language) -> Choices {
+        Choices {
+            time_limit: self.time_limit,
+            memory_limit: self.memory_limit,
+            ..Choices::usual(language)
+        }
     }
 }
 
@@ -105,6 +95,9 @@ mod tests {
     #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
     use clap::Parser;
+    use roundhouse_core::run::{LimitsRule, MemoryRule, TimeRule};
+    use roundhouse_dataset::Benchmark;
+    use roundhouse_proto::Limits;
 
     use super::*;
 
@@ -119,12 +112,18 @@ mod tests {
         Line::try_parse_from(words).unwrap().judging
     }
 
+    fn limits_of(args: &JudgingArgs) -> (Limits, LimitsRule) {
+        let layout = &Benchmark::named("code_contests").unwrap().layouts()[0];
+        let settings = args.choices(Language::Python3).settings(layout);
+        (settings.limits, settings.limits_rule)
+    }
+
     #[test]
     fn defaults_are_those_of_the_settings() {
         let usual = args("");
         assert_eq!(usual.execution(), Execution::default());
         let limits = (Limits::default(), LimitsRule::default());
-        assert_eq!(usual.limits(Language::Python3, Limits::default()), limits);
+        assert_eq!(limits_of(&usual), limits);
         assert_eq!(usual.quarantine, None);
     }
 
@@ -146,13 +145,9 @@ mod tests {
                 floor_bytes: 256 << 20,
             },
         };
-        assert_eq!(
-            own.limits(Language::Python3, Limits::default()),
-            (Limits::default(), rule)
-        );
+        assert_eq!(limits_of(&own), (Limits::default(), rule));
 
-        let fixed =
-            args("--time-limit 500ms --memory-limit 64MiB").limits(Language::Python3, Limits::default());
+        let fixed = limits_of(&args("--time-limit 500ms --memory-limit 64MiB"));
         let limits = Limits {
             cpu_ms: 500,
             wall_ms: 5_500,
