@@ -50,8 +50,8 @@ pub struct JudgeArgs {
     /// process than the program). `-` reads standard input
     #[arg(long, value_name = "FILE")]
     cases: Option<PathBuf>,
-    /// Serve SandboxFusion's HTTP API at this address; port 0 picks a free port, which is printed. An address other than
-    /// loopback needs `--credential-file` [without an address: 127.0.0.1:8080]
+    /// Serve the judge over HTTP at this address, also with SandboxFusion's API; port 0 picks a free port, which is printed.
+    /// An address other than loopback needs `--credential-file` [without an address: 127.0.0.1:8080]
     #[arg(long, value_name = "IP:PORT", num_args = 0..=1, default_missing_value = "127.0.0.1:8080")]
     listen: Option<SocketAddr>,
     /// Python interpreter to run the programs with [default: `python3` on PATH]

@@ -186,12 +186,12 @@ impl Reader {
                 "a test may have at most {TIMEOUT_MAX} s; send a lower `time_limit`"
             ));
         }
-        if limits.memory_bytes > self.offer.memory_bytes {
+        if limits.memory_bytes > self.offer.answer_memory_bytes_max {
             return Err(format!(
                 "its tests get {} MiB of memory, but the service allows {} MiB; raise `--memory-limit`, or send a lower \
                  `memory_limit`",
                 limits.memory_bytes.div_ceil(1 << 20),
-                self.offer.memory_bytes >> 20
+                self.offer.answer_memory_bytes_max >> 20
             ));
         }
         Ok(())

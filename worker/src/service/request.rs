@@ -42,6 +42,8 @@ pub(crate) struct Offer {
     pub(crate) languages: Vec<Language>,
     /// The memory of a program, unless it asks for less.
     pub(crate) memory_bytes: u64,
+    /// The most memory that a benchmark or a request may give an answer for `/judge`.
+    pub(crate) answer_memory_bytes_max: u64,
     /// The fastest start that is allowed.
     pub(crate) start: StartMode,
 }

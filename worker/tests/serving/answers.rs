@@ -152,7 +152,7 @@ fn function_must_reach_the_end_of_its_tests() {
 
 #[test]
 fn benchmark_brings_its_preamble_its_harness_and_its_limits() {
-    let service = service(&["--slots", "2", "--memory-limit", "4GiB"]);
+    let service = service(&["--slots", "2"]);
     let row = |kind: &str, metadata: Value| {
         let tests = json!([{"input": "2", "output": "4", "testtype": kind}]).to_string();
         json!({"question_id": "q", "question_content": "Double it.", "public_test_cases": tests, "metadata": metadata.to_string()})
@@ -177,7 +177,7 @@ fn benchmark_brings_its_preamble_its_harness_and_its_limits() {
 
 #[test]
 fn named_scores_count_their_tiers_and_rows_keep_their_numbers() {
-    let service = service(&["--slots", "2", "--memory-limit", "4GiB"]);
+    let service = service(&["--slots", "2"]);
     let huge = format!("1{}1", "0".repeat(400));
     let row = format!(
         r#"{{"task_id": "HumanEval/0", "entry_point": "kind", "prompt": "def kind(x):\n", "atol": 0,

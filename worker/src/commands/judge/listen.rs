@@ -23,6 +23,10 @@ use crate::service::{Offer, Phase, QueueLimits, Service};
 
 /// Bytes that are read of a file with a credential.
 const CREDENTIAL_BYTES_MAX: u64 = 4096;
+/// Without `--memory-limit`, the memory of a program on SandboxFusion's paths.
+const MEMORY_BYTES: u64 = 2 << 30;
+/// Without `--memory-limit`, the most memory of an answer for `/judge`. Every built-in benchmark fits.
+const ANSWER_MEMORY_BYTES_MAX: u64 = 4 << 30;
 /// Time for telling the clients that their requests are given up.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Sandboxes for each thread that reads requests and writes replies.
@@ -42,9 +46,9 @@ pub(super) struct ListenArgs {
     /// Languages to judge; Python 3 always is [default: all whose compiler or runtime this host has]
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     languages: Option<Vec<Language>>,
-    /// Memory of a program; a request may ask for less
-    #[arg(long, value_name = "SIZE", value_parser = amounts::bytes, default_value = "2GiB")]
-    memory_limit: u64,
+    /// Most memory of a program; a request may ask for less [default: 2GiB; for `/judge`, the benchmark's limit up to 4GiB]
+    #[arg(long, value_name = "SIZE", value_parser = amounts::bytes)]
+    memory_limit: Option<u64>,
     /// Size of a request, up to 1GiB
     #[arg(long, value_name = "SIZE", value_parser = body_bytes, default_value = "64MiB")]
     body_limit: usize,
@@ -81,7 +85,8 @@ pub(super) fn run(address: SocketAddr, judge: &JudgeArgs) -> anyhow::Result<Exit
             .into_iter()
             .map(|(language, _)| language)
             .collect(),
-        memory_bytes: args.memory_limit,
+        memory_bytes: args.memory_limit.unwrap_or(MEMORY_BYTES),
+        answer_memory_bytes_max: args.memory_limit.unwrap_or(ANSWER_MEMORY_BYTES_MAX),
         start: judge.zygote,
     };
     let limits = QueueLimits {
@@ -151,6 +156,19 @@ fn body_bytes(text: &str) -> Result<usize, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_built_in_benchmark_fits_into_the_default_memory() {
+        for benchmark in roundhouse_dataset::Benchmark::built_in() {
+            for layout in benchmark.layouts() {
+                assert!(
+                    layout.limits.memory_bytes <= ANSWER_MEMORY_BYTES_MAX,
+                    "{}",
+                    layout.title
+                );
+            }
+        }
+    }
 
     #[test]
     fn only_loopback_needs_no_credential() -> anyhow::Result<()> {

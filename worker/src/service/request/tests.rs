@@ -15,6 +15,7 @@ fn parse(route: Route, body: &[u8]) -> Result<Vec<Program>, String> {
     let offer = Offer {
         languages: vec![Language::Python3, Language::Cpp, Language::JavaScript],
         memory_bytes: MEMORY_BYTES,
+        answer_memory_bytes_max: MEMORY_BYTES,
         start: StartMode::Fast,
     };
     match Order::parse(route, body, &offer).map_err(|refusal| refusal.to_string())? {
