@@ -145,7 +145,11 @@ fn function_must_reach_the_end_of_its_tests() {
             (answer(&continued, "    return operator.mul(n, 2)"), "true AC: AC"),
         ],
     );
-    assert_eq!(replies[0]["tests"][1]["returned"], "9");
+    let call = ["arguments", "expected", "returned"].map(|key| &replies[0]["tests"][1][key]);
+    assert_eq!(
+        json!([replies[0]["joined"], call]),
+        json!([false, ["3", "6", "9"]])
+    );
     let exits = answer(&function(), "import sys\ndef twice(n): sys.exit(0)");
     assert_eq!(service.client.post("/judge", &exits).result()["passed_tests"], 0);
 }
