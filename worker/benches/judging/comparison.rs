@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::parts::{each, line, median, ratio};
 use crate::recorded::text;
-use crate::table::{OWN_TIME, cores, row};
+use crate::table::{OWN_TIME, best_schedule_ms, cores, row};
 use crate::whole::coordinator;
 
 /// Calls a harness.
@@ -122,7 +122,8 @@ impl Comparison<'_> {
         line("judged", ours_ms);
         ratio("programs/s against the harness", theirs_ms / ours_ms, ">= 4");
         row(&work, ours_ms, &peer, theirs_ms);
-        let own_ms = ours[1].programs.iter().map(|(.., ms)| ms).sum::<f64>() / cores() as f64;
+        let times = Vec::from_iter(ours[1].programs.iter().map(|(.., ms)| *ms));
+        let own_ms = best_schedule_ms(times.iter().sum(), times);
         // No judge can be four times as fast as the harness then.
         if own_ms > theirs_ms / 4.0 {
             row(&work, ours_ms, OWN_TIME, own_ms);

@@ -4,7 +4,7 @@ use std::process::Command;
 use std::sync::Mutex;
 
 /// The peer that no judge can beat.
-pub(crate) const OWN_TIME: &str = "the programs' own CPU time per core";
+pub(crate) const OWN_TIME: &str = "the best schedule of the programs' own CPU times";
 
 static ROWS: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
@@ -24,6 +24,15 @@ pub(crate) fn row(work: &str, ours_ms: f64, peer: &str, theirs_ms: f64) {
 /// The number of cores that both sides of a comparison use.
 pub(crate) fn cores() -> usize {
     std::thread::available_parallelism().unwrap().get()
+}
+
+/// A lower bound of the time in which these cores can do so much work, if it includes these parts that cannot be divided.
+pub(crate) fn best_schedule_ms(total_ms: f64, mut parts_ms: Vec<f64>) -> f64 {
+    parts_ms.sort_by(|one, other| other.total_cmp(one));
+    // Of the `n * cores + 1` longest parts, some core gets `n + 1`.
+    let lasts = (0..parts_ms.len()).step_by(cores()).enumerate();
+    let bounds = lasts.map(|(n, last)| parts_ms[last - n..=last].iter().sum());
+    bounds.fold(total_ms / cores() as f64, f64::max)
 }
 
 /// The first line that a tool prints for `--version`, or its name.

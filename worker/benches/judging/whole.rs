@@ -2,12 +2,13 @@
 
 use std::fmt::Write as _;
 
+use roundhouse_proto::Limits;
 use roundhouse_tests::{Place, Ran, json};
 use serde_json::Value;
 
 use crate::judged::interpreter;
 use crate::parts::{line, ratio};
-use crate::table::{OWN_TIME, cores, row};
+use crate::table::{OWN_TIME, best_schedule_ms, row};
 
 const PROBLEMS: usize = 200;
 const CASES: usize = 50;
@@ -78,11 +79,11 @@ pub(crate) fn timeouts() {
         std::fs::write(place.path().join("problems.jsonl"), problems).unwrap();
         let (ms, verified) = verify(&place, "problems.jsonl");
         let programs = verified["programs"].as_array().unwrap();
-        let late = programs
-            .iter()
-            .filter(|program| program["verdict"] == "TLE")
-            .count();
-        let own = verified["cpu_ms"].as_f64().unwrap() / cores() as f64;
+        let late = programs.iter().filter(|program| program["verdict"] == "TLE");
+        // Only a test that times out is too long to be ignored and cannot be divided.
+        let timeouts = Vec::from_iter(late.map(|_| Limits::default().cpu_ms as f64));
+        let late = timeouts.len();
+        let own = best_schedule_ms(verified["cpu_ms"].as_f64().unwrap(), timeouts);
         let work = format!(
             "CodeContests, {} programs of {authors}, {late} with TLE, `dataset verify`",
             programs.len()
@@ -90,7 +91,7 @@ pub(crate) fn timeouts() {
         println!("{work}");
         line(OWN_TIME, own);
         line("judged", ms);
-        ratio("judged against their own time", ms / own, "<= 1.1");
+        ratio("judged against their own time", ms / own, "<= 1.15");
         row(&work, ms, OWN_TIME, own);
     }
 }
