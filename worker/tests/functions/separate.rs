@@ -39,7 +39,7 @@ async fn plain_values_keep_their_types() {
         "[Counter('aab'), OrderedDict(b=1, a=2), Decimal('1.10'), Fraction(1, 3)]",
         "[date(2000, 1, 2), datetime(2000, 1, 2, 3, tzinfo=timezone.utc), time(1, 2), timedelta(-1, 2, 3)]",
         "list(itertools.product(['red', 'é'], repeat=13))",
-        "[['a', 1, 1.0, True]] * 20_000",
+        "[0, [['a', 1, 1.0]] * 30_000, [(1.0, 1)] * 40_000, [(0.0, -0.0)] * 40_000, [(0.5, 2.0)] * 40_000]",
     ];
     let cases = values.map(|value| format!("{IMPORTS}assert repr(f({value:?})) == repr({value})"));
     assert_all_pass(

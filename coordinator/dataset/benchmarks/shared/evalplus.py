@@ -6,7 +6,7 @@ def _EvalPlus():
     import json
     import marshal
     from builtins import abs, all, bool, complex, enumerate, float, hasattr, int, isinstance, len, list, map, max
-    from builtins import round, set, str, sum, tuple, type, zip
+    from builtins import min, round, set, str, sum, tuple, type, zip
     from time import thread_time
 
     sets = {
@@ -37,8 +37,15 @@ def _EvalPlus():
                     expected, seconds = self.reference(*copy), thread_time() - start
                     if seconds >= kept_seconds_min:
                         self.keep(known, place, (expected, seconds))
-                module["_call_seconds"] = max(4.0, 4 * seconds)
+                module["_call_seconds"] = max(4.0, 4 * seconds) + self.passing_seconds(expected)
                 assert self.agrees(candidate(*arguments), expected, arguments), "input %d" % place
+
+        def passing_seconds(self, value):
+            """An allowance for passing a result of this size from one process to the other."""
+            cells = 1
+            while isinstance(value, (list, tuple)) and value:
+                cells, value = cells * len(value), value[0]
+            return min(cells * 3e-7, 60)
 
         def keep(self, known, place, result):
             """Leaves out a result that is too long or unequal to its stored form."""

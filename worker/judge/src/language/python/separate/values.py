@@ -20,7 +20,7 @@ from typing import Any
 DEPTH_MAX = 200
 # Larger integers cross in hexadecimal, since their conversion to decimal takes quadratic time.
 INTEGER_MAX = 1 << 1000
-# In a table of this size the receiver must not create a text for each cell: all combinations of a few words, which
+# In a table of this size the receiver must not create an object for each cell: all combinations of a few words, which
 # fit into the program's memory, would not fit into its own.
 CODED_CELLS_MIN = 1 << 16
 # JSON escapes no character from here on.
@@ -215,18 +215,20 @@ def opaque(value: object) -> Any:
 
 
 def coded(rows: list[Any]) -> Any:
-    """One letter for each cell, and the texts that the letters stand for. None unless the cells are few distinct texts."""
+    """One letter for each cell, and the values that the letters stand for. None unless these are few texts or floats."""
     codes: dict[Any, int] = defaultdict(count(FIRST_CODE).__next__)
+    kind = type(next(chain.from_iterable(rows)))
     try:
-        if type(next(chain.from_iterable(rows))) is not str:
-            return None
-        letters = bytes(map(codes.__getitem__, chain.from_iterable(rows)))
+        letters = kind in (str, float) and bytes(map(codes.__getitem__, chain.from_iterable(rows)))
     except (TypeError, ValueError):
         return None
-    return [letters.decode("latin-1"), list(codes)] if set(map(type, codes)) == {str} else None
+    # A float may equal another number, and 0.0 equals -0.0.
+    cells = chain.from_iterable(rows) if kind is float else codes
+    is_exact = set(map(type, cells)) == {kind} and 0.0 not in codes
+    return [letters.decode("latin-1"), list(codes)] if letters and is_exact else None
 
 
-def split(lengths: list[int], cells: Any, texts: list[str] | None = None) -> Iterator[Iterator[Any]]:
-    if texts:
-        cells = map([*repeat(None, FIRST_CODE), *texts].__getitem__, cells.encode("latin-1"))
+def split(lengths: list[int], cells: Any, values: list[Any] | None = None) -> Iterator[Iterator[Any]]:
+    if values:
+        cells = map([*repeat(None, FIRST_CODE), *values].__getitem__, cells.encode("latin-1"))
     return map(islice, repeat(iter(cells)), lengths)
