@@ -100,7 +100,15 @@ impl Reports {
 /// The approximate memory of a report.
 fn bytes_of(report: &EvaluationReport) -> usize {
     let of_case = |case: &CaseResult| {
-        size_of::<CaseResult>() + case.stdout.head.len() + case.stdout.tail.len() + case.stderr_tail.len()
+        let call = case
+            .call
+            .as_ref()
+            .map_or(0, |call| call.arguments.len() + call.expected.len());
+        size_of::<CaseResult>()
+            + case.stdout.head.len()
+            + case.stdout.tail.len()
+            + case.stderr_tail.len()
+            + call
     };
     let cases: usize = report.cases.iter().map(of_case).sum();
     // Includes its key in two maps.
