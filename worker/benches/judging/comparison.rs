@@ -1,11 +1,12 @@
 //! Runs a command of Roundhouse and the harness of a benchmark in turns, with the same programs, cores and time limit.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::process::Command;
 
 use roundhouse_tests::skip::Need;
 use roundhouse_tests::{Place, json};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::parts::{each, line, median, ratio};
 use crate::recorded::text;
@@ -16,6 +17,8 @@ use crate::whole::coordinator;
 const HARNESSES: &str = include_str!("harnesses.py");
 /// A program with more CPU time than this is slow, in milliseconds.
 const SLOW_MS: f64 = 100.0;
+/// Programs that need longer than this decide the time of a run.
+const LONG_MS: f64 = 10_000.0;
 
 /// Programs that both sides judge.
 #[derive(Clone, Copy)]
@@ -58,11 +61,8 @@ impl Comparison<'_> {
     pub(crate) fn run(&self) -> Option<BTreeSet<String>> {
         let python = Need::OPT_IN.variable("ROUNDHOUSE_HARNESSES", "Python with the harnesses")?;
         let place = Place::new();
-        let samples = Vec::from_iter(self.samples.iter().map(Value::to_string));
-        for (file, rows) in [("problems.jsonl", self.problems), ("samples.jsonl", &samples)] {
-            let lines: String = rows.iter().map(|row| format!("{row}\n")).collect();
-            std::fs::write(place.path().join(file), lines).unwrap();
-        }
+        write(&place, "problems.jsonl", self.problems);
+        write(&place, "samples.jsonl", self.samples);
         let mut harness = Command::new(python);
         harness.args(["-c", HARNESSES, self.package, &cores().to_string()]);
         harness.current_dir(place.path());
@@ -85,6 +85,7 @@ impl Comparison<'_> {
             ours.push(self.judge.run(&place));
         }
         self.report(&ours, &mut theirs, &json(&place.path().join("theirs.json")));
+        self.report_bound(&ours, median(&mut theirs[1..]));
         let slow = ours.pop()?.programs.into_iter().filter(|(.., ms)| *ms > SLOW_MS);
         Some(slow.map(|(problem, ..)| problem).collect())
     }
@@ -122,12 +123,30 @@ impl Comparison<'_> {
         line("judged", ours_ms);
         ratio("programs/s against the harness", theirs_ms / ours_ms, ">= 4");
         row(&work, ours_ms, &peer, theirs_ms);
+    }
+
+    /// Where Roundhouse is less than four times as fast as the harness, adds a row with a lower bound of its time.
+    fn report_bound(&self, ours: &[Judged], theirs_ms: f64) {
+        let ours_ms = median(&mut Vec::from_iter(ours[1..].iter().map(|judged| judged.ms)));
+        if ours_ms < theirs_ms / 4.0 || matches!(self.judge, Judge::Verify) {
+            return;
+        }
+        let work = format!("{}, {} programs, `evaluate`", self.name, self.samples.len());
         let times = Vec::from_iter(ours[1].programs.iter().map(|(.., ms)| *ms));
         let own_ms = best_schedule_ms(times.iter().sum(), times);
-        // No judge can be four times as fast as the harness then.
-        if own_ms > theirs_ms / 4.0 {
-            row(&work, ours_ms, OWN_TIME, own_ms);
+        if own_ms > LONG_MS {
+            return row(&work, ours_ms, OWN_TIME, own_ms);
         }
+        let place = Place::new();
+        let ids = 0..self.samples.len();
+        let problem =
+            |id| json!({"task_id": id, "text": "Nothing.", "code": "", "test_list": ["assert f()"]});
+        let sample = |id| json!({"task_id": id, "solution": "def f(): return 1"});
+        write(&place, "problems.jsonl", ids.clone().map(problem));
+        write(&place, "samples.jsonl", ids.map(sample));
+        let empty_ms = median(&mut [(); 3].map(|()| evaluate(&place).ms));
+        let work = format!("{}, as many programs that do nothing", self.name);
+        row(&work, empty_ms, "the harness with the real programs", theirs_ms);
     }
 }
 
@@ -145,6 +164,11 @@ impl Judge {
             Self::Verify => verify(place),
         }
     }
+}
+
+fn write(place: &Place, file: &str, rows: impl IntoIterator<Item = impl Display>) {
+    let lines: String = rows.into_iter().map(|row| format!("{row}\n")).collect();
+    std::fs::write(place.path().join(file), lines).unwrap();
 }
 
 /// Like the harnesses, it judges equal programs again and stops a program at its first failure.

@@ -76,6 +76,7 @@ async fn other_values_arrive_as_their_content_or_equal_nothing() {
         "assert not f('type(\"Empty\", (), {\"__len__\": lambda self: 0})()')",
         "assert f('(lambda x: x.append(x) or x)([])') != []",
         "assert f('iter([1])') != [1] and list(f('map(tuple, [[1], []])')) == [(1,), ()]",
+        "import inspect\nassert inspect.isgenerator(f('(n for n in [])')) and not inspect.isgenerator(f('iter([])'))",
         "endless = f('itertools.count()')\nassert [next(endless), next(endless)] == [0, 1]",
     ];
     assert_all_pass("f = lambda text: eval(text)", &cases).await;
@@ -168,9 +169,10 @@ class Solution:
         ("x = [b'x' * (1 << 20) for _ in range(999)]", 0),
         ("", 1),
     ];
-    let cases = cases.map(|(code, calls)| format!("assert f({code:?}) == {calls}"));
     let pool = pool();
-    for start in [StartMode::Fast, StartMode::Fresh] {
+    // The calls of `candidate` are sent ahead.
+    for (start, name) in [(StartMode::Fast, "candidate"), (StartMode::Fresh, "f")] {
+        let cases = cases.map(|(code, calls)| format!("assert {name}({code:?}) == {calls}"));
         let mut evaluation = separate(evaluation(
             program,
             "Solution.f",
@@ -183,6 +185,40 @@ class Solution:
         assert_eq!(results[3].signal, Some(6));
         assert_eq!(results[3].call.as_ref().unwrap().arguments, "'os.abort()'");
     }
+}
+
+#[tokio::test]
+async fn calls_that_are_sent_ahead_give_the_same_results() {
+    let cases = [
+        ("assert g('iter([1, 2])') != [1, 2]", "AC"),
+        ("assert list(g('iter([1, 2])')) == [1, 2]", "AC"),
+        ("assert g('[7]')[0] == 7", "AC"),
+        ("assert g(text='3') ** 2 == 9", "AC"),
+        ("assert g('1 / 0') == 1", "RE"),
+        ("assert all(g(text) for text in '10')", "WA"),
+        ("assert g('1') == g('2')", "WA"),
+        ("assert next(g('iter([])')) == 1", "RE"),
+        ("assert g('[1]') == [2], 'no'", "WA"),
+        (
+            "assert next(f.starmap([['1'], ['__import__(\"os\").abort()']])) == 1",
+            "AC",
+        ),
+        ("assert g('1') == 1", "AC"),
+    ];
+    let pool = pool();
+    let mut calls = Vec::new();
+    for name in ["candidate(", "f("] {
+        let tests = cases.map(|(test, _)| test.replace("g(", name));
+        let results = judged(
+            &pool,
+            "def f(text): return eval(text)",
+            &tests.each_ref().map(String::as_str),
+        )
+        .await;
+        assert_eq!(codes(&results), cases.map(|case| case.1).join(" "), "{results:?}");
+        calls.push((results[8].call.clone().unwrap(), results[8].stdout.clone()));
+    }
+    assert_eq!(calls[0], calls[1]);
 }
 
 #[tokio::test]

@@ -6,7 +6,8 @@ def _EvalPlus():
     import json
     import marshal
     from builtins import abs, all, bool, complex, enumerate, float, hasattr, int, isinstance, len, list, map, max
-    from builtins import min, round, set, str, sum, tuple, type, zip
+    from builtins import min, next, round, set, str, sum, tuple, type, zip
+    from itertools import starmap
     from time import thread_time
 
     sets = {
@@ -28,6 +29,7 @@ def _EvalPlus():
 
         def check(self, candidate, inputs):
             known = marshal.loads(module["_recorded"]) if module["_recorded"] else {}
+            quick = []
             # Each function gets arguments of its own, since it may change them.
             for place, (arguments, copy) in enumerate(zip(self.read(inputs), self.read(inputs))):
                 if place in known:
@@ -37,8 +39,19 @@ def _EvalPlus():
                     expected, seconds = self.reference(*copy), thread_time() - start
                     if seconds >= kept_seconds_min:
                         self.keep(known, place, (expected, seconds))
+                quick.append((place, arguments, expected, seconds))
+                if seconds > 0.001 or len(quick) == 128:
+                    self.compare(candidate, quick)
+                    quick = []
+            self.compare(candidate, quick)
+
+        def compare(self, candidate, calls):
+            inputs = [call[1] for call in calls]
+            # Only the stub of a separate task has this method.
+            values = candidate.starmap(inputs) if hasattr(candidate, "starmap") else starmap(candidate, inputs)
+            for place, arguments, expected, seconds in calls:
                 module["_call_seconds"] = max(4.0, 4 * seconds) + self.passing_seconds(expected)
-                assert self.agrees(candidate(*arguments), expected, arguments), "input %d" % place
+                assert self.agrees(next(values), expected, arguments), "input %d" % place
 
         def passing_seconds(self, value):
             """An allowance for passing a result of this size from one process to the other."""

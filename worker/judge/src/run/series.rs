@@ -204,10 +204,13 @@ impl Judge<'_> {
             .iter()
             .filter_map(|entry| Some((entry, verdict_of(entry.outcome)?)));
         let reported = Vec::from_iter(reported.take(self.tests.cases.len() - step.case as usize));
+        let has_last_passed = reported
+            .last()
+            .is_some_and(|(_, verdict)| *verdict == Verdict::Accepted);
         let of_lap = (ends.program.lap as usize).saturating_sub(1);
         let failed = match ends.program.crossed {
             // The sandbox may find these only when the process has ended.
-            Some(Crossed::Memory | Crossed::Output) if is_finished => {
+            Some(Crossed::Memory | Crossed::Output) if is_finished && has_last_passed => {
                 Some(of_lap.min(reported.len().saturating_sub(1)))
             }
             Some(_) if !is_finished || of_lap < reported.len() => Some(of_lap.min(reported.len())),

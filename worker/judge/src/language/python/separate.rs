@@ -12,9 +12,10 @@ const VALUES: (&str, &str) = ("values.py", include_str!("separate/values.py"));
 const SIDE: (&str, &str) = ("side.py", include_str!("separate/side.py"));
 const PROGRAM: (&str, &str) = ("program_side.py", include_str!("separate/program_side.py"));
 const FAILURE: (&str, &str) = ("failure.py", include_str!("separate/failure.py"));
+const CALLS: (&str, &str) = ("calls.py", include_str!("separate/calls.py"));
 const TESTS: (&str, &str) = ("tests_side.py", include_str!("separate/tests_side.py"));
 /// Names and sources of their modules, which are among the files of the fork servers.
-pub(super) const FILES: [(&str, &str); 5] = [VALUES, SIDE, PROGRAM, FAILURE, TESTS];
+pub(super) const FILES: [(&str, &str); 6] = [VALUES, SIDE, PROGRAM, FAILURE, CALLS, TESTS];
 
 /// Runs the modules in its arguments, and then `main` of the last one. Each is a name and a source, which is empty for a
 /// server. A server outlives the program, so it must import nothing from the program's directory.
@@ -70,7 +71,7 @@ impl Side {
     fn modules(self) -> &'static [(&'static str, &'static str)] {
         match self {
             Self::Program => &[VALUES, SIDE, PROGRAM],
-            Self::Tests => &[VALUES, SIDE, FAILURE, TESTS],
+            Self::Tests => &[VALUES, SIDE, FAILURE, CALLS, TESTS],
         }
     }
 }

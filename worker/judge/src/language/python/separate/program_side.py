@@ -11,7 +11,6 @@ from contextlib import suppress
 from itertools import islice
 from os import _exit, getpid
 from pickle import dumps, loads
-from sys import maxsize
 from typing import Any, NoReturn
 
 import side
@@ -71,7 +70,7 @@ class Program:
         before = list(map(snapshot, watched))
         result = self.function(*arguments, **keywords)
         changed = [[] if snapshot(value) == old else [value] for value, old in zip(watched, before)]
-        return side.CHANGED, [result, changed, [value is result for value in watched]]
+        return side.RETURNED, [result, changed, [value is result for value in watched]]
 
     def next_item(self, position: int) -> tuple[bytes, Any]:
         return side.RETURNED, list(islice(self.encoder.iterators[position], 1))
@@ -90,19 +89,20 @@ def main(imports: str) -> NoReturn:
     }
     try:
         while True:
-            request, content = channel.receive(maxsize)
-            if not content:
+            request, contents = channel.receive()
+            if request == side.QUIT:
                 _exit(0)
-            try:
-                kind, value = methods[request](*loads(content))
-                content = program.encoder.encode(value)
-            except BaseException as error:  # noqa: BLE001
-                kind, content = side.RAISED, program.encoder.encode(describe(error))
-            value = None
-            # A child of the program is not what is judged.
-            if getpid() != own:
-                _exit(1)
-            channel.send(kind, content)
+            for content in loads(contents):
+                try:
+                    kind, value = methods[request](*loads(content))
+                    answer = program.encoder.encode(value)
+                except BaseException as error:  # noqa: BLE001
+                    kind, answer = side.RAISED, program.encoder.encode(describe(error))
+                value = None
+                # A child of the program is not what is judged.
+                if getpid() != own:
+                    _exit(1)
+                channel.send(kind, answer)
     except (EOFError, BrokenPipeError):
         _exit(0)
     except BaseException:  # noqa: BLE001

@@ -1,14 +1,14 @@
 """What the two processes of a function task have in common: their start, and the messages between them.
 
-A message is a kind, the length of its content, the CPU time of its sender in microseconds, and the content. The
-tests send pickles, and the program answers each with a value in the form of `values.py`:
+A message is a kind, the length of its content, the CPU time of its sender in microseconds, and the content. A
+request has a pickled list of pickles, and the program answers each with a value in the form of `values.py`:
 
-| request | content | answers |
+| request | each pickle | answers |
 |---|---|---|
 | PREPARE | the harness unless the fork server has it, and the setup | RETURNED, RAISED |
 | LOAD | the name of the function | RETURNED, RAISED, UNCOMPILED |
 | IMPORT | lines that import modules | RETURNED |
-| CALL | arguments, keyword arguments, and the positions of those that the test may look at again | RETURNED, CHANGED, RAISED |
+| CALL | arguments, keyword arguments, and the positions of those that the test may look at again | RETURNED, RAISED |
 | NEXT | the position of an iterator | RETURNED, RAISED |
 | QUIT | nothing | none |
 """
@@ -23,7 +23,7 @@ from time import process_time_ns
 from typing import Any
 
 PREPARE, LOAD, IMPORT, CALL, NEXT, QUIT = b"P", b"L", b"I", b"C", b"N", b"Q"
-RETURNED, CHANGED, RAISED, UNCOMPILED = b"r", b"c", b"x", b"u"
+RETURNED, RAISED, UNCOMPILED = b"r", b"x", b"u"
 HEAD = Struct("<cQQ")
 
 
@@ -34,16 +34,17 @@ class Channel:
         self.incoming, self.outgoing = os.fdopen(incoming, "rb", 1 << 16), os.fdopen(outgoing, "wb", 1 << 16)
         # The CPU time of the other process, as its last message states it.
         self.cpu_us = 0
+        self.bytes_max = sys.maxsize
 
     def send(self, kind: bytes, content: bytes) -> None:
         self.outgoing.write(HEAD.pack(kind, len(content), process_time_ns() // 1000))
         self.outgoing.write(content)
         self.outgoing.flush()
 
-    def receive(self, bytes_max: int) -> tuple[bytes, bytes | None]:
-        """The next message; its content is None if it is too long. Raises `EOFError` if the other process has ended."""
+    def receive(self) -> tuple[bytes, bytes]:
+        """The next message; its content is empty if it is too long. Raises `EOFError` if the other process has ended."""
         kind, length, self.cpu_us = HEAD.unpack(self.read(HEAD.size))
-        return kind, self.read(length) if length <= bytes_max else None
+        return kind, self.read(length) if length <= self.bytes_max else b""
 
     def read(self, length: int) -> bytes:
         content = self.incoming.read(length)

@@ -6,32 +6,34 @@ Standard output leads to the program's process, and the file in the place of sta
 
 from __future__ import annotations
 
-import builtins
 import json
 import os
-import sys
-from _thread import allocate_lock
+import re
+from ast import PyCF_ALLOW_TOP_LEVEL_AWAIT
 from binascii import b2a_base64
 from collections import deque
-from pickle import dumps, loads
+from collections.abc import Generator
+from contextlib import suppress
+from pickle import dumps
 from struct import Struct
 from time import monotonic_ns, thread_time_ns
-from types import FrameType
+from types import coroutine
 from typing import Any, NoReturn
 
 import failure
 import side
-from values import Decoder
+from calls import HINT, Remote
 
 PROGRESS, LENGTHS = Struct("<IIII"), Struct("<QQ")
 # Where the outcomes begin, where they should end, and where the tests begin.
 OUTCOMES_AT, OUTCOMES_END, TESTS_AT = PROGRESS.size, 48 << 20, 64 << 20
 PROGRAM_LINE = b"#: program\n"
-# What a function can change in place.
-MUTABLE = (list, dict, set, bytearray, deque)
 # The time in which the program's process has to follow QUIT.
 QUIT_SECONDS = 0.1
-HINT = "; for such tests, set `separate = false` in the table `judging` of the benchmark"
+# A test of one assertion, which begins with a call or with a call in a call. It cannot depend on the test before it.
+ONE_CALL = re.compile(rb"((?:#: program\n|\n)*assert (?:\w+\()?)candidate(\([^\n;]*\n*)")
+# The calls of so many such tests in a row are sent at once, if none is longer than this.
+AHEAD_MAX, AHEAD_BYTES_MAX = 64, 8 << 10
 
 
 class Journal:
@@ -66,47 +68,54 @@ class Journal:
 
 
 class Tests:
-    """The tests of one program, and the calls that they make."""
+    """The tests of one program."""
 
     def __init__(self, names: dict[str, Any], journal: Journal, channel: side.Channel) -> None:
         self.names, self.journal, self.channel = names, journal, channel
-        self.decoder = Decoder(lambda position: self.ask(side.NEXT, dumps((position,)), list))
         self.settings = json.loads(journal.read_pair()[0])
-        # A test may call the function from several threads.
-        self.own, self.lock = os.getpid(), allocate_lock()
+        channel.bytes_max = self.settings["answer_bytes_max"]
+        self.remote = Remote(names, channel, journal.limit, self.finish)
+        name = self.settings["entry_point"].rpartition(".")[2]
+        stub = self.remote.stub(name)
+        self.bindings = {"candidate": stub, name: stub, "_call_seconds": 0, "_suspend": suspend}
+        self.own, self.own_call = os.getpid(), name.encode() + b"("
         # The times at which the last test ended, in milliseconds.
         self.cpu_ms = self.wall_ms = 0
-        # The pickled arguments of the last call of this test and, in a list, its result.
-        self.arguments = b""
-        self.returned: list[Any] = []
-        self.is_explaining = False
-        name = self.settings["entry_point"].rpartition(".")[2]
-
-        def stub(*arguments: Any, **keywords: Any) -> Any:
-            return self.call(arguments, keywords, sys._getframe(1))
-
-        stub.__name__ = stub.__qualname__ = name
-        self.stubs = {"candidate": stub, name: stub}
+        # The tests that were read and have not run: setup, code and recording.
+        self.unread = self.settings["tests"]
+        self.waiting: deque[tuple[bytes, bytes, bytes]] = deque()
+        # For the first of them, their calls that were sent ahead and what continues with each result.
+        self.suspended: deque[tuple[bytes, Any]] = deque()
 
     def run(self, harness: Any) -> NoReturn:
-        journal = self.journal
-        source, shared = journal.read_pair()
-        first = b""
-        for number in range(self.settings["tests"]):
-            test, recorded = journal.read_pair()
-            setup, code = split(test)
-            if number == 0:
-                first = setup
-                self.prepare(harness or source, shared, setup)
-            elif setup != first or journal.end > OUTCOMES_END:
-                break
-            journal.begin_lap()
-            if number == 0:
-                load_error = self.load()
+        source, shared = self.journal.read_pair()
+        self.read_ahead()
+        setup = self.waiting[0][0]
+        self.prepare(harness or source, shared, setup)
+        self.journal.begin_lap()
+        load_error = self.load()
+        while True:
+            if not (self.suspended or load_error):
+                self.send_ahead(setup)
+            _, code, recorded = self.waiting.popleft()
             has_passed = self.fail(load_error, code) if load_error else self.judge(code, recorded)
-            if self.settings["stop_on_first_failure"] and not has_passed:
-                break
-        self.finish()
+            self.read_ahead()
+            is_stopped = self.settings["stop_on_first_failure"] and not has_passed
+            # Calls that a test has left behind would run on the time of the next one.
+            is_busy = self.remote.is_ahead() and not self.suspended
+            is_full = self.journal.end > OUTCOMES_END
+            if is_stopped or is_busy or is_full or not self.waiting or self.waiting[0][0] != setup:
+                self.finish()
+            self.journal.begin_lap()
+
+    def read_ahead(self) -> None:
+        waiting = self.waiting
+        while self.unread and (
+            not waiting or len(waiting) < AHEAD_MAX and len(waiting[-1][1]) < AHEAD_BYTES_MAX
+        ):
+            self.unread -= 1
+            test, recorded = self.journal.read_pair()
+            waiting.append((*split(test), recorded))
 
     def prepare(self, harness: Any, shared: bytes, setup: bytes) -> None:
         """Runs the harness and the setup here, and then in the program's process."""
@@ -117,25 +126,61 @@ class Tests:
             except BaseException as error:  # noqa: BLE001
                 self.finish(outcome, error=failure.summary(error, file))
         try:
-            self.ask(side.PREPARE, dumps((shared, setup)))
+            self.remote.ask(side.PREPARE, shared, setup)
         except BaseException as error:  # noqa: BLE001
             self.finish("invalid", error=failure.summary(error, "setup") + " in the program's process")
-        self.journal.record("prepared")
+        self.journal.write(b'{"outcome":"prepared"}\n')
         self.times()
 
     def load(self) -> BaseException | None:
         try:
-            self.ask(side.LOAD, dumps((self.settings["entry_point"],)))
+            self.remote.ask(side.LOAD, self.settings["entry_point"])
         except BaseException as error:  # noqa: BLE001
             return error
         return None
 
+    def send_ahead(self, setup: bytes) -> None:
+        """Runs the next tests up to their calls, as far as each is one assertion, and sends these calls."""
+        self.names.update(self.bindings)
+        for its_setup, code, _ in self.waiting:
+            match = its_setup == setup and len(code) < AHEAD_BYTES_MAX and ONE_CALL.fullmatch(code)
+            if not match or b"candidate" in match[2] or self.own_call in match[2]:
+                break
+            try:
+                source = match[1] + b"await _suspend" + match[2]
+                test = eval(compile(source, "case", "exec", PyCF_ALLOW_TOP_LEVEL_AWAIT, True), self.names)
+                self.suspended.append((dumps((*test.send(None), []), -1), test))
+            except Exception:  # noqa: BLE001
+                # It runs in the usual way, which also reports its faults.
+                break
+        if self.suspended:
+            self.remote.send_ahead([call for call, _ in self.suspended])
+
     def judge(self, code: bytes, recorded: bytes) -> bool:
         """Runs one test and records its outcome. Returns whether it passed."""
-        names = self.names
-        names.update(self.stubs, _recorded=recorded, _call_seconds=0)
-        self.arguments, self.returned = b"", []
-        began_ns = thread_time_ns()
+        self.remote.last_call, self.remote.returned = b"", []
+        try:
+            if self.suspended:
+                self.resume(*self.suspended.popleft())
+            else:
+                self.execute(code, recorded)
+        except BaseException as error:  # noqa: BLE001
+            return self.fail(error, code)
+        self.journal.write(b'{"outcome":"passed","cpu_ms":%d,"wall_ms":%d}\n' % self.times())
+        return True
+
+    def resume(self, call: bytes, test: Any) -> None:
+        try:
+            result = self.remote.result(call)
+        except Exception as error:  # noqa: BLE001
+            test.throw(error)
+        try:
+            test.send(result)
+        except StopIteration:
+            return
+
+    def execute(self, code: bytes, recorded: bytes) -> None:
+        self.names["_recorded"], began_ns = recorded, thread_time_ns()
         try:
             compiled = compile(code, "case", "exec", dont_inherit=True)
         except (SyntaxError, ValueError) as error:
@@ -143,103 +188,39 @@ class Tests:
         try:
             imports = b"import " in code and [line for line in code.split(b"\n") if is_import(line)]
             if imports:
-                self.ask(side.IMPORT, dumps(imports))
-            exec(compiled, names)  # noqa: S102
-        except BaseException as error:  # noqa: BLE001
-            self.keep(recorded, began_ns)
-            return self.fail(error, code)
-        self.keep(recorded, began_ns)
-        self.journal.write(b'{"outcome":"passed","cpu_ms":%d,"wall_ms":%d}\n' % self.times())
-        return True
-
-    def keep(self, known: bytes, began_ns: int) -> None:
-        """Hands over what the test has left for later programs."""
-        # A child of a test is not what reports.
-        if os.getpid() != self.own:
-            os._exit(1)
-        left = self.names.get("_recorded")
-        if type(left) is bytes and left != known and len(left) <= self.settings["recorded_bytes_max"]:
-            cpu_ms = (thread_time_ns() - began_ns) // 1_000_000
-            self.journal.record("recorded", base64=b2a_base64(left, newline=False).decode(), cpu_ms=cpu_ms)
+                self.remote.ask(side.IMPORT, *imports)
+            exec(compiled, self.names)  # noqa: S102
+        finally:
+            # A child of a test is not what reports.
+            if os.getpid() != self.own:
+                os._exit(1)
+            left = self.names.get("_recorded")
+            if type(left) is bytes and left != recorded and len(left) <= self.settings["recorded_bytes_max"]:
+                cpu_ms = (thread_time_ns() - began_ns) // 1_000_000
+                self.journal.record(
+                    "recorded", base64=b2a_base64(left, newline=False).decode(), cpu_ms=cpu_ms
+                )
 
     def fail(self, error: BaseException, code: bytes) -> bool:
-        is_remote = hasattr(error, failure.REMOTE_TRACEBACK)
+        remote, is_remote = self.remote, hasattr(error, failure.REMOTE_TRACEBACK)
         if not is_remote and (type(error) is NameError or isinstance(error, ImportError)):
             self.finish("invalid", error=failure.summary(error, "case") + HINT * isinstance(error, NameError))
         is_wrong = isinstance(error, AssertionError) and not is_remote
         outcome = "wrong" if is_wrong else "out_of_memory" if isinstance(error, MemoryError) else "raised"
         cpu_ms, wall_ms = self.times()
-        self.is_explaining = True
-        expected = failure.expected(error, code, self.returned) if is_wrong else ""
-        self.is_explaining = False
+        remote.is_closed = True
+        expected = failure.expected(error, code, remote.returned) if is_wrong else ""
+        remote.is_closed = False
         self.journal.record(
             outcome,
             cpu_ms=cpu_ms,
             wall_ms=wall_ms,
-            arguments=self.last_arguments(),
+            arguments=remote.last_arguments(),
             expected=expected,
-            returned="".join(map(failure.shown, self.returned)),
+            returned="".join(map(failure.shown, remote.returned)),
             error=failure.traceback(error, code),
         )
         return False
-
-    def call(self, arguments: tuple[Any, ...], keywords: dict[str, Any], caller: FrameType) -> Any:
-        if self.is_explaining:
-            raise RuntimeError("the test has ended")
-        given = [*arguments, *keywords.values()]
-        kept = in_variables(given, caller)
-        try:
-            self.arguments, self.returned = dumps((arguments, keywords, kept), -1), []
-        except Exception as error:
-            if hasattr(error, failure.REMOTE_TRACEBACK):
-                raise
-            self.finish("invalid", error=f"an argument cannot be sent to the program: {error}{HINT}")
-        seconds = self.names.get("_call_seconds")
-        if seconds:
-            self.journal.limit(seconds)
-        try:
-            result = self.ask(side.CALL, self.arguments, list if kept else object)
-        finally:
-            if seconds:
-                self.journal.limit(0)
-        if kept:
-            result, changes, is_result = result
-            for position, change, is_same in zip(kept, changes, is_result):
-                for content in change:
-                    replace(given[position], content)
-                result = given[position] if is_same is True else result
-        self.returned = [result]
-        return result
-
-    def ask(self, request: bytes, content: bytes, kind_of_value: type = object) -> Any:
-        """The value of the answer, or its exception. No test can catch the end of the program or a broken answer."""
-        try:
-            with self.lock:
-                self.channel.send(request, content)
-                kind, answer = self.channel.receive(self.settings["answer_bytes_max"])
-        except (EOFError, OSError):
-            self.finish("lost", arguments=self.last_arguments())
-        try:
-            value = self.decoder.decode(answer or b"")
-            if kind in (side.RETURNED, side.CHANGED) and isinstance(value, kind_of_value):
-                return value
-            if kind == side.UNCOMPILED and request == side.LOAD:
-                self.finish("uncompiled", error=failure.clipped(value))
-            error = rebuild(*value)
-        except MemoryError:
-            self.finish("out_of_memory", arguments=self.last_arguments())
-        except Exception as reason:  # noqa: BLE001
-            text = f"the program's process gave an answer that is not valid: {failure.shown(reason)}"
-            self.finish("raised", arguments=self.last_arguments(), error=text)
-        raise error
-
-    def last_arguments(self) -> str:
-        try:
-            arguments, keywords, _ = loads(self.arguments)
-        except Exception:  # noqa: BLE001
-            return ""
-        named = [f"{name}={failure.shown(value)}" for name, value in keywords.items()]
-        return failure.clipped(", ".join([*map(failure.shown, arguments), *named]))
 
     def times(self) -> tuple[int, int]:
         """The CPU time of the program and the elapsed time since the last call of this method."""
@@ -254,7 +235,7 @@ class Tests:
             if outcome:
                 self.journal.record(outcome, **fields)
             if outcome != "lost":
-                self.journal.record("finished")
+                self.journal.write(b'{"outcome":"finished"}\n')
                 self.journal.lap += 1
                 self.journal.limit(QUIT_SECONDS)
                 self.channel.send(side.QUIT, b"")
@@ -263,11 +244,20 @@ class Tests:
 
 
 def main(imports: str) -> NoReturn:
+    # An answer then does not take the processor from a program that has further calls to make.
+    with suppress(OSError, AttributeError):
+        os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
     names, harness, (journal, outgoing, incoming) = side.start(imports, [0, 1, 2])
     try:
         Tests(names, Journal(journal), side.Channel(incoming, outgoing)).run(harness)
     finally:
         os._exit(1)
+
+
+@coroutine
+def suspend(*arguments: Any, **keywords: Any) -> Generator[Any, Any, Any]:
+    """Stands for the function in a test whose call is sent ahead."""
+    return (yield arguments, keywords)
 
 
 def split(test: bytes) -> tuple[bytes, bytes]:
@@ -281,43 +271,3 @@ def split(test: bytes) -> tuple[bytes, bytes]:
 def is_import(line: bytes) -> bool:
     # A line with several statements could bring the values of the test along.
     return line.startswith((b"import ", b"from ")) and b";" not in line
-
-
-def in_variables(given: list[Any], caller: FrameType) -> list[int]:
-    """The positions of the arguments that a function could change and that are variables of its caller."""
-    mutable = [position for position, value in enumerate(given) if isinstance(value, MUTABLE)]
-    if not mutable:
-        return mutable
-    names, own = caller.f_globals, caller.f_locals
-    variables = {id(names.get(name)) for name in caller.f_code.co_names}
-    if own is not names:
-        variables.update(map(id, own.values()))
-    return [position for position in mutable if id(given[position]) in variables]
-
-
-def replace(container: Any, content: Any) -> None:
-    container.clear()
-    (container.update if isinstance(container, (dict, set)) else container.extend)(content)
-
-
-def rebuild(classes: list[list[str]], arguments: tuple[Any, ...], traceback: str) -> BaseException:
-    """An exception of the first of these classes that exists here, and that no test takes for anything but an error."""
-    found: Any = RuntimeError
-    for module, name in classes:
-        kind = vars(sys.modules.get(module, builtins)).get(name)
-        if isinstance(kind, type) and issubclass(kind, Exception) and is_plain_error(kind):
-            found = kind
-            break
-    try:
-        error = found.__new__(found)
-    except TypeError:
-        error = Exception()
-    error.args = tuple(arguments)
-    setattr(error, failure.REMOTE_TRACEBACK, failure.clipped(traceback))
-    return error
-
-
-def is_plain_error(kind: type) -> bool:
-    """These others would end a loop over the inputs, or skip the test."""
-    is_of_framework = kind.__module__.startswith(("unittest", "_pytest"))
-    return not is_of_framework and not issubclass(kind, (StopIteration, StopAsyncIteration))

@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from importlib import import_module
 from itertools import chain, count, islice, repeat
+from types import GeneratorType
 from typing import Any
 
 # Values below this depth arrive as opaque ones.
@@ -124,7 +125,7 @@ class Encoder:
             return self.convert(list(value), depth)
         if isinstance(value, Iterator):
             self.iterators.append(value)
-            return {"iterator": len(self.iterators) - 1}
+            return {"generator" if isinstance(value, GeneratorType) else "iterator": len(self.iterators) - 1}
         return opaque(value)
 
     def convert_all(self, items: list[Any], depth: int) -> Any:
@@ -146,7 +147,11 @@ class Decoder:
     """The receiving half. `pull` returns the next item of an iterator of the program in a list, or an empty list."""
 
     def __init__(self, pull: Callable[[int], list[Any]]) -> None:
-        self.builders = {**BUILDERS, "iterator": lambda position: RemoteIterator(pull, int(position))}
+        self.builders = {
+            **BUILDERS,
+            "iterator": lambda position: RemoteIterator(pull, int(position)),
+            "generator": lambda position: RemoteGenerator(pull, int(position)),
+        }
         self.json = json.JSONDecoder(object_pairs_hook=self.build).raw_decode
 
     def decode(self, message: bytes) -> Any:
@@ -199,6 +204,12 @@ class RemoteIterator:
 
     def __reduce__(self) -> Any:
         return iter, (list(self),)
+
+
+class RemoteGenerator(RemoteIterator):
+    """One that `isinstance` takes for a generator. Unlike a real one, it can be an argument of a further call."""
+
+    __class__: Any = GeneratorType
 
 
 def is_instance(value: object, module: str, class_name: str) -> bool:
