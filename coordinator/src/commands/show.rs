@@ -143,8 +143,8 @@ impl Shown {
         match &self.evaluation {
             None => part(
                 "not judged",
-                &mut ["no program was judged, or by a release that did not keep the reasons: `coordinator report RUN_DIR` \
-                       writes them"
+                &mut ["the problem has no verdict, and its result in summary.json says why; for a run of an older release, \
+                       `coordinator report RUN_DIR` writes the tests"
                     .to_owned()]
                 .into_iter(),
             ),

@@ -242,7 +242,9 @@ async fn each_test_has_the_whole_time_limit_and_a_call_may_have_less() {
 async fn no_early_end_and_no_output_of_a_program_is_a_pass() {
     let pool = pool();
     let forged = |answer: &str| {
-        format!("import sys\ndef f(x):\n    sys.modules['values'].Encoder.encode = lambda *given: {answer}\n")
+        format!(
+            "import sys\ndef f(x):\n    sys._getframe(1).f_locals['self'].encoder.encode = lambda *given: {answer}\n"
+        )
     };
     let answers = [
         "b''",
@@ -273,7 +275,7 @@ async fn fault_of_a_test_is_an_infrastructure_error() {
     for (case, reason) in [
         (
             "assert f(Node()) == 1",
-            "NameError: name 'Node' is not defined in line 1; for such tests, set",
+            "NameError: name 'Node' is not defined in line 1; such a test has to run joined",
         ),
         (
             "try: f(lambda: 1)\nexcept Exception: pass",
@@ -295,6 +297,27 @@ async fn fault_of_a_test_is_an_infrastructure_error() {
         assert_eq!(codes(&results), "IE AC", "{results:?}");
         assert!(results[0].stderr_tail.contains(reason), "{results:?}");
     }
+}
+
+#[tokio::test]
+async fn test_finds_nothing_of_earlier_tests_and_no_program_can_make_it_invalid() {
+    let raises = |n| format!("try: f('1 / {n}')\nexcept ZeroDivisionError: raised = True\nassert raised");
+    let setup = "xs = ['2', '1']\n#: program\n";
+    let cases = [
+        raises(0),
+        raises(1),
+        "max = f('3')\nassert max == 3".to_owned(),
+        "assert f('2') == max(1, 2)".to_owned(),
+        "try: f('exit(0)')\nexcept Exception: pass".to_owned(),
+        "assert list(f(f('{1: 2}.items()'))) == [(1, 2)]".to_owned(),
+        "f('1')\nf(lambda: 1)".to_owned(),
+        format!("{setup}assert candidate(xs) and xs == ['1', '2']"),
+        format!("{setup}assert xs == ['2', '1']"),
+    ];
+    let program =
+        "def f(x):\n    if type(x) is list: x.sort()\n    return eval(x) if type(x) is str else x\n";
+    let results = judged(&pool(), program, &cases.each_ref().map(String::as_str)).await;
+    assert_eq!(codes(&results), "AC RE AC AC RE AC RE AC AC", "{results:?}");
 }
 
 #[tokio::test]

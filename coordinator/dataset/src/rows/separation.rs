@@ -1,8 +1,8 @@
 //! Decides whether the tests of a function task can run in another process than the program, and gives them the helpers
 //! and imports that they would otherwise take from the program.
 //!
-//! `docs/judging.md` says what crosses between the two processes. The rules here are approximate. In doubt a problem is
-//! joined, since a wrong separation fails correct programs.
+//! `docs/judging.md` says what crosses between the two processes. The rules here are approximate. They lean towards
+//! joining, since a wrong separation changes the verdicts of honest programs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,10 +16,10 @@ use crate::benchmark::RowMapping;
 /// The built-in names that behave alike in both processes, so not `eval`, `getattr`, `id` or `open`. The harness
 /// defines `_value` for tests with long arguments.
 const BUILTINS: &str = "_value __name__ abs all any ascii bin bool bytearray bytes chr complex dict divmod enumerate \
-    filter float format frozenset hash hex int isinstance iter len list map max min next object oct ord pow print range \
+    filter float format frozenset hash hex int isinstance len list map max min next oct ord pow print range \
     repr reversed round set slice sorted staticmethod str sum super tuple type zip ArithmeticError AssertionError \
     AttributeError BaseException Exception IndexError KeyError LookupError NameError NotImplementedError OverflowError \
-    RecursionError RuntimeError StopIteration TypeError ValueError ZeroDivisionError";
+    RecursionError RuntimeError TypeError ValueError ZeroDivisionError";
 /// The modules that a separate problem may use, and that its tests need not import. Others may share files, streams or
 /// objects between the program and its tests.
 const MODULES: &str = "array base64 bisect calendar cmath collections copy dataclasses datetime decimal enum \
@@ -310,15 +310,57 @@ impl<'a> Scope<'a> {
                 .into_iter()
                 .find_map(|it| library_name(self.blocks, it))
         };
-        module.or_else(listed).map(uses).or_else(|| {
-            self.statements().find_map(|tokens| {
-                let in_arguments = self.in_arguments(tokens);
-                let token = |at| self.token_obstacle(tokens, at, &in_arguments, purpose);
-                let discards = || self.discards_result(tokens, &in_arguments);
-                let discarded = || discards().then(|| "a test discards the result of a call".to_owned());
-                (0..tokens.len()).find_map(token).or_else(discarded)
+        module
+            .or_else(listed)
+            .map(uses)
+            .or_else(|| {
+                self.statements().find_map(|tokens| {
+                    let in_arguments = self.in_arguments(tokens);
+                    let token = |at| self.token_obstacle(tokens, at, &in_arguments, purpose);
+                    let discards = || self.discards_result(tokens, &in_arguments);
+                    let discarded = || discards().then(|| "a test discards the result of a call".to_owned());
+                    (0..tokens.len()).find_map(token).or_else(discarded)
+                })
             })
-        })
+            .or_else(|| self.needs_identity())
+    }
+
+    /// Why copies of arguments and results would not do: a later statement changes a result, or looks at an argument
+    /// whose changes do not come back.
+    fn needs_identity(&self) -> Option<String> {
+        let (mut results, mut arguments) = (BTreeSet::new(), BTreeSet::new());
+        for tokens in self.statements() {
+            let is_call = |at: &usize| self.may_be_function(&tokens[*at]) && text(tokens, at + 1) == "(";
+            let first = text(tokens, 0);
+            if results.contains(first) && matches!(text(tokens, 1), "[" | ".") {
+                return Some(format!("a test changes the result {}", quoted(first)));
+            }
+            if !(0..tokens.len()).any(|at| is_call(&at)) {
+                let Some(argument) = tokens.iter().find(|it| arguments.contains(&*it.text)) else {
+                    continue;
+                };
+                return Some(format!(
+                    "a test looks at the argument {} again",
+                    quoted(&argument.text)
+                ));
+            }
+            results.extend((text(tokens, 1) == "=").then_some(first));
+            let passed = tokens.iter().enumerate().zip(self.in_arguments(tokens));
+            arguments.extend(passed.filter_map(|((at, token), is_argument)| {
+                let (before, after) = (text(tokens, at.wrapping_sub(1)), text(tokens, at + 1));
+                let is_copied = match token.role {
+                    Role::Used => {
+                        before == "*"
+                            || after == "["
+                            || self.has_numpy && self.variables.contains(&*token.text)
+                    }
+                    Role::Attribute(_) => after != "(",
+                    _ => false,
+                };
+                (is_argument && is_copied).then_some(&*token.text)
+            }));
+        }
+        None
     }
 
     fn token_obstacle(
@@ -344,6 +386,8 @@ impl<'a> Scope<'a> {
                 let is_plain = is_listed(PLAIN_ATTRIBUTES, name) && !self.context.has_classes;
                 purpose == Purpose::Checks && !is_own && !is_plain
             }
+            // An object of the program's own class would come back opaque.
+            Role::Used if self.context.has_classes && is_listed("asdict repr str", name) => true,
             Role::Used if self.context.is_function(name) => matches!(near(-1), "@" | "with"),
             // The test passes its own function, or calls a result, or asks for the identity of one.
             Role::Used if self.functions.contains(name) => near(1) != "(" && !is_key,

@@ -182,6 +182,15 @@ fn test_that_needs_the_process_of_the_program_is_joined() {
         ("a = [[1]]\nfor _ in a: f(*a)\nassert a", discards),
         ("def check(g):\n    a = [[1]]\n    g(a[0])\ncheck(f)", discards),
         ("a = np.ones(1)\nf(a)\nassert a[0]", discards),
+        ("m = f(2)\nm[0][0] = 1\nassert m", "changes the result `m`"),
+        (
+            "a = [[1]]\nk = f(*a)\nassert a[0][:k]",
+            "looks at the argument `a` again",
+        ),
+        (
+            "c = {1: [2]}\nassert f(c[1]) is None\nassert c[1]",
+            "looks at the argument `c` again",
+        ),
         ("assert f(1)(2)", "calls the result of a call"),
         ("class A:\n    pass\nassert f(A())", "defines a class"),
         ("LIMIT = 4\nassert f(1)", "sets `LIMIT` for the program"),

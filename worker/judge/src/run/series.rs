@@ -6,7 +6,7 @@
 
 use std::io;
 use std::os::fd::AsFd;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -25,6 +25,9 @@ use crate::plan::step::{Outcome, Ran, Step, Suspect};
 use crate::sandboxes::Sandboxes;
 use crate::sandboxes::gate::Company;
 use crate::sandboxes::runner::{RunError, Runner, SandboxFailure, Text};
+
+/// The least time that the tests get after the end of the program's process.
+const TESTS_END_WITHIN: Duration = Duration::from_secs(5);
 
 /// How the two processes have ended.
 struct Ends {
@@ -166,7 +169,9 @@ impl Judge<'_> {
         let program = program.finish(of_program, self.is_stopped);
         let has_failed = !matches!(&program, Ok(end) if end.crossed.is_none());
         let since = Instant::now();
-        let is_stopped = || has_failed || (self.is_stopped)() || since.elapsed() > limits.elapsed_max();
+        // A program that has ended too early may have left its test an endless computation.
+        let rest = Duration::from_millis(limits.cpu_ms).max(TESTS_END_WITHIN);
+        let is_stopped = || has_failed || (self.is_stopped)() || since.elapsed() > rest;
         let tests = tests.finish(of_tests, &is_stopped);
         let (mut program, mut tests) = match (program, tests) {
             (Ok(program), Ok(tests)) => (program, tests),
@@ -176,7 +181,8 @@ impl Judge<'_> {
         proof::discount_overtime(&mut program, &limits);
         program.crossed = crossed_together(&program, &tests, limits.wall_ms);
         if tests.crossed == Some(Crossed::Stopped) {
-            tests.crossed = Some(Crossed::Wall);
+            // Like a program that sleeps, this needs no repeat.
+            (tests.crossed, tests.has_slept) = (Some(Crossed::Wall), true);
         }
         // Its CPU time is that of all tests, and no verdict depends on it.
         tests.cpu_ms = program.cpu_ms;

@@ -7,10 +7,12 @@ still makes them in order and answers each by itself.
 from __future__ import annotations
 
 import builtins
+import copyreg
 import sys
 from _thread import RLock
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
+from operator import methodcaller
 from pickle import dumps, loads
 from types import FrameType
 from typing import Any, NoReturn
@@ -21,7 +23,12 @@ from values import Decoder
 
 # What a function can change in place.
 MUTABLE = (list, dict, set, bytearray, deque)
-HINT = "; for such tests, set `separate = false` in the table `judging` of the benchmark"
+HINT = "; such a test has to run joined (`separate = false` in the table `judging` of its benchmark)"
+
+# A result may become an argument, and pickle knows no views.
+copyreg.pickle(type({}.keys()), lambda view: (methodcaller("keys"), (dict.fromkeys(view),)))
+copyreg.pickle(type({}.values()), lambda view: (methodcaller("values"), (dict(enumerate(view)),)))
+copyreg.pickle(type({}.items()), lambda view: (methodcaller("items"), (dict(view),)))
 
 
 class Remote:
@@ -83,9 +90,10 @@ class Remote:
     def pack(self, arguments: tuple[Any, ...], keywords: dict[str, Any], kept: list[int]) -> bytes:
         try:
             return dumps((arguments, keywords, kept), -1)
-        except Exception as error:
-            if hasattr(error, failure.REMOTE_TRACEBACK):
-                raise
+        except Exception as error:  # noqa: BLE001
+            if self.last_call:
+                # The argument may come from the program, which must not escape its verdict in this way.
+                self.finish("raised", error=f"an argument cannot be sent to the program: {error}")
             self.finish("invalid", error=f"an argument cannot be sent to the program: {error}{HINT}")
 
     def send_ahead(self, calls: list[bytes]) -> None:
@@ -186,10 +194,10 @@ def replace(container: Any, content: Any) -> None:
 
 def rebuild(classes: list[list[str]], arguments: tuple[Any, ...], traceback: str) -> BaseException:
     """An exception of the first of these classes that exists here, and that no test takes for anything but an error."""
-    found: Any = RuntimeError
+    found: Any = Exception
     for module, name in classes:
         kind = vars(sys.modules.get(module, builtins)).get(name)
-        if isinstance(kind, type) and issubclass(kind, Exception) and is_plain_error(kind):
+        if isinstance(kind, type) and issubclass(kind, BaseException) and is_plain_error(kind):
             found = kind
             break
     try:

@@ -60,6 +60,9 @@ def start(imports: str, files: list[int]) -> tuple[dict[str, Any], Any, list[int
     not compile; and new numbers for these standard files, which `/dev/null` replaces.
     """
     sys.argv[:] = ["main.py"]
+    # A program may have modules of these names.
+    for name in ("values", "side", "failure", "calls"):
+        sys.modules.pop(name, None)
     module = sys.modules["main"] = type(sys)("main")
     module.__file__ = "main.py"
     for name in imports.split():

@@ -22,7 +22,7 @@ from typing import Any, NoReturn
 
 import failure
 import side
-from calls import HINT, Remote
+from calls import HINT, MUTABLE, Remote
 
 PROGRESS, LENGTHS = Struct("<IIII"), Struct("<QQ")
 # Where the outcomes begin, where they should end, and where the tests begin.
@@ -86,6 +86,9 @@ class Tests:
         self.waiting: deque[tuple[bytes, bytes, bytes]] = deque()
         # For the first of them, their calls that were sent ahead and what continues with each result.
         self.suspended: deque[tuple[bytes, Any]] = deque()
+        # The names of the module after the harness, and the code of the setup.
+        self.first_names: dict[str, Any] = {}
+        self.setup: Any = None
 
     def run(self, harness: Any) -> NoReturn:
         source, shared = self.journal.read_pair()
@@ -96,6 +99,7 @@ class Tests:
         load_error = self.load()
         while True:
             if not (self.suspended or load_error):
+                self.reset()
                 self.send_ahead(setup)
             _, code, recorded = self.waiting.popleft()
             has_passed = self.fail(load_error, code) if load_error else self.judge(code, recorded)
@@ -120,17 +124,29 @@ class Tests:
     def prepare(self, harness: Any, shared: bytes, setup: bytes) -> None:
         """Runs the harness and the setup here, and then in the program's process."""
         self.names["_recorded"] = b""
-        for code, file, outcome in [(harness, "harness", "harness_failed"), (setup, "setup", "invalid")]:
-            try:
-                side.run(code, file, self.names)
-            except BaseException as error:  # noqa: BLE001
-                self.finish(outcome, error=failure.summary(error, file))
+        try:
+            side.run(harness, "harness", self.names)
+        except BaseException as error:  # noqa: BLE001
+            self.finish("harness_failed", error=failure.summary(error, "harness"))
+        self.first_names, self.setup = dict(self.names), setup
+        if setup:
+            self.reset()
         try:
             self.remote.ask(side.PREPARE, shared, setup)
         except BaseException as error:  # noqa: BLE001
             self.finish("invalid", error=failure.summary(error, "setup") + " in the program's process")
         self.journal.write(b'{"outcome":"prepared"}\n')
         self.times()
+
+    def reset(self) -> None:
+        """Gives the next test a module in which no other test has run."""
+        self.names.clear()
+        self.names.update(self.first_names)
+        try:
+            side.run(self.setup, "setup", self.names)
+        except BaseException as error:  # noqa: BLE001
+            self.finish("invalid", error=failure.summary(error, "setup"))
+        self.names.update(self.bindings)
 
     def load(self) -> BaseException | None:
         try:
@@ -141,7 +157,9 @@ class Tests:
 
     def send_ahead(self, setup: bytes) -> None:
         """Runs the next tests up to their calls, as far as each is one assertion, and sends these calls."""
-        self.names.update(self.bindings)
+        variables = (
+            {id(value) for value in self.names.values() if isinstance(value, MUTABLE)}
+        )
         for its_setup, code, _ in self.waiting:
             match = its_setup == setup and len(code) < AHEAD_BYTES_MAX and ONE_CALL.fullmatch(code)
             if not match or b"candidate" in match[2] or self.own_call in match[2]:
@@ -149,7 +167,11 @@ class Tests:
             try:
                 source = match[1] + b"await _suspend" + match[2]
                 test = eval(compile(source, "case", "exec", PyCF_ALLOW_TOP_LEVEL_AWAIT, True), self.names)
-                self.suspended.append((dumps((*test.send(None), []), -1), test))
+                arguments, keywords = test.send(None)
+                # The test may look at such an argument again.
+                if variables and any(id(value) in variables for value in [*arguments, *keywords.values()]):
+                    break
+                self.suspended.append((dumps((arguments, keywords, []), -1), test))
             except Exception:  # noqa: BLE001
                 # It runs in the usual way, which also reports its faults.
                 break
@@ -172,7 +194,7 @@ class Tests:
     def resume(self, call: bytes, test: Any) -> None:
         try:
             result = self.remote.result(call)
-        except Exception as error:  # noqa: BLE001
+        except BaseException as error:  # noqa: BLE001
             test.throw(error)
         try:
             test.send(result)
@@ -203,7 +225,10 @@ class Tests:
 
     def fail(self, error: BaseException, code: bytes) -> bool:
         remote, is_remote = self.remote, hasattr(error, failure.REMOTE_TRACEBACK)
-        if not is_remote and (type(error) is NameError or isinstance(error, ImportError)):
+        # From its first call on, a program could steer the test into such an error.
+        if not (is_remote or remote.last_call) and (
+            type(error) is NameError or isinstance(error, ImportError)
+        ):
             self.finish("invalid", error=failure.summary(error, "case") + HINT * isinstance(error, NameError))
         is_wrong = isinstance(error, AssertionError) and not is_remote
         outcome = "wrong" if is_wrong else "out_of_memory" if isinstance(error, MemoryError) else "raised"

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import json
 import sys
-from collections import Counter, OrderedDict, defaultdict, deque
+from collections import Counter, OrderedDict, UserString, defaultdict, deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from importlib import import_module
@@ -70,12 +70,13 @@ BUILDERS: dict[str, Callable[[Any], Any]] = {
     "lists": lambda rows: list(map(list, split(*rows))),
     "tuples": lambda rows: list(map(tuple, split(*rows))),
     "Decimal": lambda text: import_module("decimal").Decimal(text),
-    "Fraction": lambda parts: import_module("fractions").Fraction(*parts),
+    "Fraction": lambda parts: import_module("fractions").Fraction(*map(int.__index__, parts)),
     "datetime": lambda text: import_module("datetime").datetime.fromisoformat(text),
     "date": lambda text: import_module("datetime").date.fromisoformat(text),
     "time": lambda text: import_module("datetime").time.fromisoformat(text),
     "timedelta": lambda parts: import_module("datetime").timedelta(*parts),
     "array": lambda parts: import_module("array").array(*parts),
+    "ndarray": lambda parts: numpy_array(*parts),
     "opaque": lambda parts: Opaque(*parts),
 }
 
@@ -116,7 +117,11 @@ class Encoder:
             return {"complex": [value.real, value.imag]}
         if isinstance(value, range):
             return {"range": self.convert([value.start, value.stop, value.step], depth)}
-        if is_instance(value, "numpy", "generic") or is_instance(value, "numpy", "ndarray"):
+        if isinstance(value, (UserString, memoryview)):
+            return self.convert(value.data if isinstance(value, UserString) else value.tobytes(), depth)
+        if is_instance(value, "numpy", "ndarray"):
+            return {"ndarray": self.convert([value.tolist(), value.dtype.name, value.shape], depth)}
+        if is_instance(value, "numpy", "generic") and not is_instance(value, "numpy", "floating"):
             return self.convert(value.tolist(), depth)
         for module, class_name, name, content in RARE:
             if is_instance(value, module, class_name):
@@ -215,6 +220,14 @@ class RemoteGenerator(RemoteIterator):
 def is_instance(value: object, module: str, class_name: str) -> bool:
     """Whether it is of a class of this module, which is not imported for that."""
     return isinstance(value, getattr(sys.modules.get(module), class_name, ()))
+
+
+def numpy_array(content: Any, kind: str, shape: tuple[int, ...]) -> Any:
+    """An array of numbers for tests that use numpy, and the plain content for all others."""
+    numpy = sys.modules.get("numpy")
+    if numpy and kind.rstrip("0123456789") in ("bool", "int", "uint", "float", "complex"):
+        return numpy.array(content, kind).reshape(shape)
+    return content
 
 
 def opaque(value: object) -> Any:
