@@ -1,4 +1,4 @@
-"""The process that holds the tests of a function task: it runs them in order, and alone decides what they came to.
+"""The process that holds the tests of a function task: it runs them in order, and alone decides their outcomes.
 
 Standard input is the journal, which has the tests and takes their outcomes; `run/journal.rs` has its format.
 Standard output leads to the program's process, and the file in the place of standard error comes from there.
@@ -157,9 +157,7 @@ class Tests:
 
     def send_ahead(self, setup: bytes) -> None:
         """Runs the next tests up to their calls, as far as each is one assertion, and sends these calls."""
-        variables = (
-            {id(value) for value in self.names.values() if isinstance(value, MUTABLE)}
-        )
+        variables = {id(value) for value in self.names.values() if isinstance(value, MUTABLE)}
         for its_setup, code, _ in self.waiting:
             match = its_setup == setup and len(code) < AHEAD_BYTES_MAX and ONE_CALL.fullmatch(code)
             if not match or b"candidate" in match[2] or self.own_call in match[2]:
