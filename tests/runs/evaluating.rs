@@ -119,9 +119,9 @@ fn later_run_takes_the_results_of_a_slow_reference_solution_from_the_cache() {
         "task_id": "Mbpp/1", "prompt": "", "entry_point": "f", "canonical_solution": reference,
         "base_input": [[]], "plus_input": [],
     });
-    let sample = json!({"task_id": "Mbpp/1", "solution": "def f(): raise ValueError(_evalplus.known)\n"});
+    let sample = json!({"task_id": "Mbpp/1", "solution": "def f(): return 1\n"});
     let place = Place::new();
-    let message = || {
+    let expected = || {
         run(
             &place,
             std::slice::from_ref(&problem),
@@ -130,13 +130,13 @@ fn later_run_takes_the_results_of_a_slow_reference_solution_from_the_cache() {
         let run_dir = place.run_dir();
         let evaluation = json(&run_dir.join("problem_001/evaluation.json"));
         fs::remove_dir_all(run_dir).unwrap();
-        evaluation["tests"][0]["stderr"].as_str().unwrap().to_owned()
+        evaluation["tests"][0]["expected"].as_str().unwrap().to_owned()
     };
-    let first = message();
-    assert!(first.contains("ValueError: b"), "{first}");
-    assert_eq!(message(), first);
+    let first = expected();
+    assert_eq!(first.len(), 20, "{first}");
+    assert_eq!(expected(), first);
     fs::remove_dir_all(place.path().join("roundhouse/references")).unwrap();
-    assert_ne!(message(), first);
+    assert_ne!(expected(), first);
 }
 
 #[test]
