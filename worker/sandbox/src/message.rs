@@ -52,7 +52,8 @@ pub(crate) enum Origin {
 pub(crate) struct Setup {
     pub(crate) attempt: Attempt,
     pub(crate) cpu: Option<usize>,
-    pub(crate) overtime_percent: u32,
+    /// The pace of the host without programs.
+    pub(crate) pace: u64,
     pub(crate) scratch_bytes: u64,
     pub(crate) scratch_inodes: u64,
     pub(crate) runtime: Vec<PathBuf>,
@@ -115,6 +116,7 @@ pub(crate) struct Ending {
     pub(crate) wall_us: u64,
     pub(crate) delay_us: u64,
     pub(crate) has_slept: bool,
+    pub(crate) overtime_percent: Option<u32>,
     pub(crate) memory_bytes: u64,
 }
 

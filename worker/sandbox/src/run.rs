@@ -143,6 +143,8 @@ pub struct RunEnd {
     pub delay_ms: u64,
     /// Whether it slept for nearly all of its wall limit, and not because its output was read too slowly.
     pub has_slept: bool,
+    /// If it could have overtime: how far it had to run, in percent of any CPU limit, to rule out the load as the cause.
+    pub overtime_percent: Option<u32>,
     /// Largest resident memory in bytes: of one process, or of all together if that exceeded the limit.
     pub memory_bytes: u64,
     /// The last bytes of standard error, at most 8 KiB.
@@ -364,6 +366,7 @@ impl Output<'_> {
             wall_ms: ending.wall_us / 1000,
             delay_ms: ending.delay_us / 1000,
             has_slept: ending.has_slept && self.stdout_bytes.max(self.stderr_bytes) < PIPE_BYTES_MIN,
+            overtime_percent: ending.overtime_percent,
             memory_bytes: ending.memory_bytes,
             stderr_tail: self.stderr_tail,
         }

@@ -337,6 +337,8 @@ impl Sandbox {
     /// Makes a sandbox in one way. `refused` are the reasons why better ways failed.
     fn attempt(config: &SandboxConfig, attempt: Attempt, refused: &[String]) -> Result<Self, SandboxError> {
         let system = |source| SandboxError::System(STARTING, source);
+        // Before the sandbox, whose start is load too.
+        let pace = overtime::idle_pace();
         let (socket, init_socket) = channel::pair().map_err(system)?;
         // The socket is passed as standard input: so no code runs between fork and execution in the threaded worker,
         // and the new process inherits nothing else.
@@ -369,7 +371,7 @@ impl Sandbox {
         let setup = Request::Setup(Setup {
             attempt,
             cpu: config.cpu,
-            overtime_percent: overtime::percent_of_host(),
+            pace,
             scratch_bytes: config.scratch_bytes,
             scratch_inodes: config.scratch_inodes,
             runtime: config.runtime.clone(),

@@ -124,7 +124,9 @@ async fn nothing_that_a_program_does_in_overtime_counts() {
         let mut work = work(&set, StartMode::Fast);
         work.limits.cpu_ms = 300;
         work.stop_on_first_failure = true;
-        let program = format!("import time\nwhile time.process_time() < 0.312: pass\n{end}\n");
+        // With so much memory, its overtime lasts long enough.
+        let program =
+            format!("import time\nm = b'x' * (32 << 20)\nwhile time.process_time() < 0.335: pass\n{end}\n");
         evaluation(&program, &set, work)
     });
     let reports = judge_all(&pool, Vec::from(evaluations), 4).await;

@@ -5,8 +5,10 @@ use roundhouse_sandbox::{Crossed, Ended, RunEnd};
 
 /// `SIGXCPU`: the kernel may enforce the CPU limit before the sandbox does.
 const CPU_LIMIT_SIGNAL: i32 = 24;
-/// `SIGVTALRM`, `SIGPROF` and `SIGALRM`: joined tests may limit each call with a timer.
-const TIMER_SIGNALS: [i32; 3] = [26, 27, CALL_WALL_SIGNAL];
+/// `SIGVTALRM`: a call has used up the overtime that the test of a function gives it.
+pub(crate) const CALL_OVERTIME_SIGNAL: i32 = 26;
+/// With `SIGPROF` and `SIGALRM`: the tests of a function may limit each call with a timer.
+const TIMER_SIGNALS: [i32; 3] = [CALL_OVERTIME_SIGNAL, 27, CALL_WALL_SIGNAL];
 /// `SIGALRM`: that timer counts elapsed time, including the time for which a call waits for the host.
 const CALL_WALL_SIGNAL: i32 = 14;
 /// The harnesses of stored runs set that timer at least this many milliseconds beyond the limit of a call. After a
@@ -201,7 +203,7 @@ mod tests {
         };
         assert!(is_starved(&end(CALL_WALL_SIGNAL, 20_000), &function));
         assert!(!is_starved(&end(CALL_WALL_SIGNAL, 15_000), &function));
-        assert!(!is_starved(&end(TIMER_SIGNALS[0], 20_000), &function));
+        assert!(!is_starved(&end(CALL_OVERTIME_SIGNAL, 20_000), &function));
         assert!(!is_starved(&end(CALL_WALL_SIGNAL, 20_000), &work()));
     }
 

@@ -174,6 +174,7 @@ pub(crate) fn ended(ended: Ended) -> RunEnd {
         lap: 0,
         delay_ms: 0,
         has_slept: false,
+        overtime_percent: None,
         crossed: None,
         cpu_ms: 1,
         wall_ms: 2,

@@ -63,6 +63,8 @@ pub(super) struct Count {
     pub(super) largest_bytes: u64,
     /// Sum of resident sizes; a page that several share counts several times.
     pub(super) sum_bytes: u64,
+    /// Minor page faults of all of them and of the children that they reaped.
+    pub(super) faults: u64,
 }
 
 /// The fields used of `/proc/<pid>/stat`.
@@ -70,6 +72,7 @@ pub(super) struct Count {
 struct Stat {
     state: char,
     parent: ProcessId,
+    faults: u64,
     waited_us: u64,
     threads: u64,
     resident_pages: u64,
@@ -91,6 +94,7 @@ impl Processes {
             count.cpu_us += sys::cpu_of_process_us(pid).unwrap_or(0) + stat.waited_us;
             count.largest_bytes = count.largest_bytes.max(resident);
             count.sum_bytes += resident;
+            count.faults += stat.faults;
         }
         count
     }
@@ -128,6 +132,11 @@ impl Processes {
             .filter_map(|pid| proportional_kib(&self.read(&format!("{pid}/smaps_rollup"))?))
             .map(|kib| kib << 10)
             .sum()
+    }
+
+    /// CPU time of all processors of the host since its start, in microseconds.
+    pub(super) fn cpu_of_host_us(&self) -> Option<u64> {
+        busy_ticks(&self.read("stat")?).map(|ticks| ticks * TICK_US)
     }
 
     /// Threads of all processes on this system with the user id `user`. Without a user namespace they all count against
@@ -264,11 +273,20 @@ impl Stat {
         Some(Self {
             state: fields.first()?.chars().next()?,
             parent: number(4)?.try_into().ok()?,
+            faults: number(10)? + number(11)?,
             waited_us: (number(16)? + number(17)?) * TICK_US,
             threads: number(20)?,
             resident_pages: number(24)?,
         })
     }
+}
+
+/// The sum of `user`, `nice`, `system`, `irq` and `softirq` in the first line of `/proc/stat`.
+fn busy_ticks(text: &[u8]) -> Option<u64> {
+    let line = std::str::from_utf8(text).ok()?.lines().next()?;
+    let fields = Vec::from_iter(line.strip_prefix("cpu ")?.split_ascii_whitespace());
+    let ticks = |at: usize| fields.get(at)?.parse::<u64>().ok();
+    [0, 1, 2, 5, 6].into_iter().map(ticks).sum()
 }
 
 /// The value of the `Pss:` line.
@@ -299,6 +317,7 @@ mod tests {
         Stat {
             state: 'R',
             parent,
+            faults: 0,
             waited_us: 0,
             threads: 1,
             resident_pages: 1,
@@ -314,6 +333,7 @@ mod tests {
             Some(Stat {
                 state: ASLEEP,
                 parent: 3,
+                faults: 3,
                 waited_us: 150_000,
                 threads: 2,
                 resident_pages: 55,
@@ -329,6 +349,13 @@ mod tests {
         let mut pids: Vec<_> = descendants(&all, 2).into_iter().map(|(pid, _)| pid).collect();
         pids.sort_unstable();
         assert_eq!(pids, vec![3, 4]);
+    }
+
+    #[test]
+    fn a_host_is_not_busy_while_it_idles_or_waits_for_a_disk() {
+        let text = b"cpu  1 2 4 1000 2000 8 16 4000 0 0\ncpu0 1 2 4 1000 2000 8 16 4000 0 0\n";
+        assert_eq!(busy_ticks(text), Some(31));
+        assert_eq!(busy_ticks(b"cpu  1 2 4 1000\n"), None);
     }
 
     #[test]

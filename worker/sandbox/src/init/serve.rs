@@ -5,6 +5,7 @@
 //! is an ordinary one (pid 2 or more), it cannot see the sandbox's init or a server, and whatever it leaves behind can
 //! be ended at one instant. Without namespaces the supervisor's process does the same work on the host.
 
+use std::cell::Cell;
 use std::ffi::CString;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -44,7 +45,8 @@ pub(super) struct Init {
     pub(super) confinement: Confinement,
     pub(super) report: StartReport,
     pub(super) processors: u32,
-    pub(super) overtime_percent: u32,
+    /// The highest pace that was measured on this host.
+    pub(super) best_pace: Cell<u64>,
     /// The limits of all processes together, where the host has control groups.
     pub(super) controls: Option<Controls>,
     pub(super) oom_score: OomScore,
@@ -297,7 +299,7 @@ impl Init {
             laps,
             started,
             processors: self.processors,
-            overtime_percent: self.overtime_percent,
+            best_pace: &self.best_pace,
             controls: self.controls.as_ref(),
         }
     }

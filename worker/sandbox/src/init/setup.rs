@@ -197,7 +197,7 @@ pub(super) fn within_namespaces(
         confinement,
         report: StartReport::new().step("map a page")?,
         processors: processors(),
-        overtime_percent: setup.overtime_percent,
+        best_pace: setup.pace.into(),
         controls,
         oom_score,
     };
@@ -275,7 +275,7 @@ fn init_on_host(setup: &Setup, controls: Option<Controls>, granted: &mut Granted
         confinement,
         report: StartReport::new().step("map a page")?,
         processors: processors(),
-        overtime_percent: setup.overtime_percent,
+        best_pace: setup.pace.into(),
         controls,
         oom_score,
     })

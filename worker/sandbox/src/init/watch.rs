@@ -4,6 +4,7 @@
 //! the run. Out: an [`Ending`]. A run ends with its first process; all other processes are killed and reaped before the
 //! reply. The worker enforces the output limit and sends `Kill`.
 
+use std::cell::Cell;
 use std::io;
 use std::os::fd::{BorrowedFd, OwnedFd};
 use std::time::{Duration, Instant};
@@ -18,7 +19,7 @@ use super::wall_clock::WallClock;
 use crate::channel::{Channel, timespec};
 use crate::laps::{LapClock, Laps, Times};
 use crate::message::{Ending, Limit, Request};
-use crate::overtime::Overtime;
+use crate::overtime::{FACTOR_MAX, Footprint, Load, Overtime, Pace, WATCH_LOAD_AFTER_US};
 use crate::run::{Ended, Flow, RunLimits};
 use crate::sys::{self, ProcessId, Reaped, Wait, Waited};
 
@@ -85,7 +86,7 @@ pub(super) struct Watch<'a> {
     pub(super) started: Instant,
     /// Processors that the program can use at the same time.
     pub(super) processors: u32,
-    pub(super) overtime_percent: u32,
+    pub(super) best_pace: &'a Cell<u64>,
     pub(super) controls: Option<&'a Controls>,
 }
 
@@ -119,6 +120,13 @@ struct Seen {
     limit: Option<Limit>,
     killed_at: Option<Instant>,
     summed_at: Option<Instant>,
+    pace: Pace,
+    /// The most page faults of any measurement.
+    faults: u64,
+    /// The load of the host early in a run that may have overtime.
+    first_load: Option<Load>,
+    /// Once the program has reached its CPU limit: the bound that the load of the host sets for its overtime.
+    factor_of_load: Option<f64>,
     clock: WallClock,
     laps: LapClock,
     /// The elapsed time and the time of sleep before the current lap.
@@ -279,20 +287,25 @@ impl Watch<'_> {
             let sum = self.processes.proportional_bytes(&count.pids);
             seen.memory_bytes = seen.memory_bytes.max(sum);
         }
+        seen.faults = seen.faults.max(count.faults);
         let has_moved_on = self.follow_laps(seen, elapsed);
         let (cpu_share, wall_share) = seen.laps.shares(self.lap_limits(), seen.times());
+        if self.limits.overtime == Overtime::Granted {
+            // With several processors, the program may be on another one than the init.
+            if self.processors == 1 {
+                self.best_pace.set(self.best_pace.get().max(seen.pace.sample()));
+            }
+            if seen.first_load.is_none() && micros(seen.laps.lap_cpu(seen.times())) >= WATCH_LOAD_AFTER_US {
+                seen.first_load = self.load(seen);
+            }
+        }
         if self.exceeds_memory(seen) {
             seen.limit = Some(Limit::Memory);
         } else if seen.is_late && has_moved_on {
             seen.limit = Some(Limit::Cpu);
         } else if cpu_share >= 1.0 {
             seen.is_late = true;
-            seen.limit = match self.limits.overtime {
-                Overtime::None => Some(Limit::Cpu),
-                Overtime::Granted => {
-                    (100.0 * cpu_share >= f64::from(100 + self.overtime_percent)).then_some(Limit::Overtime)
-                }
-            };
+            seen.limit = self.beyond_cpu_limit(seen, cpu_share);
         }
         if wall_share >= 1.0 {
             seen.limit.get_or_insert(Limit::Wall);
@@ -309,6 +322,7 @@ impl Watch<'_> {
         };
         if !seen.is_late && seen.laps.advance(progress, seen.times()) {
             seen.before_lap = (elapsed, seen.clock.slept());
+            (seen.pace, seen.first_load) = (Pace::default(), None);
         }
         true
     }
@@ -318,6 +332,39 @@ impl Watch<'_> {
             cpu: Duration::from_millis(self.limits.cpu_ms),
             wall: self.limits.wall(),
         }
+    }
+
+    fn load(&self, seen: &Seen) -> Option<Load> {
+        Some(Load {
+            host_us: self.processes.cpu_of_host_us()?,
+            program_us: micros(seen.laps.lap_cpu(seen.times())),
+        })
+    }
+
+    /// Why a program that has reached its CPU limit is killed; None while it has overtime.
+    fn beyond_cpu_limit(&self, seen: &mut Seen, cpu_share: f64) -> Option<Limit> {
+        if self.limits.overtime == Overtime::None {
+            return Some(Limit::Cpu);
+        }
+        let of_load = seen
+            .factor_of_load
+            .or_else(|| self.load(seen)?.factor_since(seen.first_load?))
+            .unwrap_or(f64::INFINITY);
+        seen.factor_of_load = Some(of_load);
+        let factor = self.factor_of_pace(seen).min(of_load);
+        if factor > f64::from(FACTOR_MAX) {
+            return Some(Limit::Cpu);
+        }
+        (cpu_share >= factor).then_some(Limit::Overtime)
+    }
+
+    fn factor_of_pace(&self, seen: &Seen) -> f64 {
+        let is_forked = matches!(self.main, Main::Forked { .. });
+        let footprint = Footprint {
+            memory_bytes: seen.memory_bytes,
+            faults: Some(seen.faults).filter(|faults| is_forked && *faults > 0),
+        };
+        seen.pace.factor(self.best_pace.get(), footprint)
     }
 
     fn exceeds_memory(&self, seen: &Seen) -> bool {
@@ -357,6 +404,8 @@ impl Watch<'_> {
             wall_us: micros(wall.saturating_sub(seen.before_lap.0)),
             delay_us: micros(seen.clock.delay()),
             has_slept: seen.clock.slept() - seen.before_lap.1 >= self.limits.wall().mul_f64(ASLEEP_SHARE_MIN),
+            overtime_percent: (self.limits.overtime == Overtime::Granted)
+                .then(|| (self.factor_of_pace(seen) * 100.0).ceil() as u32),
             memory_bytes: seen.memory_bytes,
         }
     }

@@ -74,7 +74,7 @@ fn a_spinning_program_crosses_the_cpu_limit() {
 }
 
 #[test]
-fn a_program_with_overtime_is_killed_beyond_its_limit() {
+fn a_program_with_overtime_is_killed_well_beyond_its_limit() {
     let Some(mut fixture) = fixture() else {
         return;
     };
@@ -85,7 +85,7 @@ fn a_program_with_overtime_is_killed_beyond_its_limit() {
     };
     let (end, _) = fixture.run(&["spin"], b"", limits);
     assert_eq!(end.crossed, Some(Crossed::Overtime));
-    assert!(end.cpu_ms >= 110, "{} ms", end.cpu_ms);
+    assert!(end.cpu_ms >= 115, "{} ms", end.cpu_ms);
 }
 
 #[test]
