@@ -69,6 +69,11 @@ impl LapClock {
         is_new_lap
     }
 
+    /// Whether the current step has a CPU limit of its own.
+    pub(crate) fn limits_step(&self) -> bool {
+        self.progress.step_cpu_ms > 0
+    }
+
     /// The CPU time of the current lap.
     pub(crate) fn lap_cpu(&self, now: Times) -> Duration {
         now.cpu.saturating_sub(self.lap_began.cpu)

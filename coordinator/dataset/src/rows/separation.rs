@@ -16,8 +16,8 @@ use crate::benchmark::RowMapping;
 /// The built-in names that behave alike in both processes, so not `eval`, `getattr`, `id` or `open`. The harness
 /// defines `_value` for tests with long arguments.
 const BUILTINS: &str = "_value __name__ abs all any ascii bin bool bytearray bytes chr complex dict divmod enumerate \
-    filter float format frozenset hash hex int isinstance len list map max min next object oct ord pow print range \
-    repr reversed round set slice sorted staticmethod str sum super tuple type zip ArithmeticError AssertionError \
+    filter float format frozenset hash hex int isinstance len list map max min next object oct ord pow print \
+    range repr reversed round set slice sorted staticmethod str sum super tuple type zip ArithmeticError AssertionError \
     AttributeError BaseException Exception IndexError KeyError LookupError NameError NotImplementedError OverflowError \
     RecursionError RuntimeError TypeError ValueError ZeroDivisionError";
 /// The modules that a separate problem may use, and that its tests need not import. Others may share files, streams or

@@ -349,6 +349,8 @@ impl Watch<'_> {
         let of_load = seen
             .factor_of_load
             .or_else(|| self.load(seen)?.factor_since(seen.first_load?))
+            // The load is known for a whole lap, and may have been higher in its last step.
+            .filter(|_| !seen.laps.limits_step())
             .unwrap_or(f64::INFINITY);
         seen.factor_of_load = Some(of_load);
         let factor = self.factor_of_pace(seen).min(of_load);
