@@ -4,7 +4,7 @@
 //! them in order, and each decision depends only on earlier test cases. So the report does not depend on the number of
 //! sandboxes. The rules:
 //! - The tests of a separate function task run in series: one process serves them until it ends, and a new one continues
-//!   with the next test. A series is repeated as a whole, since its tests share state. It is neither confirmed nor audited.
+//!   with the next test. A repeat is a series of one test, until one has timed out. Nothing is confirmed or audited.
 //! - Nothing runs beside the first test case: most programs that cannot run fail there.
 //! - If a forked start does not support the program, the rest of it uses the next slower start.
 //! - If the program does not compile, its first test case reports that, and the others are not run.
@@ -298,18 +298,14 @@ impl TestPlan {
 
     /// Evaluates a series, which has begun at the head.
     fn use_series(&mut self, purpose: Purpose, outcomes: Vec<Outcome>) {
-        if let (Purpose::Judge, Some(Outcome::Ran(last))) = (purpose, outcomes.last())
-            && self.is_to_be_repeated(last)
-        {
-            self.repeated |= last.is_timed_out();
-            debug!(target: LOG_TARGET, case = self.head(), verdict = %last.result.verdict, "a series is repeated alone");
-            self.stage = Stage::Repeating(self.start);
-            return;
-        }
         self.stage = Stage::Judging;
         for outcome in outcomes {
             match outcome {
                 _ if self.is_over() => return,
+                Outcome::Ran(ran) if purpose == Purpose::Judge && self.is_to_be_repeated(&ran) => {
+                    debug!(target: LOG_TARGET, case = self.head(), verdict = %ran.result.verdict, "a case is repeated alone");
+                    self.stage = Stage::Repeating(self.start);
+                }
                 Outcome::Ran(ran) => {
                     self.repeated |= ran.is_timed_out();
                     self.settle_by(*ran);

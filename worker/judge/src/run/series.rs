@@ -21,7 +21,7 @@ use crate::language::Side;
 use crate::output::clip::ClipCollector;
 use crate::output::verdict::Output;
 use crate::plan::not_run;
-use crate::plan::step::{Outcome, Ran, Step, Suspect};
+use crate::plan::step::{Outcome, Purpose, Ran, Step, Suspect};
 use crate::sandboxes::Sandboxes;
 use crate::sandboxes::gate::Company;
 use crate::sandboxes::runner::{RunError, Runner, SandboxFailure, Text};
@@ -39,7 +39,7 @@ struct Ends {
 impl Judge<'_> {
     /// Runs a series from the test case of the step on. Returns at least one outcome.
     pub(super) fn run_series(&self, sandboxes: &mut Sandboxes, step: Step) -> Result<Vec<Outcome>, RunError> {
-        let cases = &self.tests.cases[step.case as usize..];
+        let cases = self.cases_of(step);
         let shared = self.harness.and_then(Harness::shared_part);
         let keys = self.reference_keys(cases);
         let journal = self.journal(cases, &keys, (shared.as_ref(), step.start));
@@ -58,6 +58,16 @@ impl Judge<'_> {
         let entries = journal.entries().map_err(SandboxFailure::from)?;
         self.keep_recorded(&entries, &keys);
         self.outcomes(&entries, &ends, step)
+    }
+
+    /// The test cases that a series may reach. A repeat has only one, since all other sandboxes wait for it.
+    fn cases_of(&self, step: Step) -> &[Case] {
+        let rest = &self.tests.cases[step.case as usize..];
+        if step.purpose == Purpose::Repeat {
+            &rest[..1]
+        } else {
+            rest
+        }
     }
 
     /// The keys of what these tests record; none if their harness records nothing.
@@ -127,7 +137,7 @@ impl Judge<'_> {
             ..run_limits(self.work)
         };
         // One for each test, and one in which the program is told to end.
-        let last = u32::try_from(self.tests.cases.len()).map_or(u32::MAX, |cases| cases - step.case + 1);
+        let last = u32::try_from(self.cases_of(step).len() + 1).unwrap_or(u32::MAX);
         // The program waits while its test computes, so its wall limit bounds the test too.
         let longest_ms = u64::try_from(limits.elapsed_max().as_millis()).unwrap_or(u64::MAX);
         let all_ms = longest_ms.saturating_mul(u64::from(last) + 1);
@@ -209,7 +219,7 @@ impl Judge<'_> {
         let reported = entries
             .iter()
             .filter_map(|entry| Some((entry, verdict_of(entry.outcome)?)));
-        let reported = Vec::from_iter(reported.take(self.tests.cases.len() - step.case as usize));
+        let reported = Vec::from_iter(reported.take(self.cases_of(step).len()));
         let has_last_passed = reported
             .last()
             .is_some_and(|(_, verdict)| *verdict == Verdict::Accepted);
@@ -228,7 +238,7 @@ impl Judge<'_> {
         };
         let mut outcomes = Vec::from_iter((step.case..).zip(counted).map(outcome));
         let case = step.case + u32::try_from(outcomes.len()).expect("there are no more outcomes than cases");
-        if failed.is_some() && (case as usize) < self.tests.cases.len() {
+        if failed.is_some() && outcomes.len() < self.cases_of(step).len() {
             let call = lost.filter(|_| failed == Some(reported.len())).and_then(call_of);
             outcomes.push(match self.reject_starved(end) {
                 Err(RunError::Unjudged(failure)) => Outcome::Failed(failure),

@@ -31,15 +31,23 @@ fn new_process_continues_after_the_end_of_a_series_without_any_audit() {
 }
 
 #[test]
-fn series_that_the_host_may_have_ended_is_repeated_from_its_beginning() {
-    use Comes::{Crash, Hurried, Killed, Right, Wrong};
-    for last in [Hurried, Killed] {
-        let (verdicts, steps) = follow_series(
-            rules(),
-            &[&[Crash], &[Right, last], &[Right, Right, Wrong, Right]],
+fn each_test_that_the_host_may_have_ended_is_repeated_alone() {
+    use Comes::{Hurried, Killed, Late, Right};
+    for doubtful in [Hurried, Killed] {
+        let series: [&[Comes]; 5] = [
+            &[Right, doubtful],
+            &[Right],
+            &[doubtful],
+            &[Late],
+            &[Right, Right],
+        ];
+        let (verdicts, steps) = follow_series(rules(), &series);
+        assert_eq!(verdicts, "AC AC TLE AC AC");
+        use Purpose::{Judge, Repeat};
+        assert_eq!(
+            steps,
+            [(0, Judge), (1, Repeat), (2, Judge), (2, Repeat), (3, Judge)]
         );
-        assert_eq!(verdicts, "RE AC AC WA AC");
-        assert_eq!(steps[1..], [(1, Purpose::Judge), (1, Purpose::Repeat)]);
     }
 }
 
