@@ -58,6 +58,22 @@ impl Message {
     }
 }
 
+/// What the model does with the messages of a call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CallKind {
+    /// It answers the last message.
+    Conversation {
+        /// The system message, which comes before all others.
+        system: Option<String>,
+    },
+    /// It continues the text of the only message, as a base model does.
+    Completion {
+        /// The server may end the answer at any of these. The most important ones come first, because some servers take
+        /// only a few.
+        stop: Vec<String>,
+    },
+}
+
 /// One call to a model.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ModelCall {
@@ -71,6 +87,8 @@ pub struct ModelCall {
     pub ask: u32,
     /// User and assistant in turn, the user first and last.
     pub messages: Vec<Message>,
+    /// What the model does with them.
+    pub kind: CallKind,
     /// Sampling parameters.
     pub sampling: Sampling,
     /// Further fields of the request: a JSON object; empty for none.
@@ -109,6 +127,7 @@ impl ModelCall {
             round: 0,
             ask: 0,
             messages,
+            kind: CallKind::Conversation { system: None },
             sampling: Sampling::default(),
             options: String::new(),
             may_be_shorter: false,

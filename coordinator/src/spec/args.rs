@@ -11,6 +11,7 @@ use std::str::FromStr;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, ValueEnum};
 use roundhouse_core::run::Lang;
+use roundhouse_proto::endpoint::Api;
 use roundhouse_proto::{FinalChoice, Language, Method, Speaker, TesterMode, Tier};
 use serde_json::{Map, Value};
 
@@ -168,6 +169,11 @@ pub struct SpecArgs {
     /// set]
     #[arg(long, value_name = "MODEL", env = "ROUNDHOUSE_MODEL")]
     pub model: Option<String>,
+    /// The API in which the model is called. `completions` measures a base model, with the benchmark's prompt and stop
+    /// sequences. In a cluster, the other three are set with `worker join --api` [default: chat; messages with only
+    /// ANTHROPIC_API_KEY]
+    #[arg(long, value_name = "chat|completions|responses|messages")]
+    pub api: Option<Api>,
     /// Use another model for one role: `analyst`, `coder` or `tester`; repeatable
     #[arg(long, value_name = "SPEAKER=MODEL", help_heading = "Generation")]
     pub model_for: Vec<SpeakerModel>,

@@ -32,7 +32,7 @@ use crate::generate::patch::Patched;
 use crate::generate::prompts::Prompts;
 use crate::generate::report_text::{self, EvaluationInput, Marks};
 use crate::generate::signature::Signature;
-use crate::llm::{ModelCall, Reply};
+use crate::llm::{CallKind, ModelCall, Reply};
 
 mod context;
 mod error;
@@ -289,6 +289,7 @@ impl Session {
             round,
             ask,
             messages,
+            kind: CallKind::Conversation { system: None },
             sampling,
             options: self.task.settings.options.clone(),
             may_be_shorter: self.left_out + 1 < round,

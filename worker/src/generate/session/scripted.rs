@@ -491,6 +491,7 @@ pub(super) fn written(held: &Held) -> String {
             messages,
             sampling,
             options: _,
+            kind: _,
             may_be_shorter: _,
         } = call;
         let tokens = sampling.max_tokens;
