@@ -12,10 +12,12 @@ pub mod amounts;
 pub mod backoff;
 pub mod checker;
 pub mod comparator;
+pub mod completion;
 pub mod digest;
 #[cfg(feature = "rpc")]
 pub mod endpoint;
 pub mod evaluation;
+pub mod feature;
 pub mod ids;
 pub mod language;
 pub mod limits;
@@ -41,8 +43,10 @@ pub use access::Access;
 #[cfg(feature = "rpc")]
 pub use address::CoordinatorAddress;
 pub use comparator::Comparator;
+pub use completion::{Completion, CompletionPrompt};
 pub use digest::{Digest, Payload};
 pub use evaluation::{Assessment, Audit, CaseResult, Clip, EvaluationReport, FailedCall, Isolation};
+pub use feature::Feature;
 pub use ids::{CoordinatorId, JobId, JobKind, LeaseId, ProcessId, RunId, WorkerId};
 pub use language::Language;
 pub use limits::Limits;

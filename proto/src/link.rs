@@ -6,8 +6,10 @@
 
 use std::collections::BTreeMap;
 
+use crate::completion::CompletionPrompt;
 use crate::digest::{Digest, Payload};
 use crate::evaluation::{Audit, Isolation};
+use crate::feature::Feature;
 use crate::ids::{CoordinatorId, JobId, LeaseId, ProcessId, WorkerId};
 use crate::language::Language;
 use crate::session::{SessionEvent, Speaker};
@@ -41,10 +43,8 @@ pub struct Hello {
     pub runs_interactors: bool,
     /// Whether it can run a checker after an interactor.
     pub runs_checked_interactors: bool,
-    /// Whether it runs the harness of a function task. An older release would judge the tests without it.
-    pub runs_harnesses: bool,
-    /// Whether it runs the tests of a separate task in another process. An older release would run them joined.
-    pub separates_tests: bool,
+    /// The features that it has and older releases lack.
+    pub features: Vec<Feature>,
     /// Strength of its sandbox; None for a worker that runs no programs.
     pub isolation: Option<Isolation>,
     /// CPU cores of its host.
@@ -384,7 +384,8 @@ pub fn blobs_of(work: &Work) -> Vec<Digest> {
                 work.reference,
                 work.recording,
             ];
-            fixed.into_iter().flatten().collect()
+            let completion = work.completion.iter().flat_map(CompletionPrompt::blobs);
+            fixed.into_iter().flatten().chain(completion).collect()
         }
         Work::Evaluate(work) => {
             let checker = work.comparator.checker();

@@ -7,6 +7,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use crate::comparator::Comparator;
+use crate::completion::Completion;
 use crate::digest::{Digest, Payload};
 use crate::language::Language;
 use crate::limits::Limits;
@@ -99,10 +100,10 @@ pub enum FinishReason {
 /// Sampling parameters of the model.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Sampling {
-    /// 0 always picks the most likely token.
-    pub temperature: f64,
-    /// Probability mass of the tokens that are considered.
-    pub top_p: f64,
+    /// 0 always picks the most likely token. None leaves the parameter out of requests.
+    pub temperature: Option<f64>,
+    /// Probability mass of the tokens that are considered. None leaves the parameter out of requests.
+    pub top_p: Option<f64>,
     /// Token limit of one answer.
     pub max_tokens: u32,
 }
@@ -110,8 +111,8 @@ pub struct Sampling {
 impl Default for Sampling {
     fn default() -> Self {
         Self {
-            temperature: 0.0,
-            top_p: 0.95,
+            temperature: Some(0.0),
+            top_p: Some(0.95),
             max_tokens: 4096,
         }
     }
@@ -357,6 +358,9 @@ pub struct SessionSettings {
     /// When a call is repeated, and with how many tokens.
     #[serde(default, skip_serializing_if = "RepeatRules::is_doubling")]
     pub repeat_rules: RepeatRules,
+    /// Some if the model is a base model, which continues a text.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub completion: Option<Completion>,
 }
 
 impl SessionSettings {
@@ -378,6 +382,7 @@ impl SessionSettings {
             program_rules: ProgramRules::CURRENT,
             preamble: String::new(),
             repeat_rules: RepeatRules::DefaultLimit,
+            completion: None,
         }
     }
 
@@ -515,6 +520,12 @@ pub enum SessionEvent {
         /// The answer was reused from an earlier call and cost nothing.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         reused: bool,
+        /// A JSON object with `api` and the parameters that were sent, without the model and the prompt; empty if unknown.
+        #[serde(default, skip_serializing_if = "String::is_empty")]
+        parameters: String,
+        /// The system message of this call.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        system: Option<Payload>,
     },
     /// A program has to be run against the round's cases. After the end of a round, against the public examples only,
     /// to choose the final program.
@@ -563,8 +574,9 @@ impl SessionEvent {
                 prompt,
                 reply,
                 reasoning,
+                system,
                 ..
-            } => [Some(prompt), Some(reply), reasoning.as_mut()]
+            } => [Some(prompt), Some(reply), reasoning.as_mut(), system.as_mut()]
                 .into_iter()
                 .flatten()
                 .collect(),

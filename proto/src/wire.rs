@@ -9,6 +9,7 @@
 #[cfg(feature = "rpc")]
 mod blobs;
 mod bounds;
+mod completion;
 mod evaluation;
 mod fields;
 mod ids;

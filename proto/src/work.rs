@@ -7,6 +7,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use crate::comparator::Comparator;
+use crate::completion::CompletionPrompt;
 use crate::digest::{Digest, Payload};
 use crate::ids::JobId;
 use crate::language::Language;
@@ -90,6 +91,8 @@ pub struct GenerateWork {
     pub reports: Vec<(u32, Digest, Payload)>,
     /// Digest of the encoded [`PromptSet`]; None if all templates are the built-in ones.
     pub prompts: Option<Digest>,
+    /// What a base model is given; only with [`SessionSettings::completion`].
+    pub completion: Option<CompletionPrompt>,
 }
 
 /// Prompt templates that replace built-in ones; stored as a blob of its own.

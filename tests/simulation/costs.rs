@@ -46,8 +46,7 @@ fn hello(n: usize) -> Hello {
         session_languages: Vec::new(),
         runs_interactors: false,
         runs_checked_interactors: false,
-        runs_harnesses: false,
-        separates_tests: false,
+        features: Vec::new(),
     }
 }
 

@@ -116,6 +116,7 @@ fn problem(position: u32, is_tested: bool) -> ProblemSpec {
         given: None,
         comparator: None,
         lacks_interactor: false,
+        completion: None,
         task: TaskType::Stdio,
         time_limit_ms: Some(2_000),
         memory_limit_bytes: None,

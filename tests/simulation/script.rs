@@ -128,6 +128,8 @@ impl Step {
         let event = match self {
             Self::Call { speaker, round, ask } => SessionEvent::Said {
                 reused: false,
+                parameters: String::new(),
+                system: None,
                 speaker: *speaker,
                 round: *round,
                 ask: *ask,

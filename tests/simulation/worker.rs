@@ -187,8 +187,7 @@ impl Worker {
             session_languages: Vec::new(),
             runs_interactors: false,
             runs_checked_interactors: false,
-            runs_harnesses: false,
-            separates_tests: false,
+            features: Vec::new(),
             languages: if is_evaluating {
                 let interpreters = self.member.interpreters.iter();
                 let interpreters = interpreters.map(|name| (Language::Python3, (*name).to_owned()));

@@ -227,6 +227,7 @@ impl Fixture {
             given: None,
             comparator: None,
             lacks_interactor: false,
+            completion: None,
         };
         Arc::make_mut(&mut self.run.spec).problems.push(problem);
         self.run.problems.push(ProblemSummary {
@@ -304,6 +305,8 @@ fn generated(program: &str) -> Option<GenerationOutcome> {
 pub fn said(speaker: Speaker, reply: &str, usage: Option<Usage>) -> SessionEvent {
     SessionEvent::Said {
         reused: false,
+        parameters: String::new(),
+        system: None,
         speaker,
         round: 0,
         ask: 0,

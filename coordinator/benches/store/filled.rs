@@ -128,6 +128,8 @@ fn judged() -> StoredState {
 fn event(problem: u32, seq: u64) -> SessionRecord {
     let event = SessionEvent::Said {
         reused: false,
+        parameters: String::new(),
+        system: None,
         speaker: Speaker::Coder,
         round: 0,
         ask: 0,
@@ -188,6 +190,7 @@ fn problem(position: u32) -> ProblemSpec {
         given: None,
         comparator: None,
         lacks_interactor: false,
+        completion: None,
     }
 }
 

@@ -7,7 +7,9 @@ mod judging;
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
 
-use roundhouse_proto::{Comparator, Digest, Execution, Limits, RunId, SessionSettings, TaskType, Tier};
+use roundhouse_proto::{
+    Comparator, CompletionPrompt, Digest, Execution, Limits, RunId, SessionSettings, TaskType, Tier,
+};
 use serde::{Deserialize, Serialize};
 
 use self::benchmark::BenchmarkRules;
@@ -294,6 +296,9 @@ pub struct ProblemSpec {
     /// It is interactive and has no interactor, so a failed test says nothing about a program.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lacks_interactor: bool,
+    /// What a base model is given; only in a run of such a model.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub completion: Option<CompletionPrompt>,
 }
 
 /// A program that was written elsewhere.
@@ -598,6 +603,7 @@ mod tests {
             given: None,
             comparator: None,
             lacks_interactor: false,
+            completion: None,
             task: TaskType::Stdio,
             time_limit_ms,
             memory_limit_bytes,

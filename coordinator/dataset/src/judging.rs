@@ -172,6 +172,7 @@ pub fn spec_of(problem: &Problem, rule: &ProblemRule, tests: &TestSet) -> Proble
         given: None,
         comparator: rule.is_own.then_some(rule.comparator),
         lacks_interactor: rule.lacks_interactor,
+        completion: None,
         task: problem.task.by_digest(),
         time_limit_ms: problem.time_limit_ms,
         memory_limit_bytes: problem.memory_limit_bytes,

@@ -19,8 +19,8 @@ use std::path::{Path, PathBuf};
 use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::summary::RunSummary;
 use roundhouse_proto::{
-    Digest, FinalChoice, FinishReason, Method, RepeatRules, Sampling, SessionSettings, Speaker, StopReason,
-    TesterMode, Usage,
+    Completion, Digest, FinalChoice, FinishReason, Method, RepeatRules, Sampling, SessionSettings, Speaker,
+    StopReason, TesterMode, Usage,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -30,6 +30,7 @@ use crate::report::session::TRANSCRIPT_FILE;
 use crate::report::summary::{ProblemResult, SUMMARY_FILE, SummaryError, SummaryFile};
 use crate::run_dir::name::check_sample;
 use roundhouse_dataset::new_file::NewFile;
+use roundhouse_text::or_none::OrNone;
 
 /// The version of the format that this program writes, and the newest that it reads.
 pub const FORMAT_VERSION: u64 = 1;
@@ -86,6 +87,9 @@ pub struct Settings {
     pub patch: bool,
     /// The comparator of the tests of rounds.
     pub comparator: String,
+    /// The stop sequences, if the model was a base model.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub completion: Option<Completion>,
 }
 
 impl Settings {
@@ -100,6 +104,7 @@ impl Settings {
             repeat_rules: session.repeat_rules,
             patch: session.patch,
             comparator: session.comparator.to_string(),
+            completion: session.completion.clone(),
         }
     }
 
@@ -117,8 +122,12 @@ impl Settings {
                 &self.final_program.as_str(),
                 &other.final_program.as_str(),
             ),
-            both("--temperature", &here.temperature, &there.temperature),
-            both("--top-p", &here.top_p, &there.top_p),
+            both(
+                "--temperature",
+                &OrNone(here.temperature),
+                &OrNone(there.temperature),
+            ),
+            both("--top-p", &OrNone(here.top_p), &OrNone(there.top_p)),
             both("--max-tokens", &here.max_tokens, &there.max_tokens),
             ("--no-patch", patch(self.patch), patch(other.patch)),
             both("--comparator", &self.comparator, &other.comparator),

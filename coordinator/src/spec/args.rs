@@ -2,6 +2,7 @@
 
 pub mod calls;
 pub mod judging;
+pub mod request;
 pub mod selection;
 
 use std::collections::BTreeMap;
@@ -21,6 +22,7 @@ use crate::spec::args::selection::SelectionArgs;
 use crate::spec::endpoints::EndpointArgs;
 use crate::spec::presets::Preset;
 use roundhouse_dataset::samples::SAMPLES_MAX;
+use roundhouse_text::or_none::OrNone;
 
 /// Flags of a new run that conflict with `--resume` only on the command line: in the environment they are for new runs.
 const OF_A_NEW_RUN: [&str; 6] = [
@@ -75,7 +77,7 @@ pub struct RunArgs {
             "limit", "ids", "filter", "split", "since", "until", "samples", "sequential", "parallel", "staged", "problem_names", "preset", "max_rounds",
             "temperature", "top_p", "max_tokens", "tester", "final_choice", "prompts", "tests", "comparator",
             "timeouts_max", "stop_on_first_failure", "ignore_exit_status", "no_patch", "attempts_max", "model_for",
-            "method", "language", "lang", "reasoning_effort", "model_option", "mixed_versions", "evaluate_rounds", "zygote", "audit_rate", "no_cache", "time_limit",
+            "method", "language", "lang", "reasoning_effort", "seed", "stop", "model_option", "mixed_versions", "evaluate_rounds", "zygote", "audit_rate", "no_cache", "time_limit",
             "memory_limit", "checkers", "quarantine", "price", "dry_run", "confirm_cost",
         ]
     )]
@@ -178,15 +180,22 @@ pub struct SpecArgs {
     #[arg(long, value_name = "SPEAKER=MODEL", help_heading = "Generation")]
     pub model_for: Vec<SpeakerModel>,
     /// How the model works on a problem. With several roles: self-collaboration, analyst-coder, coder-tester. With one
-    /// answer: direct, chain-of-thought. With feedback from the problem's examples: self-repair, self-debug [default:
-    /// self-collaboration]
+    /// answer: direct, chain-of-thought. With feedback from the problem's examples: self-repair, self-debug. A base model
+    /// (`--api completions`) always uses direct [default: self-collaboration]
     #[arg(long, value_name = "METHOD", help_heading = "Generation")]
     pub method: Option<Method>,
     /// Reasoning effort of the model, in the terms of the endpoint, such as `low` or `high`
     #[arg(long, value_name = "LEVEL", help_heading = "Generation")]
     pub reasoning_effort: Option<String>,
+    /// Seed for the model's sampling, where the API has one; sample i, from 0, uses N + i
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..), help_heading = "Generation")]
+    pub seed: Option<i64>,
+    /// With `--api completions`: a stop sequence in addition to the benchmark's, of 1 to 256 bytes. `\n`, `\t` and `\\`
+    /// stand for a line break, a tab and a backslash; repeatable, at most 16 times
+    #[arg(long, value_name = "TEXT", value_parser = request::stop_sequence, allow_hyphen_values = true, help_heading = "Generation")]
+    pub stop: Vec<String>,
     /// Additional field for each request to the model; VALUE is JSON or text; repeatable
-    #[arg(long, value_name = "KEY=VALUE", value_parser = model_option, help_heading = "Generation")]
+    #[arg(long, value_name = "KEY=VALUE", value_parser = request::model_option, help_heading = "Generation")]
     pub model_option: Vec<(String, Value)>,
     /// Programming language of the programs: `python3`, `cpp`, `c`, `rust`, `java`, `javascript`, `go`, `pypy3` or your own
     #[arg(
@@ -202,8 +211,8 @@ pub struct SpecArgs {
     /// Which problems to take.
     #[command(flatten)]
     pub selection: SelectionArgs,
-    /// Samples per problem, for pass@k up to N. With more than one, the default temperature is 0.8, and a `seed` given
-    /// with `--model-option` increases by 1 for each sample [default: 1]
+    /// Samples per problem, for pass@k up to N. With more than one, the default temperature is 0.8, and `--seed`
+    /// increases by 1 for each sample [default: 1]
     #[arg(
         long,
         value_name = "N",
@@ -244,12 +253,12 @@ pub struct SpecArgs {
     /// Maximum number of programs that the coder writes for one problem [default: 2]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=64), help_heading = "Generation")]
     pub max_rounds: Option<u32>,
-    /// Sampling temperature, 0 to 2 [default: 0]
-    #[arg(long, value_name = "T", value_parser = in_range(0.0, 2.0), help_heading = "Generation")]
-    pub temperature: Option<f64>,
-    /// Nucleus sampling (top-p), above 0, at most 1 [default: 0.95]
-    #[arg(long, value_name = "P", value_parser = in_range(f64::MIN_POSITIVE, 1.0), help_heading = "Generation")]
-    pub top_p: Option<f64>,
+    /// Sampling temperature, 0 to 2; `none` leaves it out of requests [default: 0]
+    #[arg(long, value_name = "T|none", value_parser = request::or_none(in_range(0.0, 2.0)), help_heading = "Generation")]
+    pub temperature: Option<OrNone>,
+    /// Nucleus sampling (top-p), above 0, at most 1; `none` leaves it out of requests [default: 0.95]
+    #[arg(long, value_name = "P|none", value_parser = request::or_none(in_range(f64::MIN_POSITIVE, 1.0)), help_heading = "Generation")]
+    pub top_p: Option<OrNone>,
     /// Maximum tokens per answer, including reasoning. Without this flag, a call whose reasoning uses up the default is
     /// repeated once with 32768 [default: 4096]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..), help_heading = "Generation")]
@@ -364,34 +373,6 @@ pub(crate) fn parse_tiers(text: &str) -> Result<Tiers, String> {
     Ok(Tiers(Tier::ALL.iter().filter(is_named).copied().collect()))
 }
 
-/// Fields of a request that the user cannot set with `--model-option`.
-const OWN_FIELDS: [&str; 8] = [
-    "model",
-    "messages",
-    "stream",
-    "stream_options",
-    "temperature",
-    "top_p",
-    "max_tokens",
-    "max_completion_tokens",
-];
-
-fn model_option(text: &str) -> Result<(String, Value), String> {
-    let (key, value) = text
-        .split_once('=')
-        .filter(|(key, _)| !key.is_empty())
-        .ok_or_else(|| {
-            "expected `KEY=VALUE`, such as `seed=7` or `provider={\"order\":[\"a\"]}`".to_owned()
-        })?;
-    if OWN_FIELDS.contains(&key) {
-        return Err(format!(
-            "`{key}` cannot be set here: it has a flag of its own, or is set automatically"
-        ));
-    }
-    let value = serde_json::from_str(value).unwrap_or_else(|_| Value::String(value.to_owned()));
-    Ok((key.to_owned(), value))
-}
-
 /// Parser for a percentage.
 pub(crate) fn percent() -> impl Fn(&str) -> Result<f64, String> + Clone + Send + Sync + 'static {
     in_range(0.0, 100.0)
@@ -410,7 +391,11 @@ impl SpecArgs {
     pub fn options(&self) -> String {
         let effort = self.reasoning_effort.iter();
         let effort = effort.map(|level| ("reasoning_effort".to_owned(), Value::String(level.clone())));
-        let options: Map<String, Value> = effort.chain(self.model_option.iter().cloned()).collect();
+        let seed = self.seed.map(|seed| ("seed".to_owned(), Value::from(seed)));
+        let options: Map<String, Value> = effort
+            .chain(seed)
+            .chain(self.model_option.iter().cloned())
+            .collect();
         if options.is_empty() {
             return String::new();
         }

@@ -386,6 +386,7 @@ impl Plan<'_> {
             },
             final_choice: choices.final_choice,
             preamble: layout.preamble.clone(),
+            completion: choices.completion_with(&[]),
             // The limits of the flags apply only to the final program.
             ..SessionSettings::of(self.model)
         };

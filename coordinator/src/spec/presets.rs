@@ -3,7 +3,8 @@
 //! A flag wins over the preset, the preset over the settings of a replayed recording, and those over the defaults.
 
 use clap::ValueEnum;
-use roundhouse_proto::{FinalChoice, Method, RepeatRules, Sampling, TesterMode};
+use roundhouse_proto::endpoint::Api;
+use roundhouse_proto::{Completion, FinalChoice, Method, RepeatRules, Sampling, TesterMode};
 
 use crate::console::exit_code;
 use crate::spec::args::SpecArgs;
@@ -31,7 +32,7 @@ impl Preset {
                 max_rounds: 2,
                 tester: TesterMode::Cases,
                 sampling: Sampling {
-                    temperature: 0.3,
+                    temperature: Some(0.3),
                     max_tokens: 1400,
                     ..usual.sampling
                 },
@@ -46,7 +47,7 @@ impl Preset {
 const SAMPLES_TEMPERATURE: f64 = 0.8;
 
 /// The settings of a session.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct SessionChoices {
     /// Which roles take part.
     pub method: Method,
@@ -62,6 +63,10 @@ pub struct SessionChoices {
     pub final_choice: FinalChoice,
     /// Whether imports and a call of `main()` are added.
     pub patch: bool,
+    /// Whether the model is a base model.
+    pub completion: bool,
+    /// Its stop sequences besides the benchmark's: those of a replayed recording, then those of `--stop`.
+    pub stop: Vec<String>,
 }
 
 impl Default for SessionChoices {
@@ -74,6 +79,8 @@ impl Default for SessionChoices {
             repeat_rules: RepeatRules::DefaultLimit,
             final_choice: FinalChoice::default(),
             patch: true,
+            completion: false,
+            stop: Vec::new(),
         }
     }
 }
@@ -88,6 +95,8 @@ impl From<&Settings> for SessionChoices {
             repeat_rules: recorded.repeat_rules,
             final_choice: recorded.final_program,
             patch: recorded.patch,
+            completion: recorded.completion.is_some(),
+            stop: recorded.completion.clone().unwrap_or_default().stop,
         }
     }
 }
@@ -115,21 +124,32 @@ impl SessionChoices {
     /// The settings for these flags; `recorded` are those of a replayed recording.
     pub fn of(args: &SpecArgs, recorded: Option<&Settings>) -> Self {
         let preset = args.preset.map(Preset::choices);
-        let mut base = preset.or(recorded.map(Self::from)).unwrap_or_default();
         let is_played = preset.is_none() && recorded.is_some();
-        if args.samples.is_some_and(|samples| samples > 1) && !is_played && base.sampling.temperature == 0.0 {
-            base.sampling.temperature = SAMPLES_TEMPERATURE;
+        let mut base = preset.or(recorded.map(Self::from)).unwrap_or_default();
+        if args.samples.is_some_and(|samples| samples > 1)
+            && !is_played
+            && base.sampling.temperature == Some(0.0)
+        {
+            base.sampling.temperature = Some(SAMPLES_TEMPERATURE);
+        }
+        let completion = args.api.map_or(base.completion, |api| api == Api::Completions);
+        if completion {
+            base.method = Method::Direct;
         }
         let method = args.method.unwrap_or(base.method);
         Self {
+            completion,
+            stop: [&base.stop[..], &args.stop[..]].concat(),
             method,
             final_choice: args.final_choice.unwrap_or(base.final_choice),
             patch: base.patch && !args.no_patch,
             max_rounds: args.max_rounds.unwrap_or(base.max_rounds),
             tester: method.only_tester().or(args.tester).unwrap_or(base.tester),
             sampling: Sampling {
-                temperature: args.temperature.unwrap_or(base.sampling.temperature),
-                top_p: args.top_p.unwrap_or(base.sampling.top_p),
+                temperature: args
+                    .temperature
+                    .map_or(base.sampling.temperature, |given| given.0),
+                top_p: args.top_p.map_or(base.sampling.top_p, |given| given.0),
                 max_tokens: args.max_tokens.unwrap_or(base.sampling.max_tokens),
             },
             repeat_rules: match args.max_tokens {
@@ -138,6 +158,17 @@ impl SessionChoices {
                 Some(_) | None => base.repeat_rules,
             },
         }
+    }
+
+    /// The settings of a base model, if the model is one: the benchmark's stop sequences, then the others, each once.
+    pub fn completion_with(&self, benchmark_stop: &[String]) -> Option<Completion> {
+        let mut stop = Vec::new();
+        for text in benchmark_stop.iter().chain(&self.stop) {
+            if !stop.contains(text) {
+                stop.push(text.clone());
+            }
+        }
+        self.completion.then_some(Completion { stop })
     }
 }
 
@@ -165,8 +196,8 @@ mod tests {
             max_rounds,
             tester,
             sampling: Sampling {
-                temperature,
-                top_p: 0.95,
+                temperature: Some(temperature),
+                top_p: Some(0.95),
                 max_tokens,
             },
             repeat_rules: match max_tokens {
@@ -194,7 +225,7 @@ mod tests {
             choices(2, TesterMode::Cases, 0.0, 4096)
         );
         let mut expected = choices(2, TesterMode::Public, 0.0, 4096);
-        expected.sampling.top_p = 0.5;
+        expected.sampling.top_p = Some(0.5);
         expected.repeat_rules = RepeatRules::FixedLimit;
         assert_eq!(
             chosen("--preset seed --temperature 0 --max-tokens 4096 --tester public --top-p 0.5"),
@@ -241,12 +272,13 @@ mod tests {
             final_program: FinalChoice::Public,
             repeat_rules: RepeatRules::Doubling,
             sampling: Sampling {
-                temperature: 0.5,
-                top_p: 0.9,
+                temperature: Some(0.5),
+                top_p: Some(0.9),
                 max_tokens: 7,
             },
             patch: false,
             comparator: "exact".to_owned(),
+            completion: None,
         };
         let chosen = |flags: &str| {
             let words = ["run"].into_iter().chain(flags.split_whitespace());
@@ -274,8 +306,8 @@ mod tests {
         for (flag, value) in [
             ("max_rounds", usual.max_rounds.to_string()),
             ("tester", usual.tester.as_str().to_owned()),
-            ("temperature", usual.sampling.temperature.to_string()),
-            ("top_p", usual.sampling.top_p.to_string()),
+            ("temperature", usual.sampling.temperature.unwrap().to_string()),
+            ("top_p", usual.sampling.top_p.unwrap().to_string()),
             ("max_tokens", usual.sampling.max_tokens.to_string()),
             ("method", usual.method.as_str().to_owned()),
             ("final_choice", usual.final_choice.as_str().to_owned()),

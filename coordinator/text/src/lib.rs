@@ -4,8 +4,10 @@
 //! a report. Nothing here reads a file or a clock, and the data itself is never changed.
 
 pub mod csv;
+pub mod escapes;
 pub mod limits;
 pub mod line;
 pub mod moment;
 pub mod number;
+pub mod or_none;
 pub mod quote;

@@ -447,6 +447,12 @@ pub struct Sampling {
     /// Most tokens of one answer.
     #[prost(uint64, tag = "3")]
     pub max_tokens: u64,
+    /// Requests have no temperature, and `temperature` is 0. Only for a worker with the feature `omitted-sampling`.
+    #[prost(bool, tag = "4")]
+    pub omits_temperature: bool,
+    /// The same for `top_p`.
+    #[prost(bool, tag = "5")]
+    pub omits_top_p: bool,
 }
 /// Everything that shapes a session apart from its problem.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -499,6 +505,16 @@ pub struct SessionSettings {
     /// When a call is repeated; none means doubling, which is also what an older worker does.
     #[prost(enumeration = "RepeatRules", optional, tag = "16")]
     pub repeat_rules: ::core::option::Option<i32>,
+    /// Present if the model is a base model. Only for a worker with the feature `completion`.
+    #[prost(message, optional, tag = "17")]
+    pub completion: ::core::option::Option<Completion>,
+}
+/// The settings of a run that measures a base model.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Completion {
+    /// Stop sequences of every problem: at most 64, each of 1 to 256 bytes.
+    #[prost(string, repeated, tag = "1")]
+    pub stop: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The model of one speaker.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -575,6 +591,12 @@ pub struct Said {
     /// The answer was kept from an earlier call: nothing was paid for it.
     #[prost(bool, tag = "12")]
     pub reused: bool,
+    /// The API and the parameters that were sent, without model and prompt: a JSON object, at most 2 KiB; empty if unknown.
+    #[prost(string, tag = "13")]
+    pub parameters: ::prost::alloc::string::String,
+    /// The system message of this call.
+    #[prost(message, optional, tag = "14")]
+    pub system: ::core::option::Option<Payload>,
 }
 /// A program is to be run against the round's cases.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -988,6 +1010,22 @@ pub struct GenerateWork {
     /// Answers that a worker has kept are not given: the problem is tried once more because it failed with them.
     #[prost(bool, tag = "14")]
     pub asks_anew: bool,
+    /// What a base model is given; only with `settings.completion`.
+    #[prost(message, optional, tag = "15")]
+    pub completion: ::core::option::Option<CompletionPrompt>,
+}
+/// What a base model is given for one problem.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompletionPrompt {
+    /// Digest of the text that the model continues, UTF-8.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub prompt: ::prost::bytes::Bytes,
+    /// Digest of the code that precedes the completion in the program, UTF-8.
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub prefix: ::core::option::Option<::prost::bytes::Bytes>,
+    /// The problem's own stop sequences: at most 64, each of 1 to 256 bytes.
+    #[prost(string, repeated, tag = "3")]
+    pub stop: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// What a model once answered in one problem's session; stored as a blob.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1258,6 +1296,10 @@ pub struct Hello {
     /// not get such a job.
     #[prost(bool, tag = "23")]
     pub separates_tests: bool,
+    /// Its further features, at most 64: `omitted-sampling`, `system-message`, `completion`. A job that needs one goes only
+    /// to a worker that names it. A reader leaves out those that it does not know.
+    #[prost(string, repeated, tag = "24")]
+    pub features: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// An endpoint whose models a worker can reach; no address and no key.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -37,3 +37,9 @@ pub const CHUNK_MAX_BYTES: usize = 256 << 10;
 pub const DIGESTS_MAX: usize = 1_024;
 /// Highest temperature; the limits of model servers are far lower.
 pub const TEMPERATURE_MAX: f64 = 100.0;
+/// Stop sequences of a run, and of a problem.
+pub const STOPS_MAX: usize = 64;
+/// Bytes of a stop sequence.
+pub const STOP_MAX_BYTES: usize = 256;
+/// Bytes of the parameters of a call; the sender leaves out longer ones.
+pub const PARAMETERS_MAX_BYTES: usize = 2 << 10;

@@ -1,6 +1,6 @@
 //! Wire conversions of session settings and session events.
 
-use super::bounds::{NOTES_MAX, REASON_MAX_BYTES, SPEAKERS_MAX, TEMPERATURE_MAX};
+use super::bounds::{NOTES_MAX, PARAMETERS_MAX_BYTES, REASON_MAX_BYTES, SPEAKERS_MAX, TEMPERATURE_MAX};
 use super::fields::{cut, number_of, same_words};
 use super::languages::custom_id;
 use super::{Fields, WireError, v1};
@@ -73,8 +73,10 @@ impl From<v1::Usage> for Usage {
 impl From<Sampling> for v1::Sampling {
     fn from(sampling: Sampling) -> Self {
         Self {
-            temperature: sampling.temperature,
-            top_p: sampling.top_p,
+            temperature: sampling.temperature.unwrap_or_default(),
+            omits_temperature: sampling.temperature.is_none(),
+            top_p: sampling.top_p.unwrap_or_default(),
+            omits_top_p: sampling.top_p.is_none(),
             max_tokens: sampling.max_tokens.into(),
         }
     }
@@ -84,9 +86,11 @@ impl TryFrom<v1::Sampling> for Sampling {
     type Error = WireError;
     fn try_from(sampling: v1::Sampling) -> Result<Self, WireError> {
         let fields = Fields::of("Sampling");
+        let temperature = fields.fraction("temperature", sampling.temperature, TEMPERATURE_MAX)?;
+        let top_p = fields.fraction("top_p", sampling.top_p, 1.0)?;
         Ok(Self {
-            temperature: fields.fraction("temperature", sampling.temperature, TEMPERATURE_MAX)?,
-            top_p: fields.fraction("top_p", sampling.top_p, 1.0)?,
+            temperature: (!sampling.omits_temperature).then_some(temperature),
+            top_p: (!sampling.omits_top_p).then_some(top_p),
             max_tokens: fields.number("max_tokens", sampling.max_tokens)?,
         })
     }
@@ -111,6 +115,7 @@ impl From<SessionSettings> for v1::SessionSettings {
             program_rules: Some(number_of::<_, v1::ProgramRules>(settings.program_rules)),
             preamble: settings.preamble,
             repeat_rules: Some(number_of::<_, v1::RepeatRules>(settings.repeat_rules)),
+            completion: settings.completion.map(Into::into),
         }
     }
 }
@@ -147,6 +152,7 @@ impl TryFrom<v1::SessionSettings> for SessionSettings {
                 Some(rules) => fields.choice::<v1::RepeatRules, _>("repeat_rules", rules)?,
                 None => RepeatRules::Doubling,
             },
+            completion: fields.optional("completion", settings.completion)?,
         })
     }
 }
@@ -188,6 +194,8 @@ impl From<SessionEvent> for v1::SessionEvent {
                 remarks,
                 unaccounted,
                 reused,
+                parameters,
+                system,
             } => Event::Said(v1::Said {
                 speaker: number_of::<_, v1::Speaker>(speaker),
                 round: round.into(),
@@ -201,6 +209,12 @@ impl From<SessionEvent> for v1::SessionEvent {
                 remarks: remarks.into_iter().map(cut).collect(),
                 unaccounted: unaccounted.into(),
                 reused,
+                // A part of a JSON object would be of no use.
+                parameters: match parameters.len() {
+                    ..=PARAMETERS_MAX_BYTES => parameters,
+                    _ => String::new(),
+                },
+                system: system.map(Into::into),
             }),
             SessionEvent::TestRequest {
                 round,
@@ -254,6 +268,7 @@ impl TryFrom<v1::Said> for SessionEvent {
     type Error = WireError;
     fn try_from(said: v1::Said) -> Result<Self, WireError> {
         let fields = Fields::of("Said");
+        fields.bounded("parameters", said.parameters.len(), PARAMETERS_MAX_BYTES, "bytes")?;
         Ok(Self::Said {
             speaker: fields.choice::<v1::Speaker, _>("speaker", said.speaker)?,
             round: fields.number("round", said.round)?,
@@ -267,6 +282,8 @@ impl TryFrom<v1::Said> for SessionEvent {
             remarks: fields.texts("remarks", said.remarks, NOTES_MAX, REASON_MAX_BYTES)?,
             unaccounted: fields.number("unaccounted", said.unaccounted)?,
             reused: said.reused,
+            parameters: said.parameters,
+            system: fields.optional("system", said.system)?,
         })
     }
 }

@@ -51,6 +51,7 @@ impl From<GenerateWork> for v1::GenerateWork {
             entry_point: work.task.entry_point().map(str::to_owned),
             sample: work.sample.into(),
             asks_anew: work.skip_cached_answers,
+            completion: work.completion.map(Into::into),
         }
     }
 }
@@ -74,6 +75,7 @@ impl TryFrom<v1::GenerateWork> for GenerateWork {
             task: fields.task(work.entry_point, None, Separation::Joined)?,
             sample: fields.number("sample", work.sample)?,
             skip_cached_answers: work.asks_anew,
+            completion: fields.optional("completion", work.completion)?,
         })
     }
 }

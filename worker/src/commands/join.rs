@@ -216,8 +216,7 @@ async fn join(args: &JoinArgs, known: Option<CoordinatorId>) -> anyhow::Result<E
         session_languages: Language::all().to_vec(),
         runs_interactors: true,
         runs_checked_interactors: true,
-        runs_harnesses: true,
-        separates_tests: true,
+        features: roundhouse_proto::Feature::ALL.to_vec(),
     };
     let offered = judging.clone();
     let refresh = move |hello: &mut Hello| {

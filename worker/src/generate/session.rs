@@ -329,6 +329,8 @@ impl Session {
             remarks,
             unaccounted,
             reused: reply.reused,
+            parameters: String::new(),
+            system: None,
         });
         self.take_reply(
             &answer.text,

@@ -197,8 +197,7 @@ fn hello() -> Hello {
         session_languages: Vec::new(),
         runs_interactors: false,
         runs_checked_interactors: false,
-        runs_harnesses: false,
-        separates_tests: false,
+        features: Vec::new(),
     }
 }
 

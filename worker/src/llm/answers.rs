@@ -202,7 +202,7 @@ mod tests {
         assert_eq!(said("b", 0, ask()).await, new("2"));
         assert_eq!(said("a", 1, ask()).await, new("3"));
         let warmer = Sampling {
-            temperature: 0.5,
+            temperature: Some(0.5),
             ..Sampling::default()
         };
         let changed = [

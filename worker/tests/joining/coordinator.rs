@@ -323,6 +323,7 @@ pub(crate) fn session(seq: u64, endpoint: Option<&str>) -> JobGrant {
         priority: Priority::NORMAL,
         work: Work::Generate(GenerateWork {
             skip_cached_answers: false,
+            completion: None,
             sample: 0,
             statement: Digest::of(STATEMENT.as_bytes()),
             public_cases: None,

@@ -6,7 +6,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use roundhouse_proto::link::EndpointOffer;
-use roundhouse_proto::{Digest, Failure, Isolation, Language, Role, RunId, Usage, WorkerId};
+use roundhouse_proto::{Digest, Failure, Feature, Isolation, Language, Role, RunId, Usage, WorkerId};
 
 use crate::leases::history::LostCalls;
 use crate::limits::pricing::Money;
@@ -42,8 +42,8 @@ pub enum Stuck {
     NoInterpreter { language: Language },
     /// No evaluation worker that judges the run's programs can also run its checkers or interactors.
     NoCheckers,
-    /// Every evaluation worker that judges the run's programs is too old for its function tasks.
-    NoFeature { feature: FunctionFeature },
+    /// Every worker that could otherwise do the job is too old for a feature of the run.
+    NoFeature { feature: Feature },
     /// The run is bound to one interpreter version, and the connected workers have only others.
     OtherInterpreters {
         /// Such as `CPython 3.11`.
@@ -51,16 +51,6 @@ pub enum Stuck {
         /// Versions of the workers, sorted.
         offered: Vec<String>,
     },
-}
-
-/// A feature of function tasks that workers of older releases lack. The variants are in the order of their releases, so
-/// a worker that has one also has those before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum FunctionFeature {
-    /// A harness runs before the program.
-    Harness,
-    /// The tests run in another process than the program.
-    Separation,
 }
 
 impl Stuck {
@@ -121,14 +111,24 @@ impl fmt::Display for Stuck {
             Self::NoCheckers => f.write_str(
                 "no evaluation worker can run both the programs and their checkers or interactors",
             ),
-            Self::NoFeature { feature } => write!(
-                f,
-                "no evaluation worker can {}: those that could judge the programs are of an older release",
-                match feature {
-                    FunctionFeature::Harness => "run the harness of the tests",
-                    FunctionFeature::Separation => "separate a program from its tests",
-                }
-            ),
+            Self::NoFeature { feature } => {
+                let (role, what) = match feature {
+                    Feature::Harness => (Role::Eval, "run the harness of the tests"),
+                    Feature::Separation => (Role::Eval, "separate a program from its tests"),
+                    Feature::OmittedSampling => (Role::Gen, "leave a sampling parameter out of a request"),
+                    Feature::SystemMessage => (Role::Gen, "send a system message"),
+                    Feature::Completion => (Role::Gen, "call a base model"),
+                };
+                let work = match role {
+                    Role::Eval => "judge the programs",
+                    Role::Gen => "call the model",
+                };
+                let role = activity(role);
+                write!(
+                    f,
+                    "no {role} worker can {what}: those that could {work} are of an older release"
+                )
+            }
             Self::OtherInterpreters { bound, offered } => write!(
                 f,
                 "the programs of the run are judged by {bound}, but the evaluation workers only have {}; \

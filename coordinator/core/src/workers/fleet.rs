@@ -11,13 +11,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use roundhouse_proto::link::{Hello, endpoint_of};
 use roundhouse_proto::work::Priority;
-use roundhouse_proto::{Digest, Language, ProcessId, Role, WorkerId};
+use roundhouse_proto::{Digest, Feature, Language, ProcessId, Role, WorkerId};
 
 pub(crate) use self::endpoints::Refusal;
 use self::test_sets::TestSets;
 use crate::event::LinkId;
 use crate::leases::table::PoisonSuspicion;
-use crate::views::status::{FunctionFeature, WorkerView};
+use crate::views::status::WorkerView;
 use crate::workers::interpreter;
 use crate::workers::needs::Needs;
 
@@ -80,17 +80,14 @@ impl Worker {
                     && judge.language.is_none_or(|language| self.judges(language))
                     && (self.hello.runs_interactors || !judge.is_interactive)
                     && (self.hello.runs_checked_interactors || !judge.has_checked_interactor)
-                    && judge.functions.is_none_or(|feature| self.has(feature))
+                    && self.has(judge.functions)
             }
         }
     }
 
-    /// Whether it announced this feature.
-    fn has(&self, feature: FunctionFeature) -> bool {
-        match feature {
-            FunctionFeature::Harness => self.hello.runs_harnesses,
-            FunctionFeature::Separation => self.hello.separates_tests,
-        }
+    /// Whether it announced the feature, if there is one.
+    fn has(&self, feature: Option<Feature>) -> bool {
+        feature.is_none_or(|feature| self.hello.features.contains(&feature))
     }
 
     /// Replicas of an endpoint that it reaches and that have not refused its key.

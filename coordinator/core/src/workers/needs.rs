@@ -2,10 +2,9 @@
 
 use std::borrow::Cow;
 
-use roundhouse_proto::{Comparator, Language};
+use roundhouse_proto::{Comparator, Feature, Language};
 
 use crate::run::{ProblemSpec, RunSpec};
-use crate::views::status::FunctionFeature;
 
 /// The requirements of one job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +54,7 @@ pub(crate) struct JudgeNeeds {
     /// Whether a checker follows one of the interactors.
     pub(crate) has_checked_interactor: bool,
     /// The newest feature that one of its function tasks uses.
-    pub(crate) functions: Option<FunctionFeature>,
+    pub(crate) functions: Option<Feature>,
 }
 
 impl JudgeNeeds {
@@ -77,9 +76,9 @@ impl JudgeNeeds {
     }
 }
 
-fn newest_feature(problem: &ProblemSpec) -> Option<FunctionFeature> {
+fn newest_feature(problem: &ProblemSpec) -> Option<Feature> {
     match problem.task.is_separate() {
-        true => Some(FunctionFeature::Separation),
-        false => problem.task.harness().map(|_| FunctionFeature::Harness),
+        true => Some(Feature::Separation),
+        false => problem.task.harness().map(|_| Feature::Harness),
     }
 }

@@ -442,6 +442,7 @@ pub(crate) fn session_work(spec: &RunSpec, problem: u32) -> GenerateWork {
         .expect("the run has it");
     GenerateWork {
         skip_cached_answers: false,
+        completion: None,
         statement: asked.statement,
         public_cases: None,
         reference: None,

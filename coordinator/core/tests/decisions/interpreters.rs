@@ -5,9 +5,11 @@ use std::sync::Arc;
 use roundhouse_core::Effects;
 use roundhouse_core::record::Write;
 use roundhouse_core::run::RunSpec;
-use roundhouse_core::views::status::{FunctionFeature, Stuck};
+use roundhouse_core::views::status::Stuck;
 use roundhouse_proto::link::Hello;
-use roundhouse_proto::{Comparator, Digest, JobId, Language, Role, Separation, SessionEvent, TaskType, Work};
+use roundhouse_proto::{
+    Comparator, Digest, Feature, JobId, Language, Role, Separation, SessionEvent, TaskType, Work,
+};
 
 use crate::expected::*;
 use crate::spec::*;
@@ -287,21 +289,23 @@ fn function_waits_for_a_worker_with_its_feature() {
     let with_harness = TaskType::of(Some("f".to_owned()), Some(Digest::of(b"harness")));
     let separate = |task: &TaskType| task.clone().with_separation(Separation::Separate);
     for (task, feature) in [
-        (separate(&TaskType::function("f")), FunctionFeature::Separation),
-        (separate(&with_harness), FunctionFeature::Separation),
-        (with_harness, FunctionFeature::Harness),
+        (separate(&TaskType::function("f")), Feature::Separation),
+        (separate(&with_harness), Feature::Separation),
+        (with_harness, Feature::Harness),
     ] {
         let mut bench = generating(&spec(1, |spec| spec.problems[0].task = task.clone()));
-        let needs_separation = feature == FunctionFeature::Separation;
+        let needs_separation = feature == Feature::Separation;
         let mut older = with(2, &["CPython 3.11.7"]);
-        older.runs_harnesses = needs_separation;
+        older
+            .features
+            .extend(needs_separation.then_some(Feature::Harness));
         bench.join_as(2, older);
         let finished = SessionEvent::Finished(with_program(1));
         let effects = bench.on(session(1, generate(1), lease(1), 1, finished));
         assert_eq!(granted(&effects), []);
         assert_eq!(bench.view().stuck, [Stuck::NoFeature { feature }]);
         let mut newer = with(3, &["CPython 3.11.7"]);
-        (newer.runs_harnesses, newer.separates_tests) = (true, needs_separation);
+        newer.features = vec![Feature::Harness, feature];
         let effects = bench.join_as(3, newer);
         assert_eq!(granted(&effects), [(3, evaluate(1))]);
         assert!(matches!(&grants(&effects)[0].1.work, Work::Evaluate(work) if work.task == task));
@@ -316,7 +320,7 @@ fn tests_between_rounds_of_a_separate_task_run_joined() {
         spec.problems[0].task = joined.clone().with_separation(Separation::Separate);
     }));
     let mut hello = with(2, &["CPython 3.11.7"]);
-    hello.separates_tests = true;
+    hello.features = vec![Feature::Separation];
     bench.join_as(2, hello);
     bench.sessions(1, lease(1), 1, &[said(1, 0)]);
     let effects = bench.on(session(1, generate(1), lease(1), 2, test_request(1, 0)));

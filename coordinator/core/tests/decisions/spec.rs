@@ -64,6 +64,7 @@ fn problem(position: u32) -> ProblemSpec {
         given: None,
         comparator: None,
         lacks_interactor: false,
+        completion: None,
     }
 }
 
@@ -161,6 +162,8 @@ pub(crate) fn program(problem: u32, round: u32) -> Payload {
 pub(crate) fn said(problem: u32, round: u32) -> SessionEvent {
     SessionEvent::Said {
         reused: false,
+        parameters: String::new(),
+        system: None,
         speaker: Speaker::Coder,
         round,
         ask: 0,
@@ -296,8 +299,7 @@ pub(crate) fn hello(n: u8, generation: u32, evaluation: u32) -> Box<Hello> {
         session_languages: Vec::new(),
         runs_interactors: false,
         runs_checked_interactors: false,
-        runs_harnesses: false,
-        separates_tests: false,
+        features: Vec::new(),
     })
 }
 

@@ -9,6 +9,7 @@ use serde_json::{Map, Value};
 
 use super::provenance::Provenance;
 use super::summary::{SummaryError, SummaryFile, is_joined};
+use roundhouse_text::or_none::OrNone;
 
 /// What gave a run its score.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -122,8 +123,8 @@ fn session_flags(run: &Provenance) -> Vec<String> {
         ("--max-rounds", run.max_rounds.to_string()),
         ("--tester", run.tester.clone()),
         ("--final", run.final_program.clone()),
-        ("--temperature", sampling.temperature.to_string()),
-        ("--top-p", sampling.top_p.to_string()),
+        ("--temperature", OrNone(sampling.temperature).to_string()),
+        ("--top-p", OrNone(sampling.top_p).to_string()),
         ("--max-tokens", sampling.max_tokens.to_string()),
     ]
     .into_iter()

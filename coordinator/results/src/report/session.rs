@@ -6,6 +6,7 @@ use bytes::Bytes;
 use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary};
 use roundhouse_proto::{FinishReason, Language, Payload, SessionEvent, SessionSettings, Speaker, Usage};
 use serde::{Serialize, Serializer};
+use serde_json::{Map, Value};
 
 use super::losses::shown;
 use super::{BlobReader, ReportError, json, text};
@@ -176,6 +177,11 @@ struct TranscriptLine<'a> {
     /// Only where speakers have different models.
     #[serde(skip_serializing_if = "Option::is_none")]
     model: Option<&'a str>,
+    /// The API and the parameters that were sent, if they are known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    parameters: Option<Map<String, Value>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    system: Option<String>,
     prompt: String,
     reply: String,
     reasoning: Option<String>,
@@ -214,14 +220,19 @@ fn transcript(
             unaccounted,
             // The session is the same; the ledger has the cost.
             reused: _,
+            parameters,
+            system,
         } = event
         {
             let reasoning = reasoning.as_ref().map(|payload| read(payload, "reasoning"));
+            let system = system.as_ref().map(|payload| read(payload, "system message"));
             let line = TranscriptLine {
                 speaker: *speaker,
                 round: *round,
                 ask: *ask,
                 model: has_models.then(|| settings.model_of(*speaker)),
+                parameters: serde_json::from_str(parameters).ok(),
+                system: system.transpose()?,
                 prompt: read(prompt, "prompt")?,
                 reply: read(reply, "reply")?,
                 reasoning: reasoning.transpose()?,

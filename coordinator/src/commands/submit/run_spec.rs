@@ -147,7 +147,7 @@ mod tests {
         other.session.model = "another".to_owned();
         others.push(id_of(&other, "").unwrap());
         let mut other = hashed.clone();
-        other.session.sampling.temperature = 0.5;
+        other.session.sampling.temperature = Some(0.5);
         others.push(id_of(&other, "").unwrap());
         let mut other = hashed.clone();
         other.session.repeat_rules = RepeatRules::FixedLimit;

@@ -134,8 +134,7 @@ fn joined(link: usize) -> Event {
             session_languages: Vec::new(),
             runs_interactors: false,
             runs_checked_interactors: false,
-            runs_harnesses: false,
-            separates_tests: false,
+            features: Vec::new(),
         }),
     }
 }

@@ -38,6 +38,7 @@ fn grant(seq: u64, resume: Vec<SessionEvent>) -> JobGrant {
         priority: Priority::NORMAL,
         work: Work::Generate(GenerateWork {
             skip_cached_answers: false,
+            completion: None,
             sample: 0,
             statement: Digest::of(b"statement"),
             public_cases: None,
@@ -63,6 +64,8 @@ fn full_event() -> SessionEvent {
     let text = || Payload::Inline(Bytes::from(vec![b'x'; 1_700]));
     SessionEvent::Said {
         reused: false,
+        parameters: String::new(),
+        system: None,
         speaker: Speaker::Coder,
         round: 0,
         ask: 0,

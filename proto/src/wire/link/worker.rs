@@ -1,6 +1,7 @@
 //! Wire conversions of a worker's messages.
 
 use super::{lease, protocol_range};
+use crate::feature::Feature;
 use crate::ids::{ProcessId, WorkerId};
 use crate::language::Language;
 use crate::link::{CallEnd, CallWanted, EndpointOffer, Hello, JobResult, RunningLease, WorkerMsg};
@@ -138,8 +139,12 @@ impl From<Hello> for v1::Hello {
             more_languages,
             runs_interactors: hello.runs_interactors,
             runs_checked_interactors: hello.runs_checked_interactors,
-            runs_harnesses: hello.runs_harnesses,
-            separates_tests: hello.separates_tests,
+            runs_harnesses: hello.features.contains(&Feature::Harness),
+            separates_tests: hello.features.contains(&Feature::Separation),
+            features: (hello.features.iter())
+                .filter(|feature| !matches!(feature, Feature::Harness | Feature::Separation))
+                .map(|feature| feature.as_str().to_owned())
+                .collect(),
             custom_session_languages: custom.into_iter().map(custom_id).collect(),
             session_languages: built_in.into_iter().map(number_of::<_, v1::Language>).collect(),
             isolation: hello.isolation.map(number_of::<_, v1::Isolation>),
@@ -159,6 +164,13 @@ impl TryFrom<v1::Hello> for Hello {
     fn try_from(hello: v1::Hello) -> Result<Self, WireError> {
         let fields = Fields::of("Hello");
         let (protocol_min, protocol_max) = protocol_range(fields, hello.protocol_min, hello.protocol_max)?;
+        fields.bounded("features", hello.features.len(), TRAITS_MAX, "entries")?;
+        let is_announced = |feature: &Feature| match feature {
+            Feature::Harness => hello.runs_harnesses,
+            Feature::Separation => hello.separates_tests,
+            named => hello.features.iter().any(|name| name == named.as_str()),
+        };
+        let features = Feature::ALL.into_iter().filter(is_announced).collect();
         Ok(Self {
             protocol_min,
             protocol_max,
@@ -171,8 +183,7 @@ impl TryFrom<v1::Hello> for Hello {
                 .session_languages(hello.session_languages, &hello.custom_session_languages)?,
             runs_interactors: hello.runs_interactors,
             runs_checked_interactors: hello.runs_checked_interactors,
-            runs_harnesses: hello.runs_harnesses,
-            separates_tests: hello.separates_tests,
+            features,
             isolation: hello
                 .isolation
                 .map(|number| fields.choice::<v1::Isolation, _>("isolation", number))

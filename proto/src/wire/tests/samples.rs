@@ -165,8 +165,8 @@ pub(super) fn report() -> EvaluationReport {
 pub(super) fn settings() -> SessionSettings {
     SessionSettings {
         sampling: Sampling {
-            temperature: 0.1,
-            top_p: 0.95,
+            temperature: Some(0.1),
+            top_p: Some(0.95),
             max_tokens: u32::MAX,
         },
         max_rounds: 5,
@@ -184,6 +184,8 @@ pub(super) fn settings() -> SessionSettings {
 pub(super) fn said() -> SessionEvent {
     SessionEvent::Said {
         reused: true,
+        parameters: r#"{"api":"chat"}"#.to_owned(),
+        system: Some(blob("system")),
         speaker: Speaker::Coder,
         round: 1,
         ask: 2,
@@ -243,6 +245,8 @@ pub(super) fn events() -> Vec<SessionEvent> {
     ] {
         events.push(SessionEvent::Said {
             reused: false,
+            parameters: String::new(),
+            system: None,
             speaker,
             round: 0,
             ask: 0,
@@ -293,6 +297,11 @@ pub(super) fn generate() -> GenerateWork {
         task: crate::TaskType::function("f"),
         sample: u32::MAX,
         skip_cached_answers: true,
+        completion: Some(crate::CompletionPrompt {
+            prompt: Digest::of(b"prompt"),
+            prefix: Some(Digest::of(b"prefix")),
+            stop: vec!["\n}".to_owned()],
+        }),
         recording: Some(Digest::of(b"recording")),
     }
 }
@@ -335,11 +344,20 @@ pub(super) fn works() -> Vec<Work> {
         settings: SessionSettings {
             tester: TesterMode::Cases,
             patch: false,
+            sampling: Sampling {
+                temperature: None,
+                top_p: None,
+                max_tokens: 1,
+            },
+            completion: Some(crate::Completion {
+                stop: vec!["\nclass".to_owned()],
+            }),
             ..settings()
         },
         resume: vec![],
         reports: vec![],
         prompts: None,
+        completion: None,
         ..generate()
     };
     let float = Float { abs: 1e-6, rel: 0.0 };
@@ -390,8 +408,7 @@ pub(super) fn hello() -> Hello {
         session_languages: vec![Language::Cpp, perl()],
         runs_interactors: true,
         runs_checked_interactors: true,
-        runs_harnesses: true,
-        separates_tests: true,
+        features: crate::Feature::ALL.to_vec(),
     }
 }
 
@@ -433,8 +450,7 @@ pub(super) fn worker_msgs() -> Vec<WorkerMsg> {
         session_languages: Vec::new(),
         runs_interactors: false,
         runs_checked_interactors: false,
-        runs_harnesses: false,
-        separates_tests: false,
+        features: Vec::new(),
         ..hello()
     };
     let isolations = [Isolation::None, Isolation::Partial, Isolation::FullNocg].map(|isolation| Hello {

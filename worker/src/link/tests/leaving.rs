@@ -144,6 +144,7 @@ fn session(seq: u64) -> JobGrant {
     JobGrant {
         work: Work::Generate(roundhouse_proto::GenerateWork {
             skip_cached_answers: false,
+            completion: None,
             sample: 0,
             statement: Digest::of(b"s"),
             public_cases: None,

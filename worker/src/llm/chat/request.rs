@@ -170,8 +170,11 @@ pub(super) fn body(
         stream: is_stream,
         stream_options: (is_stream && sends(Parameter::StreamOptions))
             .then_some(StreamOptions { include_usage: true }),
-        temperature: sends(Parameter::Temperature).then_some(call.sampling.temperature),
-        top_p: sends(Parameter::TopP).then_some(call.sampling.top_p),
+        temperature: call
+            .sampling
+            .temperature
+            .filter(|_| sends(Parameter::Temperature)),
+        top_p: call.sampling.top_p.filter(|_| sends(Parameter::TopP)),
         max_tokens: sends(Parameter::MaxTokens).then_some(max_tokens),
         max_completion_tokens: (!sends(Parameter::MaxTokens)).then_some(max_tokens),
         // The command line has checked that it is a JSON object.

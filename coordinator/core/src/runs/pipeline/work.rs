@@ -38,6 +38,7 @@ impl Run {
                     .with_separation(Separation::Joined),
                 sample: spec.sample,
                 skip_cached_answers: self.spec.parent.is_some(),
+                completion: spec.completion.clone(),
             }));
         }
         let subject = self.job(id)?.subject.as_deref()?;

@@ -13,7 +13,7 @@ use roundhouse_core::run::{
 use roundhouse_proto::wire::{
     CASES_MAX, Fields, NAME_MAX_BYTES, REASON_MAX_BYTES, TEMPLATES_MAX, WireError, v1,
 };
-use roundhouse_proto::{Comparator, Digest, Limits, RunId, SessionSettings, Tier};
+use roundhouse_proto::{Comparator, CompletionPrompt, Digest, Limits, RunId, SessionSettings, Tier};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
@@ -318,6 +318,9 @@ fn check_problem(problem: &ProblemSpec) -> Result<(), WireError> {
             .map_or_else(|| "none".to_owned(), |digest| digest.to_string());
         return Err(fields.refuse("tests", expected, got));
     }
+    // Applies the checks of the workers.
+    let prompt = problem.completion.clone().map(v1::CompletionPrompt::from);
+    fields.optional::<_, CompletionPrompt>("completion", prompt)?;
     if let Some(entry_point) = problem.task.entry_point() {
         let is_part = |c: char| c.is_alphanumeric() || c == '_' || c == '.';
         if entry_point.is_empty() || entry_point.len() > NAME_MAX_BYTES || !entry_point.chars().all(is_part) {
@@ -368,7 +371,12 @@ pub(crate) fn blobs_of(spec: &RunSpec) -> BTreeSet<Digest> {
     };
     let of_problems = spec.problems.iter().flat_map(of_problem).flatten();
     let checkers = spec.comparators().filter_map(Comparator::checker);
-    of_problems.chain(spec.prompt_set).chain(checkers).collect()
+    let prompts = spec.problems.iter().flat_map(|problem| &problem.completion);
+    of_problems
+        .chain(prompts.flat_map(CompletionPrompt::blobs))
+        .chain(spec.prompt_set)
+        .chain(checkers)
+        .collect()
 }
 
 #[cfg(test)]
@@ -549,7 +557,7 @@ mod tests {
             ("`session.max_rounds`", |spec| spec.session.max_rounds = 0),
             ("`session.max_rounds`", |spec| spec.session.max_rounds = 65),
             ("`session.sampling.top_p`", |spec| {
-                spec.session.sampling.top_p = 2.0;
+                spec.session.sampling.top_p = Some(2.0);
             }),
             ("`session.model`", |spec| {
                 spec.session.model = "a\u{1b}[2J".to_owned();

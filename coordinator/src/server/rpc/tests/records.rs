@@ -40,6 +40,8 @@ fn event(rng: &mut SeededRng) -> SessionEvent {
     match rng.below(4) {
         0 => SessionEvent::Said {
             reused: false,
+            parameters: String::new(),
+            system: None,
             speaker: Speaker::Analyst,
             round: u32::MAX,
             ask: u32::MAX,

@@ -144,8 +144,7 @@ pub(super) async fn join_idle_worker(channel: &Channel) {
         session_languages: Vec::new(),
         runs_interactors: false,
         runs_checked_interactors: false,
-        runs_harnesses: false,
-        separates_tests: false,
+        features: Vec::new(),
     };
     let (say, said) = mpsc::channel::<v1::WorkerMsg>(64);
     for msg in [

@@ -1,0 +1,21 @@
+//! A number that a flag may leave out.
+
+use std::fmt;
+
+/// A number, or `none`.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct OrNone(pub Option<f64>);
+
+impl OrNone {
+    /// The word for no number.
+    pub const WORD: &'static str = "none";
+}
+
+impl fmt::Display for OrNone {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0 {
+            Some(number) => number.fmt(f),
+            None => f.write_str(Self::WORD),
+        }
+    }
+}

@@ -1,0 +1,32 @@
+//! Runs of base models, which continue a text instead of answering messages.
+
+use serde::{Deserialize, Serialize};
+
+use crate::digest::Digest;
+
+/// The settings of a run that measures a base model.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Completion {
+    /// The stop sequences of every problem: the benchmark's, then those of `--stop`.
+    pub stop: Vec<String>,
+}
+
+/// What a base model is given for one problem.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CompletionPrompt {
+    /// Digest of the text that the model continues.
+    pub prompt: Digest,
+    /// Digest of the code that precedes the completion in the program.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub prefix: Option<Digest>,
+    /// The problem's own stop sequences, in addition to those of the run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stop: Vec<String>,
+}
+
+impl CompletionPrompt {
+    /// The blobs that it names.
+    pub fn blobs(&self) -> impl Iterator<Item = Digest> + use<> {
+        [self.prompt].into_iter().chain(self.prefix)
+    }
+}

@@ -1,0 +1,40 @@
+//! The features that a worker announces. An older worker would ignore them and give a wrong result, so a run that uses
+//! one is assigned only to workers that have it.
+
+/// A feature that workers of older releases lack. The variants are in the order of their releases, so a worker that has
+/// one also has those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Feature {
+    /// The harness of a function task runs before the program.
+    Harness,
+    /// The tests of a function task run in another process than the program.
+    Separation,
+    /// A request leaves out the temperature or top-p.
+    OmittedSampling,
+    /// A request has a system message.
+    SystemMessage,
+    /// A base model continues a text.
+    Completion,
+}
+
+impl Feature {
+    /// Every feature; this release has them all.
+    pub const ALL: [Self; 5] = [
+        Self::Harness,
+        Self::Separation,
+        Self::OmittedSampling,
+        Self::SystemMessage,
+        Self::Completion,
+    ];
+
+    /// The name on the wire.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Harness => "harness",
+            Self::Separation => "separation",
+            Self::OmittedSampling => "omitted-sampling",
+            Self::SystemMessage => "system-message",
+            Self::Completion => "completion",
+        }
+    }
+}
