@@ -1,9 +1,16 @@
-//! A model server with OpenAI's chat completions API. It answers according to a script and counts the tokens it served.
+//! A model server with OpenAI's chat completions, text completions and Responses, and with Anthropic's Messages. It answers
+//! according to a script, in the API of the request's path, and counts the tokens it served. A request that breaks the
+//! vendor's documentation gets the vendor's error, and never reaches the script.
 //!
 //! Standard library only: one thread per connection, on a free port of 127.0.0.1. The tokens of an answer are a
 //! function of the texts ([`Tokens::of`]), so that a test can check totals.
 
+mod chat;
+mod completions;
+mod format;
 mod http;
+mod messages;
+mod responses;
 mod script;
 pub mod sessions;
 
@@ -13,13 +20,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use serde_json::json;
+use serde_json::{Value, json};
 
-pub use script::{Answer, Dialect, Reply, Request, Tokens};
-use script::{End, stream};
-
-/// The first event of many servers, sent before there is any text.
-const FIRST_EVENT: &str = "data: {\"choices\":[{\"index\":0,\"delta\":{\"role\":\"assistant\",\"content\":\"\"},\"finish_reason\":null}]}\n\n";
+use format::Stream;
+pub use script::{Answer, Dialect, Fault, Reply, Request, Shown, Tokens};
 
 /// Length of the accept queue.
 const WAITING_MAX: i32 = 4_096;
@@ -36,7 +40,7 @@ struct Counts {
 struct Shared {
     script: Box<Script>,
     /// The models that it lists; None for a server that is too busy to list them.
-    listed: Mutex<Option<Vec<String>>>,
+    listed: Mutex<Option<Vec<Value>>>,
     counts: Mutex<Counts>,
     in_flight: AtomicUsize,
     in_flight_max: AtomicUsize,
@@ -97,8 +101,14 @@ impl ModelServer {
     /// Sets the models listed at `/v1/models`. Until then the server replies that it is too busy. Requests for the list
     /// are not counted.
     pub fn lists(&self, models: &[&str]) {
-        let models = models.iter().map(|model| (*model).to_owned()).collect();
-        *locked(&self.shared.listed) = Some(models);
+        let models = models.iter().map(|id| json!({"id": id, "object": "model"}));
+        *locked(&self.shared.listed) = Some(models.collect());
+    }
+
+    /// As above, with this `owned_by`, such as `openai` or `vllm`.
+    pub fn lists_owned_by(&self, owner: &str, models: &[&str]) {
+        let model = |id| json!({"id": id, "object": "model", "created": 1, "owned_by": owner});
+        *locked(&self.shared.listed) = Some(models.iter().map(model).collect());
     }
 
     /// The base URL for clients.
@@ -181,8 +191,9 @@ impl Shared {
         connection.set_nodelay(true)?;
         let mut reader = std::io::BufReader::new(connection);
         while let Some((path, headers, body)) = http::read(&mut reader)? {
-            if path.ends_with("/models") {
-                self.list(&path, connection)?;
+            let route = path.split('?').next().unwrap_or_default();
+            if route.ends_with("/models") {
+                self.list(route, connection)?;
                 continue;
             }
             let request = {
@@ -213,13 +224,7 @@ impl Shared {
         let (code, body) = match listed {
             None => (503, json!({"error": {"message": "busy"}})),
             Some(_) if path != "/v1/models" => (404, json!({"detail": "Not Found"})),
-            Some(models) => {
-                let models: Vec<_> = models
-                    .iter()
-                    .map(|id| json!({"id": id, "object": "model"}))
-                    .collect();
-                (200, json!({"object": "list", "data": models}))
-            }
+            Some(models) => (200, json!({"object": "list", "data": models})),
         };
         http::write_whole(
             connection,
@@ -232,7 +237,27 @@ impl Shared {
 
     /// Answers a request according to the script. Returns whether the connection can be used again.
     fn answer(&self, request: &Request, connection: &TcpStream) -> std::io::Result<bool> {
-        match (self.script)(request) {
+        let format = format::of(request);
+        let answer = format.reject(request).unwrap_or_else(|| (self.script)(request));
+        self.send(request, answer, connection)
+    }
+
+    fn send(&self, request: &Request, answer: Answer, connection: &TcpStream) -> std::io::Result<bool> {
+        let format = format::of(request);
+        let stream = |reply: &Reply| format.stream(request, &reply.generated_for(request));
+        let break_off = |reply: &Reply, text: String| -> std::io::Result<bool> {
+            self.count_broken(request, reply);
+            http::begin_chunks(connection, "text/event-stream")?;
+            http::write_chunk(connection, text.as_bytes())?;
+            http::end_chunks(connection)?;
+            Ok(true)
+        };
+        match answer {
+            Answer::Fault(fault) => {
+                let (code, error) = format.fault(fault);
+                let answer = format.status(code, error).with_header("retry-after", "0");
+                self.send(request, answer.with_header("retry-after-ms", "5"), connection)
+            }
             Answer::Reply(reply) => self.reply(request, &reply, connection),
             Answer::Status { code, headers, body } => {
                 http::write_whole(connection, code, "application/json", &headers, body.as_bytes())?;
@@ -250,24 +275,29 @@ impl Shared {
             }
             Answer::BreakAfter { reply, bytes } => {
                 self.count_broken(request, &reply);
-                let whole = stream(request, &reply, End::Done);
+                let Stream {
+                    first,
+                    content,
+                    finish,
+                    last,
+                    ..
+                } = stream(&reply);
+                let whole = [first, content, finish, last].concat().into_bytes();
                 http::begin_chunks(connection, "text/event-stream")?;
                 http::write_chunk(connection, &whole[..bytes.min(whole.len())])?;
                 Ok(false)
             }
-            Answer::NoDone(reply) => {
-                self.count_broken(request, &reply);
-                http::begin_chunks(connection, "text/event-stream")?;
-                http::write_chunk(connection, &stream(request, &reply, End::Early))?;
-                http::end_chunks(connection)?;
-                Ok(true)
-            }
+            Answer::NoDone(reply) => break_off(&reply, stream(&reply).unfinished()),
             Answer::ErrorInStream { reply, error } => {
-                self.count_broken(request, &reply);
-                http::begin_chunks(connection, "text/event-stream")?;
-                http::write_chunk(connection, &stream(request, &reply, End::Error(&error)))?;
-                http::end_chunks(connection)?;
-                Ok(true)
+                let stream = stream(&reply);
+                break_off(&reply, stream.unfinished() + &format.error_event(&stream, error))
+            }
+            Answer::FaultInStream { reply, fault } => {
+                let stream = stream(&reply);
+                break_off(
+                    &reply,
+                    stream.unfinished() + &format.fault_event(request, &stream, fault),
+                )
             }
             Answer::Slow {
                 reply,
@@ -275,13 +305,17 @@ impl Shared {
                 pause,
             } => {
                 http::begin_chunks(connection, "text/event-stream")?;
+                let mut stream = stream(&reply);
                 for n in 0..comments {
                     self.pause(pause);
-                    let sign = if n == 0 { FIRST_EVENT } else { ": keep-alive\n\n" };
+                    let sign = match n {
+                        0 => std::mem::take(&mut stream.first),
+                        _ => format.keep_alive(),
+                    };
                     http::write_chunk(connection, sign.as_bytes())?;
                 }
                 self.pause(pause);
-                self.stream_out(request, &reply, connection)
+                self.stream_out(request, &reply, &stream, connection)
             }
         }
     }
@@ -321,30 +355,28 @@ impl Shared {
     }
 
     fn reply(&self, request: &Request, reply: &Reply, connection: &TcpStream) -> std::io::Result<bool> {
+        let (format, generated) = (format::of(request), reply.generated_for(request));
         if request.is_stream() {
             http::begin_chunks(connection, "text/event-stream")?;
-            return self.stream_out(request, reply, connection);
+            return self.stream_out(request, reply, &format.stream(request, &generated), connection);
         }
-        let mut message = json!({"role": "assistant", "content": reply.text});
-        if let Some(reasoning) = &reply.reasoning {
-            message["reasoning_content"] = json!(reasoning);
-        }
-        let choice = json!({"index": 0, "message": message, "finish_reason": reply.finish});
-        let mut body = json!({"object": "chat.completion", "model": request.model(), "choices": [choice]});
-        if reply.dialect != Dialect::Silent {
-            body["usage"] = Tokens::of(request, reply).usage(reply.dialect);
-        }
-        let body = body.to_string();
+        let body = format.whole(request, &generated).to_string();
         self.served(request, reply, || {
             http::write_whole(connection, 200, "application/json", &[], body.as_bytes())
         })
     }
 
     /// Streams an answer in two parts, the last event separately.
-    fn stream_out(&self, request: &Request, reply: &Reply, connection: &TcpStream) -> std::io::Result<bool> {
-        http::write_chunk(connection, &stream(request, reply, End::Nothing))?;
+    fn stream_out(
+        &self,
+        request: &Request,
+        reply: &Reply,
+        stream: &Stream,
+        connection: &TcpStream,
+    ) -> std::io::Result<bool> {
+        http::write_chunk(connection, (stream.unfinished() + &stream.finish).as_bytes())?;
         self.served(request, reply, || {
-            http::write_chunk(connection, b"data: [DONE]\n\n")?;
+            http::write_chunk(connection, stream.last.as_bytes())?;
             http::end_chunks(connection)
         })
     }

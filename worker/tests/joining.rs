@@ -52,7 +52,7 @@ impl Worker {
         let mut command = Command::new(env!("CARGO_BIN_EXE_worker"));
         for (name, _) in std::env::vars_os() {
             let text = name.to_string_lossy().to_ascii_uppercase();
-            let is_foreign = ["ROUNDHOUSE_", "OPENAI_", "DEEPSEEK_"]
+            let is_foreign = ["ROUNDHOUSE_", "OPENAI_", "DEEPSEEK_", "ANTHROPIC_"]
                 .iter()
                 .any(|prefix| text.starts_with(prefix));
             if is_foreign || text.ends_with("_PROXY") {

@@ -1,8 +1,9 @@
-//! The requests and answers of a script, and the stream format of an answer.
+//! The requests and answers of a script. They are the same in every API.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use roundhouse_proto::endpoint::Api;
 use serde_json::{Value, json};
 
 /// A received request.
@@ -19,9 +20,23 @@ pub struct Request {
 }
 
 impl Request {
-    /// The key in its `Authorization` header.
+    /// The API that its path selects.
+    pub fn api(&self) -> Api {
+        let path = self.path.split('?').next().unwrap_or_default();
+        match path.rsplit('/').next() {
+            Some("responses") => Api::Responses,
+            Some("messages") => Api::Messages,
+            Some("completions") if !path.ends_with("/chat/completions") => Api::Completions,
+            _ => Api::Chat,
+        }
+    }
+
+    /// The key in its `Authorization` header. Anthropic also takes it from `x-api-key`.
     pub fn key(&self) -> Option<&str> {
-        self.headers.get("authorization")?.strip_prefix("Bearer ")
+        match self.headers.get("x-api-key") {
+            Some(key) if self.api() == Api::Messages => Some(key),
+            _ => self.headers.get("authorization")?.strip_prefix("Bearer "),
+        }
     }
 
     /// The requested model.
@@ -34,15 +49,31 @@ impl Request {
         self.body["stream"] == true
     }
 
-    /// Its messages: role and text.
+    /// Its messages: role and text. A system prompt comes first, and a plain prompt counts as a message of the user.
     pub fn messages(&self) -> Vec<(&str, &str)> {
-        let messages = self.body["messages"].as_array().into_iter().flatten();
+        fn text(content: &Value) -> Option<&str> {
+            content.as_str().or_else(|| content[0]["text"].as_str())
+        }
+        let (system, turns) = match self.api() {
+            Api::Chat => (None, &self.body["messages"]),
+            Api::Completions => (None, &self.body["prompt"]),
+            Api::Responses => (text(&self.body["instructions"]), &self.body["input"]),
+            Api::Messages => (text(&self.body["system"]), &self.body["messages"]),
+        };
+        let mut messages = Vec::from_iter(system.map(|text| ("system", text)));
+        messages.extend(turns.as_str().map(|text| ("user", text)));
+        for turn in turns.as_array().into_iter().flatten() {
+            let role = turn["role"].as_str().unwrap_or_default();
+            messages.push((role, text(&turn["content"]).unwrap_or_default()));
+        }
         messages
-            .map(|message| {
-                let text = |key: &str| message[key].as_str().unwrap_or_default();
-                (text("role"), text("content"))
-            })
-            .collect()
+    }
+
+    /// Its stop sequences, in the field of OpenAI's completions.
+    pub fn stop(&self) -> Vec<&str> {
+        let stop = &self.body["stop"];
+        let list = stop.as_array().into_iter().flatten();
+        list.chain([stop]).filter_map(Value::as_str).collect()
     }
 
     /// The text of its last message.
@@ -60,6 +91,8 @@ pub struct Tokens {
     pub input: u64,
     /// Part of `input` that counts as cached.
     pub cached: u64,
+    /// Part of `input` that was written into the cache.
+    pub cache_write: u64,
     /// Answer tokens, reasoning included.
     pub output: u64,
     /// Part of `output` that is reasoning.
@@ -68,10 +101,11 @@ pub struct Tokens {
 
 impl Tokens {
     /// Tokens of one answer. A prompt has 3 tokens plus one for every 4 bytes of its messages; half of them, rounded
-    /// down to a multiple of 16, count as cached. An answer has 1 token plus one for every 4 bytes of text and of
-    /// reasoning.
+    /// down to a multiple of 16, count as cached, and a quarter as written into the cache if the reply says so. An answer
+    /// has 1 token plus one for every 4 bytes of text and of reasoning.
     pub fn of(request: &Request, reply: &Reply) -> Self {
         let quarter = |bytes: usize| bytes as u64 / 4;
+        let reply = reply.generated_for(request);
         let prompt = request.messages().iter().map(|(_, content)| content.len()).sum();
         let input = 3 + quarter(prompt);
         let reasoning = quarter(reply.reasoning.as_ref().map_or(0, String::len));
@@ -79,6 +113,7 @@ impl Tokens {
             answers: 1,
             input,
             cached: input / 2 / 16 * 16,
+            cache_write: if reply.writes_cache { input / 4 } else { 0 },
             output: 1 + quarter(reply.text.len()) + reasoning,
             reasoning,
         }
@@ -88,6 +123,7 @@ impl Tokens {
         self.answers += other.answers;
         self.input += other.input;
         self.cached += other.cached;
+        self.cache_write += other.cache_write;
         self.output += other.output;
         self.reasoning += other.reasoning;
     }
@@ -96,31 +132,13 @@ impl Tokens {
         self.answers -= other.answers;
         self.input -= other.input;
         self.cached -= other.cached;
+        self.cache_write -= other.cache_write;
         self.output -= other.output;
         self.reasoning -= other.reasoning;
     }
-
-    pub(super) fn usage(self, dialect: Dialect) -> Value {
-        let mut usage = json!({
-            "prompt_tokens": self.input,
-            "completion_tokens": self.output,
-            "total_tokens": self.input + self.output,
-            "completion_tokens_details": {"reasoning_tokens": self.reasoning},
-        });
-        match dialect {
-            Dialect::OpenAi | Dialect::OnChoice | Dialect::Silent => {
-                usage["prompt_tokens_details"] = json!({"cached_tokens": self.cached});
-            }
-            Dialect::DeepSeek => {
-                usage["prompt_cache_hit_tokens"] = json!(self.cached);
-                usage["prompt_cache_miss_tokens"] = json!(self.input - self.cached);
-            }
-        }
-        usage
-    }
 }
 
-/// How the server reports tokens.
+/// How the server reports tokens in chat and text completions. The other APIs have one way only.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Dialect {
     /// In a last event without choices, if the client requests it.
@@ -134,6 +152,15 @@ pub enum Dialect {
     Silent,
 }
 
+/// How much of the reasoning the server shows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Shown {
+    /// The text itself, as servers of open models do.
+    Raw,
+    /// A summary, and only if the request asks for one, as OpenAI and Anthropic do. Chat completions cannot ask.
+    Summary,
+}
+
 /// A complete answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reply {
@@ -141,7 +168,13 @@ pub struct Reply {
     pub text: String,
     /// Its reasoning, sent separately.
     pub reasoning: Option<String>,
-    /// The finish reason; None if the server never sends one.
+    /// How the reasoning is sent.
+    pub shown: Shown,
+    /// Whether the text is the model's refusal.
+    pub is_refusal: bool,
+    /// Whether a part of the prompt is written into the cache.
+    pub writes_cache: bool,
+    /// The finish reason in the words of chat completions; None if the server never sends one.
     pub finish: Option<String>,
     /// How tokens are reported.
     pub dialect: Dialect,
@@ -155,9 +188,36 @@ impl Reply {
         Self {
             text: text.into(),
             reasoning: None,
+            shown: Shown::Raw,
+            is_refusal: false,
+            writes_cache: false,
             finish: Some("stop".to_owned()),
             dialect: Dialect::OpenAi,
             piece_chars: 16,
+        }
+    }
+
+    /// The model refuses with this text.
+    pub fn refused(text: impl Into<String>) -> Self {
+        Self {
+            is_refusal: true,
+            ..Self::text(text)
+        }
+    }
+
+    /// The same with reasoning of which the server shows [a summary](Shown::Summary).
+    pub fn with_summary(self, summary: impl Into<String>) -> Self {
+        Self {
+            shown: Shown::Summary,
+            ..self.with_reasoning(summary)
+        }
+    }
+
+    /// The same with a part of the prompt written into the cache.
+    pub fn with_cache_write(self) -> Self {
+        Self {
+            writes_cache: true,
+            ..self
         }
     }
 
@@ -177,6 +237,44 @@ impl Reply {
     pub fn with_dialect(self, dialect: Dialect) -> Self {
         Self { dialect, ..self }
     }
+
+    /// What the model generates for this request. A base model does not reason, and ends at the first stop sequence.
+    pub(super) fn generated_for(&self, request: &Request) -> Self {
+        let mut reply = self.clone();
+        if request.api() == Api::Completions {
+            reply.reasoning = None;
+            if let Some(end) = request
+                .stop()
+                .iter()
+                .filter_map(|stop| self.text.find(stop))
+                .min()
+            {
+                reply.text.truncate(end);
+                reply.finish = Some("stop".to_owned());
+            }
+        }
+        reply
+    }
+
+    /// Splits a text into the pieces of a stream.
+    pub(super) fn pieces(&self, text: &str) -> Vec<String> {
+        let chars: Vec<char> = text.chars().collect();
+        chars
+            .chunks(self.piece_chars.max(1))
+            .map(String::from_iter)
+            .collect()
+    }
+}
+
+/// A temporary failure, which each API reports in its own way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fault {
+    /// The account has sent too many requests.
+    RateLimit,
+    /// The server is overloaded.
+    Overload,
+    /// An internal error.
+    Internal,
 }
 
 /// The reaction of the server to a request.
@@ -193,6 +291,15 @@ pub enum Answer {
         /// The body.
         body: String,
     },
+    /// An error response in the format of the request's API. It asks for a wait of a few milliseconds.
+    Fault(Fault),
+    /// The stream ends with an error in the format of the request's API: in Responses, with `response.failed`.
+    FaultInStream {
+        /// The answer before the error.
+        reply: Reply,
+        /// The error.
+        fault: Fault,
+    },
     /// The connection is cut after this many bytes of the body.
     BreakAfter {
         /// The answer that is cut off.
@@ -202,7 +309,7 @@ pub enum Answer {
     },
     /// The stream ends in good order, but before the finish reason.
     NoDone(Reply),
-    /// The stream ends with an error instead of a finish reason.
+    /// The stream ends with this error instead of a finish reason: in Responses, with the event `error`.
     ErrorInStream {
         /// The answer before the error.
         reply: Reply,
@@ -261,57 +368,4 @@ impl Answer {
         headers.push((name.to_owned(), value.to_owned()));
         Self::Status { code, headers, body }
     }
-}
-
-/// How a stream ends.
-#[derive(Clone, Copy)]
-pub(super) enum End<'a> {
-    /// Before the finish reason.
-    Early,
-    Nothing,
-    Done,
-    Error(&'a Value),
-}
-
-/// The stream of an answer. If it ends early or with an error, it has neither a finish reason nor usage.
-pub(super) fn stream(request: &Request, reply: &Reply, end: End<'_>) -> Vec<u8> {
-    let mut events = Vec::new();
-    let choice = |delta: Value, finish: Value| {
-        json!({"object": "chat.completion.chunk", "model": request.model(),
-               "choices": [{"index": 0, "delta": delta, "finish_reason": finish}]})
-    };
-    events.push(choice(json!({"role": "assistant", "content": ""}), Value::Null));
-    for (key, text) in [
-        (
-            "reasoning_content",
-            reply.reasoning.as_deref().unwrap_or_default(),
-        ),
-        ("content", &reply.text),
-    ] {
-        let chars: Vec<char> = text.chars().collect();
-        for piece in chars.chunks(reply.piece_chars.max(1)) {
-            let mut delta = json!({});
-            delta[key] = json!(piece.iter().collect::<String>());
-            events.push(choice(delta, Value::Null));
-        }
-    }
-    if !matches!(end, End::Early | End::Error(_)) {
-        let usage = Tokens::of(request, reply).usage(reply.dialect);
-        let is_asked = request.body["stream_options"]["include_usage"] == true;
-        let mut last = choice(json!({}), json!(reply.finish));
-        if reply.dialect == Dialect::OnChoice {
-            last["choices"][0]["usage"] = usage.clone();
-        }
-        events.push(last);
-        if matches!(reply.dialect, Dialect::OpenAi | Dialect::DeepSeek) && is_asked {
-            events.push(json!({"choices": [], "usage": usage}));
-        }
-    }
-    let mut text: String = events.iter().map(|event| format!("data: {event}\n\n")).collect();
-    match end {
-        End::Early | End::Nothing => {}
-        End::Done => text.push_str("data: [DONE]\n\n"),
-        End::Error(error) => text.push_str(&format!("data: {}\n\n", json!({"error": error}))),
-    }
-    text.into_bytes()
 }

@@ -64,7 +64,8 @@ impl Sessions {
     /// The answer of the speaker that the request addresses.
     pub fn answer(&self, request: &Request) -> Answer {
         let messages = request.messages();
-        let first = messages.first().map_or("", |(_, content)| content);
+        let first = messages.iter().find(|(role, _)| *role == "user");
+        let first = first.map_or("", |(_, content)| content);
         let turn = messages.iter().filter(|(role, _)| *role == "assistant").count();
         let known = self.known.iter().find(|known| first.contains(&known.statement));
         let reply = if first.contains("Your part: you are the analyst.") {

@@ -1,0 +1,101 @@
+//! OpenAI's chat completions, with the additions of the servers that copy them.
+
+use serde_json::{Value, json};
+
+use super::format::{Format, Stream, data};
+use super::{Answer, Dialect, Reply, Request, Shown, Tokens};
+
+pub(super) struct Chat;
+
+impl Format for Chat {
+    /// Most servers of this API ignore what they do not know.
+    fn reject(&self, _: &Request) -> Option<Answer> {
+        None
+    }
+
+    fn whole(&self, request: &Request, reply: &Reply) -> Value {
+        let mut message = json!({"role": "assistant", "content": null});
+        for (key, text) in texts(reply) {
+            message[key] = json!(text);
+        }
+        let choice = json!({"index": 0, "message": message, "finish_reason": reply.finish});
+        whole("chat.completion", request, reply, choice)
+    }
+
+    fn stream(&self, request: &Request, reply: &Reply) -> Stream {
+        const OBJECT: &str = "chat.completion.chunk";
+        let event = |delta: Value| {
+            let choice = json!({"index": 0, "delta": delta, "finish_reason": null});
+            data(&object(OBJECT, request, vec![choice]))
+        };
+        let mut content = String::new();
+        for (key, text) in texts(reply) {
+            content.extend(reply.pieces(text).iter().map(|piece| event(json!({key: piece}))));
+        }
+        let last = json!({"index": 0, "delta": {}, "finish_reason": reply.finish});
+        Stream {
+            first: event(json!({"role": "assistant", "content": ""})),
+            content,
+            finish: finish(OBJECT, request, reply, last),
+            last: DONE.to_owned(),
+        }
+    }
+}
+
+/// The last event of a stream.
+pub(super) const DONE: &str = "data: [DONE]\n\n";
+
+/// The fields of the message, in the order in which they are streamed.
+fn texts(reply: &Reply) -> impl Iterator<Item = (&'static str, &str)> {
+    let reasoning = reply.reasoning.as_deref().filter(|_| reply.shown == Shown::Raw);
+    let key = if reply.is_refusal { "refusal" } else { "content" };
+    let reasoning = reasoning.map(|text| ("reasoning_content", text));
+    reasoning.into_iter().chain([(key, reply.text.as_str())])
+}
+
+/// An answer or a chunk of this `kind`.
+pub(super) fn object(kind: &str, request: &Request, choices: Vec<Value>) -> Value {
+    json!({"id": "c", "object": kind, "created": 1, "model": request.model(), "choices": Value::Array(choices)})
+}
+
+/// An answer in one piece, with its usage.
+pub(super) fn whole(kind: &str, request: &Request, reply: &Reply, choice: Value) -> Value {
+    let mut body = object(kind, request, vec![choice]);
+    if reply.dialect != Dialect::Silent {
+        body["usage"] = usage(request, reply);
+    }
+    body
+}
+
+/// The events with the last choice and with the usage.
+pub(super) fn finish(kind: &str, request: &Request, reply: &Reply, mut choice: Value) -> String {
+    if reply.dialect == Dialect::OnChoice {
+        choice["usage"] = usage(request, reply);
+    }
+    let mut events = data(&object(kind, request, vec![choice]));
+    let is_asked = request.body["stream_options"]["include_usage"] == true;
+    if matches!(reply.dialect, Dialect::OpenAi | Dialect::DeepSeek) && is_asked {
+        let mut event = object(kind, request, Vec::new());
+        event["usage"] = usage(request, reply);
+        events.push_str(&data(&event));
+    }
+    events
+}
+
+fn usage(request: &Request, reply: &Reply) -> Value {
+    let tokens = Tokens::of(request, reply);
+    let mut usage = json!({
+        "prompt_tokens": tokens.input,
+        "completion_tokens": tokens.output,
+        "total_tokens": tokens.input + tokens.output,
+        "completion_tokens_details": {"reasoning_tokens": tokens.reasoning},
+    });
+    if reply.dialect == Dialect::DeepSeek {
+        usage["prompt_cache_hit_tokens"] = json!(tokens.cached);
+        usage["prompt_cache_miss_tokens"] = json!(tokens.input - tokens.cached);
+    } else {
+        usage["prompt_tokens_details"] =
+            json!({"cached_tokens": tokens.cached, "cache_write_tokens": tokens.cache_write});
+    }
+    usage
+}
