@@ -1,0 +1,3 @@
+//! Runs through each API of a model server.
+
+mod sdks;

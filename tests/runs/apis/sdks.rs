@@ -1,0 +1,120 @@
+//! The vendors' own SDKs read the answers of the mock, so the other tests can trust it. `sdks.py` calls them.
+
+use std::path::PathBuf;
+
+use roundhouse_proto::endpoint::Api;
+use roundhouse_tests::model_server::{Answer, Fault, ModelServer, Reply, Shown, Tokens};
+use roundhouse_tests::skip::Need;
+use roundhouse_tests::{Place, Ran, workspace};
+use serde_json::{Value, json};
+
+const TEXT: &str = "An answer in several pieces, 不只是 ASCII.";
+const THOUGHT: &str = "A thought that is also longer than one piece.";
+
+/// Answers, and what the SDK makes of each in the order of [`Api::ALL`]: how it ended, or the error.
+fn cases() -> Vec<(Answer, [&'static str; 4])> {
+    let reply = || Reply::text(TEXT).with_cache_write();
+    let ended = ["stop", "stop", "completed", "end_turn"];
+    let (limit, failure) = (
+        "RateLimitError rate_limit_exceeded",
+        "InternalServerError server_error",
+    );
+    let broken = "APIError server_error";
+    let error = json!({"type": "api_error", "code": "server_error", "message": "It broke."});
+    vec![
+        (Answer::Reply(reply().with_reasoning(THOUGHT)), ended),
+        (Answer::Reply(reply().with_summary(THOUGHT)), ended),
+        (
+            Answer::Reply(reply().with_finish("length")),
+            ["length", "length", "max_output_tokens", "max_tokens"],
+        ),
+        (
+            Answer::Reply(Reply::refused(TEXT)),
+            ["refusal", "content_filter", "refusal", "refusal"],
+        ),
+        (
+            Answer::Fault(Fault::RateLimit),
+            [limit, limit, limit, "RateLimitError rate_limit_error"],
+        ),
+        (
+            Answer::Fault(Fault::Overload),
+            [failure, failure, failure, "OverloadedError overloaded_error"],
+        ),
+        (
+            Answer::FaultInStream {
+                reply: reply(),
+                fault: Fault::Overload,
+            },
+            [
+                broken,
+                broken,
+                "failed server_error",
+                "APIStatusError overloaded_error",
+            ],
+        ),
+        (
+            Answer::ErrorInStream {
+                reply: reply(),
+                error,
+            },
+            [broken, broken, "error server_error", "APIStatusError api_error"],
+        ),
+    ]
+}
+
+#[test]
+fn sdks_of_the_vendors_read_the_mock() {
+    let place = Place::new();
+    let python = std::env::var_os("ROUNDHOUSE_TEST_PYTHON").map_or("python3".into(), PathBuf::from);
+    let find = "from importlib.util import find_spec; assert find_spec('openai') and find_spec('anthropic')";
+    let found = place.command(&python).args(["-c", find]).output();
+    let has_sdks = found.is_ok_and(|found| found.status.success());
+    if !Need::PYTHON_PACKAGES.check(has_sdks, "Python lacks `openai` or `anthropic`") {
+        return;
+    }
+    // A prompt is the number of its case, padded so that a part of it counts as cached.
+    let prompts = (0..cases().len()).map(|n| format!("{n:0200}"));
+    let server =
+        ModelServer::start(
+            |request| match cases().swap_remove(request.prompt().parse().unwrap()).0 {
+                Answer::FaultInStream { .. } | Answer::ErrorInStream { .. } if !request.is_stream() => {
+                    Answer::text(TEXT)
+                }
+                answer => answer,
+            },
+        );
+    let mut command = place.command(&python);
+    command.arg(workspace().join("tests/runs/apis/sdks.py"));
+    command.arg(server.address().to_string()).args(prompts);
+    let ran = Ran::of(command.env("no_proxy", "127.0.0.1").output().unwrap());
+    assert_eq!(ran.code, Some(0), "{}", ran.stderr);
+
+    let read: Value = serde_json::from_str(&ran.stdout).unwrap();
+    let requests = server.requests();
+    for (column, api) in Api::ALL.into_iter().enumerate() {
+        let request = requests.iter().find(|request| request.api() == api).unwrap();
+        for (n, (answer, ends)) in cases().into_iter().enumerate() {
+            let (read, end) = (&read[api.as_str()][n], ends[column]);
+            let Answer::Reply(reply) = &answer else {
+                assert_eq!(read[1], end, "{api:?} {answer:?}");
+                continue;
+            };
+            let Tokens {
+                input,
+                cached,
+                cache_write,
+                output,
+                reasoning,
+                ..
+            } = Tokens::of(request, reply);
+            let is_shown = match api {
+                Api::Chat => reply.reasoning.is_some() && reply.shown == Shown::Raw,
+                Api::Completions => false,
+                Api::Responses | Api::Messages => reply.reasoning.is_some(),
+            };
+            let expected = json!({"text": TEXT, "reasoning": if is_shown { THOUGHT } else { "" }, "end": end,
+                                  "tokens": [input, cached, cache_write, output, reasoning]});
+            assert_eq!(read, &json!([expected, expected]), "{api:?} {answer:?}");
+        }
+    }
+}
