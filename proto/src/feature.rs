@@ -1,6 +1,8 @@
 //! The features that a worker announces. An older worker would ignore them and give a wrong result, so a run that uses
 //! one is assigned only to workers that have it.
 
+use crate::work::Role;
+
 /// A feature that workers of older releases lack. The variants are in the order of their releases, so a worker that has
 /// one also has those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,6 +28,14 @@ impl Feature {
         Self::SystemMessage,
         Self::Completion,
     ];
+
+    /// The role whose jobs use it.
+    pub fn role(self) -> Role {
+        match self {
+            Self::Harness | Self::Separation => Role::Eval,
+            Self::OmittedSampling | Self::SystemMessage | Self::Completion => Role::Gen,
+        }
+    }
 
     /// The name on the wire.
     pub fn as_str(self) -> &'static str {

@@ -102,6 +102,11 @@ pub struct PromptSet {
     pub templates: BTreeMap<String, String>,
 }
 
+impl PromptSet {
+    /// The name of the template of the system message, which replaces no built-in one.
+    pub const SYSTEM: &'static str = "system";
+}
+
 /// How the process of a test case is started, from the fastest way to the simplest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -3,6 +3,7 @@
 pub mod benchmark;
 pub mod category;
 mod judging;
+mod tagged;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
@@ -488,6 +489,7 @@ pub struct RunSpec {
     /// Version of the program that started it.
     pub version: String,
     /// Settings of its sessions.
+    #[serde(with = "tagged")]
     pub session: SessionSettings,
     /// What answers its calls.
     #[serde(default)]
@@ -496,6 +498,7 @@ pub struct RunSpec {
     #[serde(default)]
     pub lang: Lang,
     /// Addresses of the prompt templates in use, by name.
+    #[serde(with = "tagged")]
     pub prompts: BTreeMap<String, Digest>,
     /// Address of the encoded [`roundhouse_proto::PromptSet`]; None if all templates are built in.
     #[serde(default)]

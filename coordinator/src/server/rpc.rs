@@ -40,6 +40,10 @@ const REASON_CHARS_MAX: usize = 600;
 /// Bytes of the stored patches of a session's outcome, and of its notes; what does not fit is left out. One record holds
 /// both and the outcome's program.
 const NOTES_BYTES_MAX: usize = 2_048;
+/// Bytes of a call's parameters and system message, as JSON, for which a record has room next to its other inline values.
+const REQUEST_BYTES_MAX: usize = 700;
+/// Bytes of a call's parameters as a JSON string. It at most doubles the bytes of a compact object, and adds two quotes.
+const PARAMETERS_JSON_MAX: usize = 2 * roundhouse_proto::wire::PARAMETERS_MAX_BYTES + 2;
 /// Messages of one link whose large values are stored concurrently: syncing many files together is much faster.
 const MESSAGES_AT_ONCE: usize = 16;
 /// Shortest and longest pause before a value that the disk refused is tried again.
@@ -292,10 +296,26 @@ impl LinkService {
     /// Stores large values as blobs, and shortens texts that would not fit into a record. Can be repeated after a
     /// failure.
     async fn keep_large(&self, msg: &mut WorkerMsg) -> std::io::Result<()> {
+        let mut has_room = true;
         let payloads = match msg {
             WorkerMsg::Session { event, .. } => {
                 match event {
-                    SessionEvent::Said { remarks, .. } => cut_list(remarks),
+                    SessionEvent::Said {
+                        remarks,
+                        parameters,
+                        system,
+                        ..
+                    } => {
+                        cut_list(remarks);
+                        if json_bytes(parameters) > PARAMETERS_JSON_MAX {
+                            parameters.clear();
+                        }
+                        let system_bytes = system
+                            .as_ref()
+                            .filter(|system| fits_record(system))
+                            .map_or(0, json_bytes);
+                        has_room = json_bytes(parameters) + system_bytes <= REQUEST_BYTES_MAX;
+                    }
                     SessionEvent::Finished(GenerationOutcome { patched, notes, .. }) => {
                         cut_list(patched);
                         cut_list(notes);
@@ -342,7 +362,9 @@ impl LinkService {
             | WorkerMsg::CallEnded { .. }
             | WorkerMsg::Goodbye { .. } => return Ok(()),
         };
-        for payload in payloads.into_iter().filter(|payload| !fits_record(payload)) {
+        let stays =
+            |payload: &Payload| matches!(payload, Payload::Blob(_)) || (has_room && fits_record(payload));
+        for payload in payloads.into_iter().filter(|payload| !stays(payload)) {
             let blobs = self.blobs.clone();
             let value = payload.clone();
             *payload = tokio::task::spawn_blocking(move || blobs.keep(value))
@@ -388,6 +410,11 @@ fn cut(text: &mut String) {
     if let Some((end, _)) = text.char_indices().nth(REASON_CHARS_MAX) {
         text.truncate(end);
     }
+}
+
+/// The size of a value in a record.
+fn json_bytes(value: &impl serde::Serialize) -> usize {
+    serde_json::to_vec(value).map_or(0, |json| json.len())
 }
 
 /// Removes texts at the end that do not fit into a record, where they are JSON.

@@ -24,7 +24,7 @@ use crate::run::ModelAt;
 use crate::runs::pipeline::{Choice, Mode, Run};
 use crate::workers::fleet::{Demand, Found, Load};
 use crate::workers::interpreter;
-use crate::workers::needs::Needs;
+use crate::workers::needs::{Needs, session_feature};
 
 /// Most jobs of a lane that are skipped to reach one that can be assigned.
 const SKIPPED_MAX: usize = 64;
@@ -315,9 +315,13 @@ impl Coordinator {
     /// since one run must not mix the answers of two.
     pub(crate) fn needs_of_sessions<'a>(&'a self, run: &'a Run) -> Option<Needs<'a>> {
         let language = run.spec.session.newest_language();
-        let needs = |endpoint| match (language, endpoint) {
-            (Language::Python3, None) => Needs::Nothing,
-            (language, endpoint) => Needs::Session { endpoint, language },
+        let needs = |endpoint| match (language, endpoint, session_feature(&run.spec)) {
+            (Language::Python3, None, None) => Needs::Nothing,
+            (language, endpoint, feature) => Needs::Session {
+                endpoint,
+                language,
+                feature,
+            },
         };
         let ModelAt::Endpoint { name } = &run.spec.model_at else {
             return Some(needs(None));

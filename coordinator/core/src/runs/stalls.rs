@@ -14,7 +14,7 @@ use crate::run::ModelAt;
 use crate::runs::pipeline::{IdleReason, OutageKind, Run};
 use crate::views::status::Stuck;
 use crate::workers::fleet::Refusal;
-use crate::workers::needs::Needs;
+use crate::workers::needs::{Needs, session_feature};
 
 impl Coordinator {
     /// Why a run cannot make progress; empty while it can, and once it is over.
@@ -54,7 +54,7 @@ impl Coordinator {
             });
         }
         let missing = match role {
-            Role::Gen => self.endpoint_missing(run),
+            Role::Gen => self.endpoint_missing(run).or_else(|| self.feature_missing(run)),
             Role::Eval => self.interpreter_missing(run),
         };
         missing.or_else(|| {
@@ -87,6 +87,7 @@ impl Coordinator {
         let needs = Needs::Session {
             endpoint: None,
             language,
+            feature: None,
         };
         if language != Language::Python3 && !self.fleet.serves(Role::Gen, needs) {
             return Some(Stuck::NoSessions { language });
@@ -120,6 +121,13 @@ impl Coordinator {
                 names: open.iter().cloned().collect(),
             }),
         }
+    }
+
+    /// Whether all generation workers that reach the model of a run are too old for its sessions.
+    fn feature_missing(&self, run: &Run) -> Option<Stuck> {
+        let feature = session_feature(&run.spec)?;
+        let is_served = self.fleet.serves(Role::Gen, self.needs_of_sessions(run)?);
+        (!is_served).then_some(Stuck::NoFeature { feature })
     }
 
     /// Why no connected evaluation worker can judge the programs of a run.
@@ -215,6 +223,9 @@ impl Coordinator {
 
 /// Whether the reason blocks sessions.
 fn is_about_sessions(reason: &Stuck) -> bool {
+    if let Stuck::NoFeature { feature } = reason {
+        return feature.role() == Role::Gen;
+    }
     !matches!(
         reason,
         Stuck::NoWorker { role: Role::Eval }
@@ -222,7 +233,6 @@ fn is_about_sessions(reason: &Stuck) -> bool {
             | Stuck::NoTime { role: Role::Eval, .. }
             | Stuck::NoInterpreter { .. }
             | Stuck::NoCheckers
-            | Stuck::NoFeature { .. }
             | Stuck::OtherInterpreters { .. }
     )
 }

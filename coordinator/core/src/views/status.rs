@@ -112,21 +112,17 @@ impl fmt::Display for Stuck {
                 "no evaluation worker can run both the programs and their checkers or interactors",
             ),
             Self::NoFeature { feature } => {
-                let (role, what) = match feature {
-                    Feature::Harness => (Role::Eval, "run the harness of the tests"),
-                    Feature::Separation => (Role::Eval, "separate a program from its tests"),
-                    Feature::OmittedSampling => (Role::Gen, "leave a sampling parameter out of a request"),
-                    Feature::SystemMessage => (Role::Gen, "send a system message"),
-                    Feature::Completion => (Role::Gen, "call a base model"),
+                let what = match feature {
+                    Feature::Harness => "run the harness of the tests",
+                    Feature::Separation => "separate a program from its tests",
+                    Feature::OmittedSampling => "leave a sampling parameter out of a request",
+                    Feature::SystemMessage => "send a system message",
+                    Feature::Completion => "call a base model",
                 };
-                let work = match role {
-                    Role::Eval => "judge the programs",
-                    Role::Gen => "call the model",
-                };
-                let role = activity(role);
+                let role = activity(feature.role());
                 write!(
                     f,
-                    "no {role} worker can {what}: those that could {work} are of an older release"
+                    "no {role} worker can {what}: those that could take the job are of an older release"
                 )
             }
             Self::OtherInterpreters { bound, offered } => write!(

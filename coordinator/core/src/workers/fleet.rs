@@ -66,9 +66,13 @@ impl Worker {
     fn can_do(&self, needs: Needs<'_>) -> bool {
         match needs {
             Needs::Nothing => true,
-            Needs::Session { endpoint, language } => {
+            Needs::Session {
+                endpoint,
+                language,
+                feature,
+            } => {
                 let knows = language == Language::Python3 || self.hello.session_languages.contains(&language);
-                knows && endpoint.is_none_or(|name| self.replicas(name).next().is_some())
+                knows && self.has(feature) && endpoint.is_none_or(|name| self.replicas(name).next().is_some())
             }
             Needs::Evaluation {
                 language,

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use roundhouse_proto::{Comparator, Feature, Language};
+use roundhouse_proto::{Comparator, Feature, Language, PromptSet};
 
 use crate::run::{ProblemSpec, RunSpec};
 
@@ -14,6 +14,8 @@ pub(crate) enum Needs<'a> {
     Session {
         endpoint: Option<&'a str>,
         language: Language,
+        /// The newest feature that the session uses.
+        feature: Option<Feature>,
     },
     /// An interpreter or compiler for the language, and what the tests need.
     Evaluation {
@@ -32,6 +34,7 @@ impl<'a> Needs<'a> {
             Self::Session {
                 endpoint: Some(name),
                 language: Language::Python3,
+                feature: None,
             }
             | Self::Evaluation {
                 language: Language::Python3,
@@ -74,6 +77,25 @@ impl JudgeNeeds {
             functions: spec.problems.iter().filter_map(newest_feature).max(),
         }
     }
+}
+
+/// The newest feature that the sessions of a run use.
+pub(crate) fn session_feature(spec: &RunSpec) -> Option<Feature> {
+    let sampling = spec.session.sampling;
+    let used = [
+        (
+            Feature::OmittedSampling,
+            sampling.temperature.is_none() || sampling.top_p.is_none(),
+        ),
+        (
+            Feature::SystemMessage,
+            spec.prompts.contains_key(PromptSet::SYSTEM),
+        ),
+        (Feature::Completion, spec.session.completion.is_some()),
+    ];
+    used.into_iter()
+        .filter_map(|(feature, is_used)| is_used.then_some(feature))
+        .max()
 }
 
 fn newest_feature(problem: &ProblemSpec) -> Option<Feature> {

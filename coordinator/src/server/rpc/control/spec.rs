@@ -449,6 +449,53 @@ mod tests {
     }
 
     #[test]
+    fn older_release_cannot_read_what_it_would_ignore() {
+        /// The parts of a specification as older releases read them.
+        #[derive(Deserialize)]
+        #[expect(dead_code, reason = "only whether they can be read matters")]
+        struct Older {
+            session: SessionSettings,
+            prompts: std::collections::BTreeMap<String, Digest>,
+        }
+        let is_read_by_older = |spec: &RunSpec| serde_json::from_str::<Older>(&text(spec)).is_ok();
+        assert!(is_read_by_older(&good()));
+        let (mut base, mut system) = (good(), good());
+        let (prompt, prefix) = (Digest::of(b"to continue"), Digest::of(b"prefix"));
+        base.session.completion = Some(roundhouse_proto::Completion::default());
+        base.problems[0].completion = Some(CompletionPrompt {
+            prompt,
+            prefix: Some(prefix),
+            stop: Vec::new(),
+        });
+        system.prompts.insert("system".to_owned(), prompt);
+        for spec in [&base, &system] {
+            assert!(!is_read_by_older(spec));
+            assert_eq!(read(text(spec).as_bytes()).unwrap(), *spec);
+            check(spec, spec.run).unwrap();
+        }
+        assert!(blobs_of(&base).is_superset(&[prompt, prefix].into()));
+        let newer = text(&base).replace("[\"completion\",", "[\"infill\",");
+        assert!(
+            read(newer.as_bytes())
+                .unwrap_err()
+                .message()
+                .contains("unknown tag `infill`")
+        );
+        base.problems[0]
+            .completion
+            .as_mut()
+            .unwrap()
+            .stop
+            .push(String::new());
+        assert!(
+            check(&base, base.run)
+                .unwrap_err()
+                .to_string()
+                .contains("completion.stop[0]")
+        );
+    }
+
+    #[test]
     fn specification_of_an_older_client_is_read() {
         let mut text = text(&good());
         for newer in [

@@ -149,8 +149,9 @@ fn hint(stuck: &Stuck, url: &Url) -> String {
                 .to_owned()
         }
         Stuck::NoKey { endpoint, .. } => format!("{} and a working key", with_a_key(endpoint)),
-        Stuck::NoFeature { .. } => {
-            format!("start a worker of this release with `worker join --role eval --slots 8 {flags}`")
+        Stuck::NoFeature { feature } => {
+            let role = feature.role();
+            format!("start a worker of this release with `worker join --role {role} --slots 8 {flags}`")
         }
         Stuck::NoCheckers => format!(
             "start a worker of this release on a host with `g++`: `worker join --role eval --slots 8 {flags}`"

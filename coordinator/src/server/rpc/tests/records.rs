@@ -1,7 +1,7 @@
 //! Every message of a worker fits into its record, and unusable reports are detected.
 
 use roundhouse_core::record::{LAST_FAILURE_CHARS_MAX, Pause, RunRecord, Subject};
-use roundhouse_proto::wire::{NAME_MAX_BYTES, NOTES_MAX, REASON_MAX_BYTES};
+use roundhouse_proto::wire::{NAME_MAX_BYTES, NOTES_MAX, PARAMETERS_MAX_BYTES, REASON_MAX_BYTES};
 use roundhouse_proto::{Audit, CaseResult, Clip, Isolation, Verdict};
 use roundhouse_tests::fuzz::fuzz;
 use roundhouse_tests::rng::SeededRng;
@@ -40,8 +40,11 @@ fn event(rng: &mut SeededRng) -> SessionEvent {
     match rng.below(4) {
         0 => SessionEvent::Said {
             reused: false,
-            parameters: String::new(),
-            system: None,
+            parameters: {
+                let n = rng.pick(&[0, 340, 690, PARAMETERS_MAX_BYTES]).unwrap();
+                rng.pick(&["x", "\"", "\u{1}"]).unwrap().repeat(n)
+            },
+            system: rng.one_in(2).then(|| payload(rng)),
             speaker: Speaker::Analyst,
             round: u32::MAX,
             ask: u32::MAX,

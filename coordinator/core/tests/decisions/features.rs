@@ -1,0 +1,63 @@
+//! Sessions that need a feature go only to generation workers that announce it.
+
+use roundhouse_core::run::RunSpec;
+use roundhouse_core::views::status::Stuck;
+use roundhouse_proto::{Completion, CompletionPrompt, Digest, Feature, PromptSet, Work};
+
+use crate::expected::*;
+use crate::spec::*;
+
+fn use_feature(spec: &mut RunSpec, feature: Feature) {
+    match feature {
+        Feature::OmittedSampling => spec.session.sampling.top_p = None,
+        Feature::SystemMessage => {
+            spec.prompts
+                .insert(PromptSet::SYSTEM.to_owned(), Digest::of(b"system"));
+        }
+        Feature::Completion => {
+            spec.session.completion = Some(Completion::default());
+            spec.problems[0].completion = Some(CompletionPrompt {
+                prompt: Digest::of(b"prompt"),
+                prefix: None,
+                stop: Vec::new(),
+            });
+        }
+        Feature::Harness | Feature::Separation => panic!("sessions do not use it"),
+    }
+}
+
+#[test]
+fn session_waits_for_a_worker_with_its_feature() {
+    for feature in [
+        Feature::OmittedSampling,
+        Feature::SystemMessage,
+        Feature::Completion,
+    ] {
+        for endpoint in [None, Some("openai")] {
+            let spec = spec(1, |spec| {
+                use_feature(spec, feature);
+                if endpoint.is_some() {
+                    ask(spec, endpoint);
+                }
+            });
+            let mut bench = Bench::new();
+            bench.on(submitted(&spec));
+            let worker = |n| hello_offering(n, 1, &[("openai", None)]);
+            assert_eq!(grants(&bench.join_as(1, worker(1))).len(), 0);
+            assert_eq!(bench.view().stuck, [Stuck::NoFeature { feature }]);
+            let mut newer = worker(2);
+            newer.features = vec![feature];
+            let effects = bench.join_as(2, newer);
+            let granted = grants(&effects);
+            assert_eq!((granted.len(), granted[0].0), (1, 2));
+            let prompt = &spec.problems[0].completion;
+            assert!(matches!(&granted[0].1.work, Work::Generate(work) if work.completion == *prompt));
+            assert_eq!(bench.view().stuck, []);
+        }
+    }
+    let feature = Feature::Completion;
+    assert_eq!(
+        Stuck::NoFeature { feature }.to_string(),
+        "no generation worker can call a base model: those that could take the job are of an older release"
+    );
+}
