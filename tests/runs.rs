@@ -324,7 +324,11 @@ fn edited_prompts_are_used_and_their_hashes_are_stored() {
         fs::read_to_string(place.path().join("mine/analyst.j2")).unwrap()
     );
     let names = place.coordinator(&["prompts", "show"]).stdout;
-    assert_eq!(names.lines().count(), entries(&place.path().join("mine")).len());
+    // The system message has no built-in template.
+    assert_eq!(
+        names.lines().count(),
+        entries(&place.path().join("mine")).len() + 1
+    );
 
     let provenance_of = |flags: &[&str]| {
         let place_of_run = Place::new();
@@ -340,8 +344,14 @@ fn edited_prompts_are_used_and_their_hashes_are_stored() {
     let (built_in, _) = provenance_of(&[]);
     assert_eq!(provenance_of(&["--prompts", dir.to_str().unwrap()]).0, built_in);
     fs::write(dir.join("analyst.j2"), "Plan it in verse.\n").unwrap();
+    fs::write(dir.join("system.j2"), "You are the {{ speaker }}.\n").unwrap();
     let (changed, transcript) = provenance_of(&["--prompts", dir.to_str().unwrap()]);
     assert!(transcript.contains("\\n\\nPlan it in verse.\""), "{transcript}");
+    assert!(
+        transcript.contains(r#""system":"You are the coder.""#),
+        "{transcript}"
+    );
+    assert!(changed["system"].is_string() && built_in.get("system").is_none());
     assert_ne!(changed["analyst"], built_in["analyst"]);
     assert_eq!(changed["coder"], built_in["coder"]);
 }

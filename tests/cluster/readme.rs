@@ -118,7 +118,7 @@ fn keys(value: &Value, found: &mut BTreeSet<String>) {
         Value::Object(fields) => {
             for (key, value) in fields {
                 found.insert(key.clone());
-                if key != "prompts" {
+                if key != "prompts" && key != "parameters" {
                     keys(value, found);
                 }
             }

@@ -204,8 +204,8 @@ impl Run {
         method.filter(|_| !self.results.iter().any(is_given))
     }
 
-    /// The sampling parameters that the model got as they were set: none if no model was called, and none that its server
-    /// refused or limited.
+    /// The sampling parameters that the model got as they were set: none if no model was called, and none that the run
+    /// left out or that its server refused or limited.
     fn sampling(&self) -> Map<String, Value> {
         let provenance = &self.summary.provenance;
         let remarks = provenance["remarks"].as_array().into_iter().flatten();
@@ -218,6 +218,7 @@ impl Run {
         names
             .filter(|name| provenance["offline"] != true && !was_changed(name))
             .filter_map(|name| Some((name.to_owned(), provenance["sampling"].get(name)?.clone())))
+            .filter(|(_, value)| !value.is_null())
             .collect()
     }
 }

@@ -32,8 +32,8 @@ use crate::run_dir::name::check_sample;
 use roundhouse_dataset::new_file::NewFile;
 use roundhouse_text::or_none::OrNone;
 
-/// The version of the format that this program writes, and the newest that it reads.
-pub const FORMAT_VERSION: u64 = 1;
+/// The newest version of the format. A recording has the oldest version that can hold its settings.
+pub const FORMAT_VERSION: u64 = 2;
 /// Name of the offline model.
 pub const REFERENCE_MODEL: &str = "reference";
 /// Prefix of the name of a replayed model; the name of the recorded model follows.
@@ -108,10 +108,23 @@ impl Settings {
         }
     }
 
+    /// The version of a recording with these settings. A release that knows only version 1 would replay a base model's
+    /// answers as a conversation, and cannot read a parameter that is left out.
+    fn version(&self) -> u64 {
+        match (&self.completion, self.sampling.temperature, self.sampling.top_p) {
+            (None, Some(_), Some(_)) => 1,
+            _ => 2,
+        }
+    }
+
     /// Flags with different values: here and in `other`.
     pub fn differences(&self, other: &Self) -> Vec<(&'static str, String, String)> {
         let patch = |patch: bool| if patch { "patched" } else { "as written" }.to_owned();
         let both = |flag, a: &dyn ToString, b: &dyn ToString| (flag, a.to_string(), b.to_string());
+        let stop = |settings: &Self| {
+            let stop = settings.completion.iter().flat_map(|completion| &completion.stop);
+            Vec::from_iter(stop.map(|text| text.escape_debug().to_string())).join("`, `")
+        };
         let (here, there) = (self.sampling, other.sampling);
         let all = [
             both("--method", &self.method.as_str(), &other.method.as_str()),
@@ -129,6 +142,7 @@ impl Settings {
             ),
             both("--top-p", &OrNone(here.top_p), &OrNone(there.top_p)),
             both("--max-tokens", &here.max_tokens, &there.max_tokens),
+            ("--stop", stop(self), stop(other)),
             ("--no-patch", patch(self.patch), patch(other.patch)),
             both("--comparator", &self.comparator, &other.comparator),
         ];
@@ -238,7 +252,7 @@ impl Plan {
         });
         Self {
             head: Head {
-                version: FORMAT_VERSION,
+                version: Settings::of(session).version(),
                 run_id: spec.run.to_string(),
                 model: own_name(&session.model),
                 model_for: own_names(&session.model_for),
@@ -291,7 +305,7 @@ impl Plan {
         }
         Ok(Self {
             head: Head {
-                version: FORMAT_VERSION,
+                version: provenance.settings.version(),
                 run_id: file.summary.run_id,
                 model: own_name(&provenance.model),
                 model_for: own_names(&provenance.model_for),

@@ -18,6 +18,7 @@ mod provenance;
 pub mod readable;
 pub mod recipe;
 pub mod repeats;
+mod requests;
 mod rounds;
 pub mod session;
 pub mod speedup;

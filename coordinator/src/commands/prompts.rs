@@ -22,7 +22,7 @@ const TEMPLATE_BYTES_MAX: u64 = 1 << 20;
 /// Subcommands of `coordinator prompts`.
 #[derive(Debug, Subcommand)]
 pub enum PromptsCommand {
-    /// Print the names of the built-in templates, or one template
+    /// Print the names of the templates, or one built-in template
     Show(ShowArgs),
     /// Write the built-in templates to files, to edit and use with `run --prompts DIR`
     Export(ExportArgs),
@@ -104,6 +104,12 @@ pub fn run(command: &PromptsCommand) -> anyhow::Result<ExitCode> {
 fn show(name: Option<&str>) -> anyhow::Result<ExitCode> {
     let sources = prompts::sources();
     let text = match name {
+        Some(PromptSet::SYSTEM) => {
+            return Err(exit_code::usage(
+                "there is no built-in system message\nhint: write one to `system.j2` in the directory of `--prompts`"
+                    .to_owned(),
+            ));
+        }
         Some(name) => {
             let unknown = || PromptError::Unknown {
                 name: name.to_owned(),

@@ -111,7 +111,7 @@ fn endpoints(args: &RunArgs) -> anyhow::Result<Endpoints> {
 
 async fn start(args: &RunArgs, interpreter: &Installation) -> anyhow::Result<ExitCode> {
     let spec = &args.spec;
-    presets::check(spec)?;
+    presets::check(spec, None)?;
     let endpoints = endpoints(args)?;
     let inputs = RunInputs::of_machine(spec, &endpoints)?;
     let servers = match &inputs.model_at {

@@ -191,7 +191,7 @@ pub struct SpecArgs {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..), help_heading = "Generation")]
     pub seed: Option<i64>,
     /// With `--api completions`: a stop sequence in addition to the benchmark's, of 1 to 256 bytes. `\n`, `\t` and `\\`
-    /// stand for a line break, a tab and a backslash; repeatable, at most 16 times
+    /// stand for a line break, a tab and a backslash; repeatable, up to 64 with the benchmark's
     #[arg(long, value_name = "TEXT", value_parser = request::stop_sequence, allow_hyphen_values = true, help_heading = "Generation")]
     pub stop: Vec<String>,
     /// Additional field for each request to the model; VALUE is JSON or text; repeatable

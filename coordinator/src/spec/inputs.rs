@@ -16,7 +16,7 @@ use crate::spec::checker;
 use crate::spec::endpoints::{Chosen, Endpoints};
 use crate::spec::model_source;
 use crate::spec::model_source::{ModelSource, Problems};
-use crate::spec::presets::SessionChoices;
+use crate::spec::presets::{self, SessionChoices};
 use roundhouse_dataset::Loaded;
 use roundhouse_dataset::bundled;
 use roundhouse_dataset::bundled::BUNDLED;
@@ -117,6 +117,8 @@ impl RunInputs {
     /// # Errors
     /// A download is due, and one of those files cannot be used.
     pub fn check_before_download(&self, args: &SpecArgs) -> anyhow::Result<bool> {
+        presets::check(args, self.playback.as_ref().map(Playback::settings))?;
+        presets::check_stop(&args.stop)?;
         let (Some(choice), Problems::Named(paths)) = (&self.benchmark, &self.problems) else {
             return Ok(false);
         };

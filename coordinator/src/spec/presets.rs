@@ -2,11 +2,13 @@
 //!
 //! A flag wins over the preset, the preset over the settings of a replayed recording, and those over the defaults.
 
+mod checks;
+
 use clap::ValueEnum;
 use roundhouse_proto::endpoint::Api;
 use roundhouse_proto::{Completion, FinalChoice, Method, RepeatRules, Sampling, TesterMode};
 
-use crate::console::exit_code;
+pub use self::checks::{check, check_stop};
 use crate::spec::args::SpecArgs;
 use roundhouse_results::recording::Settings;
 
@@ -101,25 +103,6 @@ impl From<&Settings> for SessionChoices {
     }
 }
 
-/// Checks that the flags of a session fit together.
-///
-/// # Errors
-/// The method does not support the tester.
-pub fn check(args: &SpecArgs) -> anyhow::Result<()> {
-    let only = args
-        .method
-        .and_then(|method| Some((method, method.only_tester()?)));
-    match (only, args.tester) {
-        (Some((method, only)), Some(tester)) if tester != only => Err(exit_code::usage(format!(
-            "`--method {}` always uses `--tester {}`, not `--tester {}`\nhint: leave out `--tester`",
-            method.as_str(),
-            only.as_str(),
-            tester.as_str()
-        ))),
-        _ => Ok(()),
-    }
-}
-
 impl SessionChoices {
     /// The settings for these flags; `recorded` are those of a replayed recording.
     pub fn of(args: &SpecArgs, recorded: Option<&Settings>) -> Self {
@@ -186,9 +169,13 @@ mod tests {
         run: SpecArgs,
     }
 
-    fn chosen(flags: &str) -> SessionChoices {
+    pub(super) fn parsed(flags: &str) -> Result<SpecArgs, clap::Error> {
         let words = ["run"].into_iter().chain(flags.split_whitespace());
-        SessionChoices::of(&Line::try_parse_from(words).unwrap().run, None)
+        Line::try_parse_from(words).map(|line| line.run)
+    }
+
+    fn chosen(flags: &str) -> SessionChoices {
+        SessionChoices::of(&parsed(flags).unwrap(), None)
     }
 
     fn choices(max_rounds: u32, tester: TesterMode, temperature: f64, max_tokens: u32) -> SessionChoices {
@@ -244,23 +231,38 @@ mod tests {
     }
 
     #[test]
-    fn method_with_public_examples_accepts_no_other_tester() {
+    fn method_with_public_examples_sets_the_tester() {
         assert_eq!(chosen("--method self-repair").tester, TesterMode::Public);
         assert_eq!(
             chosen("--preset paper --method self-debug").tester,
             TesterMode::Public
         );
-        let check = |flags: &str| {
-            let words = ["run"].into_iter().chain(flags.split_whitespace());
-            super::check(&Line::try_parse_from(words).unwrap().run).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn parameter_that_is_left_out_stays_so_with_several_samples() {
+        let sampling = chosen("--samples 5 --temperature none --top-p none").sampling;
+        assert_eq!((sampling.temperature, sampling.top_p), (None, None));
+    }
+
+    #[test]
+    fn base_model_answers_once_and_has_each_stop_sequence_once() {
+        let benchmark = ["\ndef".to_owned(), "\nif".to_owned()];
+        assert_eq!(chosen("--api responses").completion_with(&benchmark), None);
+        let base = chosen(r"--api completions --stop \nif --stop --\t\\");
+        assert_eq!(base.method, Method::Direct);
+        let completion = base.completion_with(&benchmark);
+        assert_eq!(completion.as_ref().unwrap().stop, ["\ndef", "\nif", "--\t\\"]);
+        let recorded = Settings {
+            completion: completion.clone(),
+            ..Settings::of(&roundhouse_proto::SessionSettings::of("m"))
         };
-        assert_eq!(check("--method self-repair --tester public"), Ok(()));
-        let refused = "`--method self-debug` always uses `--tester public`, not `--tester review`\n\
-                       hint: leave out `--tester`";
-        assert_eq!(
-            check("--method self-debug --tester review"),
-            Err(refused.to_owned())
-        );
+        let replayed = SessionChoices::of(&parsed("").unwrap(), Some(&recorded));
+        assert_eq!(replayed.completion_with(&benchmark), completion);
+        let long = format!("--stop {}", "x".repeat(257));
+        for flags in ["--stop=", r"--stop \r", &long, "--model-option prompt=x"] {
+            assert!(parsed(flags).is_err(), "{flags}");
+        }
     }
 
     #[test]

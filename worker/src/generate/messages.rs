@@ -103,6 +103,16 @@ pub(crate) fn of_repeated_call(
     Ok(messages)
 }
 
+/// The system message of a role's next call, if the run has one for it.
+pub(crate) fn system(
+    speaker: Speaker,
+    task: &Task,
+    prompts: &Prompts,
+    history: &History,
+) -> Result<Option<String>, PromptError> {
+    prompts.system(&values_of(task, history), speaker)
+}
+
 fn values_of<'a>(task: &'a Task, history: &'a History) -> PromptValues<'a> {
     let settings = &task.settings;
     PromptValues {

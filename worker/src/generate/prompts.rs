@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use minijinja::{AutoEscape, Environment, ErrorKind, UndefinedBehavior, Value};
-use roundhouse_proto::{Digest, Method, TesterMode};
+use roundhouse_proto::{Digest, Method, PromptSet, Speaker, TesterMode};
 
 /// Declares the templates in the order in which a session first needs them: variant, name of its file, purpose.
 macro_rules! prompts {
@@ -66,6 +66,11 @@ impl Prompt {
         }
     }
 }
+
+/// The purpose of the template of the system message, which is not built in.
+const SYSTEM_PURPOSE: &str = "the system message of every call; there is none unless you add `system.j2`";
+/// The variable that it has in addition to the [`PromptValues`].
+const SYSTEM_VARIABLE: &str = "speaker";
 
 /// The variables that every template has.
 #[derive(Clone, Debug, Default)]
@@ -136,14 +141,16 @@ pub enum PromptError {
 }
 
 /// The names of all templates, in the order in which a session first needs them.
-pub fn names() -> [&'static str; Prompt::ALL.len()] {
-    Prompt::ALL.map(Prompt::name)
+pub fn names() -> Vec<&'static str> {
+    [&[PromptSet::SYSTEM][..], &Prompt::ALL.map(Prompt::name)].concat()
 }
 
 /// The purpose of a template's message.
 pub fn purpose(name: &str) -> Option<&'static str> {
     let prompt = Prompt::ALL.into_iter().find(|prompt| prompt.name() == name);
-    prompt.map(Prompt::purpose)
+    prompt
+        .map(Prompt::purpose)
+        .or((name == PromptSet::SYSTEM).then_some(SYSTEM_PURPOSE))
 }
 
 /// The source texts of the built-in templates, by name.
@@ -156,13 +163,13 @@ pub fn sources() -> BTreeMap<String, &'static str> {
 
 /// The hash of every template, by name. Templates in `overrides` replace built-in ones.
 pub fn hashes(overrides: &BTreeMap<String, String>) -> BTreeMap<String, Digest> {
-    sources()
-        .into_iter()
-        .map(|(name, built_in)| {
-            let source = overrides.get(&name).map_or(built_in, String::as_str);
-            let digest = Digest::of(source.as_bytes());
-            (name, digest)
-        })
+    let built_in = sources().into_iter();
+    let own = overrides
+        .iter()
+        .map(|(name, source)| (name.clone(), Digest::of(source.as_bytes())));
+    built_in
+        .map(|(name, source)| (name, Digest::of(source.as_bytes())))
+        .chain(own)
         .collect()
 }
 
@@ -192,6 +199,10 @@ impl Prompts {
             }
             .map_err(|source| fault(name, source))?;
         }
+        if let Some(source) = overrides.get(PromptSet::SYSTEM) {
+            let added = templates.add_template_owned(PromptSet::SYSTEM, source.clone());
+            added.map_err(|source| fault(PromptSet::SYSTEM, source))?;
+        }
         let prompts = Self { templates };
         prompts.check()?;
         Ok(prompts)
@@ -217,6 +228,9 @@ impl Prompts {
                 memory_limit: value.map(str::to_owned),
                 plan: value,
             };
+            for speaker in [Speaker::Analyst, Speaker::Coder, Speaker::Tester] {
+                self.system(&sample, speaker)?;
+            }
             for prompt in Prompt::ALL {
                 if self.fill(prompt, &sample, Some("text"))?.trim().is_empty() {
                     let name = prompt.name().to_owned();
@@ -234,9 +248,34 @@ impl Prompts {
         values: &PromptValues<'_>,
         own: Option<&str>,
     ) -> Result<String, PromptError> {
-        let name = prompt.name();
+        self.render(prompt.name(), values, prompt.own_variable().zip(own))
+    }
+
+    /// The system message of a speaker's call; None without a template, or if it gives an empty text.
+    pub(crate) fn system(
+        &self,
+        values: &PromptValues<'_>,
+        speaker: Speaker,
+    ) -> Result<Option<String>, PromptError> {
+        if self.templates.get_template(PromptSet::SYSTEM).is_err() {
+            return Ok(None);
+        }
+        let text = self.render(
+            PromptSet::SYSTEM,
+            values,
+            Some((SYSTEM_VARIABLE, speaker.as_str())),
+        )?;
+        Ok(Some(text).filter(|text| !text.trim().is_empty()))
+    }
+
+    fn render(
+        &self,
+        name: &str,
+        values: &PromptValues<'_>,
+        own: Option<(&'static str, &str)>,
+    ) -> Result<String, PromptError> {
         let mut variables = values.by_name();
-        variables.extend(prompt.own_variable().zip(own.map(Value::from)));
+        variables.extend(own.map(|(variable, value)| (variable, Value::from(value))));
         let known: Vec<&str> = variables.keys().copied().collect();
         let template = self.templates.get_template(name);
         let template = template.map_err(|source| fault(name, source))?;
@@ -307,7 +346,7 @@ mod tests {
             (
                 "codr",
                 "a",
-                "no prompt is called `codr`: expected one of team, analyst, analyst_again, coder, coder_repair, \
+                "no prompt is called `codr`: expected one of system, team, analyst, analyst_again, coder, coder_repair, \
                  coder_review, coder_again, tester, tester_next, tester_again, review, review_next, review_again",
             ),
         ] {
@@ -332,6 +371,7 @@ mod tests {
             ("coder", "a{% if not plan %}{{ plann }}{% endif %}", "plann"),
             ("team", "a{% if tester == 'review' %}{{ x }}{% endif %}", "x"),
             ("coder", "a{% if method == 'direct' %}{{ x }}{% endif %}", "x"),
+            ("system", "{% if speaker == 'tester' %}{{ x }}{% endif %}", "x"),
             ("tester", "a{% if entry_point %}{{ x }}{% endif %}", "x"),
         ] {
             let overrides = BTreeMap::from([(name.to_owned(), text.to_owned())]);
@@ -344,8 +384,10 @@ mod tests {
 
     #[test]
     fn every_template_has_the_statement() {
-        let overrides = names().map(|name| (name.to_owned(), "{{ statement }} ({{ tag }})".to_owned()));
-        let prompts = Prompts::new(&overrides.into()).expect("they are templates");
+        let overrides = names()
+            .into_iter()
+            .map(|name| (name.to_owned(), "{{ statement }} ({{ tag }})".to_owned()));
+        let prompts = Prompts::new(&overrides.collect()).expect("they are templates");
         let values = PromptValues {
             statement: "Add.",
             tag: "cpp",
@@ -357,6 +399,57 @@ mod tests {
                 "Add. (cpp)"
             );
         }
+    }
+
+    #[test]
+    fn system_message_exists_only_where_its_template_gives_a_text() {
+        let source = "{% if speaker == 'coder' %}Write {{ tag }}.{% endif %} \n";
+        let overrides = BTreeMap::from([("system".to_owned(), source.to_owned())]);
+        let values = PromptValues {
+            tag: "cpp",
+            ..PromptValues::default()
+        };
+        let system = |overrides, speaker| {
+            let prompts = Prompts::new(overrides).expect("they are templates");
+            prompts.system(&values, speaker).expect("fills in")
+        };
+        let none = BTreeMap::new();
+        assert_eq!(system(&overrides, Speaker::Coder).as_deref(), Some("Write cpp. "));
+        assert_eq!(system(&overrides, Speaker::Tester), None);
+        assert_eq!(system(&none, Speaker::Coder), None);
+        let mut expected = hashes(&none);
+        assert_eq!(
+            expected.insert("system".to_owned(), Digest::of(source.as_bytes())),
+            None
+        );
+        assert_eq!(hashes(&overrides), expected);
+    }
+
+    #[test]
+    fn manual_lists_every_template_with_its_variables() {
+        let manual = include_str!("../../../docs/running.md");
+        // The names in backticks in one column of each row of a table.
+        let column = |heading: &str, n: usize| -> Vec<Vec<&str>> {
+            let table = manual
+                .lines()
+                .skip_while(|line| !line.starts_with(heading))
+                .skip(2);
+            let cells = table.map_while(|row| row.split('|').nth(n));
+            cells
+                .map(|cell| cell.split('`').skip(1).step_by(2).collect())
+                .collect()
+        };
+        assert_eq!(column("| template |", 1).concat(), names());
+        let own = [Some(SYSTEM_VARIABLE)]
+            .into_iter()
+            .chain(Prompt::ALL.map(Prompt::own_variable));
+        assert_eq!(column("| template |", 3), Vec::from_iter(own.map(Vec::from_iter)));
+        let mut common = column("| template variable |", 1).concat();
+        common.sort_unstable();
+        assert_eq!(
+            common,
+            Vec::from_iter(PromptValues::default().by_name().into_keys())
+        );
     }
 
     #[test]

@@ -289,7 +289,9 @@ impl Session {
             round,
             ask,
             messages,
-            kind: CallKind::Conversation { system: None },
+            kind: CallKind::Conversation {
+                system: messages::system(speaker, &self.task, &self.prompts, &self.history)?,
+            },
             sampling,
             options: self.task.settings.options.clone(),
             may_be_shorter: self.left_out + 1 < round,
@@ -330,7 +332,10 @@ impl Session {
             unaccounted,
             reused: reply.reused,
             parameters: String::new(),
-            system: None,
+            system: match &call.kind {
+                CallKind::Conversation { system } => system.as_deref().map(Payload::text),
+                CallKind::Completion { .. } => None,
+            },
         });
         self.take_reply(
             &answer.text,

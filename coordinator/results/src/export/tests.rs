@@ -149,6 +149,8 @@ fn only_sent_parameters_are_exported() {
         config("remarks", lowered),
         json!({"temperature": 0.0, "top_p": 0.95})
     );
+    let left_out = json!({"temperature": null, "top_p": null, "max_tokens": 9});
+    assert_eq!(config("sampling", left_out), json!({"max_tokens": 9}));
     assert_eq!(config("offline", true.into()), json!({}));
 }
 

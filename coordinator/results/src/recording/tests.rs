@@ -109,6 +109,33 @@ fn recording_of_a_run_of_this_process_is_that_of_its_directory() {
 }
 
 #[test]
+fn recording_that_an_older_release_would_misread_has_version_2() {
+    let changes: [fn(&mut SessionSettings); 2] = [
+        |session| session.sampling.temperature = None,
+        |session| {
+            session.completion = Some(Completion {
+                stop: vec!["\nif".to_owned()],
+            })
+        },
+    ];
+    for change in changes {
+        let temp = tempfile::tempdir().unwrap();
+        let mut fixture = fixture();
+        change(&mut Arc::make_mut(&mut fixture.run.spec).session);
+        let (run, file) = (&fixture.run, temp.path().join("calls.jsonl"));
+        write(&run_dir(&fixture, temp.path()), &file).unwrap();
+        assert!(
+            fs::read(&file)
+                .unwrap()
+                .starts_with(br#"{"roundhouse_recording":2,"#)
+        );
+        assert_eq!(Plan::of_run(&run.spec, Some(run)).head.version, 2);
+        let played = playback::Playback::read(&file).unwrap();
+        assert_eq!(*played.settings(), Settings::of(&run.spec.session));
+    }
+}
+
+#[test]
 fn speaker_with_a_model_of_its_own_is_recorded_with_it() {
     let temp = tempfile::tempdir().unwrap();
     let mut fixture = fixture();

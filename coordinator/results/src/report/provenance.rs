@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use roundhouse_core::run::{DataSet, ModelAt};
 use roundhouse_core::views::summary::RunSummary;
-use roundhouse_proto::{Digest, Isolation, Limits, RepeatRules, RunId, Sampling, SessionEvent};
+use roundhouse_proto::{Completion, Digest, Isolation, Limits, RepeatRules, RunId, Sampling, SessionEvent};
 use serde::{Deserialize, Serialize};
 
 use super::is_default;
+use super::requests::{Request, Requests};
 use roundhouse_text::limits::{MemoryLimit, TimeLimit};
 
 /// Most remarks that are listed; the others are counted. An endpoint can send a new one with each answer.
@@ -30,6 +31,12 @@ pub(crate) struct Provenance {
     pub(super) model_for: BTreeMap<String, String>,
     /// None for the offline models, and before the coordinator chose one.
     endpoint: Option<String>,
+    /// The APIs in which the model was called, separated by commas.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) api: String,
+    /// Only for a base model.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) completion: Option<Completion>,
     /// Whether the answers came from blobs: then no model was measured.
     pub(super) offline: bool,
     measured: bool,
@@ -43,6 +50,11 @@ pub(crate) struct Provenance {
     /// Further fields of each request.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) model_options: String,
+    #[serde(skip_deserializing, skip_serializing_if = "is_default")]
+    requests: Vec<Request>,
+    /// The calls that `requests` does not cover because of its bound.
+    #[serde(skip_serializing_if = "is_default")]
+    calls_left_out: u64,
     pub(super) max_rounds: u32,
     pub(super) tester: String,
     pub(super) final_program: String,
@@ -107,6 +119,7 @@ impl Provenance {
         let (session, evaluation) = (&spec.session, &spec.evaluation);
         let is_offline = spec.model_at == ModelAt::Offline;
         let (remarks, remarks_left_out) = remarks(run);
+        let requests = Requests::of(run);
         let model_for = session.model_for.iter();
         Self {
             version: spec.version.clone(),
@@ -120,6 +133,10 @@ impl Provenance {
                 .map(|(speaker, model)| (speaker.to_string(), model.clone()))
                 .collect(),
             endpoint: run.endpoint.clone(),
+            api: requests.api,
+            completion: session.completion.clone(),
+            requests: requests.listed,
+            calls_left_out: requests.calls_left_out,
             offline: is_offline,
             measured: !is_offline,
             remarks,

@@ -58,6 +58,13 @@ pub fn report_of_bytes(summary: &[u8]) -> Result<String, SummaryError> {
     page.fill(words.parallel_mode, &[&parallel]);
     page.fill(words.workers, &[&summary.config.workers]);
     page.fill(words.eval_workers, &[&summary.config.eval_workers]);
+    if summary
+        .provenance
+        .as_ref()
+        .is_some_and(|run| run.completion.is_some())
+    {
+        page.line(words.base_model);
+    }
 
     page.line("");
     page.line(words.figures);

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 
 use roundhouse_core::run::DataSet;
+use roundhouse_proto::endpoint::Api;
 use roundhouse_proto::{Digest, RepeatRules, StopReason};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::provenance::Provenance;
 use super::summary::{SummaryError, SummaryFile, is_joined};
+use roundhouse_text::escapes::escape;
 use roundhouse_text::or_none::OrNone;
 
 /// What gave a run its score.
@@ -130,15 +132,40 @@ fn session_flags(run: &Provenance) -> Vec<String> {
     .into_iter()
     // The flag would forbid repeating a call with more room for reasoning.
     .filter(|(flag, _)| *flag != "--max-tokens" || run.repeat_rules != RepeatRules::DefaultLimit)
+    // A base model has no rounds, and refuses their flags.
+    .filter(|(flag, _)| run.completion.is_none() || !matches!(*flag, "--max-rounds" | "--tester"))
     .flat_map(|(flag, value)| [flag.to_owned(), value])
     .collect();
     for (speaker, model) in &run.model_for {
         flags.extend(["--model-for".to_owned(), format!("{speaker}={model}")]);
     }
+    flags.extend(
+        request_flags(run)
+            .into_iter()
+            .flat_map(|(flag, value)| [flag.to_owned(), value]),
+    );
+    flags
+}
+
+fn request_flags(run: &Provenance) -> Vec<(&'static str, String)> {
+    // No flag gives a run several APIs: its workers had different ones.
+    let api = run.api.parse::<Api>().ok();
+    let mut flags = Vec::from_iter(api.map(|api| ("--api", api.to_string())));
+    // The benchmark's own are among them; a run uses each only once.
+    let stop = run.completion.iter().flat_map(|completion| &completion.stop);
+    flags.extend(stop.map(|text| ("--stop", escape(text))));
     let options: Map<String, Value> = serde_json::from_str(&run.model_options).unwrap_or_default();
-    for (key, value) in options {
-        flags.extend(["--model-option".to_owned(), format!("{key}={value}")]);
-    }
+    flags.extend(
+        options
+            .into_iter()
+            .map(|(key, value)| match (key.as_str(), value) {
+                ("reasoning_effort", Value::String(level)) if run.completion.is_none() => {
+                    ("--reasoning-effort", level)
+                }
+                ("seed", seed) if seed.as_i64().is_some_and(|seed| seed >= 0) => ("--seed", seed.to_string()),
+                (_, value) => ("--model-option", format!("{key}={value}")),
+            }),
+    );
     flags
 }
 

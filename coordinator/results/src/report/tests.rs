@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
 mod judging;
+mod requests;
 
 use std::sync::Arc;
 

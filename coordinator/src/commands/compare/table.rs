@@ -16,8 +16,10 @@ use roundhouse_text::csv::row;
 use roundhouse_text::line::one_line;
 
 /// Settings that affect the score: their paths in summary.json, and their names.
-const SETTINGS: [(&str, &str); 13] = [
+const SETTINGS: [(&str, &str); 15] = [
     ("/data_set/sha256", "data set"),
+    ("/api", "--api"),
+    ("/completion", "stop sequences"),
     ("/method", "method"),
     ("/prompts", "prompts"),
     ("/sampling", "sampling"),
@@ -52,7 +54,15 @@ pub(super) struct Pair {
 impl Pair {
     pub(super) fn of((a, run_a): (&str, &Compared), (b, run_b): (&str, &Compared)) -> Self {
         let ids = Ids::of(&[run_a, run_b]);
-        let setting = |run: &Compared, path: &str| run.summary.provenance.pointer(path).cloned();
+        let setting = |run: &Compared, path: &str| {
+            let provenance = &run.summary.provenance;
+            // Older releases name no API, and have only this one.
+            let is_chat = path == "/api" && provenance["measured"] == true;
+            provenance
+                .pointer(path)
+                .cloned()
+                .or_else(|| is_chat.then(|| "chat".into()))
+        };
         let differs = |path: &str| match (setting(run_a, path), setting(run_b, path)) {
             (Some(a), Some(b)) => a != b,
             (_, _) => false,
@@ -293,6 +303,19 @@ mod tests {
             markdown.contains("\n|  | B passed | B failed |\n|---|---|---|\n| A passed | 0 | 5 |\n"),
             "{markdown}"
         );
+    }
+
+    #[test]
+    fn api_differs_also_from_that_of_an_older_release() {
+        let run = |provenance| {
+            let mut run = compared("direct", &[("p", Some(true))]);
+            run.summary.provenance = provenance;
+            run
+        };
+        let older = run(json!({"measured": true}));
+        let differing = |api: &str| Pair::of(("a", &older), ("b", &run(json!({"api": api})))).differing;
+        assert_eq!(differing("completions"), ["--api"]);
+        assert_eq!(differing("chat"), [""; 0]);
     }
 
     #[test]

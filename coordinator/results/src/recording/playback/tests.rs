@@ -158,10 +158,10 @@ fn foreign_or_newer_recording_is_refused_with_a_hint() {
         );
         assert!(error.hint().unwrap().contains("--record FILE"));
     }
-    let newer = parse("{\"roundhouse_recording\":2}\n").unwrap_err();
+    let newer = parse("{\"roundhouse_recording\":3}\n").unwrap_err();
     assert_eq!(
         newer.to_string(),
-        "the recording `f` has version 2, but this release supports versions up to 1"
+        "the recording `f` has version 3, but this release supports versions up to 2"
     );
     assert!(newer.hint().is_some());
     let unknown = parse(&head().replace("self-collaboration", "solo")).unwrap_err();

@@ -1,0 +1,91 @@
+//! The parameters that the calls of a run were sent with, in summary.json.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use roundhouse_core::views::summary::RunSummary;
+use roundhouse_proto::SessionEvent;
+use roundhouse_proto::endpoint::Api;
+use serde::Serialize;
+use serde_json::{Map, Value};
+
+/// Most kinds of requests that are listed. Every problem can have its own stop sequences or token limit.
+const REQUESTS_MAX: usize = 32;
+
+/// The calls that were sent with the same parameters, apart from the seed.
+#[derive(PartialEq, Serialize)]
+pub(super) struct Request {
+    /// With the lowest seed.
+    parameters: Map<String, Value>,
+    /// The highest seed, if there were several.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_seed: Option<u64>,
+    calls: u64,
+}
+
+/// What the calls of a run were sent with, as far as the workers reported it.
+pub(super) struct Requests {
+    /// The names of the APIs, sorted and separated by commas; empty if none is known.
+    pub(super) api: String,
+    /// The most frequent ones first.
+    pub(super) listed: Vec<Request>,
+    /// The calls of those that are not listed.
+    pub(super) calls_left_out: u64,
+}
+
+impl Requests {
+    pub(super) fn of(run: &RunSummary) -> Self {
+        let mut counts = BTreeMap::<&str, u64>::new();
+        for event in run.problems.iter().flat_map(|problem| &problem.events) {
+            if let SessionEvent::Said { parameters, .. } = event {
+                *counts.entry(parameters).or_default() += 1;
+            }
+        }
+        let mut apis = BTreeSet::new();
+        apis.extend(
+            run.spec
+                .session
+                .completion
+                .as_ref()
+                .map(|_| Api::Completions.as_str()),
+        );
+        let mut kinds = BTreeMap::<String, (Request, BTreeSet<u64>)>::new();
+        for (text, calls) in counts {
+            let Ok(mut parameters) = serde_json::from_str::<Map<String, Value>>(text) else {
+                continue;
+            };
+            let api = parameters
+                .get("api")
+                .and_then(|api| api.as_str()?.parse::<Api>().ok());
+            apis.extend(api.map(Api::as_str));
+            let seed = parameters.get("seed").and_then(Value::as_u64);
+            if seed.is_some() {
+                parameters.insert("seed".to_owned(), 0.into());
+            }
+            let key = Value::Object(parameters.clone()).to_string();
+            let first = Request {
+                parameters,
+                last_seed: None,
+                calls: 0,
+            };
+            let (request, seeds) = kinds.entry(key).or_insert((first, BTreeSet::new()));
+            request.calls += calls;
+            seeds.extend(seed);
+        }
+        let with_seeds = |(mut request, mut seeds): (Request, BTreeSet<u64>)| {
+            if let Some(first) = seeds.pop_first() {
+                request.parameters.insert("seed".to_owned(), first.into());
+            }
+            request.last_seed = seeds.pop_last();
+            request
+        };
+        let mut listed: Vec<Request> = kinds.into_values().map(with_seeds).collect();
+        listed.sort_by_key(|request| Reverse(request.calls));
+        let left_out = listed.split_off(listed.len().min(REQUESTS_MAX));
+        Self {
+            api: Vec::from_iter(apis).join(","),
+            listed,
+            calls_left_out: left_out.iter().map(|request| request.calls).sum(),
+        }
+    }
+}

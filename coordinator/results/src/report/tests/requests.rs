@@ -1,0 +1,106 @@
+//! What the files of a run say about its requests: the API, the parameters, the system message.
+
+use roundhouse_proto::{Completion, Payload};
+
+use super::*;
+use crate::report::recipe::Recipe;
+use crate::report::session::{TRANSCRIPT_FILE, session_files};
+
+/// The mixed run with one more call for each of these parameters.
+fn sent(all: impl IntoIterator<Item = Value>) -> Fixture {
+    let mut fixture = Fixture::mixed();
+    let events = &mut fixture.run.problems[0].events;
+    for given in all {
+        let mut call = events[0].clone();
+        if let SessionEvent::Said { parameters, .. } = &mut call {
+            *parameters = given.to_string();
+        }
+        events.insert(0, call);
+    }
+    fixture
+}
+
+fn provenance(fixture: &Fixture) -> Value {
+    let mut value: Value = serde_json::from_slice(&summary_json(fixture)).unwrap();
+    value["summary"]["provenance"].take()
+}
+
+fn flags(fixture: &Fixture) -> String {
+    Recipe::from_summary(&summary_json(fixture))
+        .unwrap()
+        .flags
+        .join(" ")
+}
+
+#[test]
+fn requests_are_counted_with_the_range_of_their_seeds() {
+    let seeded = [10, 9, 11, 9].map(|seed| json!({"api": "responses", "seed": seed}));
+    let found = provenance(&sent(seeded.into_iter().chain([json!({"api": "chat"})])));
+    assert_eq!(found["api"], "chat,responses");
+    let expected = json!([
+        {"parameters": {"api": "responses", "seed": 9}, "last_seed": 11, "calls": 4},
+        {"parameters": {"api": "chat"}, "calls": 1},
+    ]);
+    assert_eq!(found["requests"], expected);
+}
+
+#[test]
+fn calls_of_rare_requests_are_only_counted() {
+    let found = provenance(&sent((0..40).map(|n| json!({"api": "chat", "max_tokens": n}))));
+    assert_eq!(found["requests"].as_array().unwrap().len(), 32);
+    assert_eq!(found["calls_left_out"], 8);
+}
+
+#[test]
+fn recipe_has_the_api_and_what_was_left_out() {
+    let mut fixture = sent([json!({"api": "messages"})]);
+    let session = &mut Arc::make_mut(&mut fixture.run.spec).session;
+    session.sampling.top_p = None;
+    session.options = r#"{"reasoning_effort":"high","seed":7,"top_k":5}"#.to_owned();
+    let sampling = json!({"temperature": 0.0, "top_p": null, "max_tokens": 4096});
+    assert_eq!(provenance(&fixture)["sampling"], sampling);
+    let expected = "--top-p none --api messages --reasoning-effort high --seed 7 --model-option top_k=5 ";
+    assert!(flags(&fixture).contains(expected), "{}", flags(&fixture));
+}
+
+#[test]
+fn base_model_is_named_in_the_summary_the_report_and_the_recipe() {
+    let mut fixture = Fixture::mixed();
+    assert!(!readable(&summary_json(&fixture)).contains("--api"));
+    let stop = vec!["\nclass".to_owned(), "\\".to_owned()];
+    Arc::make_mut(&mut fixture.run.spec).session.completion = Some(Completion { stop });
+    let found = provenance(&fixture);
+    assert_eq!(found["api"], "completions");
+    assert_eq!(found["completion"], json!({"stop": ["\nclass", "\\"]}));
+    for lang in [Lang::Zh, Lang::En] {
+        Arc::make_mut(&mut fixture.run.spec).lang = lang;
+        let report = readable(&summary_json(&fixture));
+        assert!(report.contains("(--api completions)\n"), "{report}");
+        assert!(searched(&report).iter().all(|line| !line.contains("--api")));
+    }
+    let flags = flags(&fixture);
+    assert!(
+        flags.contains(r"--api completions --stop \nclass --stop \\ "),
+        "{flags}"
+    );
+    assert!(
+        !flags.contains("--tester") && !flags.contains("--max-rounds"),
+        "{flags}"
+    );
+}
+
+#[test]
+fn transcript_has_the_parameters_and_the_system_message() {
+    let mut fixture = sent([json!({"api": "chat"})]);
+    if let SessionEvent::Said { system, .. } = &mut fixture.run.problems[0].events[0] {
+        *system = Some(Payload::text("Be brief."));
+    }
+    let run = &fixture.run;
+    let files = session_files(&run.spec.session, "p", &run.problems[0], &fixture.reader()).unwrap();
+    let (_, text) = files.iter().find(|(name, _)| name == TRANSCRIPT_FILE).unwrap();
+    let lines = serde_json::Deserializer::from_slice(text).into_iter::<Value>();
+    let lines: Vec<Value> = lines.map(Result::unwrap).collect();
+    assert_eq!(lines[0]["parameters"], json!({"api": "chat"}));
+    assert_eq!(lines[0]["system"], "Be brief.");
+    assert_eq!((lines[1].get("parameters"), lines[1].get("system")), (None, None));
+}

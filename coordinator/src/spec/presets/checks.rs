@@ -1,0 +1,197 @@
+//! Refuses flags of a session that do not fit together, or that would have no effect.
+
+use roundhouse_proto::endpoint::Api;
+use roundhouse_proto::wire::STOPS_MAX;
+use roundhouse_proto::{Method, Speaker};
+use roundhouse_results::recording::Settings;
+
+use crate::console::exit_code;
+use crate::spec::args::SpecArgs;
+
+/// Checks that the flags of a session fit together; `recorded` are the settings of a replayed recording.
+///
+/// # Errors
+/// A usage error with the reason and a hint.
+pub fn check(args: &SpecArgs, recorded: Option<&Settings>) -> anyhow::Result<()> {
+    let is_flagged = args.api.map(|api| api == Api::Completions);
+    let is_recorded = recorded.map(|recorded| recorded.completion.is_some());
+    let refusal = match (is_flagged, is_recorded) {
+        (Some(true), Some(false)) => Some(other_api("conversations")),
+        (Some(false), Some(true)) => Some(other_api("a base model")),
+        (Some(true), _) | (_, Some(true)) => against_base_model(args),
+        (_, _) => against_conversation(args),
+    };
+    let has_two_seeds = args.seed.is_some() && has_option(args, "seed");
+    let two_seeds = "`--seed` and `--model-option seed=` both set the seed\nhint: keep only `--seed`";
+    match refusal.or_else(|| has_two_seeds.then(|| two_seeds.to_owned())) {
+        Some(refusal) => Err(exit_code::usage(refusal)),
+        None => Ok(()),
+    }
+}
+
+/// Checks the number of a run's stop sequences.
+///
+/// # Errors
+/// There are more than a worker accepts.
+pub fn check_stop(stop: &[String]) -> anyhow::Result<()> {
+    if stop.len() > STOPS_MAX {
+        return Err(exit_code::usage(format!(
+            "a run can have at most {STOPS_MAX} stop sequences, including those of its benchmark\n\
+             hint: use `--stop` less often"
+        )));
+    }
+    Ok(())
+}
+
+fn other_api(recorded: &str) -> String {
+    format!("`--api` does not fit the recording, which is of {recorded}\nhint: leave out `--api`")
+}
+
+fn has_option(args: &SpecArgs, key: &str) -> bool {
+    args.model_option.iter().any(|(given, _)| given == key)
+}
+
+fn against_conversation(args: &SpecArgs) -> Option<String> {
+    if !args.stop.is_empty() {
+        return Some(
+            "`--stop` applies only to base models\n\
+             hint: add `--api completions`, or send stop sequences in a conversation with `--model-option stop=TEXT`"
+                .to_owned(),
+        );
+    }
+    let (method, tester) = (args.method?, args.tester?);
+    let only = method.only_tester().filter(|only| *only != tester)?;
+    Some(format!(
+        "`--method {}` always uses `--tester {}`, not `--tester {}`\nhint: leave out `--tester`",
+        method.as_str(),
+        only.as_str(),
+        tester.as_str()
+    ))
+}
+
+fn against_base_model(args: &SpecArgs) -> Option<String> {
+    if has_option(args, "stop") {
+        return Some(
+            "`--model-option stop=` would replace the stop sequences of the benchmark\n\
+             hint: add stop sequences with `--stop TEXT`"
+                .to_owned(),
+        );
+    }
+    let flags = [
+        (
+            args.method.is_some_and(|method| method != Method::Direct),
+            "--method",
+            "every method except `direct` needs a conversation",
+        ),
+        (
+            args.preset.is_some(),
+            "--preset",
+            "the presets need a conversation",
+        ),
+        (args.tester.is_some(), "--tester", "a tester needs a conversation"),
+        (
+            args.max_rounds.is_some_and(|rounds| rounds > 1),
+            "--max-rounds",
+            "a second round needs a conversation",
+        ),
+        (
+            args.model_for.iter().any(|own| own.speaker != Speaker::Coder),
+            "--model-for",
+            "an analyst or a tester needs a conversation",
+        ),
+        (
+            args.reasoning_effort.is_some(),
+            "--reasoning-effort",
+            "this API has no reasoning effort",
+        ),
+        (
+            args.prompts.is_some(),
+            "--prompts",
+            "its prompt comes from the benchmark, so the templates would not be used",
+        ),
+    ];
+    let (_, flag, reason) = flags.into_iter().find(|(is_given, ..)| *is_given)?;
+    Some(format!(
+        "a base model (`--api completions`) only continues a text, and {reason}\nhint: leave out `{flag}`"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
+
+    use roundhouse_proto::{Completion, SessionSettings};
+
+    use super::super::tests::parsed;
+    use super::*;
+
+    fn refusal(flags: &str, recorded: Option<&Settings>) -> String {
+        let checked = check(&parsed(flags).unwrap(), recorded);
+        checked.err().map(|error| error.to_string()).unwrap_or_default()
+    }
+
+    fn recorded(completion: Option<Completion>) -> Settings {
+        Settings {
+            completion,
+            ..Settings::of(&SessionSettings::of("m"))
+        }
+    }
+
+    #[test]
+    fn base_model_refuses_what_needs_a_conversation() {
+        let base = recorded(Some(Completion::default()));
+        for flags in [
+            "--method chain-of-thought",
+            "--preset paper",
+            "--tester public",
+            "--max-rounds 2",
+            "--model-for tester=m",
+            "--reasoning-effort low",
+            "--prompts dir",
+        ] {
+            let hint = format!("\nhint: leave out `{}`", flags.split(' ').next().unwrap());
+            assert!(
+                refusal(&format!("--api completions {flags}"), None).ends_with(&hint),
+                "{flags}"
+            );
+            assert!(refusal(flags, Some(&base)).ends_with(&hint), "{flags}");
+            assert_eq!(refusal(flags, None), "");
+        }
+        let fitting =
+            "--api completions --method direct --max-rounds 1 --model-for coder=m --stop x --seed 1";
+        assert_eq!(refusal(fitting, None), "");
+    }
+
+    #[test]
+    fn stop_sequences_have_one_flag_for_each_kind_of_model() {
+        assert!(refusal("--stop x", None).contains("hint: add `--api completions`"));
+        assert_eq!(refusal("--model-option stop=x", None), "");
+        assert!(refusal("--api completions --model-option stop=x", None).ends_with("`--stop TEXT`"));
+        let stop = vec!["x".to_owned(); STOPS_MAX + 1];
+        assert!(check_stop(&stop).is_err() && check_stop(&stop[1..]).is_ok());
+    }
+
+    #[test]
+    fn api_must_fit_the_recording() {
+        let (chat, base) = (recorded(None), recorded(Some(Completion::default())));
+        assert!(refusal("--api completions", Some(&chat)).contains("of conversations"));
+        assert!(refusal("--api chat", Some(&base)).contains("of a base model"));
+        assert_eq!(refusal("--api completions", Some(&base)), "");
+        assert_eq!(refusal("--api messages", Some(&chat)), "");
+    }
+
+    #[test]
+    fn seed_is_given_once() {
+        assert!(refusal("--seed 1 --model-option seed=2", None).contains("both set the seed"));
+        assert_eq!(parsed("--seed 7").unwrap().options(), r#"{"seed":7}"#);
+    }
+
+    #[test]
+    fn method_with_public_examples_accepts_no_other_tester() {
+        assert_eq!(refusal("--method self-repair --tester public", None), "");
+        assert_eq!(
+            refusal("--method self-debug --tester review", None),
+            "`--method self-debug` always uses `--tester public`, not `--tester review`\nhint: leave out `--tester`"
+        );
+    }
+}
