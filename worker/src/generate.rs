@@ -24,4 +24,6 @@ pub mod signature;
 mod top_level;
 
 pub use driver::{SessionPort, run_session};
-pub use session::{Cause, ReplayFault, RoundTests, Session, SessionError, Step, Task, blobs_needed};
+pub use session::{
+    Cause, CompletionTask, ReplayFault, RoundTests, Session, SessionError, Step, Task, blobs_needed,
+};

@@ -23,7 +23,7 @@ pub(crate) use self::judging::Judging;
 pub(crate) use self::no_judging::Judging;
 use crate::generate::prompts::Prompts;
 use crate::generate::reference::Reference;
-use crate::generate::{Session, SessionError, SessionPort, Task, blobs_needed, run_session};
+use crate::generate::{CompletionTask, Session, SessionError, SessionPort, Task, blobs_needed, run_session};
 use crate::link::blob_client::BlobClient;
 use crate::link::{JobReturn, Link, Void};
 use crate::llm::answers::Keeping;
@@ -220,6 +220,7 @@ impl Slots {
             Some(digest) => decode("TestSet", self.blobs.fetch(digest).await?, TestSet::from_bytes).await?,
             None => TestSet::default(),
         };
+        let completion = self.completion(&work).await?;
         let model = self.model(&work).await?;
         let mut texts = Vec::new();
         for digest in blobs_needed(&work.resume) {
@@ -244,6 +245,7 @@ impl Slots {
                 ..work.settings
             },
             task_type: work.task,
+            completion,
             encode: TestSet::to_bytes,
         };
         let text_of = |digest: Digest| {
@@ -310,6 +312,27 @@ impl Slots {
             }
             Err(Interruption::Failed { failure, unaccounted }) => Err(Stopped::Failed(failure, unaccounted)),
         }
+    }
+
+    /// What a base model is given; None in a run of another model.
+    async fn completion(&self, work: &GenerateWork) -> Result<Option<CompletionTask>, Failure> {
+        let Some(of_run) = &work.settings.completion else {
+            return Ok(None);
+        };
+        let of_problem = work.completion.as_ref().ok_or_else(|| Failure {
+            class: FailureClass::Job,
+            message: "the problem has no prompt for a base model".to_owned(),
+        })?;
+        let further = of_problem.stop.iter().filter(|stop| !of_run.stop.contains(stop));
+        let stop = of_run.stop.iter().chain(further).cloned().collect();
+        Ok(Some(CompletionTask {
+            prompt: self.blobs.load_text(&Payload::Blob(of_problem.prompt)).await?,
+            prefix: match of_problem.prefix {
+                Some(prefix) => self.blobs.load_text(&Payload::Blob(prefix)).await?,
+                None => String::new(),
+            },
+            stop,
+        }))
     }
 
     /// Returns the model of a session.

@@ -102,6 +102,7 @@ fn task(statement: &str) -> Task {
             patch: false,
             ..SessionSettings::of("m")
         },
+        completion: None,
         encode: TestSet::to_bytes,
     }
 }

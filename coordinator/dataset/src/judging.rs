@@ -104,7 +104,7 @@ impl ProblemRule {
     /// Those of `read_checker`.
     pub fn of<E>(
         layout: &Layout,
-        Unpacked { problem, checker }: &Unpacked,
+        Unpacked { problem, checker, .. }: &Unpacked,
         chosen: Option<(Comparator, Option<Bytes>)>,
         read_checker: impl FnOnce(&str) -> Result<(Comparator, Vec<u8>), E>,
     ) -> Result<Self, E> {

@@ -14,6 +14,7 @@ pub mod bundled;
 pub mod judging;
 pub mod quarantine;
 
+mod base;
 mod category;
 mod container;
 mod error;
@@ -38,6 +39,7 @@ use std::sync::Arc;
 
 use roundhouse_proto::Digest;
 
+pub use base::{BasePrompt, BasePromptError};
 pub use benchmark::{Benchmark, BenchmarkError, Layout};
 use container::DataFile;
 pub use error::{DatasetError, MoreFollows, RowError};

@@ -61,6 +61,8 @@ pub struct Unpacked {
     pub problem: Problem,
     /// The source of its own checker in C++.
     pub checker: Option<String>,
+    /// The fields of its row that [`Layout::base_prompt`] reads.
+    pub(crate) base_fields: crate::value::Object,
 }
 
 impl ProblemHead {

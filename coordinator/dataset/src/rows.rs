@@ -19,6 +19,7 @@ use roundhouse_core::run::category::Category;
 use roundhouse_proto::{Language, Problem, Program, Separation, TaskType, TestSet};
 
 pub(crate) use self::functions::{checks_nothing, is_name, tested_function};
+use crate::base::BaseRules;
 use crate::benchmark::template::TextSource;
 use crate::benchmark::{Layout, TestForm};
 use crate::error::RowError;
@@ -81,6 +82,12 @@ impl Layout {
             Some(Err(RowError::Missing { .. })) => None,
             other => other.transpose()?,
         };
+        let base_names = with_roots(mapping.base.iter().flat_map(BaseRules::names));
+        let base_fields = row
+            .0
+            .iter()
+            .filter(|(name, _)| base_names.contains(name.as_str()));
+        let base_fields = Object(base_fields.cloned().collect());
         let tests = cases::read(mapping, &mut row, inflated)?;
         if tests.function.is_some() {
             statement = with_starter(statement, &optional_text(&row, fields.starter_code.as_deref())?);
@@ -129,7 +136,11 @@ impl Layout {
             }
         }
         let checker = Some(checker).filter(|text| !text.trim().is_empty());
-        Ok(Unpacked { problem, checker })
+        Ok(Unpacked {
+            problem,
+            checker,
+            base_fields,
+        })
     }
 
     /// Why the tests of one of its problems run in the program's process; none if they do not.
@@ -156,6 +167,7 @@ impl Layout {
         let (mapping, fields) = (&self.mapping, &self.mapping.fields);
         let mut names = self.head_fields();
         names.extend(fields.plain());
+        names.extend(mapping.base.iter().flat_map(BaseRules::names));
         let texts = mapping.function.iter().chain(&mapping.solution);
         names.extend(texts.chain([&mapping.statement]).flat_map(TextSource::names));
         for test in &mapping.tests {
@@ -192,10 +204,10 @@ impl Inflated {
 }
 
 /// A field that is neither missing nor null, with its name.
-type Found<'n, 'r> = (&'n str, Cow<'r, Value>);
+pub(crate) type Found<'n, 'r> = (&'n str, Cow<'r, Value>);
 
 impl TextSource {
-    fn value<'r>(&self, row: &'r Object) -> Result<Found<'_, 'r>, RowError> {
+    pub(crate) fn value<'r>(&self, row: &'r Object) -> Result<Found<'_, 'r>, RowError> {
         match self {
             Self::Template(template) => {
                 let name = self.main_field();
@@ -210,7 +222,7 @@ impl TextSource {
         }
     }
 
-    fn text(&self, row: &Object) -> Result<String, RowError> {
+    pub(crate) fn text(&self, row: &Object) -> Result<String, RowError> {
         let (field, value) = self.value(row)?;
         text_of(field, value.into_owned())
     }

@@ -12,7 +12,8 @@ use roundhouse_core::run::{
     QuarantinedProblem, RunSpec,
 };
 use roundhouse_proto::{
-    Case, Digest, Language, Problem, PromptSet, ReferenceMaterial, RunId, SessionSettings, TestSet, Tier,
+    Case, CompletionPrompt, Digest, Language, Problem, PromptSet, ReferenceMaterial, RunId, SessionSettings,
+    TestSet, Tier,
 };
 
 use uuid::Uuid;
@@ -26,7 +27,7 @@ use crate::spec::presets::{self, SessionChoices};
 use crate::spec::survey::Survey;
 use roundhouse_dataset::judging::{self, Choices, ProblemRule};
 use roundhouse_dataset::samples::{Sample, Samples};
-use roundhouse_dataset::{BlobSpool, Loaded, ProblemHead};
+use roundhouse_dataset::{BasePrompt, BlobSpool, Loaded, ProblemHead};
 use roundhouse_results::recording::REFERENCE_MODEL;
 use roundhouse_results::recording::playback::Playback;
 use roundhouse_results::run_dir::name::{SAMPLE_PREFIX, safe_names};
@@ -166,6 +167,7 @@ impl<'a> Plan<'a> {
         let mut names = plan.source_names();
         // Only the offline model needs the data set's own programs.
         let languages = Vec::from_iter((plan.model == REFERENCE_MODEL).then(|| plan.language()));
+        let is_base_model = given.is_none() && plan.session_choices().completion;
         for unpacked in loaded.unpack(plan.problems.clone(), &languages) {
             let unpacked = unpacked?;
             let problem = &unpacked.problem;
@@ -173,7 +175,10 @@ impl<'a> Plan<'a> {
             let rule = plan.judging.rules.of(&unpacked)?;
             plan.survey.add(&unpacked, &rule);
             let name = names.remove(&problem.position).unwrap_or_else(|| problem.name());
-            let spec = plan.problem(problem, name, &rule).context(STORE)?;
+            let base = is_base_model.then(|| loaded.info.layout.base_prompt(&unpacked, plan.language()));
+            let spec = plan
+                .problem(problem, name, &rule, base.transpose()?)
+                .context(STORE)?;
             let programs = given
                 .map(|given| plan.programs(problem, given))
                 .transpose()
@@ -230,9 +235,14 @@ impl Plan<'_> {
         Ok((spec, self.blobs))
     }
 
-    /// The bytes of each problem's statement.
+    /// The bytes of each problem's statement or, for a base model, of its prompt.
     pub fn statement_lengths(&self) -> Vec<usize> {
-        let statements = self.stored.iter().map(|(problem, _)| &problem.statement);
+        let statements = self.stored.iter().map(|(problem, _)| {
+            problem
+                .completion
+                .as_ref()
+                .map_or(&problem.statement, |completion| &completion.prompt)
+        });
         statements
             .filter_map(|digest| self.blobs.length_of(digest))
             .collect()
@@ -333,11 +343,18 @@ impl Plan<'_> {
     }
 
     /// Writes the large parts of a problem to blobs.
-    fn problem(&mut self, problem: &Problem, name: String, rule: &ProblemRule) -> io::Result<ProblemSpec> {
+    fn problem(
+        &mut self,
+        problem: &Problem,
+        name: String,
+        rule: &ProblemRule,
+        base: Option<BasePrompt>,
+    ) -> io::Result<ProblemSpec> {
         let judged = judging::tests_of(problem, &self.args.tests.0);
         let spec = judging::spec_of(problem, rule, &judged);
         let is_reference = self.model == REFERENCE_MODEL;
-        let reference = is_reference.then(|| reference_material(problem, self.language()).to_bytes());
+        let reference =
+            is_reference.then(|| reference_material(problem, self.language(), base.as_ref()).to_bytes());
         let blobs = &mut self.blobs;
         if let Some(harness) = problem.task.harness() {
             blobs.put(harness.source().as_bytes())?;
@@ -354,15 +371,20 @@ impl Plan<'_> {
             tests: test_set(judged)?,
             public_cases: test_set(judging::tests_of(problem, &[Tier::Public]))?,
             statement: blobs.put(problem.statement.as_bytes())?,
+            completion: base.map(|base| completion_prompt(base, blobs)).transpose()?,
             reference: reference.map(|material| blobs.put(&material)).transpose()?,
             ..spec
         })
     }
 
+    fn session_choices(&self) -> SessionChoices {
+        SessionChoices::of(self.args, self.playback.map(Playback::settings))
+    }
+
     /// The specification without its problems.
     pub fn spec(&self, started: Stamp) -> RunSpec {
         let args = self.args;
-        let choices = SessionChoices::of(args, self.playback.map(Playback::settings));
+        let choices = self.session_choices();
         let language = self.language();
         let layout = &self.loaded.info.layout;
         let comparator = self.judging.rules.comparator;
@@ -386,7 +408,7 @@ impl Plan<'_> {
             },
             final_choice: choices.final_choice,
             preamble: layout.preamble.clone(),
-            completion: choices.completion_with(&[]),
+            completion: choices.completion_with(layout.stop_sequences(language)),
             // The limits of the flags apply only to the final program.
             ..SessionSettings::of(self.model)
         };
@@ -451,7 +473,17 @@ pub fn store_with_parts(spec: &RunSpec, mut parts: BlobSpool, blobs: &Blobs) -> 
     Ok(spec_blob)
 }
 
-fn reference_material(problem: &Problem, language: Language) -> ReferenceMaterial {
+/// Writes the texts of a base model's prompt to blobs.
+fn completion_prompt(base: BasePrompt, blobs: &mut BlobSpool) -> io::Result<CompletionPrompt> {
+    let prefix = (!base.prefix.is_empty()).then(|| blobs.put(base.prefix.as_bytes()));
+    Ok(CompletionPrompt {
+        prefix: prefix.transpose()?,
+        prompt: blobs.put(base.prompt.as_bytes())?,
+        stop: base.stop,
+    })
+}
+
+fn reference_material(problem: &Problem, language: Language, base: Option<&BasePrompt>) -> ReferenceMaterial {
     let mut programs = problem.solutions.iter().chain(&problem.incorrect_solutions);
     let program = programs.find(|program| program.language == language);
     let all = &problem.tests.cases;
@@ -465,7 +497,10 @@ fn reference_material(problem: &Problem, language: Language) -> ReferenceMateria
         public
     };
     ReferenceMaterial {
-        program: program.map(|program| program.source.clone()),
+        program: program.map(|program| match base {
+            Some(base) => base.completion_for(&program.source).to_owned(),
+            None => program.source.clone(),
+        }),
         cases,
     }
 }

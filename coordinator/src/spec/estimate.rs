@@ -110,7 +110,13 @@ fn session(settings: &SessionSettings, prices: &Prices, statement_bytes: usize, 
         .answers
         .map_or([most; 3], |answers| answers.map(|n| n.min(most)));
     let rounds = 1 + (settings.max_rounds.saturating_sub(1) * case.half_rounds).div_ceil(2);
-    let first = PROMPT_TOKENS + statement_bytes as u64 / BYTES_PER_TOKEN;
+    // The prompt of a base model has no instructions around it.
+    let instructions = if settings.completion.is_some() {
+        0
+    } else {
+        PROMPT_TOKENS
+    };
+    let first = instructions + statement_bytes as u64 / BYTES_PER_TOKEN;
     let (mut plans, mut programs) = (0, 0);
     let mut taken = Taken::default();
     for speaker in speakers(settings, rounds) {
@@ -228,6 +234,16 @@ mod tests {
         assert_eq!(calls(Method::SelfCollaboration, Cases, 1), [20; 3]);
         assert_eq!(calls(Method::Direct, Cases, 4), [10; 3]);
         assert_eq!(calls(Method::SelfRepair, Public, 3), [10, 20, 30]);
+    }
+
+    #[test]
+    fn base_model_reads_only_its_prompt() {
+        let settings = SessionSettings {
+            completion: Some(roundhouse_proto::Completion::default()),
+            ..settings(Method::Direct, TesterMode::Cases, 2)
+        };
+        let estimate = Estimate::of(&settings, &CallSettings::default(), &[400; 10], 4);
+        assert_eq!(estimate.taken.map(|taken| taken.usage.input), [1_000; 3]);
     }
 
     #[test]

@@ -6,7 +6,7 @@
 use roundhouse_proto::{Language, ReferenceMaterial, SessionSettings, Speaker, TesterMode};
 
 use crate::generate::{asserts, cases, fence, messages, method};
-use crate::llm::{CallError, Model, ModelCall, Reply};
+use crate::llm::{CallError, CallKind, Model, ModelCall, Reply};
 
 const PLAN: &str = r#"{
   "note": "offline model: this plan was not written by a model",
@@ -69,7 +69,11 @@ impl Reference {
 
 impl Model for Reference {
     async fn call(&self, call: &ModelCall) -> Result<Reply, CallError> {
-        Ok(Reply::of_text(self.text(call.speaker, call.round)))
+        Ok(Reply::of_text(match call.kind {
+            CallKind::Conversation { .. } => self.text(call.speaker, call.round),
+            // In a run of a base model, the material has the part of the program that follows the prompt.
+            CallKind::Completion { .. } => self.material.program.clone().unwrap_or_default(),
+        }))
     }
 }
 

@@ -34,6 +34,7 @@ use crate::generate::report_text::{self, EvaluationInput, Marks};
 use crate::generate::signature::Signature;
 use crate::llm::{CallKind, ModelCall, Reply};
 
+mod completion;
 mod context;
 mod error;
 #[cfg(test)]
@@ -53,6 +54,7 @@ mod tester_modes;
 mod tests;
 mod turns;
 
+pub use completion::CompletionTask;
 pub use error::SessionError;
 use program::Extraction;
 use repeats::{Attempt, tokens_of_reasoning};
@@ -73,6 +75,8 @@ pub struct Task {
     pub settings: SessionSettings,
     /// What the program has to be.
     pub task_type: TaskType,
+    /// Set if the model is a base model; the method, the tester and the templates are not used then.
+    pub completion: Option<CompletionTask>,
     /// Encodes a test set for the wire. The hash of the result is its address.
     pub encode: fn(&TestSet) -> Bytes,
 }
@@ -200,7 +204,10 @@ impl Session {
         if task.settings.max_rounds == 0 {
             return Err(SessionError::NoRounds);
         }
-        let first = method::first_speaker(task.settings.method);
+        let first = match task.completion {
+            Some(_) => Speaker::Coder,
+            None => method::first_speaker(task.settings.method),
+        };
         let cases = match task.settings.tester {
             TesterMode::PublicAndCases => task.public_cases.cases.clone(),
             TesterMode::Cases | TesterMode::Public | TesterMode::Review => Vec::new(),
@@ -257,6 +264,9 @@ impl Session {
     }
 
     fn call(&self, speaker: Speaker, round: u32, attempt: &Attempt) -> Result<ModelCall, SessionError> {
+        if let Some(completion) = &self.task.completion {
+            return Ok(self.completion_call(completion));
+        }
         let mut messages = messages::of_turn(
             speaker,
             &self.task,
@@ -302,10 +312,13 @@ impl Session {
     ///
     /// # Errors
     /// The current step is not a call.
-    pub fn answer(&mut self, reply: Reply, duration_ms: u64) -> Result<(), SessionError> {
+    pub fn answer(&mut self, mut reply: Reply, duration_ms: u64) -> Result<(), SessionError> {
         let Step::Call(call) = self.step()? else {
             return Err(self.out_of_turn("an answer"));
         };
+        if let Some(completion) = &self.task.completion {
+            (_, reply.finish) = completion.cut(&reply.text, reply.finish);
+        }
         let answer = self.without_thinking(&reply.text);
         let reasoning = reply.reasoning.or(answer.reasoning);
         let mut remarks = reply.remarks;
@@ -454,6 +467,10 @@ impl Session {
             return Err(self.out_of_turn("an answer"));
         };
         let (speaker, round, attempt) = (*speaker, *round, attempt.clone());
+        if let Some(completion) = &Arc::clone(&self.task).completion {
+            self.take_completion(completion, text, finish);
+            return Ok(());
+        }
         self.reasoning_tokens = reasoning_tokens;
         match speaker {
             Speaker::Analyst => self.take_plan(text, finish, &attempt),

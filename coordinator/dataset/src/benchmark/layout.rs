@@ -12,8 +12,11 @@ use toml::Spanned;
 
 use super::error::Mistake;
 use super::files::Files;
-use super::manifest::{FieldKeys, JudgingKeys, LayoutKeys, Manifest, Names, Scores, TestKeys, Text};
+use super::manifest::{
+    BaseKeys, FieldKeys, JudgingKeys, LayoutKeys, Manifest, Names, Scores, TestKeys, Text,
+};
 use super::template::{Template, TextSource};
+use crate::base::{BaseRules, check_stop};
 use crate::rows::{checks_nothing, is_name};
 use crate::value::Object;
 
@@ -66,6 +69,8 @@ pub(crate) struct RowMapping {
     pub(crate) call: Template,
     /// The separation of all function tasks; without it, each problem decides.
     pub(crate) separation: Option<Separation>,
+    /// How a base model is prompted; without it, the usual prompt applies.
+    pub(crate) base: Option<BaseRules>,
     /// Whether it is a user's. Its tests and the names of its fields are then checked for common slips.
     pub(crate) is_custom: bool,
 }
@@ -231,7 +236,7 @@ fn layout(name: &str, manifest: &Manifest, keys: &LayoutKeys, files: &mut Files)
         Ok::<_, Mistake>((when, recognize.priority))
     });
     let splits = manifest.splits.iter();
-    let mapping = mapping(keys, files)?;
+    let mapping = mapping(keys, keys.base.as_ref().or(manifest.base.as_ref()), files)?;
     Ok(Layout {
         title: label(manifest.title.as_ref().unwrap_or(&name))?,
         format: label(keys.format.as_ref().or(manifest.format.as_ref()).unwrap_or(&name))?,
@@ -255,7 +260,7 @@ fn layout(name: &str, manifest: &Manifest, keys: &LayoutKeys, files: &mut Files)
     })
 }
 
-fn mapping(keys: &LayoutKeys, files: &mut Files) -> Result<RowMapping, Mistake> {
+fn mapping(keys: &LayoutKeys, base: Option<&BaseKeys>, files: &mut Files) -> Result<RowMapping, Mistake> {
     let fields = keys.fields.get_ref();
     let tests = tests(keys, files)?;
     let mut optional =
@@ -273,7 +278,23 @@ fn mapping(keys: &LayoutKeys, files: &mut Files) -> Result<RowMapping, Mistake> 
         harness: harness(&keys.judging, files)?,
         call: call(&keys.judging, files)?,
         separation: keys.judging.separate.map(Separation::from),
+        base: base.map(|keys| base_rules(keys, files)).transpose()?,
         is_custom: files.is_directory(),
+    })
+}
+
+fn base_rules(keys: &BaseKeys, files: &mut Files) -> Result<BaseRules, Mistake> {
+    if let Some(stop) = &keys.stop {
+        check_stop(stop.get_ref()).map_err(|reason| Mistake::at(stop, reason))?;
+    }
+    let mut optional =
+        |names: &Option<Spanned<Names>>| names.as_ref().map(|names| source(names, files)).transpose();
+    Ok(BaseRules {
+        language: keys.language.as_ref().map(label).transpose()?,
+        prefix: optional(&keys.prefix)?,
+        row_stop: optional(&keys.row_stop)?,
+        prompt: source(&keys.prompt, files)?,
+        stop: keys.stop.clone().map(Spanned::into_inner).unwrap_or_default(),
     })
 }
 

@@ -36,6 +36,7 @@ pub(super) struct Manifest {
     judging: JudgingKeys,
     #[serde(default)]
     scores: Scores,
+    pub(super) base: Option<BaseKeys>,
     #[serde(default)]
     pub(super) layouts: BTreeMap<Text, LayoutKeys>,
 }
@@ -50,6 +51,7 @@ impl Manifest {
             tests: self.tests.clone(),
             judging: self.judging.clone(),
             scores: self.scores.clone(),
+            base: None,
         }
     }
 }
@@ -66,6 +68,7 @@ pub(super) struct LayoutKeys {
     pub(super) judging: JudgingKeys,
     #[serde(default)]
     pub(super) scores: Scores,
+    pub(super) base: Option<BaseKeys>,
 }
 
 #[derive(Clone, Deserialize)]
@@ -152,6 +155,17 @@ pub(super) struct JudgingKeys {
     pub(super) separate: Option<bool>,
     pub(super) usual_packages: Vec<Text>,
     pub(super) count_harness_idioms: bool,
+}
+
+/// The table `base`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct BaseKeys {
+    pub(super) language: Option<Text>,
+    pub(super) prompt: Spanned<Names>,
+    pub(super) prefix: Option<Spanned<Names>>,
+    pub(super) stop: Option<Spanned<Vec<String>>>,
+    pub(super) row_stop: Option<Spanned<Names>>,
 }
 
 /// One text, or a list of at least one.

@@ -108,7 +108,7 @@ pub(crate) struct Template {
 
 impl Template {
     /// Compiles `source`, which is the text of `file` if there is one.
-    pub(super) fn new(file: Option<&str>, source: String) -> Result<Self, String> {
+    pub(crate) fn new(file: Option<&str>, source: String) -> Result<Self, String> {
         let name = file.unwrap_or(INLINE).to_owned();
         let words = words(&source).map(str::to_owned).collect();
         let mut environment = ENVIRONMENT.clone();

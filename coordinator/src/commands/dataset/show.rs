@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use anyhow::Context as _;
 use clap::Args;
 use roundhouse_proto::{Language, Problem, Tier};
 use serde::Serialize;
@@ -12,7 +13,7 @@ use crate::client::table::{print, print_json};
 use crate::console::messages::warning;
 use crate::spec::benchmark::Choice;
 use crate::spec::inputs::load_named;
-use roundhouse_dataset::{DatasetError, Layout, Loaded};
+use roundhouse_dataset::{BasePrompt, DatasetError, Layout, Loaded};
 use roundhouse_text::number::thousands;
 use roundhouse_text::quote::plain;
 
@@ -35,6 +36,10 @@ pub struct ShowArgs {
     /// The problems, as for `coordinator run`
     #[arg(long, value_name = "PATH", num_args = 1.., conflicts_with = "data")]
     pub problems: Vec<PathBuf>,
+    /// Instead of the table, print what a base model gets for the first problem in Python: the prompt, the code before its
+    /// answer, and the stop sequences
+    #[arg(long)]
+    pub base_prompt: bool,
     /// Print JSON instead of a table
     #[arg(long)]
     pub json: bool,
@@ -44,6 +49,15 @@ pub struct ShowArgs {
 pub fn run(args: &ShowArgs) -> anyhow::Result<ExitCode> {
     let (choice, paths) = Choice::of_arguments(args.benchmark.as_deref(), &args.data, &args.problems)?;
     let (loaded, origin) = load_named(paths, choice.as_ref())?;
+    if args.base_prompt {
+        let example = BaseExample::of(&loaded)?;
+        if args.json {
+            print_json(&example)?;
+        } else {
+            print(&example.text())?;
+        }
+        return Ok(ExitCode::SUCCESS);
+    }
     let overview = Overview {
         benchmark: origin.benchmark.name,
         ..Overview::of(&origin.path, &loaded)?
@@ -60,6 +74,46 @@ pub fn run(args: &ShowArgs) -> anyhow::Result<ExitCode> {
         print(&overview.table())?;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// What `--base-prompt` prints.
+#[derive(Debug, Serialize)]
+struct BaseExample {
+    prompt: String,
+    prefix: String,
+    stop: Vec<String>,
+}
+
+impl BaseExample {
+    fn of(loaded: &Loaded) -> anyhow::Result<Self> {
+        let first = loaded.unpack(&loaded.problems, &[]).next();
+        let first = first.context("the data set has no problems")??;
+        let layout = &loaded.info.layout;
+        let BasePrompt { prompt, prefix, stop } = layout.base_prompt(&first, Language::Python3)?;
+        let stop = [layout.stop_sequences(Language::Python3), &stop].concat();
+        Ok(Self { prompt, prefix, stop })
+    }
+
+    /// Each line of a text follows a bar, so that blank lines at its end show.
+    fn text(&self) -> String {
+        let lines = |text: &str| {
+            String::from_iter(
+                text.split('\n')
+                    .flat_map(|line| ["\n| ".to_owned(), plain(line, usize::MAX)]),
+            )
+        };
+        let prefix = match &self.prefix {
+            prefix if prefix.is_empty() => " none".to_owned(),
+            prefix if *prefix == self.prompt => " the prompt".to_owned(),
+            prefix => lines(prefix),
+        };
+        let stop = Vec::from_iter(self.stop.iter().map(|stop| format!("{stop:?}")));
+        format!(
+            "prompt:{}\nprefix:{prefix}\nstop: {}\n",
+            lines(&self.prompt),
+            stop.join(" ")
+        )
+    }
 }
 
 /// What `--json` prints.
@@ -337,6 +391,16 @@ position  name         source id   public private generated solutions incorrect 
                 "1 (their tests run in the program's process)",
                 ": a test uses `Node`"
             ]
+        );
+    }
+
+    #[test]
+    fn base_prompt_is_shown_with_its_stop_sequences() {
+        let loaded = roundhouse_dataset::load_bytes("p.jsonl", ROWS.as_bytes()).unwrap();
+        let text = BaseExample::of(&loaded).unwrap().text();
+        assert!(
+            text.ends_with("\n| ```python\n| \nprefix: none\nstop: \"\\n```\"\n"),
+            "{text}"
         );
     }
 

@@ -3,7 +3,7 @@
 //! Until the coder has had one fair chance to write a program, that is a fault of the server's set-up, and the problem gets no
 //! verdict. Later the session shortens its prompts, or ends with what it has.
 
-use roundhouse_proto::Speaker;
+use roundhouse_proto::{FinishReason, Speaker};
 
 use super::{Attempt, Cause, Session, SessionError, State};
 use crate::llm::Reply;
@@ -37,9 +37,11 @@ impl Session {
     /// # Errors
     /// The first prompt left the coder too little of the context for a program.
     pub fn check_room(&self, reply: &Reply) -> Result<(), SessionError> {
-        let has_program = || {
-            self.program_in(&self.without_thinking(&reply.text).text, reply.finish)
-                .is_some()
+        let has_program = || match &self.task.completion {
+            Some(completion) => completion.cut(&reply.text, reply.finish).1 == FinishReason::Stop,
+            None => self
+                .program_in(&self.without_thinking(&reply.text).text, reply.finish)
+                .is_some(),
         };
         match reply.usage {
             Some(usage)

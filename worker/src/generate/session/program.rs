@@ -18,9 +18,13 @@ pub(super) enum Extraction {
 }
 
 impl Session {
-    /// Separates the reasoning from a reply.
+    /// Separates the reasoning from a reply. That of a base model is all code.
     pub(super) fn without_thinking(&self, reply: &str) -> Answer {
         match self.task.settings.program_rules {
+            _ if self.task.completion.is_some() => Answer {
+                text: reply.to_owned(),
+                reasoning: None,
+            },
             ProgramRules::First => first_rules::without_thinking(reply),
             ProgramRules::Second => extraction::without_thinking(reply),
         }
@@ -59,7 +63,14 @@ impl Session {
             preamble: &settings.preamble,
             adds_missing: settings.patch,
         };
+        let has_prefix = self
+            .task
+            .completion
+            .as_ref()
+            .is_some_and(|task| !task.prefix.is_empty());
         match (settings.program_rules, self.function()) {
+            // The prefix takes the place of the statement's beginning.
+            (_, Some(_)) if has_prefix => Patched::unchanged(program.to_owned()),
             (ProgramRules::Second, _) => assembly.assemble(program),
             _ if !settings.patch || !settings.language.is_python() => Patched::unchanged(program.to_owned()),
             (ProgramRules::First, Some(function)) => {

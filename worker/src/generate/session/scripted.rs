@@ -95,6 +95,7 @@ impl Script {
                 ..settings(self.max_rounds, self.tester)
             },
             task_type: TaskType::of(self.function.map(|(name, _)| name.to_owned()), None),
+            completion: None,
             encode,
         }
     }

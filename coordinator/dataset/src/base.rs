@@ -1,0 +1,171 @@
+//! The prompt of a base model: the text that it continues, and where its answer ends.
+//!
+//! A prompt is written only on request, so a row that lacks a field for it can still be put to a chat model.
+
+use std::sync::LazyLock;
+
+use roundhouse_proto::Language;
+use roundhouse_proto::wire::{STOP_MAX_BYTES, STOPS_MAX};
+use roundhouse_text::quote::quoted;
+
+use crate::benchmark::template::{Template, TextSource};
+use crate::error::RowError;
+use crate::rows::texts_of;
+use crate::value::Object;
+use crate::{Layout, Unpacked};
+
+/// The prompt of benchmarks without one of their own. It opens a code block.
+const USUAL_PROMPT: &str = include_str!("base/usual.j2");
+/// The end of that block.
+const USUAL_STOP: &str = "\n```";
+
+/// What a base model gets for one problem.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BasePrompt {
+    /// The text that the model continues; never empty.
+    pub prompt: String,
+    /// The code before the completion in the program; empty if the completion is the whole program.
+    pub prefix: String,
+    /// The row's own stop sequences, besides those of [`Layout::stop_sequences`].
+    pub stop: Vec<String>,
+}
+
+/// A row from which no prompt can be written.
+#[derive(Debug, thiserror::Error)]
+#[error("write the prompt for a base model from row {row} ({})", quoted(.source_id))]
+pub struct BasePromptError {
+    row: u32,
+    source_id: String,
+    #[source]
+    why: RowError,
+}
+
+/// The table `base` of a benchmark.
+#[derive(Debug)]
+pub(crate) struct BaseRules {
+    /// The tag of the only language that it applies to.
+    pub(crate) language: Option<String>,
+    pub(crate) prompt: TextSource,
+    pub(crate) prefix: Option<TextSource>,
+    pub(crate) stop: Vec<String>,
+    pub(crate) row_stop: Option<TextSource>,
+}
+
+static USUAL: LazyLock<BaseRules> = LazyLock::new(|| {
+    let prompt = Template::new(None, USUAL_PROMPT.to_owned()).expect("a test writes this prompt");
+    BaseRules {
+        language: None,
+        prompt: TextSource::Template(prompt),
+        prefix: None,
+        stop: vec![USUAL_STOP.to_owned()],
+        row_stop: None,
+    }
+});
+
+impl Layout {
+    /// The stop sequences of all problems in this language, the most important ones first.
+    pub fn stop_sequences(&self, language: Language) -> &[String] {
+        &self.base_rules(language).stop
+    }
+
+    /// The prompt that makes a base model solve one of its problems in this language.
+    ///
+    /// # Errors
+    /// The row lacks a field that the prompt needs, or the prompt or a stop sequence is empty.
+    pub fn base_prompt(
+        &self,
+        unpacked: &Unpacked,
+        language: Language,
+    ) -> Result<BasePrompt, BasePromptError> {
+        let prompt = self.base_rules(language).prompt(unpacked, language);
+        prompt.map_err(|why| BasePromptError {
+            row: unpacked.problem.position,
+            source_id: unpacked.problem.source_id.clone(),
+            why,
+        })
+    }
+
+    fn base_rules(&self, language: Language) -> &BaseRules {
+        let tags = &language.definition().tags;
+        let applies = |rules: &&BaseRules| rules.language.as_ref().is_none_or(|tag| tags.contains(tag));
+        self.mapping.base.as_ref().filter(applies).unwrap_or(&USUAL)
+    }
+}
+
+impl BasePrompt {
+    /// The completion that makes `program` the answer: the part after the prompt or the prefix, if it contains one of them.
+    pub fn completion_for<'p>(&self, program: &'p str) -> &'p str {
+        let beginnings = [&self.prompt, &self.prefix].into_iter();
+        let mut beginnings = beginnings.filter(|text| !text.is_empty());
+        let parts = beginnings.find_map(|text| program.split_once(text.as_str()));
+        parts.map_or(program, |(_, rest)| rest)
+    }
+}
+
+impl BaseRules {
+    /// The names of all fields that it may read.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        let sources = [&self.prompt]
+            .into_iter()
+            .chain(&self.prefix)
+            .chain(&self.row_stop);
+        sources.flat_map(TextSource::names)
+    }
+
+    fn prompt(&self, unpacked: &Unpacked, language: Language) -> Result<BasePrompt, RowError> {
+        let (problem, row) = (&unpacked.problem, &unpacked.base_fields);
+        let definition = language.definition();
+        let function = problem
+            .task
+            .entry_point()
+            .and_then(|name| name.rsplit('.').next());
+        let variables = [
+            ("statement", problem.statement.as_str().into()),
+            ("function", function.unwrap_or("").into()),
+            ("language_title", definition.title.as_str().into()),
+            (
+                "language_tag",
+                definition.tags.first().map_or("", String::as_str).into(),
+            ),
+        ];
+        let text = |source: &TextSource| match source {
+            TextSource::Template(template) => template.render(row, &variables),
+            TextSource::Fields(_) => source.text(row),
+        };
+        let prompt = text(&self.prompt)?;
+        if prompt.is_empty() {
+            let reason = "the prompt is empty".to_owned();
+            return Err(RowError::Refused { reason });
+        }
+        let stop = self.row_stop.as_ref().map(|source| row_stop(source, row));
+        Ok(BasePrompt {
+            prompt,
+            prefix: self.prefix.as_ref().map(text).transpose()?.unwrap_or_default(),
+            stop: stop.transpose()?.unwrap_or_default(),
+        })
+    }
+}
+
+fn row_stop(source: &TextSource, row: &Object) -> Result<Vec<String>, RowError> {
+    let (field, value) = source.value(row)?;
+    let refused = |expected| RowError::Refused {
+        reason: format!("field `{field}`: {expected}"),
+    };
+    let stop = texts_of(&value).ok_or_else(|| refused("expected a list of texts".to_owned()))?;
+    check_stop(&stop).map_err(refused)?;
+    Ok(stop)
+}
+
+/// Checks that stop sequences fit into a job, beside those of `--stop`.
+pub(crate) fn check_stop(stop: &[String]) -> Result<(), String> {
+    let most = STOPS_MAX / 2;
+    match stop.len() <= most && stop.iter().all(|text| (1..=STOP_MAX_BYTES).contains(&text.len())) {
+        true => Ok(()),
+        false => Err(format!(
+            "expected a list of at most {most} stop sequences, each of 1 to {STOP_MAX_BYTES} bytes"
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests;

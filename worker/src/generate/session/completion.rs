@@ -1,0 +1,200 @@
+//! The session of a base model: one call, whose answer continues the prompt up to the first stop sequence.
+//!
+//! As in the benchmarks' own harnesses, the answer is judged as it is. Nothing is extracted from it or trimmed, and an answer
+//! that reached the token limit is not drawn again.
+
+use roundhouse_proto::{FinishReason, Speaker, StopReason};
+
+use super::Session;
+use crate::llm::{CallKind, Message, ModelCall};
+
+/// What a base model is given for a problem.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CompletionTask {
+    /// The text that it continues.
+    pub prompt: String,
+    /// The code before its answer in the program; empty if the answer is the whole program.
+    pub prefix: String,
+    /// The stop sequences of the run and of the problem, the most important ones first.
+    pub stop: Vec<String>,
+}
+
+impl CompletionTask {
+    /// The answer up to its earliest stop sequence, and why it ended. A server may take only some of the sequences, so an
+    /// answer that contains one has ended normally, whatever ended the rest.
+    pub(super) fn cut<'a>(&self, answer: &'a str, finish: FinishReason) -> (&'a str, FinishReason) {
+        let places = self.stop.iter().filter_map(|stop| answer.find(stop.as_str()));
+        match places.min() {
+            Some(end) => (&answer[..end], FinishReason::Stop),
+            None => (answer, finish),
+        }
+    }
+}
+
+impl Session {
+    /// The only call of a base model's session.
+    pub(super) fn completion_call(&self, completion: &CompletionTask) -> ModelCall {
+        let settings = &self.task.settings;
+        ModelCall {
+            model: settings.model_of(Speaker::Coder).to_owned(),
+            speaker: Speaker::Coder,
+            round: 0,
+            ask: 0,
+            messages: vec![Message::user(completion.prompt.clone())],
+            kind: CallKind::Completion {
+                stop: completion.stop.clone(),
+            },
+            sampling: settings.sampling,
+            options: settings.options.clone(),
+            may_be_shorter: false,
+        }
+    }
+
+    /// Ends the session with the answer to that call.
+    pub(super) fn take_completion(
+        &mut self,
+        completion: &CompletionTask,
+        answer: &str,
+        finish: FinishReason,
+    ) {
+        let (code, finish) = completion.cut(answer, finish);
+        let (note, reason) = match (finish, code.trim().is_empty()) {
+            (FinishReason::ContentFilter, _) => (Some("refused or filtered"), StopReason::Refused),
+            (FinishReason::Stop, true) => (Some("empty completion"), StopReason::NoCode),
+            (FinishReason::Length, true) => (Some("cut off"), StopReason::Truncated),
+            (FinishReason::Stop, false) => (None, StopReason::RoundLimit),
+            (FinishReason::Length, false) => (Some("cut off, judged as it is"), StopReason::RoundLimit),
+        };
+        if let Some(note) = note {
+            self.note(Speaker::Coder, 0, note);
+        }
+        if reason == StopReason::RoundLimit {
+            self.history.programs.push(format!("{}{code}", completion.prefix));
+            self.end_round(0, "No test ran: a base model gets no feedback.", "", None, None);
+        }
+        self.finish(reason);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
+
+    use roundhouse_proto::{SessionEvent, Usage};
+
+    use super::super::scripted::*;
+    use super::super::{SessionError, Task};
+    use super::*;
+    use crate::llm::Reply;
+
+    const HEAD: &str = "import math\n\ndef f(x):\n    \"\"\" Doc. \"\"\"\n";
+
+    /// The statement has leading blank lines, which EvalPlus's prompt lacks.
+    fn task(prefix: &str) -> Task {
+        let script = Script::new(2, &[], &[]).with_function("f", "\n\nimport math\n\ndef f(x):\n");
+        Task {
+            completion: Some(CompletionTask {
+                prompt: HEAD.to_owned(),
+                prefix: prefix.to_owned(),
+                stop: vec!["\ndef".to_owned(), "\n#".to_owned()],
+            }),
+            ..script.task()
+        }
+    }
+
+    /// Runs a session, and checks that it resumes after each of its events with the same result.
+    fn run(task: &Task, answer: &'static str, finish: FinishReason) -> Held {
+        let script = Script::new(2, &[Said(answer, finish)], &[]);
+        let whole = proceed(Session::begin(task.clone(), prompts()).unwrap(), &script, 0);
+        for stored in 1..=whole.events.len() {
+            let (before, after) = whole.events.split_at(stored);
+            let resumed = Session::resume(task.clone(), prompts(), before, |_| None, &[]).unwrap();
+            assert_eq!(proceed(resumed, &script, 1).events, after);
+        }
+        whole
+    }
+
+    #[test]
+    fn answer_ends_at_its_earliest_stop_sequence_and_is_stored_whole() {
+        let answer = "    return x\n\n# Tests\ndef check(";
+        let held = run(&task(HEAD), answer, LENGTH);
+        assert_eq!(held.program().unwrap(), format!("{HEAD}    return x\n"));
+        assert_eq!(held.outcome().notes, Vec::<String>::new());
+        let stop = task(HEAD).completion.unwrap().stop;
+        let calls = Vec::from_iter(held.calls.iter().map(|call| (&call.messages, &call.kind)));
+        assert_eq!(
+            calls,
+            [(
+                &vec![Message::user(HEAD.to_owned())],
+                &CallKind::Completion { stop }
+            )]
+        );
+        let SessionEvent::Said { reply, finish, .. } = &held.events[0] else {
+            panic!("{:?}", held.events)
+        };
+        assert_eq!((&*text(reply), *finish), (answer, STOP));
+    }
+
+    #[test]
+    fn answer_is_judged_as_it_is() {
+        for (answer, finish) in [
+            ("\n\n\treturn x  ", STOP),
+            ("    return '<think>a</think>' + '''\n```\n<|im_end|>'''", STOP),
+            ("return x", STOP),
+            ("    if x:\n        return (1 +", LENGTH),
+        ] {
+            let held = run(&task(HEAD), answer, finish);
+            assert_eq!(held.program().unwrap(), format!("{HEAD}{answer}"));
+            assert_eq!(held.outcome().notes.len(), usize::from(finish == LENGTH));
+        }
+    }
+
+    #[test]
+    fn unusable_answer_is_not_drawn_again() {
+        for (answer, finish, reason) in [
+            ("", STOP, StopReason::NoCode),
+            ("\n\ndef g(): pass", LENGTH, StopReason::NoCode),
+            ("\n\n", LENGTH, StopReason::Truncated),
+            ("    return", FinishReason::ContentFilter, StopReason::Refused),
+        ] {
+            let held = run(&task(HEAD), answer, finish);
+            assert_eq!((held.calls.len(), held.program()), (1, None));
+            assert_eq!(held.outcome().stop_reason, reason);
+        }
+    }
+
+    #[test]
+    fn whole_program_gets_what_the_benchmark_puts_before_it() {
+        let function = run(&task(""), "def f(x): return x\n", STOP).program().unwrap();
+        assert!(function.contains("import math\n") && function.ends_with("\ndef f(x): return x\n"));
+        let mut task = task("");
+        task.task_type = roundhouse_proto::TaskType::Stdio;
+        task.settings.preamble = "import os\n".to_owned();
+        assert_eq!(
+            run(&task, "print(1)", STOP).program().unwrap(),
+            "import os\n\nprint(1)"
+        );
+    }
+
+    #[test]
+    fn small_context_is_an_error_unless_the_answer_has_ended() {
+        let mut session = Session::begin(task(HEAD), prompts()).unwrap();
+        for (answer, is_error) in [("    return x", true), ("    return x\n# More", false)] {
+            let reply = Reply {
+                finish: LENGTH,
+                usage: Some(Usage {
+                    input: 500,
+                    output: 12,
+                    ..Usage::NONE
+                }),
+                ..Reply::of_text(answer.to_owned())
+            };
+            assert_eq!(session.check_room(&reply).is_err(), is_error, "{answer}");
+        }
+        let ended = session.prompt_too_long("600 > 512", 0);
+        assert!(
+            matches!(ended, Err(SessionError::ContextTooSmall { .. })),
+            "{ended:?}"
+        );
+    }
+}
