@@ -9,11 +9,11 @@ use roundhouse_proto::link::CallEnd;
 use roundhouse_proto::{Failure, FinishReason, Sampling, Speaker, Usage};
 
 pub mod answers;
-pub mod chat;
 pub mod endpoint;
 pub mod key;
 pub mod models;
 pub mod recorded;
+pub mod remote;
 pub mod retry;
 
 /// The author of a message.
@@ -108,7 +108,29 @@ pub(crate) fn tokens_of(bytes: usize) -> u64 {
 impl ModelCall {
     /// Estimated tokens of all messages.
     pub fn prompt_tokens(&self) -> u64 {
-        tokens_of(self.messages.iter().map(|message| message.content.len()).sum())
+        tokens_of(self.texts().map(str::len).sum())
+    }
+
+    /// The texts of all messages, the system message first.
+    fn texts(&self) -> impl Iterator<Item = &str> {
+        let messages = self.messages.iter().map(|message| message.content.as_str());
+        self.system().into_iter().chain(messages)
+    }
+
+    /// The system message, if there is one.
+    pub fn system(&self) -> Option<&str> {
+        match &self.kind {
+            CallKind::Conversation { system } => system.as_deref(),
+            CallKind::Completion { .. } => None,
+        }
+    }
+
+    /// The stop sequences; none in a conversation.
+    pub fn stop(&self) -> &[String] {
+        match &self.kind {
+            CallKind::Conversation { .. } => &[],
+            CallKind::Completion { stop } => stop,
+        }
     }
 
     /// The last message, the only one that is new in this call.
@@ -118,8 +140,7 @@ impl ModelCall {
             .map_or("", |message| message.content.as_str())
     }
 
-    /// A coder's first call, for tests.
-    #[cfg(test)]
+    /// A coder's first call to the model `m`, with the default settings.
     pub(crate) fn of(messages: Vec<Message>) -> Self {
         Self {
             model: "m".to_owned(),
@@ -164,6 +185,8 @@ pub struct Reply {
     pub finish: FinishReason,
     /// What was unusual about the call, such as a parameter that the endpoint does not support and that was left out.
     pub remarks: Vec<String>,
+    /// The API and the parameters that were sent, as a JSON object; empty if no server was called.
+    pub parameters: String,
     /// Failed tries of this call that may have been charged without reporting their tokens.
     pub unaccounted: u32,
     /// Whether it came from the answer cache, at no cost.
@@ -197,6 +220,7 @@ impl Reply {
             usage: None,
             finish: FinishReason::Stop,
             remarks: Vec::new(),
+            parameters: String::new(),
             unaccounted: 0,
             reused: false,
         }

@@ -7,7 +7,7 @@ use roundhouse_proto::Role;
 use roundhouse_proto::monitoring::{self, Condition, Figures, Labels};
 
 use crate::link::{Link, LinkState};
-use crate::llm::chat::Calls;
+use crate::llm::remote::Calls;
 use crate::slots::Slots;
 
 /// Selects a counter of an endpoint.

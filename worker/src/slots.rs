@@ -27,9 +27,9 @@ use crate::generate::{CompletionTask, Session, SessionError, SessionPort, Task, 
 use crate::link::blob_client::BlobClient;
 use crate::link::{JobReturn, Link, Void};
 use crate::llm::answers::Keeping;
-use crate::llm::chat::{Calls, ChatModel, Gated};
 use crate::llm::models::Models;
 use crate::llm::recorded::Recorded;
+use crate::llm::remote::{Calls, Gated, RemoteModel};
 use crate::llm::{Interruption, options_of_sample};
 use crate::log::say;
 use crate::outbox::OutboxMessage;
@@ -77,7 +77,7 @@ enum SessionModel {
     /// The offline model that repeats recorded answers.
     Recorded(Recorded),
     /// A model at an endpoint.
-    Chat(Arc<ChatModel>),
+    Remote(Arc<RemoteModel>),
 }
 
 impl Slots {
@@ -272,7 +272,7 @@ impl Slots {
         let held = match &model {
             SessionModel::Reference(model) => run_session(session, model, &mut port).await,
             SessionModel::Recorded(model) => run_session(session, model, &mut port).await,
-            SessionModel::Chat(model) => {
+            SessionModel::Remote(model) => {
                 let gate = self.link.gate(lease);
                 let gated = Gated { model, gate };
                 match self.models.answers() {
@@ -298,7 +298,7 @@ impl Slots {
                 Err(Stopped::Returned(JobReturn::of(reason, 0)))
             }
             Err(Interruption::KeyRefused { reason, unaccounted }) => {
-                if let SessionModel::Chat(model) = &model {
+                if let SessionModel::Remote(model) = &model {
                     self.bench(model, &reason).await;
                 }
                 Err(Stopped::Returned(JobReturn::of(reason, unaccounted)))
@@ -359,7 +359,7 @@ impl Slots {
         let reason = match self.models.of(endpoint) {
             None => format!("this worker has no endpoint called `{endpoint}`"),
             Some(model) => match model.unusable() {
-                None => return Ok(SessionModel::Chat(Arc::clone(model))),
+                None => return Ok(SessionModel::Remote(Arc::clone(model))),
                 Some(reason) => reason,
             },
         };
@@ -368,7 +368,7 @@ impl Slots {
 
     /// Disables an endpoint whose key is refused. Other sessions return their jobs at their next call, after the coordinator
     /// was told of the endpoint.
-    async fn bench(&self, model: &ChatModel, reason: &str) {
+    async fn bench(&self, model: &RemoteModel, reason: &str) {
         if model.unusable().is_none() {
             self.link.bench(model.name(), reason).await;
             let is_first = model.bench(reason);

@@ -440,7 +440,7 @@ async fn worker_without_any_endpoint_says_once_what_it_can_do_and_how_to_give_it
             Some(0),
             vec![
                 "note: no endpoint and no API key; this worker can only run offline models",
-                "hint: set `OPENAI_API_KEY` or `DEEPSEEK_API_KEY`, or `OPENAI_BASE_URL` for your own server, \
+                "hint: set `OPENAI_API_KEY`, `ANTHROPIC_API_KEY` or `DEEPSEEK_API_KEY`, or `OPENAI_BASE_URL` for your own server, \
                  or use `--endpoint NAME=URL` and `--api-key-file FILE`",
                 joined(&coordinator, "gen 1").as_str(),
             ]

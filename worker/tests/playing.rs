@@ -16,9 +16,9 @@ use roundhouse_tests::model_server::sessions::{Sessions, answering_sessions};
 use roundhouse_tests::model_server::{Answer, ModelServer, Reply, Request};
 use roundhouse_worker::generate::prompts::Prompts;
 use roundhouse_worker::generate::{Session, SessionPort, Task, run_session};
-use roundhouse_worker::llm::chat::{ChatOptions, Delivery};
 use roundhouse_worker::llm::endpoint::Endpoint;
 use roundhouse_worker::llm::models::Models;
+use roundhouse_worker::llm::remote::{CallOptions, Delivery};
 use roundhouse_worker::llm::retry::Retries;
 
 /// Stores in memory; every program but the data set's right one fails every case.
@@ -113,15 +113,16 @@ async fn held(server: &ModelServer) -> (Vec<StopReason>, Usage, u32) {
         name: "test".parse().unwrap(),
         url: server.url().parse().unwrap(),
         key: None,
+        api: roundhouse_proto::endpoint::Api::Chat,
     };
     let retries = Retries {
         wait_first: Duration::from_millis(1),
         wait_max: Duration::from_millis(4),
         ..Retries::DEFAULT
     };
-    let manner = ChatOptions {
+    let manner = CallOptions {
         retries,
-        ..ChatOptions::new(Delivery::Stream)
+        ..CallOptions::new(Delivery::Stream)
     };
     let models = Models::new(vec![endpoint], manner).unwrap();
     let model = models.of("test").unwrap();

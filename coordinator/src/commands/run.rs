@@ -16,7 +16,7 @@ use roundhouse_core::record::{JobOutcome, JobRecord, RunRecord};
 use roundhouse_core::run::{ModelAt, RunSpec};
 use roundhouse_core::workers::interpreter::minor;
 use roundhouse_judge::language::{Installation, Toolchain};
-use roundhouse_proto::endpoint::BASE_URL_ENDPOINT;
+use roundhouse_proto::endpoint::{Api, BASE_URL_ENDPOINT};
 use roundhouse_proto::{JobKind, Language};
 
 use crate::client::block_on;
@@ -100,10 +100,10 @@ fn variable(name: &str) -> Option<String> {
 
 /// The model endpoints that are known on this machine.
 fn endpoints(args: &RunArgs) -> anyhow::Result<Endpoints> {
-    let endpoints =
-        Endpoints::of(&args.endpoints, variable).map_err(|error| exit_code::usage(error.to_string()))?;
+    let endpoints = Endpoints::of(&args.endpoints, args.spec.api, variable)
+        .map_err(|error| exit_code::usage(error.to_string()))?;
     for file in &args.endpoints.api_key_file {
-        let path = &file.path;
+        let path = &file.value;
         std::fs::File::open(path).with_context(|| format!("read the key in `{}`", path.display()))?;
     }
     Ok(endpoints)
@@ -124,6 +124,7 @@ async fn start(args: &RunArgs, interpreter: &Installation) -> anyhow::Result<Exi
             inputs.model
         );
     }
+    model_check::warn_of_ignored_flags(spec, &servers);
     begin(args, interpreter, &inputs, servers, |_| Ok(None)).await
 }
 
@@ -150,7 +151,7 @@ async fn begin(
         if spec.language != Language::Python3 {
             Toolchain::require(spec.language)?;
         }
-        model_check::check(&servers, &models, variable).await?;
+        model_check::check(&servers, &models, spec.api, variable).await?;
     }
     let (loaded, source) = inputs.load()?;
     let given = given(&loaded)?;
@@ -173,7 +174,7 @@ async fn begin(
     if (args.dry_run || args.confirm_cost) && !confirmed(args, &plan)? {
         return Ok(ExitCode::SUCCESS);
     }
-    model_check::check(&servers, &models, variable).await?;
+    model_check::check(&servers, &models, spec.api, variable).await?;
     let elsewhere = args.data_dir.as_deref().map(open_new_state).transpose()?;
     let (run_dir, (spec, spec_blob)) = RunDir::create(&args.output_dir, started, |dir| {
         let own = dir.join(STATE_DIR);
@@ -296,7 +297,9 @@ async fn resume(args: &RunArgs, path: &Path, interpreter: &str) -> anyhow::Resul
     let mut sessions = state.stored.jobs.iter().filter(is_session);
     // If only judging is left, no model is needed.
     if sessions.clone().count() < spec.problems.len() || sessions.any(is_open) {
-        let checked = model_check::check(&servers, &BTreeSet::from(spec.session.models()), variable).await;
+        let api = spec.session.completion.as_ref().map(|_| Api::Completions);
+        let checked =
+            model_check::check(&servers, &BTreeSet::from(spec.session.models()), api, variable).await;
         let is_unjudged = |job: &JobRecord| job.job.kind == JobKind::Evaluate && is_open(job);
         match checked {
             Err(error) if state.stored.jobs.iter().any(is_unjudged) => {
@@ -375,9 +378,21 @@ fn servers_of_resumed(args: &RunArgs, spec: &RunSpec, data_dir: &Path) -> anyhow
         }
         ModelAt::Offline => return Ok(ModelServers::default()),
     };
+    let is_of_base_model = spec.session.completion.is_some();
+    if args
+        .spec
+        .api
+        .is_some_and(|api| (api == Api::Completions) != is_of_base_model)
+    {
+        return Err(exit_code::usage(
+            "a resumed run cannot change between `--api completions` and a conversation, because the prompts differ\n\
+             hint: leave out `--api`, or start a new run"
+                .to_owned(),
+        ));
+    }
     let name = name.parse().context("read the endpoint of the run")?;
     let stored = ModelServers::read(data_dir)?;
-    ModelServers::resumed(stored.as_ref(), &name, &args.endpoints, variable)
+    ModelServers::resumed(stored.as_ref(), &name, &args.endpoints, args.spec.api, variable)
 }
 
 /// Opens the state in a directory that the user named, which must not contain another run.

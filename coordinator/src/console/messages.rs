@@ -7,6 +7,7 @@ use std::path::Path;
 
 use roundhouse_core::views::status::Stuck;
 use roundhouse_core::views::summary::{ProblemOutcome, RunSummary};
+use roundhouse_proto::endpoint::Api;
 use roundhouse_proto::{Audit, Language, Role, StopReason, log};
 
 use roundhouse_dataset::quarantine::QuarantineError;
@@ -18,6 +19,9 @@ use roundhouse_results::report::repeats::RepeatedCalls;
 use roundhouse_results::run_dir::{ResultsCopy, RunDirError};
 use roundhouse_storage::store::StoreError;
 use roundhouse_text::number::percent;
+
+/// What to do about a model that cannot chat. OpenAI reports this of base models and of some that need Responses.
+pub const BASE_MODEL_HINT: &str = "measure a base model with `--api completions`; OpenAI's `-pro` and `-codex` models need `--api responses`";
 
 /// Most warnings about rows of a data set that are printed; the others are counted.
 const WARNINGS_SHOWN: usize = 10;
@@ -248,7 +252,7 @@ pub fn stuck_hint(stuck: &Stuck, resume: &str) -> String {
             )
         }
         Stuck::NoEndpoint { name: None } => format!(
-            "press Ctrl-C, then resume with `{resume}` and a key in `OPENAI_API_KEY` or `DEEPSEEK_API_KEY`, \
+            "press Ctrl-C, then resume with `{resume}` and a key in `OPENAI_API_KEY`, `ANTHROPIC_API_KEY` or `DEEPSEEK_API_KEY`, \
              or with `--base-url URL`"
         ),
         Stuck::ManyEndpoints { names } => {
@@ -256,6 +260,12 @@ pub fn stuck_hint(stuck: &Stuck, resume: &str) -> String {
             format!("press Ctrl-C, then choose an endpoint: `{resume} --endpoint {first}`, for instance")
         }
         Stuck::NoKey { endpoint, .. } => key_hint(Some(endpoint), resume),
+        Stuck::NoAnswer { reason, .. } if let Some(api) = Api::needed_by(reason) => match api {
+            Api::Completions => format!("start a new run; {BASE_MODEL_HINT}"),
+            Api::Chat | Api::Responses | Api::Messages => {
+                format!("resume the run with `{resume} --api {api}`")
+            }
+        },
         Stuck::NoAnswer { .. } => {
             format!(
                 "when the model is available again, resume the run with `{resume}`; the answers so far are \

@@ -8,16 +8,16 @@ use std::path::PathBuf;
 use clap::Args;
 use roundhouse_core::limits::endpoint::named_after;
 use roundhouse_proto::endpoint::{
-    BASE_URL_ENDPOINT, BaseUrl, EndpointFlag, EndpointName, GatherError, KeyFileFlag, ModelServer, NamedUrl,
-    gather, vendor,
+    ANTHROPIC_ENDPOINT, Api, BASE_URL_ENDPOINT, BaseUrl, EndpointFlag, EndpointName, EndpointSetting,
+    GatherError, KeyFileFlag, ModelServer, NamedUrl, gather, vendor,
 };
 
 /// The flags about endpoints. They concern this machine, not the run.
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "Model endpoint")]
 pub struct EndpointArgs {
-    /// Base URL of an OpenAI-compatible server, such as `http://127.0.0.1:8080/v1`. The key is taken from
-    /// OPENAI_API_KEY, if it is set. A resumed run keeps its URL unless another one is given
+    /// Base URL of a model server, such as `http://127.0.0.1:8080/v1`. The key is taken from OPENAI_API_KEY, if it is
+    /// set; with `--api messages`, first from ANTHROPIC_API_KEY. A resumed run keeps its URL unless another one is given
     #[arg(long, value_name = "URL")]
     pub base_url: Option<BaseUrl>,
     /// Use the endpoint NAME, with URL if it is not known from the environment. For several servers with the same
@@ -34,6 +34,17 @@ pub struct EndpointArgs {
     /// Cache answers in this directory, and reuse them: an identical request at the same step is not paid for twice
     #[arg(long, value_name = "DIR")]
     pub answers: Option<PathBuf>,
+    /// Cache answers under this name instead of the server's address, so that they are found when the same model is served
+    /// on another host or port. The earlier base URL, given as the name, finds the answers that were cached without one
+    #[arg(long, value_name = "ID", requires = "answers", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub answers_id: Option<String>,
+}
+
+/// The part of `--api` that concerns the endpoint: none for base models, whose API belongs to the run.
+pub fn conversation_api(api: Option<Api>) -> Option<EndpointSetting<Api>> {
+    let value = api.filter(|api| *api != Api::Completions)?;
+    let endpoint = None;
+    Some(EndpointSetting { endpoint, value })
 }
 
 impl EndpointArgs {
@@ -132,12 +143,34 @@ impl Endpoints {
     ///
     /// # Errors
     /// The flags contradict each other.
-    pub fn of(args: &EndpointArgs, variable: impl Fn(&str) -> Option<String>) -> Result<Self, FlagsError> {
-        let base: EndpointName = BASE_URL_ENDPOINT.parse().expect("the name of a vendor is one");
-        let addresses = args.addresses(&base);
-        let asked = args.asked()?.map(ToString::to_string);
+    pub fn of(
+        args: &EndpointArgs,
+        api: Option<Api>,
+        variable: impl Fn(&str) -> Option<String>,
+    ) -> Result<Self, FlagsError> {
+        let anthropic = vendor(ANTHROPIC_ENDPOINT).expect("it is a known vendor");
+        let has_its_key = variable(anthropic.key_variable).is_some_and(|key| !key.trim().is_empty());
+        let is_its_api = has_its_key && api == Some(anthropic.api);
+        let base = if is_its_api {
+            anthropic.name
+        } else {
+            BASE_URL_ENDPOINT
+        };
+        let addresses = args.addresses(&base.parse().expect("the name of a vendor is one"));
+        let asked = args.asked()?;
+        let mut apis = Vec::from_iter(conversation_api(api));
+        // `--endpoint anthropic` selects it although there are other servers.
+        let has_address = addresses
+            .iter()
+            .any(|at| at.name.endpoint().as_str() == anthropic.name);
+        if has_its_key && !has_address && asked.is_some_and(|name| name.as_str() == anthropic.name) {
+            let value = apis.first().map_or(anthropic.api, |flag| flag.value);
+            let endpoint = asked.cloned();
+            apis.push(EndpointSetting { endpoint, value });
+        }
+        let asked = asked.map(ToString::to_string);
         Ok(Self {
-            servers: gather(&addresses, &args.api_key_file, variable)?,
+            servers: gather(&addresses, &args.api_key_file, &apis, variable)?,
             flagged_n: addresses.len(),
             asked,
             has_key_flags: !args.api_key_file.is_empty(),
@@ -180,8 +213,9 @@ impl Endpoints {
     fn default_model(&self, endpoint: &str) -> Option<&'static str> {
         let vendor = vendor(endpoint)?;
         let home: BaseUrl = vendor.url.parse().ok()?;
-        let is_home = self.servers_of(endpoint).all(|server| server.url == home);
-        is_home.then_some(vendor.model)
+        let is_home = |url: &BaseUrl| *url == home || url.with_version().as_ref() == Some(&home);
+        let mut servers = self.servers_of(endpoint);
+        servers.all(|server| is_home(&server.url)).then_some(vendor.model)
     }
 
     fn endpoint(&self, model: Option<&str>) -> Result<String, Unanswered> {
@@ -229,17 +263,21 @@ mod tests {
     struct Line {
         #[command(flatten)]
         endpoints: EndpointArgs,
+        #[arg(long)]
+        api: Option<Api>,
     }
 
     /// Flags, and the variables that are set.
     fn endpoints(flags: &str, set: &[&str]) -> Result<Endpoints, FlagsError> {
         let words = ["run"].into_iter().chain(flags.split_whitespace());
-        let args = Line::try_parse_from(words).unwrap().endpoints;
+        let line = Line::try_parse_from(words).unwrap();
         let value = |name: &str| match name.ends_with("_URL") {
             true => "http://elsewhere/v1".to_owned(),
             false => "sk-1".to_owned(),
         };
-        Endpoints::of(&args, |name| set.contains(&name).then(|| value(name)))
+        Endpoints::of(&line.endpoints, line.api, |name| {
+            set.contains(&name).then(|| value(name))
+        })
     }
 
     fn choice(flags: &str, set: &[&str], model: Option<&str>) -> Result<(String, String), Unanswered> {
@@ -324,6 +362,24 @@ mod tests {
         assert_eq!(
             choice(&format!("{two} --endpoint c"), &[], Some("m")),
             Err(unknown)
+        );
+    }
+
+    #[test]
+    fn anthropic_is_chosen_by_its_key_alone_or_by_a_flag() {
+        let both = ["ANTHROPIC_API_KEY", "OPENAI_API_KEY"];
+        let claude = answered("anthropic", "claude-haiku-5-5");
+        assert_eq!(choice("", &both[..1], None), claude);
+        assert_eq!(choice("--api messages", &both, None), claude);
+        assert_eq!(choice("--endpoint anthropic", &both, None), claude);
+        assert_eq!(choice("", &both, None), answered("openai", "gpt-6-luna"));
+        // The name of the endpoint decides which key is sent.
+        let own = "--base-url http://h --api messages";
+        assert_eq!(choice(own, &both, Some("m")), answered("anthropic", "m"));
+        assert_eq!(choice(own, &both[1..], Some("m")), answered("openai", "m"));
+        assert_eq!(
+            choice("--base-url http://h", &both, Some("m")),
+            answered("openai", "m")
         );
     }
 

@@ -7,17 +7,17 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use roundhouse_proto::endpoint::{EndpointName, KeySource, ModelServer, NamedUrl, gather};
+use roundhouse_proto::endpoint::{Api, EndpointName, KeySource, ModelServer, NamedUrl, gather};
 use serde::{Deserialize, Serialize};
 
 use crate::console::exit_code;
-use crate::spec::endpoints::EndpointArgs;
+use crate::spec::endpoints::{EndpointArgs, conversation_api};
 use roundhouse_storage::private_file;
 
 /// Name of the file in the data directory of a run.
 const FILE: &str = "model-servers.json";
-/// Version of its format.
-const VERSION: u32 = 1;
+/// The newest version of its format. Version 2 adds the API, and is written only if that is not `chat`.
+const VERSION: u32 = 2;
 
 /// The model servers of a run; none for an offline model.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -57,8 +57,9 @@ impl ModelServers {
             }),
             ..server
         });
+        let is_chat = self.0.iter().all(|server| server.api == Api::Chat);
         let stored = Stored {
-            version: VERSION,
+            version: if is_chat { 1 } else { VERSION },
             servers: servers.collect(),
         };
         let text = serde_json::to_string_pretty(&stored).context("encode the model's servers")?;
@@ -95,7 +96,7 @@ impl ModelServers {
     }
 
     /// The servers of a resumed run with the endpoint `of`: those in flags, else the stored ones. Keys keep their sources
-    /// unless a flag names a file. A run that began without a key continues without one.
+    /// unless a flag names a file, and so do APIs unless `api` is given. A run that began without a key continues without one.
     ///
     /// # Errors
     /// The flags name another endpoint, or no address is stored or given.
@@ -103,6 +104,7 @@ impl ModelServers {
         stored: Option<&Self>,
         of: &EndpointName,
         args: &EndpointArgs,
+        api: Option<Api>,
         variable: impl Fn(&str) -> Option<String>,
     ) -> anyhow::Result<Self> {
         let usage = |error: &dyn std::fmt::Display| exit_code::usage(error.to_string());
@@ -129,14 +131,16 @@ impl ModelServers {
         }
         // If no key source is stored, the rules of a new run apply.
         let variable = |name: &str| variable(name).filter(|_| stored.is_none());
-        let servers = gather(&addresses, &args.api_key_file, variable).map_err(|error| usage(&error))?;
+        let servers = gather(&addresses, &args.api_key_file, &[], variable).map_err(|error| usage(&error))?;
         let servers = servers.into_iter().take(addresses.len());
         let servers: Vec<ModelServer> = servers
             .map(|server| {
                 let same = known.iter().find(|known| known.name == server.name);
-                let before = same.or(known.first()).and_then(|known| known.key.clone());
+                let before = same.or(known.first());
+                let api = conversation_api(api).map(|flag| flag.value);
                 ModelServer {
-                    key: server.key.or(before),
+                    key: server.key.or_else(|| before?.key.clone()),
+                    api: api.or(before.map(|known| known.api)).unwrap_or_default(),
                     ..server
                 }
             })
@@ -192,6 +196,7 @@ mod tests {
             name: name.parse().unwrap(),
             url: url.parse().unwrap(),
             key,
+            api: Api::Chat,
         }
     }
 
@@ -208,7 +213,7 @@ mod tests {
             "OPENAI_BASE_URL" => Some("http://elsewhere/v1".to_owned()),
             _ => None,
         };
-        let servers = ModelServers::resumed(stored, &"openai".parse().unwrap(), &args, environment);
+        let servers = ModelServers::resumed(stored, &"openai".parse().unwrap(), &args, None, environment);
         let text = |server: &ModelServer| {
             let key = server
                 .key
@@ -280,12 +285,36 @@ mod tests {
         let servers = ModelServers(vec![server("far", "http://h/v1", variable("K"))]);
         servers.store(dir.path()).unwrap();
         assert_eq!(ModelServers::read(dir.path()).unwrap(), Some(servers));
-        std::fs::write(dir.path().join(FILE), r#"{"version": 2, "hosts": []}"#).unwrap();
+        std::fs::write(dir.path().join(FILE), r#"{"version": 3, "hosts": []}"#).unwrap();
         let error = ModelServers::read(dir.path()).unwrap_err().to_string();
         assert!(
-            error.contains("has format version 2, but this release supports versions up to 1"),
+            error.contains("has format version 3, but this release supports versions up to 2"),
             "{error}"
         );
+    }
+
+    #[test]
+    fn resumed_run_keeps_its_api_unless_a_flag_names_another() {
+        let stored = ModelServers(vec![ModelServer {
+            api: Api::Messages,
+            ..server("openai", "http://h/v1", None)
+        }]);
+        let dir = tempfile::tempdir().unwrap();
+        stored.store(dir.path()).unwrap();
+        // A release that knows only version 1 would call it with chat completions.
+        let text = std::fs::read_to_string(dir.path().join(FILE)).unwrap();
+        assert!(text.contains("\"version\": 2"), "{text}");
+        let stored = ModelServers::read(dir.path()).unwrap();
+        let args = Line::try_parse_from(["run", "--base-url", "http://there/v1"])
+            .unwrap()
+            .endpoints;
+        let api_after = |api| {
+            let servers =
+                ModelServers::resumed(stored.as_ref(), &"openai".parse().unwrap(), &args, api, |_| None);
+            servers.unwrap().0[0].api
+        };
+        assert_eq!(api_after(None), Api::Messages);
+        assert_eq!(api_after(Some(Api::Responses)), Api::Responses);
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use crate::console::exit_code;
 use crate::spec::args::SpecArgs;
-use crate::spec::endpoints::{Chosen, Endpoints, Unanswered};
+use crate::spec::endpoints::{Chosen, Endpoints, Unanswered, conversation_api};
 use roundhouse_results::recording::RECORDED_PREFIX;
 use roundhouse_results::recording::REFERENCE_MODEL;
 
@@ -21,8 +21,8 @@ const HINT_REFERENCE: &str =
     "hint: to try it without a key, a network or problems of your own, use `--model reference`";
 const HINT_PROBLEMS: &str = "hint: name a benchmark of `coordinator dataset list` with `--benchmark NAME`, or your \
                              own files with `--problems PATH`";
-const HINT_KEYS: &str = "hint: set a key in `OPENAI_API_KEY` or `DEEPSEEK_API_KEY`, or use your own server \
-                         with `--base-url URL --model NAME`, with or without a key";
+const HINT_KEYS: &str = "hint: set a key in `OPENAI_API_KEY`, `ANTHROPIC_API_KEY` or `DEEPSEEK_API_KEY`, or use your \
+                         own server with `--base-url URL --model NAME`, with or without a key";
 
 /// Where answers come from.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,6 +97,12 @@ pub fn decide_for_fleet(
     exists: impl Fn(&Path) -> bool,
 ) -> anyhow::Result<(ModelSource, Problems)> {
     check_speakers(spec)?;
+    if let Some(api) = conversation_api(spec.api).map(|flag| flag.value) {
+        return Err(exit_code::usage(format!(
+            "`--api {api}` belongs to an endpoint, and the generation workers have the endpoints\n\
+             hint: leave it out here, and start them with `worker join --role gen --api {api}`"
+        )));
+    }
     let source = match (spec.model.as_deref(), endpoint) {
         (None, _) => {
             return Err(exit_code::usage(format!(

@@ -36,6 +36,17 @@ impl Api {
             Self::Messages => "messages",
         }
     }
+
+    /// The reason for a pause, if the server's `message` shows that the model needs this API.
+    pub fn needed_because(self, message: &str) -> String {
+        format!("it needs `--api {self}`: {message}")
+    }
+
+    /// The API that a reason of [`Self::needed_because`] names.
+    pub fn needed_by(reason: &str) -> Option<Self> {
+        let mut all = Self::ALL.into_iter();
+        all.find(|api| reason.starts_with(&api.needed_because("")))
+    }
 }
 
 impl fmt::Display for Api {

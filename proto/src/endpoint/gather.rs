@@ -1,8 +1,8 @@
 //! Combines flags and environment variables into a list of servers. Both are arguments: nothing is read here.
 
 use super::{
-    BASE_URL_ENDPOINT, BaseUrl, EndpointName, KeyFileFlag, KeySource, ModelServer, NamedUrl, UrlFormat,
-    VENDORS, vendor,
+    Api, BASE_URL_ENDPOINT, BaseUrl, EndpointName, EndpointSetting, KeyFileFlag, KeySource, ModelServer,
+    NamedUrl, UrlFormat, VENDORS, vendor,
 };
 
 /// Why flags and environment do not give a list of servers.
@@ -20,6 +20,17 @@ pub enum GatherError {
     /// An endpoint with a key has no address.
     #[error("`--api-key-file {0}=…`: the endpoint `{0}` has no address\nhint: add `--endpoint {0}=URL`")]
     KeyAlone(EndpointName),
+    /// An endpoint with an API has no address.
+    #[error(
+        "`--api {0}=…`: there is no endpoint `{0}`\nhint: add `--endpoint {0}=URL`, or set the vendor's key"
+    )]
+    ApiAlone(EndpointName),
+    /// An endpoint is given the API that only a run can choose.
+    #[error(
+        "`--api completions` changes the prompt, so it belongs to a run\n\
+         hint: give it to `coordinator submit`; every generation worker serves such runs"
+    )]
+    Completions,
     /// A variable does not contain an address.
     #[error("`{variable}`: {why}")]
     UrlVariable {
@@ -33,16 +44,30 @@ pub enum GatherError {
 /// The servers that flags name, in their order, followed by those of the environment.
 ///
 /// Flags take precedence. An endpoint with a vendor's name uses the key in that vendor's variable unless a flag names a
-/// key file, and so do its replicas. `variable` looks up the environment; an empty value counts as unset.
+/// key file, and so do its replicas. An API without a name applies to every server for which no other one is named.
+/// `variable` looks up the environment; an empty value counts as unset.
 ///
 /// # Errors
-/// A name occurs twice, a key belongs to no endpoint, or a variable contains no address.
+/// A name occurs twice, a key or an API belongs to no endpoint, or a variable contains no address.
 pub fn gather(
     endpoints: &[NamedUrl],
     key_files: &[KeyFileFlag],
+    apis: &[EndpointSetting<Api>],
     variable: impl Fn(&str) -> Option<String>,
 ) -> Result<Vec<ModelServer>, GatherError> {
     let variable = |name: &str| variable(name).filter(|value| !value.trim().is_empty());
+    if apis.iter().any(|flag| flag.value == Api::Completions) {
+        return Err(GatherError::Completions);
+    }
+    let api_for = |name: Option<&EndpointName>| {
+        let flag = apis.iter().rfind(|flag| flag.endpoint.as_ref() == name);
+        flag.map(|flag| flag.value)
+    };
+    let api_of = |name: &EndpointName| {
+        api_for(Some(name))
+            .or_else(|| api_for(Some(&name.endpoint())))
+            .or_else(|| api_for(None))
+    };
     let first = match endpoints.first() {
         Some(flag) => flag.name.clone(),
         None => EndpointName(BASE_URL_ENDPOINT.to_owned()),
@@ -59,7 +84,7 @@ pub fn gather(
         let file = |name: &EndpointName| files.iter().find(|(known, _)| *known == name);
         // A replica has a key of its own, or that of its endpoint.
         if let Some((_, flag)) = file(name).or_else(|| file(&name.endpoint())) {
-            return Some(KeySource::File(flag.path.clone()));
+            return Some(KeySource::File(flag.value.clone()));
         }
         let name = vendor(name.endpoint().as_str())?.key_variable;
         variable(name).map(|_| KeySource::Variable(name.to_owned()))
@@ -73,8 +98,13 @@ pub fn gather(
             name: name.clone(),
             url: url.clone(),
             key: key_of(name),
+            api: api_of(name).unwrap_or_default(),
         });
     }
+    // `--api messages` with Anthropic's key asks for Anthropic, not for that API at another vendor's own address.
+    let preferred = VENDORS.iter().find(|vendor| {
+        vendor.is_fallback && api_for(None) == Some(vendor.api) && variable(vendor.key_variable).is_some()
+    });
     for vendor in &VENDORS {
         let name = EndpointName(vendor.name.to_owned());
         if servers.iter().any(|server| server.name.endpoint() == name) {
@@ -85,17 +115,30 @@ pub fn gather(
         if key.is_none() && !(vendor.may_lack_key && elsewhere.is_some()) {
             continue;
         }
+        let is_named = api_for(Some(&name)).is_some() || matches!(key, Some(KeySource::File(_)));
+        let gives_way = match vendor.is_fallback {
+            true => !servers.is_empty(),
+            false => preferred.is_some() && elsewhere.is_none(),
+        };
+        if gives_way && !is_named {
+            continue;
+        }
         let url: Result<BaseUrl, UrlFormat> = elsewhere.as_deref().unwrap_or(vendor.url).parse();
         let url = url.map_err(|why| GatherError::UrlVariable {
             variable: vendor.url_variable,
             why,
         })?;
-        servers.push(ModelServer { name, url, key });
+        let api = api_of(&name).unwrap_or(vendor.api);
+        servers.push(ModelServer { name, url, key, api });
     }
     let is_used = |of: &EndpointName| {
         let mut names = servers.iter().map(|server| &server.name);
         names.any(|name| name == of || name.endpoint() == *of)
     };
+    let mut named = apis.iter().filter_map(|flag| flag.endpoint.as_ref());
+    if let Some(name) = named.find(|name| !is_used(name)) {
+        return Err(GatherError::ApiAlone(name.clone()));
+    }
     match files.iter().find(|(name, _)| !is_used(name)) {
         Some((name, _)) => Err(GatherError::KeyAlone((*name).clone())),
         None => Ok(servers),

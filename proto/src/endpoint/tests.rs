@@ -34,14 +34,36 @@ fn base_url_is_accepted_with_and_without_the_path_of_a_call() {
     ] {
         let url: BaseUrl = text.parse().unwrap();
         assert_eq!(url.to_string(), base);
-        assert_eq!(url.completions().as_str(), completions);
-        assert_eq!(url.models().as_str(), models);
+        assert_eq!(url.join("/chat/completions").as_str(), completions);
+        assert_eq!(url.join("/models").as_str(), models);
         assert_eq!(
             base.parse(),
             Ok(url),
             "{base} is read as what it was written from"
         );
     }
+}
+
+#[test]
+fn version_in_the_path_of_a_call_is_not_repeated() {
+    for (base, joined) in [
+        ("https://h", "https://h/v1/messages"),
+        ("https://h/v1/", "https://h/v1/messages"),
+        ("https://h/v1/messages", "https://h/v1/messages"),
+        ("https://h/v1/responses", "https://h/v1/messages"),
+        ("https://h/anthropic", "https://h/anthropic/v1/messages"),
+    ] {
+        let url: BaseUrl = base.parse().unwrap();
+        assert_eq!(url.join("/v1/messages").as_str(), joined);
+    }
+}
+
+#[test]
+fn reason_of_a_pause_names_the_api_that_is_needed() {
+    for api in Api::ALL {
+        assert_eq!(Api::needed_by(&api.needed_because("404")), Some(api));
+    }
+    assert_eq!(Api::needed_by("404: it needs `--api chat`: no"), None);
 }
 
 #[test]
@@ -117,8 +139,8 @@ fn endpoint_is_a_name_or_has_an_address_and_a_replica_always_has_one() {
 #[test]
 fn path_may_contain_an_equals_sign() {
     let read = |text: &str| {
-        let Ok(KeyFileFlag { endpoint, path }) = text.parse();
-        (endpoint.map(|name| name.to_string()), path)
+        let Ok(KeyFileFlag { endpoint, value }) = text.parse();
+        (endpoint.map(|name| name.to_string()), value)
     };
     assert_eq!(read("far=key"), (Some("far".to_owned()), "key".into()));
     assert_eq!(read("/x=y/key"), (None, "/x=y/key".into()));
@@ -130,6 +152,7 @@ fn server_is_stored_with_the_source_of_its_key() {
         name: "far/1".parse().unwrap(),
         url: "http://h:1/v1".parse().unwrap(),
         key: Some(KeySource::Variable("OPENAI_API_KEY".to_owned())),
+        api: Api::Chat,
     };
     let text = serde_json::to_string(&server).unwrap();
     let expected = r#"{"name":"far/1","url":"http://h:1/v1","key":{"variable":"OPENAI_API_KEY"}}"#;
@@ -143,16 +166,30 @@ fn gathered(
     key_files: &[&str],
     environment: &[(&str, &str)],
 ) -> Result<Vec<String>, String> {
+    gathered_with_apis(endpoints, key_files, &[], environment)
+}
+
+/// Like [`gathered`], with `--api` flags. An API other than `chat` follows the key.
+fn gathered_with_apis(
+    endpoints: &[&str],
+    key_files: &[&str],
+    apis: &[&str],
+    environment: &[(&str, &str)],
+) -> Result<Vec<String>, String> {
+    let apis: Vec<EndpointSetting<Api>> = apis.iter().map(|text| text.parse().unwrap()).collect();
     let endpoints: Vec<NamedUrl> = endpoints.iter().map(|text| text.parse().unwrap()).collect();
     let key_files: Vec<KeyFileFlag> = key_files.iter().map(|text| text.parse().unwrap()).collect();
     let variable = |name: &str| {
         let set = environment.iter().find(|(known, _)| *known == name);
         set.map(|(_, value)| (*value).to_owned())
     };
-    let servers = gather(&endpoints, &key_files, variable).map_err(|error| error.to_string())?;
-    let text = |ModelServer { name, url, key }: ModelServer| {
+    let servers = gather(&endpoints, &key_files, &apis, variable).map_err(|error| error.to_string())?;
+    let text = |ModelServer { name, url, key, api }: ModelServer| {
         let key = key.map_or_else(|| "no key".to_owned(), |key| key.to_string());
-        format!("{name} {url} {key}")
+        match api {
+            Api::Chat => format!("{name} {url} {key}"),
+            _ => format!("{name} {url} {key} {api}"),
+        }
     };
     Ok(servers.into_iter().map(text).collect())
 }
@@ -178,6 +215,54 @@ fn environment_variables_with_keys_select_their_vendors() {
         found(&[("OPENAI_BASE_URL", "http://127.0.0.1:8080/v1")]),
         ["openai http://127.0.0.1:8080/v1 no key"]
     );
+}
+
+#[test]
+fn key_of_anthropic_selects_it_only_alone_or_on_request() {
+    const KEY: (&str, &str) = ("ANTHROPIC_API_KEY", "sk-3");
+    const ANTHROPIC: &str = "anthropic https://api.anthropic.com/v1 `ANTHROPIC_API_KEY` messages";
+    const OPENAI: &str = "openai https://api.openai.com/v1 `OPENAI_API_KEY`";
+    let found = |apis: &[&str], set: &[(&str, &str)]| gathered_with_apis(&[], &[], apis, set).unwrap();
+    assert_eq!(found(&[], &[KEY]), [ANTHROPIC]);
+    assert_eq!(found(&[], &[KEY, OPENAI_KEY]), [OPENAI]);
+    assert_eq!(found(&["messages"], &[KEY, OPENAI_KEY]), [ANTHROPIC]);
+    assert_eq!(
+        found(&["anthropic=messages"], &[KEY, OPENAI_KEY]),
+        [OPENAI, ANTHROPIC]
+    );
+    assert_eq!(
+        found(&["messages"], &[KEY, ("OPENAI_BASE_URL", "http://h/v1")]),
+        ["openai http://h/v1 no key messages"]
+    );
+    assert_eq!(
+        gathered(&["a=http://h"], &[], &[KEY]).unwrap(),
+        ["a http://h no key"]
+    );
+    // This is how older releases reached Claude.
+    assert_eq!(
+        gathered(&["anthropic=https://h/v1"], &["f"], &[KEY]).unwrap(),
+        ["anthropic https://h/v1 `f`"]
+    );
+}
+
+#[test]
+fn api_of_a_replica_or_an_endpoint_wins_over_that_of_all() {
+    let endpoints = ["a/1=http://h", "a/2=http://h", "b=http://h"];
+    let found = |apis: &[&str]| gathered_with_apis(&endpoints, &[], apis, &[]);
+    assert_eq!(
+        found(&["a/2=chat", "a=messages", "responses"]).unwrap(),
+        [
+            "a/1 http://h no key messages",
+            "a/2 http://h no key",
+            "b http://h no key responses"
+        ]
+    );
+    assert!(
+        found(&["c=chat"])
+            .unwrap_err()
+            .contains("there is no endpoint `c`")
+    );
+    assert!(found(&["completions"]).unwrap_err().contains("belongs to a run"));
 }
 
 #[test]

@@ -23,9 +23,9 @@ use crate::link::leaving::Signals;
 use crate::link::notices::{Console, Notices};
 use crate::link::{ConnectOptions, Link, LinkError, LinkTimings, Silence, leaving, uploader};
 use crate::llm::answers::Answers;
-use crate::llm::chat::{ChatOptions, Delivery};
 use crate::llm::endpoint::{EndpointFlags, with_keys};
 use crate::llm::models::Models;
+use crate::llm::remote::{CallOptions, Delivery};
 use crate::log::say;
 use crate::metrics::WorkerMetrics;
 use crate::outbox::data_dir::{Choice, DataDir, DataDirError};
@@ -363,7 +363,8 @@ fn models(args: &JoinArgs, console: Console) -> anyhow::Result<Models> {
         };
     }
     let variable = |name: &str| Some(std::env::var_os(name)?.to_string_lossy().into_owned());
-    let servers = gather(&args.endpoints.endpoints, &args.endpoints.key_files, variable)?;
+    let flags = &args.endpoints;
+    let servers = gather(&flags.endpoints, &flags.key_files, &flags.apis, variable)?;
     let (endpoints, warnings) = with_keys(&servers, variable)?;
     for warning in warnings {
         say(&warning);
@@ -371,7 +372,7 @@ fn models(args: &JoinArgs, console: Console) -> anyhow::Result<Models> {
     if endpoints.is_empty() && console == Console::Own {
         say(
             "note: no endpoint and no API key; this worker can only run offline models\n\
-             hint: set `OPENAI_API_KEY` or `DEEPSEEK_API_KEY`, or `OPENAI_BASE_URL` for your own server, or \
+             hint: set `OPENAI_API_KEY`, `ANTHROPIC_API_KEY` or `DEEPSEEK_API_KEY`, or `OPENAI_BASE_URL` for your own server, or \
              use `--endpoint NAME=URL` and `--api-key-file FILE`",
         );
     }
@@ -387,11 +388,11 @@ fn models(args: &JoinArgs, console: Console) -> anyhow::Result<Models> {
         }
         None => None,
     };
-    let models = Models::new(endpoints, ChatOptions::new(delivery)).context(
+    let models = Models::new(endpoints, CallOptions::new(delivery)).context(
         "prepare the connections to endpoints; if this system has no CA certificates, install the package \
          `ca-certificates` or set `SSL_CERT_FILE`",
     )?;
-    Ok(models.keeping(answers))
+    Ok(models.keeping(answers, flags.answers_ids(&servers)?))
 }
 
 /// Creates the sandboxes. The inner error is the exit code of a worker that must not run programs on this host; the user was

@@ -344,11 +344,8 @@ impl Session {
             remarks,
             unaccounted,
             reused: reply.reused,
-            parameters: String::new(),
-            system: match &call.kind {
-                CallKind::Conversation { system } => system.as_deref().map(Payload::text),
-                CallKind::Completion { .. } => None,
-            },
+            parameters: reply.parameters,
+            system: call.system().map(Payload::text),
         });
         self.take_reply(
             &answer.text,

@@ -1,7 +1,7 @@
 //! A cache of answers in a directory, so that an identical call is not paid for twice.
 //!
 //! Several workers can share the directory. Calls are identical if everything that is sent is the same (origin, model,
-//! messages, sampling and options), and so are their places in the session and the sample. Samples therefore stay
+//! messages, stop sequences, sampling and options), and so are their places in the session and the sample. Samples therefore stay
 //! independent.
 
 use std::io::{self, Write};
@@ -12,7 +12,7 @@ use std::sync::Arc;
 use roundhouse_proto::{Digest, FinishReason, Usage};
 use serde::{Deserialize, Serialize};
 
-use crate::llm::{CallError, Model, ModelCall, Reply};
+use crate::llm::{CallError, CallKind, Model, ModelCall, Reply};
 
 /// Version of the file format and of the cache key.
 const VERSION: u32 = 1;
@@ -31,6 +31,8 @@ struct Kept {
     usage: Option<Usage>,
     finish: FinishReason,
     remarks: Vec<String>,
+    #[serde(default)]
+    parameters: String,
 }
 
 impl Answers {
@@ -57,6 +59,7 @@ impl Answers {
             usage,
             finish,
             remarks,
+            parameters,
         } = serde_json::from_slice(&std::fs::read(self.path(question)).ok()?).ok()?;
         Some(Reply {
             text,
@@ -64,6 +67,7 @@ impl Answers {
             usage,
             finish,
             remarks,
+            parameters,
             unaccounted: 0,
             reused: true,
         })
@@ -76,6 +80,7 @@ impl Answers {
             usage: reply.usage,
             finish: reply.finish,
             remarks: reply.remarks.clone(),
+            parameters: reply.parameters.clone(),
         };
         let path = self.path(question);
         let dir = path.parent().unwrap_or(&self.dir);
@@ -106,10 +111,21 @@ pub struct Keeping<'a, M> {
 
 impl<M> Keeping<'_, M> {
     fn question(&self, call: &ModelCall) -> Digest {
-        let messages = call.messages.iter();
-        let messages: Vec<_> = messages
-            .map(|message| (message.role.as_str(), &message.content))
-            .collect();
+        // A system message and stop sequences are entries of this list, so that calls without them keep their keys.
+        let mut messages: Vec<(&str, &str)> = match &call.kind {
+            CallKind::Conversation { system } => {
+                Vec::from_iter(system.as_deref().map(|text| ("system", text)))
+            }
+            CallKind::Completion { stop } => {
+                let stop = stop.iter().map(|stop| ("stop", stop.as_str()));
+                stop.chain([("completion", "")]).collect()
+            }
+        };
+        messages.extend(
+            call.messages
+                .iter()
+                .map(|message| (message.role.as_str(), message.content.as_str())),
+        );
         let question = (
             (VERSION, self.origin, self.sample),
             (call.speaker, call.round, call.ask),
@@ -170,6 +186,7 @@ mod tests {
                 }),
                 finish: FinishReason::Stop,
                 remarks: Vec::new(),
+                parameters: String::new(),
                 unaccounted: 2,
                 reused: false,
             })
@@ -205,6 +222,7 @@ mod tests {
             temperature: Some(0.5),
             ..Sampling::default()
         };
+        let of_kind = |kind| ModelCall { kind, ..ask() };
         let changed = [
             ModelCall { round: 1, ..ask() },
             ModelCall { ask: 1, ..ask() },
@@ -224,6 +242,13 @@ mod tests {
                 messages: vec![Message::user("stop".to_owned())],
                 ..ask()
             },
+            of_kind(CallKind::Conversation {
+                system: Some("Be brief.".to_owned()),
+            }),
+            of_kind(CallKind::Completion { stop: Vec::new() }),
+            of_kind(CallKind::Completion {
+                stop: vec!["\ndef".to_owned()],
+            }),
         ];
         for (n, changed) in (4..).zip(changed) {
             assert_eq!(said("a", 0, changed).await, new(&n.to_string()));

@@ -3,13 +3,17 @@
 //! [`roundhouse_proto::endpoint`] parses flags and environment; this module reads the keys. Only the endpoint itself ever
 //! receives its address or key.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use reqwest::RequestBuilder;
 use reqwest::header::AUTHORIZATION;
 pub use roundhouse_proto::endpoint::EndpointName;
-use roundhouse_proto::endpoint::{BaseUrl, KeyFileFlag, KeySource, ModelServer, NamedUrl};
+use roundhouse_proto::endpoint::{
+    Api, BaseUrl, EndpointSetting, KeyFileFlag, KeySource, ModelServer, NamedUrl,
+};
 
+use crate::llm::CallKind;
 use crate::llm::key::{ApiKey, KeyFile, KeyFileError, KeyFormat};
 
 /// A server with its key.
@@ -21,9 +25,19 @@ pub struct Endpoint {
     pub url: BaseUrl,
     /// Its key; none if the server needs none.
     pub key: Option<ApiKey>,
+    /// The API of its conversations.
+    pub api: Api,
 }
 
 impl Endpoint {
+    /// The API for calls of a kind.
+    pub fn api_of(&self, kind: &CallKind) -> Api {
+        match kind {
+            CallKind::Conversation { .. } => self.api,
+            CallKind::Completion { .. } => Api::Completions,
+        }
+    }
+
     /// A server's message with `***` in place of the key, which some servers quote.
     pub(super) fn without_key(&self, text: &str) -> String {
         match &self.key {
@@ -45,20 +59,29 @@ impl Endpoint {
 /// The flags of `worker join` about endpoints.
 #[derive(Clone, Debug, Default, PartialEq, Eq, clap::Args)]
 pub struct EndpointFlags {
-    /// Use an OpenAI-compatible server; repeatable. For several servers with the same models, use NAME/1=URL,
+    /// Use a model server; repeatable. For several servers with the same models, use NAME/1=URL,
     /// NAME/2=URL: the load is spread over them. The environment can add two more: `openai` (`OPENAI_API_KEY`,
-    /// `OPENAI_BASE_URL`) and `deepseek` (`DEEPSEEK_API_KEY`, `DEEPSEEK_BASE_URL`)
+    /// `OPENAI_BASE_URL`) and `deepseek` (`DEEPSEEK_API_KEY`, `DEEPSEEK_BASE_URL`). Without any other, it adds `anthropic`
+    /// (`ANTHROPIC_API_KEY`, `ANTHROPIC_BASE_URL`)
     #[arg(long = "endpoint", value_name = "NAME=URL")]
     pub endpoints: Vec<NamedUrl>,
     /// File with the API key of an endpoint, and nothing else; without NAME, of the first endpoint; repeatable
     #[arg(long = "api-key-file", value_name = "[NAME=]FILE")]
     pub key_files: Vec<KeyFileFlag>,
+    /// The API of an endpoint; without NAME, of all endpoints; repeatable [default: chat; messages for `anthropic` from the
+    /// environment]
+    #[arg(long = "api", value_name = "[NAME=]chat|responses|messages")]
+    pub apis: Vec<EndpointSetting<Api>>,
     /// Request complete answers instead of streams, for servers that cannot stream
     #[arg(long)]
     pub no_stream: bool,
     /// Cache answers in this directory, and reuse them; several workers can share it
     #[arg(long, value_name = "DIR")]
     pub answers: Option<PathBuf>,
+    /// Cache the answers of an endpoint under this name instead of its address, so that they are found when the same model
+    /// is served on another host or port; without NAME, of the first endpoint; repeatable
+    #[arg(long = "answers-id", value_name = "[NAME=]ID", requires = "answers")]
+    pub answers_ids: Vec<EndpointSetting<String>>,
 }
 
 impl EndpointFlags {
@@ -67,6 +90,7 @@ impl EndpointFlags {
         let flags = [
             (!self.endpoints.is_empty(), "--endpoint"),
             (!self.key_files.is_empty(), "--api-key-file"),
+            (!self.apis.is_empty(), "--api"),
             (self.no_stream, "--no-stream"),
             (self.answers.is_some(), "--answers"),
         ];
@@ -75,11 +99,32 @@ impl EndpointFlags {
             .find(|(is_set, _)| *is_set)
             .map(|(_, name)| name)
     }
+
+    /// The names in the answer cache, by the endpoints of `servers`.
+    ///
+    /// # Errors
+    /// A name is blank, or belongs to no endpoint.
+    pub fn answers_ids(&self, servers: &[ModelServer]) -> Result<BTreeMap<String, String>, EndpointError> {
+        let known: Vec<EndpointName> = servers.iter().map(|server| server.name.endpoint()).collect();
+        let named = self.answers_ids.iter().map(|flag| {
+            let endpoint = flag.endpoint.as_ref().or(known.first());
+            match endpoint.filter(|name| known.contains(name) && !flag.value.trim().is_empty()) {
+                Some(name) => Ok((name.to_string(), flag.value.clone())),
+                None => Err(EndpointError::AnswersId),
+            }
+        });
+        named.collect()
+    }
 }
 
-/// Why a key is missing.
+/// Why an endpoint cannot be set up.
 #[derive(Debug, thiserror::Error)]
 pub enum EndpointError {
+    /// `--answers-id` has no text, or no endpoint.
+    #[error(
+        "invalid `--answers-id`: expected `ID` or `NAME=ID`, where NAME is an endpoint of this worker, not one of its replicas"
+    )]
+    AnswersId,
     /// A file does not contain a key.
     #[error(transparent)]
     KeyFile(#[from] KeyFileError),
@@ -114,7 +159,7 @@ pub fn with_keys(
 ) -> Result<(Vec<Endpoint>, Vec<String>), EndpointError> {
     let mut warnings = Vec::new();
     let mut endpoints = Vec::new();
-    for ModelServer { name, url, key } in servers {
+    for ModelServer { name, url, key, api } in servers {
         let key = match key {
             None => None,
             Some(KeySource::Variable(variable_name)) => {
@@ -154,6 +199,7 @@ pub fn with_keys(
             name: name.clone(),
             url: url.clone(),
             key,
+            api: *api,
         });
     }
     Ok((endpoints, warnings))
@@ -194,6 +240,7 @@ mod tests {
             name: name.parse().unwrap(),
             url: url.parse().unwrap(),
             key,
+            api: Api::Chat,
         }
     }
 
@@ -230,6 +277,7 @@ mod tests {
                 name: "a".parse().unwrap(),
                 url: url.parse().unwrap(),
                 key: Some(ApiKey::parse("sk-1").unwrap()),
+                api: Api::Chat,
             };
             let request = endpoint
                 .authorize(reqwest::Client::new().get("http://h"))

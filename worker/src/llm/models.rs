@@ -8,9 +8,10 @@ use reqwest::Client;
 use reqwest::redirect::Policy;
 use roundhouse_proto::link::endpoint_of;
 
+use crate::llm::CallKind;
 use crate::llm::answers::Answers;
-use crate::llm::chat::{self, Calls, ChatModel, ChatOptions, Unfit};
 use crate::llm::endpoint::Endpoint;
+use crate::llm::remote::{self, CallOptions, Calls, RemoteModel, Unfit};
 
 /// Timeout for connecting to an endpoint.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -45,8 +46,10 @@ impl Route {
 /// The models of every endpoint.
 #[derive(Debug, Default)]
 pub struct Models {
-    by_endpoint: BTreeMap<String, Arc<ChatModel>>,
+    by_endpoint: BTreeMap<String, Arc<RemoteModel>>,
     answers: Option<Answers>,
+    /// The names that replace the addresses of endpoints in the cache.
+    answers_ids: BTreeMap<String, String>,
 }
 
 impl Models {
@@ -56,7 +59,7 @@ impl Models {
     ///
     /// # Errors
     /// An endpoint is reached over TLS and no certificate is trusted here, or the environment names a wrong proxy.
-    pub fn new(endpoints: Vec<Endpoint>, options: ChatOptions) -> Result<Self, reqwest::Error> {
+    pub fn new(endpoints: Vec<Endpoint>, options: CallOptions) -> Result<Self, reqwest::Error> {
         if endpoints.is_empty() {
             return Ok(Self::default());
         }
@@ -72,19 +75,23 @@ impl Models {
             let http = http_client(route, needs_roots)?;
             by_endpoint.extend(endpoints.into_iter().map(|endpoint| {
                 let name = endpoint.name.to_string();
-                (name, Arc::new(ChatModel::new(endpoint, http.clone(), options)))
+                (name, Arc::new(RemoteModel::new(endpoint, http.clone(), options)))
             }));
         }
         Ok(Self {
             by_endpoint,
-            answers: None,
+            ..Self::default()
         })
     }
 
-    /// Adds a cache of answers.
+    /// Adds a cache of answers, with the names that endpoints have in it.
     #[must_use]
-    pub fn keeping(self, answers: Option<Answers>) -> Self {
-        Self { answers, ..self }
+    pub fn keeping(self, answers: Option<Answers>, answers_ids: BTreeMap<String, String>) -> Self {
+        Self {
+            answers,
+            answers_ids,
+            ..self
+        }
     }
 
     /// The cache of answers, if there is one.
@@ -92,17 +99,19 @@ impl Models {
         self.answers.as_ref()
     }
 
-    /// Distinguishes the cached answers of an endpoint from others: the addresses of all its replicas.
-    pub fn origin(&self, model: &ChatModel) -> String {
+    /// Distinguishes the cached answers of an endpoint from others: its name in the cache, or else the addresses of all its
+    /// replicas.
+    pub fn origin(&self, model: &RemoteModel) -> String {
         let endpoint = endpoint_of(model.name());
         let models = self.by_endpoint.values();
         let replicas = models.filter(|model| endpoint_of(model.name()) == endpoint);
-        let addresses: BTreeSet<&str> = replicas.map(|model| model.address()).collect();
-        addresses.into_iter().collect::<Vec<_>>().join(" ")
+        let id = self.answers_ids.get(endpoint).map(String::as_str);
+        let origins: BTreeSet<String> = replicas.flat_map(|model| model.origins(id)).collect();
+        Vec::from_iter(origins).join(" ")
     }
 
     /// The models of an endpoint.
-    pub fn of(&self, endpoint: &str) -> Option<&Arc<ChatModel>> {
+    pub fn of(&self, endpoint: &str) -> Option<&Arc<RemoteModel>> {
         self.by_endpoint.get(endpoint)
     }
 
@@ -118,13 +127,17 @@ impl Models {
     }
 }
 
-/// Checks before a run that an endpoint has each of `models`.
+/// Checks before a run that an endpoint has each of `models`, for calls of this kind.
 ///
 /// # Errors
 /// There is no client for it, as with [`Models::new`]. The inner error is the reason why a model is unavailable.
-pub async fn check(endpoint: &Endpoint, models: &[&str]) -> Result<Result<(), Unfit>, reqwest::Error> {
+pub async fn check(
+    endpoint: &Endpoint,
+    models: &[&str],
+    kind: &CallKind,
+) -> Result<Result<(), Unfit>, reqwest::Error> {
     let http = http_client(Route::to(endpoint), endpoint.url.is_encrypted())?;
-    Ok(chat::check(&http, endpoint, models).await)
+    Ok(remote::check(&http, endpoint, models, kind).await)
 }
 
 /// A client that follows no redirect, so that a key is only sent to the address that it belongs to.
@@ -158,7 +171,39 @@ fn http_client(route: Route, needs_roots: bool) -> Result<Client, reqwest::Error
 mod tests {
     #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
+    use roundhouse_proto::endpoint::Api;
+
     use super::*;
+    use crate::llm::remote::Delivery;
+
+    #[test]
+    fn name_in_the_cache_replaces_the_addresses_of_an_endpoint() {
+        let origin = |urls: &[&str], api, id: Option<&str>| {
+            let endpoints = urls.iter().enumerate().map(|(n, url)| Endpoint {
+                name: format!("a/{n}").parse().unwrap(),
+                url: url.parse().unwrap(),
+                key: None,
+                api,
+            });
+            let models = Models::new(endpoints.collect(), CallOptions::new(Delivery::Stream)).unwrap();
+            let models = models.keeping(
+                None,
+                id.map(|id| ("a".to_owned(), id.to_owned())).into_iter().collect(),
+            );
+            models.origin(models.of("a/0").unwrap())
+        };
+        let (two, other) = (["http://h:2/v1", "http://h:1/v1"], ["http://h:3/v1"]);
+        // Existing caches have this form.
+        let released = "http://h:1/v1/chat/completions http://h:2/v1/chat/completions";
+        assert_eq!(origin(&two, Api::Chat, None), released);
+        assert_eq!(
+            origin(&other, Api::Chat, Some("http://h:2/v1/ http://h:1/v1")),
+            released
+        );
+        assert_eq!(origin(&two, Api::Chat, Some("x")), "x/chat/completions");
+        assert_eq!(origin(&other, Api::Chat, Some("x")), "x/chat/completions");
+        assert_eq!(origin(&other, Api::Responses, Some("x")), "x/responses");
+    }
 
     #[test]
     fn only_loopback_addresses_are_called_past_the_proxy() {
@@ -167,6 +212,7 @@ mod tests {
                 name: "test".parse().unwrap(),
                 url: url.parse().unwrap(),
                 key: None,
+                api: Api::Chat,
             })
         };
         for local in [

@@ -113,6 +113,7 @@ mod tests {
             usage: Some(USAGE),
             finish: FinishReason::Length,
             remarks: remarks.iter().map(|remark| (*remark).to_owned()).collect(),
+            parameters: String::new(),
             unaccounted: 0,
         }
     }

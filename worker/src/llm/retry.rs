@@ -1,6 +1,6 @@
 //! Decides whether and when to retry a call.
 //!
-//! It does not wait, and random numbers are arguments. [`crate::llm::chat`] calls it after each failed try.
+//! It does not wait, and random numbers are arguments. [`crate::llm::remote`] calls it after each failed try.
 
 use std::time::{Duration, SystemTime};
 

@@ -4,7 +4,10 @@
 use std::collections::BTreeSet;
 
 /// Prefixes of model names by endpoint, where they differ from the endpoint's own name.
-const FAMILIES: [(&str, &[&str]); 1] = [("openai", &["gpt-", "chatgpt-", "o1", "o3", "o4"])];
+const FAMILIES: [(&str, &[&str]); 2] = [
+    ("openai", &["gpt-", "chatgpt-", "o1", "o3", "o4"]),
+    ("anthropic", &["claude-"]),
+];
 
 /// The endpoint for a model: the only one on offer, or else the one that the model is named after.
 pub(crate) fn choose<'a>(model: &str, offered: &'a BTreeSet<String>) -> Option<&'a str> {

@@ -132,6 +132,7 @@ impl<'a, W: Write> Foreground<'a, W> {
                 servers: self.servers.clone(),
                 no_stream: self.args.endpoints.no_stream,
                 answers: self.args.endpoints.answers.clone(),
+                answers_id: self.args.endpoints.answers_id.clone(),
             },
         };
         let (stop, stopped) = watch::channel(false);

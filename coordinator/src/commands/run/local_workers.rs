@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use roundhouse_judge::isolation::EXIT_REFUSED;
 pub use roundhouse_judge::isolation::IsolationFlags;
-use roundhouse_proto::endpoint::{KeySource, ModelServer};
+use roundhouse_proto::endpoint::{Api, KeySource, ModelServer};
 use roundhouse_proto::{Language, Role};
 use tokio::process::{Child, Command};
 use tokio::sync::watch;
@@ -32,6 +32,8 @@ pub struct ModelAccess {
     pub no_stream: bool,
     /// Directory of the answer cache.
     pub answers: Option<PathBuf>,
+    /// The name of the servers in the answer cache.
+    pub answers_id: Option<String>,
 }
 
 /// How the workers are started.
@@ -201,6 +203,7 @@ impl LocalWorkers {
             servers,
             no_stream,
             answers,
+            answers_id,
         } = &self.model;
         // A worker that runs programs or calls no model gets no key, so that none can leak. The generation worker gets only
         // the key of the run, since other addresses or keys would send prompts elsewhere.
@@ -218,18 +221,24 @@ impl LocalWorkers {
         {
             command.env_remove(name);
         }
-        for ModelServer { name, url, key } in servers {
+        for ModelServer { name, url, key, api } in servers {
             command.arg("--endpoint").arg(format!("{name}={url}"));
+            if *api != Api::Chat {
+                command.arg("--api").arg(format!("{name}={api}"));
+            }
             if let Some(KeySource::File(path)) = key {
                 let mut flag = OsString::from(format!("{name}="));
                 flag.push(path);
                 command.arg("--api-key-file").arg(flag);
             }
         }
-        if !servers.is_empty() {
+        if let Some(server) = servers.first() {
             command.args(no_stream.then_some("--no-stream"));
             if let Some(dir) = answers {
                 command.arg("--answers").arg(dir);
+            }
+            if let Some(id) = answers_id {
+                command.arg(format!("--answers-id={}={id}", server.name.endpoint()));
             }
         }
         command
@@ -325,6 +334,7 @@ mod tests {
             name: name.parse().expect("a name"),
             url: "http://h/v1".parse().expect("a URL"),
             key,
+            api: Api::Responses,
         };
         let variable = KeySource::Variable("OPENAI_API_KEY".to_owned());
         let model = ModelAccess {
@@ -334,6 +344,7 @@ mod tests {
             ]),
             no_stream: true,
             answers: Some("kept".into()),
+            answers_id: Some("b=c".to_owned()),
         };
         let access = roundhouse_proto::access::VARIABLES;
         let removed = |others: &[&str]| -> Vec<String> {
@@ -346,11 +357,11 @@ mod tests {
             names
         };
         let args = [
-            "--endpoint a/1=http://h/v1",
+            "--endpoint a/1=http://h/v1 --api a/1=responses",
             "--api-key-file a/1=/k",
-            "--endpoint a/2=http://h/v1",
+            "--endpoint a/2=http://h/v1 --api a/2=responses",
             "--no-stream",
-            "--answers kept",
+            "--answers kept --answers-id=a=b=c",
         ];
         let (args_found, removed_found) = passed(Role::Gen, model.clone());
         assert_eq!(args_found.join(" "), args.join(" "));

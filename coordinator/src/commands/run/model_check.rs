@@ -2,24 +2,42 @@
 
 use std::collections::BTreeSet;
 
-use roundhouse_worker::llm::chat::Unfit;
+use roundhouse_proto::endpoint::{ANTHROPIC_ENDPOINT, Api};
+use roundhouse_worker::llm::CallKind;
 use roundhouse_worker::llm::endpoint::{Endpoint, EndpointError, with_keys};
 use roundhouse_worker::llm::models;
+use roundhouse_worker::llm::remote::Unfit;
 
 use crate::console::exit_code;
-use crate::console::messages::warning;
+use crate::console::messages::{BASE_MODEL_HINT, warning};
+use crate::spec::args::SpecArgs;
 use crate::spec::model_servers::ModelServers;
 
 /// Most models that a hint names.
 const MODELS_SHOWN: usize = 10;
 
-/// Checks that a server of the run has its models. If only some servers fail, sessions use the others.
+/// Warns of flags that the servers would not apply, before they show in the results.
+pub fn warn_of_ignored_flags(args: &SpecArgs, servers: &ModelServers) {
+    let Some(server) = servers.as_slice().first() else {
+        return;
+    };
+    let api = args.api.unwrap_or(server.api);
+    if args.seed.is_some() && matches!(api, Api::Responses | Api::Messages) {
+        warning!("`--seed` has no effect: the API `{api}` has no seed");
+    }
+    if args.reasoning_effort.is_some() && api == Api::Chat && server.url.is_at(ANTHROPIC_ENDPOINT) {
+        warning!("Anthropic ignores `--reasoning-effort` in chat completions; add `--api messages`");
+    }
+}
+
+/// Checks that a server of the run has its models, in text completions if that is the run's `api`. If only some servers fail, sessions use the others.
 ///
 /// # Errors
 /// No server can be used; the message has the reason and a hint.
 pub async fn check(
     servers: &ModelServers,
     models: &BTreeSet<&str>,
+    api: Option<Api>,
     variable: impl Fn(&str) -> Option<String>,
 ) -> anyhow::Result<()> {
     let endpoints = with_keys(servers.as_slice(), variable);
@@ -28,7 +46,13 @@ pub async fn check(
         error => exit_code::usage(error.to_string()),
     })?;
     let models: Vec<&str> = models.iter().copied().collect();
-    let checks = endpoints.iter().map(|endpoint| models::check(endpoint, &models));
+    let kind = match api {
+        Some(Api::Completions) => CallKind::Completion { stop: Vec::new() },
+        Some(_) | None => CallKind::Conversation { system: None },
+    };
+    let checks = endpoints
+        .iter()
+        .map(|endpoint| models::check(endpoint, &models, &kind));
     let checked = futures_util::future::join_all(checks).await;
     let mut unfit: Vec<(&Endpoint, Unfit)> = Vec::new();
     for (endpoint, checked) in endpoints.iter().zip(checked) {
@@ -69,6 +93,16 @@ fn hint(why: &Unfit, key: Option<&str>) -> String {
             Some(key) => format!("the key came from {key}; use another one with `--api-key-file FILE`"),
             None => "no key was sent; add one with `--api-key-file FILE`".to_owned(),
         },
+        Unfit::OtherApi {
+            api: Api::Completions,
+            ..
+        } => BASE_MODEL_HINT.to_owned(),
+        Unfit::OtherApi { api, .. } => format!("use `--api {api}`"),
+        Unfit::NoSuchModel { model, offered, .. }
+            if model.starts_with("claude-") && offered.iter().any(|name| name.starts_with("gpt-")) =>
+        {
+            "to call Claude at Anthropic, set `ANTHROPIC_API_KEY` and add `--api messages`".to_owned()
+        }
         Unfit::NoSuchModel { offered, .. } if offered.is_empty() => {
             "give the name that the server uses for the model with `--model NAME`".to_owned()
         }
@@ -81,8 +115,11 @@ fn hint(why: &Unfit, key: Option<&str>) -> String {
         Unfit::WrongAddress {
             better: Some(url), ..
         } => format!("use `--base-url {url}`"),
-        Unfit::WrongAddress { better: None, .. } => {
+        Unfit::WrongAddress { api: Api::Chat, .. } => {
             "give `--base-url` without `/chat/completions`; it usually ends in `/v1`".to_owned()
+        }
+        Unfit::WrongAddress { .. } => {
+            "check `--base-url`, which usually ends in `/v1`; if it is right, try `--api chat`".to_owned()
         }
     }
 }

@@ -17,7 +17,7 @@ fn endpoints(flags: &str, set: &[&str]) -> Endpoints {
         .expect("the flags are right")
         .endpoints;
     let variable = |name: &str| set.contains(&name).then(|| "sk-1".to_owned());
-    Endpoints::of(&args, variable).expect("no flag contradicts another")
+    Endpoints::of(&args, None, variable).expect("no flag contradicts another")
 }
 
 #[derive(Debug, clap::Parser)]
@@ -76,7 +76,7 @@ fn error_has_a_hint_for_every_alternative() {
         "hint: to try it without a key, a network or problems of your own, use `--model reference`";
     const PROBLEMS: &str = "hint: name a benchmark of `coordinator dataset list` with `--benchmark NAME`, or your \
                             own files with `--problems PATH`\n";
-    const KEYS: &str = "hint: set a key in `OPENAI_API_KEY` or `DEEPSEEK_API_KEY`, or use your own server \
+    const KEYS: &str = "hint: set a key in `OPENAI_API_KEY`, `ANTHROPIC_API_KEY` or `DEEPSEEK_API_KEY`, or use your own server \
                         with `--base-url URL --model NAME`, with or without a key\n";
     let none = Endpoints::default();
     let both = endpoints("", &["OPENAI_API_KEY", "DEEPSEEK_API_KEY"]);

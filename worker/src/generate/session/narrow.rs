@@ -26,6 +26,7 @@ impl Model for Narrow {
             Speaker::Tester => "It prints a number that nobody asked for.\n\nVERDICT: FAIL".to_owned(),
         };
         Ok(Reply {
+            parameters: String::new(),
             reused: false,
             text,
             reasoning: None,

@@ -238,6 +238,7 @@ pub(super) fn proceed(mut session: Session, script: &Script, said: usize) -> Hel
                 match answers.next().expect("an answer for every question") {
                     Said(text, finish) => {
                         let reply = Reply {
+                            parameters: String::new(),
                             reused: false,
                             text: (*text).to_owned(),
                             reasoning: None,

@@ -518,6 +518,7 @@ fn cases_that_could_not_be_judged_are_noted_and_not_reported() {
     let mut session = Session::begin(script("repair").task(), prompts()).unwrap();
     for text in [PLAN, RIGHT, TWO_CASES] {
         let reply = Reply {
+            parameters: String::new(),
             reused: false,
             text: text.to_owned(),
             reasoning: None,

@@ -3,6 +3,7 @@
 use roundhouse_core::limits::pricing::Money;
 use roundhouse_core::views::status::{RunState, RunView, Stuck, WorkerView};
 use roundhouse_proto::access::CredentialRole;
+use roundhouse_proto::endpoint::Api;
 use roundhouse_proto::wire::{REASON_MAX_BYTES, split_languages, v1};
 use roundhouse_proto::{Language, Role};
 
@@ -131,7 +132,7 @@ fn hint(stuck: &Stuck, url: &Url) -> String {
             format!("start a worker with `worker join --role {role} --slots 8 {flags}`")
         }
         Stuck::NoEndpoint { name: None } => format!(
-            "{}, or with `OPENAI_API_KEY` or `DEEPSEEK_API_KEY` in its environment",
+            "{}, or with `OPENAI_API_KEY`, `ANTHROPIC_API_KEY` or `DEEPSEEK_API_KEY` in its environment",
             with_a_key("NAME")
         ),
         Stuck::NoEndpoint { name: Some(name) } => with_a_key(name),
@@ -140,6 +141,13 @@ fn hint(stuck: &Stuck, url: &Url) -> String {
              endpoint"
                 .to_owned()
         }
+        Stuck::NoAnswer { reason, .. } if let Some(api) = Api::needed_by(reason) => match api {
+            Api::Completions => "cancel the run, and submit it again with `--api completions`".to_owned(),
+            Api::Chat | Api::Responses | Api::Messages => format!(
+                "restart the generation workers with `--api {api}`; if the run has `--api completions`, submit it again \
+                 without that"
+            ),
+        },
         Stuck::NoAnswer { .. } => {
             "the run continues automatically when the model is available again".to_owned()
         }

@@ -25,7 +25,7 @@ async fn asks_once() {
         tries_max: 1,
         ..RETRIES
     };
-    let text = match model(&url, ChatOptions { retries, ..manner() })
+    let text = match model(&url, CallOptions { retries, ..manner() })
         .call(&ask())
         .await
     {
@@ -50,7 +50,7 @@ async fn asked(url: &str, environment: &[(&str, &str)]) -> String {
     }
     let output = command
         .args([
-            "llm::chat::tests::surroundings::asks_once",
+            "llm::remote::tests::surroundings::asks_once",
             "--exact",
             "--nocapture",
             "--ignored",

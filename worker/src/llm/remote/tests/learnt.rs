@@ -33,9 +33,9 @@ async fn parameter_that_is_not_taken_is_learnt_once_for_all_calls_to_the_model()
         .to_vec(),
         ..reply("yes")
     };
-    assert_eq!(model.call(&ask()).await, Ok(expected.clone()));
+    assert_eq!(bare(model.call(&ask()).await), Ok(expected.clone()));
     assert_eq!(server.calls_n(), 5);
-    assert_eq!(model.call(&ask()).await, Ok(expected));
+    assert_eq!(bare(model.call(&ask()).await), Ok(expected));
     assert_eq!(server.calls_n(), 6);
     assert_eq!(server.requests()[5].body["max_completion_tokens"], 4096);
     // Another model of the endpoint is another matter.
@@ -67,8 +67,8 @@ async fn model_that_cannot_stream_is_asked_for_whole_answers_from_then_on() {
         remarks: vec![remark.to_owned()],
         ..reply("yes")
     };
-    assert_eq!(model.call(&ask()).await, Ok(expected.clone()));
-    assert_eq!(model.call(&ask()).await, Ok(expected));
+    assert_eq!(bare(model.call(&ask()).await), Ok(expected.clone()));
+    assert_eq!(bare(model.call(&ask()).await), Ok(expected));
     assert_eq!(server.calls_n(), 3);
 }
 
@@ -144,8 +144,8 @@ async fn model_that_gives_fewer_tokens_is_asked_for_no_more_from_then_on() {
         remarks: vec![remark.to_owned()],
         ..reply("yes")
     };
-    assert_eq!(model.call(&ask()).await, Ok(expected.clone()));
-    assert_eq!(model.call(&ask()).await, Ok(expected));
+    assert_eq!(bare(model.call(&ask()).await), Ok(expected.clone()));
+    assert_eq!(bare(model.call(&ask()).await), Ok(expected));
     assert_eq!(tokens_asked_for(&server), [4096, 2000, 2000]);
 
     // One that names less every time is not followed down.

@@ -1,8 +1,8 @@
 //! What is found out of a server before a run asks it.
 
 use super::*;
-use crate::llm::chat::Unfit;
 use crate::llm::models::check;
+use crate::llm::remote::Unfit;
 
 /// What comes of checking a server that lists these models, and answers like that.
 async fn checked(listed: Option<&[&str]>, answer: Answer, path: &str) -> (Result<(), Unfit>, usize) {
@@ -11,7 +11,7 @@ async fn checked(listed: Option<&[&str]>, answer: Answer, path: &str) -> (Result
         server.lists(listed);
     }
     let url = server.url().replace("/v1", path);
-    let checked = check(&endpoint(&url), &["m-1"]).await.unwrap();
+    let checked = check(&endpoint(&url), &["m-1"], &ask().kind).await.unwrap();
     (checked, server.calls_n())
 }
 
@@ -77,6 +77,6 @@ async fn address_without_its_version_is_reported_with_the_one_that_has_it() {
 #[tokio::test]
 async fn server_that_is_not_there_is_reported() {
     let (_reserved, url) = closed_port();
-    let checked = check(&endpoint(&url), &["m-1"]).await.unwrap();
+    let checked = check(&endpoint(&url), &["m-1"], &ask().kind).await.unwrap();
     assert!(matches!(checked, Err(Unfit::Unreachable { .. })), "{checked:?}");
 }

@@ -3,12 +3,12 @@
 use super::*;
 
 /// Impatient in one respect; a single try, so that what is waited for is waited for once.
-fn impatient(patience: Patience) -> ChatOptions {
+fn impatient(patience: Patience) -> CallOptions {
     let retries = Retries {
         tries_max: 1,
         ..RETRIES
     };
-    ChatOptions {
+    CallOptions {
         patience,
         retries,
         ..manner()

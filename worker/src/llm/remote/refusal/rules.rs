@@ -2,6 +2,8 @@
 //!
 //! `documented` has at least one example from a vendor's documentation for each row.
 
+use roundhouse_proto::endpoint::Api;
+
 use super::Meaning;
 
 /// A row of the table. It matches an error that satisfies all of its conditions.
@@ -34,7 +36,13 @@ impl Rule {
 pub(super) const WEB_PAGE: &str = "(a web page)";
 
 /// Parts of messages about the tokens of an answer.
-pub(super) const ANSWER_TOKENS: &[&str] = &["completion", "max_tokens", "max_new_tokens", "output tokens"];
+pub(super) const ANSWER_TOKENS: &[&str] = &[
+    "completion",
+    "max_tokens",
+    "max_new_tokens",
+    "max_output_tokens",
+    "output tokens",
+];
 
 /// A row without conditions.
 const ANY: Rule = Rule {
@@ -47,6 +55,34 @@ const ANY: Rule = Rule {
 
 /// The first matching row decides: a message says more than a status, and a precise wording more than a vague one.
 pub(super) static RULES: &[Rule] = &[
+    // These come before the rows of unknown models, whose statuses and codes they share.
+    Rule {
+        texts: &["v1/responses", "responses api", "responses endpoint"],
+        about: &[
+            "only supported in",
+            "only available",
+            "only supports",
+            "instead",
+            "requires the",
+        ],
+        meaning: Meaning::OtherApi(Api::Responses),
+        ..ANY
+    },
+    Rule {
+        texts: &["this is a chat model", "not supported with the responses api"],
+        meaning: Meaning::OtherApi(Api::Chat),
+        ..ANY
+    },
+    Rule {
+        texts: &[
+            "this is not a chat model",
+            "must provide a chat template",
+            "chat_template is not set",
+            "template error: template not found",
+        ],
+        meaning: Meaning::OtherApi(Api::Completions),
+        ..ANY
+    },
     // Alibaba: the code of an empty account for a limit of tokens per minute.
     Rule {
         statuses: &[429],
@@ -115,6 +151,7 @@ pub(super) static RULES: &[Rule] = &[
             "budget has been exceeded",
             "free allocated quota exceeded",
             "is suspended",
+            "reached your specified api usage limits",
         ],
         meaning: Meaning::KeyRefused,
         ..ANY
@@ -166,12 +203,15 @@ pub(super) static RULES: &[Rule] = &[
             "content_filter",
             "content_policy_violation",
             "data_inspection_failed",
+            "bio_policy",
+            "misalignment_policy_violation",
             // GLM.
             "1301",
         ],
         texts: &[
             "content exists risk",
             "content management policy",
+            "blocked by content filtering policy",
             "violating our usage policy",
             "your input was flagged",
         ],

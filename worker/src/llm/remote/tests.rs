@@ -39,8 +39,8 @@ const RETRIES: Retries = Retries {
 };
 const KEY: &str = "sk-very-secret";
 
-fn manner() -> ChatOptions {
-    ChatOptions {
+fn manner() -> CallOptions {
+    CallOptions {
         delivery: Delivery::Stream,
         patience: PATIENCE,
         retries: RETRIES,
@@ -53,10 +53,11 @@ fn endpoint(url: &str) -> Endpoint {
         name: "test".parse::<EndpointName>().unwrap(),
         url: url.parse().unwrap(),
         key: Some(ApiKey::parse(KEY).unwrap()),
+        api: Api::Chat,
     }
 }
 
-fn model(url: &str, manner: ChatOptions) -> Arc<ChatModel> {
+fn model(url: &str, manner: CallOptions) -> Arc<RemoteModel> {
     let models = Models::new(vec![endpoint(url)], manner).unwrap();
     Arc::clone(models.of("test").unwrap())
 }
@@ -83,9 +84,9 @@ struct Called {
     result: Result<Reply, CallError>,
 }
 
-async fn call_in(manner: ChatOptions, answers: impl IntoIterator<Item = Answer>) -> Called {
+async fn call_in(manner: CallOptions, answers: impl IntoIterator<Item = Answer>) -> Called {
     let server = ModelServer::in_turn(answers);
-    let result = model(&server.url(), manner).call(&ask()).await;
+    let result = bare(model(&server.url(), manner).call(&ask()).await);
     Called { server, result }
 }
 
@@ -125,15 +126,13 @@ impl Called {
 }
 
 fn reply(text: &str) -> Reply {
-    Reply {
-        reused: false,
-        text: text.to_owned(),
-        reasoning: None,
-        usage: None,
-        finish: FinishReason::Stop,
-        remarks: Vec::new(),
-        unaccounted: 0,
-    }
+    Reply::of_text(text.to_owned())
+}
+
+/// A result without the record of its request, which other tests check.
+fn bare(result: Result<Reply, CallError>) -> Result<Reply, CallError> {
+    let parameters = String::new();
+    result.map(|reply| Reply { parameters, ..reply })
 }
 
 fn refused(reason: String, unaccounted: u32) -> Result<Reply, CallError> {
@@ -179,7 +178,7 @@ async fn answer_without_usage_is_an_answer() {
 #[tokio::test]
 async fn answer_in_one_piece_is_asked_for_where_the_server_cannot_stream() {
     let scripted = Scripted::text("yes").with_reasoning("hm");
-    let manner = ChatOptions {
+    let manner = CallOptions {
         delivery: Delivery::Whole,
         ..manner()
     };
@@ -259,7 +258,7 @@ async fn broken_answers_are_tried_again_and_counted() {
         ),
         (
             raw("data: {\"choices\": \"no list\"}\n\ndata: [DONE]\n\n"),
-            "the answer cannot be read: no JSON of the expected kind",
+            "the answer cannot be read: it does not have the form of this API",
         ),
         (
             raw("event: error\ndata: gone\n\n"),
@@ -533,7 +532,7 @@ async fn model_that_was_answered_before_is_asked_again_while_its_server_starts_a
         outage_max: Duration::from_secs(30),
         ..RETRIES
     };
-    let model = model(&server.url(), ChatOptions { retries, ..manner() });
+    let model = model(&server.url(), CallOptions { retries, ..manner() });
     let first = model.call(&ask()).await;
     assert!(
         matches!(&first, Err(CallError::Interrupted(Interruption::Outage { reason, .. })) if reason.contains("`m-1`")),
@@ -604,7 +603,7 @@ async fn answer_in_one_piece_is_read_whatever_the_server_calls_it() {
         content_type: "text/plain".to_owned(),
         body: body.to_string().into_bytes(),
     };
-    let manner = ChatOptions {
+    let manner = CallOptions {
         delivery: Delivery::Whole,
         ..manner()
     };
@@ -621,7 +620,7 @@ async fn benched_endpoint_is_asked_nothing_more_and_calls_that_wait_end() {
         ..RETRIES
     };
     let server = ModelServer::in_turn([busy()]);
-    let model = model(&server.url(), ChatOptions { retries, ..manner() });
+    let model = model(&server.url(), CallOptions { retries, ..manner() });
     let waiting = tokio::spawn({
         let model = Arc::clone(&model);
         async move { model.call(&ask()).await }

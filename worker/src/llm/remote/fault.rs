@@ -7,6 +7,9 @@ use super::answer::ANSWER_BYTES_MAX;
 use super::refusal::{Meaning, Refusal, tidy};
 use crate::llm::retry::Trouble;
 
+/// Most characters that are shown of an unknown reason for the end of an answer.
+const REASON_CHARS_MAX: usize = 40;
+
 /// Why one try has no answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
@@ -45,11 +48,23 @@ pub(super) enum Outage {
     Server,
     /// The server's host is out of reach, or its name is not found.
     Network,
-    /// The server does not have the model, or its certificate is not trusted.
+    /// The server does not have the model, or not in this API, or its certificate is not trusted.
     Refusal,
 }
 
 impl Fault {
+    /// The server ended the answer for this reason.
+    pub(super) fn broken_off(reason: &str) -> Self {
+        let reason = shortened(reason);
+        Self::BrokenOff { reason }
+    }
+
+    /// The answer is JSON, but not of the API in which it was requested.
+    pub(super) fn of_another_api() -> Self {
+        let why = "it does not have the form of this API; check `--api`".to_owned();
+        Self::Unreadable { why }
+    }
+
     /// The server's error, if it sent one.
     fn refusal(&self) -> Option<&Refusal> {
         match self {
@@ -81,7 +96,7 @@ impl Fault {
             Self::Untrusted { .. } => Some(Outage::Refusal),
             _ => matches!(
                 self.meaning(),
-                Some(Meaning::UnknownModel | Meaning::WrongAddress)
+                Some(Meaning::UnknownModel | Meaning::WrongAddress | Meaning::OtherApi(_))
             )
             .then_some(Outage::Refusal),
         }
@@ -96,6 +111,7 @@ impl Fault {
                 Meaning::KeyRefused
                 | Meaning::UnknownModel
                 | Meaning::WrongAddress
+                | Meaning::OtherApi(_)
                 | Meaning::ContextLimit
                 | Meaning::BeyondRateLimit
                 | Meaning::TooManyTokens
@@ -184,4 +200,13 @@ impl Fault {
             }
         }
     }
+}
+
+/// A reason for the end of an answer, safe to show.
+pub(super) fn shortened(reason: &str) -> String {
+    reason
+        .chars()
+        .filter(|c| !c.is_control())
+        .take(REASON_CHARS_MAX)
+        .collect()
 }

@@ -63,13 +63,15 @@ async fn documented_refusals_end_calls_as_they_mean() {
         let found = outcome(*status, body, &[]).await;
         let expected = match meaning {
             Meaning::KeyRefused => ("key refused", 1, false),
-            Meaning::UnknownModel | Meaning::WrongAddress => ("outage", 1, false),
+            Meaning::UnknownModel | Meaning::WrongAddress | Meaning::OtherApi(_) => ("outage", 1, false),
             Meaning::BeyondRateLimit | Meaning::Lasting => ("failed", 1, false),
             Meaning::Filtered => ("filtered", 1, false),
             Meaning::Throttled => ("failed", 4, true),
             Meaning::Passing => ("failed", 3, false),
-            // Once more without the parameter.
-            Meaning::Unsupported(_) => ("failed", 2, false),
+            // Once more without the parameter, if the request had it.
+            Meaning::Unsupported(parameter) => {
+                ("failed", 1 + usize::from(*parameter <= Parameter::Stream), false)
+            }
             // Once or more often with fewer tokens.
             Meaning::ContextLimit => ("context limit", found.1, false),
             Meaning::TooManyTokens => ("failed", found.1, false),

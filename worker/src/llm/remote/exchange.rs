@@ -6,16 +6,16 @@ use std::time::{Duration, SystemTime};
 use bytes::{Buf, Bytes};
 use eventsource_stream::{EventStreamError, Eventsource};
 use futures_util::{Stream, StreamExt, stream};
-use reqwest::header::{ACCEPT, CONTENT_TYPE, HeaderMap};
+use reqwest::header::{CONTENT_TYPE, HeaderMap};
 use reqwest::{Client, Response};
 use serde_json::Value;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::Fault;
 use super::answer::{ANSWER_BYTES_MAX, Answer, Gathered};
+use super::format::WireFormat;
 use super::refusal::Refusal;
-use super::request::Delivery;
-use crate::llm::endpoint::Endpoint;
+use super::request::{Delivery, Request};
 use crate::llm::retry::asked_wait;
 
 /// Longest event of a stream, including the comments before it, in bytes.
@@ -30,9 +30,9 @@ const WHOLE_BYTES_MAX: usize = 2 * ANSWER_BYTES_MAX;
 const REFUSAL_BYTES_MAX: usize = 64 << 10;
 /// Timeout for the body of an error response.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long to wait for the end of a stream after [`DONE`], so that its connection can be reused.
+/// How long to wait for the end of a stream after its last event, so that its connection can be reused.
 const END_TIMEOUT: Duration = Duration::from_millis(100);
-/// The last event of a stream.
+/// The last event of a stream of completions.
 const DONE: &str = "[DONE]";
 
 /// The timeouts of one try.
@@ -59,15 +59,13 @@ impl Patience {
 /// Sends a request once and waits for the whole answer.
 pub(super) async fn exchange(
     http: &Client,
-    endpoint: &Endpoint,
-    body: Vec<u8>,
-    delivery: Delivery,
+    request: &Request<'_>,
     patience: &Patience,
 ) -> Result<Answer, Fault> {
     let first_by = Instant::now() + patience.first;
     let exchanged = async {
-        let response = match timeout_at(first_by, post(http, endpoint, body, delivery)).await {
-            Ok(response) => response?,
+        let response = match timeout_at(first_by, request.to_http(http).send()).await {
+            Ok(response) => response.map_err(unsent)?,
             Err(_) => {
                 return Err(Fault::Silent {
                     after: patience.first,
@@ -86,10 +84,10 @@ pub(super) async fn exchange(
             return Err(Fault::Unreadable { why });
         }
         // The response decides, not the request: some servers never stream.
-        if comes_whole(response.headers(), delivery) {
-            whole(response, patience, first_by).await
+        if comes_whole(response.headers(), request) {
+            whole(response, request.format(), patience, first_by).await
         } else {
-            streamed(response, patience, first_by).await
+            streamed(response, request.format(), patience, first_by).await
         }
     };
     match timeout(patience.attempt, exchanged).await {
@@ -98,25 +96,6 @@ pub(super) async fn exchange(
             after: patience.attempt,
         }),
     }
-}
-
-/// Sends the request and waits for the response's headers.
-async fn post(
-    http: &Client,
-    endpoint: &Endpoint,
-    body: Vec<u8>,
-    delivery: Delivery,
-) -> Result<Response, Fault> {
-    let accepted = match delivery {
-        Delivery::Stream => "text/event-stream",
-        Delivery::Whole => "application/json",
-    };
-    let request = http
-        .post(endpoint.url.completions().clone())
-        .header(CONTENT_TYPE, "application/json")
-        .header(ACCEPT, accepted)
-        .body(body);
-    endpoint.authorize(request).send().await.map_err(unsent)
 }
 
 /// The fault for a request without a response.
@@ -163,14 +142,14 @@ fn kind(headers: &HeaderMap) -> String {
 }
 
 /// Whether a response is a whole answer, by its content type, else by the requested delivery.
-fn comes_whole(headers: &HeaderMap, delivery: Delivery) -> bool {
+fn comes_whole(headers: &HeaderMap, request: &Request<'_>) -> bool {
     let kind = kind(headers);
     if kind.starts_with("application/json") {
         true
     } else if kind.starts_with("text/event-stream") {
         false
     } else {
-        delivery == Delivery::Whole
+        !request.is_stream()
     }
 }
 
@@ -191,7 +170,12 @@ pub(super) async fn refusal_body(mut response: Response) -> Vec<u8> {
 }
 
 /// Reads a whole answer.
-async fn whole(mut response: Response, patience: &Patience, first_by: Instant) -> Result<Answer, Fault> {
+async fn whole(
+    mut response: Response,
+    format: &dyn WireFormat,
+    patience: &Patience,
+    first_by: Instant,
+) -> Result<Answer, Fault> {
     let mut body = Vec::new();
     let mut wait = Wait::for_first(patience, first_by);
     while let Some(chunk) = wait.over(response.chunk()).await?.map_err(broken)? {
@@ -201,14 +185,14 @@ async fn whole(mut response: Response, patience: &Patience, first_by: Instant) -
         }
         // Some servers send blank lines to keep the connection open.
         if !chunk.trim_ascii().is_empty() {
-            wait = Wait::for_next(patience);
+            wait = Wait::of(patience.between);
         }
     }
     let text = String::from_utf8(body).map_err(|_| Fault::Unreadable {
         why: "it is not UTF-8".to_owned(),
     })?;
     let mut gathered = Gathered::default();
-    gathered.take(&text)?;
+    gathered.take(format, &text)?;
     gathered.end(Delivery::Whole)
 }
 
@@ -224,8 +208,7 @@ impl Wait {
         Self { by, after }
     }
 
-    fn for_next(patience: &Patience) -> Self {
-        let after = patience.between;
+    fn of(after: Duration) -> Self {
         let by = Instant::now() + after;
         Self { by, after }
     }
@@ -243,14 +226,19 @@ fn broken(error: reqwest::Error) -> Fault {
 }
 
 /// Reads a streamed answer.
-async fn streamed(response: Response, patience: &Patience, first_by: Instant) -> Result<Answer, Fault> {
+async fn streamed(
+    response: Response,
+    format: &dyn WireFormat,
+    patience: &Patience,
+    first_by: Instant,
+) -> Result<Answer, Fault> {
     let events = chunks(response).eventsource();
     let mut events = std::pin::pin!(events);
     let mut gathered = Gathered::default();
     let mut wait = Wait::for_first(patience, first_by);
     loop {
         let event = match wait.over(events.next()).await? {
-            // The answer is complete; only `[DONE]` is missing.
+            // The answer is complete; only the last event is missing.
             None if gathered.has_reason() => return gathered.end(Delivery::Stream),
             None => return Err(Fault::Truncated),
             Some(Err(EventStreamError::Transport(fault))) => return Err(fault),
@@ -268,18 +256,25 @@ async fn streamed(response: Response, patience: &Patience, first_by: Instant) ->
             // It only keeps the connection open.
             continue;
         }
-        if event.data.trim() == DONE {
-            // The answer is complete, however the stream ends.
-            let _ = timeout(END_TIMEOUT, events.next()).await;
-            return gathered.end(Delivery::Stream);
-        }
         if event.event == "error" {
             let said = serde_json::from_str(&event.data).unwrap_or(Value::String(event.data));
             return Err(Fault::InAnswer(Refusal::of(&said)));
         }
-        gathered.take(&event.data)?;
-        if gathered.has_begun() {
-            wait = Wait::for_next(patience);
+        match event.data.trim() {
+            DONE => gathered.is_over = true,
+            piece => gathered.take(format, piece)?,
+        }
+        if gathered.is_over {
+            // The answer is complete, however the stream ends.
+            let _ = timeout(END_TIMEOUT, events.next()).await;
+            return gathered.end(Delivery::Stream);
+        }
+        if !gathered.parts.is_empty() {
+            wait = Wait::of(if gathered.may_pause() {
+                patience.first
+            } else {
+                patience.between
+            });
         }
     }
 }

@@ -1,14 +1,16 @@
 //! Refusals as vendors document them, and what each means: what the table in `rules` is tested with.
 
+use roundhouse_proto::endpoint::Api;
+
 use super::Meaning::{self, *};
 use super::Parameter;
 
 /// A refusal: the vendor, the status, the body, and what it means for the call.
-pub(in crate::llm::chat) type Documented = (&'static str, u16, &'static str, Meaning);
+pub(in crate::llm::remote) type Documented = (&'static str, u16, &'static str, Meaning);
 
 /// One row for each answer that means something else, or says the same in other words.
 #[rustfmt::skip]
-pub(in crate::llm::chat) const DOCUMENTED: &[Documented] = &[
+pub(in crate::llm::remote) const DOCUMENTED: &[Documented] = &[
     ("OpenAI", 401, r#"{"error": {"message": "Incorrect API key provided: sk-1. You can find your API key at https://platform.openai.com/account/api-keys.", "type": "invalid_request_error", "param": null, "code": "invalid_api_key"}}"#, KeyRefused),
     ("OpenAI", 403, r#"{"error": {"message": "Country, region, or territory not supported", "type": "request_forbidden", "param": null, "code": "unsupported_country_region_territory"}}"#, KeyRefused),
     ("OpenAI", 403, r#"{"error": {"message": "Project `p` does not have access to model `m`", "type": "invalid_request_error", "param": null, "code": "model_not_found"}}"#, UnknownModel),
@@ -30,6 +32,19 @@ pub(in crate::llm::chat) const DOCUMENTED: &[Documented] = &[
     ("OpenAI", 400, r#"{"error": {"message": "Unsupported parameter: 'top_p' is not supported with this model.", "type": "invalid_request_error", "param": "top_p", "code": "unsupported_parameter"}}"#, Unsupported(Parameter::TopP)),
     ("OpenAI", 400, r#"{"error": {"message": "Unrecognized request argument supplied: stream_options", "type": "invalid_request_error", "param": null, "code": null}}"#, Unsupported(Parameter::StreamOptions)),
     ("OpenAI", 400, r#"{"error": {"message": "max_tokens is too large: 100000. This model supports at most 16384 completion tokens, whereas you provided 100000.", "type": "invalid_request_error", "param": "max_tokens", "code": "invalid_value"}}"#, TooManyTokens),
+    ("OpenAI", 404, r#"{"error": {"message": "This model is only supported in v1/responses and not in v1/chat/completions.", "type": "invalid_request_error", "param": "model", "code": null}}"#, OtherApi(Api::Responses)),
+    ("OpenAI", 404, r#"{"error": {"message": "This is not a chat model and thus not supported in the v1/chat/completions endpoint. Did you mean to use v1/completions?", "type": "invalid_request_error", "param": "model", "code": null}}"#, OtherApi(Api::Completions)),
+    ("OpenAI", 404, r#"{"error": {"message": "This is a chat model and not supported in the v1/completions endpoint. Did you mean to use v1/chat/completions?", "type": "invalid_request_error", "param": "model", "code": null}}"#, OtherApi(Api::Chat)),
+    ("OpenAI", 404, r#"{"error": {"message": "Invalid URL (POST /v1/responses)", "type": "invalid_request_error", "param": null, "code": null}}"#, WrongAddress),
+    ("OpenAI", 400, r#"{"error": {"message": "Invalid 'stop': array too long. Expected an array with maximum length 4, but got an array with length 5 instead.", "type": "invalid_request_error", "param": "stop", "code": "array_above_max_length"}}"#, Unsupported(Parameter::Stop)),
+    ("OpenAI", 400, r#"{"error": {"message": "Your organization must be verified to generate reasoning summaries.", "type": "invalid_request_error", "param": "reasoning.summary", "code": "unsupported_value"}}"#, Unsupported(Parameter::ReasoningSummary)),
+    ("OpenAI", 400, r#"{"error": {"message": "Unsupported parameter: 'reasoning.effort' is not supported with this model.", "type": "invalid_request_error", "param": "reasoning.effort", "code": "unsupported_parameter"}}"#, Lasting),
+    ("vLLM", 400, r#"{"error": {"message": "As of transformers v4.44, default chat template is no longer allowed, so you must provide a chat template if the tokenizer does not define one.", "type": "invalid_request_error", "param": null, "code": null}}"#, OtherApi(Api::Completions)),
+    ("Gemini", 400, r#"[{"error": {"code": 400, "message": "Invalid JSON payload received. Unknown name \"seed\": Cannot find field.", "status": "INVALID_ARGUMENT"}}]"#, Unsupported(Parameter::Seed)),
+    ("Anthropic", 400, r#"{"type": "error", "error": {"type": "invalid_request_error", "message": "adaptive thinking is not supported on this model"}}"#, Unsupported(Parameter::AdaptiveThinking)),
+    ("Anthropic", 400, r#"{"type": "error", "error": {"type": "invalid_request_error", "message": "This model does not support the effort parameter."}}"#, Unsupported(Parameter::Effort)),
+    ("Anthropic", 400, r#"{"type": "error", "error": {"type": "invalid_request_error", "message": "This model does not support effort level 'xhigh'."}}"#, Lasting),
+    ("Anthropic", 400, r#"{"type": "error", "error": {"type": "invalid_request_error", "message": "Output blocked by content filtering policy"}}"#, Filtered),
     ("Azure OpenAI", 401, r#"{"statusCode": 401, "message": "Access denied due to invalid subscription key or wrong API endpoint."}"#, KeyRefused),
     ("Azure OpenAI", 404, r#"{"error": {"code": "DeploymentNotFound", "message": "The API deployment for this resource does not exist."}}"#, UnknownModel),
     ("Azure OpenAI", 404, r#"{"error": {"code": "404", "message": "Resource not found"}}"#, WrongAddress),

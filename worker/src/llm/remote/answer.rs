@@ -1,47 +1,19 @@
-//! Assembles an answer from the pieces of a response.
+//! Assembles an answer from the pieces of a response, which a [`WireFormat`] reads.
 //!
-//! Servers differ in where they put usage and reasoning, and some omit the reason why the answer ended.
+//! Servers have different names for token counts and for the reason why an answer ended, and some omit that reason.
 
 use roundhouse_proto::{FinishReason, Usage};
-use serde::Deserialize;
 use serde_json::Value;
 
-use super::Fault;
+use super::fault::{Fault, shortened};
+use super::format::WireFormat;
 use super::refusal::Refusal;
 use super::request::Delivery;
 
 /// Longest answer, including reasoning, in bytes.
 pub(super) const ANSWER_BYTES_MAX: usize = 16 << 20;
-/// Most characters that are shown of an unknown `finish_reason`.
-const REASON_CHARS_MAX: usize = 40;
 /// Most tokens of a call. Higher counts are a server's error, and would exhaust any budget.
 const TOKENS_MAX: u64 = 1 << 32;
-
-/// One piece of a stream, or a whole answer.
-#[derive(Debug, Deserialize)]
-struct Piece {
-    choices: Option<Vec<Choice>>,
-    usage: Option<Value>,
-    error: Option<Value>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Choice {
-    index: Option<u64>,
-    delta: Option<Delta>,
-    /// Sent instead of a delta: the whole answer, or a piece under another name.
-    message: Option<Delta>,
-    finish_reason: Option<String>,
-    usage: Option<Value>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Delta {
-    content: Option<Value>,
-    reasoning_content: Option<Value>,
-    reasoning: Option<Value>,
-    refusal: Option<Value>,
-}
 
 /// A whole answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,44 +22,58 @@ pub(super) struct Answer {
     pub(super) reasoning: Option<String>,
     pub(super) usage: Option<Usage>,
     pub(super) finish: FinishReason,
-    /// The server gave no reason for the end: [`FinishReason::Stop`] is an assumption.
-    pub(super) is_unexplained: bool,
+    /// [`FinishReason::Stop`] is an assumption, which only the number of tokens can confirm.
+    pub(super) may_be_cut_off: bool,
     pub(super) remarks: Vec<String>,
+}
+
+/// The texts of an answer, or of a piece of it.
+#[derive(Debug, Default)]
+pub(super) struct Parts {
+    pub(super) text: String,
+    pub(super) reasoning: String,
+    /// The model's words if it declines to answer.
+    pub(super) refusal: String,
+}
+
+impl Parts {
+    fn len(&self) -> usize {
+        self.text.len() + self.reasoning.len() + self.refusal.len()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    pub(super) fn append(&mut self, piece: &Self) {
+        self.text.push_str(&piece.text);
+        self.reasoning.push_str(&piece.reasoning);
+        self.refusal.push_str(&piece.refusal);
+    }
 }
 
 /// The pieces received so far.
 #[derive(Debug, Default)]
 pub(super) struct Gathered {
-    text: String,
-    reasoning: String,
-    refusal: String,
+    pub(super) parts: Parts,
     usage: Option<Usage>,
     finish: Option<String>,
+    /// Token counts from the start of a stream. They are not final, so they are no sign of a complete answer.
+    pub(super) first_counts: Value,
     /// Whether a part of the answer came as a delta.
-    has_deltas: bool,
-}
-
-impl Delta {
-    /// Whether it contains a part of the answer.
-    fn has_content(&self) -> bool {
-        let parts = [
-            &self.content,
-            &self.reasoning_content,
-            &self.reasoning,
-            &self.refusal,
-        ];
-        parts.into_iter().flatten().any(|part| match part {
-            Value::String(text) => !text.is_empty(),
-            Value::Array(items) => !items.is_empty(),
-            Value::Null | Value::Bool(_) | Value::Number(_) | Value::Object(_) => false,
-        })
-    }
+    pub(super) has_deltas: bool,
+    /// Whether the API marks reasoning as such. In chat completions, a parser of the server guesses where it ends.
+    pub(super) is_reasoning_marked: bool,
+    /// Whether the server may report a normal end for an answer that it cut off.
+    pub(super) may_be_cut_off: bool,
+    /// Whether the last event of the stream has arrived.
+    pub(super) is_over: bool,
 }
 
 impl Gathered {
-    /// Whether any part of the answer itself has arrived.
-    pub(super) fn has_begun(&self) -> bool {
-        !(self.text.is_empty() && self.reasoning.is_empty() && self.refusal.is_empty())
+    /// Whether the model may still be reasoning. Then the server sends only a summary, with long pauses.
+    pub(super) fn may_pause(&self) -> bool {
+        self.is_reasoning_marked && self.parts.text.is_empty()
     }
 
     /// Whether the server has sent the reason why the answer ends.
@@ -95,88 +81,40 @@ impl Gathered {
         self.finish.is_some()
     }
 
+    /// Notes the reason why the answer ends, unless it is empty.
+    pub(super) fn ends_with(&mut self, reason: &str) {
+        if !reason.is_empty() {
+            self.finish = Some(reason.to_owned());
+        }
+    }
+
+    /// Notes token counts, if the value has any. They replace earlier ones.
+    pub(super) fn count(&mut self, counts: &Value) {
+        self.usage = usage(counts).or(self.usage);
+    }
+
     /// Adds one piece, in JSON.
     ///
     /// # Errors
     /// It cannot be parsed, it is an error message, or the answer gets too long.
-    pub(super) fn take(&mut self, json: &str) -> Result<(), Fault> {
-        let piece: Piece = serde_json::from_str(json).map_err(|error| Fault::Unreadable {
+    pub(super) fn take(&mut self, format: &dyn WireFormat, json: &str) -> Result<(), Fault> {
+        let piece = serde_json::from_str(json).map(Value::Object);
+        let piece = piece.map_err(|error| Fault::Unreadable {
             // Without the parser's message, which may quote the answer.
             why: format!("no JSON of the expected kind, at byte {}", error.column()),
         })?;
-        if let Some(error) = piece.error.filter(|error| !error.is_null()) {
-            return Err(Fault::InAnswer(Refusal::of(&error)));
+        if !piece["error"].is_null() {
+            return Err(Fault::InAnswer(Refusal::of(&piece["error"])));
         }
-        let is_nothing = piece.choices.is_none() && piece.usage.is_none();
-        if is_nothing {
-            // Some servers send an error without the field `error`, such as `{"detail": "…"}`.
-            let value: Value = serde_json::from_str(json).unwrap_or_default();
-            if ["message", "detail"].iter().any(|key| value.get(key).is_some()) {
-                return Err(Fault::InAnswer(Refusal::of(&value)));
-            }
+        // Some servers send an error without the field `error`, such as `{"detail": "…"}`.
+        let has_message = piece["message"].is_string() || !piece["detail"].is_null();
+        if has_message && piece["choices"].is_null() && piece["usage"].is_null() {
+            return Err(Fault::InAnswer(Refusal::of(&piece)));
         }
-        if let Some(usage) = piece.usage.as_ref().and_then(usage) {
-            self.usage = Some(usage);
-        }
-        for choice in piece.choices.into_iter().flatten() {
-            if choice.index.unwrap_or(0) != 0 {
-                continue;
-            }
-            if let Some(usage) = choice.usage.as_ref().and_then(usage) {
-                self.usage = Some(usage);
-            }
-            if let Some(reason) = choice.finish_reason.filter(|reason| !reason.is_empty()) {
-                self.finish = Some(reason);
-            }
-            if let Some(delta) = choice.delta.filter(Delta::has_content) {
-                self.has_deltas = true;
-                self.take_delta(&delta);
-            } else if let Some(message) = choice.message.filter(Delta::has_content) {
-                // Some servers send the whole answer again after its pieces.
-                if self.has_deltas {
-                    self.text.clear();
-                    self.reasoning.clear();
-                    self.refusal.clear();
-                }
-                self.take_delta(&message);
-            }
-        }
-        if self.text.len() + self.reasoning.len() + self.refusal.len() > ANSWER_BYTES_MAX {
-            return Err(Fault::TooLong);
-        }
-        Ok(())
-    }
-
-    fn take_delta(&mut self, delta: &Delta) {
-        match &delta.content {
-            Some(Value::String(text)) => self.text.push_str(text),
-            Some(Value::Array(parts)) => {
-                for part in parts {
-                    self.take_part(part);
-                }
-            }
-            _ => {}
-        }
-        // Servers that send both send the same text twice.
-        let reasoning = [&delta.reasoning_content, &delta.reasoning];
-        if let Some(text) = reasoning.into_iter().find_map(|text| text.as_ref()?.as_str()) {
-            self.reasoning.push_str(text);
-        }
-        if let Some(text) = delta.refusal.as_ref().and_then(Value::as_str) {
-            self.refusal.push_str(text);
-        }
-    }
-
-    /// Adds one part of an answer that is sent as a list: text, or a nested list of thoughts.
-    fn take_part(&mut self, part: &Value) {
-        if let Some(text) = part.get("text").and_then(Value::as_str) {
-            self.text.push_str(text);
-        }
-        let thoughts = part.get("thinking").and_then(Value::as_array);
-        for thought in thoughts.into_iter().flatten() {
-            if let Some(text) = thought.get("text").and_then(Value::as_str) {
-                self.reasoning.push_str(text);
-            }
+        format.read(&piece, self)?;
+        match self.parts.len() > ANSWER_BYTES_MAX {
+            true => Err(Fault::TooLong),
+            false => Ok(()),
         }
     }
 
@@ -186,7 +124,7 @@ impl Gathered {
     /// The answer may be incomplete, or it ended because the server failed.
     pub(super) fn end(self, delivery: Delivery) -> Result<Answer, Fault> {
         let mut remarks = Vec::new();
-        let is_unexplained = self.finish.is_none();
+        let may_be_cut_off = self.may_be_cut_off || self.finish.is_none();
         // Some servers omit the reason when the model ends by itself. A stream that ends with `[DONE]` and has counted the
         // tokens is complete. Without the count it may be cut off, and a part of a program must never be judged as the
         // whole. A whole answer is complete if its body is.
@@ -200,30 +138,34 @@ impl Gathered {
         };
         let mut finish = match reason.to_ascii_lowercase().as_str() {
             "stop" | "eos" | "eos_token" | "end_turn" | "stop_sequence" => FinishReason::Stop,
-            "length" | "max_tokens" | "model_length" => FinishReason::Length,
+            "length" | "max_tokens" | "model_length" | "model_context_window_exceeded" => {
+                FinishReason::Length
+            }
             "content_filter" | "safety" | "refusal" => FinishReason::ContentFilter,
             // DeepSeek, vLLM and OpenRouter, after an internal error.
-            "insufficient_system_resource" | "abort" | "error" => {
-                return Err(Fault::BrokenOff {
-                    reason: shortened(&reason),
-                });
-            }
+            "insufficient_system_resource" | "abort" | "error" => return Err(Fault::broken_off(&reason)),
             _ => {
                 let reason = shortened(&reason);
                 remarks.push(format!("the answer ended with `{reason}`, taken as `stop`"));
                 FinishReason::Stop
             }
         };
-        let mut text = self.text;
-        if !self.refusal.is_empty() {
+        let Parts {
+            mut text,
+            reasoning,
+            refusal,
+        } = self.parts;
+        if !refusal.is_empty() {
             finish = FinishReason::ContentFilter;
             if text.is_empty() {
-                text = self.refusal;
+                text = refusal;
             }
         }
-        let mut reasoning = Some(self.reasoning).filter(|reasoning| !reasoning.is_empty());
+        let mut reasoning = Some(reasoning).filter(|reasoning| !reasoning.is_empty());
         if text.trim().is_empty() && reasoning.is_some() {
-            if finish == FinishReason::Stop && reasoning.as_deref().is_some_and(has_code_block) {
+            // A parser that waits for a closing tag takes the whole answer of a model without reasoning for reasoning.
+            let is_misread = !self.is_reasoning_marked && finish == FinishReason::Stop;
+            if is_misread && reasoning.as_deref().is_some_and(has_code_block) {
                 text = reasoning.take().unwrap_or_default();
                 remarks.push("the answer came as reasoning, and is taken from there".to_owned());
             } else {
@@ -235,7 +177,7 @@ impl Gathered {
             reasoning,
             usage: self.usage,
             finish,
-            is_unexplained,
+            may_be_cut_off: may_be_cut_off && finish == FinishReason::Stop,
             remarks,
         })
     }
@@ -245,14 +187,6 @@ impl Gathered {
 fn has_code_block(text: &str) -> bool {
     let fences = text.lines().filter(|line| line.trim_start().starts_with("```"));
     fences.count() >= 2
-}
-
-fn shortened(reason: &str) -> String {
-    reason
-        .chars()
-        .filter(|c| !c.is_control())
-        .take(REASON_CHARS_MAX)
-        .collect()
 }
 
 /// The token counts, in the field names of any server; none if neither prompt nor answer is counted.
@@ -290,6 +224,7 @@ fn usage(value: &Value) -> Option<Usage> {
     let reasoning = first(&[
         "/completion_tokens_details/reasoning_tokens",
         "/output_tokens_details/reasoning_tokens",
+        "/output_tokens_details/thinking_tokens",
         "/reasoning_tokens",
     ]);
     let cached_input = cached.unwrap_or(0).min(input);
@@ -310,10 +245,14 @@ mod tests {
 
     use super::*;
 
+    fn chat() -> &'static dyn WireFormat {
+        super::super::format::of(roundhouse_proto::endpoint::Api::Chat)
+    }
+
     fn answer(pieces: &[Value]) -> Result<Answer, Fault> {
         let mut gathered = Gathered::default();
         for piece in pieces {
-            gathered.take(&piece.to_string())?;
+            gathered.take(chat(), &piece.to_string())?;
         }
         gathered.end(Delivery::Stream)
     }
@@ -332,7 +271,7 @@ mod tests {
             reasoning: None,
             usage: None,
             finish: FinishReason::Stop,
-            is_unexplained: false,
+            may_be_cut_off: false,
             remarks: Vec::new(),
         }
     }
@@ -598,14 +537,14 @@ mod tests {
         let some = delta(&json!({"content": "x"}));
         let usage = json!({"choices": [], "usage": {"prompt_tokens": 7, "completion_tokens": 3}});
         let whole = answer(&[some.clone(), usage]).unwrap();
-        assert_eq!((whole.finish, whole.is_unexplained), (FinishReason::Stop, true));
+        assert_eq!((whole.finish, whole.may_be_cut_off), (FinishReason::Stop, true));
         assert_eq!(whole.remarks, ["the server gave no `finish_reason`"]);
         assert_eq!(answer(&[some]), Err(Fault::NoReason));
     }
 
     #[test]
     fn piece_that_is_an_error_or_no_json_is_a_fault() {
-        let fault = |text: &str| Gathered::default().take(text).unwrap_err();
+        let fault = |text: &str| Gathered::default().take(chat(), text).unwrap_err();
         let refusal = Refusal::of(&json!({"message": "died"}));
         assert_eq!(
             fault(r#"{"error": {"message": "died"}}"#),
@@ -620,10 +559,10 @@ mod tests {
     fn answer_beyond_the_bound_is_a_fault() {
         let mut gathered = Gathered::default();
         let half = delta(&json!({"content": "x".repeat(ANSWER_BYTES_MAX / 2)})).to_string();
-        assert_eq!(gathered.take(&half), Ok(()));
-        assert_eq!(gathered.take(&half), Ok(()));
+        assert_eq!(gathered.take(chat(), &half), Ok(()));
+        assert_eq!(gathered.take(chat(), &half), Ok(()));
         assert_eq!(
-            gathered.take(&delta(&json!({"content": "x"})).to_string()),
+            gathered.take(chat(), &delta(&json!({"content": "x"})).to_string()),
             Err(Fault::TooLong)
         );
     }

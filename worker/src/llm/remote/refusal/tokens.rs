@@ -8,7 +8,7 @@ const TOKENS_LEAST: u32 = 256;
 
 impl Refusal {
     /// The `max_tokens` to try next, after a request for `sent` was refused; none if a lower number does not help.
-    pub(in crate::llm::chat) fn tokens_below(&self, sent: u32) -> Option<u32> {
+    pub(in crate::llm::remote) fn tokens_below(&self, sent: u32) -> Option<u32> {
         let message = self.message.to_ascii_lowercase();
         let is_about_answer = ANSWER_TOKENS.iter().any(|text| message.contains(text));
         let next = match self.meaning() {
@@ -26,6 +26,7 @@ impl Refusal {
             Meaning::KeyRefused
             | Meaning::UnknownModel
             | Meaning::WrongAddress
+            | Meaning::OtherApi(_)
             | Meaning::Filtered
             | Meaning::Unsupported(_)
             | Meaning::Throttled

@@ -1,25 +1,31 @@
 //! Checks before a run whether a server has the run's models.
 //!
-//! If the server's list of models names the model, that is enough, and free. The list may be missing or incomplete, so
-//! otherwise the check requests a single token from the model. Errors that may be transient, or that concern only this
-//! request, are left to the run.
+//! If the server's list of models names the model, that is usually enough, and free. But the list may be missing or
+//! incomplete, and some servers list models that need another API. Then the check requests a single token from the model.
+//! Errors that may be transient, or that concern only this request, are left to the run.
 
 use std::time::Duration;
 
 use reqwest::{Client, RequestBuilder, Response};
-use roundhouse_proto::endpoint::BaseUrl;
-use serde_json::{Value, json};
+use roundhouse_proto::Sampling;
+use roundhouse_proto::endpoint::{Api, BaseUrl};
+use serde_json::Value;
 use tokio::time::timeout;
 
 use super::exchange::{refusal_body, unsent};
 use super::fault::Fault;
+use super::format;
 use super::refusal::{Meaning, Refusal, tidy};
+use super::request::{Delivery, Request};
 use crate::llm::endpoint::Endpoint;
+use crate::llm::{CallKind, Message, ModelCall};
 
 /// Timeout of each request. At most three run in sequence, which stays below ten seconds.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Longest list of models that is read, in bytes; those of routers have about a megabyte.
 const LIST_BYTES_MAX: usize = 8 << 20;
+/// The values of `owned_by` in the lists of OpenAI, vLLM and SGLang. They list a model whichever API it needs.
+const OWNERS_OF_ANY_API: [&str; 5] = ["openai", "openai-internal", "system", "vllm", "sglang"];
 
 /// Why a server cannot be used for a run's model.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -46,63 +52,108 @@ pub enum Unfit {
         /// The models that it lists.
         offered: Vec<String>,
     },
-    /// A server answers, but has no chat completions at this address.
-    #[error("no chat completions at this address: {said}")]
+    /// The model must be called in another API.
+    #[error("the model `{model}` needs another API: {said}")]
+    OtherApi {
+        /// The model.
+        model: String,
+        /// The API that it needs.
+        api: Api,
+        /// The server's message.
+        said: String,
+    },
+    /// A server answers, but does not have the API at this address.
+    #[error("{} at this address: {said}", missing(*api))]
     WrongAddress {
+        /// The API.
+        api: Api,
         /// Its message.
         said: String,
-        /// The address that seems to have them.
+        /// The address that seems to have it.
         better: Option<BaseUrl>,
     },
 }
 
-/// Checks that the endpoint has each of `models`.
+/// The words for an API that is not there.
+pub(super) fn missing(api: Api) -> &'static str {
+    match api {
+        Api::Chat => "no chat completions",
+        Api::Completions => "no text completions",
+        Api::Responses => "no Responses API",
+        Api::Messages => "no Messages API",
+    }
+}
+
+/// Checks that the endpoint has each of `models`, for calls of this kind.
 ///
 /// # Errors
 /// A model is unavailable, for a reason that would affect every session of a run.
-pub async fn check(http: &Client, endpoint: &Endpoint, models: &[&str]) -> Result<(), Unfit> {
-    let offered = match list(http, endpoint, &endpoint.url).await? {
+pub async fn check(
+    http: &Client,
+    endpoint: &Endpoint,
+    models: &[&str],
+    kind: &CallKind,
+) -> Result<(), Unfit> {
+    let offered = match list(http, endpoint).await? {
         List::Models(offered) => offered,
         List::Unknown => return Ok(()),
         List::Refused => Vec::new(),
     };
     // Ollama lists the tag that it adds to a name.
-    let is_listed = |model: &&str| {
-        let mut names = offered
-            .iter()
-            .map(|name| name.strip_suffix(":latest").unwrap_or(name));
-        names.any(|name| name == model.strip_suffix(":latest").unwrap_or(model))
-    };
-    for model in models.iter().filter(|model| !is_listed(model)) {
-        request_token(http, endpoint, model, &offered).await?;
+    let is_same = |a: &str, b: &str| a.trim_end_matches(":latest") == b.trim_end_matches(":latest");
+    for model in models {
+        let listed = offered.iter().find(|listed| is_same(&listed.name, model));
+        if listed.is_none_or(|listed| listed.may_need_another_api) {
+            let call = ModelCall {
+                model: (*model).to_owned(),
+                kind: kind.clone(),
+                sampling: Sampling {
+                    temperature: None,
+                    top_p: None,
+                    max_tokens: 1,
+                },
+                ..ModelCall::of(vec![Message::user("Hi".to_owned())])
+            };
+            request_token(http, &Request::new(endpoint, &call, Delivery::Whole), &offered).await?;
+        }
     }
     Ok(())
 }
 
+/// A model in a server's list.
+struct Listed {
+    name: String,
+    may_need_another_api: bool,
+}
+
 /// A server's response to the request for its models.
 enum List {
-    /// The names of its models.
-    Models(Vec<String>),
+    /// Its models.
+    Models(Vec<Listed>),
     /// It has no list, or not for this key.
     Refused,
     /// It is busy or slow, or the response is not a list. This says nothing about the model.
     Unknown,
 }
 
-async fn list(http: &Client, endpoint: &Endpoint, url: &BaseUrl) -> Result<List, Unfit> {
-    let request = endpoint.authorize(http.get(url.models()));
-    let Some(response) = send(request).await? else {
+fn request_for_list(http: &Client, endpoint: &Endpoint, url: &BaseUrl) -> RequestBuilder {
+    let format = format::of(endpoint.api);
+    format.headers(http.get(url.join(format.models_path())), endpoint)
+}
+
+async fn list(http: &Client, endpoint: &Endpoint) -> Result<List, Unfit> {
+    let Some(response) = send(request_for_list(http, endpoint, &endpoint.url)).await? else {
         return Ok(List::Unknown);
     };
     match response.status().as_u16() {
-        200 => Ok(names(response).await.map_or(List::Unknown, List::Models)),
+        200 => Ok(read_list(response).await.map_or(List::Unknown, List::Models)),
         401 | 403 | 404 => Ok(List::Refused),
         _ => Ok(List::Unknown),
     }
 }
 
-/// The names in a list of models: in OpenAI's form, or the bare array that Together sends.
-async fn names(mut response: Response) -> Option<Vec<String>> {
+/// A list of models: in OpenAI's form, or the bare array that Together sends.
+async fn read_list(mut response: Response) -> Option<Vec<Listed>> {
     let reading = async {
         let mut body = Vec::new();
         while let Some(chunk) = response.chunk().await.ok()? {
@@ -115,23 +166,19 @@ async fn names(mut response: Response) -> Option<Vec<String>> {
     };
     let value = timeout(REQUEST_TIMEOUT, reading).await.ok()??;
     let rows = value.get("data").unwrap_or(&value).as_array()?;
-    let names = rows.iter().filter_map(|row| row.get("id")?.as_str());
-    Some(names.map(str::to_owned).collect())
+    let listed = rows.iter().filter_map(|row| {
+        Some(Listed {
+            name: row["id"].as_str()?.to_owned(),
+            may_need_another_api: OWNERS_OF_ANY_API.iter().any(|owner| row["owned_by"] == *owner),
+        })
+    });
+    Some(listed.collect())
 }
 
 /// Requests one token from a model.
-async fn request_token(
-    http: &Client,
-    endpoint: &Endpoint,
-    model: &str,
-    offered: &[String],
-) -> Result<(), Unfit> {
-    let body = json!({"model": model, "messages": [{"role": "user", "content": "Hi"}], "max_tokens": 1});
-    let request = http
-        .post(endpoint.url.completions().clone())
-        .header(reqwest::header::CONTENT_TYPE, "application/json")
-        .body(body.to_string());
-    let Some(response) = send(endpoint.authorize(request)).await? else {
+async fn request_token(http: &Client, request: &Request<'_>, offered: &[Listed]) -> Result<(), Unfit> {
+    let (endpoint, model) = (request.endpoint, request.call.model.clone());
+    let Some(response) = send(request.to_http(http)).await? else {
         // The server may be loading the model.
         return Ok(());
     };
@@ -144,17 +191,21 @@ async fn request_token(
     match refusal.meaning() {
         Meaning::KeyRefused => Err(Unfit::KeyRefused { said }),
         Meaning::UnknownModel => Err(Unfit::NoSuchModel {
-            model: model.to_owned(),
+            model,
             said,
-            offered: offered.to_vec(),
+            offered: offered.iter().map(|listed| listed.name.clone()).collect(),
         }),
+        Meaning::OtherApi(api) if api != request.api() => Err(Unfit::OtherApi { model, api, said }),
         Meaning::WrongAddress => {
+            let api = request.api();
+            let path = request.format().path();
             let better = endpoint.url.with_version();
+            let better = better.filter(|url| url.join(path) != endpoint.url.join(path));
             let better = match better {
                 Some(url) => has_api(http, endpoint, &url).await.then_some(url),
                 None => None,
             };
-            Err(Unfit::WrongAddress { said, better })
+            Err(Unfit::WrongAddress { api, said, better })
         }
         // The error may be transient, or concern only this request.
         _ => Ok(()),
@@ -163,8 +214,7 @@ async fn request_token(
 
 /// Whether an address has a list of models, even if this key must not read it.
 async fn has_api(http: &Client, endpoint: &Endpoint, url: &BaseUrl) -> bool {
-    let request = endpoint.authorize(http.get(url.models()));
-    let response = send(request).await;
+    let response = send(request_for_list(http, endpoint, url)).await;
     response.is_ok_and(|response| {
         response.is_some_and(|response| matches!(response.status().as_u16(), 200 | 401 | 403))
     })

@@ -1,8 +1,9 @@
-//! A model behind an OpenAI-compatible API. One call takes one or more tries.
+//! A model behind an HTTP API. One call takes one or more tries.
 //!
-//! [`ChatModel`] decides what to send and whether to retry (with [`retry`](crate::llm::retry)). `request` writes the body,
-//! `exchange` sends it once and reads the response, `answer` assembles the answer, `refusal` interprets an error response,
-//! `fault` lists the ways in which a try fails, and `prompt_loss` detects a prompt that the server truncated.
+//! [`RemoteModel`] decides what to send and whether to retry (with [`retry`](crate::llm::retry)), in the same way for every
+//! API. Only `format` knows how they differ. `request` builds a request, with the changes in `adaptation`; `exchange` sends it
+//! once and reads the response; `answer` assembles the answer; `refusal` interprets an error response; `fault` lists the ways
+//! in which a try fails; and `prompt_loss` detects a prompt that the server truncated.
 //!
 //! Invariants: only a complete answer is ever returned. No message contains a key, an address or a prompt.
 
@@ -11,6 +12,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use reqwest::Client;
+use roundhouse_proto::endpoint::{Api, BaseUrl};
 use roundhouse_proto::link::{CallEnd, endpoint_of};
 use roundhouse_proto::{Failure, FailureClass, FinishReason, Usage};
 use tokio::sync::watch;
@@ -21,17 +23,20 @@ use crate::llm::retry::{Next, Retries, Tries, Trouble};
 use crate::llm::{CallError, Gate, Interruption, Model, ModelCall, Pass, Reply, Withheld, tokens_of};
 use crate::log::say;
 
+mod adaptation;
 mod answer;
 mod calls;
 mod check;
 mod exchange;
 mod fault;
+mod format;
 mod prompt_loss;
 mod refusal;
 mod request;
 #[cfg(test)]
 mod tests;
 
+use adaptation::{Adaptation, Parameter};
 use answer::Answer;
 pub use calls::{Calls, Outcome};
 pub use check::{Unfit, check};
@@ -39,7 +44,7 @@ pub use exchange::Patience;
 use fault::{Fault, Outage};
 use refusal::Meaning;
 pub use request::Delivery;
-use request::{Adaptation, Parameter};
+use request::Request;
 
 /// Models of an endpoint whose adaptations are kept; with more, all are learnt again.
 const LEARNT_MAX: usize = 1_024;
@@ -57,7 +62,7 @@ const REPEATED_CHARS: usize = 48;
 
 /// How calls to endpoints are made.
 #[derive(Clone, Copy, Debug)]
-pub struct ChatOptions {
+pub struct CallOptions {
     /// Streamed or whole answers.
     pub delivery: Delivery,
     /// The timeouts of a try.
@@ -68,7 +73,7 @@ pub struct ChatOptions {
     pub roll: fn() -> f64,
 }
 
-impl ChatOptions {
+impl CallOptions {
     /// Default timeouts and retries.
     pub fn new(delivery: Delivery) -> Self {
         Self {
@@ -82,10 +87,10 @@ impl ChatOptions {
 
 /// The models of one endpoint, shared by all sessions.
 #[derive(Debug)]
-pub struct ChatModel {
+pub struct RemoteModel {
     endpoint: Endpoint,
     http: Client,
-    options: ChatOptions,
+    options: CallOptions,
     /// How requests to each model have to differ, by the model's name.
     learnt: Mutex<BTreeMap<String, Adaptation>>,
     /// Why this worker no longer calls the endpoint; none while it does.
@@ -99,9 +104,9 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl ChatModel {
+impl RemoteModel {
     /// The models of an endpoint.
-    pub fn new(endpoint: Endpoint, http: Client, options: ChatOptions) -> Self {
+    pub fn new(endpoint: Endpoint, http: Client, options: CallOptions) -> Self {
         Self {
             endpoint,
             http,
@@ -123,9 +128,18 @@ impl ChatModel {
         self.endpoint.name.as_str()
     }
 
-    /// Its address, to distinguish its cached answers from others.
-    pub fn address(&self) -> &str {
-        self.endpoint.url.completions().as_str()
+    /// What distinguishes its cached answers from others: the URL of its calls. With an `id`, each of its words replaces
+    /// the base URL.
+    pub fn origins(&self, id: Option<&str>) -> Vec<String> {
+        let path = format::of(self.endpoint.api).path();
+        let Some(id) = id else {
+            return vec![self.endpoint.url.join(path).into()];
+        };
+        let origin = |word: &str| match word.parse::<BaseUrl>() {
+            Ok(url) => url.join(path).into(),
+            Err(_) => format!("{word}{path}"),
+        };
+        id.split_whitespace().map(origin).collect()
     }
 
     /// Whether other replicas may have the same models.
@@ -164,11 +178,7 @@ impl ChatModel {
     /// A server's message without the key; replaced as a whole if it quotes the prompt.
     fn redact(&self, call: &ModelCall, text: &str) -> String {
         let text = self.endpoint.without_key(text);
-        if call
-            .messages
-            .iter()
-            .any(|message| quotes(&text, &message.content))
-        {
+        if call.texts().any(|prompt| quotes(&text, prompt)) {
             "(what it said repeats the prompt)".to_owned()
         } else {
             text
@@ -246,7 +256,7 @@ impl ChatModel {
     }
 }
 
-impl Model for ChatModel {
+impl Model for RemoteModel {
     async fn call(&self, call: &ModelCall) -> Result<Reply, CallError> {
         self.call_through(call, &()).await
     }
@@ -255,7 +265,7 @@ impl Model for ChatModel {
 /// A model with a gate that admits each try.
 pub struct Gated<'a, G> {
     /// The model.
-    pub model: &'a ChatModel,
+    pub model: &'a RemoteModel,
     /// The gate.
     pub gate: G,
 }
@@ -266,9 +276,9 @@ impl<G: Gate> Model for Gated<'_, G> {
     }
 }
 
-impl ChatModel {
+impl RemoteModel {
     async fn call_through<G: Gate>(&self, call: &ModelCall, gate: &G) -> Result<Reply, CallError> {
-        let ChatOptions {
+        let CallOptions {
             delivery,
             patience,
             retries,
@@ -279,7 +289,8 @@ impl ChatModel {
         let mut held = Duration::ZERO;
         let mut tries = Tries::default();
         let mut unaccounted = 0;
-        let mut adaptation = self.adaptation(&call.model);
+        let mut request = Request::new(&self.endpoint, call, *delivery);
+        request.adaptation = self.adaptation(&call.model);
         let wanted = call.sampling.max_tokens;
         // The `max_tokens` that fits the context, or the account's limit per minute, together with this prompt.
         let (mut room, mut lowered_n) = (wanted, 0);
@@ -298,11 +309,10 @@ impl ChatModel {
                 _ = unusable.wait_for(Option::is_some) => continue,
             };
             held += entering.elapsed();
-            let max_tokens = adaptation.tokens(wanted).min(room);
-            let body = request::body(call, max_tokens, *delivery, &adaptation);
+            let max_tokens = request.adaptation.tokens(wanted).min(room);
+            request.max_tokens = max_tokens;
             let sent = Instant::now();
-            let delivery = adaptation.delivery(*delivery);
-            let exchanged = exchange::exchange(&self.http, &self.endpoint, body, delivery, patience).await;
+            let exchanged = exchange::exchange(&self.http, &request, patience).await;
             let outcome = exchanged
                 .as_ref()
                 .map_or_else(Fault::outcome, |_| Outcome::Answered);
@@ -337,7 +347,7 @@ impl ChatModel {
                             unaccounted: unaccounted + 1,
                         });
                     }
-                    let mut remarks = adaptation.remarks(wanted);
+                    let mut remarks = request.remarks();
                     if lowered_n > 0 {
                         let of = if room_is_of_account {
                             "account may use in a minute"
@@ -354,12 +364,13 @@ impl ChatModel {
                     return Ok(Reply {
                         reasoning: answer.reasoning,
                         usage: answer.usage,
-                        finish: if answer.is_unexplained && is_full {
+                        finish: if answer.may_be_cut_off && is_full {
                             FinishReason::Length
                         } else {
                             answer.finish
                         },
                         remarks,
+                        parameters: request.record(),
                         unaccounted,
                         ..Reply::of_text(answer.text)
                     });
@@ -396,16 +407,18 @@ impl ChatModel {
                     return Err(CallError::ContextLimit { message, unaccounted });
                 }
                 // Retries at once, and only once for each parameter, because it is not sent again.
-                Some(Meaning::Unsupported(parameter)) if adaptation.learn(parameter) => {
-                    self.remember(&call.model, |learnt| _ = learnt.learn(parameter));
+                Some(Meaning::Unsupported(parameter))
+                    if let Some(parameter) = request.leave_out(parameter) =>
+                {
+                    self.remember(&call.model, |learnt| _ = learnt.without.insert(parameter));
                     continue;
                 }
                 Some(Meaning::TooManyTokens) => {
                     // Only once for each call, in case the server names a lower limit every time.
                     if !has_learnt_tokens && let Some(next) = fault.tokens_below(max_tokens) {
                         has_learnt_tokens = true;
-                        adaptation.lower(next);
-                        self.remember(&call.model, |learnt| _ = learnt.lower(next));
+                        request.adaptation.lower(next);
+                        self.remember(&call.model, |learnt| learnt.lower(next));
                         continue;
                     }
                 }
@@ -413,16 +426,20 @@ impl ChatModel {
                     return Ok(Reply {
                         finish: FinishReason::ContentFilter,
                         remarks: vec![format!("the prompt was filtered: {said}")],
+                        parameters: request.record(),
                         unaccounted,
                         ..Reply::of_text(String::new())
                     });
                 }
                 // A whole answer needs no `finish_reason`: it ends with its body. This applies to this call only, because
                 // whole answers take long to begin and some proxies close connections that are silent for a minute.
-                None if fault == Fault::NoReason && adaptation.learn(Parameter::Stream) => continue,
+                None if fault == Fault::NoReason && request.leave_out(Parameter::Stream).is_some() => {
+                    continue;
+                }
                 Some(
                     Meaning::UnknownModel
                     | Meaning::WrongAddress
+                    | Meaning::OtherApi(_)
                     | Meaning::Unsupported(_)
                     | Meaning::Throttled
                     | Meaning::Passing
@@ -433,11 +450,7 @@ impl ChatModel {
             if let Some(outage) = fault.outage() {
                 let since = *outage_since.get_or_insert(sent);
                 if since.elapsed() >= self.outage_max(outage) {
-                    let reason = match fault.meaning() {
-                        Some(Meaning::UnknownModel) => format!("it does not have `{}`: {said}", call.model),
-                        Some(_) => format!("there are no chat completions at its address: {said}"),
-                        None => said,
-                    };
+                    let reason = outage_reason(&request, fault.meaning(), said);
                     return Err(Interruption::Outage { reason, unaccounted }.into());
                 }
                 tries.n += 1;
@@ -463,7 +476,7 @@ impl ChatModel {
                         continue;
                     }
                     // Another session may have changed it meanwhile.
-                    adaptation = self.adaptation(&call.model);
+                    request.adaptation = self.adaptation(&call.model);
                 }
                 Next::Hopeless => return Err(self.failed(call, &said, unaccounted)),
                 Next::Enough => {
@@ -483,6 +496,21 @@ impl ChatModel {
                 }
             }
         }
+    }
+}
+
+/// Why a model is unavailable, given the server's message.
+fn outage_reason(request: &Request<'_>, meaning: Option<Meaning>, message: String) -> String {
+    let api = request.api();
+    match meaning {
+        Some(Meaning::UnknownModel) => format!("it does not have `{}`: {message}", request.call.model),
+        Some(Meaning::OtherApi(other)) if other != api => other.needed_because(&message),
+        // A server that lacks one of the newer APIs still has chat completions.
+        Some(Meaning::WrongAddress) if matches!(api, Api::Responses | Api::Messages) => {
+            Api::Chat.needed_because(&format!("it has {}: {message}", check::missing(api)))
+        }
+        Some(Meaning::WrongAddress) => format!("there are {} at its address: {message}", check::missing(api)),
+        Some(_) | None => message,
     }
 }
 

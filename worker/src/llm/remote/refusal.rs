@@ -5,9 +5,10 @@
 
 use std::time::Duration;
 
+use roundhouse_proto::endpoint::Api;
 use serde_json::{Map, Value};
 
-use super::request::Parameter;
+use super::adaptation::Parameter;
 
 #[cfg(test)]
 mod documented;
@@ -48,8 +49,10 @@ pub(super) enum Meaning {
     KeyRefused,
     /// The endpoint does not have this model, or not for this key.
     UnknownModel,
-    /// There is no chat API at this address.
+    /// The API is not at this address.
     WrongAddress,
+    /// The model must be called in this other API.
+    OtherApi(Api),
     /// The prompt and `max_tokens` together exceed the model's context.
     ContextLimit,
     /// This single request exceeds the account's tokens per minute, so waiting does not help.
@@ -259,7 +262,7 @@ impl Refusal {
                 .unsupported(&message)
                 .map_or(Meaning::Lasting, Meaning::Unsupported),
             Some(_) => Meaning::Lasting,
-            None if self.codes.iter().any(|code| code == "invalid_request_error") => Meaning::Lasting,
+            None if self.codes.iter().any(|code| code.starts_with("invalid_")) => Meaning::Lasting,
             // An error in a stream without a status: something behind the server failed.
             None => Meaning::Passing,
         }
@@ -273,12 +276,16 @@ impl Refusal {
     /// The unsupported parameter, if the error is about one. `message` is in lower case.
     fn unsupported(&self, message: &str) -> Option<Parameter> {
         let named = |name: &str| {
-            Parameter::ALL
-                .into_iter()
-                .find(|parameter| parameter.as_str() == name)
+            let mut words = Parameter::WORDS.into_iter();
+            words.find_map(|(word, parameter)| (word == name).then_some(parameter))
         };
         if let Some(parameter) = self.not_permitted.iter().find_map(|name| named(name)) {
             return Some(parameter);
+        }
+        // Servers limit the number of stop sequences in too many wordings to list.
+        if self.parameter.as_deref().is_none_or(|name| name == "stop") && find_word(message, "stop").is_some()
+        {
+            return Some(Parameter::Stop);
         }
         let is_about_one = self
             .codes
@@ -289,22 +296,15 @@ impl Refusal {
             return None;
         }
         // Two parameters exclude each other: leave out the less important one.
-        if message.contains("cannot both be") && find_word(message, Parameter::TopP.as_str()).is_some() {
+        if message.contains("cannot both be") && find_word(message, "top_p").is_some() {
             return Some(Parameter::TopP);
         }
         if let Some(parameter) = self.parameter.as_deref() {
             return named(parameter);
         }
-        let place = |parameter: Parameter| {
-            let streaming = (parameter == Parameter::Stream).then(|| find_word(message, "streaming"));
-            find_word(message, parameter.as_str()).or(streaming.flatten())
-        };
-        let mut mentioned: Vec<(usize, Parameter)> = Parameter::ALL
-            .into_iter()
-            .filter_map(|parameter| Some((place(parameter)?, parameter)))
-            .collect();
-        mentioned.sort();
-        mentioned.first().map(|(_, parameter)| *parameter)
+        let words = Parameter::WORDS.into_iter();
+        let mentioned = words.filter_map(|(word, parameter)| Some((find_word(message, word)?, parameter)));
+        mentioned.min().map(|(_, parameter)| parameter)
     }
 
     /// The status and the server's message, on one short line. `conceal` removes secrets from the message.

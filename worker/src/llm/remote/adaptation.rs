@@ -1,0 +1,94 @@
+//! What a worker has learnt about a model from the errors of its server.
+
+use std::collections::BTreeSet;
+
+/// The number of stop sequences that OpenAI takes. Other servers take at least as many, or none.
+pub(super) const FEW_STOPS: usize = 4;
+
+/// A parameter that some endpoints do not support, and without which a call still measures what the user asked for. The
+/// reasoning effort as such is not one of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Parameter {
+    MaxTokens,
+    Temperature,
+    TopP,
+    StreamOptions,
+    Stream,
+    Seed,
+    /// More than [`FEW_STOPS`] stop sequences.
+    ManyStops,
+    Stop,
+    /// The request for a summary of the reasoning.
+    ReasoningSummary,
+    /// Anthropic's adaptive thinking. A budget of tokens replaces it.
+    AdaptiveThinking,
+    /// Anthropic's effort. A budget of tokens replaces it.
+    Effort,
+}
+
+impl Parameter {
+    /// The words with which errors name the parameters, in lower case.
+    pub(super) const WORDS: [(&str, Self); 13] = [
+        ("max_tokens", Self::MaxTokens),
+        ("temperature", Self::Temperature),
+        ("top_p", Self::TopP),
+        ("stream_options", Self::StreamOptions),
+        ("stream", Self::Stream),
+        ("streaming", Self::Stream),
+        ("seed", Self::Seed),
+        ("stop", Self::Stop),
+        ("reasoning.summary", Self::ReasoningSummary),
+        ("display", Self::ReasoningSummary),
+        ("adaptive thinking", Self::AdaptiveThinking),
+        ("effort parameter", Self::Effort),
+        ("output_config: extra", Self::Effort),
+    ];
+
+    /// The remark on a request without it.
+    pub(super) fn remark(self) -> String {
+        let left_out = |name| format!("`{name}` is left out: the endpoint does not support it");
+        let remark = match self {
+            Self::Temperature => return left_out("temperature"),
+            Self::TopP => return left_out("top_p"),
+            Self::StreamOptions => return left_out("stream_options"),
+            Self::Seed => return left_out("seed"),
+            Self::MaxTokens => "`max_tokens` is sent as `max_completion_tokens`: the endpoint asks for it",
+            Self::Stream => "the answer came in one piece: the endpoint cannot stream it",
+            Self::ManyStops => "the endpoint takes only four stop sequences; the worker applies the others",
+            Self::Stop => "the endpoint takes no stop sequences; the worker applies them",
+            Self::ReasoningSummary => "no summary of the reasoning is requested: the endpoint refuses that",
+            Self::AdaptiveThinking | Self::Effort => {
+                "the reasoning effort is sent as a budget of tokens: the model has no adaptive thinking"
+            }
+        };
+        remark.to_owned()
+    }
+}
+
+/// How the requests to one model differ from the default.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Adaptation {
+    /// The parameters that are not sent.
+    pub(super) without: BTreeSet<Parameter>,
+    /// The highest `max_tokens` that it accepts.
+    tokens_max: Option<u32>,
+    /// Whether its server has truncated a prompt.
+    has_cut_prompts: bool,
+}
+
+impl Adaptation {
+    /// Notes that the server truncated a prompt; returns false if that was known.
+    pub(super) fn note_cut_prompt(&mut self) -> bool {
+        !std::mem::replace(&mut self.has_cut_prompts, true)
+    }
+
+    /// Lowers the limit of `max_tokens`, unless it is lower already.
+    pub(super) fn lower(&mut self, tokens_max: u32) {
+        self.tokens_max = Some(self.tokens(tokens_max));
+    }
+
+    /// The `max_tokens` to send instead of `wanted`.
+    pub(super) fn tokens(&self, wanted: u32) -> u32 {
+        self.tokens_max.map_or(wanted, |max| wanted.min(max))
+    }
+}

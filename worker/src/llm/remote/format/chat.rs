@@ -1,0 +1,120 @@
+//! OpenAI's chat completions.
+//!
+//! Nearly every server has them, and servers differ in where they put usage and reasoning.
+
+use roundhouse_proto::endpoint::DEEPSEEK_ENDPOINT;
+use serde_json::{Value, json};
+
+use super::{Fields, WireFormat, items, message_of, set, text};
+use crate::llm::endpoint::Endpoint;
+use crate::llm::remote::Fault;
+use crate::llm::remote::adaptation::Parameter;
+use crate::llm::remote::answer::{Gathered, Parts};
+use crate::llm::remote::request::Request;
+
+pub(super) struct Chat;
+
+impl WireFormat for Chat {
+    fn path(&self) -> &'static str {
+        "/chat/completions"
+    }
+
+    fn write_prompt(&self, request: &Request<'_>, fields: &mut Fields) {
+        let system = request.call.system();
+        let system = system.map(|content| json!({"role": "system", "content": content}));
+        let messages = request.call.messages.iter().map(message_of);
+        set(
+            fields,
+            "messages",
+            Vec::from_iter(system.into_iter().chain(messages)),
+        );
+    }
+
+    fn write_parameters(&self, request: &Request<'_>, fields: &mut Fields) {
+        let limit = match request.sends(Parameter::MaxTokens) {
+            true => "max_tokens",
+            false => "max_completion_tokens",
+        };
+        set(fields, limit, request.max_tokens);
+        write_usage_and_seed(request, fields);
+        match request.effort() {
+            // DeepSeek has no such level, but a switch.
+            Some(effort) if effort == "none" && is_deepseek(request.endpoint) => {
+                set(fields, "thinking", json!({"type": "disabled"}));
+            }
+            Some(effort) => set(fields, "reasoning_effort", effort.clone()),
+            None => {}
+        }
+    }
+
+    fn read(&self, piece: &Value, answer: &mut Gathered) -> Result<(), Fault> {
+        read_choices(piece, answer, |choice, answer| {
+            let delta = parts_of(&choice["delta"]);
+            if !delta.is_empty() {
+                answer.has_deltas = true;
+                answer.parts.append(&delta);
+                return;
+            }
+            // The whole answer, or a piece under another name. Some servers send it again after its pieces.
+            let message = parts_of(&choice["message"]);
+            if answer.has_deltas && !message.is_empty() {
+                answer.parts = Parts::default();
+            }
+            answer.parts.append(&message);
+        })
+    }
+}
+
+fn is_deepseek(endpoint: &Endpoint) -> bool {
+    endpoint.name.endpoint().as_str() == DEEPSEEK_ENDPOINT || endpoint.url.is_at(DEEPSEEK_ENDPOINT)
+}
+
+/// Writes the parameters that text completions have too.
+pub(super) fn write_usage_and_seed(request: &Request<'_>, fields: &mut Fields) {
+    if request.is_stream() && request.sends(Parameter::StreamOptions) {
+        set(fields, "stream_options", json!({"include_usage": true}));
+    }
+    if let Some(seed) = request.seed().filter(|_| request.sends(Parameter::Seed)) {
+        set(fields, "seed", seed.clone());
+    }
+}
+
+/// Reads what text completions have too: usage, and the reason of the first choice, whose content `read` adds.
+pub(super) fn read_choices(
+    piece: &Value,
+    answer: &mut Gathered,
+    read: impl Fn(&Value, &mut Gathered),
+) -> Result<(), Fault> {
+    if !matches!(piece["choices"], Value::Array(_) | Value::Null) {
+        return Err(Fault::of_another_api());
+    }
+    answer.count(&piece["usage"]);
+    let is_first = |choice: &&Value| choice["index"].as_u64().unwrap_or(0) == 0;
+    for choice in items(piece, "choices").iter().filter(is_first) {
+        answer.count(&choice["usage"]);
+        answer.ends_with(text(choice, "finish_reason"));
+        read(choice, answer);
+    }
+    Ok(())
+}
+
+/// The content of a delta or a message.
+fn parts_of(message: &Value) -> Parts {
+    let mut parts = Parts::default();
+    parts.text.push_str(text(message, "content"));
+    // Mistral sends a list of texts and thoughts.
+    for part in items(message, "content") {
+        parts.text.push_str(text(part, "text"));
+        let thoughts = items(part, "thinking").iter();
+        parts
+            .reasoning
+            .extend(thoughts.map(|thought| text(thought, "text")));
+    }
+    // Servers that send both send the same text twice.
+    let reasoning = message["reasoning_content"].as_str();
+    parts
+        .reasoning
+        .push_str(reasoning.unwrap_or_else(|| text(message, "reasoning")));
+    parts.refusal.push_str(text(message, "refusal"));
+    parts
+}

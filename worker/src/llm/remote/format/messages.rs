@@ -1,0 +1,124 @@
+//! Anthropic's Messages.
+//!
+//! Its base URLs usually have no `/v1`, since Anthropic's own clients add it.
+
+use reqwest::RequestBuilder;
+use roundhouse_proto::endpoint::ANTHROPIC_ENDPOINT;
+use serde_json::{Value, json};
+
+use super::{Fields, WireFormat, items, message_of, set, text};
+use crate::llm::endpoint::Endpoint;
+use crate::llm::remote::Fault;
+use crate::llm::remote::adaptation::Parameter;
+use crate::llm::remote::answer::{Gathered, Parts};
+use crate::llm::remote::request::Request;
+
+/// The version of the API.
+const VERSION: &str = "2023-06-01";
+/// The smallest budget for thinking that the API accepts, in tokens.
+const BUDGET_MIN: u64 = 1_024;
+/// The budget for each effort, in percent of `max_tokens`, for models without adaptive thinking.
+const BUDGETS: [(&str, u64); 5] = [
+    ("low", 20),
+    ("medium", 50),
+    ("high", 80),
+    ("xhigh", 90),
+    ("max", 95),
+];
+
+pub(super) struct Messages;
+
+impl WireFormat for Messages {
+    fn path(&self) -> &'static str {
+        "/v1/messages"
+    }
+
+    fn models_path(&self) -> &'static str {
+        "/v1/models"
+    }
+
+    fn headers(&self, request: RequestBuilder, endpoint: &Endpoint) -> RequestBuilder {
+        let request = endpoint.authorize(request).header("anthropic-version", VERSION);
+        // Anthropic's clients used to send the key in this header, and some other servers still look only there.
+        match endpoint
+            .key
+            .as_ref()
+            .filter(|_| !endpoint.url.is_at(ANTHROPIC_ENDPOINT))
+        {
+            Some(key) => request.header("x-api-key", key.plain()),
+            None => request,
+        }
+    }
+
+    fn write_prompt(&self, request: &Request<'_>, fields: &mut Fields) {
+        if let Some(system) = request.call.system() {
+            set(fields, "system", system);
+        }
+        let messages = request.call.messages.iter().map(message_of);
+        set(fields, "messages", Vec::from_iter(messages));
+    }
+
+    fn write_parameters(&self, request: &Request<'_>, fields: &mut Fields) {
+        set(fields, "max_tokens", request.max_tokens);
+        let Some(effort) = request.effort() else {
+            return;
+        };
+        if effort == "none" {
+            return set(fields, "thinking", json!({"type": "disabled"}));
+        }
+        // An effort that has no budget is always sent, so that the server refuses it.
+        let percent = BUDGETS.iter().find(|(level, _)| effort == level);
+        if request.sends(Parameter::Effort) || percent.is_none() {
+            set(fields, "output_config", json!({"effort": effort}));
+        }
+        let is_adaptive = request.sends(Parameter::AdaptiveThinking) && request.sends(Parameter::Effort);
+        let mut thinking = match percent {
+            Some((_, percent)) if !is_adaptive => {
+                let budget = u64::from(request.max_tokens) * percent / 100;
+                json!({"type": "enabled", "budget_tokens": budget.max(BUDGET_MIN)})
+            }
+            Some(_) | None => json!({"type": "adaptive"}),
+        };
+        if request.sends(Parameter::ReasoningSummary) {
+            thinking["display"] = "summarized".into();
+        }
+        set(fields, "thinking", thinking);
+    }
+
+    fn read(&self, piece: &Value, answer: &mut Gathered) -> Result<(), Fault> {
+        answer.is_reasoning_marked = true;
+        match text(piece, "type") {
+            "message_start" => answer.first_counts = piece["message"]["usage"].clone(),
+            "content_block_start" => read_block(&piece["content_block"], &mut answer.parts),
+            "content_block_delta" => read_block(&piece["delta"], &mut answer.parts),
+            "message_delta" => {
+                answer.ends_with(text(&piece["delta"], "stop_reason"));
+                // These counts are cumulative, but those of the prompt may be missing.
+                let counts = [&answer.first_counts, &piece["usage"]];
+                let counts = counts.into_iter().filter_map(Value::as_object).flatten();
+                let known = counts.filter(|(_, count)| !count.is_null());
+                answer.count(&known.map(|(name, count)| (name.clone(), count.clone())).collect());
+            }
+            "message_stop" => answer.is_over = true,
+            "message" | "" if piece["content"].is_array() => {
+                for block in items(piece, "content") {
+                    read_block(block, &mut answer.parts);
+                }
+                answer.ends_with(text(piece, "stop_reason"));
+                answer.count(&piece["usage"]);
+            }
+            "" => return Err(Fault::of_another_api()),
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+/// Adds a block of content, or a piece of one. Signatures and redacted thinking have no text.
+fn read_block(block: &Value, parts: &mut Parts) {
+    match text(block, "type") {
+        "text" | "text_delta" => parts.text.push_str(text(block, "text")),
+        "thinking" | "thinking_delta" => parts.reasoning.push_str(text(block, "thinking")),
+        _ => {}
+    }
+}

@@ -1,0 +1,252 @@
+//! The requests of each format, and the responses whose reading the tests with a server do not show.
+
+#![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
+
+use roundhouse_proto::{FinishReason, Usage};
+use serde_json::json;
+
+use super::*;
+use crate::llm::key::ApiKey;
+use crate::llm::remote::adaptation::Parameter;
+use crate::llm::remote::answer::Answer;
+use crate::llm::remote::request::Delivery;
+use crate::llm::{CallKind, ModelCall};
+
+fn endpoint(api: Api, url: &str) -> Endpoint {
+    Endpoint {
+        name: "test".parse().unwrap(),
+        url: url.parse().unwrap(),
+        key: Some(ApiKey::parse("k").unwrap()),
+        api,
+    }
+}
+
+fn conversation(options: &Value) -> ModelCall {
+    let (user, assistant) = (Message::user("a".to_owned()), Message::assistant("b".to_owned()));
+    ModelCall {
+        kind: CallKind::Conversation {
+            system: Some("s".to_owned()),
+        },
+        options: options.to_string(),
+        ..ModelCall::of(vec![user.clone(), assistant, user])
+    }
+}
+
+fn completion(stop: &[&str]) -> ModelCall {
+    ModelCall {
+        kind: CallKind::Completion {
+            stop: stop.iter().map(|stop| (*stop).to_owned()).collect(),
+        },
+        ..ModelCall::of(vec![Message::user("def f():\n".to_owned())])
+    }
+}
+
+/// The body and the remarks of a request after the server has refused these parameters.
+fn sent(api: Api, call: &ModelCall, refused: &[Parameter]) -> (Value, Vec<String>) {
+    let endpoint = endpoint(api, "http://h/v1");
+    let mut request = Request::new(&endpoint, call, Delivery::Stream);
+    for parameter in refused {
+        assert!(request.leave_out(*parameter).is_some(), "{parameter:?}");
+    }
+    (request.body().into(), request.remarks())
+}
+
+#[test]
+fn each_api_has_its_own_form_of_a_conversation() {
+    let call = conversation(&json!({"reasoning_effort": "low", "seed": 7}));
+    let message = |role, content| json!({"role": role, "content": content});
+    let item = |role, content| json!({"type": "message", "role": role, "content": content});
+    let chat = json!({
+        "model": "m", "stream": true, "temperature": 0.0, "top_p": 0.95, "max_tokens": 4096,
+        "messages": [message("system", "s"), message("user", "a"), message("assistant", "b"), message("user", "a")],
+        "stream_options": {"include_usage": true}, "reasoning_effort": "low", "seed": 7,
+    });
+    let responses = json!({
+        "model": "m", "stream": true, "temperature": 0.0, "top_p": 0.95, "max_output_tokens": 4096,
+        "instructions": "s", "input": [item("user", "a"), item("assistant", "b"), item("user", "a")],
+        "store": false, "reasoning": {"effort": "low", "summary": "auto"},
+    });
+    let messages = json!({
+        "model": "m", "stream": true, "temperature": 0.0, "top_p": 0.95, "max_tokens": 4096,
+        "system": "s", "messages": [message("user", "a"), message("assistant", "b"), message("user", "a")],
+        "output_config": {"effort": "low"}, "thinking": {"type": "adaptive", "display": "summarized"},
+    });
+    assert_eq!(sent(Api::Chat, &call, &[]), (chat, Vec::new()));
+    for (api, body) in [(Api::Responses, responses), (Api::Messages, messages)] {
+        let remark = format!("`seed` is left out: the API `{api}` has none");
+        assert_eq!(sent(api, &call, &[]), (body, vec![remark]));
+    }
+}
+
+#[test]
+fn completion_has_fewer_stop_sequences_before_it_has_none() {
+    let call = completion(&["1", "2", "3", "4", "5"]);
+    let body = json!({
+        "model": "m", "prompt": "def f():\n", "stream": true, "stream_options": {"include_usage": true},
+        "temperature": 0.0, "top_p": 0.95, "max_tokens": 4096, "stop": ["1", "2", "3", "4", "5"],
+    });
+    // The endpoint's own API is only for conversations.
+    assert_eq!(sent(Api::Responses, &call, &[]), (body, Vec::new()));
+    let (body, remarks) = sent(Api::Chat, &call, &[Parameter::Stop]);
+    assert_eq!(body["stop"], json!(["1", "2", "3", "4"]));
+    assert_eq!(remarks, [Parameter::ManyStops.remark()]);
+    let (body, remarks) = sent(Api::Chat, &call, &[Parameter::Stop; 2]);
+    assert_eq!(
+        (body.get("stop"), remarks),
+        (None, vec![Parameter::Stop.remark()])
+    );
+}
+
+#[test]
+fn claude_without_adaptive_thinking_gets_a_budget() {
+    let sent = |effort: &str, refused: &[Parameter]| {
+        let call = conversation(&json!({"reasoning_effort": effort}));
+        let (body, _) = sent(Api::Messages, &call, refused);
+        (body["thinking"].clone(), body["output_config"]["effort"].clone())
+    };
+    let budget = |tokens: u32| json!({"type": "enabled", "budget_tokens": tokens, "display": "summarized"});
+    let both = [Parameter::AdaptiveThinking, Parameter::Effort];
+    assert_eq!(sent("medium", &both[..1]), (budget(2048), json!("medium")));
+    assert_eq!(sent("medium", &both[1..]), (budget(2048), Value::Null));
+    assert_eq!(sent("low", &both), (budget(1024), Value::Null));
+    assert_eq!(sent("none", &[]), (json!({"type": "disabled"}), Value::Null));
+}
+
+#[test]
+fn refusal_that_changes_nothing_is_not_followed_by_the_same_request() {
+    let mut call = conversation(&json!({"reasoning_effort": "hihg"}));
+    call.sampling.temperature = None;
+    for (api, parameter) in [
+        (Api::Chat, Parameter::Temperature),
+        (Api::Chat, Parameter::Effort),
+        (Api::Responses, Parameter::MaxTokens),
+        (Api::Messages, Parameter::Effort),
+        (Api::Messages, Parameter::AdaptiveThinking),
+    ] {
+        let endpoint = endpoint(api, "http://h/v1");
+        let mut request = Request::new(&endpoint, &call, Delivery::Stream);
+        assert_eq!(request.leave_out(parameter), None, "{api}, {parameter:?}");
+    }
+}
+
+#[test]
+fn option_adds_to_a_parameter_or_replaces_its_type() {
+    let thinking = json!({"type": "enabled", "budget_tokens": 2000});
+    let call =
+        conversation(&json!({"reasoning_effort": "low", "reasoning": {"mode": "pro"}, "thinking": thinking}));
+    let reasoning = json!({"effort": "low", "summary": "auto", "mode": "pro"});
+    assert_eq!(sent(Api::Responses, &call, &[]).0["reasoning"], reasoning);
+    assert_eq!(sent(Api::Messages, &call, &[]).0["thinking"], thinking);
+}
+
+#[test]
+fn deepseek_has_a_switch_for_no_reasoning() {
+    let call = conversation(&json!({"reasoning_effort": "none"}));
+    let endpoint = endpoint(Api::Chat, "https://api.deepseek.com");
+    let body = Request::new(&endpoint, &call, Delivery::Whole).body();
+    assert_eq!(
+        (&body["thinking"]["type"], body.get("reasoning_effort")),
+        (&json!("disabled"), None)
+    );
+    assert_eq!(sent(Api::Chat, &call, &[]).0["reasoning_effort"], "none");
+}
+
+#[test]
+fn record_has_what_was_sent_without_the_prompt_and_without_long_fields() {
+    let call = conversation(&json!({"grammar": "x".repeat(3_000), "top_k": 5}));
+    let endpoint = endpoint(Api::Chat, "http://h/v1");
+    let mut request = Request::new(&endpoint, &call, Delivery::Whole);
+    request.leave_out(Parameter::TopP).unwrap();
+    request.leave_out(Parameter::MaxTokens).unwrap();
+    assert_eq!(
+        request.record(),
+        r#"{"api":"chat","max_completion_tokens":4096,"stream":false,"temperature":0.0,"top_k":5}"#
+    );
+}
+
+fn answer(api: Api, pieces: &[Value]) -> Result<Answer, Fault> {
+    let mut gathered = Gathered::default();
+    for piece in pieces {
+        gathered.take(of(api), &piece.to_string())?;
+    }
+    gathered.end(Delivery::Stream)
+}
+
+#[test]
+fn marked_reasoning_never_becomes_the_answer() {
+    let draft = "```python\nprint(1)\n```";
+    let responses = json!({"status": "completed", "output": [
+        {"type": "reasoning", "summary": [{"type": "summary_text", "text": draft}]},
+    ]});
+    let messages = json!({"type": "message", "stop_reason": "end_turn", "content": [
+        {"type": "thinking", "thinking": draft, "signature": "s"},
+        {"type": "redacted_thinking", "data": "d"},
+    ]});
+    for (api, whole) in [(Api::Responses, responses), (Api::Messages, messages)] {
+        let answer = answer(api, &[whole]).unwrap();
+        assert_eq!(
+            (answer.text.as_str(), answer.reasoning.as_deref()),
+            ("", Some(draft))
+        );
+    }
+}
+
+#[test]
+fn commentary_is_reasoning_if_a_final_answer_follows() {
+    let message = |phase, text| json!({"type": "message", "phase": phase, "content": [{"type": "output_text", "text": text}]});
+    let read = |output: &[Value]| {
+        let answer = answer(
+            Api::Responses,
+            &[json!({"status": "completed", "output": output})],
+        )
+        .unwrap();
+        (answer.text, answer.reasoning)
+    };
+    let both = [message("commentary", "draft"), message("final_answer", "done")];
+    assert_eq!(read(&both), ("done".to_owned(), Some("draft".to_owned())));
+    assert_eq!(read(&both[..1]), ("draft".to_owned(), None));
+}
+
+#[test]
+fn last_event_without_output_keeps_the_text_of_the_stream() {
+    let pieces = [
+        json!({"type": "response.output_text.delta", "delta": "yes"}),
+        json!({"type": "response.completed", "response": {"status": "completed", "output": []}}),
+    ];
+    let answer = answer(Api::Responses, &pieces).unwrap();
+    assert_eq!((answer.text.as_str(), answer.may_be_cut_off), ("yes", true));
+}
+
+#[test]
+fn counts_of_a_message_are_final_only_at_its_end() {
+    let usage = json!({"input_tokens": 5, "cache_read_input_tokens": 20, "cache_creation_input_tokens": 7, "output_tokens": 1});
+    let pieces = [
+        json!({"type": "message_start", "message": {"usage": usage}}),
+        json!({"type": "content_block_delta", "delta": {"type": "text_delta", "text": "yes"}}),
+        json!({"type": "message_delta", "delta": {"stop_reason": "model_context_window_exceeded"},
+            "usage": {"input_tokens": null, "output_tokens": 9, "output_tokens_details": {"thinking_tokens": 4}}}),
+    ];
+    let usage = Usage {
+        input: 32,
+        cached_input: 20,
+        cache_write: 7,
+        output: 9,
+        reasoning: 4,
+    };
+    let whole = answer(Api::Messages, &pieces).unwrap();
+    assert_eq!((whole.usage, whole.finish), (Some(usage), FinishReason::Length));
+    assert_eq!(answer(Api::Messages, &pieces[..2]), Err(Fault::NoReason));
+}
+
+#[test]
+fn response_that_has_not_ended_or_is_of_another_api_is_no_answer() {
+    let queued = json!({"status": "queued", "output": []});
+    assert_eq!(
+        answer(Api::Responses, &[queued]),
+        Err(Fault::broken_off("queued"))
+    );
+    let chat = [json!({"choices": [{"message": {"content": "yes"}, "finish_reason": "stop"}]})];
+    for api in [Api::Completions, Api::Responses, Api::Messages] {
+        assert_eq!(answer(api, &chat), Err(Fault::of_another_api()), "{api}");
+    }
+}

@@ -1,0 +1,181 @@
+//! The request for one try of a call: what all APIs have in common, around the fields that a [`format`] writes.
+
+use reqwest::header::{ACCEPT, CONTENT_TYPE};
+use reqwest::{Client, RequestBuilder};
+use roundhouse_proto::endpoint::Api;
+use serde_json::Value;
+
+use super::adaptation::{Adaptation, Parameter};
+use super::format::{self, Fields, WireFormat};
+use crate::llm::ModelCall;
+use crate::llm::endpoint::Endpoint;
+
+/// The option that `--reasoning-effort` sets. Each format has its own form of it.
+const EFFORT: &str = "reasoning_effort";
+/// The option that `--seed` sets. Not every format has it.
+const SEED: &str = "seed";
+/// Longest record of a request's parameters, in bytes.
+const RECORD_BYTES_MAX: usize = 2 << 10;
+
+/// How a server delivers an answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Delivery {
+    /// As a stream of pieces.
+    Stream,
+    /// As one response, for servers that cannot stream.
+    Whole,
+}
+
+/// A request. Equal requests give equal bytes.
+#[derive(Clone, Debug)]
+pub(super) struct Request<'a> {
+    pub(super) endpoint: &'a Endpoint,
+    pub(super) call: &'a ModelCall,
+    /// The limit of the answer, which may be lower than that of the call.
+    pub(super) max_tokens: u32,
+    pub(super) adaptation: Adaptation,
+    /// The delivery that the user wants.
+    delivery: Delivery,
+    /// The user's further fields.
+    options: Fields,
+}
+
+impl<'a> Request<'a> {
+    /// The request for a call, before it is adapted.
+    pub(super) fn new(endpoint: &'a Endpoint, call: &'a ModelCall, delivery: Delivery) -> Self {
+        Self {
+            endpoint,
+            call,
+            max_tokens: call.sampling.max_tokens,
+            adaptation: Adaptation::default(),
+            delivery,
+            // The command line has checked that it is a JSON object.
+            options: serde_json::from_str(&call.options).unwrap_or_default(),
+        }
+    }
+
+    pub(super) fn api(&self) -> Api {
+        self.endpoint.api_of(&self.call.kind)
+    }
+
+    pub(super) fn format(&self) -> &'static dyn WireFormat {
+        format::of(self.api())
+    }
+
+    /// Whether the server takes a parameter, as far as is known.
+    pub(super) fn sends(&self, parameter: Parameter) -> bool {
+        !self.adaptation.without.contains(&parameter)
+    }
+
+    pub(super) fn is_stream(&self) -> bool {
+        self.delivery == Delivery::Stream && self.sends(Parameter::Stream)
+    }
+
+    pub(super) fn effort(&self) -> Option<&Value> {
+        self.options.get(EFFORT)
+    }
+
+    pub(super) fn seed(&self) -> Option<&Value> {
+        self.options.get(SEED)
+    }
+
+    /// The HTTP request.
+    pub(super) fn to_http(&self, http: &Client) -> RequestBuilder {
+        let accepted = match self.is_stream() {
+            true => "text/event-stream",
+            false => "application/json",
+        };
+        let request = http
+            .post(self.endpoint.url.join(self.format().path()))
+            .header(CONTENT_TYPE, "application/json")
+            .header(ACCEPT, accepted)
+            .body(Value::from(self.body()).to_string());
+        self.format().headers(request, self.endpoint)
+    }
+
+    pub(super) fn body(&self) -> Fields {
+        let mut fields = self.parameters();
+        fields.insert("model".to_owned(), self.call.model.as_str().into());
+        self.format().write_prompt(self, &mut fields);
+        fields
+    }
+
+    /// The fields other than model and prompt.
+    fn parameters(&self) -> Fields {
+        let mut fields = Fields::from_iter([("stream".to_owned(), self.is_stream().into())]);
+        let sampling = &self.call.sampling;
+        for (name, parameter, value) in [
+            ("temperature", Parameter::Temperature, sampling.temperature),
+            ("top_p", Parameter::TopP, sampling.top_p),
+        ] {
+            if let Some(value) = value.filter(|_| self.sends(parameter)) {
+                fields.insert(name.to_owned(), value.into());
+            }
+        }
+        self.format().write_parameters(self, &mut fields);
+        let options = self.options.iter();
+        for (name, value) in options.filter(|(name, _)| ![EFFORT, SEED].contains(&name.as_str())) {
+            match (fields.get_mut(name), value) {
+                // An option adds to an object such as `reasoning`, unless it names another type of it.
+                (Some(Value::Object(ours)), Value::Object(added)) if !added.contains_key("type") => {
+                    ours.extend(added.clone());
+                }
+                _ => _ = fields.insert(name.clone(), value.clone()),
+            }
+        }
+        fields
+    }
+
+    /// The API and the parameters as a JSON object, for the transcript. The longest fields are left out if it is too long.
+    pub(super) fn record(&self) -> String {
+        let mut fields = self.parameters();
+        fields.insert("api".to_owned(), self.api().as_str().into());
+        let mut names: Vec<String> = fields.keys().cloned().collect();
+        names.sort_by_cached_key(|name| name.len() + fields[name].to_string().len());
+        loop {
+            let record = Value::from(fields.clone()).to_string();
+            match names.pop() {
+                Some(longest) if record.len() > RECORD_BYTES_MAX => _ = fields.remove(&longest),
+                Some(_) | None => return record,
+            }
+        }
+    }
+
+    /// Stops sending a parameter that the server refused. Returns what is left out now; none if the request would stay the
+    /// same, so that sending it again is useless.
+    pub(super) fn leave_out(&mut self, refused: Parameter) -> Option<Parameter> {
+        // Fewer stop sequences are better than none.
+        let fewer = (refused == Parameter::Stop).then_some(Parameter::ManyStops);
+        let mut choices = fewer.into_iter().chain([refused]);
+        let parameter = choices.find(|parameter| self.sends(*parameter) && self.depends_on(*parameter))?;
+        self.adaptation.without.insert(parameter);
+        Some(parameter)
+    }
+
+    /// Whether the request differs with and without a parameter.
+    fn depends_on(&self, parameter: Parameter) -> bool {
+        let mut other = self.clone();
+        if !other.adaptation.without.remove(&parameter) {
+            other.adaptation.without.insert(parameter);
+        }
+        other.parameters() != self.parameters()
+    }
+
+    /// Remarks for the user on how this request differs from the call.
+    pub(super) fn remarks(&self) -> Vec<String> {
+        let left_out = self.adaptation.without.iter().copied();
+        let left_out = left_out.filter(|parameter| self.depends_on(*parameter));
+        let mut remarks: Vec<String> = left_out.map(Parameter::remark).collect();
+        if self.seed().is_some() && self.sends(Parameter::Seed) && !self.depends_on(Parameter::Seed) {
+            remarks.push(format!("`seed` is left out: the API `{}` has none", self.api()));
+        }
+        let wanted = self.call.sampling.max_tokens;
+        let allowed = self.adaptation.tokens(wanted);
+        if allowed < wanted {
+            remarks.push(format!(
+                "`max_tokens` is lowered from {wanted} to {allowed}: the endpoint takes no more for this model"
+            ));
+        }
+        remarks
+    }
+}
