@@ -121,6 +121,7 @@ struct TestStatus {
 /// A call in a transcript.
 #[derive(Deserialize)]
 struct Call {
+    system: Option<String>,
     prompt: String,
     reply: String,
     usage: Option<Usage>,

@@ -362,14 +362,16 @@ impl LinkService {
             | WorkerMsg::CallEnded { .. }
             | WorkerMsg::Goodbye { .. } => return Ok(()),
         };
-        let stays =
-            |payload: &Payload| matches!(payload, Payload::Blob(_)) || (has_room && fits_record(payload));
-        for payload in payloads.into_iter().filter(|payload| !stays(payload)) {
+        for payload in payloads
+            .into_iter()
+            .filter(|payload| !(has_room && fits_record(payload)))
+        {
+            let Payload::Inline(bytes) = payload.clone() else {
+                continue;
+            };
             let blobs = self.blobs.clone();
-            let value = payload.clone();
-            *payload = tokio::task::spawn_blocking(move || blobs.keep(value))
-                .await
-                .map_err(std::io::Error::other)??;
+            let stored = tokio::task::spawn_blocking(move || blobs.put(&bytes));
+            *payload = Payload::Blob(stored.await.map_err(std::io::Error::other)??);
         }
         Ok(())
     }

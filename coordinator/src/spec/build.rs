@@ -223,6 +223,9 @@ impl Plan<'_> {
     /// A blob cannot be written to the temporary file.
     pub fn put_together(mut self, started: Stamp) -> anyhow::Result<(RunSpec, BlobSpool)> {
         let mut spec = self.spec(started);
+        if let Some(completion) = &spec.session.completion {
+            presets::check_stop(&completion.stop)?;
+        }
         for sample in 0..self.samples() {
             self.add_sample(&mut spec, sample).context(STORE)?;
         }

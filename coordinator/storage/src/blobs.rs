@@ -297,17 +297,6 @@ impl Blobs {
         Ok(BlobWriter::new(self.clone(), file, digest, length))
     }
 
-    /// The value in a form that fits a record: a long one becomes a blob, durable on return.
-    ///
-    /// # Errors
-    /// As [`Self::put`].
-    pub fn keep(&self, payload: Payload) -> io::Result<Payload> {
-        match &payload {
-            Payload::Inline(bytes) if !fits_record(&payload) => Ok(Payload::Blob(self.put(bytes)?)),
-            Payload::Inline(_) | Payload::Blob(_) => Ok(payload),
-        }
-    }
-
     /// The bytes of a value, inline or from its blob.
     ///
     /// # Errors
@@ -542,8 +531,7 @@ mod tests {
     }
 
     #[test]
-    fn long_value_is_kept_as_a_blob_and_a_short_one_stays() {
-        let (_dir, blobs) = blobs();
+    fn only_a_short_value_fits_a_record() {
         for (text, is_blob) in [
             ("x".repeat(1_400), false),
             ("x".repeat(Payload::INLINE_MAX + 1), true),
@@ -551,18 +539,7 @@ mod tests {
             ("\u{1}".repeat(400), true),
             (String::new(), false),
         ] {
-            let payload = Payload::text(&text);
-            let kept = blobs.keep(payload.clone()).unwrap();
-            assert_eq!(
-                kept,
-                if is_blob {
-                    Payload::Blob(payload.digest())
-                } else {
-                    payload
-                }
-            );
-            assert_eq!(blobs.load(&kept).unwrap(), text);
-            assert_eq!(blobs.keep(kept.clone()).unwrap(), kept);
+            assert_eq!(fits_record(&Payload::text(&text)), !is_blob);
         }
     }
 

@@ -101,10 +101,11 @@ fn sample(run: &Run, result: &Sample) -> Result<Value, ExportError> {
         .calls(run)?
         .into_iter()
         .flat_map(|call| {
-            [
+            let system = call.system.map(|text| json!({"role": "system", "content": text}));
+            system.into_iter().chain([
                 json!({"role": "user", "content": call.prompt}),
                 json!({"role": "assistant", "content": call.reply, "source": "generate"}),
-            ]
+            ])
         })
         .collect();
     let mut sample = json!({

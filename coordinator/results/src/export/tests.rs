@@ -42,7 +42,7 @@ fn run_dir() -> TempDir {
     let problem = dir.path().join("problem_001");
     fs::create_dir(&problem).unwrap();
     fs::write(problem.join(STATEMENT_FILE), "Print 1.").unwrap();
-    let call = json!({"speaker": "coder", "prompt": "Write it.", "reply": "print(1)", "usage": null});
+    let call = json!({"speaker": "coder", "system": "Be brief.", "prompt": "Write it.", "reply": "print(1)", "usage": null});
     fs::write(problem.join(TRANSCRIPT_FILE), format!("{call}\n")).unwrap();
     dir
 }
@@ -186,7 +186,11 @@ fn inspect_log_has_scores_messages_and_errors() {
         .collect();
     assert_eq!(scores, [Some("C"), Some("I"), None]);
     assert_eq!(samples[0]["input"], "Print 1.");
-    assert_eq!(samples[0]["messages"][1]["content"], "print(1)");
+    assert_eq!(
+        samples[0]["messages"][0],
+        json!({"role": "system", "content": "Be brief."})
+    );
+    assert_eq!(samples[0]["messages"][2]["content"], "print(1)");
     assert_eq!(samples[2]["error"]["message"], "three workers were lost");
     assert_eq!(log["results"]["completed_samples"], 2);
     assert_eq!(

@@ -115,6 +115,45 @@ fn settled(rng: &mut SeededRng, kind: JobKind, subject: Option<Subject>, outcome
     })
 }
 
+#[tokio::test]
+async fn call_with_long_parameters_has_its_texts_in_blobs() {
+    let bench = bench();
+    for (parameters_n, is_inline) in [(600, true), (PARAMETERS_MAX_BYTES, false)] {
+        let text = Payload::text(&"x".repeat(1_400));
+        let event = SessionEvent::Said {
+            speaker: Speaker::Coder,
+            round: 0,
+            ask: 0,
+            prompt: text.clone(),
+            reply: text.clone(),
+            reasoning: Some(text),
+            finish: FinishReason::Stop,
+            usage: None,
+            duration_ms: 0,
+            remarks: Vec::new(),
+            unaccounted: 0,
+            reused: false,
+            parameters: "x".repeat(parameters_n),
+            system: None,
+        };
+        let (job, lease) = (grant(1, Vec::new()).job, LeaseId { epoch: 1, seq: 1 });
+        let msg = WorkerMsg::Session {
+            job,
+            lease,
+            seq: 1,
+            event,
+        };
+        let Ok(WorkerMsg::Session { mut event, .. }) = bench.kept(msg).await else {
+            panic!("the message is an event of a session");
+        };
+        let inline = event
+            .payloads_mut()
+            .into_iter()
+            .map(|text| matches!(text, Payload::Inline(_)));
+        assert_eq!(Vec::from_iter(inline), [is_inline; 3]);
+    }
+}
+
 #[test]
 fn records_of_any_worker_message_can_be_stored() {
     let bench = bench();
