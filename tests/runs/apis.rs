@@ -1,3 +1,314 @@
-//! Runs through each API of a model server.
+//! Runs through each API of a model server: results, failures, and what the server receives.
 
+mod choosing;
 mod sdks;
+
+use std::fs;
+use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use roundhouse_proto::endpoint::Api;
+use roundhouse_tests::model_server::{Answer, Fault, ModelServer, Reply, Request};
+use roundhouse_tests::processes::{is_alive, kill_9, tree};
+use roundhouse_tests::{Place, Ran, coordinator, json, wait_until};
+use serde_json::{Value, json};
+
+const KEY: &str = "sk-of-a-test";
+/// Code that would fail every problem.
+const DECOY: &str = "raise SystemExit('decoy')";
+
+/// A place with `n` problems in HumanEval's format in `p.jsonl`, and a key in `key`.
+fn place_with(n: usize) -> Place {
+    let place = Place::new();
+    write_problems(&place, n);
+    place
+}
+
+fn write_problems(place: &Place, n: usize) {
+    let row = |i: usize| {
+        let row = json!({
+            "task_id": format!("HumanEval/{i}"),
+            "prompt": head(i),
+            "canonical_solution": format!("    return n + {i}\n"),
+            "entry_point": format!("add_{i}"),
+            "test": format!("def check(candidate):\n    assert candidate(2) == {}\n", 2 + i),
+        });
+        format!("{row}\n")
+    };
+    fs::write(place.path().join("p.jsonl"), String::from_iter((1..=n).map(row))).unwrap();
+    fs::write(place.path().join("key"), KEY).unwrap();
+}
+
+/// The beginning of the function of problem `i`. It is long enough for a part of it to count as cached.
+fn head(i: usize) -> String {
+    let more = "The number may be negative, and it may have any length. ".repeat(2);
+    format!("def add_{i}(n):\n    \"\"\"Adds {i} to n. {more}\"\"\"\n")
+}
+
+/// The problem that a request is about, from 1; 0 for the check before the run.
+fn problem(request: &Request) -> usize {
+    let is_about = |i: &usize| request.body.to_string().contains(&format!("def add_{i}("));
+    (1..10).find(is_about).unwrap_or(0)
+}
+
+/// The right answer, with the decoy where it must not count: in the reasoning, or after a stop sequence.
+fn solution(request: &Request) -> Reply {
+    let i = problem(request);
+    let reply = match request.api() {
+        Api::Completions => Reply::text(format!("    return n + {i}\n\nif True: {DECOY}\n")),
+        _ => Reply::text(format!("```python\ndef add_{i}(n):\n    return n + {i}\n```")),
+    };
+    let thought = format!("A first try:\n```python\ndef add_{i}(n):\n    {DECOY}\n```\nThat is wrong.");
+    match request.api() {
+        Api::Chat => reply.with_reasoning(thought),
+        _ => reply.with_summary(thought),
+    }
+}
+
+fn solving() -> ModelServer {
+    ModelServer::start(|request| Answer::Reply(solution(request)))
+}
+
+/// The coordinator with these words as its arguments.
+fn command(place: &Place, words: &str) -> Command {
+    let mut command = place.command(&coordinator());
+    command.args(words.split_whitespace());
+    command
+}
+
+/// A run of the place's problems at this server, one at a time, with further flags.
+fn run(place: &Place, server: &ModelServer, api: Api, flags: &str) -> Command {
+    let (url, api) = (server.url(), api.as_str());
+    let usual = "run --problems p.jsonl --lang en --sequential --eval-workers 1 --api-key-file key";
+    command(place, &format!("{usual} --base-url {url} --api {api} {flags}"))
+}
+
+#[track_caller]
+fn ends_with(code: i32, command: &mut Command) -> Ran {
+    let ran = Ran::of(command.output().unwrap());
+    assert_eq!(ran.code, Some(code), "{command:?}\n{}{}", ran.stdout, ran.stderr);
+    ran
+}
+
+/// The summary of the place's last run.
+fn summary(place: &Place) -> Value {
+    json(&place.path().join("baseline_results.json"))
+}
+
+/// One field of each result.
+fn column(summary: &Value, key: &str) -> Value {
+    let results = summary["results"].as_array().unwrap();
+    results.iter().map(|result| result[key].clone()).collect()
+}
+
+#[test]
+fn each_api_gives_programs_tokens_and_cost_despite_faults() {
+    for api in Api::ALL {
+        let calls = AtomicUsize::new(0);
+        let server = ModelServer::start(move |request| {
+            let reply = solution(request).with_cache_write();
+            match (problem(request), calls.fetch_add(1, Ordering::SeqCst)) {
+                (_, 0) => Answer::Fault(Fault::RateLimit),
+                // The broken stream has a complete program, which must not count.
+                (_, 1) => {
+                    let reply = Reply {
+                        text: reply.text.replace("n + ", "n - "),
+                        ..reply
+                    };
+                    Answer::FaultInStream {
+                        reply,
+                        fault: Fault::Overload,
+                    }
+                }
+                (2, _) => Answer::Reply(Reply::refused("I cannot help with that.")),
+                _ => Answer::Reply(reply),
+            }
+        });
+        server.lists(&["m"]);
+        let place = place_with(2);
+        let prices = json!({"m": {"input": 1000, "cached_input": 100, "cache_write": 1250, "output": 5000}});
+        fs::write(place.path().join("prices"), prices.to_string()).unwrap();
+        let effort = if api == Api::Completions {
+            ""
+        } else {
+            "--reasoning-effort low"
+        };
+        let flags = format!("--model m --method direct --prices prices {effort}");
+        ends_with(0, &mut run(&place, &server, api, &flags));
+
+        let summary = summary(&place);
+        assert_eq!(
+            column(&summary, "outcome"),
+            json!(["passed", "failed"]),
+            "{api:?}"
+        );
+        assert_eq!(summary["results"][1]["stop_reason"], "refused", "{api:?}");
+        let asked = Vec::from_iter(
+            server
+                .valid_requests()
+                .iter()
+                .map(|request| (request.api(), problem(request))),
+        );
+        assert_eq!(asked, [1, 1, 1, 2].map(|i| (api, i)));
+        let file = |name| fs::read_to_string(place.run_dir().join("problem_001").join(name)).unwrap();
+        assert!(!file("final_solution.py").contains(DECOY), "{api:?}");
+        let call: Value = serde_json::from_str(&file("transcript.jsonl")).unwrap();
+        let reasoning = solution(&server.valid_requests()[0])
+            .reasoning
+            .filter(|_| api != Api::Completions);
+        assert_eq!(call["reasoning"], json!(reasoning), "{api:?}");
+
+        let (served, usage) = (server.served(), &summary["summary"]["token_usage"]);
+        assert!(served.cached > 0 && served.cache_write > 0);
+        let keys = [
+            "input",
+            "cached_input",
+            "cache_write",
+            "output",
+            "reasoning",
+            "calls_unaccounted",
+        ];
+        let expected = [
+            served.input,
+            served.cached,
+            served.cache_write,
+            served.output,
+            served.reasoning,
+            1,
+        ];
+        assert_eq!(keys.map(|key| usage[key].as_u64()), expected.map(Some), "{api:?}");
+        let fresh = served.input - served.cached - served.cache_write;
+        let micro_usd = 1000 * fresh + 100 * served.cached + 1250 * served.cache_write + 5000 * served.output;
+        let usd = summary["summary"]["cost"]["exact_usd"].as_f64().unwrap();
+        assert_eq!((usd * 1e6).round() as u64, micro_usd, "{api:?}");
+    }
+}
+
+#[test]
+fn killed_run_resumes_in_its_api_without_repeating_a_finished_call() {
+    for api in Api::ALL {
+        let calls = AtomicUsize::new(0);
+        let server = ModelServer::start(move |request| match calls.fetch_add(1, Ordering::SeqCst) {
+            1 => Answer::Hang,
+            _ => Answer::Reply(solution(request)),
+        });
+        server.lists(&["m"]);
+        let place = place_with(2);
+        let mut run = run(&place, &server, api, "--model m --method direct");
+        let mut parent = run.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+        wait_until("the first problem is stored and the second call hangs", || {
+            assert_eq!(parent.try_wait().unwrap(), None, "{run:?}");
+            server.valid_requests().len() == 2 && place.run_dir().join("problem_001/round_0").exists()
+        });
+        let all = tree(parent.id());
+        kill_9(parent.id());
+        parent.wait().unwrap();
+        wait_until("every process of the run is gone", || {
+            !all.iter().any(|pid| is_alive(*pid))
+        });
+
+        ends_with(0, command(&place, "run --resume").arg(place.run_dir()));
+        assert_eq!(column(&summary(&place), "passed"), json!([true, true]), "{api:?}");
+        let requests = server.valid_requests();
+        assert_eq!(Vec::from_iter(requests.iter().map(problem)), [1, 2, 2], "{api:?}");
+        let (before, after) = (&requests[1], &requests[2]);
+        assert_eq!(
+            (after.api(), after.key(), &after.body),
+            (api, Some(KEY), &before.body)
+        );
+    }
+}
+
+#[test]
+fn parameters_reach_the_server_in_its_documented_form() {
+    let usage = json!({"include_usage": true});
+    for (api, path, seeds, expected) in [
+        (
+            Api::Chat,
+            "/v1/chat/completions",
+            json!([7, 8]),
+            json!({"max_tokens": 2000, "reasoning_effort": "high", "stream_options": usage}),
+        ),
+        (
+            Api::Completions,
+            "/v1/completions",
+            json!([7, 8]),
+            json!({"max_tokens": 2000, "prompt": head(1)}),
+        ),
+        (
+            Api::Responses,
+            "/v1/responses",
+            json!([null, null]),
+            json!({"max_output_tokens": 2000, "reasoning": {"effort": "high", "summary": "auto"}, "store": false}),
+        ),
+        (
+            Api::Messages,
+            "/v1/messages",
+            json!([null, null]),
+            json!({"max_tokens": 2000, "output_config": {"effort": "high"},
+                   "thinking": {"type": "adaptive", "display": "summarized"}}),
+        ),
+    ] {
+        let (place, server) = (place_with(1), solving());
+        server.lists(&["m"]);
+        fs::create_dir(place.path().join("prompts")).unwrap();
+        fs::write(place.path().join("prompts/system.j2"), "Be brief.").unwrap();
+        let flags = "--model m --method direct --samples 2 --seed 7 --temperature none --top-p 0.96 --max-tokens 2000";
+        let mut run = run(&place, &server, api, flags);
+        if api != Api::Completions {
+            run.args(["--reasoning-effort", "high", "--prompts", "prompts"]);
+        }
+        ends_with(0, &mut run);
+        assert_eq!(column(&summary(&place), "passed"), json!([true, true]), "{api:?}");
+
+        let requests = server.valid_requests();
+        assert_eq!(
+            Value::from_iter(requests.iter().map(|request| request.body["seed"].clone())),
+            seeds
+        );
+        let request = &requests[0];
+        assert_eq!((request.path.as_str(), request.key()), (path, Some(KEY)));
+        assert_eq!(request.body.get("temperature"), None, "{api:?}");
+        for (key, value) in expected.as_object().unwrap() {
+            assert_eq!(&request.body[key], value, "`{key}` in {}", request.body);
+        }
+        let has_system = request.messages()[0] == ("system", "Be brief.");
+        assert_eq!(has_system, api != Api::Completions, "{}", request.body);
+    }
+}
+
+/// Both generations refuse our default sampling, and each refuses the other's way to ask for thinking. Neither takes an
+/// empty turn, which an answer leaves behind if it is cut off while the model thinks.
+#[test]
+fn both_generations_of_claude_think_and_are_asked_again_after_an_empty_answer() {
+    for (model, thinking) in [("claude-haiku-4-5", "enabled"), ("claude-opus-4-7", "adaptive")] {
+        let calls = AtomicUsize::new(0);
+        let server = ModelServer::start(move |request| match calls.fetch_add(1, Ordering::SeqCst) {
+            0 => Answer::Reply(Reply::text("").with_summary("Let me see.").with_finish("length")),
+            _ => Answer::Reply(solution(request)),
+        });
+        server.lists(&[model]);
+        let place = place_with(1);
+        let flags = format!("--model {model} --method self-repair --reasoning-effort high --max-tokens 4000");
+        ends_with(0, &mut run(&place, &server, Api::Messages, &flags));
+        let summary = summary(&place);
+        assert_eq!(column(&summary, "passed"), json!([true]), "{model}");
+        assert_eq!(summary["summary"]["answers_cut_off"], 1, "{model}");
+        let body = server.valid_requests().pop().unwrap().body;
+        assert_eq!(body["thinking"]["type"], thinking, "{body}");
+    }
+}
+
+#[test]
+fn named_answers_are_found_on_another_port() {
+    let place = place_with(1);
+    // All servers live to the end, so that each has a port of its own.
+    let servers = [solving(), solving(), solving()];
+    for (server, id) in servers.iter().zip(["--answers-id smol", "--answers-id smol", ""]) {
+        server.lists(&["m"]);
+        let flags = format!("--model m --answers answers {id}");
+        ends_with(0, &mut run(&place, server, Api::Completions, &flags));
+        assert_eq!(column(&summary(&place), "passed"), json!([true]));
+    }
+    assert_eq!(servers.map(|server| server.valid_requests().len()), [1, 0, 1]);
+}

@@ -141,6 +141,13 @@ impl ModelServer {
         locked(&self.shared.counts).requests.clone()
     }
 
+    /// The same without those that broke the vendor's documentation.
+    pub fn valid_requests(&self) -> Vec<Request> {
+        let mut requests = self.requests();
+        requests.retain(|request| format::of(request).reject(request).is_none());
+        requests
+    }
+
     /// Number of requests in progress.
     pub fn in_flight(&self) -> usize {
         self.shared.in_flight.load(Ordering::SeqCst)

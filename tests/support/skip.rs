@@ -24,7 +24,7 @@ impl Need {
     pub const BROWSER: Self = Self("browser");
     /// Small programs and files of the system, such as `curl` and the time zones.
     pub const SYSTEM_TOOLS: Self = Self("system-tools");
-    /// The Python packages `numpy` and `llmock`.
+    /// The Python packages `numpy`, `openai`, `anthropic` and `llmock`.
     pub const PYTHON_PACKAGES: Self = Self("python-packages");
     /// The tools that read our exports.
     pub const EXPORT_TOOLS: Self = Self("export-tools");
