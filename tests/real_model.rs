@@ -1,102 +1,84 @@
-//! A run against a third-party server, with a real model behind it. It is skipped unless `ROUNDHOUSE_REAL_MODEL`
-//! is its base address; CONTRIBUTING.md says how to have one on this machine.
+//! Runs against a third-party server, with a real model behind it, through each of its APIs. They are skipped unless
+//! `ROUNDHOUSE_REAL_MODEL` is its base address; CONTRIBUTING.md says how to have one on this machine.
 
+use std::env::var;
 use std::fs;
 
-use roundhouse_tests::run_outcome::calls;
 use roundhouse_tests::skip::Need;
-use roundhouse_tests::{Place, coordinator, json};
-use serde_json::Value;
+use roundhouse_tests::{Place, Ran, coordinator, json};
+use serde_json::{Value, json};
+
+/// Name, description and body of functions of `x`, and an assertion.
+const FUNCTIONS: [[&str; 4]; 2] = [
+    [
+        "length",
+        "Return the length of the string x.",
+        "len(x)",
+        "candidate('abc') == 3",
+    ],
+    [
+        "double",
+        "Return twice the number x.",
+        "2 * x",
+        "candidate(4) == 8",
+    ],
+];
 
 #[test]
-fn easy_problems_go_through_all_roles_with_a_real_model() {
+fn easy_problems_go_through_each_api_of_a_real_model() {
     let Some(url) = Need::OPT_IN.variable("ROUNDHOUSE_REAL_MODEL", "model server") else {
         return;
     };
-    let url = url.into_string().unwrap();
-    let model = std::env::var("ROUNDHOUSE_REAL_MODEL_NAME").unwrap_or_else(|_| "any".to_owned());
-    let key = std::env::var("ROUNDHOUSE_REAL_MODEL_KEY");
+    let apis = var("ROUNDHOUSE_REAL_MODEL_APIS");
+    for api in apis
+        .as_deref()
+        .unwrap_or("chat,completions,responses,messages")
+        .split(',')
+    {
+        measure(url.to_str().unwrap(), api);
+    }
+}
+
+fn measure(url: &str, api: &str) {
     let place = Place::new();
-    let rows = [
-        (
-            "echo",
-            "Read one line and print it as it is.",
-            "hello\n",
-            "hello\n",
-        ),
-        (
-            "sum",
-            "Read two integers from one line and print their sum.",
-            "2 3\n",
-            "5\n",
-        ),
-        (
-            "double",
-            "Read one integer and print twice its value.",
-            "4\n",
-            "8\n",
-        ),
-    ];
-    let lines: String = rows
-        .iter()
-        .map(|(id, statement, input, output)| {
-            let tests = serde_json::json!({"inputs": [input], "outputs": [output]});
-            let row = serde_json::json!({
-                "problem_id": id, "description": statement, "all_test_cases": tests,
-            });
-            format!("{row}\n")
-        })
-        .collect();
-    fs::write(place.path().join("easy.jsonl"), lines).unwrap();
+    let rows = FUNCTIONS.map(|[name, description, body, assertion]| {
+        let row = json!({
+            "task_id": format!("HumanEval/{name}"),
+            "prompt": format!("def {name}(x):\n    \"\"\"{description}\"\"\"\n"),
+            "canonical_solution": format!("    return {body}\n"),
+            "entry_point": name,
+            "test": format!("def check(candidate):\n    assert {assertion}\n"),
+        });
+        format!("{row}\n")
+    });
+    fs::write(place.path().join("easy.jsonl"), rows.concat()).unwrap();
+    let model = var("ROUNDHOUSE_REAL_MODEL_NAME").unwrap_or_else(|_| "any".to_owned());
     let mut command = place.command(&coordinator());
     command
-        .args([
-            "run",
-            "--problems",
-            "easy.jsonl",
-            "--base-url",
-            &url,
-            "--model",
-            &model,
-        ])
-        .args(["--max-tokens", "256", "--workers", "1", "--record", "calls.jsonl"]);
-    if let Ok(key) = key {
-        command.env("OPENAI_API_KEY", key);
+        .args("run --problems easy.jsonl --max-tokens 128 --workers 1".split(' '))
+        .args(["--base-url", url, "--api", api, "--model", &model]);
+    if let Ok(key) = var("ROUNDHOUSE_REAL_MODEL_KEY") {
+        fs::write(place.path().join("key"), key).unwrap();
+        command.args(["--api-key-file", "key"]);
     }
-    let output = command.output().unwrap();
-    let said = String::from_utf8_lossy(&output.stderr);
-    // Whether the model is good enough to pass is its own affair.
-    assert_eq!(output.status.code(), Some(0), "{said}");
+    let ran = Ran::of(command.output().unwrap());
+    // The model need not be good enough to pass.
+    assert_eq!(ran.code, Some(0), "{api}: {}", ran.stderr);
 
     let run_dir = place.run_dir();
-    let summary = json(&run_dir.join("summary.json"));
-    assert_eq!(summary["summary"]["errors"], 0);
-    let (mut input, mut output_tokens, mut transcripts) = (0, 0, 0);
-    for (n, _) in rows.iter().enumerate() {
-        let transcript = run_dir.join(format!("problem_{:03}/transcript.jsonl", n + 1));
-        for line in fs::read_to_string(transcript).unwrap().lines() {
-            let call: Value = serde_json::from_str(line).unwrap();
-            assert!(call["prompt"].as_str().unwrap().len() > 100, "{call}");
-            assert!(call["usage"]["input"].as_u64().unwrap() > 0, "{call}");
-            input += call["usage"]["input"].as_u64().unwrap();
-            output_tokens += call["usage"]["output"].as_u64().unwrap();
-            transcripts += 1;
-        }
+    let mut calls: Vec<Value> = Vec::new();
+    for n in 1..=FUNCTIONS.len() {
+        let transcript =
+            fs::read_to_string(run_dir.join(format!("problem_{n:03}/transcript.jsonl"))).unwrap();
+        assert!(transcript.contains(r#""speaker":"coder""#), "{api}: {transcript}");
+        calls.extend(transcript.lines().map(|line| serde_json::from_str(line).unwrap()));
     }
-    let usage = &summary["summary"]["token_usage"];
-    assert_eq!(
-        (&usage["input"], &usage["output"], &usage["calls"]),
-        (
-            &Value::from(input),
-            &Value::from(output_tokens),
-            &Value::from(transcripts)
-        )
-    );
-    for speaker in ["analyst", "coder"] {
-        let spoke = calls(&run_dir)
-            .iter()
-            .filter(|call| call.contains(speaker))
-            .count();
-        assert!(spoke >= rows.len(), "{speaker} spoke {spoke} times");
+    let summary = &json(&run_dir.join("summary.json"))["summary"];
+    assert_eq!(summary["errors"], 0, "{api}");
+    assert_eq!(summary["token_usage"]["calls"], calls.len(), "{api}");
+    for key in ["input", "output"] {
+        let tokens = calls.iter().map(|call| call["usage"][key].as_u64().unwrap());
+        assert!(tokens.clone().all(|n| n > 0), "{api}: {calls:?}");
+        assert_eq!(summary["token_usage"][key], tokens.sum::<u64>(), "{api}");
     }
 }
