@@ -64,6 +64,8 @@ services:
       OPENAI_BASE_URL:
       DEEPSEEK_API_KEY:
       DEEPSEEK_BASE_URL:
+      ANTHROPIC_API_KEY:
+      ANTHROPIC_BASE_URL:
       HTTPS_PROXY:
       NO_PROXY:
     security_opt: ["no-new-privileges:true"]

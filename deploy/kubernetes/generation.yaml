@@ -32,7 +32,7 @@ spec:
             - {name: ROUNDHOUSE_METRICS, value: "0.0.0.0:9717"}
             # Shorter than `terminationGracePeriodSeconds`, so that the worker still returns its jobs.
             - {name: ROUNDHOUSE_STOP_TIMEOUT, value: 890s}
-          # OPENAI_API_KEY, OPENAI_BASE_URL, DEEPSEEK_API_KEY or DEEPSEEK_BASE_URL.
+          # OPENAI_API_KEY, OPENAI_BASE_URL, or the same for DEEPSEEK or ANTHROPIC.
           envFrom:
             - secretRef: {name: model}
           ports:
