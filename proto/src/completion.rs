@@ -9,6 +9,9 @@ use crate::digest::Digest;
 pub struct Completion {
     /// The stop sequences of every problem: the benchmark's, then those of `--stop`.
     pub stop: Vec<String>,
+    /// Whether the white space at the end of the benchmark's prompts was removed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub trim_prompt: bool,
 }
 
 /// What a base model is given for one problem.

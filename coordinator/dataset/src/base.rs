@@ -93,6 +93,16 @@ impl Layout {
 }
 
 impl BasePrompt {
+    /// The prompt without the white space at its end. The model writes that again, so the prefix loses it too.
+    #[must_use]
+    pub fn trimmed(mut self) -> Self {
+        let removed = self.prompt.split_off(self.prompt.trim_end().len());
+        if self.prefix.ends_with(&removed) {
+            self.prefix.truncate(self.prefix.len() - removed.len());
+        }
+        self
+    }
+
     /// The completion that makes `program` the answer: the part after the prompt or the prefix, if it contains one of them.
     pub fn completion_for<'p>(&self, program: &'p str) -> &'p str {
         let beginnings = [&self.prompt, &self.prefix].into_iter();

@@ -124,7 +124,7 @@ async fn start(args: &RunArgs, interpreter: &Installation) -> anyhow::Result<Exi
             inputs.model
         );
     }
-    model_check::warn_of_ignored_flags(spec, &servers);
+    model_check::warn_of_ignored_effort(spec, &servers);
     begin(args, interpreter, &inputs, servers, |_| Ok(None)).await
 }
 

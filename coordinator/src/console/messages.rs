@@ -21,7 +21,8 @@ use roundhouse_storage::store::StoreError;
 use roundhouse_text::number::percent;
 
 /// What to do about a model that cannot chat. OpenAI reports this of base models and of some that need Responses.
-pub const BASE_MODEL_HINT: &str = "measure a base model with `--api completions`; OpenAI's `-pro` and `-codex` models need `--api responses`";
+pub const BASE_MODEL_HINT: &str = "measure a base model with `--api completions`; OpenAI's `-pro` and `-codex` models \
+    need `--api responses`";
 
 /// Most warnings about rows of a data set that are printed; the others are counted.
 const WARNINGS_SHOWN: usize = 10;
@@ -181,7 +182,15 @@ pub fn repeated(calls: RepeatedCalls) {
 
 /// Warns if samples count as failed for a reason that may lie in the settings or in the server.
 pub fn without_program(run: &RunSummary) {
-    for (reason, cause, next) in [
+    let empty_completions = run.spec.session.completion.as_ref().map(|completion| {
+        let next = match completion.trim_prompt {
+            true => "see transcript.jsonl of these problems",
+            false => "many models do that after a prompt that ends with a line break; if this one does, the score is too \
+                      low, and `--trim-prompt` avoids it",
+        };
+        (StopReason::NoCode, "the model ended its answer at once", next)
+    });
+    let causes = [
         (
             StopReason::Truncated,
             "their answers were cut off",
@@ -198,7 +207,8 @@ pub fn without_program(run: &RunSummary) {
             "the model refused, or the provider filtered the call",
             "see transcript.jsonl of these problems",
         ),
-    ] {
+    ];
+    for (reason, cause, next) in causes.into_iter().chain(empty_completions) {
         let problems = run.problems.iter();
         let n = problems
             .filter(|problem| problem.outcome == ProblemOutcome::NoProgram(reason))

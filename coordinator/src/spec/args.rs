@@ -60,7 +60,7 @@ pub fn has_benchmark_and_inherited_problems(command: &ArgMatches) -> bool {
 /// Run a benchmark on this machine: generate, evaluate and report
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
-With a key in OPENAI_API_KEY or DEEPSEEK_API_KEY and problems in ./Datasets, `coordinator run` needs no \
+With a key in OPENAI_API_KEY, ANTHROPIC_API_KEY or DEEPSEEK_API_KEY and problems in ./Datasets, `coordinator run` needs no \
 flags. To try it without a key or a network, run the bundled problems: `coordinator run --model reference`.
 
 Exit codes: 0 done · 1 error · 2 usage · 3 finished or paused, but some problems have no verdict · 4 nothing \
@@ -77,7 +77,7 @@ pub struct RunArgs {
             "limit", "ids", "filter", "split", "since", "until", "samples", "sequential", "parallel", "staged", "problem_names", "preset", "max_rounds",
             "temperature", "top_p", "max_tokens", "tester", "final_choice", "prompts", "tests", "comparator",
             "timeouts_max", "stop_on_first_failure", "ignore_exit_status", "no_patch", "attempts_max", "model_for",
-            "method", "language", "lang", "reasoning_effort", "seed", "stop", "model_option", "mixed_versions", "evaluate_rounds", "zygote", "audit_rate", "no_cache", "time_limit",
+            "method", "language", "lang", "reasoning_effort", "seed", "stop", "trim_prompt", "model_option", "mixed_versions", "evaluate_rounds", "zygote", "audit_rate", "no_cache", "time_limit",
             "memory_limit", "checkers", "quarantine", "price", "dry_run", "confirm_cost",
         ]
     )]
@@ -194,6 +194,10 @@ pub struct SpecArgs {
     /// stand for a line break, a tab and a backslash; repeatable, up to 64 with the benchmark's
     #[arg(long, value_name = "TEXT", value_parser = request::stop_sequence, allow_hyphen_values = true, help_heading = "Generation")]
     pub stop: Vec<String>,
+    /// With `--api completions`: remove the white space at the end of each prompt. Some models end their answer at once if
+    /// the prompt ends with a line break
+    #[arg(long, help_heading = "Generation")]
+    pub trim_prompt: bool,
     /// Additional field for each request to the model; VALUE is JSON or text; repeatable
     #[arg(long, value_name = "KEY=VALUE", value_parser = request::model_option, help_heading = "Generation")]
     pub model_option: Vec<(String, Value)>,

@@ -167,7 +167,7 @@ impl<'a> Plan<'a> {
         let mut names = plan.source_names();
         // Only the offline model needs the data set's own programs.
         let languages = Vec::from_iter((plan.model == REFERENCE_MODEL).then(|| plan.language()));
-        let is_base_model = given.is_none() && plan.session_choices().completion;
+        let completion = plan.session_choices().completion.filter(|_| given.is_none());
         for unpacked in loaded.unpack(plan.problems.clone(), &languages) {
             let unpacked = unpacked?;
             let problem = &unpacked.problem;
@@ -175,7 +175,16 @@ impl<'a> Plan<'a> {
             let rule = plan.judging.rules.of(&unpacked)?;
             plan.survey.add(&unpacked, &rule);
             let name = names.remove(&problem.position).unwrap_or_else(|| problem.name());
-            let base = is_base_model.then(|| loaded.info.layout.base_prompt(&unpacked, plan.language()));
+            let base = completion.as_ref().map(|completion| {
+                let base = loaded.info.layout.base_prompt(&unpacked, plan.language());
+                base.map(|base| {
+                    if completion.trim_prompt {
+                        base.trimmed()
+                    } else {
+                        base
+                    }
+                })
+            });
             let spec = plan
                 .problem(problem, name, &rule, base.transpose()?)
                 .context(STORE)?;

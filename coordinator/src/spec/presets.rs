@@ -65,10 +65,9 @@ pub struct SessionChoices {
     pub final_choice: FinalChoice,
     /// Whether imports and a call of `main()` are added.
     pub patch: bool,
-    /// Whether the model is a base model.
-    pub completion: bool,
-    /// Its stop sequences besides the benchmark's: those of a replayed recording, then those of `--stop`.
-    pub stop: Vec<String>,
+    /// Set for a base model. It lacks the benchmark's stop sequences: it has those of a replayed recording, then those of
+    /// `--stop`.
+    pub completion: Option<Completion>,
 }
 
 impl Default for SessionChoices {
@@ -81,8 +80,7 @@ impl Default for SessionChoices {
             repeat_rules: RepeatRules::DefaultLimit,
             final_choice: FinalChoice::default(),
             patch: true,
-            completion: false,
-            stop: Vec::new(),
+            completion: None,
         }
     }
 }
@@ -97,8 +95,7 @@ impl From<&Settings> for SessionChoices {
             repeat_rules: recorded.repeat_rules,
             final_choice: recorded.final_program,
             patch: recorded.patch,
-            completion: recorded.completion.is_some(),
-            stop: recorded.completion.clone().unwrap_or_default().stop,
+            completion: recorded.completion.clone(),
         }
     }
 }
@@ -115,14 +112,16 @@ impl SessionChoices {
         {
             base.sampling.temperature = Some(SAMPLES_TEMPERATURE);
         }
-        let completion = args.api.map_or(base.completion, |api| api == Api::Completions);
-        if completion {
+        let flagged = (args.api == Some(Api::Completions)).then(Completion::default);
+        let mut completion = base.completion.or(flagged);
+        if let Some(completion) = &mut completion {
             base.method = Method::Direct;
+            completion.stop.extend_from_slice(&args.stop);
+            completion.trim_prompt |= args.trim_prompt;
         }
         let method = args.method.unwrap_or(base.method);
         Self {
             completion,
-            stop: [&base.stop[..], &args.stop[..]].concat(),
             method,
             final_choice: args.final_choice.unwrap_or(base.final_choice),
             patch: base.patch && !args.no_patch,
@@ -145,13 +144,14 @@ impl SessionChoices {
 
     /// The settings of a base model, if the model is one: the benchmark's stop sequences, then the others, each once.
     pub fn completion_with(&self, benchmark_stop: &[String]) -> Option<Completion> {
+        let chosen = self.completion.as_ref()?;
         let mut stop = Vec::new();
-        for text in benchmark_stop.iter().chain(&self.stop) {
+        for text in benchmark_stop.iter().chain(&chosen.stop) {
             if !stop.contains(text) {
                 stop.push(text.clone());
             }
         }
-        self.completion.then_some(Completion { stop })
+        Some(Completion { stop, ..*chosen })
     }
 }
 
@@ -249,10 +249,11 @@ mod tests {
     fn base_model_answers_once_and_has_each_stop_sequence_once() {
         let benchmark = ["\ndef".to_owned(), "\nif".to_owned()];
         assert_eq!(chosen("--api responses").completion_with(&benchmark), None);
-        let base = chosen(r"--api completions --stop \nif --stop --\t\\");
+        let base = chosen(r"--api completions --trim-prompt --stop \nif --stop --\t\\");
         assert_eq!(base.method, Method::Direct);
         let completion = base.completion_with(&benchmark);
         assert_eq!(completion.as_ref().unwrap().stop, ["\ndef", "\nif", "--\t\\"]);
+        assert!(completion.as_ref().unwrap().trim_prompt);
         let recorded = Settings {
             completion: completion.clone(),
             ..Settings::of(&roundhouse_proto::SessionSettings::of("m"))
@@ -260,7 +261,7 @@ mod tests {
         let replayed = SessionChoices::of(&parsed("").unwrap(), Some(&recorded));
         assert_eq!(replayed.completion_with(&benchmark), completion);
         let long = format!("--stop {}", "x".repeat(257));
-        for flags in ["--stop=", r"--stop \r", &long, "--model-option prompt=x"] {
+        for flags in ["--stop=", r"--stop \r", &long] {
             assert!(parsed(flags).is_err(), "{flags}");
         }
     }

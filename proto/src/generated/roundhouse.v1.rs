@@ -515,6 +515,9 @@ pub struct Completion {
     /// Stop sequences of every problem: at most 64, each of 1 to 256 bytes.
     #[prost(string, repeated, tag = "1")]
     pub stop: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether the white space at the end of the benchmark's prompts was removed. The worker gets them in their final form.
+    #[prost(bool, tag = "2")]
+    pub trim_prompt: bool,
 }
 /// The model of one speaker.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -8,6 +8,7 @@ impl From<Completion> for v1::Completion {
     fn from(completion: Completion) -> Self {
         Self {
             stop: completion.stop,
+            trim_prompt: completion.trim_prompt,
         }
     }
 }
@@ -16,7 +17,10 @@ impl TryFrom<v1::Completion> for Completion {
     type Error = WireError;
     fn try_from(completion: v1::Completion) -> Result<Self, WireError> {
         let stop = stop_sequences(Fields::of("Completion"), completion.stop)?;
-        Ok(Self { stop })
+        Ok(Self {
+            stop,
+            trim_prompt: completion.trim_prompt,
+        })
     }
 }
 

@@ -150,3 +150,19 @@ fn unusable_row_fails_only_when_its_prompt_is_written() {
         assert!(reason.contains(expected), "{reason}");
     }
 }
+
+#[test]
+fn trimmed_prompt_leaves_its_last_line_break_to_the_model() {
+    let trimmed = |prompt: &str, prefix: &str| {
+        let base = BasePrompt {
+            prompt: prompt.to_owned(),
+            prefix: prefix.to_owned(),
+            stop: Vec::new(),
+        };
+        let BasePrompt { prompt, prefix, .. } = base.trimmed();
+        [prompt, prefix]
+    };
+    assert_eq!(trimmed("\ndef f():\n", "\ndef f():\n"), ["\ndef f():"; 2]);
+    assert_eq!(trimmed("Task\n```python\n", ""), ["Task\n```python", ""]);
+    assert_eq!(trimmed("Task", "import os\n"), ["Task", "import os\n"]);
+}

@@ -114,6 +114,7 @@ fn recording_that_an_older_release_would_misread_has_version_2() {
         |session| session.sampling.temperature = None,
         |session| {
             session.completion = Some(Completion {
+                trim_prompt: true,
                 stop: vec!["\nif".to_owned()],
             })
         },

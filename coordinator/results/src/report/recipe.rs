@@ -144,6 +144,8 @@ fn session_flags(run: &Provenance) -> Vec<String> {
             .into_iter()
             .flat_map(|(flag, value)| [flag.to_owned(), value]),
     );
+    let is_trimmed = run.completion.as_ref().is_some_and(|base| base.trim_prompt);
+    flags.extend(is_trimmed.then(|| "--trim-prompt".to_owned()));
     flags
 }
 

@@ -16,10 +16,11 @@ use roundhouse_text::csv::row;
 use roundhouse_text::line::one_line;
 
 /// Settings that affect the score: their paths in summary.json, and their names.
-const SETTINGS: [(&str, &str); 15] = [
+const SETTINGS: [(&str, &str); 16] = [
     ("/data_set/sha256", "data set"),
     ("/api", "--api"),
-    ("/completion", "stop sequences"),
+    ("/completion/stop", "stop sequences"),
+    ("/completion/trim_prompt", "--trim-prompt"),
     ("/method", "method"),
     ("/prompts", "prompts"),
     ("/sampling", "sampling"),

@@ -16,16 +16,11 @@ use crate::spec::model_servers::ModelServers;
 /// Most models that a hint names.
 const MODELS_SHOWN: usize = 10;
 
-/// Warns of flags that the servers would not apply, before they show in the results.
-pub fn warn_of_ignored_flags(args: &SpecArgs, servers: &ModelServers) {
-    let Some(server) = servers.as_slice().first() else {
-        return;
-    };
-    let api = args.api.unwrap_or(server.api);
-    if args.seed.is_some() && matches!(api, Api::Responses | Api::Messages) {
-        warning!("`--seed` has no effect: the API `{api}` has no seed");
-    }
-    if args.reasoning_effort.is_some() && api == Api::Chat && server.url.is_at(ANTHROPIC_ENDPOINT) {
+/// Warns if Anthropic would ignore the reasoning effort, which it does without an error.
+pub fn warn_of_ignored_effort(args: &SpecArgs, servers: &ModelServers) {
+    let mut servers = servers.as_slice().iter();
+    let is_ignored = servers.any(|server| server.api == Api::Chat && server.url.is_at(ANTHROPIC_ENDPOINT));
+    if is_ignored && args.reasoning_effort.is_some() {
         warning!("Anthropic ignores `--reasoning-effort` in chat completions; add `--api messages`");
     }
 }

@@ -5,18 +5,15 @@ use roundhouse_text::or_none::OrNone;
 use serde_json::Value;
 
 /// Fields of a request that the user cannot set with `--model-option`.
-const OWN_FIELDS: [&str; 11] = [
+const OWN_FIELDS: [&str; 8] = [
     "model",
     "messages",
-    "prompt",
-    "input",
     "stream",
     "stream_options",
     "temperature",
     "top_p",
     "max_tokens",
     "max_completion_tokens",
-    "max_output_tokens",
 ];
 
 /// Parses `KEY=VALUE`.

@@ -59,6 +59,9 @@ fn against_conversation(args: &SpecArgs) -> Option<String> {
                 .to_owned(),
         );
     }
+    if args.trim_prompt {
+        return Some("`--trim-prompt` applies only to base models\nhint: add `--api completions`".to_owned());
+    }
     let (method, tester) = (args.method?, args.tester?);
     let only = method.only_tester().filter(|only| *only != tester)?;
     Some(format!(

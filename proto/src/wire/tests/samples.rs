@@ -350,6 +350,7 @@ pub(super) fn works() -> Vec<Work> {
                 max_tokens: 1,
             },
             completion: Some(crate::Completion {
+                trim_prompt: true,
                 stop: vec!["\nclass".to_owned()],
             }),
             ..settings()

@@ -68,10 +68,16 @@ fn base_model_is_named_in_the_summary_the_report_and_the_recipe() {
     let mut fixture = Fixture::mixed();
     assert!(!readable(&summary_json(&fixture)).contains("--api"));
     let stop = vec!["\nclass".to_owned(), "\\".to_owned()];
-    Arc::make_mut(&mut fixture.run.spec).session.completion = Some(Completion { stop });
+    Arc::make_mut(&mut fixture.run.spec).session.completion = Some(Completion {
+        stop,
+        trim_prompt: true,
+    });
     let found = provenance(&fixture);
     assert_eq!(found["api"], "completions");
-    assert_eq!(found["completion"], json!({"stop": ["\nclass", "\\"]}));
+    assert_eq!(
+        found["completion"],
+        json!({"stop": ["\nclass", "\\"], "trim_prompt": true})
+    );
     for lang in [Lang::Zh, Lang::En] {
         Arc::make_mut(&mut fixture.run.spec).lang = lang;
         let report = readable(&summary_json(&fixture));
@@ -80,7 +86,7 @@ fn base_model_is_named_in_the_summary_the_report_and_the_recipe() {
     }
     let flags = flags(&fixture);
     assert!(
-        flags.contains(r"--api completions --stop \nclass --stop \\ "),
+        flags.contains(r"--api completions --stop \nclass --stop \\ --trim-prompt "),
         "{flags}"
     );
     assert!(
