@@ -184,6 +184,7 @@ fn each_api_gives_programs_tokens_and_cost_despite_faults() {
     }
 }
 
+/// The other tests read streams, so this one reads whole answers.
 #[test]
 fn killed_run_resumes_in_its_api_without_repeating_a_finished_call() {
     for api in Api::ALL {
@@ -194,7 +195,7 @@ fn killed_run_resumes_in_its_api_without_repeating_a_finished_call() {
         });
         server.lists(&["m"]);
         let place = place_with(2);
-        let mut run = run(&place, &server, api, "--model m --method direct");
+        let mut run = run(&place, &server, api, "--model m --method direct --no-stream");
         let mut parent = run.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
         wait_until("the first problem is stored and the second call hangs", || {
             assert_eq!(parent.try_wait().unwrap(), None, "{run:?}");
@@ -207,7 +208,10 @@ fn killed_run_resumes_in_its_api_without_repeating_a_finished_call() {
             !all.iter().any(|pid| is_alive(*pid))
         });
 
-        ends_with(0, command(&place, "run --resume").arg(place.run_dir()));
+        ends_with(
+            0,
+            command(&place, "run --no-stream --resume").arg(place.run_dir()),
+        );
         assert_eq!(column(&summary(&place), "passed"), json!([true, true]), "{api:?}");
         let requests = server.valid_requests();
         assert_eq!(Vec::from_iter(requests.iter().map(problem)), [1, 2, 2], "{api:?}");
