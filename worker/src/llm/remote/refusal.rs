@@ -260,6 +260,8 @@ impl Refusal {
         match self.status {
             Some(400 | 422) => self
                 .unsupported(&message)
+                // Servers limit the number of stop sequences in too many wordings to list.
+                .or_else(|| find_word(&message, "stop").map(|_| Parameter::Stop))
                 .map_or(Meaning::Lasting, Meaning::Unsupported),
             Some(_) => Meaning::Lasting,
             None if self.codes.iter().any(|code| code.starts_with("invalid_")) => Meaning::Lasting,
@@ -281,11 +283,6 @@ impl Refusal {
         };
         if let Some(parameter) = self.not_permitted.iter().find_map(|name| named(name)) {
             return Some(parameter);
-        }
-        // Servers limit the number of stop sequences in too many wordings to list.
-        if self.parameter.as_deref().is_none_or(|name| name == "stop") && find_word(message, "stop").is_some()
-        {
-            return Some(Parameter::Stop);
         }
         let is_about_one = self
             .codes

@@ -3,6 +3,7 @@
 use reqwest::header::{ACCEPT, CONTENT_TYPE};
 use reqwest::{Client, RequestBuilder};
 use roundhouse_proto::endpoint::Api;
+use roundhouse_proto::wire::PARAMETERS_MAX_BYTES;
 use serde_json::Value;
 
 use super::adaptation::{Adaptation, Parameter};
@@ -14,8 +15,6 @@ use crate::llm::endpoint::Endpoint;
 const EFFORT: &str = "reasoning_effort";
 /// The option that `--seed` sets. Not every format has it.
 const SEED: &str = "seed";
-/// Longest record of a request's parameters, in bytes.
-const RECORD_BYTES_MAX: usize = 2 << 10;
 
 /// How a server delivers an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -135,7 +134,7 @@ impl<'a> Request<'a> {
         loop {
             let record = Value::from(fields.clone()).to_string();
             match names.pop() {
-                Some(longest) if record.len() > RECORD_BYTES_MAX => _ = fields.remove(&longest),
+                Some(longest) if record.len() > PARAMETERS_MAX_BYTES => _ = fields.remove(&longest),
                 Some(_) | None => return record,
             }
         }
