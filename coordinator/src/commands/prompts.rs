@@ -75,8 +75,9 @@ pub fn load(dir: &Path) -> anyhow::Result<PromptSet> {
                 path.display()
             );
         }
-        let text = std::fs::read_to_string(&path).with_context(|| reading(&path))?;
-        templates.insert(name.to_owned(), text);
+        let bytes = std::fs::read(&path).with_context(|| reading(&path))?;
+        let text = roundhouse_proto::text::decode(&bytes).with_context(|| reading(&path))?;
+        templates.insert(name.to_owned(), text.replace("\r\n", "\n"));
     }
     if templates.is_empty() {
         bail!(

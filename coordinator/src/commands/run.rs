@@ -18,6 +18,7 @@ use roundhouse_core::workers::interpreter::minor;
 use roundhouse_judge::language::{Installation, Toolchain};
 use roundhouse_proto::endpoint::{Api, BASE_URL_ENDPOINT};
 use roundhouse_proto::{JobKind, Language};
+use roundhouse_results::recording::playback::Playback;
 
 use crate::client::block_on;
 use crate::client::table::print;
@@ -111,9 +112,9 @@ fn endpoints(args: &RunArgs) -> anyhow::Result<Endpoints> {
 
 async fn start(args: &RunArgs, interpreter: &Installation) -> anyhow::Result<ExitCode> {
     let spec = &args.spec;
-    presets::check(spec, None)?;
     let endpoints = endpoints(args)?;
     let inputs = RunInputs::of_machine(spec, &endpoints)?;
+    presets::check(spec, inputs.playback.as_ref().map(Playback::settings))?;
     let servers = match &inputs.model_at {
         ModelAt::Endpoint { name: Some(name) } => ModelServers::new(endpoints.servers_of(name)),
         ModelAt::Offline | ModelAt::Endpoint { name: None } => ModelServers::default(),

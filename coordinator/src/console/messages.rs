@@ -272,7 +272,10 @@ pub fn stuck_hint(stuck: &Stuck, resume: &str) -> String {
         Stuck::NoKey { endpoint, .. } => key_hint(Some(endpoint), resume),
         Stuck::NoAnswer { reason, .. } if let Some(api) = Api::needed_by(reason) => match api {
             Api::Completions => format!("start a new run; {BASE_MODEL_HINT}"),
-            Api::Chat | Api::Responses | Api::Messages => {
+            Api::Chat => format!(
+                "resume the run with `{resume} --api chat`; if it has `--api completions`, start a new run without that"
+            ),
+            Api::Responses | Api::Messages => {
                 format!("resume the run with `{resume} --api {api}`")
             }
         },

@@ -167,8 +167,7 @@ pub struct SpecArgs {
     #[arg(long, value_name = "PATH", num_args = 1.., env = "ROUNDHOUSE_PROBLEMS")]
     pub problems: Vec<PathBuf>,
     /// The model. `reference` needs no model: it answers with the data set's own solutions. `recorded:FILE` replays the
-    /// answers that `--record` saved [default, for `run` only: a current model of OpenAI or DeepSeek, whichever key is
-    /// set]
+    /// answers that `--record` saved [default, for `run` only: a current model of the vendor whose key is set]
     #[arg(long, value_name = "MODEL", env = "ROUNDHOUSE_MODEL")]
     pub model: Option<String>,
     /// The API in which the model is called. `completions` measures a base model, with the benchmark's prompt and stop

@@ -12,6 +12,8 @@ use roundhouse_proto::endpoint::{
     GatherError, KeyFileFlag, ModelServer, NamedUrl, gather, vendor,
 };
 
+use crate::spec::model_servers::shell_word;
+
 /// The flags about endpoints. They concern this machine, not the run.
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "Model endpoint")]
@@ -25,7 +27,7 @@ pub struct EndpointArgs {
     #[arg(long, value_name = "NAME[=URL]")]
     pub endpoint: Vec<EndpointFlag>,
     /// File with the API key of an endpoint, and nothing else. Without NAME: of the first endpoint with a URL among the
-    /// flags, else of `openai`
+    /// flags, else of `openai`, or with `--api messages` of `anthropic`
     #[arg(long, value_name = "[NAME=]FILE")]
     pub api_key_file: Vec<KeyFileFlag>,
     /// Request complete answers instead of streams, for servers that cannot stream
@@ -36,8 +38,15 @@ pub struct EndpointArgs {
     pub answers: Option<PathBuf>,
     /// Cache answers under this name instead of the server's address, so that they are found when the same model is served
     /// on another host or port. The earlier base URL, given as the name, finds the answers that were cached without one
-    #[arg(long, value_name = "ID", requires = "answers", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "ID", requires = "answers", value_parser = not_blank)]
     pub answers_id: Option<String>,
+}
+
+fn not_blank(text: &str) -> Result<String, &'static str> {
+    match text.trim() {
+        "" => Err("expected a name"),
+        name => Ok(name.to_owned()),
+    }
 }
 
 /// The part of `--api` that concerns the endpoint: none for base models, whose API belongs to the run.
@@ -48,6 +57,17 @@ pub fn conversation_api(api: Option<Api>) -> Option<EndpointSetting<Api>> {
 }
 
 impl EndpointArgs {
+    /// The flags that a run does not store, each after a space. A resumed run needs them again.
+    pub fn unstored_flags(&self) -> String {
+        let answers = self.answers.as_ref().map(|dir| dir.display().to_string());
+        let values = [("--answers", &answers), ("--answers-id", &self.answers_id)];
+        let values = values
+            .into_iter()
+            .filter_map(|(flag, value)| Some(format!(" {flag}={}", shell_word(value.as_ref()?))));
+        let no_stream = self.no_stream.then(|| " --no-stream".to_owned());
+        no_stream.into_iter().chain(values).collect()
+    }
+
     /// The addresses in flags: first that of `--base-url`, for the endpoint `base`.
     pub fn addresses(&self, base: &EndpointName) -> Vec<NamedUrl> {
         let base_url = self.base_url.iter().map(|url| NamedUrl {
@@ -87,6 +107,8 @@ pub struct Endpoints {
     /// The endpoint chosen with `--endpoint NAME`.
     asked: Option<String>,
     has_key_flags: bool,
+    /// Whether the run measures a base model, which no vendor's default model is.
+    is_for_base_model: bool,
 }
 
 /// The model that a run uses, and its endpoint.
@@ -149,15 +171,22 @@ impl Endpoints {
         variable: impl Fn(&str) -> Option<String>,
     ) -> Result<Self, FlagsError> {
         let anthropic = vendor(ANTHROPIC_ENDPOINT).expect("it is a known vendor");
+        let asked = args.asked()?;
+        let names_of_files = args.api_key_file.iter().filter_map(|file| file.endpoint.as_ref());
+        let is_named = |name: &str| {
+            names_of_files
+                .clone()
+                .chain(asked)
+                .any(|given| given.as_str() == name)
+        };
         let has_its_key = variable(anthropic.key_variable).is_some_and(|key| !key.trim().is_empty());
-        let is_its_api = has_its_key && api == Some(anthropic.api);
-        let base = if is_its_api {
-            anthropic.name
-        } else {
-            BASE_URL_ENDPOINT
+        // The name of an endpoint decides which key is sent to it.
+        let takes_its_key = api == Some(anthropic.api) && (has_its_key || is_named(anthropic.name));
+        let base = match takes_its_key && !is_named(BASE_URL_ENDPOINT) {
+            true => anthropic.name,
+            false => BASE_URL_ENDPOINT,
         };
         let addresses = args.addresses(&base.parse().expect("the name of a vendor is one"));
-        let asked = args.asked()?;
         let mut apis = Vec::from_iter(conversation_api(api));
         // `--endpoint anthropic` selects it although there are other servers.
         let has_address = addresses
@@ -173,6 +202,7 @@ impl Endpoints {
             servers: gather(&addresses, &args.api_key_file, &apis, variable)?,
             flagged_n: addresses.len(),
             asked,
+            is_for_base_model: api == Some(Api::Completions),
             has_key_flags: !args.api_key_file.is_empty(),
         })
     }
@@ -211,7 +241,7 @@ impl Endpoints {
 
     /// The vendor's default model, if the endpoint has the vendor's own address.
     fn default_model(&self, endpoint: &str) -> Option<&'static str> {
-        let vendor = vendor(endpoint)?;
+        let vendor = vendor(endpoint).filter(|_| !self.is_for_base_model)?;
         let home: BaseUrl = vendor.url.parse().ok()?;
         let is_home = |url: &BaseUrl| *url == home || url.with_version().as_ref() == Some(&home);
         let mut servers = self.servers_of(endpoint);
@@ -373,7 +403,13 @@ mod tests {
         assert_eq!(choice("--api messages", &both, None), claude);
         assert_eq!(choice("--endpoint anthropic", &both, None), claude);
         assert_eq!(choice("", &both, None), answered("openai", "gpt-6-luna"));
-        // The name of the endpoint decides which key is sent.
+        let endpoint = "openai".to_owned();
+        assert_eq!(
+            choice("--api completions", &both, None),
+            Err(Unanswered::NoModelAt { endpoint })
+        );
+        let with_file = "--base-url http://h --api messages --api-key-file openai=f";
+        assert_eq!(choice(with_file, &both, Some("m")), answered("openai", "m"));
         let own = "--base-url http://h --api messages";
         assert_eq!(choice(own, &both, Some("m")), answered("anthropic", "m"));
         assert_eq!(choice(own, &both[1..], Some("m")), answered("openai", "m"));
@@ -381,6 +417,18 @@ mod tests {
             choice("--base-url http://h", &both, Some("m")),
             answered("openai", "m")
         );
+    }
+
+    #[test]
+    fn resume_command_keeps_the_cache_and_the_delivery() {
+        let flags = |words: &[&str]| Line::try_parse_from(words).map(|line| line.endpoints.unstored_flags());
+        assert_eq!(flags(&["run"]).unwrap(), "");
+        let given = ["run", "--answers-id", "lr=1", "--answers", "a b", "--no-stream"];
+        assert_eq!(
+            flags(&given).unwrap(),
+            " --no-stream --answers='a b' --answers-id=lr=1"
+        );
+        assert!(flags(&["run", "--answers", "a", "--answers-id", " "]).is_err());
     }
 
     #[test]

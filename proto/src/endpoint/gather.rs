@@ -68,9 +68,19 @@ pub fn gather(
             .or_else(|| api_for(Some(&name.endpoint())))
             .or_else(|| api_for(None))
     };
+    // Without an address, `--api messages` asks for Anthropic: the other vendors lack that API at their own addresses.
+    let has_address = !endpoints.is_empty()
+        || (VENDORS.iter()).any(|vendor| !vendor.is_fallback && variable(vendor.url_variable).is_some());
+    let requested = VENDORS
+        .iter()
+        .find(|vendor| vendor.is_fallback && !has_address && api_for(None) == Some(vendor.api));
     let first = match endpoints.first() {
         Some(flag) => flag.name.clone(),
-        None => EndpointName(BASE_URL_ENDPOINT.to_owned()),
+        None => EndpointName(
+            requested
+                .map_or(BASE_URL_ENDPOINT, |vendor| vendor.name)
+                .to_owned(),
+        ),
     };
     let mut files: Vec<(&EndpointName, &KeyFileFlag)> = Vec::new();
     for flag in key_files {
@@ -101,10 +111,6 @@ pub fn gather(
             api: api_of(name).unwrap_or_default(),
         });
     }
-    // `--api messages` with Anthropic's key asks for Anthropic, not for that API at another vendor's own address.
-    let preferred = VENDORS.iter().find(|vendor| {
-        vendor.is_fallback && api_for(None) == Some(vendor.api) && variable(vendor.key_variable).is_some()
-    });
     for vendor in &VENDORS {
         let name = EndpointName(vendor.name.to_owned());
         if servers.iter().any(|server| server.name.endpoint() == name) {
@@ -112,13 +118,14 @@ pub fn gather(
         }
         let key = key_of(&name);
         let elsewhere = variable(vendor.url_variable);
-        if key.is_none() && !(vendor.may_lack_key && elsewhere.is_some()) {
+        let may_lack_key = vendor.may_lack_key || requested == Some(vendor);
+        if key.is_none() && !(may_lack_key && elsewhere.is_some()) {
             continue;
         }
         let is_named = api_for(Some(&name)).is_some() || matches!(key, Some(KeySource::File(_)));
-        let gives_way = match vendor.is_fallback {
-            true => !servers.is_empty(),
-            false => preferred.is_some() && elsewhere.is_none(),
+        let gives_way = match requested {
+            Some(requested) => requested != vendor,
+            None => vendor.is_fallback && !servers.is_empty(),
         };
         if gives_way && !is_named {
             continue;

@@ -238,6 +238,15 @@ fn key_of_anthropic_selects_it_only_alone_or_on_request() {
         gathered(&["a=http://h"], &[], &[KEY]).unwrap(),
         ["a http://h no key"]
     );
+    assert_eq!(found(&["messages"], &[OPENAI_KEY]), [""; 0]);
+    assert_eq!(
+        found(&["messages"], &[("ANTHROPIC_BASE_URL", "http://h")]),
+        ["anthropic http://h no key messages"]
+    );
+    assert_eq!(
+        gathered_with_apis(&[], &["f"], &["messages"], &[OPENAI_KEY]).unwrap(),
+        ["anthropic https://api.anthropic.com/v1 `f` messages"]
+    );
     // This is how older releases reached Claude.
     assert_eq!(
         gathered(&["anthropic=https://h/v1"], &["f"], &[KEY]).unwrap(),

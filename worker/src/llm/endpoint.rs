@@ -122,7 +122,8 @@ impl EndpointFlags {
 pub enum EndpointError {
     /// `--answers-id` has no text, or no endpoint.
     #[error(
-        "invalid `--answers-id`: expected `ID` or `NAME=ID`, where NAME is an endpoint of this worker, not one of its replicas"
+        "invalid `--answers-id`: expected `ID` or `NAME=ID`, where NAME is an endpoint of this worker, not a replica\n\
+         hint: an ID that contains `=` needs the NAME, as in `--answers-id openai=lr=3e-4`"
     )]
     AnswersId,
     /// A file does not contain a key.
@@ -139,7 +140,7 @@ pub enum EndpointError {
     /// The variable is no longer set.
     #[error(
         "`{variable}` is not set, but the endpoint `{endpoint}` took its key from there\n\
-         hint: set it, or use `--api-key-file FILE`"
+         hint: set it, or use `--api-key-file {endpoint}=FILE`"
     )]
     NoKeyVariable {
         /// The variable.

@@ -478,6 +478,12 @@ impl RemoteModel {
                     // Another session may have changed it meanwhile.
                     request.adaptation = self.adaptation(&call.model);
                 }
+                Next::Hopeless if request.effort().is_some() && is_about_reasoning(&said) => {
+                    let said = format!(
+                        "{said} (start a new run with another `--reasoning-effort` or `--max-tokens`)"
+                    );
+                    return Err(self.failed(call, &said, unaccounted));
+                }
                 Next::Hopeless => return Err(self.failed(call, &said, unaccounted)),
                 Next::Enough => {
                     let said = format!("{said} ({} tries)", tries.n);
@@ -505,13 +511,19 @@ fn outage_reason(request: &Request<'_>, meaning: Option<Meaning>, message: Strin
     match meaning {
         Some(Meaning::UnknownModel) => format!("it does not have `{}`: {message}", request.call.model),
         Some(Meaning::OtherApi(other)) if other != api => other.needed_because(&message),
-        // A server that lacks one of the newer APIs still has chat completions.
-        Some(Meaning::WrongAddress) if matches!(api, Api::Responses | Api::Messages) => {
+        // A server that lacks one of the other APIs usually has chat completions.
+        Some(Meaning::WrongAddress) if api != Api::Chat => {
             Api::Chat.needed_because(&format!("it has {}: {message}", check::missing(api)))
         }
         Some(Meaning::WrongAddress) => format!("there are {} at its address: {message}", check::missing(api)),
         Some(_) | None => message,
     }
+}
+
+fn is_about_reasoning(message: &str) -> bool {
+    ["effort", "thinking", "reasoning"]
+        .iter()
+        .any(|word| message.contains(word))
 }
 
 /// Estimated tokens of a call whose server does not count them.

@@ -116,7 +116,7 @@ fn recording_that_an_older_release_would_misread_has_version_2() {
             session.completion = Some(Completion {
                 trim_prompt: true,
                 stop: vec!["\nif".to_owned()],
-            })
+            });
         },
     ];
     for change in changes {

@@ -16,7 +16,7 @@ use roundhouse_text::csv::row;
 use roundhouse_text::line::one_line;
 
 /// Settings that affect the score: their paths in summary.json, and their names.
-const SETTINGS: [(&str, &str); 16] = [
+const SETTINGS: [(&str, &str); 17] = [
     ("/data_set/sha256", "data set"),
     ("/api", "--api"),
     ("/completion/stop", "stop sequences"),
@@ -24,6 +24,7 @@ const SETTINGS: [(&str, &str); 16] = [
     ("/method", "method"),
     ("/prompts", "prompts"),
     ("/sampling", "sampling"),
+    ("/model_options", "--reasoning-effort, --seed or --model-option"),
     ("/repeat_rules", "--max-tokens"),
     ("/max_rounds", "--max-rounds"),
     ("/tester", "--tester"),
@@ -57,12 +58,14 @@ impl Pair {
         let ids = Ids::of(&[run_a, run_b]);
         let setting = |run: &Compared, path: &str| {
             let provenance = &run.summary.provenance;
-            // Older releases name no API, and have only this one.
-            let is_chat = path == "/api" && provenance["measured"] == true;
-            provenance
-                .pointer(path)
-                .cloned()
-                .or_else(|| is_chat.then(|| "chat".into()))
+            // These are left out if they have their default. Older releases name no API, and have only this one.
+            let default = match path {
+                "/api" if provenance["measured"] == true => Some("chat".into()),
+                "/model_options" if provenance["measured"] == true => Some("".into()),
+                "/completion/trim_prompt" if provenance["completion"].is_object() => Some(false.into()),
+                _ => None,
+            };
+            provenance.pointer(path).cloned().or(default)
         };
         let differs = |path: &str| match (setting(run_a, path), setting(run_b, path)) {
             (Some(a), Some(b)) => a != b,
@@ -317,6 +320,12 @@ mod tests {
         let differing = |api: &str| Pair::of(("a", &older), ("b", &run(json!({"api": api})))).differing;
         assert_eq!(differing("completions"), ["--api"]);
         assert_eq!(differing("chat"), [""; 0]);
+        let plain = run(json!({"measured": true, "completion": {}}));
+        let other = run(json!({"model_options": "{\"seed\":1}", "completion": {"trim_prompt": true}}));
+        assert_eq!(
+            Pair::of(("a", &plain), ("b", &other)).differing,
+            ["--trim-prompt", "--reasoning-effort, --seed or --model-option"]
+        );
     }
 
     #[test]

@@ -92,7 +92,7 @@ impl<'a, W: Write> Foreground<'a, W> {
         };
         Self {
             args,
-            resume: resume_command(run_dir.path(), &servers),
+            resume: resume_command(run_dir.path(), &servers) + &args.endpoints.unstored_flags(),
             run_dir,
             spec,
             blobs: state.blobs.clone(),

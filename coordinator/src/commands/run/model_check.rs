@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use roundhouse_proto::endpoint::{ANTHROPIC_ENDPOINT, Api};
+use roundhouse_proto::endpoint::{ANTHROPIC_ENDPOINT, Api, BASE_URL_ENDPOINT, EndpointName};
 use roundhouse_worker::llm::CallKind;
 use roundhouse_worker::llm::endpoint::{Endpoint, EndpointError, with_keys};
 use roundhouse_worker::llm::models;
@@ -72,21 +72,26 @@ pub async fn check(
             Err(exit_code::usage(format!(
                 "`{}`: {why}\nhint: {}",
                 endpoint.url,
-                hint(why, key.as_deref())
+                hint(why, &endpoint.name, key.as_deref())
             )))
         }
     }
 }
 
 /// What the user can do; `key` is the source of the key.
-fn hint(why: &Unfit, key: Option<&str>) -> String {
+fn hint(why: &Unfit, endpoint: &EndpointName, key: Option<&str>) -> String {
+    // A file without a name would hold the key of another endpoint, and be sent there.
+    let key_file = match endpoint.as_str() {
+        BASE_URL_ENDPOINT => "--api-key-file FILE".to_owned(),
+        name => format!("--api-key-file {name}=FILE"),
+    };
     match why {
         Unfit::Unreachable { .. } => {
             "start the server, or give another address with `--base-url URL`".to_owned()
         }
         Unfit::KeyRefused { .. } => match key {
-            Some(key) => format!("the key came from {key}; use another one with `--api-key-file FILE`"),
-            None => "no key was sent; add one with `--api-key-file FILE`".to_owned(),
+            Some(key) => format!("the key came from {key}; use another one with `{key_file}`"),
+            None => format!("no key was sent; add one with `{key_file}`"),
         },
         Unfit::OtherApi {
             api: Api::Completions,
@@ -96,7 +101,7 @@ fn hint(why: &Unfit, key: Option<&str>) -> String {
         Unfit::NoSuchModel { model, offered, .. }
             if model.starts_with("claude-") && offered.iter().any(|name| name.starts_with("gpt-")) =>
         {
-            "to call Claude at Anthropic, set `ANTHROPIC_API_KEY` and add `--api messages`".to_owned()
+            "to call Claude at Anthropic, set `ANTHROPIC_API_KEY` and add `--endpoint anthropic`".to_owned()
         }
         Unfit::NoSuchModel { offered, .. } if offered.is_empty() => {
             "give the name that the server uses for the model with `--model NAME`".to_owned()

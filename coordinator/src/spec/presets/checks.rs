@@ -105,7 +105,7 @@ fn against_base_model(args: &SpecArgs) -> Option<String> {
         (
             args.reasoning_effort.is_some(),
             "--reasoning-effort",
-            "this API has no reasoning effort",
+            "so it has no reasoning effort",
         ),
         (
             args.prompts.is_some(),

@@ -60,6 +60,10 @@ pub(super) struct Gathered {
     finish: Option<String>,
     /// Token counts from the start of a stream. They are not final, so they are no sign of a complete answer.
     pub(super) first_counts: Value,
+    /// Whether a piece had the place for an answer, even an empty one.
+    pub(super) has_body: bool,
+    /// What was unusual about the answer.
+    remarks: Vec<String>,
     /// Whether a part of the answer came as a delta.
     pub(super) has_deltas: bool,
     /// Whether the API marks reasoning as such. In chat completions, a parser of the server guesses where it ends.
@@ -86,6 +90,15 @@ impl Gathered {
         if !reason.is_empty() {
             self.finish = Some(reason.to_owned());
         }
+    }
+
+    /// Notes that the answer was cut off for another reason than its own limit of tokens.
+    pub(super) fn cut_off_by(&mut self, reason: &str) {
+        self.ends_with("length");
+        let reason = shortened(reason);
+        self.remarks.push(format!(
+            "the server cut the answer off with `{reason}`; a higher `--max-tokens` does not help"
+        ));
     }
 
     /// Notes token counts, if the value has any. They replace earlier ones.
@@ -123,13 +136,15 @@ impl Gathered {
     /// # Errors
     /// The answer may be incomplete, or it ended because the server failed.
     pub(super) fn end(self, delivery: Delivery) -> Result<Answer, Fault> {
-        let mut remarks = Vec::new();
+        let mut remarks = self.remarks;
         let may_be_cut_off = self.may_be_cut_off || self.finish.is_none();
         // Some servers omit the reason when the model ends by itself. A stream that ends with `[DONE]` and has counted the
         // tokens is complete. Without the count it may be cut off, and a part of a program must never be judged as the
         // whole. A whole answer is complete if its body is.
         let reason = match self.finish {
             Some(reason) => reason,
+            // Any JSON from the wrong address would otherwise count as an empty answer of the model.
+            None if delivery == Delivery::Whole && !self.has_body => return Err(Fault::OtherForm),
             None if self.usage.is_some() || delivery == Delivery::Whole => {
                 remarks.push("the server gave no `finish_reason`".to_owned());
                 "stop".to_owned()
@@ -138,9 +153,7 @@ impl Gathered {
         };
         let mut finish = match reason.to_ascii_lowercase().as_str() {
             "stop" | "eos" | "eos_token" | "end_turn" | "stop_sequence" => FinishReason::Stop,
-            "length" | "max_tokens" | "model_length" | "model_context_window_exceeded" => {
-                FinishReason::Length
-            }
+            "length" | "max_tokens" | "model_length" => FinishReason::Length,
             "content_filter" | "safety" | "refusal" => FinishReason::ContentFilter,
             // DeepSeek, vLLM and OpenRouter, after an internal error.
             "insufficient_system_resource" | "abort" | "error" => return Err(Fault::broken_off(&reason)),

@@ -27,6 +27,8 @@ pub(super) enum Fault {
     Truncated,
     /// A piece of the answer cannot be read.
     Unreadable { why: String },
+    /// The answer is JSON, but not in the form of the API that was called.
+    OtherForm,
     /// An error in place of the rest of the answer.
     InAnswer(Refusal),
     /// The server ended the answer because it failed.
@@ -57,12 +59,6 @@ impl Fault {
     pub(super) fn broken_off(reason: &str) -> Self {
         let reason = shortened(reason);
         Self::BrokenOff { reason }
-    }
-
-    /// The answer is JSON, but not of the API in which it was requested.
-    pub(super) fn of_another_api() -> Self {
-        let why = "it does not have the form of this API; check `--api`".to_owned();
-        Self::Unreadable { why }
     }
 
     /// The server's error, if it sent one.
@@ -128,8 +124,8 @@ impl Fault {
             | Self::NoReason
             | Self::Silent { .. }
             | Self::Endless { .. } => Trouble::Passing,
-            // Another answer of this length would be charged like the first.
-            Self::Untrusted { .. } | Self::TooLong => Trouble::Lasting,
+            // Another such answer would be charged like the first.
+            Self::Untrusted { .. } | Self::TooLong | Self::OtherForm => Trouble::Lasting,
         }
     }
 
@@ -148,6 +144,7 @@ impl Fault {
             | Self::Unreadable { .. }
             | Self::BrokenOff { .. }
             | Self::NoReason
+            | Self::OtherForm
             | Self::TooLong => Outcome::Broken,
             Self::Silent { .. } | Self::Endless { .. } => Outcome::TimedOut,
         }
@@ -168,6 +165,7 @@ impl Fault {
             | Self::NoReason
             | Self::Silent { .. }
             | Self::Endless { .. }
+            | Self::OtherForm
             | Self::TooLong => true,
         }
     }
@@ -188,6 +186,9 @@ impl Fault {
             Self::Broken { why: text } => format!("the connection was lost during the answer: {}", why(text)),
             Self::Truncated => "the stream ended before the answer did".to_owned(),
             Self::Unreadable { why: text } => format!("the answer cannot be read: {}", why(text)),
+            Self::OtherForm => {
+                "the answer is not in the form of this API; check `--api` and the URL".to_owned()
+            }
             Self::InAnswer(refusal) => {
                 format!("an error in the middle of the answer: {}", refusal.text(conceal))
             }

@@ -127,7 +127,10 @@ impl<'a> Request<'a> {
 
     /// The API and the parameters as a JSON object, for the transcript. The longest fields are left out if it is too long.
     pub(super) fn record(&self) -> String {
-        let mut fields = self.parameters();
+        let (mut fields, mut prompt) = (self.parameters(), Fields::new());
+        // An option with the name of the prompt's field is not sent.
+        self.format().write_prompt(self, &mut prompt);
+        fields.retain(|name, _| !prompt.contains_key(name));
         fields.insert("api".to_owned(), self.api().as_str().into());
         let mut names: Vec<String> = fields.keys().cloned().collect();
         names.sort_by_cached_key(|name| name.len() + fields[name].to_string().len());

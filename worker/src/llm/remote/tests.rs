@@ -258,7 +258,7 @@ async fn broken_answers_are_tried_again_and_counted() {
         ),
         (
             raw("data: {\"choices\": \"no list\"}\n\ndata: [DONE]\n\n"),
-            "the answer cannot be read: it does not have the form of this API",
+            "the answer cannot be read: `choices` is not a list",
         ),
         (
             raw("event: error\ndata: gone\n\n"),

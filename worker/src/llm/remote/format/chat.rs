@@ -86,11 +86,13 @@ pub(super) fn read_choices(
     read: impl Fn(&Value, &mut Gathered),
 ) -> Result<(), Fault> {
     if !matches!(piece["choices"], Value::Array(_) | Value::Null) {
-        return Err(Fault::of_another_api());
+        let why = "`choices` is not a list".to_owned();
+        return Err(Fault::Unreadable { why });
     }
     answer.count(&piece["usage"]);
     let is_first = |choice: &&Value| choice["index"].as_u64().unwrap_or(0) == 0;
     for choice in items(piece, "choices").iter().filter(is_first) {
+        answer.has_body = true;
         answer.count(&choice["usage"]);
         answer.ends_with(text(choice, "finish_reason"));
         read(choice, answer);

@@ -39,7 +39,7 @@ impl WireFormat for Completions {
             .iter()
             .any(|name| choice[name]["content"].is_string());
         if has_message && !choice["text"].is_string() {
-            return Err(Fault::of_another_api());
+            return Err(Fault::OtherForm);
         }
         read_choices(piece, answer, |choice, answer| {
             answer.parts.text.push_str(super::text(choice, "text"));

@@ -92,7 +92,7 @@ impl WireFormat for Messages {
             "content_block_start" => read_block(&piece["content_block"], &mut answer.parts),
             "content_block_delta" => read_block(&piece["delta"], &mut answer.parts),
             "message_delta" => {
-                answer.ends_with(text(&piece["delta"], "stop_reason"));
+                read_reason(&piece["delta"], answer);
                 // These counts are cumulative, but those of the prompt may be missing.
                 let counts = [&answer.first_counts, &piece["usage"]];
                 let counts = counts.into_iter().filter_map(Value::as_object).flatten();
@@ -101,16 +101,24 @@ impl WireFormat for Messages {
             }
             "message_stop" => answer.is_over = true,
             "message" | "" if piece["content"].is_array() => {
+                answer.has_body = true;
                 for block in items(piece, "content") {
                     read_block(block, &mut answer.parts);
                 }
-                answer.ends_with(text(piece, "stop_reason"));
+                read_reason(piece, answer);
                 answer.count(&piece["usage"]);
             }
-            "" => return Err(Fault::of_another_api()),
+            "" => return Err(Fault::OtherForm),
             _ => {}
         }
         Ok(())
+    }
+}
+
+fn read_reason(message: &Value, answer: &mut Gathered) {
+    match text(message, "stop_reason") {
+        reason @ "model_context_window_exceeded" => answer.cut_off_by(reason),
+        reason => answer.ends_with(reason),
     }
 }
 

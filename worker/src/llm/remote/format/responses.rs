@@ -57,7 +57,7 @@ impl WireFormat for Responses {
                 return read_response(&piece["response"], answer);
             }
             "" if piece["output"].is_array() => return read_response(piece, answer),
-            "" => return Err(Fault::of_another_api()),
+            "" => return Err(Fault::OtherForm),
             _ => {}
         }
         Ok(())
@@ -70,7 +70,8 @@ fn read_response(response: &Value, answer: &mut Gathered) -> Result<(), Fault> {
         "failed" => return Err(Fault::InAnswer(Refusal::of(&response["error"]))),
         "incomplete" => match text(&response["incomplete_details"], "reason") {
             "content_filter" => answer.ends_with("content_filter"),
-            _ => answer.ends_with("length"),
+            "max_output_tokens" | "max_tokens" | "" => answer.ends_with("length"),
+            other => answer.cut_off_by(other),
         },
         "completed" | "" => {
             answer.ends_with("stop");

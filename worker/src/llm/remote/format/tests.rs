@@ -153,7 +153,7 @@ fn deepseek_has_a_switch_for_no_reasoning() {
 
 #[test]
 fn record_has_what_was_sent_without_the_prompt_and_without_long_fields() {
-    let call = conversation(&json!({"grammar": "x".repeat(3_000), "top_k": 5}));
+    let call = conversation(&json!({"grammar": "x".repeat(3_000), "top_k": 5, "messages": "replaced"}));
     let endpoint = endpoint(Api::Chat, "http://h/v1");
     let mut request = Request::new(&endpoint, &call, Delivery::Whole);
     request.leave_out(Parameter::TopP).unwrap();
@@ -245,8 +245,17 @@ fn response_that_has_not_ended_or_is_of_another_api_is_no_answer() {
         answer(Api::Responses, &[queued]),
         Err(Fault::broken_off("queued"))
     );
+    for api in Api::ALL {
+        let mut gathered = Gathered::default();
+        let read = gathered.take(of(api), r#"{"status": "ok"}"#);
+        assert_eq!(
+            read.and_then(|()| gathered.end(Delivery::Whole)),
+            Err(Fault::OtherForm),
+            "{api}"
+        );
+    }
     let chat = [json!({"choices": [{"message": {"content": "yes"}, "finish_reason": "stop"}]})];
     for api in [Api::Completions, Api::Responses, Api::Messages] {
-        assert_eq!(answer(api, &chat), Err(Fault::of_another_api()), "{api}");
+        assert_eq!(answer(api, &chat), Err(Fault::OtherForm), "{api}");
     }
 }
