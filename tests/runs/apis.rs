@@ -256,7 +256,7 @@ fn parameters_reach_the_server_in_its_documented_form() {
         let (place, server) = (place_with(1), solving());
         server.lists(&["m"]);
         fs::create_dir(place.path().join("prompts")).unwrap();
-        fs::write(place.path().join("prompts/system.j2"), "Be brief.").unwrap();
+        fs::write(place.path().join("prompts/system.j2"), "\u{feff}Be brief.\r\n").unwrap();
         let flags = "--model m --method direct --samples 2 --seed 7 --temperature none --top-p 0.96 --max-tokens 2000";
         let mut run = run(&place, &server, api, flags);
         if api != Api::Completions {
