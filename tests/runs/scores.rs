@@ -123,13 +123,13 @@ fn small_context_gives_no_verdict_until_it_is_raised() {
 
 #[test]
 fn refusal_of_every_call_stops_the_run() {
-    let server = ModelServer::in_turn([Answer::refusal(400, "", "you must provide a chat template")]);
+    let server = ModelServer::in_turn([Answer::refusal(400, "", "`top_k` must be positive")]);
     let place = Place::new();
     let ran = run(&place, &server, 30, &[]);
     assert_eq!((ran.code, server.calls_n()), (Some(3), 5), "{}", ran.stderr);
     let pause = ran.stderr.lines().find(|line| line.contains("the run is paused"));
     assert!(
-        pause.is_some_and(|line| line.contains("chat template")),
+        pause.is_some_and(|line| line.contains("must be positive")),
         "{}",
         ran.stderr
     );

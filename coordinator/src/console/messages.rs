@@ -262,8 +262,8 @@ pub fn stuck_hint(stuck: &Stuck, resume: &str) -> String {
             )
         }
         Stuck::NoEndpoint { name: None } => format!(
-            "press Ctrl-C, then resume with `{resume}` and a key in `OPENAI_API_KEY`, `ANTHROPIC_API_KEY` or `DEEPSEEK_API_KEY`, \
-             or with `--base-url URL`"
+            "press Ctrl-C, then resume with `{resume}` and a key in `OPENAI_API_KEY`, `ANTHROPIC_API_KEY` or \
+             `DEEPSEEK_API_KEY`, or with `--base-url URL`"
         ),
         Stuck::ManyEndpoints { names } => {
             let first = names.first().map_or("NAME", String::as_str);
@@ -350,8 +350,8 @@ mod tests {
             ),
             (
                 Stuck::NoEndpoint { name: None },
-                "press Ctrl-C, then resume with `coordinator run --resume d` and a key in `OPENAI_API_KEY` \
-                 or `DEEPSEEK_API_KEY`, or with `--base-url URL`",
+                "press Ctrl-C, then resume with `coordinator run --resume d` and a key in `OPENAI_API_KEY`, \
+                 `ANTHROPIC_API_KEY` or `DEEPSEEK_API_KEY`, or with `--base-url URL`",
             ),
             (
                 Stuck::ManyEndpoints {
