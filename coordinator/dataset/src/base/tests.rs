@@ -58,9 +58,9 @@ fn humaneval_prompt_is_the_field_and_evalplus_trims_it() {
 fn mbpp_has_three_examples_and_all_tests() {
     let mbpp = python(&json!({"task_id": 11, "text": "Add.", "test_list": ["assert f(1)", "assert f(2)"]}));
     let end =
-        "here is your task: Add. Your code should pass these tests:\n\nassert f(1)\nassert f(2)\n[BEGIN]\n";
+        "exercise: Add. The solution satisfies these assertions:\n\nassert f(1)\nassert f(2)\n[BEGIN]\n";
     assert!(
-        mbpp.prompt.starts_with("You are") && mbpp.prompt.ends_with(end),
+        mbpp.prompt.starts_with("Python exercise") && mbpp.prompt.ends_with(end),
         "{}",
         mbpp.prompt
     );

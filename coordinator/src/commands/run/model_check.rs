@@ -25,7 +25,8 @@ pub fn warn_of_ignored_effort(args: &SpecArgs, servers: &ModelServers) {
     }
 }
 
-/// Checks that a server of the run has its models, in text completions if that is the run's `api`. If only some servers fail, sessions use the others.
+/// Checks that a server of the run has its models, in text completions if that is the run's `api`. If only some servers
+/// fail, sessions use the others.
 ///
 /// # Errors
 /// No server can be used; the message has the reason and a hint.
