@@ -27,7 +27,7 @@ pub struct EndpointArgs {
     #[arg(long, value_name = "NAME[=URL]")]
     pub endpoint: Vec<EndpointFlag>,
     /// File with the API key of an endpoint, and nothing else. Without NAME: of the first endpoint with a URL among the
-    /// flags, else of `openai`, or with `--api messages` of `anthropic`
+    /// flags, else of `openai`, or of `anthropic` if a flag selects that
     #[arg(long, value_name = "[NAME=]FILE")]
     pub api_key_file: Vec<KeyFileFlag>,
     /// Request complete answers instead of streams, for servers that cannot stream
@@ -188,18 +188,21 @@ impl Endpoints {
         };
         let addresses = args.addresses(&base.parse().expect("the name of a vendor is one"));
         let mut apis = Vec::from_iter(conversation_api(api));
-        // `--endpoint anthropic` selects it although there are other servers.
-        let has_address = addresses
-            .iter()
-            .any(|at| at.name.endpoint().as_str() == anthropic.name);
-        if has_its_key && !has_address && asked.is_some_and(|name| name.as_str() == anthropic.name) {
-            let value = apis.first().map_or(anthropic.api, |flag| flag.value);
-            let endpoint = asked.cloned();
-            apis.push(EndpointSetting { endpoint, value });
+        let mut key_files = args.api_key_file.clone();
+        // `--endpoint anthropic` selects it although the environment has other servers, and a key file is for it.
+        if addresses.is_empty() && asked.is_some_and(|name| name.as_str() == anthropic.name) {
+            for file in &mut key_files {
+                file.endpoint = file.endpoint.take().or(asked.cloned());
+            }
+            let (endpoint, value) = (
+                asked.cloned(),
+                apis.first().map_or(anthropic.api, |flag| flag.value),
+            );
+            apis.extend(has_its_key.then_some(EndpointSetting { endpoint, value }));
         }
         let asked = asked.map(ToString::to_string);
         Ok(Self {
-            servers: gather(&addresses, &args.api_key_file, &apis, variable)?,
+            servers: gather(&addresses, &key_files, &apis, variable)?,
             flagged_n: addresses.len(),
             asked,
             is_for_base_model: api == Some(Api::Completions),
@@ -402,6 +405,10 @@ mod tests {
         assert_eq!(choice("", &both[..1], None), claude);
         assert_eq!(choice("--api messages", &both, None), claude);
         assert_eq!(choice("--endpoint anthropic", &both, None), claude);
+        assert_eq!(
+            choice("--endpoint anthropic --api-key-file f", &both[1..], None),
+            claude
+        );
         assert_eq!(choice("", &both, None), answered("openai", "gpt-6-luna"));
         let endpoint = "openai".to_owned();
         assert_eq!(
