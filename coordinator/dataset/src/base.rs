@@ -133,10 +133,7 @@ impl BaseRules {
             ("statement", problem.statement.as_str().into()),
             ("function", function.unwrap_or("").into()),
             ("language_title", definition.title.as_str().into()),
-            (
-                "language_tag",
-                definition.tags.first().map_or("", String::as_str).into(),
-            ),
+            ("language_tag", definition.tag().into()),
         ];
         let text = |source: &TextSource| match source {
             TextSource::Template(template) => template.render(row, &variables),

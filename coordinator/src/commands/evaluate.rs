@@ -11,7 +11,7 @@ use roundhouse_dataset::Loaded;
 use roundhouse_dataset::samples::{Sample, Samples};
 use roundhouse_proto::{CoordinatorAddress, Language, Method, Problem};
 use roundhouse_worker::generate::assembly::Assembly;
-use roundhouse_worker::generate::signature::{Function, Signature};
+use roundhouse_worker::generate::signature::Signature;
 
 use crate::client::block_on;
 use crate::commands::submit;
@@ -133,11 +133,10 @@ fn given(args: &EvaluateArgs, loaded: &Loaded) -> anyhow::Result<Given> {
     );
     let assemble = move |problem: &Problem, samples: &mut [Sample]| {
         let name = problem.task.entry_point();
-        let signature = name.map(|name| Signature::of(&problem.statement, name));
-        let function = name.zip(signature.as_ref());
+        let signature = Signature::of_task(&problem.statement, name);
         let assembly = Assembly {
             language,
-            function: function.map(|(name, signature)| Function { name, signature }),
+            function: signature.function(name),
             preamble: &layout.preamble,
             adds_missing,
         };

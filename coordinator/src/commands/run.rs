@@ -18,7 +18,6 @@ use roundhouse_core::workers::interpreter::minor;
 use roundhouse_judge::language::{Installation, Toolchain};
 use roundhouse_proto::endpoint::{Api, BASE_URL_ENDPOINT};
 use roundhouse_proto::{JobKind, Language};
-use roundhouse_results::recording::playback::Playback;
 
 use crate::client::block_on;
 use crate::client::table::print;
@@ -37,7 +36,6 @@ use crate::spec::endpoints::Endpoints;
 use crate::spec::estimate::Estimate;
 use crate::spec::inputs::RunInputs;
 use crate::spec::model_servers::ModelServers;
-use crate::spec::presets;
 use crate::spec::test_packages;
 use roundhouse_dataset::Loaded;
 use roundhouse_results::recording;
@@ -114,7 +112,6 @@ async fn start(args: &RunArgs, interpreter: &Installation) -> anyhow::Result<Exi
     let spec = &args.spec;
     let endpoints = endpoints(args)?;
     let inputs = RunInputs::of_machine(spec, &endpoints)?;
-    presets::check(spec, inputs.playback.as_ref().map(Playback::settings))?;
     let servers = match &inputs.model_at {
         ModelAt::Endpoint { name: Some(name) } => ModelServers::new(endpoints.servers_of(name)),
         ModelAt::Offline | ModelAt::Endpoint { name: None } => ModelServers::default(),

@@ -131,7 +131,6 @@ impl<'a> Plan<'a> {
         (loaded, source): (&'a Loaded, &'a Origin),
         given: Option<&'a Given>,
     ) -> anyhow::Result<Self> {
-        presets::check(args, inputs.playback.as_ref().map(Playback::settings))?;
         if let Some(score) = choices_of(args, args.language).spoiled_score(&loaded.info.layout) {
             return Err(crate::console::exit_code::usage(format!(
                 "the score `{score}` leaves out earlier tests, so it needs all tests to run\n\

@@ -48,19 +48,24 @@ impl RunInputs {
     /// For a run on this machine.
     ///
     /// # Errors
-    /// A flag is missing; the message has hints for every alternative.
+    /// A flag is missing, or the flags of a session do not fit together; the message has hints.
     pub fn of_machine(spec: &SpecArgs, endpoints: &Endpoints) -> anyhow::Result<Self> {
         let benchmark = Choice::of_flag(spec.benchmark.as_deref())?;
-        Self::of(model_source::decide(spec, endpoints, Path::exists)?, benchmark)
+        Self::of(
+            spec,
+            model_source::decide(spec, endpoints, Path::exists)?,
+            benchmark,
+        )
     }
 
     /// For a run on the workers of a coordinator; `endpoint` names one of their endpoints.
     ///
     /// # Errors
-    /// A flag is missing; the message has hints for every alternative.
+    /// A flag is missing, or the flags of a session do not fit together; the message has hints.
     pub fn of_fleet(spec: &SpecArgs, endpoint: Option<&str>) -> anyhow::Result<Self> {
         let benchmark = Choice::of_flag(spec.benchmark.as_deref())?;
         Self::of(
+            spec,
             model_source::decide_for_fleet(spec, endpoint, Path::exists)?,
             benchmark,
         )
@@ -78,6 +83,7 @@ impl RunInputs {
     }
 
     fn of(
+        spec: &SpecArgs,
         (source, mut problems): (ModelSource, Problems),
         benchmark: Option<Choice>,
     ) -> anyhow::Result<Self> {
@@ -97,6 +103,8 @@ impl RunInputs {
             }
             ModelSource::OfFleet { endpoint, model } => (model, ModelAt::Endpoint { name: endpoint }, None),
         };
+        presets::check(spec, playback.as_ref().map(Playback::settings))?;
+        presets::check_stop(&spec.stop)?;
         Ok(Self {
             model,
             model_at,
@@ -117,8 +125,6 @@ impl RunInputs {
     /// # Errors
     /// A download is due, and one of those files cannot be used.
     pub fn check_before_download(&self, args: &SpecArgs) -> anyhow::Result<bool> {
-        presets::check(args, self.playback.as_ref().map(Playback::settings))?;
-        presets::check_stop(&args.stop)?;
         let (Some(choice), Problems::Named(paths)) = (&self.benchmark, &self.problems) else {
             return Ok(false);
         };

@@ -119,6 +119,11 @@ impl Default for Definition {
 }
 
 impl Definition {
+    /// The tag with which a fenced block in this language is written.
+    pub fn tag(&self) -> &str {
+        self.tags.first().map_or("", String::as_str)
+    }
+
     /// [`Self::time_factor`] in thousandths.
     pub fn time_factor_per_mille(&self) -> u32 {
         (self.time_factor * 1_000.0).round() as u32

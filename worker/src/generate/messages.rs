@@ -3,7 +3,7 @@
 //! The first messages of all roles begin with the same bytes, so that a server can cache this prefix. Each call's messages
 //! are written again from the session's history, so that a resumed session sends the same bytes.
 
-use roundhouse_proto::{Language, Speaker, TesterMode};
+use roundhouse_proto::{Speaker, TesterMode};
 
 use crate::generate::fence;
 use crate::generate::prompts::{Prompt, PromptError, PromptValues, Prompts};
@@ -31,7 +31,7 @@ pub(crate) fn of_turn(
     history: &History,
     left_out: usize,
 ) -> Result<Vec<Message>, PromptError> {
-    let tag = tag(task.settings.language);
+    let tag = task.settings.language.definition().tag();
     let values = values_of(task, history);
     let mut first = prompts.fill(Prompt::Team, &values, None)?;
     first.push_str("\n\n");
@@ -117,7 +117,7 @@ fn values_of<'a>(task: &'a Task, history: &'a History) -> PromptValues<'a> {
     let settings = &task.settings;
     PromptValues {
         language: &settings.language.definition().title,
-        tag: tag(settings.language),
+        tag: settings.language.definition().tag(),
         method: settings.method,
         tester: settings.tester,
         statement: &task.statement,
@@ -126,11 +126,6 @@ fn values_of<'a>(task: &'a Task, history: &'a History) -> PromptValues<'a> {
         memory_limit: task.memory_limit_bytes.map(memory),
         plan: history.plan.as_deref(),
     }
-}
-
-/// The tag of a fenced block.
-pub(crate) fn tag(language: Language) -> &'static str {
-    language.definition().tags.first().map_or("", String::as_str)
 }
 
 fn seconds(ms: u64) -> String {

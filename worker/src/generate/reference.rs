@@ -5,7 +5,7 @@
 
 use roundhouse_proto::{Language, ReferenceMaterial, SessionSettings, Speaker, TesterMode};
 
-use crate::generate::{asserts, cases, fence, messages, method};
+use crate::generate::{asserts, cases, fence, method};
 use crate::llm::{CallError, CallKind, Model, ModelCall, Reply};
 
 const PLAN: &str = r#"{
@@ -47,7 +47,7 @@ impl Reference {
 
     fn text(&self, speaker: Speaker, round: u32) -> String {
         let ReferenceMaterial { program, cases } = &self.material;
-        let code = |program: &str| fence::block(messages::tag(self.language), program);
+        let code = |program: &str| fence::block(self.language.definition().tag(), program);
         match speaker {
             Speaker::Analyst => PLAN.to_owned(),
             Speaker::Coder if self.is_repaired && round == 0 => {

@@ -212,10 +212,8 @@ impl Session {
             TesterMode::PublicAndCases => task.public_cases.cases.clone(),
             TesterMode::Cases | TesterMode::Public | TesterMode::Review => Vec::new(),
         };
-        let entry_point = task.task_type.entry_point();
-        let signature = entry_point.map(|name| Signature::of(&task.statement, name));
         Ok(Self {
-            signature: signature.unwrap_or_default(),
+            signature: Signature::of_task(&task.statement, task.task_type.entry_point()),
             extraction: Extraction::Current,
             task: Arc::new(task),
             prompts,

@@ -478,13 +478,7 @@ impl RemoteModel {
                     // Another session may have changed it meanwhile.
                     request.adaptation = self.adaptation(&call.model);
                 }
-                Next::Hopeless if request.effort().is_some() && is_about_reasoning(&said) => {
-                    let said = format!(
-                        "{said} (start a new run with another `--reasoning-effort` or `--max-tokens`)"
-                    );
-                    return Err(self.failed(call, &said, unaccounted));
-                }
-                Next::Hopeless => return Err(self.failed(call, &said, unaccounted)),
+                Next::Hopeless => return Err(self.failed(call, &with_advice(&request, said), unaccounted)),
                 Next::Enough => {
                     let said = format!("{said} ({} tries)", tries.n);
                     return Err(self.failed(call, &said, unaccounted));
@@ -520,10 +514,15 @@ fn outage_reason(request: &Request<'_>, meaning: Option<Meaning>, message: Strin
     }
 }
 
-fn is_about_reasoning(message: &str) -> bool {
-    ["effort", "thinking", "reasoning"]
+/// The message of a permanent error, with the flags to change if it is about the reasoning effort.
+fn with_advice(request: &Request<'_>, message: String) -> String {
+    let is_about_reasoning = ["effort", "thinking", "reasoning"]
         .iter()
-        .any(|word| message.contains(word))
+        .any(|word| message.contains(word));
+    match request.effort().is_some() && is_about_reasoning {
+        true => format!("{message} (start a new run with another `--reasoning-effort` or `--max-tokens`)"),
+        false => message,
+    }
 }
 
 /// Estimated tokens of a call whose server does not count them.

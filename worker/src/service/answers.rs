@@ -28,7 +28,7 @@ use super::refusal::Refusal;
 use super::request::{Offer, Order, TESTS_MAX, TIMEOUT_MAX};
 use crate::generate::assembly::Assembly;
 use crate::generate::extraction;
-use crate::generate::signature::{Function, Signature};
+use crate::generate::signature::Signature;
 
 /// The field of a request that has the row.
 const ROW: &str = "row";
@@ -117,11 +117,10 @@ impl Reader {
         let interactive = spec.lacks_interactor.then(|| NO_INTERACTOR.to_owned());
 
         let name = problem.task.entry_point();
-        let signature = name.map(|name| Signature::of(&problem.statement, name));
-        let function = name.zip(signature.as_ref());
+        let signature = Signature::of_task(&problem.statement, name);
         let assembly = Assembly {
             language: choices.language,
-            function: function.map(|(name, signature)| Function { name, signature }),
+            function: signature.function(name),
             preamble: &layout.preamble,
             adds_missing: !request.no_patch,
         };

@@ -47,11 +47,7 @@ impl Session {
 
     /// The requested function of a function task.
     pub(super) fn function(&self) -> Option<Function<'_>> {
-        let name = self.task.task_type.entry_point()?;
-        Some(Function {
-            name,
-            signature: &self.signature,
-        })
+        self.signature.function(self.task.task_type.entry_point())
     }
 
     /// A program in the form in which it runs.

@@ -132,14 +132,16 @@ impl<'a> Request<'a> {
         self.format().write_prompt(self, &mut prompt);
         fields.retain(|name, _| !prompt.contains_key(name));
         fields.insert("api".to_owned(), self.api().as_str().into());
-        let mut names: Vec<String> = fields.keys().cloned().collect();
-        names.sort_by_cached_key(|name| name.len() + fields[name].to_string().len());
         loop {
-            let record = Value::from(fields.clone()).to_string();
-            match names.pop() {
-                Some(longest) if record.len() > PARAMETERS_MAX_BYTES => _ = fields.remove(&longest),
-                Some(_) | None => return record,
+            let record = serde_json::to_string(&fields).expect("its keys are texts");
+            if record.len() <= PARAMETERS_MAX_BYTES {
+                return record;
             }
+            let longest = fields
+                .iter()
+                .max_by_key(|(name, value)| name.len() + value.to_string().len());
+            let name = longest.expect("an empty object fits").0.clone();
+            fields.remove(&name);
         }
     }
 
