@@ -13,6 +13,7 @@ mod host;
 mod judging;
 mod languages;
 mod large_data;
+mod methods;
 mod protocols;
 mod receiving;
 mod samples;

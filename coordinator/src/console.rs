@@ -18,7 +18,7 @@ use std::path::Path;
 
 use roundhouse_core::views::status::RunState;
 use roundhouse_core::views::summary::RunTimes;
-use roundhouse_proto::{Failure, GenerationMethod};
+use roundhouse_proto::{Failure, GenerationMethod, SessionSettings};
 
 pub use progress::{ProgressCounts, ProgressDisplay};
 use roundhouse_results::report::figures::{RoundedTimes, RunStatistics};
@@ -88,19 +88,21 @@ impl<W: Write> RunConsole<W> {
         Ok(())
     }
 
-    /// Prints the title and the start of step 1 (loading the problems). `method` is `None` when judging existing
+    /// Prints the title and the start of step 1 (loading the problems). `session` is `None` when judging existing
     /// programs.
-    pub fn header(&mut self, data_set: &str, method: Option<GenerationMethod>) {
+    pub fn header(&mut self, data_set: &str, session: Option<&SessionSettings>) {
         let data_set = one_line(data_set, NAME_CHARS_MAX);
-        let method = match method {
+        let method = match session {
             // Use the name of the method's original implementation, because other programs search the output for that
             // name.
-            Some(GenerationMethod::SelfCollaboration) => "Self-collaboration-Code-Generation",
-            Some(method) => method.into(),
+            Some(session) if session.method == GenerationMethod::SelfCollaboration => {
+                "Self-collaboration-Code-Generation"
+            }
+            Some(session) => session.method_name(),
             None => self.texts.existing_programs,
         };
         self.rule();
-        self.fill(self.texts.title, &[&data_set, &method]);
+        self.fill(self.texts.title, &[&data_set, &one_line(method, NAME_CHARS_MAX)]);
         self.rule();
         self.line("");
         self.fill(self.texts.loading, &[&data_set]);

@@ -17,6 +17,7 @@ pub mod digest;
 #[cfg(feature = "rpc")]
 pub mod endpoint;
 pub mod evaluation;
+pub mod external_method;
 pub mod extraction;
 pub mod feature;
 pub mod ids;
@@ -48,6 +49,7 @@ pub use comparator::Comparator;
 pub use completion::{Completion, CompletionPrompt};
 pub use digest::{Digest, Payload};
 pub use evaluation::{Audit, CaseResult, CheckerFeedback, Clip, EvaluationReport, FailedCall, Isolation};
+pub use external_method::{ExternalMethod, MethodId};
 pub use extraction::ExtractionRule;
 pub use feature::WorkerFeature;
 pub use ids::{CoordinatorId, JobId, JobKind, LeaseId, ProcessId, RunId, WorkerId};

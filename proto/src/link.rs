@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use crate::completion::CompletionPrompt;
 use crate::digest::{Digest, Payload};
 use crate::evaluation::{Audit, Isolation};
+use crate::external_method::MethodId;
 use crate::feature::WorkerFeature;
 use crate::ids::{CoordinatorId, JobId, LeaseId, ProcessId, WorkerId};
 use crate::language::Language;
@@ -55,6 +56,8 @@ pub struct Hello {
     pub labels: BTreeMap<String, String>,
     /// The model endpoints that the worker can reach.
     pub endpoints: Vec<EndpointOffer>,
+    /// The external methods that the worker's operator has installed.
+    pub methods: Vec<MethodId>,
     /// The time until the worker exits, in milliseconds. The worker is not assigned jobs that would run past that time.
     pub time_limit_ms: Option<u64>,
     /// The test sets in the worker's cache, most recently used first. The scheduler prefers this worker for jobs that

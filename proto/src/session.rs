@@ -8,6 +8,7 @@ use strum::{AsRefStr, Display, EnumString, IntoStaticStr, VariantArray};
 use crate::comparator::Comparator;
 use crate::completion::Completion;
 use crate::digest::{Digest, Payload};
+use crate::external_method::ExternalMethod;
 use crate::extraction::ExtractionRule;
 use crate::is_default;
 use crate::language::Language;
@@ -285,6 +286,9 @@ pub struct SessionSettings {
     /// Which part of a response is judged.
     #[serde(default, skip_serializing_if = "ExtractionRule::is_usual")]
     pub extraction: ExtractionRule,
+    /// Set if an executable generates the programs. `method` is then `Direct`, and the settings for rounds are unused.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub external: Option<ExternalMethod>,
 }
 
 impl SessionSettings {
@@ -308,6 +312,7 @@ impl SessionSettings {
             repeat_rules: RepeatRules::DefaultLimit,
             completion: None,
             extraction: ExtractionRule::Usual,
+            external: None,
         }
     }
 
@@ -317,6 +322,24 @@ impl SessionSettings {
         match self.language {
             Language::Python3 => self.comparator.language().unwrap_or(self.language),
             language => language,
+        }
+    }
+
+    /// The name of the built-in or external method.
+    pub fn method_name(&self) -> &str {
+        match &self.external {
+            Some(external) => &external.id.name,
+            None => self.method.into(),
+        }
+    }
+
+    /// Returns the notes of an event that concern the run as a whole. The notes on a built-in method's outcome concern
+    /// only its problem.
+    pub fn remarks_of<'e>(&self, event: &'e SessionEvent) -> &'e [String] {
+        match event {
+            SessionEvent::Said { remarks, .. } => remarks,
+            SessionEvent::Finished(outcome) if self.external.is_some() => &outcome.notes,
+            _ => &[],
         }
     }
 
@@ -369,6 +392,8 @@ pub enum StopReason {
     Disputed,
     /// No session took place, because the program was supplied externally.
     Given,
+    /// An external method printed a program.
+    Answered,
 }
 
 /// The result of a session. An outcome without a program counts as the model's failure. Infrastructure errors are
@@ -398,7 +423,7 @@ pub enum SessionEvent {
     Said {
         /// The speaker.
         speaker: Speaker,
-        /// The zero-based round number. The analyst is called in round 0.
+        /// The zero-based round number. The analyst is called in round 0. Each call of an external method has its own.
         round: u32,
         /// The call's index within the turn: 0 for the first call, 1 for the retry after an unusable response.
         ask: u32,
@@ -429,6 +454,14 @@ pub enum SessionEvent {
         /// The system message of this call.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         system: Option<Payload>,
+        /// For a call of an external method, the digest of a JSON blob with `request`, `occurrence` and `tool_calls`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        exchange: Option<Digest>,
+    },
+    /// An external method is about to have several calls in flight, all of which a crash would waste.
+    CallsInFlight {
+        /// The number of calls, including those that had already started.
+        n: u32,
     },
     /// Requests that a program be run against the round's cases. If the round has already ended, the program runs only
     /// against the public examples, and the result is used to choose the final program.
@@ -479,6 +512,7 @@ impl SessionEvent {
                 .into_iter()
                 .flatten()
                 .collect(),
+            Self::CallsInFlight { .. } => Vec::new(),
             Self::TestRequest { program, .. } => vec![program],
             Self::RoundEnd {
                 code,

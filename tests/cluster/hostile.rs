@@ -79,6 +79,7 @@ fn hello(protocol_min: u32, protocol_max: u32) -> v1::WorkerMsg {
         endpoints: Vec::new(),
         time_limit_ms: None,
         test_sets: Vec::new(),
+        methods: Vec::new(),
     };
     WorkerMsg::Hello(hello).into()
 }

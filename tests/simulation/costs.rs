@@ -47,6 +47,7 @@ fn hello(n: usize) -> Hello {
         runs_interactors: false,
         runs_checked_interactors: false,
         features: Vec::new(),
+        methods: Vec::new(),
     }
 }
 

@@ -115,7 +115,8 @@ impl Script {
         for (step, event) in self.steps.iter().zip(events) {
             let usage = match event {
                 SessionEvent::Said { usage, .. } => usage.unwrap_or_default(),
-                SessionEvent::TestRequest { .. }
+                SessionEvent::CallsInFlight { .. }
+                | SessionEvent::TestRequest { .. }
                 | SessionEvent::RoundEnd { .. }
                 | SessionEvent::Finished(_) => Usage::default(),
             };
@@ -146,6 +147,7 @@ impl ScriptStep {
                 duration_ms: usage.output,
                 remarks: Vec::new(),
                 unaccounted: 0,
+                exchange: None,
             },
             Self::Tests { round } => SessionEvent::TestRequest {
                 round: *round,

@@ -212,6 +212,7 @@ impl Worker {
             time_limit_ms: None,
             test_sets: Vec::new(),
             process: self.process.map(|n| ProcessId(worker_id(n).0)),
+            methods: Vec::new(),
         })
     }
 

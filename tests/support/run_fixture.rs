@@ -320,6 +320,7 @@ pub fn reply_event(speaker: Speaker, reply: &str, usage: Option<Usage>) -> Sessi
         duration_ms: 1_500,
         remarks: Vec::new(),
         unaccounted: 0,
+        exchange: None,
     }
 }
 

@@ -18,7 +18,8 @@ const LAYERS: [(&str, &[&str]); 3] = [
     (
         "worker/src",
         &[
-            "cli", "commands", "service", "metrics", "slots", "link", "outbox", "generate", "llm", "log",
+            "cli", "commands", "service", "metrics", "slots", "external", "link", "outbox", "generate",
+            "llm", "log",
         ],
     ),
     (

@@ -1,12 +1,13 @@
 //! A worker: generates programs with a model, or judges programs against tests.
 //!
 //! Each module imports only from the modules after it in this list: `cli`, `commands`, `service`, `metrics`, `slots`,
-//! `link`, `outbox`, `generate`, `llm`, `log`.
+//! `external`, `link`, `outbox`, `generate`, `llm`, `log`.
 //!
 //! Without the `judge` feature, a worker only generates programs.
 
 pub mod cli;
 pub mod commands;
+pub mod external;
 pub mod generate;
 pub mod link;
 pub mod llm;

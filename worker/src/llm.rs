@@ -11,11 +11,14 @@ use roundhouse_proto::{Failure, FinishReason, Sampling, Speaker, Usage};
 use serde::{Deserialize, Serialize};
 use strum::{AsRefStr, Display};
 
+use crate::llm::relayed::RelayedChat;
+
 pub mod answers;
 pub mod endpoint;
 pub mod key;
 pub mod models;
 pub mod recorded;
+pub mod relayed;
 pub mod remote;
 pub mod retry;
 
@@ -34,7 +37,7 @@ pub enum MessageRole {
 pub struct ConversationMessage {
     /// The author of the message.
     pub role: MessageRole,
-    /// The message text. Never empty.
+    /// The message text. Never empty for a built-in method.
     pub content: String,
 }
 
@@ -66,6 +69,8 @@ pub enum CallKind {
         /// because some servers accept only a few.
         stop: Vec<String>,
     },
+    /// The model responds to the request of an external method. The call's own messages hold only that request's text.
+    Relayed(RelayedChat),
 }
 
 /// One call to a model.
@@ -77,9 +82,10 @@ pub struct ModelCall {
     pub speaker: Speaker,
     /// The zero-based round of the session.
     pub round: u32,
-    /// 0 for the first call of a turn, or 1 for the retry.
+    /// 0 for the first call of a turn, or 1 for the retry. For an external method, the number of identical calls before
+    /// this one.
     pub ask: u32,
-    /// Alternating user and assistant messages, starting and ending with a user message.
+    /// The messages. Those of a built-in method alternate, and start and end with a user message.
     pub messages: Vec<ConversationMessage>,
     /// Whether the call is a conversation or a completion.
     pub kind: CallKind,
@@ -102,7 +108,11 @@ pub(crate) fn estimate_tokens(bytes: usize) -> u64 {
 impl ModelCall {
     /// Estimates the total number of tokens in all messages.
     pub fn prompt_tokens(&self) -> u64 {
-        estimate_tokens(self.texts().map(str::len).sum())
+        let tools_bytes = match &self.kind {
+            CallKind::Relayed(chat) => chat.fields.len(),
+            CallKind::Conversation { .. } | CallKind::Completion { .. } => 0,
+        };
+        estimate_tokens(tools_bytes + self.texts().map(str::len).sum::<usize>())
     }
 
     /// Returns the text of each message, starting with the system message.
@@ -115,14 +125,14 @@ impl ModelCall {
     pub fn system(&self) -> Option<&str> {
         match &self.kind {
             CallKind::Conversation { system } => system.as_deref(),
-            CallKind::Completion { .. } => None,
+            CallKind::Completion { .. } | CallKind::Relayed(_) => None,
         }
     }
 
     /// Returns the stop sequences. A conversation has none.
     pub fn stop(&self) -> &[String] {
         match &self.kind {
-            CallKind::Conversation { .. } => &[],
+            CallKind::Conversation { .. } | CallKind::Relayed(_) => &[],
             CallKind::Completion { stop } => stop,
         }
     }
@@ -174,6 +184,9 @@ pub struct ModelReply {
     pub text: String,
     /// Reasoning that the server sent separately.
     pub reasoning: Option<String>,
+    /// The tools that the model calls, in the format of the Chat Completions API.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tool_calls: Vec<serde_json::Value>,
     /// Token counts, if the server sent them.
     pub usage: Option<Usage>,
     /// Why the response ended.
@@ -217,6 +230,7 @@ impl ModelReply {
         Self {
             text,
             reasoning: None,
+            tool_calls: Vec::new(),
             usage: None,
             finish: FinishReason::Stop,
             remarks: Vec::new(),
@@ -280,6 +294,18 @@ pub enum SessionInterruption {
         /// The number of tries that may have been charged.
         unaccounted: u32,
     },
+}
+
+impl SessionInterruption {
+    /// Returns the number of tries that may have been charged.
+    pub(crate) fn unaccounted_mut(&mut self) -> &mut u32 {
+        match self {
+            Self::Withheld { unaccounted }
+            | Self::KeyRefused { unaccounted, .. }
+            | Self::Outage { unaccounted, .. }
+            | Self::Failed { unaccounted, .. } => unaccounted,
+        }
+    }
 }
 
 impl From<Failure> for SessionInterruption {

@@ -9,13 +9,14 @@ mod no_judging;
 use std::collections::HashMap;
 use std::fmt::Display;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use roundhouse_proto::link::{JobGrant, JobResult, WorkerMsg};
-use roundhouse_proto::wire::WIRE_INLINE_MAX;
+use roundhouse_proto::wire::{EVENTS_MAX, WIRE_INLINE_MAX};
 use roundhouse_proto::{
-    Digest, EvaluationReport, Failure, FailureClass, GenerateWork, JobId, LeaseId, Payload, PromptSet,
-    Recording, ReferenceMaterial, SessionEvent, SessionSettings, TestSet, Work,
+    Digest, EvaluationReport, Failure, FailureClass, GenerateWork, JobId, LeaseId, MethodId, Payload,
+    PromptSet, Recording, ReferenceMaterial, SessionEvent, SessionSettings, TestSet, Work,
 };
 use tokio::sync::mpsc;
 use tracing::Instrument;
@@ -24,6 +25,7 @@ use tracing::Instrument;
 pub(crate) use self::judging::JudgingResources;
 #[cfg(not(feature = "judge"))]
 pub(crate) use self::no_judging::JudgingResources;
+use crate::external::{InstalledMethod, MethodAttempt, StoredSteps};
 use crate::generate::prompts::PromptTemplates;
 use crate::generate::reference::ReferenceModel;
 use crate::generate::{
@@ -36,7 +38,7 @@ use crate::llm::answers::CachingModel;
 use crate::llm::models::ModelClients;
 
 use crate::llm::remote::{GatedModel, RemoteModel};
-use crate::llm::{SessionInterruption, options_for_sample};
+use crate::llm::{CallError, LanguageModel, ModelCall, ModelReply, SessionInterruption, options_for_sample};
 use crate::log::print_message;
 use crate::outbox::OutboxMessage;
 
@@ -53,6 +55,8 @@ pub(crate) struct JobResources {
     /// The judging resources, or `None` for a worker that runs no programs.
     pub(crate) judging: Option<Arc<JudgingResources>>,
     pub(crate) models: ModelClients,
+    /// The external methods that this worker may run.
+    pub(crate) methods: Vec<InstalledMethod>,
 }
 
 /// Why a job ends without a result.
@@ -106,6 +110,38 @@ enum SessionModel {
     Recorded(Recording),
     /// A model that is called through an HTTP endpoint.
     Remote(Arc<RemoteModel>),
+}
+
+/// A session's model, behind the coordinator's call permits and the answer cache.
+struct ConnectedModel<'a> {
+    model: &'a SessionModel,
+    slots: &'a JobResources,
+    lease: LeaseId,
+    sample: u32,
+    skip_cached_answers: bool,
+}
+
+impl LanguageModel for ConnectedModel<'_> {
+    async fn call(&self, call: &ModelCall) -> Result<ModelReply, CallError> {
+        let model = match self.model {
+            SessionModel::Reference(model) => return model.call(call).await,
+            SessionModel::Recorded(model) => return model.call(call).await,
+            SessionModel::Remote(model) => model,
+        };
+        let (gate, models) = (self.slots.link.gate(self.lease), &self.slots.models);
+        let gated = GatedModel { model, gate };
+        let Some(answers) = &models.answers else {
+            return gated.call(call).await;
+        };
+        let caching = CachingModel {
+            model: gated,
+            answers,
+            origin: &models.origin(model),
+            sample: self.sample,
+            skip_cached_answers: self.skip_cached_answers,
+        };
+        caching.call(call).await
+    }
 }
 
 impl JobResources {
@@ -217,10 +253,6 @@ impl JobResources {
         };
         let completion = self.completion(&work).await?;
         let model = self.model(&work).await?;
-        let mut texts = HashMap::new();
-        for digest in blobs_needed(&work.resume) {
-            texts.insert(digest, self.blobs.fetch(digest).await?);
-        }
         let mut reports = Vec::new();
         for (round, program, report) in &work.reports {
             reports.push((*round, *program, self.load_report(report).await?));
@@ -237,45 +269,56 @@ impl JobResources {
             task_type: work.task,
             completion,
         };
-        let text_of = |digest: Digest| texts.get(&digest).cloned();
-        let prompts = match work.prompts {
-            Some(digest) => Arc::new(self.run_prompts(digest).await?),
-            None => Arc::clone(&self.prompts),
-        };
-        let session = GenerationSession::resume(task, prompts, &work.resume, text_of, &reports)
-            .map_err(Failure::from)?;
-
+        let seq = AtomicU64::new(work.resume.len() as u64);
         let mut port = LinkPort {
             slots: self,
             job,
             lease,
-            seq: work.resume.len() as u64,
+            seq: &seq,
         };
-        let session_result = match &model {
-            SessionModel::Reference(model) => run_session(session, model, &mut port).await,
-            SessionModel::Recorded(model) => run_session(session, model, &mut port).await,
-            SessionModel::Remote(model) => {
-                let gate = self.link.gate(lease);
-                let gated = GatedModel { model, gate };
-                match &self.models.answers {
-                    None => run_session(session, &gated, &mut port).await,
-                    Some(answers) => {
-                        let keeping = CachingModel {
-                            model: gated,
-                            answers,
-                            origin: &self.models.origin(model),
-                            sample: work.sample,
-                            skip_cached_answers: work.skip_cached_answers,
-                        };
-                        run_session(session, &keeping, &mut port).await
-                    }
+        let connected = ConnectedModel {
+            model: &model,
+            slots: self,
+            lease,
+            sample: work.sample,
+            skip_cached_answers: work.skip_cached_answers,
+        };
+        let session_result = match &task.settings.external {
+            Some(method) => {
+                let attempt = MethodAttempt {
+                    task: &task,
+                    method,
+                    installed: self.installed(&method.id)?,
+                    sample: work.sample,
+                    stored: StoredSteps::load(&work.resume, &reports, &self.blobs).await?,
+                };
+                attempt.run(&connected, port).await
+            }
+            None => {
+                let mut texts = HashMap::new();
+                for digest in blobs_needed(&work.resume) {
+                    texts.insert(digest, self.blobs.fetch(digest).await?);
                 }
+                let text_of = |digest: Digest| texts.get(&digest).cloned();
+                let prompts = match work.prompts {
+                    Some(digest) => Arc::new(self.run_prompts(digest).await?),
+                    None => Arc::clone(&self.prompts),
+                };
+                let session = GenerationSession::resume(task, prompts, &work.resume, text_of, &reports);
+                run_session(session.map_err(Failure::from)?, &connected, &mut port).await
             }
         };
         if let (Err(JobStop::KeyRefused(returned)), SessionModel::Remote(model)) = (&session_result, &model) {
             self.disable_endpoint(model, &returned.reason).await;
         }
         session_result
+    }
+
+    /// Finds a run's external method among those that this worker's operator has installed.
+    fn installed(&self, id: &MethodId) -> Result<&InstalledMethod, JobStop> {
+        let installed = self.methods.iter().find(|method| method.id.sha256 == id.sha256);
+        let reason = || format!("this worker does not have the method `{}`", id.name);
+        installed.ok_or_else(|| JobStop::Returned(JobReturn::of(reason(), 0)))
     }
 
     async fn load_report(&self, report: &Payload) -> Result<EvaluationReport, Failure> {
@@ -385,13 +428,15 @@ where
     decoded.map_err(|error| failed(FailureClass::Job, &error))
 }
 
-/// Connects a session to the coordinator.
+/// Connects a session to the coordinator. Clones can store events concurrently, provided that one task polls them all:
+/// an event gets its number and enters the outbox without an await in between.
+#[derive(Clone)]
 struct LinkPort<'a> {
     slots: &'a JobResources,
     job: JobId,
     lease: LeaseId,
     /// The sequence number of the last event.
-    seq: u64,
+    seq: &'a AtomicU64,
 }
 
 /// Stops a session because its worker is exiting. All progress is stored, and another worker continues the session.
@@ -406,12 +451,16 @@ impl SessionPort for LinkPort<'_> {
         for payload in event.payloads_mut() {
             move_if_long(payload, &mut blobs);
         }
-        self.seq += 1;
+        let seq = self.seq.fetch_add(1, Ordering::Relaxed) + 1;
+        if seq > EVENTS_MAX as u64 {
+            let message = format!("the session has more than {EVENTS_MAX} events, and could not be resumed");
+            return Err(Failure::new(FailureClass::Job, message).into());
+        }
         let is_last = matches!(event, SessionEvent::Finished(_));
         let msg = WorkerMsg::Session {
             job: self.job,
             lease: self.lease,
-            seq: self.seq,
+            seq,
             event,
         };
         let message = OutboxMessage { msg, blobs };

@@ -138,7 +138,9 @@ async fn run_sessions(server: &ModelServer) -> (Vec<StopReason>, Usage, u32) {
                     in_doubt += unaccounted;
                 }
                 SessionEvent::Finished(outcome) => reasons.push(outcome.stop_reason),
-                SessionEvent::TestRequest { .. } | SessionEvent::RoundEnd { .. } => {}
+                SessionEvent::CallsInFlight { .. }
+                | SessionEvent::TestRequest { .. }
+                | SessionEvent::RoundEnd { .. } => {}
             }
         }
     }

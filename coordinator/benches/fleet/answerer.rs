@@ -229,5 +229,6 @@ fn hello(slots: BTreeMap<Role, u32>) -> Hello {
         endpoints: Vec::new(),
         time_limit_ms: None,
         test_sets: Vec::new(),
+        methods: Vec::new(),
     }
 }

@@ -141,6 +141,7 @@ fn event(problem: u32, seq: u64) -> SessionRecord {
         duration_ms: 1_234,
         remarks: Vec::new(),
         unaccounted: 0,
+        exchange: None,
     };
     SessionRecord {
         job: job(problem, JobKind::Generate),

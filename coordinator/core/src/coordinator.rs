@@ -326,7 +326,10 @@ impl Coordinator {
                 if is_outage {
                     self.note_outage(now, &id, &reason);
                 }
-                self.count_unaccounted(&id, unaccounted);
+                // A restarted worker reports one call, because it does not know how many were in flight.
+                let in_flight_n = self.runs.get(&id.run).map(|run| run.calls_in_flight_max(&id));
+                let in_flight_n = in_flight_n.filter(|_| unaccounted > 0).unwrap_or(0);
+                self.count_unaccounted(&id, unaccounted.max(in_flight_n));
                 self.take_back(now, lease, AttemptEnd::Returned(&reason), effects);
             }
             WorkerMsg::Goodbye { .. } => {

@@ -223,8 +223,8 @@ impl Job {
         let history = self.history_mut();
         history.alias = Some(old);
         if let Some(lapsed) = history.lapsed.take() {
-            let is_counted = history.reopen(lapsed.lease);
-            self.calls_unaccounted = self.calls_unaccounted.saturating_sub(is_counted.into());
+            let counted_n = history.reopen(lapsed.lease);
+            self.calls_unaccounted = self.calls_unaccounted.saturating_sub(counted_n);
             if lapsed.is_charged {
                 self.failed_attempts = self.failed_attempts.saturating_sub(1);
                 self.last_failure = None;

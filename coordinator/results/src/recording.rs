@@ -426,7 +426,8 @@ fn unanswered(reason: StopReason) -> Option<StopReason> {
         | StopReason::Refused
         | StopReason::Truncated
         | StopReason::Disputed
-        | StopReason::Given => None,
+        | StopReason::Given
+        | StopReason::Answered => None,
     }
 }
 

@@ -11,7 +11,7 @@ use roundhouse_core::record::UserPause;
 use roundhouse_core::views::status::{PauseCause, RunState};
 use roundhouse_proto::link::EndpointOffer;
 use roundhouse_proto::wire::{FieldReader, WireError, v1};
-use roundhouse_proto::{Digest, Isolation, Language, Role, RunId, Usage, WorkerId};
+use roundhouse_proto::{Digest, Isolation, Language, MethodId, Role, RunId, Usage, WorkerId};
 use serde::{Serialize, Serializer};
 
 use roundhouse_text::line::{NAME_CHARS_MAX, hinted_lines, one_line};
@@ -280,6 +280,8 @@ pub struct SeenWorker {
     pub draining: bool,
     /// The worker's labels.
     pub labels: BTreeMap<String, String>,
+    /// The external methods that are installed on the worker.
+    pub methods: Vec<MethodId>,
 }
 
 impl SeenWorker {
@@ -343,6 +345,7 @@ impl TryFrom<v1::WorkerStatus> for SeenWorker {
         let languages = fields.languages(status.languages, status.more_languages)?;
         let endpoints: Vec<EndpointOffer> = fields.each("endpoints", status.endpoints, TRAITS_MAX)?;
         let labels: BTreeMap<String, String> = fields.map("labels", status.labels, TRAITS_MAX)?;
+        let methods: Vec<MethodId> = fields.each("methods", status.methods, TRAITS_MAX)?;
         Ok(Self {
             worker: WorkerId(fields.uuid("worker", &status.worker)?),
             name: name(&status.name),
@@ -371,6 +374,13 @@ impl TryFrom<v1::WorkerStatus> for SeenWorker {
             silent_ms: status.silent_ms,
             joined_ms: status.joined_ms,
             draining: status.draining,
+            methods: methods
+                .into_iter()
+                .map(|method| MethodId {
+                    name: name(&method.name),
+                    ..method
+                })
+                .collect(),
             labels: labels
                 .iter()
                 .map(|(key, value)| (name(key), name(value)))

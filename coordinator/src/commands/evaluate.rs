@@ -16,6 +16,7 @@ use crate::commands::submit;
 use crate::commands::submit::SubmitArgs;
 use crate::console::messages::warning;
 use crate::spec::args::judging::{JudgingArgs, RuleChoice};
+use crate::spec::args::method::MethodChoice;
 use crate::spec::args::selection::SelectionArgs;
 use crate::spec::args::{RunArgs, TierList, parse_tiers, percent};
 use crate::spec::benchmark::BenchmarkChoice;
@@ -186,7 +187,7 @@ pub fn run(args: &EvaluateArgs) -> anyhow::Result<ExitCode> {
     run.allow_loopback = args.allow_loopback;
     run.skip_references = args.skip_references;
     run.data_dir = None;
-    run.spec.method = Some(GenerationMethod::Direct);
+    run.spec.method.choice = Some(MethodChoice::BuiltIn(GenerationMethod::Direct));
     run.spec.selection = args.selection;
     run.spec.lang = args.lang;
     run.spec.tests = args.tests;

@@ -8,10 +8,12 @@ use anyhow::{Context, bail};
 use clap::Args;
 use roundhouse_dataset::Benchmark;
 use roundhouse_dataset::bundled::{self, BUNDLED};
+use roundhouse_proto::Digest;
 use roundhouse_results::recording::REFERENCE_MODEL;
 use roundhouse_results::report::recipe::{ProgramSource, RunRecipe};
 use roundhouse_results::report::summary::SUMMARY_FILE;
 use roundhouse_text::quote::quoted;
+use roundhouse_worker::external::InstalledMethod;
 use roundhouse_worker::generate::prompts;
 
 use crate::client::table::print;
@@ -49,6 +51,9 @@ pub struct ReproduceArgs {
     /// Directory of prompt templates, if the run used custom ones
     #[arg(long, value_name = "DIR")]
     prompts: Option<PathBuf>,
+    /// The executable, if the run used a method of your own; the content must be unchanged
+    #[arg(long, value_name = "PATH")]
+    method: Option<PathBuf>,
     /// Directory of checkers and interactors, if the run used one
     #[arg(long, value_name = "DIR")]
     checkers: Option<PathBuf>,
@@ -153,7 +158,9 @@ fn command_args(args: &ReproduceArgs, recipe: &RunRecipe) -> anyhow::Result<Vec<
             "problems of the run had their own checkers\nhint: name their directory with `--checkers DIR`",
         ));
     }
-    if command == "run" {
+    if let Some(sha256) = recipe.method_sha256 {
+        flag("--method", method_path(args, &recipe.method, sha256)?);
+    } else if command == "run" {
         let of_choice = choice.as_ref().and_then(BenchmarkChoice::protocol);
         let of_choice = protocol::prompts(
             of_choice.filter(|_| !recipe.is_of_base_model),
@@ -176,6 +183,22 @@ fn command_args(args: &ReproduceArgs, recipe: &RunRecipe) -> anyhow::Result<Vec<
     command_args.extend(recipe.flags.iter().cloned());
     command_args.insert(0, command.to_owned());
     Ok(command_args)
+}
+
+/// Returns the path to pass to `--method`, after checking that the file is the run's external method.
+fn method_path(args: &ReproduceArgs, name: &str, sha256: Digest) -> anyhow::Result<String> {
+    let hint = format!("hint: name the file with the SHA-256 {sha256} with `--method PATH`");
+    let Some(path) = &args.method else {
+        return Err(usage(format!("the run used the method {}\n{hint}", quoted(name))));
+    };
+    let method = InstalledMethod::open(None, path)?;
+    match method.id.sha256 == sha256 {
+        true => Ok(method.path.display().to_string()),
+        false => Err(usage(format!(
+            "`{}` differs from the run's method\n{hint}",
+            path.display()
+        ))),
+    }
 }
 
 /// Returns the value for `--benchmark`. If `moved` gives a new directory but no variant, the recorded variant is kept.

@@ -2,6 +2,7 @@
 
 pub mod foreground;
 pub mod local_workers;
+mod method_file;
 pub mod model_check;
 mod references;
 
@@ -20,7 +21,7 @@ use roundhouse_core::{Event, WallTimestamp};
 use roundhouse_judge::isolation::IsolationFlags;
 use roundhouse_judge::language::{PythonInstallation, Toolchain};
 use roundhouse_proto::endpoint::{ApiFormat, BASE_URL_ENDPOINT};
-use roundhouse_proto::{Digest, JobKind, Language};
+use roundhouse_proto::{Digest, ExternalMethod, JobKind, Language};
 
 use crate::client::block_on;
 use crate::client::table::print;
@@ -32,6 +33,7 @@ use crate::console::messages::{hint, note, warning};
 use crate::console::{self, RunConsole};
 use crate::server::PersistentState;
 use crate::server::driver::stamp;
+use crate::spec::args::method::MethodChoice;
 use crate::spec::args::{RunArgs, SpecArgs};
 use crate::spec::build;
 use crate::spec::build::{GivenSamples, RunPlan};
@@ -165,9 +167,7 @@ async fn begin(
     given: impl FnOnce(&LoadedDataset) -> anyhow::Result<Option<GivenSamples>>,
 ) -> anyhow::Result<ExitCode> {
     let spec = &args.spec;
-    if let Some(file) = &args.record {
-        recording::check(file)?;
-    }
+    check_recording(args, spec.method.external().as_ref())?;
     let templates = templates(spec.prompts.as_deref())?;
     if inputs.check_before_download(spec)? && !args.dry_run {
         spec.language.map(toolchain).transpose()?;
@@ -180,10 +180,8 @@ async fn begin(
     let given = given(&loaded)?;
     let mut console = RunConsole::new(std::io::stdout(), Texts::of(spec.lang));
     if !args.dry_run {
-        let method = given
-            .is_none()
-            .then(|| inputs.choices(spec, (&loaded, &source)).method);
-        console.header(&loaded.info.layout.title, method);
+        let session = given.is_none().then(|| inputs.choices(spec, (&loaded, &source)));
+        console.header(&loaded.info.layout.title, session.as_ref());
     }
     let mut started = stamp();
     let mut plan = RunPlan::of(spec, inputs, templates, (&loaded, &source), given.as_ref())?;
@@ -221,6 +219,17 @@ async fn begin(
     foreground
         .follow_to_the_end(state, Event::Submitted { spec, spec_blob })
         .await
+}
+
+/// Checks that `--record` can be honoured, if it is given.
+fn check_recording(args: &RunArgs, external: Option<&ExternalMethod>) -> anyhow::Result<()> {
+    match (&args.record, external) {
+        (None, _) => Ok(()),
+        (Some(file), None) => Ok(recording::check(file)?),
+        (Some(_), Some(_)) => Err(exit_code::usage(
+            "`--record` cannot record an executable method\nhint: keep its answers with `--answers DIR`",
+        )),
+    }
 }
 
 /// Checks that every model of a new run is available on the model servers.
@@ -285,6 +294,9 @@ fn store_run(
         }
     };
     servers.store(data_dir)?;
+    if let Some(method) = plan.args.method.file() {
+        method_file::store(method, data_dir)?;
+    }
     plan.store(data_dir, &blobs, started)
 }
 
@@ -296,9 +308,6 @@ fn print_loaded(console: &mut RunConsole<Stdout>, spec: &RunSpec, run_dir: &RunD
 }
 
 async fn resume(args: &RunArgs, path: &Path, interpreter: &PythonInstallation) -> anyhow::Result<ExitCode> {
-    if let Some(file) = &args.record {
-        recording::check(file)?;
-    }
     let run_dir = RunDir::open(path)?;
     let data_dir = state_dir_of(path)?;
     let mut state = PersistentState::open(&data_dir)?;
@@ -322,6 +331,15 @@ async fn resume(args: &RunArgs, path: &Path, interpreter: &PythonInstallation) -
             (Arc::clone(&spec), Event::Submitted { spec, spec_blob })
         }
     };
+    check_recording(args, spec.session.external.as_ref())?;
+    if args.spec.method.choice.is_some()
+        && (spec.session.external.is_none() || args.spec.method.file().is_none())
+    {
+        return Err(exit_code::usage(
+            "`--method` cannot be used with `--resume`, except for the new path of an executable method\n\
+             hint: leave out `--method`; a resumed run keeps its method",
+        ));
+    }
     let record = state.stored.runs.iter().find(|record| record.run == spec.run);
     let is_finished = record.is_some_and(|record| record.finished.is_some());
     let is_error = |job: &JobRecord| matches!(job.state.outcome(), Some(JobOutcome::Error(_)));
@@ -354,13 +372,15 @@ async fn resume(args: &RunArgs, path: &Path, interpreter: &PythonInstallation) -
             "the run was started {how} `--allow-loopback`, and verdicts depend on that\nhint: {remedy} the flag"
         )));
     }
-    let (args, interpreter) = &resolve_environment(local.id.as_deref(), args, interpreter)?;
+    let (mut args, interpreter) = resolve_environment(local.id.as_deref(), args, interpreter)?;
     let toolchain = toolchain(spec.session.language)?;
     let version = toolchain.as_ref().map_or(&*interpreter.name, Toolchain::name);
     check_interpreter(&spec, record, version)?;
     let mut console = RunConsole::new(std::io::stdout(), Texts::of(spec.lang));
-    let method = (!spec.only_judges()).then_some(spec.session.method);
-    console.header(&spec.data_set.name, method);
+    console.header(
+        &spec.data_set.name,
+        (!spec.only_judges()).then_some(&spec.session),
+    );
     console::protocol::announce(&spec.data_set);
     print_loaded(&mut console, &spec, &run_dir)?;
     let is_open = |job: &JobRecord| job.state.outcome().is_none() || is_error(job);
@@ -368,6 +388,12 @@ async fn resume(args: &RunArgs, path: &Path, interpreter: &PythonInstallation) -
     let mut sessions = state.stored.jobs.iter().filter(is_session);
     // If only judging is left, no model is needed.
     if sessions.clone().count() < spec.problems.len() || sessions.any(is_open) {
+        if let Some(external) = &spec.session.external {
+            let method = method_file::resumed(&external.id, args.spec.method.file(), &data_dir)?;
+            method_file::store(&method, &data_dir)?;
+            note!("running the method `{}`", method.path.display());
+            args.spec.method.choice = Some(MethodChoice::File(method));
+        }
         let api = spec.session.completion.as_ref().map(|_| ApiFormat::Completions);
         let checked =
             model_check::check(&servers, &BTreeSet::from(spec.session.models()), api, variable).await;
@@ -381,7 +407,7 @@ async fn resume(args: &RunArgs, path: &Path, interpreter: &PythonInstallation) -
         }
     }
     servers.store(&data_dir)?;
-    ForegroundRun::new(args, run_dir, spec, &state, console, servers)
+    ForegroundRun::new(&args, run_dir, spec, &state, console, servers)
         .follow_to_the_end(state, first)
         .await
 }

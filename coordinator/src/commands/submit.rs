@@ -4,6 +4,7 @@
 //! The client reads and validates the problems, uploads the blobs and the specification, and then submits the run. The
 //! run id is a hash of the specification, so repeating the command refers to the same run, even if a response was lost.
 
+mod method;
 mod run_spec;
 
 use std::process::ExitCode;
@@ -48,7 +49,7 @@ use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 const ROUNDS_MAX: u32 = 3;
 
 /// Arguments of `coordinator submit`.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 #[command(after_help = "\
 Repeating the same command does not start a second run: it finds the existing run, and follows it \
 if `--wait` is given. To start another run, use `--new`.
@@ -123,8 +124,12 @@ pub(crate) struct SubmitOutput {
 
 /// Submits a run, and follows it if `--wait` is given.
 pub fn run(args: &SubmitArgs) -> anyhow::Result<ExitCode> {
-    let inputs = RunInputs::of_fleet(&args.spec, args.endpoint.as_deref())?;
-    block_on(submit(args, &inputs, |_| Ok(None)))
+    block_on(async {
+        let mut args = args.clone();
+        method::resolve(&mut args.spec.method, &args.at).await?;
+        let inputs = RunInputs::of_fleet(&args.spec, args.endpoint.as_deref())?;
+        submit(&args, &inputs, |_| Ok(None)).await
+    })
 }
 
 /// Like [`run`], but with explicit inputs. `given` supplies existing programs to judge instead of generating new ones.
@@ -149,10 +154,10 @@ pub async fn submit(
     let (loaded, source) = inputs.load()?;
     let given = given(&loaded)?;
     if let Some(console) = &mut console {
-        let method = given
+        let session = given
             .is_none()
-            .then(|| inputs.choices(spec_args, (&loaded, &source)).method);
-        console.header(&loaded.info.layout.title, method);
+            .then(|| inputs.choices(spec_args, (&loaded, &source)));
+        console.header(&loaded.info.layout.title, session.as_ref());
     }
     let data_set = (&loaded, &source);
     let (mut spec, parts) = build_run_spec(spec_args, inputs, templates, data_set, given.as_ref())?;

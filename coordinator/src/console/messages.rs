@@ -303,8 +303,8 @@ pub fn stuck_hint(stuck: &StallReason, resume: &str) -> String {
             )
         }
         StallReason::RepeatedFailure { .. } => format!(
-            "fix the cause at the server, then resume the run with `{resume}`; for another model or other settings, start \
-             a new run"
+            "fix the cause, then resume the run with `{resume}`; for another model, a changed method or other settings, \
+             start a new run"
         ),
         // Local workers are from the same release as the coordinator, and the toolchain was found before the run
         // started.
@@ -319,6 +319,9 @@ pub fn stuck_hint(stuck: &StallReason, resume: &str) -> String {
             format!("press Ctrl-C, then choose an installed interpreter: `{resume} --python PATH`")
         }
         StallReason::NoFeature { .. } => format!("press Ctrl-C, then resume with `{resume}`"),
+        StallReason::NoMethod { .. } => {
+            format!("press Ctrl-C, restore the method's file, then resume with `{resume}`")
+        }
         StallReason::NoCheckers => format!("press Ctrl-C, install `g++`, then resume with `{resume}`"),
         StallReason::OtherInterpreters { bound, .. } => {
             format!("press Ctrl-C, then choose a {bound} interpreter: `{resume} --python PATH`")

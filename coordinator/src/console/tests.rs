@@ -67,7 +67,7 @@ fn joined_tests_are_mentioned_only_if_present() {
 
 /// Prints the complete output of the sample run.
 fn print_sample(console: &mut RunConsole<&mut Vec<u8>>) {
-    console.header("CodeContests", Some(GenerationMethod::default()));
+    console.header("CodeContests", Some(&SessionSettings::of("m")));
     console.loaded(100, RUN_DIR);
     console.config(ConcurrencyMode::Parallel, 4, 8);
     console.generation_heading(ConcurrencyMode::Parallel, 4);
@@ -151,14 +151,17 @@ CodeContests Baseline - Self-collaboration-Code-Generation
 
 #[test]
 fn title_includes_data_set_and_method() {
-    let titled = |method| {
-        let text = printed_in(ReportLanguage::En, |console| console.header("HumanEval+", method));
+    let direct = SessionSettings {
+        method: GenerationMethod::Direct,
+        ..SessionSettings::of("m")
+    };
+    let titled = |session| {
+        let text = printed_in(ReportLanguage::En, |console| {
+            console.header("HumanEval+", session)
+        });
         text.lines().nth(1).unwrap().to_owned()
     };
-    assert_eq!(
-        titled(Some(GenerationMethod::Direct)),
-        "HumanEval+ Baseline - direct"
-    );
+    assert_eq!(titled(Some(&direct)), "HumanEval+ Baseline - direct");
     assert_eq!(titled(None), "HumanEval+ Baseline - existing programs");
 }
 
@@ -307,11 +310,11 @@ fn log_continues_after_stdout_closes() {
     let run = Fixture::sample().run;
     let dir = tempfile::tempdir().unwrap();
     let all = printed(|console| {
-        console.header("CodeContests", Some(GenerationMethod::default()));
+        console.header("CodeContests", Some(&SessionSettings::of("m")));
         print_results(console, &run);
     });
     let mut console = RunConsole::new(ClosingPipe(300), &ZH);
-    console.header("CodeContests", Some(GenerationMethod::default()));
+    console.header("CodeContests", Some(&SessionSettings::of("m")));
     console.copy_to(dir.path()).unwrap();
     print_results(&mut console, &run);
     assert_eq!(fs::read_to_string(dir.path().join(LOG_FILE)).unwrap(), all);

@@ -328,6 +328,7 @@ impl LinkService {
                         remarks,
                         parameters,
                         system,
+                        exchange,
                         ..
                     } => {
                         cut_list(remarks);
@@ -338,13 +339,17 @@ impl LinkService {
                             .as_ref()
                             .filter(|system| fits_record(system))
                             .map_or(0, json_bytes);
-                        has_room = json_bytes(parameters) + system_bytes <= REQUEST_BYTES_MAX;
+                        let exchange_bytes = exchange.as_ref().map_or(0, json_bytes);
+                        has_room =
+                            json_bytes(parameters) + system_bytes + exchange_bytes <= REQUEST_BYTES_MAX;
                     }
                     SessionEvent::Finished(GenerationOutcome { patched, notes, .. }) => {
                         cut_list(patched);
                         cut_list(notes);
                     }
-                    SessionEvent::TestRequest { .. } | SessionEvent::RoundEnd { .. } => {}
+                    SessionEvent::CallsInFlight { .. }
+                    | SessionEvent::TestRequest { .. }
+                    | SessionEvent::RoundEnd { .. } => {}
                 }
                 event.payloads_mut()
             }

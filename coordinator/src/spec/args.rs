@@ -2,6 +2,7 @@
 
 pub mod calls;
 pub mod judging;
+pub mod method;
 pub mod request;
 pub mod selection;
 
@@ -13,12 +14,13 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, ValueEnum};
 use roundhouse_core::run::ReportLanguage;
 use roundhouse_proto::endpoint::ApiFormat;
-use roundhouse_proto::{ExtractionRule, FinalChoice, GenerationMethod, Language, Speaker, TesterMode, Tier};
+use roundhouse_proto::{ExtractionRule, FinalChoice, Language, Speaker, TesterMode, Tier};
 use serde_json::{Map, Value};
 use strum::VariantArray;
 
 use crate::spec::args::calls::CallArgs;
 use crate::spec::args::judging::{JudgingArgs, RuleChoice};
+use crate::spec::args::method::MethodArgs;
 use crate::spec::args::selection::SelectionArgs;
 use crate::spec::endpoints::EndpointArgs;
 use crate::spec::presets::Preset;
@@ -76,7 +78,7 @@ pub struct RunArgs {
             "limit", "ids", "filter", "split", "since", "until", "samples", "sequential", "parallel", "staged", "problem_names", "preset", "max_rounds",
             "temperature", "top_p", "max_tokens", "tester", "final_choice", "prompts", "tests", "comparator",
             "timeouts_max", "stop_on_first_failure", "ignore_exit_status", "no_patch", "attempts_max", "model_for",
-            "method", "extraction", "language", "lang", "reasoning_effort", "seed", "stop", "trim_prompt", "model_option", "mixed_versions", "evaluate_rounds", "zygote", "audit_rate", "no_cache", "time_limit",
+            "method_timeout", "method_calls", "extraction", "language", "lang", "reasoning_effort", "seed", "stop", "trim_prompt", "model_option", "mixed_versions", "evaluate_rounds", "zygote", "audit_rate", "no_cache", "time_limit",
             "memory_limit", "checkers", "quarantine", "price", "dry_run", "confirm_cost",
         ],
         help_heading = "Failure handling"
@@ -207,13 +209,9 @@ pub struct SpecArgs {
     /// Use a different model for one role (`analyst`, `coder` or `tester`); repeatable
     #[arg(long, value_name = "SPEAKER=MODEL", help_heading = "Generation")]
     pub model_for: Vec<SpeakerModel>,
-    /// How the model solves a problem, such as `direct` [default: self-collaboration]
-    ///
-    /// With several roles: self-collaboration, analyst-coder, coder-tester. With a single answer: direct,
-    /// chain-of-thought. With feedback from the problem's examples: self-repair, self-debug. A base model (`--api
-    /// completions`) always uses direct.
-    #[arg(long, value_name = "METHOD", help_heading = "Generation")]
-    pub method: Option<GenerationMethod>,
+    /// The method.
+    #[command(flatten)]
+    pub method: MethodArgs,
     /// Which part of an answer to judge [default: usual]
     ///
     /// `usual` takes the code that is most likely the program, `last-block` the last fenced block, `definitions` the

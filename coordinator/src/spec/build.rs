@@ -153,7 +153,9 @@ impl<'a> RunPlan<'a> {
             (presets::session(args, None, None), PromptSet::default())
         } else {
             let choices = inputs.choices(args, (loaded, source));
-            let protocol = source.protocol.filter(|_| choices.completion.is_none());
+            let protocol = source
+                .protocol
+                .filter(|_| choices.completion.is_none() && choices.external.is_none());
             let templates = protocol::prompts(protocol, choices.method);
             (choices, templates)
         };
@@ -495,7 +497,10 @@ impl<'a> RunPlan<'a> {
         let mut spec = RunSpec {
             model_at: self.model_at.clone(),
             lang: args.lang,
-            prompts: roundhouse_worker::generate::prompts::hashes(&self.templates.templates),
+            prompts: match session.external {
+                Some(_) => BTreeMap::new(),
+                None => roundhouse_worker::generate::prompts::hashes(&self.templates.templates),
+            },
             evaluation: EvaluationSettings {
                 execution: args.judging.execution(),
                 comparator,

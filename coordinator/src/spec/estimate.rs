@@ -84,6 +84,8 @@ pub struct RunEstimate {
     width: u32,
     limits: CallLimits,
     knows_prices: bool,
+    /// Whether the method is external. The estimate then covers one call for each sample.
+    is_external: bool,
     totals: [EstimatedTotals; 3],
 }
 
@@ -100,12 +102,18 @@ pub fn has_rounds(method: GenerationMethod) -> bool {
 
 /// Returns a sentence that states how many calls the run makes.
 pub fn calls(settings: &SessionSettings, problems: usize, samples: u32) -> String {
-    let each = speakers(settings, settings.max_rounds).len() as u64;
+    let each = match &settings.external {
+        Some(method) => method.calls_max.into(),
+        None => speakers(settings, settings.max_rounds).len() as u64,
+    };
     let all = counted(thousands(problems as u64 * u64::from(samples) * each), "call");
     let [problems, samples] = [
         counted(thousands(problems as u64), "problem"),
         counted(thousands(samples.into()), "sample"),
     ];
+    if settings.external.is_some() {
+        return format!("the run makes at most {all} ({problems} × {samples} × `--method-calls {each}`)");
+    }
     let is_one_answer = matches!(
         settings.method,
         GenerationMethod::Direct | GenerationMethod::ChainOfThought
@@ -202,6 +210,7 @@ impl RunEstimate {
             width,
             limits: *limits,
             knows_prices: settings.models().iter().all(|model| prices.contains_key(*model)),
+            is_external: settings.external.is_some(),
             totals: [all(&SCENARIOS[0]), all(&SCENARIOS[1]), all(&SCENARIOS[2])],
         }
     }
@@ -227,6 +236,11 @@ impl RunEstimate {
             line("cost", &|totals| usd(totals.cost.dollars()));
         }
         line("time", &|totals| minutes(self.duration_ms(totals)));
+        if self.is_external {
+            text.push_str(
+                "this is for one call per sample; multiply it by the number of calls that the method makes\n",
+            );
+        }
         text
     }
 

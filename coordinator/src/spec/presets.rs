@@ -107,16 +107,19 @@ pub fn session(
         completion.stop.extend_from_slice(&args.stop);
         completion.trim_prompt |= args.trim_prompt;
     }
-    let method = args.method.unwrap_or(base.method);
+    let method = args.method.built_in().unwrap_or(base.method);
+    let external = args.method.external();
     if let Some(protocol) = protocol.filter(|_| !is_played) {
         // Like prompts, the patching of programs depends on the method. The protocol's patch setting therefore applies
         // only if the run uses the protocol's method.
-        base.patch = protocol.patch || method != protocol.method && completion.is_none();
+        base.patch =
+            protocol.patch || (method != protocol.method || external.is_some()) && completion.is_none();
         let max_tokens = protocol.base_max_tokens.filter(|_| completion.is_some());
         base.sampling.max_tokens = max_tokens.unwrap_or(base.sampling.max_tokens);
     }
     SessionSettings {
         completion,
+        external,
         extraction: args.extraction.unwrap_or(base.extraction),
         method,
         final_choice: args.final_choice.unwrap_or(base.final_choice),

@@ -146,6 +146,8 @@ impl DepartureList {
             if let Some(most) = protocol.base_max_tokens {
                 self.compare("max-tokens", &session.sampling.max_tokens, &most);
             }
+        } else if session.external.is_some() {
+            self.add("method", &session.method_name(), &protocol.method);
         } else {
             self.compare("method", &session.method, &protocol.method);
             let usual = prompts(Some(protocol), session.method).templates;

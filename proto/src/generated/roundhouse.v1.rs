@@ -513,6 +513,32 @@ pub struct SessionSettings {
     /// `extraction`.
     #[prost(enumeration = "ExtractionRule", optional, tag = "18")]
     pub extraction: ::core::option::Option<i32>,
+    /// Present if an executable generates the programs; `method` is then `direct`. Only for a worker that lists the method.
+    #[prost(message, optional, tag = "19")]
+    pub external: ::core::option::Option<ExternalMethod>,
+}
+/// The identity of an external method.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MethodId {
+    /// The name in reports and messages, at most 256 bytes.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The SHA-256 of the executable, 32 bytes.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub sha256: ::prost::bytes::Bytes,
+}
+/// The external method of a run, with its limits for each sample.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExternalMethod {
+    /// Which method to run.
+    #[prost(message, optional, tag = "1")]
+    pub id: ::core::option::Option<MethodId>,
+    /// How long the method may run while it has no model call or test in progress, in milliseconds.
+    #[prost(uint64, tag = "2")]
+    pub timeout_ms: u64,
+    /// The maximum number of model calls.
+    #[prost(uint64, tag = "3")]
+    pub calls_max: u64,
 }
 /// The settings of a run that measures a base model.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -539,7 +565,7 @@ pub struct SpeakerModel {
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SessionEvent {
     /// What happened.
-    #[prost(oneof = "session_event::Event", tags = "1, 2, 3, 4")]
+    #[prost(oneof = "session_event::Event", tags = "1, 2, 3, 4, 5")]
     pub event: ::core::option::Option<session_event::Event>,
 }
 /// Nested message and enum types in `SessionEvent`.
@@ -559,6 +585,9 @@ pub mod session_event {
         /// The session is over.
         #[prost(message, tag = "4")]
         Finished(super::GenerationOutcome),
+        /// An external method is about to have several calls in flight.
+        #[prost(message, tag = "5")]
+        CallsInFlight(super::CallsInFlight),
     }
 }
 /// The model answered.
@@ -606,6 +635,16 @@ pub struct Said {
     /// The system message of this call.
     #[prost(message, optional, tag = "14")]
     pub system: ::core::option::Option<Payload>,
+    /// For a call of an external method, the digest of a JSON blob with `request`, `occurrence` and `tool_calls`.
+    #[prost(bytes = "bytes", optional, tag = "15")]
+    pub exchange: ::core::option::Option<::prost::bytes::Bytes>,
+}
+/// An external method is about to have several calls in flight.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CallsInFlight {
+    /// The number of calls, including those that had already started.
+    #[prost(uint64, tag = "1")]
+    pub n: u64,
 }
 /// A program is to be run against the round's cases.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -843,6 +882,8 @@ pub enum StopReason {
     Disputed = 10,
     /// There was no session: the program was written elsewhere.
     Given = 11,
+    /// An external method printed a program.
+    Answered = 12,
 }
 impl StopReason {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -863,6 +904,7 @@ impl StopReason {
             Self::ContextLimit => "STOP_REASON_CONTEXT_LIMIT",
             Self::Disputed => "STOP_REASON_DISPUTED",
             Self::Given => "STOP_REASON_GIVEN",
+            Self::Answered => "STOP_REASON_ANSWERED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -880,6 +922,7 @@ impl StopReason {
             "STOP_REASON_CONTEXT_LIMIT" => Some(Self::ContextLimit),
             "STOP_REASON_DISPUTED" => Some(Self::Disputed),
             "STOP_REASON_GIVEN" => Some(Self::Given),
+            "STOP_REASON_ANSWERED" => Some(Self::Answered),
             _ => None,
         }
     }
@@ -1361,6 +1404,9 @@ pub struct Hello {
     /// `joined-tasks`. A job that needs a feature is assigned only to a worker that lists it. Readers skip unknown features.
     #[prost(string, repeated, tag = "24")]
     pub features: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The external methods that the worker's operator has installed, at most 64.
+    #[prost(message, repeated, tag = "25")]
+    pub methods: ::prost::alloc::vec::Vec<MethodId>,
 }
 /// An endpoint that a worker can reach. Includes neither its URL nor its API key.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2496,12 +2542,15 @@ pub struct WorkerStatus {
     /// Whether an operator has asked the worker to accept no new jobs and exit.
     #[prost(bool, tag = "12")]
     pub draining: bool,
-    /// Free-form labels set by whoever started the worker; empty from an older coordinator.
+    /// Free-form labels from the worker's command line; empty from an older coordinator.
     #[prost(message, repeated, tag = "13")]
     pub labels: ::prost::alloc::vec::Vec<Label>,
     /// Additional languages that the worker can judge; empty from an older coordinator.
     #[prost(message, repeated, tag = "14")]
     pub more_languages: ::prost::alloc::vec::Vec<InstalledLanguage>,
+    /// The external methods that are installed on the worker; empty from an older coordinator.
+    #[prost(message, repeated, tag = "15")]
+    pub methods: ::prost::alloc::vec::Vec<MethodId>,
 }
 /// A worker's capacity and load for one role.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

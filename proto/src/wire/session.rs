@@ -4,6 +4,7 @@ use super::bounds::{PARAMETERS_MAX_BYTES, SPEAKERS_MAX, TEMPERATURE_MAX};
 use super::fields::{number_of, same_words};
 use super::languages::custom_id;
 use super::{FieldReader, WireError, v1};
+use crate::external_method::{ExternalMethod, MethodId};
 use crate::extraction::ExtractionRule;
 use crate::session::{
     FinalChoice, FinishReason, GenerationOutcome, ProgramRules, RepeatRules, Sampling, SessionEvent,
@@ -51,6 +52,7 @@ same_words!(StopReason {
     ContextLimit,
     Disputed,
     Given,
+    Answered,
 });
 
 impl From<Usage> for v1::Usage {
@@ -125,6 +127,7 @@ impl From<SessionSettings> for v1::SessionSettings {
             completion: settings.completion.map(Into::into),
             extraction: (!settings.extraction.is_usual())
                 .then(|| number_of::<_, v1::ExtractionRule>(settings.extraction)),
+            external: settings.external.map(Into::into),
         }
     }
 }
@@ -166,8 +169,17 @@ impl TryFrom<v1::SessionSettings> for SessionSettings {
                 Some(rule) => fields.choice::<v1::ExtractionRule, _>("extraction", rule)?,
                 None => ExtractionRule::Usual,
             },
+            external: fields.optional("external", settings.external)?,
         })
     }
+}
+
+message! {
+    MethodId { name: name, sha256: digest }
+}
+
+message! {
+    ExternalMethod { id: required, timeout_ms, calls_max: number }
 }
 
 message!(SpeakerModel {
@@ -194,7 +206,9 @@ oneof! {
         reused,
         parameters: parameters,
         system: optional(part),
+        exchange: optional(digest),
     }),
+    CallsInFlight(CallsInFlight { n: number }),
     TestRequest(TestRequest {
         round: number,
         program: required,

@@ -528,7 +528,10 @@ impl World {
 fn round_ended(event: &SessionEvent) -> Option<u32> {
     match event {
         SessionEvent::RoundEnd { round, .. } => Some(*round),
-        SessionEvent::Said { .. } | SessionEvent::TestRequest { .. } | SessionEvent::Finished(_) => None,
+        SessionEvent::Said { .. }
+        | SessionEvent::CallsInFlight { .. }
+        | SessionEvent::TestRequest { .. }
+        | SessionEvent::Finished(_) => None,
     }
 }
 

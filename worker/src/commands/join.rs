@@ -13,12 +13,14 @@ use roundhouse_proto::amounts::plural;
 use roundhouse_proto::endpoint::gather;
 use roundhouse_proto::link::{EndpointOffer, Hello, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
 use roundhouse_proto::monitoring::MonitoringArgs;
+use roundhouse_proto::wire::TRAITS_MAX;
 use roundhouse_proto::{CoordinatorId, Language, ProcessId, Role, amounts};
 use strum::VariantArray;
 use tokio::sync::mpsc;
 use uuid::Uuid;
 
 use super::labels;
+use crate::external::InstalledMethod;
 use crate::generate::prompts::PromptTemplates;
 use crate::link::blob_client::BlobClient;
 use crate::link::leaving::StopSignals;
@@ -132,6 +134,12 @@ pub struct JoinArgs {
         help_heading = "Judging"
     )]
     pub languages: Option<Vec<Language>>,
+    /// Executable that runs may use as their method; repeatable
+    ///
+    /// It runs outside the sandbox, as this worker's user. `coordinator submit --method NAME` selects it. Without NAME,
+    /// it is named after its file.
+    #[arg(long = "method", value_name = "NAME=PATH")]
+    pub methods: Vec<InstalledMethod>,
     /// The address of its metrics.
     #[command(flatten)]
     pub monitoring: MonitoringArgs,
@@ -155,6 +163,10 @@ pub struct JoinArgs {
 /// # Errors
 /// Fails if a role's prerequisites are missing or the coordinator rejects this worker.
 pub fn run(args: &JoinArgs) -> anyhow::Result<ExitCode> {
+    anyhow::ensure!(
+        args.methods.len() <= TRAITS_MAX,
+        "a worker can have at most {TRAITS_MAX} methods"
+    );
     let runtime = tokio::runtime::Runtime::new().context("start the runtime")?;
     let code = runtime.block_on(async {
         let mut known = None;
@@ -232,6 +244,7 @@ async fn join(args: &JoinArgs, known: Option<CoordinatorId>) -> anyhow::Result<E
         boot_id: boot_id(),
         labels,
         endpoints: offers.collect(),
+        methods: args.methods.iter().map(|method| method.id.clone()).collect(),
         time_limit_ms: None,
         test_sets: Vec::new(),
         process: Some(ProcessId(Uuid::new_v4())),
@@ -264,6 +277,7 @@ async fn join(args: &JoinArgs, known: Option<CoordinatorId>) -> anyhow::Result<E
         prompts,
         judging,
         models,
+        methods: args.methods.clone(),
     });
     let mut tasks = tokio::task::JoinSet::new();
     tasks.spawn(uploads);
@@ -380,7 +394,8 @@ async fn flush_outbox(outbox: &Outbox, data_dir: &DataDir, console: StderrSharin
 /// Sets up the models for generation jobs. The result is empty if this is not a generation worker.
 fn models(args: &JoinArgs, console: StderrSharing) -> anyhow::Result<ModelClients> {
     if !args.roles.contains(&Role::Gen) {
-        return match args.endpoints.given() {
+        let method = (!args.methods.is_empty()).then_some("--method");
+        return match args.endpoints.given().or(method) {
             None => Ok(ModelClients::default()),
             Some(flag) => anyhow::bail!(
                 "`{flag}` is only for generation workers\n\

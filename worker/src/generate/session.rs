@@ -281,6 +281,7 @@ impl GenerationSession {
             reused: reply.reused,
             parameters: reply.parameters,
             system: call.system().map(Payload::text),
+            exchange: None,
         });
         self.take_reply(
             &answer.text,
@@ -570,6 +571,7 @@ fn untested(reason: StopReason) -> &'static str {
         | StopReason::NoCode
         | StopReason::Truncated
         | StopReason::Disputed
-        | StopReason::Given => "No test ran.",
+        | StopReason::Given
+        | StopReason::Answered => "No test ran.",
     }
 }

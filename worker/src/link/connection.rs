@@ -28,6 +28,9 @@ use super::notices::{ConnectionNotices, LinkEvent, cause};
 use super::{Link, LinkState};
 use crate::outbox::{OutboxOwner, OwnerMismatch};
 
+/// The maximum size of a message from the coordinator. A resumed session comes with all its events and test reports,
+/// each of which has at most the 8 KiB of a stored record.
+const MESSAGE_BYTES_MAX: usize = 64 << 20;
 /// The capacity of the outgoing message queue.
 const OUTGOING_MAX: usize = 1_024;
 /// The maximum number of messages sent when a connection opens, not counting those in the outbox. The worker sends one
@@ -223,7 +226,8 @@ impl Link {
         let _ = sender.try_send(WorkerMsg::Hello(hello));
         let outgoing = ReceiverStream::new(receiver).map(v1::WorkerMsg::from);
         // Each connection uses a new channel, so that a hung request is dropped along with its channel.
-        let mut client = LinkClient::new(options.access.channel());
+        let mut client =
+            LinkClient::new(options.access.channel()).max_decoding_message_size(MESSAGE_BYTES_MAX);
         let mut connecting = std::pin::pin!(client.link(outgoing));
         let incoming = tokio::select! {
             response = &mut connecting => match response {

@@ -202,6 +202,7 @@ fn hello() -> Hello {
         runs_interactors: false,
         runs_checked_interactors: false,
         features: Vec::new(),
+        methods: Vec::new(),
     }
 }
 

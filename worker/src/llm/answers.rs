@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use roundhouse_proto::{Digest, FinishReason};
 
+use crate::llm::relayed::raw;
 use crate::llm::{CallError, CallKind, LanguageModel, ModelCall, ModelReply};
 
 /// Version of the file format and of the cache key.
@@ -79,6 +80,7 @@ impl<M> CachingModel<'_, M> {
     fn cache_key(&self, call: &ModelCall) -> Digest {
         // Encode the system message and stop sequences as entries in this list, not as separate fields, so that the
         // cache key is unaffected for calls that have neither.
+        let relayed_messages;
         let mut messages: Vec<(&str, &str)> = match &call.kind {
             CallKind::Conversation { system } => {
                 Vec::from_iter(system.as_deref().map(|text| ("system", text)))
@@ -86,6 +88,10 @@ impl<M> CachingModel<'_, M> {
             CallKind::Completion { stop } => {
                 let stop = stop.iter().map(|stop| ("stop", stop.as_str()));
                 stop.chain([("completion", "")]).collect()
+            }
+            CallKind::Relayed(chat) => {
+                relayed_messages = raw(&chat.messages);
+                vec![("relayed", relayed_messages.get()), ("fields", &chat.fields)]
             }
         };
         messages.extend(
@@ -159,6 +165,7 @@ mod tests {
                 parameters: String::new(),
                 unaccounted: 2,
                 reused: false,
+                tool_calls: Vec::new(),
             })
         }
     }

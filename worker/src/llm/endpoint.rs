@@ -33,7 +33,7 @@ impl Endpoint {
     /// Returns the API to use for this kind of call.
     pub fn api_of(&self, kind: &CallKind) -> ApiFormat {
         match kind {
-            CallKind::Conversation { .. } => self.api,
+            CallKind::Conversation { .. } | CallKind::Relayed(_) => self.api,
             CallKind::Completion { .. } => ApiFormat::Completions,
         }
     }

@@ -92,6 +92,7 @@ mod tests {
             remarks: remarks.iter().map(|remark| (*remark).to_owned()).collect(),
             parameters: String::new(),
             unaccounted: 0,
+            tool_calls: Vec::new(),
         }
     }
 

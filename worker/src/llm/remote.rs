@@ -3,8 +3,8 @@
 //! The `active_call` module decides what to send and whether to retry (using [`retry`](crate::llm::retry)), in the same
 //! way for every API. Only `format` knows how the APIs differ. `request` builds a request and applies the
 //! model-specific adjustments from `adaptation`. `exchange` sends the request once and reads the response. `answer`
-//! assembles the answer, and `refusal` interprets an error response. `fault` lists the ways in which a try can fail,
-//! and `prompt_loss` detects a prompt that the server truncated.
+//! and `tool_calls` assemble the answer, and `refusal` interprets an error response. `fault` lists the ways in which a
+//! try can fail, and `prompt_loss` detects a prompt that the server truncated.
 //!
 //! Invariants: only complete answers are returned, and error messages never contain a key, an address or a prompt.
 
@@ -37,6 +37,7 @@ mod refusal;
 mod request;
 #[cfg(test)]
 mod tests;
+mod tool_calls;
 
 use active_call::ActiveCall;
 use adaptation::RequestAdaptation;

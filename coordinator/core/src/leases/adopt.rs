@@ -37,7 +37,7 @@ impl Coordinator {
                 self.fleet.expect_return(worker, now.monotonic_ms);
                 continue;
             }
-            self.tally.calls_unaccounted += u64::from(run.count_call_in_flight(&id, lease));
+            self.tally.calls_unaccounted += u64::from(run.count_calls_in_flight(&id, lease));
             let Some(job) = run.job_mut(&id) else { continue };
             job.state = JobState::Held;
             job.update_history(|history| history.alias = None);

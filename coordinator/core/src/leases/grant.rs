@@ -25,7 +25,7 @@ use crate::run::ModelAt;
 use crate::runs::pipeline::{PinnedResource, Run, RunMode};
 use crate::workers::fleet::{JobDemand, WorkerLoad, WorkerMatch};
 use crate::workers::interpreter;
-use crate::workers::needs::{JobRequirements, session_feature};
+use crate::workers::needs::JobRequirements;
 
 /// The maximum number of jobs to skip in a lane (one run's queue for one class) when looking for a job to assign.
 const SKIPPED_MAX: usize = 64;
@@ -301,12 +301,14 @@ impl Coordinator {
     /// endpoint is kept, because a run must not mix responses from two endpoints.
     pub(crate) fn needs_of_sessions<'a>(&'a self, run: &'a Run) -> Option<JobRequirements<'a>> {
         let language = run.spec.session.newest_language();
-        let needs = |endpoint| match (language, endpoint, session_feature(&run.spec)) {
-            (Language::Python3, None, None) => JobRequirements::Nothing,
-            (language, endpoint, feature) => JobRequirements::Session {
+        let method = run.spec.session.external.as_ref().map(|method| &method.id.sha256);
+        let needs = |endpoint| match (language, endpoint, run.session_feature, method) {
+            (Language::Python3, None, None, None) => JobRequirements::Nothing,
+            (language, endpoint, feature, method) => JobRequirements::Session {
                 endpoint,
                 language,
                 feature,
+                method,
             },
         };
         let ModelAt::Endpoint { name } = &run.spec.model_at else {

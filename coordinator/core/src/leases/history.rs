@@ -55,6 +55,9 @@ pub struct EndedLease {
     pub seq: u64,
     /// Whether a call that may have been in flight was added to the count of unaccounted calls.
     pub is_call_counted: bool,
+    /// The number of further calls that were added to that count, because an external method made them in parallel.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub parallel_n: u32,
 }
 
 /// Calls whose answers arrived too late to be used.
@@ -88,7 +91,8 @@ pub(crate) struct LateAnswerEffect {
 
 impl LeaseHistory {
     /// Records that a session's lease ended without a message from its worker, after `seq` stored events.
-    pub(crate) fn end(&mut self, lease: LeaseId, seq: u64, is_call_counted: bool) {
+    /// `counted_n` calls were added to the unaccounted calls.
+    pub(crate) fn end(&mut self, lease: LeaseId, seq: u64, counted_n: u32) {
         if self.ended.len() == ENDED_MAX {
             self.ended.remove(0);
         }
@@ -97,15 +101,16 @@ impl LeaseHistory {
             lease,
             alias,
             seq,
-            is_call_counted,
+            is_call_counted: counted_n > 0,
+            parallel_n: counted_n.saturating_sub(1),
         });
     }
 
-    /// Reopens the lease if it is the one that ended most recently. Returns whether a call under that lease had been
-    /// added to the unaccounted calls. If so, the call is considered to be in flight again.
-    pub(crate) fn reopen(&mut self, lease: LeaseId) -> bool {
+    /// Reopens the lease if it is the one that ended most recently. Returns how many calls under that lease had been
+    /// added to the unaccounted calls. Those calls are considered to be in flight again.
+    pub(crate) fn reopen(&mut self, lease: LeaseId) -> u32 {
         let reopened = self.ended.pop_if(|ended| ended.lease == lease);
-        reopened.is_some_and(|ended| ended.is_call_counted)
+        reopened.map_or(0, |ended| u32::from(ended.is_call_counted) + ended.parallel_n)
     }
 
     /// Records an answer that arrived under a past lease. `broken` is the number of failed tries before the answer.
@@ -123,7 +128,9 @@ impl LeaseHistory {
             return None;
         }
         ended.seq = seq;
-        let found = u32::from(std::mem::take(&mut ended.is_call_counted));
+        let found = u32::from(ended.is_call_counted);
+        ended.is_call_counted = ended.parallel_n > 0;
+        ended.parallel_n = ended.parallel_n.saturating_sub(1);
         // Revoke the worker's right to resume the job, or the answer might be counted twice.
         self.lapsed = self.lapsed.filter(|lapsed| lapsed.lease != ended.lease);
         if let Some(usage) = usage {

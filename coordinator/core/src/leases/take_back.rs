@@ -111,7 +111,7 @@ impl Coordinator {
         };
         if let Some(lease) = lease {
             self.leases.remove(lease);
-            self.tally.calls_unaccounted += u64::from(run.count_call_in_flight(&id, lease));
+            self.tally.calls_unaccounted += u64::from(run.count_calls_in_flight(&id, lease));
         }
         let at_ms = run.clock_ms(now);
         if let Some(job) = run.job_mut(&id) {
@@ -156,7 +156,7 @@ impl Coordinator {
         let attempts_max = run.spec.attempts_max;
         let is_abandoned = run.is_abandoned(&id);
         if attempt.may_have_called(progress) {
-            self.tally.calls_unaccounted += u64::from(run.count_call_in_flight(&id, lease));
+            self.tally.calls_unaccounted += u64::from(run.count_calls_in_flight(&id, lease));
         }
         let Some(job) = run.job_mut(&id) else { return };
         if progress == LeaseProgress::Advanced {

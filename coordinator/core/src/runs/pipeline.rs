@@ -18,7 +18,7 @@ mod work;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use roundhouse_proto::{JobId, JobKind, LeaseId, Role, SessionEvent, WorkerId};
+use roundhouse_proto::{JobId, JobKind, LeaseId, Role, SessionEvent, WorkerFeature, WorkerId};
 
 use self::calls::RunCallTotals;
 use self::lengths::DurationEstimates;
@@ -34,7 +34,7 @@ use crate::limits::pricing::{BudgetUnit, RunBudget};
 use crate::record::{AnswerOrigin, JobOutcome, JobRecord, LostCalls, RunRecord, SessionRecord};
 use crate::run::{ModelAt, ProblemSpec, RunSpec, limits_of};
 use crate::workers::fleet::FleetCapacity;
-use crate::workers::needs::JudgeNeeds;
+use crate::workers::needs::{JudgeNeeds, session_feature};
 
 /// Whether a run starts new jobs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,6 +69,8 @@ pub(crate) enum PinnedResource {
 #[derive(Debug)]
 pub(crate) struct Run {
     pub(crate) spec: Arc<RunSpec>,
+    /// The most recently introduced worker feature that the run's sessions need.
+    pub(crate) session_feature: Option<WorkerFeature>,
     /// The features that the run's checkers require of evaluation workers.
     pub(crate) judge_needs: JudgeNeeds,
     pub(crate) record: RunRecord,
@@ -129,6 +131,7 @@ impl Run {
         let mut clock = RunClock::started(now.monotonic_ms);
         clock.advance_to(record.first_grant_ms.unwrap_or(0));
         let mut run = Self {
+            session_feature: session_feature(&spec),
             judge_needs: JudgeNeeds::of(&spec),
             spec,
             record,
@@ -279,28 +282,43 @@ impl Run {
     }
 
     /// Records the end of a session's lease, because an answer might still arrive under that lease. If calls are
-    /// billed, also counts the call that might have been in flight. Returns whether a call was counted.
-    ///
-    /// A session has no call in flight while it waits for its test report, or after it has ended. However, if the
-    /// report has already been sent, the session might have started its next call.
-    pub(crate) fn count_call_in_flight(&mut self, session: &JobId, lease: LeaseId) -> bool {
+    /// billed, also counts the calls that might have been in flight, and returns their number.
+    pub(crate) fn count_calls_in_flight(&mut self, session: &JobId, lease: LeaseId) -> u32 {
         if session.kind != JobKind::Generate || !self.pays_for_calls() {
-            return false;
+            return 0;
         }
         let Some((_, problem)) = self.problem(session.problem) else {
-            return false;
+            return 0;
         };
-        let stored_n = problem.events.len() as u64;
-        let waits_for_call = match problem.events.last() {
-            None | Some(SessionEvent::Said { .. } | SessionEvent::RoundEnd { .. }) => true,
-            Some(SessionEvent::TestRequest { .. }) => !self.waits_for_tests(session),
-            Some(SessionEvent::Finished(_)) => false,
-        };
+        let (stored_n, calls_n) = (problem.events.len() as u64, self.calls_in_flight_max(session));
         if let Some(job) = self.job_mut(session) {
-            job.calls_unaccounted = job.calls_unaccounted.saturating_add(waits_for_call.into());
-            job.history_mut().end(lease, stored_n, waits_for_call);
+            job.calls_unaccounted = job.calls_unaccounted.saturating_add(calls_n);
+            job.history_mut().end(lease, stored_n, calls_n);
         }
-        waits_for_call
+        calls_n
+    }
+
+    /// Returns how many calls a session may have in flight, judging by its stored events.
+    ///
+    /// A built-in method has none while it waits for its test report. However, if the report has already been sent,
+    /// the session might have started its next call. An external method can call the model at any time, but announces
+    /// parallel calls.
+    pub(crate) fn calls_in_flight_max(&self, session: &JobId) -> u32 {
+        let events = self
+            .problem(session.problem)
+            .map_or(&[][..], |(_, problem)| &problem.events);
+        let announced_n = events.iter().fold(0, |in_flight_n: u32, event| match event {
+            SessionEvent::CallsInFlight { n } => *n,
+            SessionEvent::Said { .. } => in_flight_n.saturating_sub(1),
+            SessionEvent::TestRequest { .. } | SessionEvent::RoundEnd { .. } | SessionEvent::Finished(_) => {
+                in_flight_n
+            }
+        });
+        match events.last() {
+            Some(SessionEvent::Finished(_)) => 0,
+            _ if self.spec.session.external.is_none() && self.waits_for_tests(session) => 0,
+            _ => announced_n.max(1),
+        }
     }
 
     fn index(&self, position: u32) -> Option<usize> {
@@ -466,19 +484,25 @@ impl Run {
             return 0;
         };
         let limits = match id.kind {
-            JobKind::RoundTests { .. } => self.spec.session.limits,
-            JobKind::Generate | JobKind::Evaluate | JobKind::EvaluateRound { .. } => {
-                limits_of(&self.spec.evaluation, spec)
-            }
+            JobKind::RoundTests { .. } if self.spec.session.external.is_none() => self.spec.session.limits,
+            JobKind::RoundTests { .. }
+            | JobKind::Generate
+            | JobKind::Evaluate
+            | JobKind::EvaluateRound { .. } => limits_of(&self.spec.evaluation, spec),
         };
         let cases_n = job.subject.as_deref().map_or(0, |subject| subject.cases_n);
         limits.wall_ms.saturating_mul(cases_n.into())
     }
 
-    /// Returns the test job that a session is waiting for, if the session's last event is a test request.
+    /// Returns the test job that a session is waiting for, if the session's last event is a test request. For an
+    /// external method, which makes calls while its tests run, returns the job of the latest test request.
     pub(crate) fn awaited_tests(&self, session: &JobId) -> Option<JobId> {
         let (_, problem) = self.problem(session.problem)?;
-        let Some(SessionEvent::TestRequest { round, program, .. }) = problem.events.last() else {
+        let is_built_in = self.spec.session.external.is_none();
+        let is_relevant =
+            |event: &&SessionEvent| is_built_in || matches!(event, SessionEvent::TestRequest { .. });
+        let Some(SessionEvent::TestRequest { round, program, .. }) = problem.events.iter().rfind(is_relevant)
+        else {
             return None;
         };
         let kind = JobKind::RoundTests {

@@ -72,7 +72,9 @@ impl Coordinator {
                 }
                 None
             }
-            SessionEvent::TestRequest { .. } | SessionEvent::RoundEnd { .. } => None,
+            SessionEvent::CallsInFlight { .. }
+            | SessionEvent::TestRequest { .. }
+            | SessionEvent::RoundEnd { .. } => None,
         };
         let new_remarks = run.add_event(id.problem, caller, event.clone());
         effects.write(StoreWrite::Session(SessionRecord {
@@ -87,7 +89,7 @@ impl Coordinator {
             effects.notify(id.run, ProgressEvent::Notice(remark));
         }
         match event {
-            SessionEvent::Said { .. } => {}
+            SessionEvent::Said { .. } | SessionEvent::CallsInFlight { .. } => {}
             SessionEvent::TestRequest {
                 round,
                 program,

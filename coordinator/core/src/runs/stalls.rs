@@ -4,7 +4,7 @@
 //! only waiting for a free slot is not stalled.
 
 use roundhouse_proto::endpoint::ApiFormat;
-use roundhouse_proto::{JobId, Language, Role, RunId};
+use roundhouse_proto::{ExternalMethod, JobId, Language, Role, RunId};
 
 use crate::clock::EventTime;
 use crate::coordinator::Coordinator;
@@ -13,7 +13,7 @@ use crate::queue::role_of;
 use crate::record::PendingFile;
 use crate::runs::pipeline::{IdleReason, OutageKind, Run};
 use crate::views::status::StallReason;
-use crate::workers::needs::{JobRequirements, session_feature};
+use crate::workers::needs::JobRequirements;
 
 impl Coordinator {
     /// Returns the reasons why a run cannot make progress. The list is empty unless the run is stalled.
@@ -88,6 +88,7 @@ impl Coordinator {
             endpoint: None,
             language,
             feature: None,
+            method: None,
         };
         if language != Language::Python3 && !self.fleet.serves(Role::Gen, needs) {
             return Some(StallReason::NoSessions { language });
@@ -109,11 +110,14 @@ impl Coordinator {
         refusal.or(Some(StallReason::NoEndpoint { name }))
     }
 
-    /// Returns a stall reason if all generation workers that can reach the run's model are too old for its sessions.
+    /// Returns a stall reason if all generation workers that can reach the run's model lack its external method, or
+    /// are too old for its sessions.
     fn feature_missing(&self, run: &Run) -> Option<StallReason> {
-        let feature = session_feature(&run.spec)?;
-        let is_served = self.fleet.serves(Role::Gen, self.needs_of_sessions(run)?);
-        (!is_served).then_some(StallReason::NoFeature { feature })
+        let reason = match (&run.spec.session.external, run.session_feature) {
+            (Some(ExternalMethod { id, .. }), _) => StallReason::NoMethod { method: id.clone() },
+            (None, feature) => StallReason::NoFeature { feature: feature? },
+        };
+        (!self.fleet.serves(Role::Gen, self.needs_of_sessions(run)?)).then_some(reason)
     }
 
     /// Returns why no connected evaluation worker can judge a run's programs.

@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use roundhouse_proto::endpoint::ApiFormat;
 use roundhouse_proto::link::EndpointOffer;
-use roundhouse_proto::{Digest, Failure, Isolation, Language, Role, RunId, Usage, WorkerFeature, WorkerId};
+use roundhouse_proto::{
+    Digest, Failure, Isolation, Language, MethodId, Role, RunId, Usage, WorkerFeature, WorkerId,
+};
 use strum::IntoStaticStr;
 
 use crate::leases::history::LostCalls;
@@ -60,6 +62,13 @@ pub enum StallReason {
          the definition of that language"
     )]
     NoSessions { language: Language },
+    /// No generation worker that could otherwise do the job has the run's external method.
+    #[error(
+        "no generation worker has the method `{}` with the SHA-256 {}",
+        method.name,
+        method.sha256
+    )]
+    NoMethod { method: MethodId },
     /// No connected evaluation worker judges programs in the run's language.
     #[error("no evaluation worker judges programs in {language}")]
     NoInterpreter { language: Language },
@@ -305,4 +314,6 @@ pub struct WorkerView {
     /// Whether the worker is draining, and so accepts no new jobs.
     pub is_draining: bool,
     pub labels: BTreeMap<String, String>,
+    /// The external methods that are installed on the worker.
+    pub methods: Vec<MethodId>,
 }

@@ -72,9 +72,14 @@ impl ConnectedWorker {
                 endpoint,
                 language,
                 feature,
+                method,
             } => {
                 let knows = language == Language::Python3 || self.hello.session_languages.contains(&language);
-                knows && self.has(feature) && endpoint.is_none_or(|name| self.replicas(name).next().is_some())
+                let is_installed = |hash: &Digest| self.hello.methods.iter().any(|id| id.sha256 == *hash);
+                knows
+                    && self.has(feature)
+                    && method.is_none_or(is_installed)
+                    && endpoint.is_none_or(|name| self.replicas(name).next().is_some())
             }
             JobRequirements::Evaluation {
                 language,
@@ -179,6 +184,7 @@ impl ConnectedWorker {
             is_lost,
             is_draining,
             labels: self.hello.labels.clone(),
+            methods: self.hello.methods.clone(),
         }
     }
 }

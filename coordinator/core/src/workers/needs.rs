@@ -16,6 +16,8 @@ pub(crate) enum JobRequirements<'a> {
         language: Language,
         /// The most recently introduced worker feature that the session needs.
         feature: Option<WorkerFeature>,
+        /// The hash of the external method that must be installed on the worker.
+        method: Option<&'a Digest>,
     },
     /// Requires an interpreter or compiler for the language, and any features that the tests use.
     Evaluation {
@@ -36,6 +38,7 @@ impl<'a> JobRequirements<'a> {
                 endpoint: Some(name),
                 language: Language::Python3,
                 feature: None,
+                method: None,
             }
             | Self::Evaluation {
                 language: Language::Python3,

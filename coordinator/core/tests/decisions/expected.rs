@@ -360,6 +360,7 @@ pub(crate) fn ended(lease: LeaseId, seq: u64, is_call_counted: bool) -> EndedLea
         alias: None,
         seq,
         is_call_counted,
+        parallel_n: 0,
     }
 }
 

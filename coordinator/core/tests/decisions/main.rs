@@ -12,6 +12,7 @@ mod drains;
 mod endpoints;
 mod expected;
 mod explaining;
+mod external_methods;
 mod features;
 mod figures;
 mod fleet;

@@ -175,6 +175,7 @@ pub(crate) fn coder_reply(problem: u32, round: u32) -> SessionEvent {
         duration_ms: 7,
         remarks: Vec::new(),
         unaccounted: 0,
+        exchange: None,
     }
 }
 
@@ -303,6 +304,7 @@ pub(crate) fn hello(n: u8, generation: u32, evaluation: u32) -> Box<Hello> {
         runs_interactors: false,
         runs_checked_interactors: false,
         features: Vec::new(),
+        methods: Vec::new(),
     })
 }
 

@@ -153,6 +153,7 @@ fn worker_view_shows_load_and_disconnection() {
         is_lost: false,
         is_draining: false,
         labels: [("rack".to_owned(), "b3".to_owned())].into(),
+        methods: Vec::new(),
     };
     let shown = |bench: &TestBench| bench.coordinator.worker_views(at(bench.now_ms));
     assert_eq!(shown(&bench), vec![expected.clone()]);

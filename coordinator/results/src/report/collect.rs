@@ -316,9 +316,10 @@ fn models(run: &RunSummary) -> BTreeMap<Speaker, String> {
     events
         .filter_map(|event| match event {
             SessionEvent::Said { speaker, .. } => Some((*speaker, session.model_of(*speaker).to_owned())),
-            SessionEvent::TestRequest { .. } | SessionEvent::RoundEnd { .. } | SessionEvent::Finished(_) => {
-                None
-            }
+            SessionEvent::CallsInFlight { .. }
+            | SessionEvent::TestRequest { .. }
+            | SessionEvent::RoundEnd { .. }
+            | SessionEvent::Finished(_) => None,
         })
         .collect()
 }

@@ -75,7 +75,10 @@ fn answers<'a>(
             };
             Some((*speaker, line))
         }
-        SessionEvent::TestRequest { .. } | SessionEvent::RoundEnd { .. } | SessionEvent::Finished(_) => None,
+        SessionEvent::CallsInFlight { .. }
+        | SessionEvent::TestRequest { .. }
+        | SessionEvent::RoundEnd { .. }
+        | SessionEvent::Finished(_) => None,
     })
 }
 

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use roundhouse_core::run::{DataSet, ModelAt};
 use roundhouse_core::views::summary::RunSummary;
 use roundhouse_proto::{
-    Completion, Digest, ExtractionRule, Isolation, Limits, RepeatRules, RunId, Sampling, SessionEvent,
+    Completion, Digest, ExternalMethod, ExtractionRule, Isolation, Limits, RepeatRules, RunId, Sampling,
 };
 use serde::{Deserialize, Serialize};
 
@@ -28,6 +28,9 @@ pub(crate) struct Provenance {
     parent: Option<RunId>,
     pub(crate) data_set: Option<DataSet>,
     pub(super) method: String,
+    /// The hash and the limits of an external method.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) external_method: Option<ExternalMethod>,
     pub(super) prompts: BTreeMap<String, Digest>,
     /// For a base model, a hash of the concatenated digests of all prompts, in problem order.
     #[serde(skip_serializing_if = "is_default")]
@@ -144,7 +147,8 @@ impl Provenance {
             output: run_dir.to_owned(),
             parent: spec.parent,
             data_set: Some(data_set),
-            method: session.method.to_string(),
+            method: session.method_name().to_owned(),
+            external_method: session.external.clone(),
             prompts: spec.prompts.clone(),
             base_prompts: (!base_prompts.is_empty()).then(|| Digest::of(&base_prompts)),
             extraction: session.extraction,
@@ -209,11 +213,9 @@ fn remarks(run: &RunSummary) -> (Vec<String>, usize) {
     let mut known = BTreeSet::new();
     let mut listed = Vec::new();
     for event in run.problems.iter().flat_map(|problem| &problem.events) {
-        if let SessionEvent::Said { remarks, .. } = event {
-            let new = remarks.iter().filter(|remark| known.insert(remark.as_str()));
-            listed.extend(new.cloned());
-            listed.truncate(REMARKS_MAX);
-        }
+        let remarks = run.spec.session.remarks_of(event).iter();
+        listed.extend(remarks.filter(|remark| known.insert(remark.as_str())).cloned());
+        listed.truncate(REMARKS_MAX);
     }
     let left_out = known.len() - listed.len();
     (listed, left_out)

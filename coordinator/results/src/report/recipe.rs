@@ -22,6 +22,9 @@ pub struct RunRecipe {
     pub data_set: Option<DataSet>,
     /// The name of the method.
     pub method: String,
+    /// The hash of an external method. `flags` then lack `--method`, since only the user knows where the file is.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub method_sha256: Option<Digest>,
     /// Whether the model was a base model that completed text.
     pub is_of_base_model: bool,
     /// The digests of the prompt templates, by name.
@@ -86,6 +89,7 @@ impl RunRecipe {
             version: run.version,
             data_set: run.data_set,
             method: run.method,
+            method_sha256: run.external_method.map(|method| method.id.sha256),
             is_of_base_model: run.completion.is_some(),
             prompts: run.prompts,
             source,
@@ -133,6 +137,14 @@ fn session_flags(run: &Provenance) -> Vec<String> {
     options.retain(|(flag, _)| *flag != "--max-tokens" || run.repeat_rules != RepeatRules::DefaultLimit);
     // A base model has no rounds, so these flags would be rejected.
     options.retain(|(flag, _)| run.completion.is_none() || !matches!(*flag, "--max-rounds" | "--tester"));
+    if let Some(method) = &run.external_method {
+        options.retain(|(flag, _)| !matches!(*flag, "--method" | "--max-rounds" | "--tester" | "--final"));
+        options.push((
+            "--method-timeout",
+            format!("{}s", method.timeout_ms.div_ceil(1_000)),
+        ));
+        options.push(("--method-calls", method.calls_max.to_string()));
+    }
     for (speaker, model) in &run.model_for {
         options.push(("--model-for", format!("{speaker}={model}")));
     }

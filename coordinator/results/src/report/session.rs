@@ -119,6 +119,7 @@ pub(super) fn history(
             // If the analyst responded more than once, keep the last response.
             SessionEvent::Said {
                 speaker: Speaker::Analyst,
+                exchange: None,
                 reply,
                 ..
             } => plan = read(reply, "plan")?,
@@ -148,7 +149,10 @@ pub(super) fn history(
                 };
                 rounds.push((format!("Round_{round}"), entry));
             }
-            SessionEvent::Said { .. } | SessionEvent::TestRequest { .. } | SessionEvent::Finished(_) => {}
+            SessionEvent::Said { .. }
+            | SessionEvent::CallsInFlight { .. }
+            | SessionEvent::TestRequest { .. }
+            | SessionEvent::Finished(_) => {}
         }
     }
     let mut entries = vec![("plan".to_owned(), HistoryEntry::Plan(plan))];
@@ -179,6 +183,9 @@ struct TranscriptLine<'a> {
     remarks: &'a [String],
     #[serde(skip_serializing_if = "Option::is_none")]
     unaccounted: Option<NonZeroU32>,
+    /// For a call of an external method, the complete request and any tool calls in the reply.
+    #[serde(flatten)]
+    exchange: Option<Map<String, Value>>,
 }
 
 /// Returns one JSON line per model response, in session order. The attempt number is omitted, so that a resumed session
@@ -210,10 +217,12 @@ fn transcript(
             reused: _,
             parameters,
             system,
+            exchange,
         } = event
         {
             let reasoning = reasoning.as_ref().map(|payload| read(payload, "reasoning"));
             let system = system.as_ref().map(|payload| read(payload, "system message"));
+            let exchange = exchange.map(|blob| read(&Payload::Blob(blob), "request"));
             let line = TranscriptLine {
                 speaker: *speaker,
                 round: *round,
@@ -229,6 +238,9 @@ fn transcript(
                 duration_ms: *duration_ms,
                 remarks,
                 unaccounted: NonZeroU32::new(*unaccounted),
+                exchange: exchange
+                    .transpose()?
+                    .and_then(|json| serde_json::from_str(&json).ok()),
             };
             push_json_line(&mut lines, TRANSCRIPT_FILE, &line)?;
         }

@@ -88,6 +88,7 @@ fn worker(name: &str, roles: Vec<v1::RoleLoad>) -> v1::WorkerStatus {
         joined_ms: 60_000,
         draining: false,
         labels: Vec::new(),
+        methods: Vec::new(),
     }
 }
 

@@ -144,11 +144,13 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
             isolation: IsolationFlags {
                 // True when running the bundled problems with their reference solutions.
                 programs_are_ours: self.spec.data_set.path == BUNDLED
-                    && self.spec.session.model == REFERENCE_MODEL,
+                    && self.spec.session.model == REFERENCE_MODEL
+                    && self.spec.session.external.is_none(),
                 ..super::isolation_of(self.args)
             },
             servers: self.servers.clone(),
             endpoints: self.args.endpoints.clone(),
+            method: self.args.spec.method.file().cloned(),
         };
         let (stop, stopped) = watch::channel(false);
         let mut workers = Some(tokio::spawn(async move {

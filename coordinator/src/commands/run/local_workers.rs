@@ -9,6 +9,7 @@ use anyhow::{Context, bail};
 use roundhouse_judge::isolation::{EXIT_REFUSED, IsolationFlags};
 use roundhouse_proto::endpoint::{ApiFormat, KeySource, ModelServer};
 use roundhouse_proto::{Language, Role};
+use roundhouse_worker::external::InstalledMethod;
 use tokio::process::{Child, Command};
 use tokio::sync::watch;
 
@@ -47,6 +48,8 @@ pub struct LocalWorkers {
     pub servers: ModelServers,
     /// The flags that control streaming and the answer cache.
     pub endpoints: EndpointArgs,
+    /// The external method that the generation worker runs.
+    pub method: Option<InstalledMethod>,
 }
 
 /// The worker with this role cannot run on this machine. The worker has already printed the reason to stderr.
@@ -149,6 +152,9 @@ impl LocalWorkers {
         if let Some(python) = &self.python {
             command.arg("--python").arg(python);
         }
+        if let Some(method) = self.method.as_ref().filter(|_| role == Role::Gen) {
+            command.arg("--method").arg(&method.path);
+        }
         let agreed = [
             ("--allow-weak-isolation", self.isolation.allow_weak_isolation),
             ("--i-know-this-is-unsafe", self.isolation.i_know_this_is_unsafe),
@@ -229,6 +235,7 @@ mod tests {
             python: None,
             isolation,
             servers: ModelServers::default(),
+            method: None,
             endpoints: EndpointArgs::default(),
         };
         let passed = |isolation| {
@@ -258,6 +265,7 @@ mod tests {
     /// Returns the extra arguments passed to a worker, and the variables removed from its environment.
     fn passed(role: Role, (servers, endpoints): (ModelServers, EndpointArgs)) -> (Vec<String>, Vec<String>) {
         let workers = LocalWorkers {
+            method: None,
             socket: "s".into(),
             data_dir: "d".into(),
             blobs: "b".into(),

@@ -98,6 +98,7 @@ mod tests {
             is_lost: false,
             is_draining: false,
             labels: BTreeMap::new(),
+            methods: Vec::new(),
         }
     }
 

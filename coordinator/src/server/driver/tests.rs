@@ -136,6 +136,7 @@ fn joined(link: usize) -> Event {
             runs_interactors: false,
             runs_checked_interactors: false,
             features: Vec::new(),
+            methods: Vec::new(),
         }),
     }
 }

@@ -78,6 +78,7 @@ fn full_event() -> SessionEvent {
         duration_ms: 1,
         remarks: Vec::new(),
         unaccounted: 0,
+        exchange: None,
     }
 }
 
@@ -152,6 +153,7 @@ fn fullest_history() -> LeaseHistory {
         alias: Some(lease),
         seq: u64::from(u32::MAX),
         is_call_counted: false,
+        parallel_n: u32::MAX,
     };
     let most = u64::from(u32::MAX);
     LeaseHistory {

@@ -19,7 +19,9 @@ use crate::spec::estimate::has_rounds;
 pub fn check(args: &SpecArgs, recorded: Option<&RecordedSettings>) -> anyhow::Result<()> {
     let is_flagged = args.api.map(|api| api == ApiFormat::Completions);
     let is_recorded = recorded.map(|recorded| recorded.completion.is_some());
+    args.method.check()?;
     let refusal = match (is_flagged, is_recorded) {
+        _ if args.method.external().is_some() => external_method_conflict(args, recorded.is_some()),
         (Some(true), Some(false)) => Some(other_api("conversations")),
         (Some(false), Some(true)) => Some(other_api("a base model")),
         (Some(true), _) | (_, Some(true)) => base_model_conflict(args),
@@ -38,7 +40,7 @@ pub fn check(args: &SpecArgs, recorded: Option<&RecordedSettings>) -> anyhow::Re
 /// # Errors
 /// Fails if such a flag is given, since it would have no effect.
 pub fn check_protocol(args: &SpecArgs, method: GenerationMethod) -> anyhow::Result<()> {
-    let is_chosen = args.method.is_some() || args.preset.is_some();
+    let is_chosen = args.method.choice.is_some() || args.preset.is_some();
     let flags = [
         ("--tester", args.tester.is_some()),
         ("--max-rounds", args.max_rounds.is_some_and(|rounds| rounds > 1)),
@@ -91,7 +93,8 @@ pub fn check_round_tests(choices: &SessionSettings, has_joined: bool) -> anyhow:
 /// # Errors
 /// Fails if the built-in prompt would be used, since it asks for a program instead of a tagged answer.
 pub fn check_tagged_prompt(choices: &SessionSettings, templates: &PromptSet) -> anyhow::Result<()> {
-    let is_asked = choices.completion.is_some() || templates.templates.contains_key(CODER);
+    let is_asked =
+        choices.completion.is_some() || choices.external.is_some() || templates.templates.contains_key(CODER);
     if choices.extraction != ExtractionRule::Tagged || is_asked {
         return Ok(());
     }
@@ -135,11 +138,34 @@ fn conversation_conflict(args: &SpecArgs) -> Option<String> {
     if args.trim_prompt {
         return Some("`--trim-prompt` applies only to base models\nhint: add `--api completions`".to_owned());
     }
-    let (method, tester) = (args.method?, args.tester?);
+    let (method, tester) = (args.method.built_in()?, args.tester?);
     let only = method.only_tester().filter(|only| *only != tester)?;
     Some(format!(
         "`--method {method}` always uses `--tester {only}`, not `--tester {tester}`\nhint: leave out `--tester`"
     ))
+}
+
+fn external_method_conflict(args: &SpecArgs, is_replay: bool) -> Option<String> {
+    if is_replay {
+        let hint = "use the model itself with `--answers DIR`, so that no answer is paid for twice";
+        return Some(format!(
+            "an executable method cannot replay a recording\nhint: {hint}"
+        ));
+    }
+    let flags = [
+        ("--api completions", args.api == Some(ApiFormat::Completions)),
+        ("--preset", args.preset.is_some()),
+        ("--prompts", args.prompts.is_some()),
+        ("--max-rounds", args.max_rounds.is_some()),
+        ("--tester", args.tester.is_some()),
+        ("--final", args.final_choice.is_some()),
+    ];
+    match flags.into_iter().find(|(_, is_given)| *is_given) {
+        Some((flag, _)) => Some(format!(
+            "an executable method writes its own chat messages and decides on its own steps\nhint: leave out `{flag}`"
+        )),
+        None => conversation_conflict(args),
+    }
 }
 
 fn base_model_conflict(args: &SpecArgs) -> Option<String> {
@@ -153,6 +179,7 @@ fn base_model_conflict(args: &SpecArgs) -> Option<String> {
     let flags = [
         (
             args.method
+                .built_in()
                 .is_some_and(|method| method != GenerationMethod::Direct),
             "--method",
             "every method except `direct` needs a conversation",

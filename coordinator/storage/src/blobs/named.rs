@@ -72,8 +72,12 @@ pub fn needed(stored: &StoredRecords) -> BTreeSet<Digest> {
     for session in &stored.sessions {
         let mut event = session.event.clone();
         event.payloads_mut().into_iter().for_each(|found| payload(found));
-        if let SessionEvent::TestRequest { cases, .. } = event {
-            payload(&Payload::Blob(cases));
+        if let SessionEvent::TestRequest { cases: blob, .. }
+        | SessionEvent::Said {
+            exchange: Some(blob), ..
+        } = event
+        {
+            payload(&Payload::Blob(blob));
         }
     }
     needed

@@ -142,8 +142,20 @@ pub(super) fn report() -> EvaluationReport {
     }
 }
 
+fn method() -> crate::MethodId {
+    crate::MethodId {
+        name: "mine.py".to_owned(),
+        sha256: Digest::of(b"method"),
+    }
+}
+
 pub(super) fn settings() -> SessionSettings {
     SessionSettings {
+        external: Some(crate::ExternalMethod {
+            id: method(),
+            timeout_ms: 5,
+            calls_max: 6,
+        }),
         sampling: Sampling {
             temperature: Some(0.1),
             top_p: Some(0.95),
@@ -184,6 +196,7 @@ pub(super) fn response_event() -> SessionEvent {
         duration_ms: 4,
         remarks: vec!["temperature is left out".to_owned()],
         unaccounted: 3,
+        exchange: Some(Digest::of(b"exchange")),
     }
 }
 
@@ -239,6 +252,7 @@ pub(super) fn events() -> Vec<SessionEvent> {
             duration_ms: 0,
             remarks: Vec::new(),
             unaccounted: 0,
+            exchange: None,
         });
     }
     events.push(SessionEvent::RoundEnd {
@@ -259,6 +273,7 @@ pub(super) fn events() -> Vec<SessionEvent> {
             unaccounted: 0,
         })
     }));
+    events.push(SessionEvent::CallsInFlight { n: 3 });
     events.push(SessionEvent::Finished(outcome()));
     events
 }
@@ -391,6 +406,7 @@ pub(super) fn hello() -> Hello {
         runs_interactors: true,
         runs_checked_interactors: true,
         features: crate::WorkerFeature::VARIANTS.to_vec(),
+        methods: vec![method()],
     }
 }
 

@@ -20,9 +20,14 @@ pub(super) enum ExtractionVersion {
 impl SessionTask {
     /// Returns the rules for extracting and completing this task's programs.
     pub(crate) fn assembly(&self) -> CodeAssembler<'_> {
+        self.assembly_with(self.settings.extraction)
+    }
+
+    /// Like [`Self::assembly`], but with another extraction rule.
+    pub(crate) fn assembly_with(&self, extraction: ExtractionRule) -> CodeAssembler<'_> {
         let rules = AssemblyRules {
             language: self.settings.language,
-            extraction: self.settings.extraction,
+            extraction,
             preamble: &self.settings.preamble,
             adds_missing: self.settings.patch,
         };

@@ -54,9 +54,10 @@ pub enum ReplayFault {
 pub fn blobs_needed(events: &[SessionEvent]) -> Vec<Digest> {
     let texts = events.iter().flat_map(|event| match event {
         SessionEvent::Said { reply, .. } => [Some(reply), uncounted_reasoning(event)],
-        SessionEvent::TestRequest { .. } | SessionEvent::RoundEnd { .. } | SessionEvent::Finished(_) => {
-            [None; 2]
-        }
+        SessionEvent::CallsInFlight { .. }
+        | SessionEvent::TestRequest { .. }
+        | SessionEvent::RoundEnd { .. }
+        | SessionEvent::Finished(_) => [None; 2],
     });
     let blobs = texts.flatten().filter_map(|text| match text {
         Payload::Blob(digest) => Some(*digest),
@@ -275,6 +276,8 @@ enum EventKey {
     RoundEnd { round: u32 },
     #[strum(to_string = "the end of the session")]
     Finished,
+    #[strum(to_string = "an event of an external method")]
+    OfExternalMethod,
 }
 
 impl EventKey {
@@ -290,6 +293,7 @@ impl EventKey {
             } => Self::Reply { speaker, round, ask },
             SessionEvent::TestRequest { round, .. } => Self::TestRequest { round },
             SessionEvent::RoundEnd { round, .. } => Self::RoundEnd { round },
+            SessionEvent::CallsInFlight { .. } => Self::OfExternalMethod,
             SessionEvent::Finished(_) => Self::Finished,
         }
     }
@@ -300,7 +304,7 @@ impl EventKey {
 fn has_same_consequences(expected: &SessionEvent, stored: &SessionEvent) -> bool {
     let consequences = |event: &SessionEvent| {
         let (stop_reason, contents) = match event {
-            SessionEvent::Said { .. } => return None,
+            SessionEvent::Said { .. } | SessionEvent::CallsInFlight { .. } => return None,
             SessionEvent::TestRequest { program, cases, .. } => {
                 (None, [Some(program.digest()), Some(*cases)])
             }

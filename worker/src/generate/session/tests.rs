@@ -532,6 +532,7 @@ fn unjudged_cases_produce_a_note_not_a_failure() {
             finish: STOP,
             remarks: Vec::new(),
             unaccounted: 0,
+            tool_calls: Vec::new(),
         };
         session.answer(reply, 1).unwrap();
     }

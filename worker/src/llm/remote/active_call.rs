@@ -139,6 +139,7 @@ impl<'a> ActiveCall<'a> {
             .is_some_and(|usage| usage.output >= request.max_tokens.into());
         Ok(ModelReply {
             reasoning: answer.reasoning,
+            tool_calls: answer.tool_calls,
             usage: answer.usage,
             finish: match answer.may_be_cut_off && is_full {
                 true => FinishReason::Length,

@@ -9,6 +9,7 @@ use super::fault::{RequestFailure, sanitize_reason};
 use super::format::WireFormat;
 use super::refusal::ServerRefusal;
 use super::request::DeliveryMode;
+use super::tool_calls::ToolCallBuilder;
 
 /// The maximum size of an answer, including reasoning, in bytes.
 pub(super) const ANSWER_BYTES_MAX: usize = 16 << 20;
@@ -20,6 +21,7 @@ const TOKENS_MAX: u64 = 1 << 32;
 pub(super) struct ServerAnswer {
     pub(super) text: String,
     pub(super) reasoning: Option<String>,
+    pub(super) tool_calls: Vec<Value>,
     pub(super) usage: Option<Usage>,
     pub(super) finish: FinishReason,
     /// Whether [`FinishReason::Stop`] is only an assumption that must still be confirmed by the token count.
@@ -56,6 +58,7 @@ impl AnswerParts {
 #[derive(Debug, Default)]
 pub(super) struct AnswerBuilder {
     pub(super) parts: AnswerParts,
+    pub(super) tool_calls: ToolCallBuilder,
     usage: Option<Usage>,
     finish: Option<String>,
     /// Token counts from the start of a stream. They are not final, so they do not indicate a complete answer.
@@ -126,7 +129,7 @@ impl AnswerBuilder {
             return Err(RequestFailure::InAnswer(ServerRefusal::of(&piece)));
         }
         format.read(&piece, self)?;
-        match self.parts.len() > ANSWER_BYTES_MAX {
+        match self.parts.len() + self.tool_calls.bytes > ANSWER_BYTES_MAX {
             true => Err(RequestFailure::TooLong),
             false => Ok(()),
         }
@@ -138,6 +141,7 @@ impl AnswerBuilder {
     /// Fails if the answer may be incomplete, or if it was cut short by a server failure.
     pub(super) fn end(self, delivery: DeliveryMode) -> Result<ServerAnswer, RequestFailure> {
         let mut remarks = self.remarks;
+        let tool_calls = self.tool_calls.finish();
         let may_be_cut_off = self.may_be_cut_off || self.finish.is_none();
         // Some servers omit the finish reason when the model stops by itself. A stream that ends with `[DONE]` and
         // reports token usage is complete. A stream without usage may have been truncated, and a partial program must
@@ -156,6 +160,7 @@ impl AnswerBuilder {
         };
         let mut finish = match reason.to_ascii_lowercase().as_str() {
             "stop" | "eos" | "eos_token" | "end_turn" | "stop_sequence" => FinishReason::Stop,
+            "tool_calls" | "tool_use" if !tool_calls.is_empty() => FinishReason::Stop,
             "length" | "max_tokens" | "model_length" => FinishReason::Length,
             "content_filter" | "safety" | "refusal" => FinishReason::ContentFilter,
             // DeepSeek, vLLM and OpenRouter send these finish reasons after an internal error.
@@ -180,7 +185,7 @@ impl AnswerBuilder {
             }
         }
         let mut reasoning = Some(reasoning).filter(|reasoning| !reasoning.is_empty());
-        if text.trim().is_empty() && reasoning.is_some() {
+        if text.trim().is_empty() && reasoning.is_some() && tool_calls.is_empty() {
             // If a model skips reasoning, a server-side parser that waits for the closing reasoning tag misclassifies
             // the entire answer as reasoning.
             let is_misread = !self.is_reasoning_marked && finish == FinishReason::Stop;
@@ -194,6 +199,7 @@ impl AnswerBuilder {
         Ok(ServerAnswer {
             text,
             reasoning,
+            tool_calls,
             usage: self.usage,
             finish,
             may_be_cut_off: may_be_cut_off && finish == FinishReason::Stop,
@@ -294,6 +300,7 @@ mod tests {
             finish: FinishReason::Stop,
             may_be_cut_off: false,
             remarks: Vec::new(),
+            tool_calls: Vec::new(),
         }
     }
 

@@ -7,6 +7,7 @@
 mod chat;
 mod completions;
 mod messages;
+mod relay;
 mod responses;
 #[cfg(test)]
 mod tests;
@@ -20,6 +21,7 @@ use super::answer::AnswerBuilder;
 use super::request::ModelRequest;
 use crate::llm::ConversationMessage;
 use crate::llm::endpoint::Endpoint;
+use crate::llm::relayed::{RawFields, raw};
 
 /// Fields of a JSON object.
 pub(super) type JsonFields = Map<String, Value>;
@@ -41,6 +43,11 @@ pub(super) trait WireFormat: Sync {
 
     /// Writes the fields that contain the prompt.
     fn write_prompt(&self, request: &ModelRequest<'_>, fields: &mut JsonFields);
+
+    /// Adds the messages of an external method to `fields`, and converts the method's other fields to this API.
+    fn relay(&self, messages: &[Value], fields: &mut RawFields) {
+        fields.insert("messages".to_owned(), raw(&messages));
+    }
 
     /// Writes the API-specific parameters, or adjusts the common ones in `fields`.
     fn write_parameters(&self, request: &ModelRequest<'_>, fields: &mut JsonFields);

@@ -9,8 +9,9 @@ use serde_json::Value;
 
 use super::adaptation::{OptionalParameter, RequestAdaptation};
 use super::format::{self, JsonFields, WireFormat};
-use crate::llm::ModelCall;
 use crate::llm::endpoint::Endpoint;
+use crate::llm::relayed::{RawFields, raw};
+use crate::llm::{CallKind, ModelCall};
 
 /// The option that `--reasoning-effort` sets. Each format encodes it differently.
 const EFFORT: &str = "reasoning_effort";
@@ -89,8 +90,21 @@ impl<'a> ModelRequest<'a> {
             .post(self.endpoint.url.join(self.format().path()))
             .header(CONTENT_TYPE, "application/json")
             .header(ACCEPT, accepted)
-            .body(Value::from(self.body()).to_string());
+            .body(self.body_text());
         self.format().headers(request, self.endpoint)
+    }
+
+    /// Serializes the body. The fields of an external method override those of the run.
+    pub(super) fn body_text(&self) -> String {
+        let CallKind::Relayed(chat) = &self.call.kind else {
+            return Value::from(self.body()).to_string();
+        };
+        let parameters = self.parameters().into_iter();
+        let mut fields: RawFields = parameters.map(|(name, value)| (name, raw(&value))).collect();
+        fields.append(&mut serde_json::from_str(&chat.fields).unwrap_or_default());
+        fields.insert("model".to_owned(), raw(&self.call.model));
+        self.format().relay(&chat.messages, &mut fields);
+        raw(&fields).to_string()
     }
 
     pub(super) fn body(&self) -> JsonFields {

@@ -48,7 +48,7 @@ impl RunCallTotals {
             ..
         } = event
         else {
-            return Vec::new();
+            return self.new_remarks(spec.session.remarks_of(event));
         };
         self.answers_n += 1;
         self.broken_n = self.broken_n.saturating_add(*unaccounted);
@@ -77,6 +77,10 @@ impl RunCallTotals {
         let model = spec.session.model_of(*speaker);
         let ended = caller.and_then(|caller| caller.answered_unix_s);
         self.cost = self.cost.plus(cost_of(&spec.calls.prices, model, paid, ended));
+        self.new_remarks(remarks)
+    }
+
+    fn new_remarks(&mut self, remarks: &[String]) -> Vec<String> {
         let new = remarks.iter().filter(|remark| self.is_new(remark));
         new.cloned().collect()
     }

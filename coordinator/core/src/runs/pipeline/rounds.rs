@@ -39,7 +39,10 @@ impl ProblemState {
                 program: program.as_ref().unwrap_or(code),
                 passed: *passed,
             }),
-            SessionEvent::Said { .. } | SessionEvent::TestRequest { .. } | SessionEvent::Finished(_) => None,
+            SessionEvent::Said { .. }
+            | SessionEvent::CallsInFlight { .. }
+            | SessionEvent::TestRequest { .. }
+            | SessionEvent::Finished(_) => None,
         })
     }
 

@@ -7,6 +7,8 @@ use crate::record::JobOutcome;
 
 /// How many characters of a program's output a round's test report keeps.
 const ROUND_OUTPUT_CHARS: u32 = 1_000;
+/// The same limit for an external method, which may compare the outputs of its programs.
+const METHOD_OUTPUT_CHARS: u32 = 16_000;
 
 impl Run {
     /// Builds a job's work item, including any progress from earlier attempts.
@@ -50,16 +52,28 @@ impl Run {
         if !matches!(id.kind, JobKind::RoundTests { .. }) {
             return Some(Work::Evaluate(work));
         }
+        let (limits, are_public, output_chars) = match session.external {
+            Some(_) => (
+                work.limits,
+                spec.public_cases == Some(subject.cases),
+                METHOD_OUTPUT_CHARS,
+            ),
+            None => (
+                session.limits,
+                session.tester == TesterMode::Public,
+                ROUND_OUTPUT_CHARS,
+            ),
+        };
         Some(Work::Evaluate(EvaluateWork {
-            limits: session.limits,
+            limits,
             // A problem's checker or interactor assumes valid test cases, so never give it cases that a model wrote.
-            comparator: if session.tester == TesterMode::Public {
+            comparator: if are_public {
                 work.comparator
             } else {
                 session.comparator
             },
             stop_on_first_failure: false,
-            output_chars: ROUND_OUTPUT_CHARS,
+            output_chars,
             // Run round tests in the program's process. These tests affect no score, and recorded prompts contain the
             // tracebacks that in-process tests produce.
             task: work.task.with_separation(TestSeparation::Joined),

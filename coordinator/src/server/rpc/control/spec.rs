@@ -20,7 +20,9 @@ use roundhouse_core::run::{
 use roundhouse_proto::wire::{
     CASES_MAX, FieldReader, NAME_MAX_BYTES, REASON_MAX_BYTES, TEMPLATES_MAX, WireError, v1,
 };
-use roundhouse_proto::{Comparator, CompletionPrompt, Digest, Limits, RunId, SessionSettings, Tier};
+use roundhouse_proto::{
+    Comparator, CompletionPrompt, Digest, ExternalMethod, Limits, RunId, SessionSettings, Tier,
+};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
@@ -225,6 +227,15 @@ fn check_session(session: &SessionSettings) -> Result<(), WireError> {
     plain_name("session.model", &session.model)?;
     for model in session.model_for.values() {
         plain_name("session.model_for", model)?;
+    }
+    if let Some(method) = &session.external {
+        plain_name("session.external.id.name", &method.id.name)?;
+        in_range(
+            SPEC,
+            "session.external.calls_max",
+            method.calls_max,
+            1..=ExternalMethod::STEPS_MAX,
+        )?;
     }
     let options = &session.options;
     if !options.is_empty() && serde_json::from_str::<serde_json::Map<_, serde_json::Value>>(options).is_err()

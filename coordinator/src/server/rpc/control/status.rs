@@ -99,6 +99,7 @@ pub(super) fn of_worker(view: WorkerView) -> v1::WorkerStatus {
         joined_ms: view.joined_ms,
         draining: view.is_draining,
         labels: view.labels.into_iter().map(Into::into).collect(),
+        methods: view.methods.into_iter().map(Into::into).collect(),
     }
 }
 
@@ -145,8 +146,8 @@ fn hint(stuck: &StallReason, url: &CoordinatorUrl) -> String {
             "the run continues automatically when the model is available again".to_owned()
         }
         StallReason::RepeatedFailure { .. } => {
-            "fix the cause at the server, then retry the errors with `coordinator retry`; for another model or other \
-             settings, cancel the run and submit a new one"
+            "fix the cause, then retry the errors with `coordinator retry`; for another model, a changed method or \
+             other settings, cancel the run and submit a new one"
                 .to_owned()
         }
         StallReason::NoKey { endpoint, .. } => format!("{} and a working key", with_a_key(endpoint)),
@@ -154,6 +155,9 @@ fn hint(stuck: &StallReason, url: &CoordinatorUrl) -> String {
             let role = feature.role();
             format!("start a worker of this release with `worker join --role {role} --slots 8 {flags}`")
         }
+        StallReason::NoMethod { .. } => format!(
+            "copy that file to a host, and start a worker there with `worker join --role gen --method PATH {flags}`"
+        ),
         StallReason::NoCheckers => format!(
             "start a worker of this release on a host with `g++`: `worker join --role eval --slots 8 {flags}`"
         ),

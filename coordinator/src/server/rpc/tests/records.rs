@@ -70,6 +70,7 @@ fn event() -> impl Strategy<Value = SessionEvent> {
             duration_ms: u64::MAX,
             remarks,
             unaccounted: u32::MAX,
+            exchange: (n % 2 == 1).then(|| Digest::of(b"exchange")),
         },
     );
     let test_request = payload().prop_map(|program| SessionEvent::TestRequest {
@@ -153,6 +154,7 @@ async fn long_parameters_force_other_values_into_blobs() {
             reused: false,
             parameters: "x".repeat(parameters_n),
             system: None,
+            exchange: None,
         };
         let (job, lease) = (grant(1, Vec::new()).job, LeaseId { epoch: 1, seq: 1 });
         let msg = WorkerMsg::Session {
@@ -236,7 +238,9 @@ fn any_worker_message_can_be_stored() {
                     };
                     writes.push(settled(last_failure, kind, subject, JobOutcome::Error(failure)));
                 }
-                SessionEvent::Said { .. } | SessionEvent::RoundEnd { .. } => {}
+                SessionEvent::Said { .. }
+                | SessionEvent::CallsInFlight { .. }
+                | SessionEvent::RoundEnd { .. } => {}
             }
             MemoryStore::new().commit(&writes).unwrap();
         },

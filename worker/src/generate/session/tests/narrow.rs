@@ -35,6 +35,7 @@ impl LanguageModel for SmallContextModel {
             finish: FinishReason::Stop,
             remarks: Vec::new(),
             unaccounted: 0,
+            tool_calls: Vec::new(),
         })
     }
 }

@@ -251,6 +251,7 @@ pub(crate) fn proceed(
                             finish: *finish,
                             remarks: Vec::new(),
                             unaccounted: 0,
+                            tool_calls: Vec::new(),
                         };
                         session.answer(reply, 7).unwrap();
                     }

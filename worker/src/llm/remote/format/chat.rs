@@ -11,6 +11,7 @@ use crate::llm::remote::RequestFailure;
 use crate::llm::remote::adaptation::OptionalParameter;
 use crate::llm::remote::answer::{AnswerBuilder, AnswerParts};
 use crate::llm::remote::request::ModelRequest;
+use crate::llm::remote::tool_calls::ToolCallBuilder;
 
 pub(super) struct ChatFormat;
 
@@ -49,6 +50,15 @@ impl WireFormat for ChatFormat {
 
     fn read(&self, piece: &Value, answer: &mut AnswerBuilder) -> Result<(), RequestFailure> {
         read_choices(piece, answer, |choice, answer| {
+            // Complete tool calls replace any deltas, since some servers send both.
+            let complete = items(&choice["message"], "tool_calls");
+            if !complete.is_empty() && items(&choice["delta"], "tool_calls").is_empty() {
+                answer.tool_calls = ToolCallBuilder::default();
+                complete.iter().for_each(|call| answer.tool_calls.add(call));
+            }
+            for piece in items(&choice["delta"], "tool_calls") {
+                answer.tool_calls.add(piece);
+            }
             let delta = parts_of(&choice["delta"]);
             if !delta.is_empty() {
                 answer.has_deltas = true;

@@ -6,11 +6,12 @@ use reqwest::RequestBuilder;
 use roundhouse_proto::endpoint::ANTHROPIC_ENDPOINT;
 use serde_json::{Value, json};
 
-use super::{JsonFields, WireFormat, items, message_of, set, text};
+use super::{JsonFields, WireFormat, items, message_of, relay, set, text};
 use crate::llm::endpoint::Endpoint;
+use crate::llm::relayed::RawFields;
 use crate::llm::remote::RequestFailure;
 use crate::llm::remote::adaptation::OptionalParameter;
-use crate::llm::remote::answer::{AnswerBuilder, AnswerParts};
+use crate::llm::remote::answer::AnswerBuilder;
 use crate::llm::remote::request::ModelRequest;
 
 /// The version of the API.
@@ -59,6 +60,10 @@ impl WireFormat for MessagesFormat {
         set(fields, "messages", Vec::from_iter(messages));
     }
 
+    fn relay(&self, messages: &[Value], fields: &mut RawFields) {
+        relay::to_messages(messages, fields);
+    }
+
     fn write_parameters(&self, request: &ModelRequest<'_>, fields: &mut JsonFields) {
         set(fields, "max_tokens", request.max_tokens);
         let Some(effort) = request.effort() else {
@@ -92,8 +97,8 @@ impl WireFormat for MessagesFormat {
         answer.is_reasoning_marked = true;
         match text(piece, "type") {
             "message_start" => answer.first_counts = piece["message"]["usage"].clone(),
-            "content_block_start" => read_block(&piece["content_block"], &mut answer.parts),
-            "content_block_delta" => read_block(&piece["delta"], &mut answer.parts),
+            "content_block_start" => read_block(&piece["content_block"], &piece["index"], answer),
+            "content_block_delta" => read_block(&piece["delta"], &piece["index"], answer),
             "message_delta" => {
                 read_reason(&piece["delta"], answer);
                 // The token counts in this event are cumulative, but the counts for the prompt may be missing.
@@ -106,7 +111,7 @@ impl WireFormat for MessagesFormat {
             "message" | "" if piece["content"].is_array() => {
                 answer.has_body = true;
                 for block in items(piece, "content") {
-                    read_block(block, &mut answer.parts);
+                    read_block(block, &Value::Null, answer);
                 }
                 read_reason(piece, answer);
                 answer.count(&piece["usage"]);
@@ -125,10 +130,19 @@ fn read_reason(message: &Value, answer: &mut AnswerBuilder) {
     }
 }
 
-/// Adds a content block or a block delta to `parts`. Signature and redacted-thinking blocks contain no text.
-fn read_block(block: &Value, parts: &mut AnswerParts) {
+/// Adds a content block or a block delta to the answer. `index` is the block's number in a stream. Signature and
+/// redacted-thinking blocks contain no text.
+fn read_block(block: &Value, index: &Value, answer: &mut AnswerBuilder) {
+    let parts = &mut answer.parts;
     match text(block, "type") {
         "text" | "text_delta" => parts.text.push_str(text(block, "text")),
+        "tool_use" | "input_json_delta" => {
+            // In a stream, a block starts with an empty input, and its deltas supply the real one.
+            let input = block.get("input").filter(|input| **input != json!({}));
+            let function = json!({"name": block["name"], "arguments": input.or(block.get("partial_json"))});
+            let piece = json!({"index": index, "id": block["id"], "function": function});
+            answer.tool_calls.add(&piece);
+        }
         "thinking" | "thinking_delta" => parts.reasoning.push_str(text(block, "thinking")),
         _ => {}
     }

@@ -5,7 +5,8 @@
 
 use serde_json::{Value, json};
 
-use super::{JsonFields, WireFormat, items, message_of, set, text};
+use super::{JsonFields, WireFormat, items, message_of, relay, set, text};
+use crate::llm::relayed::RawFields;
 use crate::llm::remote::RequestFailure;
 use crate::llm::remote::adaptation::OptionalParameter;
 use crate::llm::remote::answer::{AnswerBuilder, AnswerParts};
@@ -30,6 +31,10 @@ impl WireFormat for ResponsesFormat {
             item
         });
         set(fields, "input", Vec::from_iter(input));
+    }
+
+    fn relay(&self, messages: &[Value], fields: &mut RawFields) {
+        relay::to_responses(messages, fields);
     }
 
     fn write_parameters(&self, request: &ModelRequest<'_>, fields: &mut JsonFields) {
@@ -82,6 +87,13 @@ fn read_response(response: &Value, answer: &mut AnswerBuilder) -> Result<(), Req
     }
     answer.is_over = true;
     answer.count(&response["usage"]);
+    let output = items(response, "output").iter();
+    for call in output.filter(|item| item["type"] == "function_call") {
+        let function = json!({"name": call["name"], "arguments": call["arguments"]});
+        answer
+            .tool_calls
+            .add(&json!({"id": call["call_id"], "function": function}));
+    }
     let whole = parts_of(items(response, "output"));
     let parts = &mut answer.parts;
     // Some proxies do not repeat the streamed content in the final event.

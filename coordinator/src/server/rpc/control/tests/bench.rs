@@ -145,6 +145,7 @@ pub(super) async fn join_idle_worker(channel: &Channel) {
         runs_interactors: false,
         runs_checked_interactors: false,
         features: Vec::new(),
+        methods: Vec::new(),
     };
     let (to_coordinator, outgoing) = mpsc::channel::<v1::WorkerMsg>(64);
     for msg in [

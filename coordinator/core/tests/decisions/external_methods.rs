@@ -1,0 +1,112 @@
+//! Tests of runs with an external method, which only some workers have, and which makes calls in parallel.
+
+use std::sync::Arc;
+
+use roundhouse_core::run::RunSpec;
+use roundhouse_core::views::status::StallReason;
+use roundhouse_core::{CoordinatorTimeouts, Event};
+use roundhouse_proto::link::{Hello, WorkerMsg};
+use roundhouse_proto::{Digest, ExternalMethod, MethodId, SessionEvent, Usage};
+
+use crate::expected::*;
+use crate::spec::*;
+
+fn method(name: &str, content: &str) -> MethodId {
+    MethodId {
+        name: name.to_owned(),
+        sha256: Digest::of(content.as_bytes()),
+    }
+}
+
+fn external_run() -> Arc<RunSpec> {
+    paid(1, |spec| {
+        spec.session.external = Some(ExternalMethod {
+            id: method("mine", "first version"),
+            timeout_ms: 1_000,
+            calls_max: 10,
+        });
+    })
+}
+
+fn with_method(n: u8, method: MethodId) -> Box<Hello> {
+    let mut hello = local(n, 1);
+    hello.methods = vec![method];
+    hello
+}
+
+/// Starts the run's session on worker 1, and stores `events`.
+fn started_with(timing: CoordinatorTimeouts, events: &[SessionEvent]) -> TestBench {
+    let mut bench = TestBench::with(timing);
+    bench.on(submitted(&external_run()));
+    bench.join_as(1, with_method(1, method("mine", "first version")));
+    bench.sessions(1, lease(1), 1, events);
+    bench
+}
+
+fn reply() -> SessionEvent {
+    answer(1, 0, Some(Usage::NONE), 0)
+}
+
+fn unaccounted(bench: &TestBench) -> u32 {
+    bench.summary().problems[0].calls_unaccounted
+}
+
+#[test]
+fn only_the_hash_selects_workers() {
+    let mut bench = TestBench::new();
+    bench.on(submitted(&external_run()));
+    assert_eq!(granted(&bench.join_as(1, local(1, 1)), 1), []);
+    let other_version = with_method(2, method("mine", "second version"));
+    assert_eq!(granted(&bench.join_as(2, other_version), 2), []);
+    let missing = StallReason::NoMethod {
+        method: method("mine", "first version"),
+    };
+    assert_eq!(bench.view().stuck, [missing]);
+    let renamed = with_method(3, method("theirs", "first version"));
+    assert_eq!(granted(&bench.join_as(3, renamed), 3), [generate(1)]);
+}
+
+#[test]
+fn crash_counts_every_parallel_call() {
+    let events = [SessionEvent::CallsInFlight { n: 4 }, reply(), test_request(1, 0)];
+    let mut bench = started_with(CoordinatorTimeouts::without_grace(), &events);
+    bench.on(lost(1));
+    assert_eq!(unaccounted(&bench), 3);
+
+    bench.join_as(2, with_method(2, method("mine", "first version")));
+    bench.on(joined(3, local(1, 1)));
+    for (seq, left_n) in [(4, 2), (5, 1), (6, 0), (7, 0)] {
+        bench.on(session(3, generate(1), lease(1), seq, reply()));
+        assert_eq!(unaccounted(&bench), left_n);
+    }
+    assert_eq!(bench.summary().problems[0].lost.calls, 4);
+}
+
+#[test]
+fn restarted_worker_counts_every_parallel_call() {
+    for (reported_n, counted_n) in [(0, 0), (1, 3)] {
+        let events = [SessionEvent::CallsInFlight { n: 4 }, reply()];
+        let mut bench = started_with(CoordinatorTimeouts::without_grace(), &events);
+        let mut event = given_back(1, lease(1), "its worker was restarted");
+        if let Event::Received {
+            msg: WorkerMsg::Nack { unaccounted, .. },
+            ..
+        } = &mut event
+        {
+            *unaccounted = reported_n;
+        }
+        bench.on(event);
+        assert_eq!(unaccounted(&bench), counted_n);
+    }
+}
+
+#[test]
+fn report_is_resent_despite_later_answers() {
+    let mut bench = started_with(CoordinatorTimeouts::default(), &[test_request(1, 0), reply()]);
+    bench.on(lost(1));
+    bench.join(2, 2, 0, 1);
+    bench.on(result(2, tests(1, 0), lease(2), evaluated(round_report(1, 0), 2)));
+    bench.on(joined(3, with_method(1, method("mine", "first version"))));
+    let effects = bench.on(inventory(3, &[running(generate(1), lease(1))]));
+    assert_eq!(effects.commands, [report(3, lease(1), 0, Ok(round_report(1, 0)))]);
+}

@@ -1,0 +1,54 @@
+//! Remembers where the external method of a local run is, so that `--resume` finds it again.
+
+use std::path::Path;
+
+use anyhow::Context;
+use roundhouse_proto::MethodId;
+use roundhouse_storage::disk::if_found;
+use roundhouse_storage::private_file;
+use roundhouse_worker::external::InstalledMethod;
+
+use crate::console::exit_code::usage;
+
+/// The file in the run's data directory that holds the method's absolute path.
+const FILE: &str = "method-path";
+
+/// Saves the method's path in the run's data directory.
+pub(super) fn store(method: &InstalledMethod, data_dir: &Path) -> anyhow::Result<()> {
+    let path = data_dir.join(FILE);
+    private_file::write(&path, &method.path.to_string_lossy())
+        .with_context(|| format!("write `{}`", path.display()))
+}
+
+/// Returns the method of a resumed run: `moved` if it is given, or else the file at the saved path.
+///
+/// # Errors
+/// Fails if that file is not the one with which the run began.
+pub(super) fn resumed(
+    id: &MethodId,
+    moved: Option<&InstalledMethod>,
+    data_dir: &Path,
+) -> anyhow::Result<InstalledMethod> {
+    let hint =
+        "hint: restore the file, or name a copy of it with `--method PATH`; a changed method needs a new run";
+    let method = match moved {
+        Some(method) => method.clone(),
+        None => {
+            let place = data_dir.join(FILE);
+            let path = if_found(std::fs::read_to_string(&place))
+                .with_context(|| format!("read `{}`", place.display()))?;
+            let path = path.ok_or_else(|| {
+                usage("the run does not know where its method is\nhint: add `--method PATH`")
+            })?;
+            InstalledMethod::open(None, Path::new(&path))
+                .map_err(|error| usage(format!("{error}\n{hint}")))?
+        }
+    };
+    match method.id.sha256 == id.sha256 {
+        true => Ok(method),
+        false => Err(usage(format!(
+            "`{}` differs from the method with which the run began\n{hint}",
+            method.path.display()
+        ))),
+    }
+}

@@ -1,0 +1,140 @@
+//! The flags that choose a run's method.
+
+use std::path::Path;
+use std::str::FromStr;
+use std::time::Duration;
+
+use clap::Args;
+use roundhouse_proto::names::UnknownName;
+use roundhouse_proto::{ExternalMethod, GenerationMethod, MethodId, amounts};
+use roundhouse_worker::external::{InstalledMethod, MethodFileError};
+
+use crate::console::exit_code;
+
+/// The default for `--method-timeout`.
+const TIMEOUT: Duration = Duration::from_secs(10 * 60);
+/// The highest value of `--method-timeout`. After four hours without an event, the coordinator takes a session for
+/// stuck.
+const TIMEOUT_MAX: Duration = Duration::from_secs(3 * 60 * 60);
+/// The default for `--method-calls`.
+const CALLS_MAX: u32 = 100;
+
+/// The method of a run.
+#[derive(Clone, Debug, Default, Args)]
+pub struct MethodArgs {
+    /// How the model solves a problem: `direct`, `./mine.py` and more [default: self-collaboration]
+    ///
+    /// With several roles: self-collaboration, analyst-coder, coder-tester. With a single answer: direct,
+    /// chain-of-thought. With feedback from the problem's examples: self-repair, self-debug. A base model (`--api
+    /// completions`) always uses direct.
+    ///
+    /// A path with a `/` is an executable of your own; see docs/methods.md. `submit` also takes the name of a method
+    /// that workers have installed.
+    #[arg(
+        id = "method",
+        long = "method",
+        value_name = "METHOD",
+        help_heading = "Generation"
+    )]
+    pub choice: Option<MethodChoice>,
+    /// Time that an executable method may take for a sample, besides its calls and tests [default: 10m]
+    #[arg(long, value_name = "TIME", value_parser = timeout, help_heading = "Generation")]
+    pub method_timeout: Option<Duration>,
+    /// Model calls that an executable method may make for a sample [default: 100]
+    #[arg(
+        long,
+        value_name = "N",
+        value_parser = clap::value_parser!(u32).range(1..=i64::from(ExternalMethod::STEPS_MAX)),
+        help_heading = "Generation"
+    )]
+    pub method_calls: Option<u32>,
+}
+
+/// The value of `--method`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MethodChoice {
+    /// A built-in method.
+    BuiltIn(GenerationMethod),
+    /// An executable on this machine.
+    File(InstalledMethod),
+    /// Any other name. `submit` looks it up among the workers' methods.
+    Unknown(String),
+    /// A method that `submit` found on the workers.
+    OfWorkers(MethodId),
+}
+
+impl FromStr for MethodChoice {
+    type Err = MethodFileError;
+
+    fn from_str(text: &str) -> Result<Self, MethodFileError> {
+        match text.parse() {
+            Ok(method) => Ok(Self::BuiltIn(method)),
+            Err(_) if text.contains('/') => InstalledMethod::open(None, Path::new(text)).map(Self::File),
+            Err(_) => Ok(Self::Unknown(text.to_owned())),
+        }
+    }
+}
+
+impl MethodArgs {
+    /// Returns the built-in method that the flag selects. An external method takes the other settings of `direct`.
+    pub fn built_in(&self) -> Option<GenerationMethod> {
+        match self.choice.as_ref()? {
+            MethodChoice::BuiltIn(method) => Some(*method),
+            MethodChoice::File(_) | MethodChoice::Unknown(_) | MethodChoice::OfWorkers(_) => {
+                Some(GenerationMethod::Direct)
+            }
+        }
+    }
+
+    /// Returns the executable, if the flag names one on this machine.
+    pub fn file(&self) -> Option<&InstalledMethod> {
+        match &self.choice {
+            Some(MethodChoice::File(method)) => Some(method),
+            _ => None,
+        }
+    }
+
+    /// Returns the settings of the external method, if the flag selects one.
+    pub fn external(&self) -> Option<ExternalMethod> {
+        let (MethodChoice::File(InstalledMethod { id, .. }) | MethodChoice::OfWorkers(id)) =
+            self.choice.as_ref()?
+        else {
+            return None;
+        };
+        let timeout_ms = self.method_timeout.unwrap_or(TIMEOUT).as_millis();
+        Some(ExternalMethod {
+            id: id.clone(),
+            timeout_ms: u64::try_from(timeout_ms).unwrap_or(u64::MAX),
+            calls_max: self.method_calls.unwrap_or(CALLS_MAX),
+        })
+    }
+
+    /// Checks that the method is known, and that the limits apply to it.
+    ///
+    /// # Errors
+    /// Returns a usage error with the reason and a hint.
+    pub fn check(&self) -> anyhow::Result<()> {
+        let has_limits = self.method_timeout.is_some() || self.method_calls.is_some();
+        match &self.choice {
+            Some(MethodChoice::Unknown(name)) => Err(exit_code::usage(format!(
+                "{}\nhint: for an executable of your own, give its path, such as `--method ./{}`",
+                UnknownName::new::<GenerationMethod>("method", name),
+                if Path::new(name).is_file() {
+                    name
+                } else {
+                    "mine.py"
+                }
+            ))),
+            None | Some(MethodChoice::BuiltIn(_)) if has_limits => Err(exit_code::usage(
+                "`--method-timeout` and `--method-calls` apply only to an executable method\n\
+                 hint: leave them out, or add `--method PATH`",
+            )),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn timeout(text: &str) -> Result<Duration, String> {
+    let timeout = Some(amounts::duration(text)?).filter(|timeout| *timeout <= TIMEOUT_MAX);
+    timeout.ok_or_else(|| "expected at most 3h".to_owned())
+}

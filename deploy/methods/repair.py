@@ -1,0 +1,32 @@
+#!/usr/bin/env python3
+"""Shows the model the first public test that its program fails, and lets it repair the program."""
+
+import json
+import sys
+from typing import Any
+
+from openai import OpenAI
+
+REPAIRS = 3
+
+problem = json.load(sys.stdin)
+client = OpenAI()
+messages: list[Any] = []
+
+
+def ask(prompt: str) -> str:
+    messages.append({"role": "user", "content": f"{prompt}\n\nPut the complete code in one fenced block."})
+    completion = client.chat.completions.create(model=problem["model"], messages=messages)
+    answer = completion.choices[0].message.content or ""
+    messages.append({"role": "assistant", "content": answer})
+    return answer
+
+
+answer = ask(f"{problem['statement']}\n\nSolve this in {problem['language']}.")
+for _ in range(REPAIRS):
+    result: Any = client.post("/run_tests", body={"answer": answer}, cast_to=object)
+    if result["passed"]:
+        break
+    failed = next((test for test in result["tests"] if test["verdict"] != "AC"), None)
+    answer = ask(f"It fails this test: {json.dumps(failed)}" if failed else "Your answer has no code.")
+print(answer)

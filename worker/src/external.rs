@@ -1,0 +1,22 @@
+//! External methods: runs a user's executable for one sample, and serves its model calls and test runs.
+//!
+//! `attempt` starts the method's process (`process`), which talks to a local HTTP endpoint (`server`). `session` answers
+//! the requests of the two routes (`chat`, `testing`) from earlier events where it can (`stored`, `call_table`), and
+//! stores each new result before it delivers it. A method that starts again after a crash therefore retraces its steps
+//! at no cost.
+//!
+//! This module never passes an infrastructure error to the method, which might catch it and print a wrong answer.
+
+mod attempt;
+mod call_table;
+mod chat;
+mod installed;
+mod process;
+mod server;
+mod session;
+mod stored;
+mod testing;
+
+pub(crate) use attempt::MethodAttempt;
+pub use installed::{InstalledMethod, MethodFileError};
+pub(crate) use stored::StoredSteps;

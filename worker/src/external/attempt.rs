@@ -1,0 +1,201 @@
+//! One attempt of an external method on one sample, from the start of its process to the stored outcome.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use roundhouse_proto::{
+    ExternalMethod, Failure, FailureClass, GenerationOutcome, Payload, SessionEvent, Speaker, StopReason,
+};
+use serde_json::{Map, Value, json};
+
+use super::chat::SPEAKERS;
+use super::installed::InstalledMethod;
+use super::process::MethodProcess;
+use super::server::MethodServer;
+use super::session::{MethodSession, SessionStop};
+use super::stored::StoredSteps;
+use super::testing::{MethodTest, code_of};
+use crate::generate::{SessionPort, SessionTask};
+use crate::llm::{LanguageModel, SessionInterruption};
+use crate::log::print_message;
+
+/// How much of the end of standard error a failure quotes, in characters. A longer failure message would be truncated.
+const QUOTED_CHARS: usize = 340;
+/// How much of the end of standard error the worker prints for the first failure of a method, in characters.
+const PRINTED_CHARS: usize = 4_000;
+/// The note on a sample whose method did not retrace its steps.
+const DIVERGED: &str = "after a restart, the method did not repeat all of its earlier calls, so some stored answers \
+                        are unused; it is not deterministic";
+
+/// Whether this process has printed a method's standard error. One traceback is enough, since a faulty method usually
+/// fails on every problem.
+static HAS_PRINTED: AtomicBool = AtomicBool::new(false);
+
+/// The inputs of an attempt.
+pub(crate) struct MethodAttempt<'a> {
+    pub(crate) task: &'a SessionTask,
+    pub(crate) method: &'a ExternalMethod,
+    pub(crate) installed: &'a InstalledMethod,
+    /// The zero-based sample number.
+    pub(crate) sample: u32,
+    pub(crate) stored: StoredSteps,
+}
+
+impl MethodAttempt<'_> {
+    /// Runs the method to its end. The last stored event contains the outcome.
+    ///
+    /// # Errors
+    /// Fails if the method crashes or hangs, or the session has to stop early.
+    ///
+    /// # Cancel safety
+    /// Dropping the future kills the method and loses its calls in flight, but nothing that was already stored.
+    pub(crate) async fn run<P: SessionPort<Error: Send> + Clone>(
+        mut self,
+        model: &impl LanguageModel,
+        mut port: P,
+    ) -> Result<(), P::Error> {
+        let started = self.start().await;
+        let (mut server, mut process) = started.map_err(SessionInterruption::from)?;
+        let programs = std::mem::take(&mut self.stored.programs);
+        let stored = std::mem::take(&mut self.stored);
+        let mut session = MethodSession::new((self.task, self.method), stored, model, port.clone());
+        let input = self.input();
+        let ended = session
+            .serve(&mut server.requests, process.answer(input.as_bytes()))
+            .await;
+        let stderr = process.stderr();
+        drop((process, server));
+        session.drain().await;
+
+        let mut interruption = match ended {
+            Ok(Ok(answer)) => {
+                let (round_end, mut outcome) = self.outcome(&answer, &stderr, programs.len());
+                outcome
+                    .notes
+                    .extend(session.has_diverged().then(|| DIVERGED.to_owned()));
+                outcome.unaccounted = session.unaccounted;
+                if !matches!(&round_end, SessionEvent::RoundEnd { code, .. } if programs.last() == Some(&code.digest()))
+                {
+                    port.store(round_end, Vec::new()).await?;
+                }
+                return port.store(SessionEvent::Finished(outcome), Vec::new()).await;
+            }
+            Ok(Err(error)) if error.is_transient() => {
+                self.failed(FailureClass::InfraRetry, &error.to_string(), &stderr)
+            }
+            Ok(Err(error)) => self.failed(FailureClass::Job, &error.to_string(), &stderr),
+            Err(SessionStop::Timeout) => {
+                let seconds = self.method.timeout_ms.div_ceil(1_000);
+                let fault = format!("did not end within {seconds} s (`--method-timeout`)");
+                self.failed(FailureClass::Job, &fault, &stderr)
+            }
+            Err(SessionStop::Interrupted(interruption)) => interruption,
+            Err(SessionStop::Port(error)) => return Err(error),
+        };
+        *interruption.unaccounted_mut() += session.unaccounted;
+        Err(interruption.into())
+    }
+
+    /// Starts the method, unless its file has changed. A run must not mix two versions of its method.
+    async fn start(&self) -> Result<(MethodServer, MethodProcess), Failure> {
+        let InstalledMethod { id, path } = self.installed.clone();
+        let not_started = |error: std::io::Error| {
+            let (class, hint) = match error.kind() {
+                std::io::ErrorKind::NotFound => {
+                    (FailureClass::Job, "; check the interpreter in its first line")
+                }
+                _ => (FailureClass::InfraRetry, ""),
+            };
+            let message = format!(
+                "the method `{}` could not be started: {error}{hint}",
+                self.method.id.name
+            );
+            Failure::new(class, message)
+        };
+        let reopened = tokio::task::spawn_blocking(move || InstalledMethod::open(Some(&id.name), &path));
+        let message = match reopened.await.map_err(|error| not_started(error.into()))? {
+            Ok(current) if current.id.sha256 == self.method.id.sha256 => {
+                let server = MethodServer::start().await.map_err(not_started)?;
+                let process = MethodProcess::start(&current.path, &server).map_err(not_started)?;
+                return Ok((server, process));
+            }
+            Ok(current) => format!(
+                "the method `{}` has changed since the run began",
+                current.path.display()
+            ),
+            Err(error) => error.to_string(),
+        };
+        Err(Failure::new(FailureClass::Job, message))
+    }
+
+    /// Returns the line that the method reads from standard input.
+    fn input(&self) -> String {
+        let (task, settings) = (self.task, &self.task.settings);
+        let model = |speaker: Speaker| (speaker.to_string(), settings.model_of(speaker).into());
+        let public_tests = task.public_cases.cases.iter();
+        let problem: Value = json!({
+            "statement": task.statement,
+            "language": settings.language.as_str(),
+            "entry_point": task.task_type.entry_point(),
+            "public_tests": Vec::from_iter(public_tests.map(|case| MethodTest::of(case, task))),
+            "time_limit_ms": task.time_limit_ms,
+            "memory_limit_bytes": task.memory_limit_bytes,
+            "sample": self.sample,
+            "model": settings.model_of(Speaker::Coder),
+            "models": Map::from_iter(SPEAKERS.map(model)),
+        });
+        format!("{problem}\n")
+    }
+
+    /// Returns the round that records the method's answer and standard error, and the session's outcome.
+    fn outcome(&self, answer: &str, stderr: &str, rounds_n: usize) -> (SessionEvent, GenerationOutcome) {
+        let code = code_of(answer, self.task);
+        let patched = code.as_deref().map(|code| self.task.assembly().assemble(code));
+        let program = patched.as_ref().map(|patched| Payload::text(&patched.program));
+        // Without a program, keep what the method printed, so that the user can see why.
+        let code = Payload::text(code.as_deref().unwrap_or(answer));
+        let round_end = SessionEvent::RoundEnd {
+            round: u32::try_from(rounds_n).unwrap_or(u32::MAX),
+            program: program.clone().filter(|program| *program != code),
+            code,
+            report: Payload::text(stderr),
+            tests_raw: Payload::text(""),
+            tests_used: None,
+            passed: None,
+        };
+        let outcome = GenerationOutcome {
+            stop_reason: match program {
+                Some(_) => StopReason::Answered,
+                None => StopReason::NoCode,
+            },
+            program,
+            patched: patched.map(|patched| patched.added).unwrap_or_default(),
+            notes: Vec::new(),
+            unaccounted: 0,
+        };
+        (round_end, outcome)
+    }
+
+    fn failed(&self, class: FailureClass, fault: &str, stderr: &str) -> SessionInterruption {
+        let summary = format!("the method `{}` {fault}", self.method.id.name);
+        let stderr = stderr.trim();
+        if stderr.is_empty() {
+            return Failure::new(class, summary).into();
+        }
+        if !HAS_PRINTED.swap(true, Ordering::Relaxed) {
+            let lines = tail(stderr, PRINTED_CHARS).lines();
+            let lines = lines.map(|line| format!("\n  | {}", line.replace(char::is_control, " ")));
+            print_message(&format!("warning: {summary}{}", String::from_iter(lines)));
+        }
+        let message = format!(
+            "{summary}; its standard error ends with: {}",
+            tail(stderr, QUOTED_CHARS)
+        );
+        Failure::new(class, message).into()
+    }
+}
+
+/// Returns the last `chars` characters of `text`.
+fn tail(text: &str, chars: usize) -> &str {
+    let start = text.char_indices().rev().take(chars).last();
+    &text[start.map_or(0, |(at, _)| at)..]
+}

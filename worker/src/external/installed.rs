@@ -1,0 +1,178 @@
+//! An external method's executable on this host.
+
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::path::{Path, PathBuf};
+use std::str::FromStr;
+
+use roundhouse_proto::{Digest, GenerationMethod, MethodId};
+use rustix::fs::{Access, access};
+use sha2::{Digest as _, Sha256};
+
+/// The maximum length of a method's name, in characters.
+const NAME_CHARS_MAX: usize = 64;
+/// The size of the pieces in which an executable is hashed.
+const CHUNK_BYTES: u64 = 64 << 10;
+
+/// An executable that the operator allows this host to run as a method.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InstalledMethod {
+    /// The method's name, and the hash that the file had when it was installed.
+    pub id: MethodId,
+    /// The absolute path of the executable.
+    pub path: PathBuf,
+}
+
+/// Why a file cannot be used as a method.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages say what the variants are")]
+pub enum MethodFileError {
+    #[error("cannot read the method `{}`: {cause}", path.display())]
+    Read { path: PathBuf, cause: io::Error },
+    #[error("the method `{}` is not a regular file", .0.display())]
+    NotFile(PathBuf),
+    #[error("the method `{path}` is not executable\nhint: run `chmod +x {path}`", path = .0.display())]
+    NotExecutable(PathBuf),
+    #[error(
+        "the method `{}` does not name its interpreter\nhint: make `#!/usr/bin/env python3` or a similar line its \
+         first line",
+        .0.display()
+    )]
+    NoInterpreter(PathBuf),
+    #[error(
+        "the method `{}` has {fault}, so Linux cannot start it\nhint: save it as UTF-8 without a byte order mark, and \
+         with LF line endings",
+        path.display()
+    )]
+    Encoding { path: PathBuf, fault: &'static str },
+    #[error(
+        "invalid method name `{}`; expected 1 to {NAME_CHARS_MAX} characters without `/` or `=`, and not the name of \
+         a built-in method",
+        .0.escape_debug()
+    )]
+    Name(String),
+}
+
+impl InstalledMethod {
+    /// Checks that the file can be started, and hashes it. The default for `name` is the file's name.
+    ///
+    /// # Errors
+    /// Fails if the file is not a usable executable, or the name is invalid.
+    pub fn open(name: Option<&str>, path: &Path) -> Result<Self, MethodFileError> {
+        let unreadable = |cause| MethodFileError::Read {
+            path: path.to_owned(),
+            cause,
+        };
+        if !path.metadata().map_err(unreadable)?.is_file() {
+            return Err(MethodFileError::NotFile(path.to_owned()));
+        }
+        let mut file = File::open(path).map_err(unreadable)?;
+        let mut next_chunk = || {
+            let mut chunk = Vec::new();
+            let read = file.by_ref().take(CHUNK_BYTES).read_to_end(&mut chunk);
+            read.map(|_| chunk).map_err(unreadable)
+        };
+        let mut chunk = next_chunk()?;
+        check_beginning(&chunk, path)?;
+        if access(path, Access::EXEC_OK).is_err() {
+            return Err(MethodFileError::NotExecutable(path.to_owned()));
+        }
+        let mut hash = Sha256::new();
+        while !chunk.is_empty() {
+            hash.update(&chunk);
+            chunk = next_chunk()?;
+        }
+        let file_name = path.file_name().unwrap_or_default().to_string_lossy();
+        Ok(Self {
+            id: MethodId {
+                name: checked_name(name.unwrap_or(&file_name.replace('=', "-")))?,
+                sha256: Digest(hash.finalize().into()),
+            },
+            path: std::path::absolute(path).map_err(unreadable)?,
+        })
+    }
+}
+
+/// Parses `NAME=PATH` or `PATH`.
+impl FromStr for InstalledMethod {
+    type Err = MethodFileError;
+
+    fn from_str(text: &str) -> Result<Self, MethodFileError> {
+        match text.split_once('=').filter(|(name, _)| !name.contains('/')) {
+            Some((name, path)) => Self::open(Some(name), Path::new(path)),
+            None => Self::open(None, Path::new(text)),
+        }
+    }
+}
+
+/// Checks that the kernel can execute a file that begins with `bytes`. Its own errors do not name the cause.
+fn check_beginning(bytes: &[u8], path: &Path) -> Result<(), MethodFileError> {
+    let first_line = bytes.split(|byte| *byte == b'\n').next().unwrap_or_default();
+    let fault = match first_line {
+        [0x7f, b'E', b'L', b'F', ..] => return Ok(()),
+        [b'#', b'!', line @ ..] if line.contains(&b'\r') => "Windows line endings",
+        [b'#', b'!', ..] => return Ok(()),
+        [0xef, 0xbb, 0xbf, ..] => "a byte order mark",
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => "the encoding UTF-16",
+        _ => return Err(MethodFileError::NoInterpreter(path.to_owned())),
+    };
+    let path = path.to_owned();
+    Err(MethodFileError::Encoding { path, fault })
+}
+
+fn checked_name(name: &str) -> Result<String, MethodFileError> {
+    let is_valid = (1..=NAME_CHARS_MAX).contains(&name.chars().count())
+        && !name.contains(|c: char| c.is_control() || c == '/' || c == '=')
+        && name.parse::<GenerationMethod>().is_err();
+    match is_valid {
+        true => Ok(name.to_owned()),
+        false => Err(MethodFileError::Name(name.to_owned())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
+
+    use std::fs::{self, Permissions};
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    fn opened(flag: &str, content: &[u8], mode: u32) -> Result<MethodId, String> {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("a=b.py");
+        fs::write(&path, content).unwrap();
+        fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
+        let method = format!("{flag}{}", path.display()).parse::<InstalledMethod>();
+        method.map(|method| method.id).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn hash_covers_the_whole_file() {
+        let content = [b"#!/bin/sh\n".as_slice(), &[b'#'; 200_000]].concat();
+        let id = |name: &str| MethodId {
+            name: name.to_owned(),
+            sha256: Digest::of(&content),
+        };
+        assert_eq!(opened("mine=", &content, 0o755), Ok(id("mine")));
+        assert_eq!(opened("", &content, 0o755), Ok(id("a-b.py")));
+    }
+
+    #[test]
+    fn errors_name_the_cause() {
+        let cases: [(&str, &[u8], u32, &str); 7] = [
+            ("", b"#!/bin/sh\n", 0o644, "chmod +x"),
+            ("", b"print(1)\n", 0o755, "does not name its interpreter"),
+            ("", b"", 0o755, "does not name its interpreter"),
+            ("", b"#!/bin/sh\r\necho\r\n", 0o755, "Windows line endings"),
+            ("", b"\xef\xbb\xbf#!/bin/sh\n", 0o755, "has a byte order mark"),
+            ("", b"\xff\xfe#\0!\0", 0o755, "UTF-16"),
+            ("direct=", b"#!/bin/sh\n", 0o755, "invalid method name `direct`"),
+        ];
+        for (flag, content, mode, cause) in cases {
+            let error = opened(flag, content, mode).unwrap_err();
+            assert!(error.contains(cause), "{error}");
+        }
+    }
+}

@@ -1,0 +1,210 @@
+//! The HTTP endpoint of one external method. Checks the token, and passes each request to the session.
+
+use std::convert::Infallible;
+use std::io;
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::Incoming;
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{Request, Response, StatusCode};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use roundhouse_proto::Digest;
+use roundhouse_proto::wire::TEXT_MAX_BYTES;
+use serde_json::{Value, json};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinSet;
+use uuid::Uuid;
+
+/// The maximum number of open connections. Further ones wait in the listen backlog.
+const CONNECTIONS_MAX: usize = 256;
+/// How long a connection may be idle. This exceeds the time for which common clients keep idle connections.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long the rest of a refused request is read, so that the client gets the error instead of a broken pipe.
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
+/// The delay after a failed `accept`.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+pub(super) type HttpReply = Response<Full<Bytes>>;
+
+/// The endpoint. Dropping it closes the port and all connections.
+pub(super) struct MethodServer {
+    /// The base URL, as OpenAI's clients expect it.
+    pub(super) url: String,
+    /// The secret that every request must carry, since all users of the host can reach loopback.
+    pub(super) token: String,
+    pub(super) requests: mpsc::Receiver<MethodRequest>,
+    _task: JoinSet<Infallible>,
+}
+
+/// A request from the method.
+pub(super) struct MethodRequest {
+    pub(super) route: MethodRoute,
+    pub(super) body: Bytes,
+    /// This channel closes when the client disconnects.
+    pub(super) client: oneshot::Sender<HttpReply>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum MethodRoute {
+    Chat,
+    Tests,
+    Models,
+}
+
+/// Why a request is refused. OpenAI's clients do not resend a request after any of these statuses.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct RequestRefusal {
+    status: StatusCode,
+    code: &'static str,
+    message: String,
+}
+
+impl RequestRefusal {
+    pub(super) fn new(status: StatusCode, code: &'static str, message: impl Into<String>) -> Self {
+        let message = message.into();
+        Self {
+            status,
+            code,
+            message,
+        }
+    }
+
+    pub(super) fn invalid(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, "invalid_request", message)
+    }
+
+    /// Formats the refusal as an error of OpenAI's API.
+    pub(super) fn reply(&self) -> HttpReply {
+        let error = json!({"message": self.message, "type": "invalid_request_error", "param": null, "code": self.code});
+        let mut reply = json_reply(&json!({"error": error}));
+        *reply.status_mut() = self.status;
+        reply
+    }
+}
+
+pub(super) fn json_reply(body: &Value) -> HttpReply {
+    reply_of("application/json", body.to_string())
+}
+
+pub(super) fn reply_of(content_type: &'static str, body: String) -> HttpReply {
+    let mut reply = Response::new(Full::from(body));
+    let content_type = HeaderValue::from_static(content_type);
+    reply.headers_mut().insert(CONTENT_TYPE, content_type);
+    reply
+}
+
+impl MethodServer {
+    /// Listens on a free loopback port, with a new random token.
+    pub(super) async fn start() -> io::Result<Self> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+        let url = format!("http://{}/v1", listener.local_addr()?);
+        let token = Uuid::new_v4().simple().to_string();
+        let (session, requests) = mpsc::channel(1);
+        let handler = RequestHandler {
+            authorization: Digest::of(format!("Bearer {token}").as_bytes()),
+            session,
+        };
+        let mut task = JoinSet::new();
+        task.spawn(handler.serve(listener));
+        Ok(Self {
+            url,
+            token,
+            requests,
+            _task: task,
+        })
+    }
+}
+
+#[derive(Clone)]
+struct RequestHandler {
+    /// The digest of the expected header. Comparing digests takes a time that reveals nothing about the token.
+    authorization: Digest,
+    session: mpsc::Sender<MethodRequest>,
+}
+
+impl RequestHandler {
+    async fn serve(self, listener: TcpListener) -> Infallible {
+        let mut connections = JoinSet::new();
+        loop {
+            tokio::select! {
+                Some(_) = connections.join_next() => {}
+                accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
+                    Ok((stream, _)) => drop(connections.spawn(self.clone().serve_connection(stream))),
+                    Err(_) => tokio::time::sleep(ACCEPT_PAUSE).await,
+                },
+            }
+        }
+    }
+
+    async fn serve_connection(self, stream: TcpStream) {
+        let _ = stream.set_nodelay(true);
+        let connection = http1::Builder::new()
+            .timer(TokioTimer::new())
+            .header_read_timeout(IDLE_TIMEOUT)
+            .serve_connection(TokioIo::new(stream), service_fn(|request| self.answer(request)));
+        if let Err(error) = connection.await {
+            tracing::debug!(%error, "a connection of a method ended");
+        }
+    }
+
+    /// Handles a request. If the session has ended, the connection is closed without a reply.
+    async fn answer(&self, request: Request<Incoming>) -> io::Result<HttpReply> {
+        let (head, mut body) = request.into_parts();
+        let (route, bytes) = match self.read(&head, &mut body).await {
+            Ok(request) => request,
+            Err(refusal) => {
+                let discard = async { while let Some(Ok(_)) = body.frame().await {} };
+                let _ = tokio::time::timeout(DISCARD_TIMEOUT, discard).await;
+                return Ok(refusal.reply());
+            }
+        };
+        let (client, reply) = oneshot::channel();
+        let request = MethodRequest {
+            route,
+            body: bytes,
+            client,
+        };
+        // If this fails, it drops `client`, so waiting for the reply fails too.
+        let _ = self.session.send(request).await;
+        reply.await.map_err(io::Error::other)
+    }
+
+    async fn read(
+        &self,
+        head: &hyper::http::request::Parts,
+        body: &mut Incoming,
+    ) -> Result<(MethodRoute, Bytes), RequestRefusal> {
+        let presented = head.headers.get(AUTHORIZATION);
+        if presented.map(|value| Digest::of(value.as_bytes())) != Some(self.authorization) {
+            let message = "expected the header `Authorization: Bearer KEY`, with the key in OPENAI_API_KEY";
+            return Err(RequestRefusal::new(
+                StatusCode::UNAUTHORIZED,
+                "invalid_api_key",
+                message,
+            ));
+        }
+        let route = match (head.method.as_str(), head.uri.path()) {
+            ("POST", "/v1/chat/completions") => MethodRoute::Chat,
+            ("POST", "/v1/run_tests") => MethodRoute::Tests,
+            ("GET", "/v1/models") => MethodRoute::Models,
+            _ => {
+                let message = "expected POST /v1/chat/completions, POST /v1/run_tests or GET /v1/models";
+                return Err(RequestRefusal::new(StatusCode::NOT_FOUND, "unknown_url", message));
+            }
+        };
+        let collected = Limited::new(body, TEXT_MAX_BYTES).collect().await.map_err(|_| {
+            let message = format!(
+                "expected a complete request of at most {} MiB",
+                TEXT_MAX_BYTES >> 20
+            );
+            RequestRefusal::new(StatusCode::PAYLOAD_TOO_LARGE, "request_too_large", message)
+        })?;
+        Ok((route, collected.to_bytes()))
+    }
+}

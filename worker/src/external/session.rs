@@ -1,0 +1,385 @@
+//! Serves the requests of a running method. Every answer and test report is stored before the method receives it.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use hyper::StatusCode;
+use roundhouse_proto::{
+    Digest, EvaluationReport, ExternalMethod, Failure, FailureClass, Payload, SessionEvent, Verdict,
+};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
+
+use super::call_table::{CallId, CallTable};
+use super::chat::{ChatRequest, model_list};
+use super::server::{HttpReply, MethodRequest, MethodRoute, RequestRefusal};
+use super::stored::{MethodExchange, StoredSteps, StoredTestRun};
+use super::testing::{TestRun, TestRunKey};
+use crate::generate::{RoundTests, SessionPort, SessionTask};
+use crate::llm::{CallError, LanguageModel, ModelReply, SessionInterruption};
+
+/// The maximum number of calls in flight for one sample. It bounds what a crash wastes, and how far a run can exceed
+/// its budget.
+const PARALLEL_CALLS_MAX: u32 = 16;
+/// How long a request waits if an identical one is unanswered. A client that resends a request closes the first
+/// connection before it opens the second, but this worker may notice the two in the other order.
+const RESEND_GRACE: Duration = Duration::from_millis(50);
+
+type Client = oneshot::Sender<HttpReply>;
+
+/// The state of one attempt of a method on one sample.
+pub(super) struct MethodSession<'a, M, P: SessionPort> {
+    task: &'a SessionTask,
+    method: &'a ExternalMethod,
+    model: &'a M,
+    port: P,
+
+    calls: CallTable<Result<ModelReply, RequestRefusal>>,
+    /// The requests that wait for calls.
+    waiting: Vec<WaitingChat>,
+    /// The calls that wait until fewer are in flight.
+    queued: VecDeque<QueuedCall>,
+    in_flight_n: u32,
+    /// The number of stored answers, including those of earlier attempts.
+    answers_n: u32,
+    /// The number of calls that may have been billed, and that no event records yet.
+    pub(super) unaccounted: u32,
+    call_steps: FuturesUnordered<BoxFuture<'a, Result<CallStep, P::Error>>>,
+
+    test_runs: BTreeMap<TestRunKey, StoredTestRun>,
+    /// The test requests. They run one at a time, because the coordinator tracks one awaited report for each session.
+    /// The first request is in progress unless `test_step` is empty.
+    test_queue: VecDeque<(TestRun, Client)>,
+    test_step: FuturesUnordered<BoxFuture<'a, Result<EvaluationReport, P::Error>>>,
+}
+
+struct WaitingChat {
+    request: Arc<ChatRequest>,
+    occurrences: Vec<u32>,
+    client: Client,
+}
+
+struct QueuedCall {
+    request: Arc<ChatRequest>,
+    occurrence: u32,
+}
+
+/// A completed step on the way from a request to its stored answer.
+enum CallStep {
+    /// The request has waited for [`RESEND_GRACE`].
+    Delayed(ChatRequest, Client),
+    /// The coordinator knows that these calls are in flight.
+    Announced(Vec<QueuedCall>),
+    Answered(QueuedCall, Result<ModelReply, CallError>, Duration),
+    Stored(CallId, ModelReply),
+}
+
+/// Why a session stops before its method has ended.
+pub(super) enum SessionStop<E> {
+    /// The method has used up its time.
+    Timeout,
+    Interrupted(SessionInterruption),
+    Port(E),
+}
+
+impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSession<'a, M, P> {
+    pub(super) fn new(
+        (task, method): (&'a SessionTask, &'a ExternalMethod),
+        stored: StoredSteps,
+        model: &'a M,
+        port: P,
+    ) -> Self {
+        Self {
+            task,
+            method,
+            model,
+            port,
+            answers_n: u32::try_from(stored.calls.len()).unwrap_or(u32::MAX),
+            calls: CallTable::new(stored.calls.into_iter().map(|(id, answer)| (id, Ok(answer)))),
+            waiting: Vec::new(),
+            queued: VecDeque::new(),
+            in_flight_n: 0,
+            unaccounted: 0,
+            call_steps: FuturesUnordered::new(),
+            test_runs: stored.test_runs,
+            test_queue: VecDeque::new(),
+            test_step: FuturesUnordered::new(),
+        }
+    }
+
+    /// Serves requests until `end` is ready, and returns its output.
+    pub(super) async fn serve<T>(
+        &mut self,
+        requests: &mut mpsc::Receiver<MethodRequest>,
+        end: impl Future<Output = T>,
+    ) -> Result<T, SessionStop<P::Error>> {
+        let mut end = std::pin::pin!(end);
+        let mut time_left = Duration::from_millis(self.method.timeout_ms);
+        loop {
+            // Rate limits and busy sandboxes are not the method's fault, so its clock stops while it waits for them.
+            let is_own_time =
+                self.in_flight_n == 0 && self.call_steps.is_empty() && self.test_step.is_empty();
+            let since = Instant::now();
+            tokio::select! {
+                biased;
+                Some(step) = self.call_steps.next() => self.advance_call(step.map_err(SessionStop::Port)?)?,
+                Some(report) = self.test_step.next() => self.finish_test(report.map_err(SessionStop::Port)?)?,
+                output = &mut end => return Ok(output),
+                () = tokio::time::sleep(time_left), if is_own_time => {}
+                Some(request) = requests.recv() => self.accept(request),
+            }
+            self.start_calls();
+            self.answer_chats();
+            self.answer_tests();
+            if is_own_time {
+                time_left = time_left
+                    .checked_sub(since.elapsed())
+                    .ok_or(SessionStop::Timeout)?;
+            }
+        }
+    }
+
+    /// Waits for the calls in flight and stores their answers, since they are paid for. Starts no other call.
+    pub(super) async fn drain(&mut self) {
+        while let Some(step) = self.call_steps.next().await {
+            // An error changes nothing any more, and its unanswered calls are in `unaccounted`.
+            if let Ok(step @ CallStep::Answered(..)) = step {
+                let _ = self.advance_call(step);
+            }
+        }
+    }
+
+    /// Whether the method left out calls that it made before a restart.
+    pub(super) fn has_diverged(&self) -> bool {
+        self.calls.unused_n() > 0
+    }
+
+    fn accept(&mut self, MethodRequest { route, body, client }: MethodRequest) {
+        match route {
+            MethodRoute::Models => drop(client.send(model_list(&self.task.settings))),
+            MethodRoute::Tests => match TestRun::parse(&body, self.task) {
+                Ok(run) => self.test_queue.push_back((run, client)),
+                Err(refusal) => drop(client.send(refusal.reply())),
+            },
+            MethodRoute::Chat => match ChatRequest::parse(&body, &self.task.settings) {
+                Ok(request) if self.waiting.iter().any(|other| other.request.key == request.key) => {
+                    self.call_steps.push(Box::pin(async move {
+                        tokio::time::sleep(RESEND_GRACE).await;
+                        Ok(CallStep::Delayed(request, client))
+                    }));
+                }
+                Ok(request) => self.claim_calls(request, client),
+                Err(refusal) => drop(client.send(refusal.reply())),
+            },
+        }
+    }
+
+    fn claim_calls(&mut self, request: ChatRequest, client: Client) {
+        for gone in self.waiting.extract_if(.., |chat| chat.client.is_closed()) {
+            self.calls.abandon(gone.request.key, &gone.occurrences);
+        }
+        let calls_max = self.method.calls_max;
+        let Some(claimed) = self.calls.claim(request.key, request.choices_n, calls_max) else {
+            let message = format!("the method may make {calls_max} calls for a sample; see `--method-calls`");
+            let _ =
+                client.send(RequestRefusal::new(StatusCode::BAD_REQUEST, "too_many_calls", message).reply());
+            return;
+        };
+        let request = Arc::new(request);
+        self.queued
+            .extend(claimed.new.into_iter().map(|occurrence| QueuedCall {
+                request: Arc::clone(&request),
+                occurrence,
+            }));
+        self.waiting.push(WaitingChat {
+            request,
+            occurrences: claimed.occurrences,
+            client,
+        });
+    }
+
+    /// Starts queued calls. Unless an event says otherwise, the coordinator assumes that a crash interrupts one call.
+    fn start_calls(&mut self) {
+        let free_n = (PARALLEL_CALLS_MAX - self.in_flight_n) as usize;
+        let batch = Vec::from_iter(self.queued.drain(..free_n.min(self.queued.len())));
+        if batch.is_empty() {
+            return;
+        }
+        self.in_flight_n += u32::try_from(batch.len()).expect("at most `PARALLEL_CALLS_MAX`");
+        let (n, mut port) = (self.in_flight_n, self.port.clone());
+        self.call_steps.push(Box::pin(async move {
+            if n > 1 {
+                port.store(SessionEvent::CallsInFlight { n }, Vec::new()).await?;
+            }
+            Ok(CallStep::Announced(batch))
+        }));
+    }
+
+    fn advance_call(&mut self, step: CallStep) -> Result<(), SessionStop<P::Error>> {
+        match step {
+            CallStep::Delayed(request, client) => self.claim_calls(request, client),
+            CallStep::Announced(batch) => {
+                let model = self.model;
+                for call in batch {
+                    self.call_steps.push(Box::pin(async move {
+                        let began = Instant::now();
+                        let answer = model.call(&call.request.call(call.occurrence)).await;
+                        Ok(CallStep::Answered(call, answer, began.elapsed()))
+                    }));
+                }
+            }
+            CallStep::Answered(call, answer, duration) => {
+                self.in_flight_n -= 1;
+                match answer {
+                    Ok(answer) => self.store_answer(&call, answer, duration),
+                    Err(error) => self.fail_call(&call, error).map_err(SessionStop::Interrupted)?,
+                }
+            }
+            CallStep::Stored(id, answer) => self.calls.finish(id, Ok(answer)),
+        }
+        Ok(())
+    }
+
+    fn store_answer(&mut self, queued: &QueuedCall, answer: ModelReply, duration: Duration) {
+        let QueuedCall { request, occurrence } = queued;
+        let exchange = MethodExchange {
+            request: request.text.clone(),
+            occurrence: *occurrence,
+            tool_calls: answer.tool_calls.clone(),
+        };
+        let exchange = serde_json::to_vec(&exchange).expect("its keys are texts");
+        let call = request.call(*occurrence);
+        let event = SessionEvent::Said {
+            speaker: call.speaker,
+            round: self.answers_n,
+            ask: 0,
+            prompt: Payload::text(call.prompt()),
+            reply: Payload::text(&answer.text),
+            reasoning: answer.reasoning.as_deref().map(Payload::text),
+            finish: answer.finish,
+            usage: answer.usage,
+            duration_ms: u64::try_from(duration.as_millis()).unwrap_or(u64::MAX),
+            remarks: [&request.remarks[..], &answer.remarks].concat(),
+            unaccounted: answer.unaccounted + std::mem::take(&mut self.unaccounted),
+            reused: answer.reused,
+            parameters: answer.parameters.clone(),
+            system: None,
+            exchange: Some(Digest::of(&exchange)),
+        };
+        self.answers_n += 1;
+        let (id, mut port) = ((request.key, *occurrence), self.port.clone());
+        self.call_steps.push(Box::pin(async move {
+            port.store(event, vec![exchange.into()]).await?;
+            Ok(CallStep::Stored(id, answer))
+        }));
+    }
+
+    /// Passes the error to the method if the prompt was too long, which the method can remedy. Any other error stops
+    /// the session.
+    fn fail_call(&mut self, call: &QueuedCall, error: CallError) -> Result<(), SessionInterruption> {
+        let mut interruption = match error {
+            CallError::ContextLimit { message, unaccounted } => {
+                self.unaccounted += unaccounted;
+                let refusal =
+                    RequestRefusal::new(StatusCode::BAD_REQUEST, "context_length_exceeded", message);
+                self.calls
+                    .finish((call.request.key, call.occurrence), Err(refusal));
+                return Ok(());
+            }
+            CallError::BudgetReached => SessionInterruption::Withheld { unaccounted: 0 },
+            CallError::Interrupted(interruption) => interruption,
+        };
+        self.unaccounted += std::mem::take(interruption.unaccounted_mut());
+        Err(interruption)
+    }
+
+    /// Replies to the requests whose calls have all ended.
+    fn answer_chats(&mut self) {
+        for chat in std::mem::take(&mut self.waiting) {
+            let Some(outcomes) = self.calls.outcomes(chat.request.key, &chat.occurrences) else {
+                self.waiting.push(chat);
+                continue;
+            };
+            let answers: Result<Vec<_>, _> = outcomes.into_iter().map(Result::as_ref).collect();
+            let reply = answers.map_or_else(RequestRefusal::reply, |answers| {
+                chat.request.reply(chat.occurrences[0], &answers)
+            });
+            if chat.client.send(reply).is_err() {
+                self.calls.abandon(chat.request.key, &chat.occurrences);
+            }
+        }
+    }
+
+    /// Replies to test requests in order, up to the first one whose tests must run, and starts those tests.
+    fn answer_tests(&mut self) {
+        while self.test_step.is_empty()
+            && let Some((run, client)) = self.test_queue.pop_front()
+        {
+            let known = self.test_runs.get(&run.key);
+            let report = known.and_then(|known| known.report.as_ref());
+            let has_work = report.is_none() && !run.cases.cases.is_empty() && !client.is_closed();
+            let Some(program) = run.program.clone().filter(|_| has_work) else {
+                let _ = client.send(run.reply(report, self.task));
+                continue;
+            };
+            let next_round = u32::try_from(self.test_runs.len()).unwrap_or(u32::MAX);
+            let round = known.map_or(next_round, |known| known.round);
+            if round >= ExternalMethod::STEPS_MAX {
+                let message = format!("the method may run tests {round} times for a sample");
+                let _ = client
+                    .send(RequestRefusal::new(StatusCode::BAD_REQUEST, "too_many_tests", message).reply());
+                continue;
+            }
+            self.test_runs
+                .insert(run.key, StoredTestRun { round, report: None });
+            let cases = run.cases.clone();
+            self.start_tests(
+                RoundTests {
+                    round,
+                    program,
+                    cases,
+                },
+                run.key,
+            );
+            self.test_queue.push_front((run, client));
+        }
+    }
+
+    /// Requests a test run. If an earlier attempt requested it too, the coordinator reuses that job.
+    fn start_tests(&mut self, tests: RoundTests, (_, cases): TestRunKey) {
+        let event = SessionEvent::TestRequest {
+            round: tests.round,
+            program: Payload::text(&tests.program),
+            cases,
+            cases_n: u32::try_from(tests.cases.cases.len()).unwrap_or(u32::MAX),
+        };
+        let mut port = self.port.clone();
+        self.test_step.push(Box::pin(async move {
+            port.store(event, vec![tests.cases.to_bytes()]).await?;
+            port.tests(&tests).await
+        }));
+    }
+
+    fn finish_test(&mut self, report: EvaluationReport) -> Result<(), SessionStop<P::Error>> {
+        if report
+            .cases
+            .iter()
+            .any(|case| case.verdict == Verdict::InternalError)
+        {
+            let failure = Failure::new(
+                FailureClass::InfraRetry,
+                "a test of the method could not be judged",
+            );
+            return Err(SessionStop::Interrupted(failure.into()));
+        }
+        let requested = self.test_queue.front().map(|(run, _)| run.key);
+        if let Some(known) = requested.and_then(|key| self.test_runs.get_mut(&key)) {
+            known.report = Some(report);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,110 @@
+//! Reads the steps that an external method completed in earlier attempts.
+
+use std::collections::BTreeMap;
+
+use roundhouse_proto::{Digest, EvaluationReport, Failure, FailureClass, Payload, SessionEvent};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use super::call_table::CallId;
+use super::testing::TestRunKey;
+use crate::link::blob_client::BlobClient;
+use crate::llm::ModelReply;
+
+/// The stored calls, test runs and final answers of one sample.
+#[derive(Debug, Default)]
+pub(crate) struct StoredSteps {
+    pub(super) calls: Vec<(CallId, ModelReply)>,
+    pub(super) test_runs: BTreeMap<TestRunKey, StoredTestRun>,
+    /// The digests of the final programs of attempts that were interrupted just before their last event.
+    pub(super) programs: Vec<Digest>,
+}
+
+/// The parts of an external method's call that [`SessionEvent::Said`] has no fields for. Stored as a JSON blob.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct MethodExchange {
+    /// The method's request, without the fields that only affect how the reply is delivered.
+    pub(super) request: Box<RawValue>,
+    /// How many identical calls the method had made before this one.
+    pub(super) occurrence: u32,
+    /// The tool calls in the reply, in the format of the Chat Completions API.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) tool_calls: Vec<Value>,
+}
+
+/// A test run that the method has requested.
+#[derive(Debug)]
+pub(super) struct StoredTestRun {
+    /// The number by which the coordinator refers to it.
+    pub(super) round: u32,
+    /// `None` until the tests have run.
+    pub(super) report: Option<EvaluationReport>,
+}
+
+impl StoredSteps {
+    /// Loads the steps from a session's events and from its test reports, each with its round and program.
+    ///
+    /// # Errors
+    /// Fails if a blob cannot be fetched or decoded.
+    pub(crate) async fn load(
+        events: &[SessionEvent],
+        reports: &[(u32, Digest, EvaluationReport)],
+        blobs: &BlobClient,
+    ) -> Result<Self, Failure> {
+        let mut steps = Self::default();
+        for event in events {
+            match event {
+                SessionEvent::Said {
+                    reply,
+                    reasoning,
+                    finish,
+                    usage,
+                    exchange: Some(exchange),
+                    ..
+                } => {
+                    let exchange = decode(&blobs.fetch_uncached(*exchange).await?)?;
+                    let answer = ModelReply {
+                        reasoning: match reasoning {
+                            Some(reasoning) => Some(load_text(reasoning, blobs).await?),
+                            None => None,
+                        },
+                        usage: *usage,
+                        finish: *finish,
+                        tool_calls: exchange.tool_calls,
+                        ..ModelReply::of_text(load_text(reply, blobs).await?)
+                    };
+                    let key = Digest::of(exchange.request.get().as_bytes());
+                    steps.calls.push(((key, exchange.occurrence), answer));
+                }
+                SessionEvent::TestRequest {
+                    round,
+                    program,
+                    cases,
+                    ..
+                } => {
+                    let report = reports.iter().find(|(of, ..)| of == round);
+                    let run = StoredTestRun {
+                        round: *round,
+                        report: report.map(|(.., report)| report.clone()),
+                    };
+                    steps.test_runs.insert((program.digest(), *cases), run);
+                }
+                SessionEvent::RoundEnd { code, .. } => steps.programs.push(code.digest()),
+                SessionEvent::Said { exchange: None, .. }
+                | SessionEvent::CallsInFlight { .. }
+                | SessionEvent::Finished(_) => {}
+            }
+        }
+        Ok(steps)
+    }
+}
+
+fn decode(bytes: &[u8]) -> Result<MethodExchange, Failure> {
+    let failed = |error| Failure::new(FailureClass::Job, format!("decode a stored call: {error}"));
+    serde_json::from_slice(bytes).map_err(failed)
+}
+
+async fn load_text(payload: &Payload, blobs: &BlobClient) -> Result<String, Failure> {
+    Ok(String::from_utf8_lossy(&blobs.load(payload).await?).into_owned())
+}

@@ -1,0 +1,161 @@
+//! The route `/v1/run_tests`, and the JSON form of tests.
+
+use bytes::Bytes;
+use roundhouse_proto::wire::CASES_MAX;
+use roundhouse_proto::{
+    Case, Clip, Digest, EvaluationReport, ExtractionRule, FinishReason, TestSet, Tier, Verdict,
+};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::server::{HttpReply, RequestRefusal, json_reply};
+use crate::generate::SessionTask;
+
+/// The maximum number of tests that a method may supply in one request.
+const OWN_TESTS_MAX: usize = 1_000;
+const _: () = assert!(OWN_TESTS_MAX <= CASES_MAX);
+
+/// The digests of a program and of its tests. An identical request gets the same report.
+pub(super) type TestRunKey = (Digest, Digest);
+
+/// A test as a method reads and writes it.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(untagged, deny_unknown_fields)]
+pub(super) enum MethodTest {
+    Function {
+        code: String,
+    },
+    Stdio {
+        input: String,
+        #[serde(default)]
+        output: String,
+    },
+}
+
+impl MethodTest {
+    pub(super) fn of(case: &Case, task: &SessionTask) -> Self {
+        let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
+        match task.task_type.is_stdio() {
+            true => Self::Stdio {
+                input: text(&case.input),
+                output: text(&case.expected),
+            },
+            false => Self::Function {
+                code: text(&case.input),
+            },
+        }
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RequestBody {
+    answer: String,
+    tests: Option<Vec<Value>>,
+}
+
+/// A valid request to run tests.
+#[derive(Debug)]
+pub(super) struct TestRun {
+    /// The program as it is run, or `None` if the answer has none.
+    pub(super) program: Option<String>,
+    pub(super) cases: TestSet,
+    pub(super) key: TestRunKey,
+}
+
+impl TestRun {
+    pub(super) fn parse(body: &[u8], task: &SessionTask) -> Result<Self, RequestRefusal> {
+        if task.task_type.is_joined() || task.settings.extraction == ExtractionRule::Tagged {
+            let message = "an answer to this problem can only be judged with the benchmark's hidden tests";
+            return Err(RequestRefusal::invalid(message));
+        }
+        let RequestBody { answer, tests } =
+            serde_json::from_slice(body).map_err(|error| RequestRefusal::invalid(error.to_string()))?;
+        let cases = match tests {
+            Some(tests) => own_cases(tests, task)?,
+            None => task.public_cases.clone(),
+        };
+        let program = code_of(&answer, task).map(|code| task.assembly().assemble(&code).program);
+        let source = program.as_deref().unwrap_or_default();
+        Ok(Self {
+            key: (Digest::of(source.as_bytes()), Digest::of(&cases.to_bytes())),
+            program,
+            cases,
+        })
+    }
+
+    /// Formats the reply. `report` is `None` if there was no program or no test. The reply has no timings, so that a
+    /// prompt that quotes it is the same in every run.
+    pub(super) fn reply(&self, report: Option<&EvaluationReport>, task: &SessionTask) -> HttpReply {
+        let results = report.map_or(&[][..], |report| &report.cases);
+        let mut verdicts = results.iter().map(|result| result.verdict);
+        let verdict = verdicts.find(|verdict| *verdict != Verdict::Accepted);
+        let tests = self.cases.cases.iter().zip(results).map(|(case, result)| {
+            let mut test = json!(MethodTest::of(case, task));
+            test["verdict"] = json!(result.verdict);
+            test["stdout"] = text_of(&result.stdout).into();
+            test["stderr"] = result.stderr_tail.as_str().into();
+            test
+        });
+        json_reply(&json!({
+            "passed": self.program.is_some() && verdict.is_none(),
+            "verdict": match self.program {
+                Some(_) => verdict.unwrap_or(Verdict::Accepted).into(),
+                None => "NO_CODE",
+            },
+            "passed_tests": report.map_or(0, EvaluationReport::passed),
+            "total": self.cases.cases.len(),
+            "tests": Vec::from_iter(tests),
+        }))
+    }
+}
+
+/// Finds the code in a method's answer, as in a model's reply. Unlike a model, a method may print a bare program even
+/// if the benchmark reads only fenced blocks.
+pub(super) fn code_of(answer: &str, task: &SessionTask) -> Option<String> {
+    let has_fence = answer.lines().any(|line| line.trim_start().starts_with("```"));
+    let extraction = match task.settings.extraction {
+        ExtractionRule::LastBlock if !has_fence => ExtractionRule::Usual,
+        extraction => extraction,
+    };
+    task.assembly_with(extraction).extract(answer, FinishReason::Stop)
+}
+
+fn own_cases(tests: Vec<Value>, task: &SessionTask) -> Result<TestSet, RequestRefusal> {
+    if tests.len() > OWN_TESTS_MAX {
+        return Err(RequestRefusal::invalid(format!(
+            "expected at most {OWN_TESTS_MAX} tests"
+        )));
+    }
+    let is_stdio = task.task_type.is_stdio();
+    let case = |(n, test)| {
+        let (input, expected) = match (serde_json::from_value(test), is_stdio) {
+            (Ok(MethodTest::Stdio { input, output }), true) => (input, output),
+            (Ok(MethodTest::Function { code }), false) => (code, String::new()),
+            (_, true) => return Err(invalid_test(n, "the strings `input` and `output`")),
+            (_, false) => return Err(invalid_test(n, "the string `code`")),
+        };
+        Ok(Case {
+            tier: Tier::Generated,
+            input: input.into(),
+            expected: expected.into(),
+        })
+    };
+    let cases = tests.into_iter().enumerate().map(case);
+    Ok(TestSet {
+        cases: cases.collect::<Result<_, _>>()?,
+    })
+}
+
+fn invalid_test(n: usize, fields: &str) -> RequestRefusal {
+    RequestRefusal::invalid(format!(
+        "invalid `tests[{n}]`: expected an object with only {fields}"
+    ))
+}
+
+fn text_of(clip: &Clip) -> String {
+    match clip.left_out {
+        0 => clip.head.clone(),
+        _ => format!("{}...{}", clip.head, clip.tail),
+    }
+}
