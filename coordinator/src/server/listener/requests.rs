@@ -19,7 +19,11 @@ use crate::server::listener::connection_limit::ConnectionGuard;
 /// The time allowed for a response to begin. It must cover the slowest request, which is deleting a large run.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
 /// The streaming methods, whose handlers apply their own timeouts.
-const STREAMS: [&str; 2] = ["/roundhouse.v1.Link/Link", "/roundhouse.v1.Blobs/Write"];
+const STREAMS: [&str; 3] = [
+    "/roundhouse.v1.Link/Link",
+    "/roundhouse.v1.Blobs/Write",
+    "/roundhouse.v1.Blobs/WriteAll",
+];
 
 /// The kind of peer that a port serves, which determines how credentials are presented.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
