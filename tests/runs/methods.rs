@@ -9,7 +9,7 @@ use std::process::Command;
 
 use roundhouse_proto::Digest;
 use roundhouse_tests::fleet::Fleet;
-use roundhouse_tests::model_server::{ModelServer, ScriptedResponse};
+use roundhouse_tests::model_server::{ModelServer, Reply, ScriptedResponse};
 use roundhouse_tests::processes::is_alive;
 use roundhouse_tests::{ProcessOutput, TestDir, coordinator, json, wait_until};
 use serde_json::{Value, json};
@@ -119,15 +119,11 @@ fn method_gets_only_public_inputs() {
     let sent = sent
         .map(|request| json!(["model", "max_tokens", "temperature", "stop"].map(|key| &request.body[key])));
     let expected = [
-        json!(["planner", 4096, 0.0, null]),
+        json!(["planner", 32768, 0.0, null]),
         json!(["m", 4096, 0.5, ["END"]]),
     ];
     assert_eq!(Vec::from_iter(sent), expected);
-    assert!(
-        ran.stderr.contains("more tokens than `--max-tokens`"),
-        "{}",
-        ran.stderr
-    );
+    assert!(ran.stderr.contains("raise `--max-tokens`"), "{}", ran.stderr);
 
     let summary = &summary(&place)["summary"];
     assert_eq!(
@@ -189,6 +185,7 @@ fn bare_function_is_tested_and_judged() {
         "answer = 'def twice(n):\\n    return n + n'\n\
          result = post('/run_tests', {'answer': answer, 'tests': [{'code': 'assert twice(1) == 3'}]})\n\
          observe([problem['entry_point'], problem['public_tests'], result['verdict']])\n\
+         observe(post('/run_tests', {'answer': answer})['verdict'])\n\
          print(answer)",
     );
     let row = json!({
@@ -196,8 +193,13 @@ fn bare_function_is_tested_and_judged() {
         "canonical_solution": "    return 2 * n\n", "test": "def check(candidate):\n    assert candidate(2) == 4\n",
     });
     write_rows(&place, "problems.jsonl", &[row]);
-    run(&place, &answering(""), &["--extraction", "last-block"], 0);
-    assert_eq!(observed(&place), [json!(["twice", [], "WA"])]);
+    let ran = run(&place, &answering(""), &["--extraction", "last-block"], 0);
+    assert_eq!(observed(&place), [json!(["twice", [], "WA"]), json!("NO_TESTS")]);
+    assert!(
+        ran.stderr.contains("the problem has no public tests"),
+        "{}",
+        ran.stderr
+    );
     assert_eq!(summary(&place)["summary"]["passed"], 1);
 }
 
@@ -296,6 +298,21 @@ fn identical_calls_are_independent_samples() {
     }
     assert_eq!(observed(&place), vec![json!(["5", "1000005", "2000005"]); 2]);
     assert_eq!(server.calls_n(), 3);
+}
+
+#[test]
+fn fixed_seed_still_varies_by_sample() {
+    let place = place_with("ask('a', seed=42)");
+    let server = ModelServer::in_sequence([ScriptedResponse::Reply(
+        Reply::text("Let me").with_finish("length"),
+    )]);
+    run(&place, &server, &["--samples", "2", "--sequential"], 0);
+    let seeds = server
+        .requests()
+        .into_iter()
+        .map(|request| request.body["seed"].clone());
+    assert_eq!(Vec::from_iter(seeds), [42, 43]);
+    assert_eq!(summary(&place)["results"][0]["stop_reason"], "truncated");
 }
 
 #[test]

@@ -124,8 +124,10 @@ impl ModelCall {
     /// The system message, if there is one.
     pub fn system(&self) -> Option<&str> {
         match &self.kind {
-            CallKind::Conversation { system } => system.as_deref(),
-            CallKind::Completion { .. } | CallKind::Relayed(_) => None,
+            CallKind::Conversation { system } | CallKind::Relayed(RelayedChat { system, .. }) => {
+                system.as_deref()
+            }
+            CallKind::Completion { .. } => None,
         }
     }
 

@@ -3,6 +3,7 @@
 
 #[cfg(feature = "judge")]
 mod judging;
+mod model;
 #[cfg(not(feature = "judge"))]
 mod no_judging;
 
@@ -18,11 +19,12 @@ use roundhouse_proto::{
     Digest, EvaluationReport, Failure, FailureClass, GenerateWork, JobId, LeaseId, MethodId, Payload,
     PromptSet, Recording, ReferenceMaterial, SessionEvent, SessionSettings, TestSet, Work,
 };
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tracing::Instrument;
 
 #[cfg(feature = "judge")]
 pub(crate) use self::judging::JudgingResources;
+use self::model::{ConnectedModel, SessionModel};
 #[cfg(not(feature = "judge"))]
 pub(crate) use self::no_judging::JudgingResources;
 use crate::external::{InstalledMethod, MethodAttempt, StoredSteps};
@@ -34,11 +36,9 @@ use crate::generate::{
 };
 use crate::link::blob_client::BlobClient;
 use crate::link::{JobReturn, Link, VoidLease};
-use crate::llm::answers::CachingModel;
 use crate::llm::models::ModelClients;
-
-use crate::llm::remote::{GatedModel, RemoteModel};
-use crate::llm::{CallError, LanguageModel, ModelCall, ModelReply, SessionInterruption, options_for_sample};
+use crate::llm::remote::RemoteModel;
+use crate::llm::{SessionInterruption, options_for_sample};
 use crate::log::print_message;
 use crate::outbox::OutboxMessage;
 
@@ -99,48 +99,6 @@ impl From<SessionInterruption> for JobStop {
 impl From<VoidLease> for JobStop {
     fn from(VoidLease: VoidLease) -> Self {
         Self::Void
-    }
-}
-
-/// The model that a session calls.
-enum SessionModel {
-    /// The offline model that responds with the data set's reference programs.
-    Reference(ReferenceModel),
-    /// The offline model that replays recorded responses.
-    Recorded(Recording),
-    /// A model that is called through an HTTP endpoint.
-    Remote(Arc<RemoteModel>),
-}
-
-/// A session's model, behind the coordinator's call permits and the answer cache.
-struct ConnectedModel<'a> {
-    model: &'a SessionModel,
-    slots: &'a JobResources,
-    lease: LeaseId,
-    sample: u32,
-    skip_cached_answers: bool,
-}
-
-impl LanguageModel for ConnectedModel<'_> {
-    async fn call(&self, call: &ModelCall) -> Result<ModelReply, CallError> {
-        let model = match self.model {
-            SessionModel::Reference(model) => return model.call(call).await,
-            SessionModel::Recorded(model) => return model.call(call).await,
-            SessionModel::Remote(model) => model,
-        };
-        let (gate, models) = (self.slots.link.gate(self.lease), &self.slots.models);
-        let gated = GatedModel { model, gate };
-        let Some(answers) = &models.answers else {
-            return gated.call(call).await;
-        };
-        let caching = CachingModel {
-            model: gated,
-            answers,
-            origin: &models.origin(model),
-            sample: self.sample,
-            skip_cached_answers: self.skip_cached_answers,
-        };
-        caching.call(call).await
     }
 }
 
@@ -276,12 +234,14 @@ impl JobResources {
             lease,
             seq: &seq,
         };
+        let has_ended = watch::Sender::new(false);
         let connected = ConnectedModel {
             model: &model,
             slots: self,
             lease,
             sample: work.sample,
             skip_cached_answers: work.skip_cached_answers,
+            has_ended: has_ended.subscribe(),
         };
         let session_result = match &task.settings.external {
             Some(method) => {
@@ -291,6 +251,7 @@ impl JobResources {
                     installed: self.installed(&method.id)?,
                     sample: work.sample,
                     stored: StoredSteps::load(&work.resume, &reports, &self.blobs).await?,
+                    has_ended: &has_ended,
                 };
                 attempt.run(&connected, port).await
             }

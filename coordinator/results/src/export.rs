@@ -231,7 +231,7 @@ impl ExportedRun {
     }
 
     /// Returns the sampling parameters that reached the model unchanged. Omits any that the run left unset or that the
-    /// server rejected or lowered. The result is empty if no model was called.
+    /// server rejected or lowered. The result is empty if no model was called, or if an external method chose them.
     fn sampling(&self) -> Map<String, Value> {
         let provenance = &self.summary.provenance;
         let remarks = provenance["remarks"].as_array().into_iter().flatten();
@@ -242,7 +242,9 @@ impl ExportedRun {
         };
         let names = ["temperature", "top_p", "max_tokens"].into_iter();
         names
-            .filter(|name| provenance["offline"] != true && !was_changed(name))
+            .filter(|name| {
+                provenance["offline"] != true && provenance["external_method"].is_null() && !was_changed(name)
+            })
             .filter_map(|name| Some((name.to_owned(), provenance["sampling"].get(name)?.clone())))
             .filter(|(_, value)| !value.is_null())
             .collect()

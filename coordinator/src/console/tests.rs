@@ -157,7 +157,7 @@ fn title_includes_data_set_and_method() {
     };
     let titled = |session| {
         let text = printed_in(ReportLanguage::En, |console| {
-            console.header("HumanEval+", session)
+            console.header("HumanEval+", session);
         });
         text.lines().nth(1).unwrap().to_owned()
     };

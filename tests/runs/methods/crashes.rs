@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::path::Path;
 use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -146,4 +147,36 @@ fn resent_request_joins_the_original() {
     });
     run(&place, &server, &["--fail-under", "100"], 0);
     assert_eq!((observed(&place).len(), server.calls_n()), (2, 1));
+}
+
+#[test]
+fn client_timeout_is_not_a_wrong_answer() {
+    let place = place_with(
+        "import threading, time\n\
+         if is_first_time('start'):\n    \
+             threading.Thread(target=ask, args=['slow'], daemon=True).start()\n    \
+             while not os.path.exists('called'): time.sleep(0.01)\n    \
+             observe(os.getpid())\n    \
+             os._exit(0)\n\
+         print(ask('slow'))",
+    );
+    let dir = place.path().to_owned();
+    let server = ModelServer::start(move |_| {
+        fs::write(dir.join("called"), "").unwrap();
+        wait_until("the worker has seen the method end", || {
+            let pid = fs::read_to_string(dir.join("observed.jsonl")).unwrap_or_default();
+            pid.ends_with('\n') && !Path::new("/proc").join(pid.trim()).exists()
+        });
+        ScriptedResponse::text(RIGHT)
+    });
+    run(&place, &server, &["--fail-under", "100"], 0);
+    assert_eq!(server.calls_n(), 1);
+}
+
+#[test]
+fn endless_divergence_has_a_cost_limit() {
+    let place = place_with("ask(str(os.getpid()))\nos.kill(os.getpid(), 9)");
+    let server = super::answering(RIGHT);
+    run(&place, &server, &["--method-calls", "2"], 3);
+    assert_eq!(server.calls_n(), 4);
 }

@@ -3,10 +3,13 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use roundhouse_proto::{
-    ExternalMethod, Failure, FailureClass, GenerationOutcome, Payload, SessionEvent, Speaker, StopReason,
+    ExternalMethod, Failure, FailureClass, FinishReason, GenerationOutcome, Payload, SessionEvent, Speaker,
+    StopReason,
 };
 use serde_json::{Map, Value, json};
+use tokio::sync::watch;
 
+use super::call_table::StepClaim;
 use super::chat::SPEAKERS;
 use super::installed::InstalledMethod;
 use super::process::MethodProcess;
@@ -23,8 +26,14 @@ const QUOTED_CHARS: usize = 340;
 /// How much of the end of standard error the worker prints for the first failure of a method, in characters.
 const PRINTED_CHARS: usize = 4_000;
 /// The note on a sample whose method did not retrace its steps.
-const DIVERGED: &str = "after a restart, the method did not repeat all of its earlier calls, so some stored answers \
-                        are unused; it is not deterministic";
+const DIVERGED: &str = "after a restart, the method did not repeat all of its earlier calls and test runs, so it is \
+                        not deterministic";
+/// The note on a sample whose method ended without a reply that it had asked for.
+const ABANDONED: &str = "the method stopped waiting for a call or a test run; if its client has a timeout, rate limits \
+                         and load can change the score";
+/// The note on a sample whose method asked for tests and got none.
+const NO_TESTS: &str = "the method asked to test a program, but the problem has no public tests and the method \
+                        supplied none";
 
 /// Whether this process has printed a method's standard error. One traceback is enough, since a faulty method usually
 /// fails on every problem.
@@ -38,6 +47,8 @@ pub(crate) struct MethodAttempt<'a> {
     /// The zero-based sample number.
     pub(crate) sample: u32,
     pub(crate) stored: StoredSteps,
+    /// Set once the method has ended. The model must then refuse the calls that have not been sent yet.
+    pub(crate) has_ended: &'a watch::Sender<bool>,
 }
 
 impl MethodAttempt<'_> {
@@ -57,24 +68,40 @@ impl MethodAttempt<'_> {
         let (mut server, mut process) = started.map_err(SessionInterruption::from)?;
         let programs = std::mem::take(&mut self.stored.programs);
         let stored = std::mem::take(&mut self.stored);
-        let mut session = MethodSession::new((self.task, self.method), stored, model, port.clone());
+        let mut session =
+            MethodSession::new((self.task, self.method, self.sample), stored, model, port.clone());
         let input = self.input();
         let ended = session
             .serve(&mut server.requests, process.answer(input.as_bytes()))
             .await;
         let stderr = process.stderr();
         drop((process, server));
+        self.has_ended.send_replace(true);
         session.drain().await;
 
         let mut interruption = match ended {
+            // The method may have given up because of a rate limit. The next attempt gets the stored replies at once.
+            Ok(Ok(answer))
+                if session.has_step(StepClaim::Abandoned) && code_of(&answer, self.task).is_none() =>
+            {
+                let fault = "stopped waiting for a call or a test run, and printed no program";
+                self.failed(FailureClass::InfraRetry, fault, &stderr)
+            }
             Ok(Ok(answer)) => {
-                let (round_end, mut outcome) = self.outcome(&answer, &stderr, programs.len());
+                let (round_end, mut outcome) =
+                    self.outcome(&answer, &stderr, programs.len(), session.last_finish);
+                let notes = [
+                    session.has_step(StepClaim::Stored).then_some(DIVERGED),
+                    session.has_step(StepClaim::Abandoned).then_some(ABANDONED),
+                    session.has_lacked_tests.then_some(NO_TESTS),
+                ];
                 outcome
                     .notes
-                    .extend(session.has_diverged().then(|| DIVERGED.to_owned()));
+                    .extend(notes.into_iter().flatten().map(str::to_owned));
                 outcome.unaccounted = session.unaccounted;
-                if !matches!(&round_end, SessionEvent::RoundEnd { code, .. } if programs.last() == Some(&code.digest()))
-                {
+                // An earlier attempt may have been interrupted between these two events.
+                let is_stored = matches!(&round_end, SessionEvent::RoundEnd { code, .. } if programs.last() == Some(&code.digest()));
+                if !is_stored {
                     port.store(round_end, Vec::new()).await?;
                 }
                 return port.store(SessionEvent::Finished(outcome), Vec::new()).await;
@@ -147,7 +174,13 @@ impl MethodAttempt<'_> {
     }
 
     /// Returns the round that records the method's answer and standard error, and the session's outcome.
-    fn outcome(&self, answer: &str, stderr: &str, rounds_n: usize) -> (SessionEvent, GenerationOutcome) {
+    fn outcome(
+        &self,
+        answer: &str,
+        stderr: &str,
+        rounds_n: usize,
+        last_finish: Option<FinishReason>,
+    ) -> (SessionEvent, GenerationOutcome) {
         let code = code_of(answer, self.task);
         let patched = code.as_deref().map(|code| self.task.assembly().assemble(code));
         let program = patched.as_ref().map(|patched| Payload::text(&patched.program));
@@ -157,15 +190,20 @@ impl MethodAttempt<'_> {
             round: u32::try_from(rounds_n).unwrap_or(u32::MAX),
             program: program.clone().filter(|program| *program != code),
             code,
-            report: Payload::text(stderr),
+            report: Payload::text(&match stderr {
+                "" => "The method wrote nothing to standard error.".to_owned(),
+                _ => format!("The method's standard error:\n{stderr}"),
+            }),
             tests_raw: Payload::text(""),
             tests_used: None,
             passed: None,
         };
         let outcome = GenerationOutcome {
-            stop_reason: match program {
-                Some(_) => StopReason::Answered,
-                None => StopReason::NoCode,
+            stop_reason: match (&program, last_finish) {
+                (Some(_), _) => StopReason::Answered,
+                (None, Some(FinishReason::Length)) => StopReason::Truncated,
+                (None, Some(FinishReason::ContentFilter)) => StopReason::Refused,
+                (None, Some(FinishReason::Stop) | None) => StopReason::NoCode,
             },
             program,
             patched: patched.map(|patched| patched.added).unwrap_or_default(),

@@ -20,16 +20,17 @@ pub(super) struct CallTable<A> {
 struct CallEntry<A> {
     /// `None` while the call is in progress.
     outcome: Option<A>,
-    claim: CallClaim,
+    claim: StepClaim,
 }
 
+/// Whether the method has used a call or a test run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum CallClaim {
-    /// The call is from an earlier attempt, and the method has not repeated it yet.
+pub(super) enum StepClaim {
+    /// The step is from an earlier attempt, and the method has not repeated it yet.
     Stored,
-    /// A request waits for the call, or has received its outcome.
+    /// A request waits for the step, or has received its outcome.
     Claimed,
-    /// The client stopped waiting. If it resends the request, it gets this call.
+    /// The client stopped waiting. If it resends the request, it gets this step.
     Abandoned,
 }
 
@@ -47,7 +48,7 @@ impl<A> CallTable<A> {
     pub(super) fn new(stored: impl IntoIterator<Item = (CallId, A)>) -> Self {
         let entry = |outcome| CallEntry {
             outcome: Some(outcome),
-            claim: CallClaim::Stored,
+            claim: StepClaim::Stored,
         };
         let calls = stored.into_iter().map(|(id, outcome)| (id, entry(outcome)));
         Self {
@@ -59,10 +60,10 @@ impl<A> CallTable<A> {
     /// `calls_max` calls. Stored calls count only once they are repeated, so that a crash never lowers the limit.
     pub(super) fn claim(&mut self, key: Digest, n: u32, calls_max: u32) -> Option<ClaimedCalls> {
         let claim_of = |occurrence: &u32| Some(self.calls.get(&(key, *occurrence))?.claim);
-        let free = (0..).filter(|occurrence| claim_of(occurrence) != Some(CallClaim::Claimed));
+        let free = (0..).filter(|occurrence| claim_of(occurrence) != Some(StepClaim::Claimed));
         let occurrences = Vec::from_iter(free.take(n as usize));
-        let is_added = |occurrence: &&u32| claim_of(occurrence) != Some(CallClaim::Abandoned);
-        let made_n = self.calls.len() - self.unused_n();
+        let is_added = |occurrence: &&u32| claim_of(occurrence) != Some(StepClaim::Abandoned);
+        let made_n = self.calls.len() - self.count(StepClaim::Stored);
         if made_n + occurrences.iter().filter(is_added).count() > calls_max as usize {
             return None;
         }
@@ -72,10 +73,10 @@ impl<A> CallTable<A> {
                 new.push(*occurrence);
                 CallEntry {
                     outcome: None,
-                    claim: CallClaim::Claimed,
+                    claim: StepClaim::Claimed,
                 }
             });
-            entry.claim = CallClaim::Claimed;
+            entry.claim = StepClaim::Claimed;
         }
         Some(ClaimedCalls { occurrences, new })
     }
@@ -84,7 +85,7 @@ impl<A> CallTable<A> {
     pub(super) fn abandon(&mut self, key: Digest, occurrences: &[u32]) {
         for occurrence in occurrences {
             if let Some(entry) = self.calls.get_mut(&(key, *occurrence)) {
-                entry.claim = CallClaim::Abandoned;
+                entry.claim = StepClaim::Abandoned;
             }
         }
     }
@@ -102,10 +103,9 @@ impl<A> CallTable<A> {
         occurrences.iter().map(outcome).collect()
     }
 
-    /// Returns the number of stored calls that the method has not repeated.
-    pub(super) fn unused_n(&self) -> usize {
-        let calls = self.calls.values();
-        calls.filter(|call| call.claim == CallClaim::Stored).count()
+    /// Returns the number of calls with the given claim.
+    pub(super) fn count(&self, claim: StepClaim) -> usize {
+        self.calls.values().filter(|call| call.claim == claim).count()
     }
 }
 
@@ -127,13 +127,13 @@ mod tests {
     fn only_missing_occurrences_are_called() {
         let mut table = CallTable::new([((A, 0), "a0"), ((A, 2), "a2"), ((B, 0), "b0")]);
         assert_eq!(table.claim(B, 1, 9), claimed(&[0], &[]));
-        assert_eq!(table.unused_n(), 2);
+        assert_eq!(table.count(StepClaim::Stored), 2);
         assert_eq!(table.claim(A, 3, 9), claimed(&[0, 1, 2], &[1]));
         assert_eq!(table.outcomes(A, &[0, 1, 2]), None);
         table.finish((A, 1), "a1");
         assert_eq!(table.outcomes(A, &[0, 1, 2]), Some(vec![&"a0", &"a1", &"a2"]));
         assert_eq!(table.claim(B, 1, 9), claimed(&[1], &[1]));
-        assert_eq!(table.unused_n(), 0);
+        assert_eq!(table.count(StepClaim::Stored), 0);
     }
 
     #[test]

@@ -1,13 +1,16 @@
 //! The route `/v1/chat/completions`: turns a method's request into model calls, and their answers into a reply.
 
 use hyper::StatusCode;
-use roundhouse_proto::{Digest, ExternalMethod, FinishReason, Sampling, SessionSettings, Speaker, Usage};
+use roundhouse_proto::{
+    Digest, ExternalMethod, FinishReason, REASONING_MAX_TOKENS, RepeatRules, Sampling, SessionSettings,
+    Speaker, Usage,
+};
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
 use super::server::{HttpReply, RequestRefusal, json_reply, reply_of};
-use crate::llm::relayed::{RawFields, RelayedChat, content_of, raw};
+use crate::llm::relayed::{RawFields, RelayedChat, content_of, is_instruction, raw};
 use crate::llm::{CallKind, ConversationMessage, ModelCall, ModelReply, options_for_sample};
 
 /// The distance between the seeds of identical calls. It exceeds every sample number, which is added to the seed too.
@@ -39,7 +42,11 @@ enum ReplyFormat {
 
 impl ChatRequest {
     /// Parses a request. The run's settings supply the parameters that the request leaves out.
-    pub(super) fn parse(body: &[u8], settings: &SessionSettings) -> Result<Self, RequestRefusal> {
+    pub(super) fn parse(
+        body: &[u8],
+        settings: &SessionSettings,
+        sample: u32,
+    ) -> Result<Self, RequestRefusal> {
         let mut fields: RawFields = serde_json::from_slice(body)
             .map_err(|error| RequestRefusal::invalid(format!("expected a JSON object: {error}")))?;
         fields.retain(|_, value| value.get() != "null");
@@ -66,24 +73,37 @@ impl ChatRequest {
         let limit: Option<u64> = take(&mut fields, "max_completion_tokens")?;
         let limit = limit.or(take(&mut fields, "max_tokens")?);
         let limit = limit.map_or(usual.max_tokens, |n| n.try_into().unwrap_or(u32::MAX));
-        let lowered = "the method asks for more tokens than `--max-tokens` allows, and gets only that many";
+        let limit_max = match settings.repeat_rules {
+            RepeatRules::DefaultLimit => usual.max_tokens.max(REASONING_MAX_TOKENS),
+            RepeatRules::FixedLimit | RepeatRules::Doubling => usual.max_tokens,
+        };
+        let lowered =
+            format!("the method asks for more than {limit_max} tokens; to allow that, raise `--max-tokens`");
         let sampling = Sampling {
             temperature: take(&mut fields, "temperature")?.or(usual.temperature),
             top_p: take(&mut fields, "top_p")?.or(usual.top_p),
-            max_tokens: limit.min(usual.max_tokens),
+            max_tokens: limit.min(limit_max),
         };
         // Each API has its own form of these two, which the model client derives from the options.
         let mut options: Map<String, Value> = serde_json::from_str(&settings.options).unwrap_or_default();
-        for name in ["seed", "reasoning_effort"] {
-            options.extend(take(&mut fields, name)?.map(|value| (name.to_owned(), value)));
+        if let Some(seed) = take::<i64>(&mut fields, "seed")? {
+            // The run's own seed already includes the sample number. Without it, all samples would be the same.
+            options.insert("seed".to_owned(), seed.saturating_add(sample.into()).into());
         }
+        if let Some(effort) = take(&mut fields, "reasoning_effort")? {
+            options.insert("reasoning_effort".to_owned(), effort);
+        }
+        let (instructions, conversation): (Vec<_>, Vec<_>) =
+            messages.iter().partition(|message| is_instruction(message));
+        let instructions = Vec::from_iter(instructions.into_iter().map(content_of));
         let call = ModelCall {
             model: settings.model_of(speaker).to_owned(),
             speaker,
             round: 0,
             ask: 0,
-            messages: messages.iter().map(text_message).collect(),
+            messages: conversation.into_iter().map(text_message).collect(),
             kind: CallKind::Relayed(RelayedChat {
+                system: (!instructions.is_empty()).then(|| instructions.join("\n\n")),
                 messages,
                 fields: raw(&fields).to_string(),
             }),
@@ -95,7 +115,7 @@ impl ChatRequest {
             key: Digest::of(text.get().as_bytes()),
             text,
             choices_n,
-            remarks: Vec::from_iter((limit > usual.max_tokens).then(|| lowered.to_owned())),
+            remarks: Vec::from_iter((limit > limit_max).then_some(lowered)),
             call,
             format,
         })

@@ -9,12 +9,13 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use hyper::StatusCode;
 use roundhouse_proto::{
-    Digest, EvaluationReport, ExternalMethod, Failure, FailureClass, Payload, SessionEvent, Verdict,
+    Digest, EvaluationReport, ExternalMethod, Failure, FailureClass, FinishReason, Payload, SessionEvent,
+    Verdict,
 };
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
-use super::call_table::{CallId, CallTable};
+use super::call_table::{CallId, CallTable, StepClaim};
 use super::chat::{ChatRequest, model_list};
 use super::server::{HttpReply, MethodRequest, MethodRoute, RequestRefusal};
 use super::stored::{MethodExchange, StoredSteps, StoredTestRun};
@@ -25,6 +26,9 @@ use crate::llm::{CallError, LanguageModel, ModelReply, SessionInterruption};
 /// The maximum number of calls in flight for one sample. It bounds what a crash wastes, and how far a run can exceed
 /// its budget.
 const PARALLEL_CALLS_MAX: u32 = 16;
+/// All attempts of a sample together may make this many times the calls of one. Only a method that is not deterministic
+/// can reach this limit.
+const ATTEMPTS_PAID_MAX: u32 = 2;
 /// How long a request waits if an identical one is unanswered. A client that resends a request closes the first
 /// connection before it opens the second, but this worker may notice the two in the other order.
 const RESEND_GRACE: Duration = Duration::from_millis(50);
@@ -35,6 +39,7 @@ type Client = oneshot::Sender<HttpReply>;
 pub(super) struct MethodSession<'a, M, P: SessionPort> {
     task: &'a SessionTask,
     method: &'a ExternalMethod,
+    sample: u32,
     model: &'a M,
     port: P,
 
@@ -48,9 +53,13 @@ pub(super) struct MethodSession<'a, M, P: SessionPort> {
     answers_n: u32,
     /// The number of calls that may have been billed, and that no event records yet.
     pub(super) unaccounted: u32,
+    /// Why the last answer that the method received ended.
+    pub(super) last_finish: Option<FinishReason>,
     call_steps: FuturesUnordered<BoxFuture<'a, Result<CallStep, P::Error>>>,
 
     test_runs: BTreeMap<TestRunKey, StoredTestRun>,
+    /// Whether the method asked for a test run without any tests.
+    pub(super) has_lacked_tests: bool,
     /// The test requests. They run one at a time, because the coordinator tracks one awaited report for each session.
     /// The first request is in progress unless `test_step` is empty.
     test_queue: VecDeque<(TestRun, Client)>,
@@ -88,7 +97,7 @@ pub(super) enum SessionStop<E> {
 
 impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSession<'a, M, P> {
     pub(super) fn new(
-        (task, method): (&'a SessionTask, &'a ExternalMethod),
+        (task, method, sample): (&'a SessionTask, &'a ExternalMethod, u32),
         stored: StoredSteps,
         model: &'a M,
         port: P,
@@ -96,6 +105,7 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
         Self {
             task,
             method,
+            sample,
             model,
             port,
             answers_n: u32::try_from(stored.calls.len()).unwrap_or(u32::MAX),
@@ -104,6 +114,8 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
             queued: VecDeque::new(),
             in_flight_n: 0,
             unaccounted: 0,
+            last_finish: None,
+            has_lacked_tests: false,
             call_steps: FuturesUnordered::new(),
             test_runs: stored.test_runs,
             test_queue: VecDeque::new(),
@@ -145,6 +157,9 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
 
     /// Waits for the calls in flight and stores their answers, since they are paid for. Starts no other call.
     pub(super) async fn drain(&mut self) {
+        for chat in self.waiting.drain(..) {
+            self.calls.abandon(chat.request.key, &chat.occurrences);
+        }
         while let Some(step) = self.call_steps.next().await {
             // An error changes nothing any more, and its unanswered calls are in `unaccounted`.
             if let Ok(step @ CallStep::Answered(..)) = step {
@@ -153,9 +168,9 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
         }
     }
 
-    /// Whether the method left out calls that it made before a restart.
-    pub(super) fn has_diverged(&self) -> bool {
-        self.calls.unused_n() > 0
+    /// Whether any call or test run has the given claim.
+    pub(super) fn has_step(&self, claim: StepClaim) -> bool {
+        self.calls.count(claim) > 0 || self.test_runs.values().any(|run| run.claim == claim)
     }
 
     fn accept(&mut self, MethodRequest { route, body, client }: MethodRequest) {
@@ -165,7 +180,7 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
                 Ok(run) => self.test_queue.push_back((run, client)),
                 Err(refusal) => drop(client.send(refusal.reply())),
             },
-            MethodRoute::Chat => match ChatRequest::parse(&body, &self.task.settings) {
+            MethodRoute::Chat => match ChatRequest::parse(&body, &self.task.settings, self.sample) {
                 Ok(request) if self.waiting.iter().any(|other| other.request.key == request.key) => {
                     self.call_steps.push(Box::pin(async move {
                         tokio::time::sleep(RESEND_GRACE).await;
@@ -222,6 +237,17 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
     fn advance_call(&mut self, step: CallStep) -> Result<(), SessionStop<P::Error>> {
         match step {
             CallStep::Delayed(request, client) => self.claim_calls(request, client),
+            CallStep::Announced(_)
+                if self.answers_n + self.in_flight_n > ATTEMPTS_PAID_MAX * self.method.calls_max =>
+            {
+                let message = format!(
+                    "the method has made {} calls, because it asks different questions after each restart",
+                    self.answers_n
+                );
+                return Err(SessionStop::Interrupted(
+                    Failure::new(FailureClass::Job, message).into(),
+                ));
+            }
             CallStep::Announced(batch) => {
                 let model = self.model;
                 for call in batch {
@@ -267,7 +293,7 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
             unaccounted: answer.unaccounted + std::mem::take(&mut self.unaccounted),
             reused: answer.reused,
             parameters: answer.parameters.clone(),
-            system: None,
+            system: call.system().map(Payload::text),
             exchange: Some(Digest::of(&exchange)),
         };
         self.answers_n += 1;
@@ -305,6 +331,8 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
                 continue;
             };
             let answers: Result<Vec<_>, _> = outcomes.into_iter().map(Result::as_ref).collect();
+            let last = answers.as_ref().ok().and_then(|answers| answers.last());
+            self.last_finish = last.map(|answer| answer.finish);
             let reply = answers.map_or_else(RequestRefusal::reply, |answers| {
                 chat.request.reply(chat.occurrences[0], &answers)
             });
@@ -319,23 +347,34 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
         while self.test_step.is_empty()
             && let Some((run, client)) = self.test_queue.pop_front()
         {
-            let known = self.test_runs.get(&run.key);
-            let report = known.and_then(|known| known.report.as_ref());
-            let has_work = report.is_none() && !run.cases.cases.is_empty() && !client.is_closed();
+            let known = self.test_runs.get_mut(&run.key);
+            let report = known.as_ref().and_then(|known| known.report.as_ref());
+            self.has_lacked_tests |= run.cases.cases.is_empty();
+            let has_work = report.is_none() && !run.cases.cases.is_empty();
             let Some(program) = run.program.clone().filter(|_| has_work) else {
-                let _ = client.send(run.reply(report, self.task));
+                let is_delivered = client.send(run.reply(report, self.task)).is_ok();
+                if let Some(known) = known.filter(|known| known.claim != StepClaim::Claimed) {
+                    known.claim = if is_delivered {
+                        StepClaim::Claimed
+                    } else {
+                        StepClaim::Abandoned
+                    };
+                }
                 continue;
             };
+            let known = known.map(|known| known.round);
             let next_round = u32::try_from(self.test_runs.len()).unwrap_or(u32::MAX);
-            let round = known.map_or(next_round, |known| known.round);
+            let round = known.unwrap_or(next_round);
             if round >= ExternalMethod::STEPS_MAX {
                 let message = format!("the method may run tests {round} times for a sample");
                 let _ = client
                     .send(RequestRefusal::new(StatusCode::BAD_REQUEST, "too_many_tests", message).reply());
                 continue;
             }
+            // The test run counts as abandoned until its report is delivered.
+            let (report, claim) = (None, StepClaim::Abandoned);
             self.test_runs
-                .insert(run.key, StoredTestRun { round, report: None });
+                .insert(run.key, StoredTestRun { round, report, claim });
             let cases = run.cases.clone();
             self.start_tests(
                 RoundTests {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::call_table::CallId;
+use super::call_table::{CallId, StepClaim};
 use super::testing::TestRunKey;
 use crate::link::blob_client::BlobClient;
 use crate::llm::ModelReply;
@@ -40,6 +40,7 @@ pub(super) struct StoredTestRun {
     pub(super) round: u32,
     /// `None` until the tests have run.
     pub(super) report: Option<EvaluationReport>,
+    pub(super) claim: StepClaim,
 }
 
 impl StoredSteps {
@@ -87,6 +88,7 @@ impl StoredSteps {
                     let run = StoredTestRun {
                         round: *round,
                         report: report.map(|(.., report)| report.clone()),
+                        claim: StepClaim::Stored,
                     };
                     steps.test_runs.insert((program.digest(), *cases), run);
                 }

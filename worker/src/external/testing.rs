@@ -100,6 +100,7 @@ impl TestRun {
         json_reply(&json!({
             "passed": self.program.is_some() && verdict.is_none(),
             "verdict": match self.program {
+                Some(_) if self.cases.cases.is_empty() => "NO_TESTS",
                 Some(_) => verdict.unwrap_or(Verdict::Accepted).into(),
                 None => "NO_CODE",
             },

@@ -15,6 +15,8 @@ pub type RawFields = BTreeMap<String, Box<RawValue>>;
 pub struct RelayedChat {
     /// The messages, with any roles and tool calls.
     pub messages: Vec<Value>,
+    /// The text of the system and developer messages among `messages`.
+    pub system: Option<String>,
     /// The remaining fields of the request, such as `tools` and `stop`, as a JSON object.
     pub fields: String,
 }

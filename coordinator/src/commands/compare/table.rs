@@ -17,13 +17,15 @@ use roundhouse_text::csv::row;
 use roundhouse_text::line::one_line;
 
 /// The settings that affect the score, each with its path in summary.json and its display name.
-const SETTINGS: [(&str, &str); 19] = [
+const SETTINGS: [(&str, &str); 21] = [
     ("/data_set/sha256", "data set"),
     ("/data_set/benchmark/window", "window"),
     ("/api", "--api"),
     ("/completion/stop", "stop sequences"),
     ("/completion/trim_prompt", "--trim-prompt"),
     ("/method", "method"),
+    ("/external_method/id/sha256", "method's file"),
+    ("/external_method/calls_max", "--method-calls"),
     ("/prompts", "prompts"),
     ("/sampling", "sampling"),
     ("/model_options", "--reasoning-effort, --seed or --model-option"),

@@ -11,12 +11,14 @@ use crate::llm::relayed::{RawFields, content_of, is_instruction, raw};
 
 /// Converts `fields` to the Messages API, and adds the messages.
 pub(super) fn to_messages(messages: &[Value], fields: &mut RawFields) {
-    let (instructions, conversation): (Vec<_>, Vec<_>) =
+    let (instructions, mut conversation): (Vec<_>, Vec<_>) =
         messages.iter().partition(|message| is_instruction(message));
     if !instructions.is_empty() {
         let texts = Vec::from_iter(instructions.into_iter().map(content_of));
         fields.insert("system".to_owned(), raw(&texts.join("\n\n")));
     }
+    // The API rejects empty messages.
+    conversation.retain(|message| !blocks_of(message).is_empty());
     // The results of parallel tool calls must share one message.
     let role_of = |message: &Value| match text(message, "role") {
         "assistant" => "assistant",

@@ -1,0 +1,80 @@
+//! The model of a session, behind the coordinator's call permits and the answer cache.
+
+use std::sync::Arc;
+
+use roundhouse_proto::{LeaseId, Recording};
+use tokio::sync::watch;
+
+use super::JobResources;
+use crate::generate::reference::ReferenceModel;
+use crate::link::call_permits::{FleetGate, FleetPass};
+use crate::llm::answers::CachingModel;
+use crate::llm::remote::{GatedModel, RemoteModel};
+use crate::llm::{CallError, CallGate, CallWithheld, LanguageModel, ModelCall, ModelReply};
+
+/// The model that a session calls.
+pub(super) enum SessionModel {
+    /// The offline model that responds with the data set's reference programs.
+    Reference(ReferenceModel),
+    /// The offline model that replays recorded responses.
+    Recorded(Recording),
+    /// A model that is called through an HTTP endpoint.
+    Remote(Arc<RemoteModel>),
+}
+
+/// A session's model, with everything that its calls need.
+pub(super) struct ConnectedModel<'a> {
+    pub(super) model: &'a SessionModel,
+    pub(super) slots: &'a JobResources,
+    pub(super) lease: LeaseId,
+    pub(super) sample: u32,
+    pub(super) skip_cached_answers: bool,
+    /// Whether the session needs no further answers.
+    pub(super) has_ended: watch::Receiver<bool>,
+}
+
+impl LanguageModel for ConnectedModel<'_> {
+    async fn call(&self, call: &ModelCall) -> Result<ModelReply, CallError> {
+        let model = match self.model {
+            SessionModel::Reference(model) => return model.call(call).await,
+            SessionModel::Recorded(model) => return model.call(call).await,
+            SessionModel::Remote(model) => model,
+        };
+        let models = &self.slots.models;
+        let gate = SessionGate {
+            fleet: self.slots.link.gate(self.lease),
+            has_ended: self.has_ended.clone(),
+        };
+        let gated = GatedModel { model, gate };
+        let Some(answers) = &models.answers else {
+            return gated.call(call).await;
+        };
+        let caching = CachingModel {
+            model: gated,
+            answers,
+            origin: &models.origin(model),
+            sample: self.sample,
+            skip_cached_answers: self.skip_cached_answers,
+        };
+        caching.call(call).await
+    }
+}
+
+/// Waits for the coordinator's permit, unless the session ends first.
+struct SessionGate {
+    fleet: FleetGate,
+    has_ended: watch::Receiver<bool>,
+}
+
+impl CallGate for SessionGate {
+    type CallPermit = FleetPass;
+
+    async fn enter(&self, call: &ModelCall) -> Result<FleetPass, CallWithheld> {
+        let mut has_ended = self.has_ended.clone();
+        tokio::select! {
+            biased;
+            _ = has_ended.wait_for(|has_ended| *has_ended) => Err(CallWithheld),
+            pass = self.fleet.enter(call) => pass,
+        }
+    }
+}
