@@ -174,6 +174,7 @@ both    lost      gen 0/2, eval 1/4  -               -          5 min ago  -    
             "joined_ms": 60_000,
             "draining": false,
             "labels": {"gpu": "none", "rack": "b3"},
+            "methods": [],
         });
         assert_eq!(json, wanted);
     }

@@ -223,7 +223,7 @@ fn error_for_invalid_event_names_the_field() {
         program = Some(v1::Payload { form: None }) => ("round_end.program.form", value),
     );
     let reasons = "Passed, RoundLimit, Unchanged, NoCode, NoCases, Budget, Refused, Truncated, ContextLimit, \
-                   Disputed, Given";
+                   Disputed, Given, Answered";
     refused!(samples::outcome(), GenerationOutcome, v1::GenerationOutcome:
         program = Some(v1::Payload { form: None }) => "field `program.form` of {}: expected a value, got none",
         stop_reason = 0 => format!("field `stop_reason` of {{}}: expected one of {reasons}, got 0"),
