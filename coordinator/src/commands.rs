@@ -33,6 +33,7 @@ pub mod run;
 pub mod runs;
 #[cfg(feature = "local")]
 mod sandboxes;
+mod saved_runs;
 pub mod show;
 pub mod start;
 pub mod status;

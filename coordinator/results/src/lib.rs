@@ -9,5 +9,6 @@ pub mod pages;
 pub mod recording;
 pub mod report;
 pub mod run_dir;
+pub mod score_table;
 pub mod sentences;
 pub mod writer;

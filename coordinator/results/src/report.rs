@@ -23,6 +23,7 @@ mod requests;
 mod rounds;
 pub mod session;
 pub mod speedup;
+pub mod subject;
 pub mod suites;
 pub mod summary;
 

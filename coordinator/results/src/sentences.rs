@@ -25,6 +25,7 @@ macro_rules! words {
 }
 
 pub mod pages;
+pub mod scores;
 
 use std::fmt::Display;
 
@@ -33,6 +34,7 @@ use roundhouse_core::run::benchmark::{DateWindow, ProtocolDeparture};
 use roundhouse_proto::amounts::plural;
 
 use self::pages::PageTexts;
+use self::scores::ScoreTexts;
 use crate::report::figures::ScoreRange;
 use crate::report::harness::HarnessIdioms;
 use crate::report::pass_at::PassAt;
@@ -160,6 +162,7 @@ words! {
         report: ReportTexts,
         pair: PairTexts,
         pages: PageTexts,
+        scores: ScoreTexts,
     }
 }
 

@@ -1,6 +1,7 @@
 //! `coordinator compare BASELINE RUN...`: reports the speedup, which problems only one of the runs solved, and whether
-//! the difference in scores is statistically significant.
+//! the difference in scores is statistically significant. With `--table`, it prints the scores of many runs.
 
+mod scores;
 mod table;
 
 use std::path::{Path, PathBuf};
@@ -11,8 +12,10 @@ use roundhouse_core::run::ReportLanguage;
 use serde::Deserialize;
 use serde_json::Value;
 
+pub use self::scores::print_table;
 use self::table::RunPair;
 use crate::client::table::{print, print_json};
+use crate::console::exit_code::usage;
 use crate::console::messages::{note, warning};
 use roundhouse_results::pages::run_data::{self, RunData, SampleTableRow};
 use roundhouse_results::report::figures::ScoreRange;
@@ -24,12 +27,15 @@ use roundhouse_results::sentences::Texts;
 #[derive(Debug, Args)]
 pub struct CompareArgs {
     /// Run directories or summary.json files; the first is the baseline
-    #[arg(value_name = "RUN", required = true, num_args = 2..)]
+    #[arg(value_name = "RUN", required = true)]
     runs: Vec<PathBuf>,
+    /// Print one table of all runs below the given directories: models by benchmarks
+    #[arg(long)]
+    table: bool,
     /// Output language [default: the language of the baseline's report]
     #[arg(long, value_name = "zh|en")]
     lang: Option<ReportLanguage>,
-    /// Output format; `md` is Markdown, and `csv` has one row per problem
+    /// Output format; `latex` needs `--table`; `csv` has a row per problem, or per run with `--table`
     #[arg(long, value_name = "FORMAT", default_value = "text")]
     format: ComparisonFormat,
 }
@@ -39,6 +45,7 @@ pub struct CompareArgs {
 enum ComparisonFormat {
     Text,
     Md,
+    Latex,
     Csv,
     Json,
 }
@@ -112,6 +119,15 @@ impl ComparedSummary {
 
 /// Prints the comparison.
 pub fn run(args: &CompareArgs) -> anyhow::Result<()> {
+    if args.table {
+        return scores::run(&args.runs, args.lang, args.format);
+    }
+    if let [only] = &*args.runs {
+        return Err(usage(format!(
+            "a comparison needs two runs\nhint: for all runs below a directory, use `coordinator compare --table {}`",
+            shown(only)
+        )));
+    }
     let runs: anyhow::Result<Vec<ComparedRun>> = args.runs.iter().map(|path| read(path)).collect();
     let runs = runs?;
     let named: Vec<(String, &ComparedRun)> = args.runs.iter().map(|path| shown(path)).zip(&runs).collect();
@@ -139,6 +155,7 @@ pub fn run(args: &CompareArgs) -> anyhow::Result<()> {
     let pairs: Vec<RunPair> = pairs.collect();
     match args.format {
         ComparisonFormat::Csv => return print(&table::csv(&named)),
+        ComparisonFormat::Latex => return Err(usage("`--format latex` needs `--table`")),
         ComparisonFormat::Json => return print_json(&pairs),
         ComparisonFormat::Text => print(&pairs.iter().map(|pair| pair.text(lang)).collect::<String>())?,
         ComparisonFormat::Md => print(&pairs.iter().map(|pair| pair.markdown(lang)).collect::<String>())?,

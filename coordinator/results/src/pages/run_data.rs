@@ -76,6 +76,14 @@ impl SampleTableRow {
     pub(super) fn problem(&self) -> &str {
         self.id.split('/').next().unwrap_or_default()
     }
+
+    /// Returns the problem's id in the data set, or its name if the run has no such ids.
+    pub(crate) fn problem_id(&self) -> &str {
+        match self.source_id.as_str() {
+            "" => self.problem(),
+            id => id,
+        }
+    }
 }
 
 /// The result of a sample.

@@ -97,6 +97,45 @@ impl PairedComparison {
     }
 }
 
+/// Returns the two-sided p-value for the hypothesis that two runs are equally good. Both list the same problems in the
+/// same order, and every problem has a verdict.
+///
+/// This is a permutation test, which swaps the two results of each problem at random. If all differences have the same
+/// size, as they do with one sample per problem, McNemar's test gives its exact result.
+pub(crate) fn p_value(a: &[SolveCounts], b: &[SolveCounts]) -> f64 {
+    const ROUNDING: f64 = 1e-9;
+    let differences = a.iter().zip(b).map(|(a, b)| b.rate() - a.rate());
+    let differences: Vec<f64> = differences.filter(|one| one.abs() > ROUNDING).collect();
+    if differences
+        .iter()
+        .all(|one| (one.abs() - differences[0].abs()).abs() < ROUNDING)
+    {
+        let only_a = differences.iter().filter(|one| **one < 0.0).count();
+        return mcnemar(only_a, differences.len() - only_a);
+    }
+    let observed = differences.iter().sum::<f64>().abs();
+    let draws = draws(differences.len());
+    let mut rng = SeededRng(0);
+    let mut swapped = || {
+        differences
+            .iter()
+            .map(|one| [*one, -one][rng.below(2)])
+            .sum::<f64>()
+    };
+    let as_large = (0..draws)
+        .filter(|_| swapped().abs() > observed - ROUNDING)
+        .count();
+    // The draws cannot show a value below 1 / draws, which a correction for many comparisons needs. Hoeffding's bound can.
+    let squares: f64 = differences.iter().map(|one| one * one).sum();
+    let bound = 2.0 * (-observed * observed / (2.0 * squares)).exp();
+    bound.min((as_large + 1) as f64 / (draws + 1) as f64)
+}
+
+/// Returns the number of resamples for `n` problems.
+fn draws(n: usize) -> usize {
+    DRAWS.min(PICKS_MAX / n).max(100)
+}
+
 fn mean(values: &[f64]) -> f64 {
     values.iter().sum::<f64>() / values.len() as f64
 }
@@ -104,10 +143,9 @@ fn mean(values: &[f64]) -> f64 {
 /// Returns the interval that contains 95% of the bootstrap means.
 fn interval(differences: &[f64]) -> (f64, f64) {
     let n = differences.len();
-    let draws = DRAWS.min(PICKS_MAX / n).max(100);
     let mut rng = SeededRng(0);
     let mut draw = || (0..n).map(|_| differences[rng.below(n)]).sum::<f64>() / n as f64;
-    middle((0..draws).map(|_| draw()).collect())
+    middle((0..draws(n)).map(|_| draw()).collect())
 }
 
 /// Runs a two-sided exact binomial test, with probability 0.5, on the problems that only one run solved.
@@ -156,6 +194,17 @@ mod tests {
                 "{only_a}, {only_b}: {found} and not {p}"
             );
         }
+    }
+
+    #[test]
+    fn permutation_test_matches_enumeration() {
+        let of_four =
+            |passed: &[u32]| Vec::from_iter(passed.iter().map(|&passed| SolveCounts { passed, judged: 4 }));
+        // Of the 32 ways to sign the differences 4, 3, 2, 2 and -1, four have a sum of at least 10 in either direction.
+        let found = p_value(&of_four(&[0, 0, 1, 2, 1, 3]), &of_four(&[4, 3, 3, 4, 0, 3]));
+        assert!((found - 4.0 / 32.0).abs() < 0.01, "{found}");
+        assert_eq!(p_value(&of_four(&[1, 2]), &of_four(&[1, 2])), 1.0);
+        assert!(p_value(&of_four(&[0; 60]), &of_four(&[3, 4].repeat(30))) < 1e-9);
     }
 
     #[test]

@@ -7,7 +7,11 @@ use std::path::{Path, PathBuf};
 use super::*;
 
 /// The files that may contain Chinese text.
-const TABLES: [&str; 2] = ["results/src/sentences.rs", "results/src/sentences/pages.rs"];
+const TABLES: [&str; 3] = [
+    "results/src/sentences.rs",
+    "results/src/sentences/scores.rs",
+    "results/src/sentences/pages.rs",
+];
 
 /// Whether `c` is a Chinese character or punctuation mark.
 fn is_chinese(c: char) -> bool {

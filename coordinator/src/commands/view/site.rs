@@ -13,8 +13,9 @@ use roundhouse_core::run::ReportLanguage;
 use tokio::sync::Semaphore;
 use url::form_urlencoded;
 
+use super::super::saved_runs::RunPath;
 use super::super::{live_tables, problem_files};
-use super::library::{RunLibrary, RunPath};
+use super::library::RunLibrary;
 use super::live::{LivePoller, LiveRun, LiveStatus};
 use roundhouse_results::pages::run_data::RunData;
 use roundhouse_results::pages::runs::ListedRun;

@@ -1,0 +1,157 @@
+//! The settings that affect a score, and what a difference in each means for the table.
+
+use std::collections::BTreeSet;
+
+use roundhouse_proto::{Digest, GenerationMethod};
+use serde_json::Value;
+
+use super::{ScoredRun, grouped};
+use crate::report::subject::RunSubject;
+
+/// A longer value is shown as a hash.
+const VALUE_CHARS_MAX: usize = 60;
+/// The number of hexadecimal digits that are shown of a hash.
+const HASH_CHARS: usize = 8;
+/// The name of the setting that numbers runs which differ in nothing else.
+const REPETITION: &str = "run";
+
+/// What a difference in a setting means.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum SettingScope {
+    /// The runs had different problems or judging rules, so they are in different columns.
+    Column,
+    /// The runs measured different things, so they are in different rows.
+    Row,
+    /// The runs may share a row or a column, and a note names the setting if they share a column.
+    Cell,
+}
+
+/// A setting of a run.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct RunSetting {
+    pub(super) name: &'static str,
+    /// `None` if the setting has its default value, does not apply to the run, or is unknown.
+    pub(super) value: Option<String>,
+}
+
+impl RunSetting {
+    /// Numbers a run among those with the same settings, from 1.
+    pub(super) fn repetition(number: usize) -> Self {
+        Self {
+            name: REPETITION,
+            value: Some(number.to_string()),
+        }
+    }
+
+    /// Whether a label from [`distinguishing`] numbers a run.
+    pub(super) fn is_repetition(label: &str) -> bool {
+        label.split('=').next() == Some(REPETITION)
+    }
+
+    fn label(&self) -> Option<String> {
+        let value = self.value.as_ref()?;
+        let hash = match value.chars().count() {
+            ..=VALUE_CHARS_MAX => return Some(format!("{}={value}", self.name)),
+            _ if value.bytes().all(|digit| digit.is_ascii_hexdigit()) => value.clone(),
+            _ => Digest::of(value.as_bytes()).to_string(),
+        };
+        Some(format!("{}={}", self.name, &hash[..HASH_CHARS]))
+    }
+}
+
+/// Lists a run's settings. Within a scope, those that explain a difference best come first. `derived` has the values
+/// that follow from the run's results.
+pub(super) fn of(
+    subject: &RunSubject,
+    provenance: &Value,
+    derived: &Value,
+) -> Vec<(SettingScope, RunSetting)> {
+    use SettingScope::{Cell, Column, Row};
+    let text = |value: &Value| match value {
+        Value::Null => None,
+        Value::String(text) => Some(text.clone()),
+        Value::Number(number) => number.as_f64().map(|number| number.to_string()),
+        Value::Bool(_) | Value::Array(_) | Value::Object(_) => Some(value.to_string()),
+    };
+    let any = |path: &str| text(provenance.pointer(path)?);
+    // summary.json also has the defaults of settings that the run did not use.
+    let called = |path: &str, default: &str| {
+        (provenance["measured"] == true).then(|| any(path).unwrap_or_else(|| default.to_owned()))
+    };
+    let is_built_in = subject.method.is_some() && provenance["external_method"].is_null();
+    let has_rounds = is_built_in && subject.method.as_deref() != Some(GenerationMethod::Direct.into());
+    let of_rounds = |path: &str| any(path).filter(|_| has_rounds);
+    let all = [
+        (Column, "language", any("/language")),
+        (Column, "tests", any("/tests")),
+        (Column, "comparator", any("/comparator")),
+        (Column, "time-limit", any("/time_limit")),
+        (Column, "memory-limit", any("/memory_limit")),
+        (Column, "ignore-exit-status", any("/ignore_exit_status")),
+        (Column, "data", any("/data_set/sha256")),
+        (Column, "subset", text(&derived["ids"])),
+        (Column, "checkers", any("/checkers")),
+        (Row, "sha256", any("/external_method/id/sha256")),
+        (Row, "method-calls", any("/external_method/calls_max")),
+        (Row, "model-for", any("/model_for")),
+        (Row, "model-option", any("/model_options")),
+        (Row, "max-rounds", of_rounds("/max_rounds")),
+        (Cell, "api", called("/api", "chat")),
+        (Cell, "temperature", called("/sampling/temperature", "none")),
+        (Cell, "top-p", called("/sampling/top_p", "none")),
+        (Cell, "max-tokens", called("/sampling/max_tokens", "none")),
+        (Cell, "samples", text(&derived["samples"])),
+        (Cell, "tester", of_rounds("/tester")),
+        (Cell, "final", of_rounds("/final_program")),
+        (Cell, "prompts", any("/prompts").filter(|_| is_built_in)),
+        (Cell, "completion", any("/completion")),
+        (Cell, "extraction", called("/extraction", "usual")),
+        (Cell, "patch", any("/patch")),
+        (Cell, "joined", text(&derived["joined"])),
+        (
+            Cell,
+            "interpreters",
+            any("/interpreters").filter(|all| all != "[]"),
+        ),
+        (Cell, "environment", any("/data_set/benchmark/environment/id")),
+    ];
+    Vec::from(all.map(|(scope, name, value)| (scope, RunSetting { name, value })))
+}
+
+/// Returns the names of the settings in which the runs of a column differ, apart from those that their rows show.
+pub(super) fn differing(runs: &[&ScoredRun]) -> Vec<&'static str> {
+    let all: Vec<Vec<RunSetting>> = runs
+        .iter()
+        .map(|run| run.settings_of(SettingScope::Cell))
+        .collect();
+    let differs = |(n, setting): &(usize, &RunSetting)| {
+        // Different methods always have different prompts.
+        let method = |at: usize| runs[at].row_name().1.filter(|_| setting.name == "prompts");
+        grouped(0..runs.len(), method).values().any(|alike| {
+            let known = alike.iter().filter_map(|at| all[*at][*n].value.as_ref());
+            known.collect::<BTreeSet<_>>().len() > 1
+        })
+    };
+    let settings = all[0].iter().enumerate().filter(differs);
+    settings.map(|(_, setting)| setting.name).collect()
+}
+
+/// Returns the labels, such as `language=cpp`, that tell each row or column from the others with the same name. A
+/// setting is shown only if the settings before it are not enough.
+pub(super) fn distinguishing<'s, N: Ord>(
+    named: impl Iterator<Item = (N, &'s Vec<RunSetting>)>,
+) -> Vec<Vec<String>> {
+    let named: Vec<_> = named.collect();
+    let mut labels = vec![Vec::new(); named.len()];
+    for n in 0..named.first().map_or(0, |(_, settings)| settings.len()) {
+        for alike in grouped(0..named.len(), |at| (&named[at].0, labels[at].clone())).into_values() {
+            let setting = |at: usize| &named[at].1[n];
+            if alike.iter().any(|at| setting(*at) != setting(alike[0])) {
+                for at in alike {
+                    labels[at].extend(setting(at).label());
+                }
+            }
+        }
+    }
+    labels
+}

@@ -1,0 +1,232 @@
+//! Tests of the table of scores, mostly with runs that could make a wrong table look right.
+
+#![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
+
+use roundhouse_core::run::ReportLanguage::{En, Zh};
+use roundhouse_proto::Digest;
+use serde_json::{Value, json};
+
+use super::*;
+use crate::pages::run_data::RunData;
+
+type FoundRun = Result<ScoredRun, LeftOutRun>;
+
+/// Builds a run. Each word of `outcomes` is a problem, and each letter a sample that passed (`1`), failed (`0`) or had
+/// an infrastructure error (`E`). `changes` sets keys of the summary.
+fn run(model: &str, outcomes: &str, changes: &[(&str, Value)]) -> FoundRun {
+    let mut results = Vec::new();
+    for (n, samples) in outcomes
+        .split(' ')
+        .enumerate()
+        .filter(|(_, samples)| *samples != "-")
+    {
+        results.extend(samples.chars().map(|sample| {
+            let outcome = ["passed", "failed", "error"]["10E".find(sample).unwrap()];
+            json!({"instance_id": format!("p{n}"), "source_id": format!("s{n}"), "passed": sample == '1',
+                "outcome": outcome})
+        }));
+    }
+    let mut summary = json!({"model": model, "provenance": {
+        "method": "direct", "measured": true, "sampling": {"temperature": 0.0},
+        "data_set": {"name": "B", "path": "b.jsonl", "sha256": Digest::of(b"b"), "format": "f", "rows": 9,
+            "benchmark": {"name": "bench", "has_own_files": true}},
+    }});
+    for (path, value) in changes {
+        *path.split('/').fold(&mut summary, |object, key| &mut object[key]) = value.clone();
+    }
+    let file = json!({"summary": summary, "results": results}).to_string();
+    let key = format!("out/{}", outcomes.replace(' ', ""));
+    ScoredRun::of(&key, &RunData::parse(file.as_bytes(), b"").unwrap())
+}
+
+/// Returns the outcomes of 20 problems, of which the first `passed` pass.
+fn first(passed: usize) -> String {
+    Vec::from_iter((0..20).map(|n| if n < passed { "1" } else { "0" })).join(" ")
+}
+
+fn other_benchmark() -> (&'static str, Value) {
+    ("provenance/data_set/benchmark/name", json!("other"))
+}
+
+fn ranks(runs: &[FoundRun]) -> Vec<Option<ScoreRank>> {
+    ScoreTable::of(runs).cells.iter().map(|cell| cell.rank).collect()
+}
+
+fn row_labels(runs: &[FoundRun]) -> Vec<String> {
+    let rows = ScoreTable::of(runs).rows;
+    rows.iter().map(|row| row.settings.join(" ")).collect()
+}
+
+#[test]
+fn text_has_scores_marks_and_notes() {
+    let departures = json!([{"setting": "samples", "run": "1", "protocol": "10"}]);
+    let table = ScoreTable::of(&[
+        run("b", &first(18), &[]),
+        run("a", &first(19), &[("departures", departures)]),
+        run("c", &first(2), &[]),
+        run("a", "1 0 E E", &[other_benchmark()]),
+        run("a", "1", &[("provenance/parent", json!("id"))]),
+    ]);
+    let expected = "\
+Model  Method  bench                  other
+               20 problems            4 problems
+a      direct   95.0 [76.4, 99.1] *d  25.0–75.0 u
+b      direct   90.0 [69.9, 97.2] =   –
+c      direct   10.0 [2.8, 30.1]      –
+
+Pass@1 in percent, with its 95% confidence interval.
+* the best score of its column
+= not significantly below the best (paired test at 5%, Holm's correction)
+d departs from the benchmark's protocol
+u unfinished: the final score will lie in this range
+- bench, a / direct: samples: 1 (protocol: 10)
+- other: no verdict for 2 of 4 samples
+- Left out out/1: it only retries the failed samples of another run
+";
+    assert_eq!(table.text(En), expected);
+    assert!(table.text(Zh).starts_with("模型  方法    bench"));
+}
+
+#[test]
+fn correction_counts_every_pair() {
+    use ScoreRank::{Best, Tied, Worse};
+    // Six problems in one direction give p = 1/32.
+    let mut runs = vec![run("a", &first(20), &[]), run("b", &first(14), &[])];
+    assert_eq!(ranks(&runs), [Best, Worse].map(Some));
+    runs.push(run("c", &first(0), &[]));
+    assert_eq!(ranks(&runs), [Best, Tied, Worse].map(Some));
+    assert!((ScoreTable::of(&runs).cells[1].p_value.unwrap() - 2.0 / 32.0).abs() < 1e-9);
+    runs.push(run("d", &first(20), &[]));
+    assert_eq!(ranks(&runs), [Best, Tied, Worse, Best].map(Some));
+}
+
+#[test]
+fn unfinished_run_can_keep_column_undecided() {
+    let with = |outcomes| {
+        [
+            run("a", "1 1 0", &[]),
+            run("b", "1 0 0", &[]),
+            run("c", outcomes, &[]),
+        ]
+    };
+    assert_eq!(ranks(&with("1 E E")), [None; 3]);
+    assert!(ScoreTable::of(&with("1 E E")).notes(En)[0].contains("may still beat"));
+    assert_eq!(
+        ranks(&with("0 0 E")),
+        [Some(ScoreRank::Best), Some(ScoreRank::Tied), None]
+    );
+    assert!(ScoreTable::of(&with("0 0 E")).csv().contains(",3,3,,,,,,false,"));
+}
+
+#[test]
+fn reference_solutions_do_not_compete() {
+    let offline = [("provenance/offline", json!(true))];
+    let runs = [
+        run("a", "1 0", &[]),
+        run("given", "0 0", &offline),
+        run("reference", "1 1", &offline),
+    ];
+    assert_eq!(ranks(&runs), [Some(ScoreRank::Best), Some(ScoreRank::Tied), None]);
+    let rows = ScoreTable::of(&runs).worded(En).rows;
+    assert_eq!(rows[1].method, "existing programs");
+    assert_eq!(rows[2].cells[0].as_ref().unwrap().marks, "n");
+}
+
+#[test]
+fn repeated_runs_get_numbered_rows() {
+    let started = |time: &str| [("started", json!(time))];
+    let runs = [
+        run("a", "1 E", &started("1")),
+        run("a", "1 1", &started("3")),
+        run("a", "0 0", &started("2")),
+    ];
+    assert_eq!(row_labels(&runs), ["run=1", "run=2", "run=3"]);
+    let table = ScoreTable::of(&runs);
+    let directories = table.cells.iter().map(|cell| cell.run.as_str());
+    assert_eq!(Vec::from_iter(directories), ["out/00", "out/11", "out/1E"]);
+    assert!(
+        table
+            .text(En)
+            .contains("a / direct, run=2: the run directory is out/11")
+    );
+}
+
+#[test]
+fn temperature_splits_rows_only_within_a_benchmark() {
+    let warm = || ("provenance/sampling/temperature", json!(0.8));
+    let mut runs = vec![run("a", "1", &[]), run("a", "1", &[warm(), other_benchmark()])];
+    assert_eq!(row_labels(&runs), [""]);
+    runs.push(run("a", "0", &[warm()]));
+    assert_eq!(row_labels(&runs), ["temperature=0", "temperature=0.8"]);
+    let cells = ScoreTable::of(&runs).cells;
+    let places = cells.iter().map(|cell| (cell.row, cell.column));
+    assert_eq!(Vec::from_iter(places), [(0, 0), (1, 0), (1, 1)]);
+}
+
+#[test]
+fn edited_method_is_another_row() {
+    let file = |text: &[u8]| ("provenance/external_method/id/sha256", json!(Digest::of(text)));
+    let runs = [
+        run("a", "1", &[file(b"b")]),
+        run("a", "1", &[file(b"a"), other_benchmark()]),
+    ];
+    assert_eq!(row_labels(&runs), ["sha256=3e23e816", "sha256=ca978112"]);
+}
+
+#[test]
+fn other_problems_or_rules_are_other_columns() {
+    let headings = |outcomes, changes: &[(&str, Value)]| {
+        let table = ScoreTable::of(&[run("a", "1 0", &[]), run("b", outcomes, changes)]);
+        let mut headings = Vec::from_iter(
+            table.worded(En).headings[2..]
+                .iter()
+                .map(|lines| lines.join(", ")),
+        );
+        headings.sort();
+        headings.join("; ")
+    };
+    assert_eq!(headings("0 1", &[]), "bench, 2 problems");
+    assert_eq!(headings("0", &[]), "bench, 1 problem; bench, 2 problems");
+    assert_eq!(headings("- 0 1", &[]).matches("2 problems, subset=").count(), 2);
+    assert_eq!(
+        headings("0 1", &[("provenance/data_set/sha256", json!(Digest::of(b"a")))]),
+        "bench, 2 problems, data=3e23e816; bench, 2 problems, data=ca978112"
+    );
+    assert_eq!(
+        headings("0 1", &[("provenance/time_limit", json!("1s"))]),
+        "bench, 2 problems; bench, 2 problems, time-limit=1s"
+    );
+}
+
+#[test]
+fn different_sample_counts_are_noted() {
+    let table = ScoreTable::of(&[run("a", "1 0", &[]), run("b", "1110 0000", &[])]);
+    assert_eq!(
+        table.notes(En),
+        ["bench: the runs differ in these settings: samples"]
+    );
+    assert_eq!(table.cells[1].score.unwrap().rate, 37.5);
+}
+
+#[test]
+fn earliest_summaries_do_not_share_rows() {
+    let old = [("provenance", Value::Null), ("model", Value::Null)];
+    let text = ScoreTable::of(&[run("", "1 0", &old), run("", "1 1", &old)]).text(En);
+    assert!(text.contains("unknown data set") && text.contains("\nout/10 ") && text.contains("\nout/11 "));
+}
+
+#[test]
+fn names_stay_text_in_every_format() {
+    let table = ScoreTable::of(&[run("=[a_b](c)|<i>\\x 5%&\x1b\n模", "1", &[])]);
+    assert!(table.text(En).contains("\n=[a_b](c)|<i>\\x 5%&  模  direct"));
+    assert!(
+        table
+            .markdown(En)
+            .contains(r"| =\[a\_b\](c)\|\<i\>\\x 5%\&  模 | direct |")
+    );
+    assert!(table.latex().contains(
+        r"={[}a\_b](c)\textbar{}\textless{}i\textgreater{}\textbackslash{}x 5\%\&  (U+6A21) & direct"
+    ));
+    assert!(table.latex().is_ascii());
+    assert!(table.csv().contains("\r\n\"'=[a_b]"));
+}

@@ -1,0 +1,22 @@
+//! The messages of the table of scores. Each line gives one message in Chinese and English.
+
+words! {
+    /// The messages of the table of scores for one language. `{}` is a placeholder for a value.
+    ScoreTexts {
+        caption "Pass@1（百分比）及其 95% 置信区间。" "Pass@1 in percent, with its 95% confidence interval.",
+        problems "{} 题" "{} problem{s}",
+        unknown "未知数据集" "unknown data set",
+        best "本列最高分" "the best score of its column",
+        tied "与最高分无显著差异（配对检验，5% 水平，Holm 校正）" "not significantly below the best (paired test at 5%, Holm's correction)",
+        departs "与基准协议有差异" "departs from the benchmark's protocol",
+        offline "未调用模型：参考解答、录制的回答或已有程序" "no model was called: reference solutions, recorded answers or existing programs",
+        unfinished "运行未完成：最终得分将在此范围内" "unfinished: the final score will lie in this range",
+        differing "各次运行的这些设置不同：{}" "the runs differ in these settings: {}",
+        undecided "未标出最高分，因为未完成的运行仍可能超过它" "no score is marked as the best, because an unfinished run may still beat it",
+        without_verdict "没有判定结果的样本：{}/{}" "no verdict for {} of {} samples",
+        directory "运行目录为 {}" "the run directory is {}",
+        no_results "未列入 {}：还没有结果" "Left out {}: it has no results yet",
+        retry "未列入 {}：它只重试另一次运行中未通过的样本" "Left out {}: it only retries the failed samples of another run",
+        unreadable "未列入 {}：{}" "Left out {}: {}",
+    }
+}

@@ -1,0 +1,61 @@
+//! `coordinator compare --table DIR...`: prints one table of the scores of all runs below some directories.
+
+use std::path::PathBuf;
+
+use anyhow::bail;
+use roundhouse_core::run::ReportLanguage;
+use serde::Deserialize as _;
+
+use super::super::saved_runs::{self, RunPath};
+use super::{ComparisonFormat, shown};
+use crate::client::table::{print, print_json};
+use crate::console::exit_code::usage;
+use crate::console::messages::{note, warning};
+use roundhouse_results::score_table::ScoreTable;
+
+/// Prints the table of the runs in and below `dirs` as text.
+///
+/// # Errors
+/// Fails if a directory does not exist, or if no run has results.
+pub fn print_table(dirs: &[PathBuf], lang: ReportLanguage) -> anyhow::Result<()> {
+    run(dirs, Some(lang), ComparisonFormat::Text)
+}
+
+/// Prints the table. Without `lang`, it is in the language of a run's report.
+pub(super) fn run(
+    dirs: &[PathBuf],
+    lang: Option<ReportLanguage>,
+    format: ComparisonFormat,
+) -> anyhow::Result<()> {
+    if let Some(missing) = dirs.iter().find(|dir| !dir.is_dir()) {
+        return Err(usage(format!(
+            "there is no directory `{}`\nhint: name run directories, or directories with runs in them",
+            shown(missing)
+        )));
+    }
+    let runs = saved_runs::find(dirs);
+    let table = ScoreTable::of(&Vec::from_iter(runs.iter().map(RunPath::scored)));
+    if table.is_empty() {
+        for line in table.notes(ReportLanguage::En) {
+            warning!("{line}");
+        }
+        let dirs = Vec::from_iter(dirs.iter().map(|dir| shown(dir)));
+        bail!("there is no run with results below `{}`", dirs.join("`, `"));
+    }
+    let of_report = |run: &RunPath| ReportLanguage::deserialize(&run.figures().ok()?["lang"]).ok();
+    let lang = lang
+        .or_else(|| runs.iter().find_map(of_report))
+        .unwrap_or_default();
+    match format {
+        ComparisonFormat::Text => print(&table.text(lang)),
+        ComparisonFormat::Md => print(&table.markdown(lang)),
+        ComparisonFormat::Latex => print(&table.latex()),
+        ComparisonFormat::Json => print_json(&table),
+        ComparisonFormat::Csv => {
+            for line in table.notes(ReportLanguage::En) {
+                note!("{line}");
+            }
+            print(&table.csv())
+        }
+    }
+}

@@ -1,0 +1,163 @@
+//! Finds the run directories below other directories, and reads their results.
+
+use std::collections::HashSet;
+use std::fs::{self, File};
+use std::io::{self, BufReader, Read};
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+use serde_json::Value;
+
+use super::problem_files;
+use roundhouse_results::pages::overview::{self, OVERVIEW_FILE};
+use roundhouse_results::pages::run_data::{self, RunData};
+use roundhouse_results::report::ledger::LEDGER_FILE;
+use roundhouse_results::report::session::STATEMENT_FILE;
+use roundhouse_results::report::summary::SUMMARY_FILE;
+use roundhouse_results::score_table::{LeftOutReason, LeftOutRun, ScoredRun};
+use roundhouse_storage::data_dir::STATE_DIR;
+
+/// How many levels of directories are searched.
+const LEVELS_MAX: u32 = 4;
+/// The name prefix that identifies a run directory that is still empty.
+const RUN_PREFIX: &str = "run_";
+
+/// A run directory.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct RunPath {
+    /// The path as the user would type it. Identifies the run in URLs.
+    pub(super) key: String,
+    pub(super) path: PathBuf,
+    /// The canonical path, used to match the directory to a coordinator's runs. Empty if the directory no longer
+    /// exists.
+    pub(super) real: PathBuf,
+}
+
+/// Lists the runs in and below `dirs`, each once, in descending order of their names. Names that have the start time
+/// are then newest first.
+pub(super) fn find(dirs: &[PathBuf]) -> Vec<RunPath> {
+    let mut found = Vec::new();
+    for dir in dirs {
+        collect(dir, LEVELS_MAX, &mut found);
+    }
+    found.sort_by(|a, b| (b.path.file_name(), &b.key).cmp(&(a.path.file_name(), &a.key)));
+    let mut seen = HashSet::new();
+    found.retain(|run| seen.insert(run.real.clone()));
+    found
+}
+
+/// Adds `dir` if it is a run directory. Otherwise, searches it for runs up to `levels` deep.
+fn collect(dir: &Path, levels: u32, found: &mut Vec<RunPath>) {
+    let (before, real) = (found.len(), dir.canonicalize().unwrap_or_default());
+    let name = dir.file_name().unwrap_or_default().to_string_lossy();
+    let has_summary = dir.join(SUMMARY_FILE).is_file();
+    let mut is_begun = name.starts_with(RUN_PREFIX) || dir.join(STATE_DIR).is_dir();
+    if !has_summary && levels > 0 {
+        // Treat an unreadable directory as empty.
+        let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+        // Skip hidden directories, which include stored state and runs that are still being created.
+        let shown = entries.filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
+        for below in shown.map(|entry| entry.path()).filter(|path| path.is_dir()) {
+            if below.join(STATEMENT_FILE).is_file() {
+                is_begun = true;
+            } else if below.canonicalize().is_ok_and(|target| !real.starts_with(target)) {
+                collect(&below, levels - 1, found);
+            }
+        }
+    }
+    // A directory that looks like a run without results may instead hold several runs.
+    if has_summary || is_begun && found.len() == before {
+        found.push(RunPath {
+            key: dir.display().to_string(),
+            path: dir.to_owned(),
+            real,
+        });
+    }
+}
+
+impl RunPath {
+    /// Reads the `summary` object of summary.json, without the results.
+    pub(super) fn figures(&self) -> anyhow::Result<Value> {
+        if let Some(Ok(figures)) = self.overview().map(run_data::figures) {
+            return Ok(figures);
+        }
+        let path = self.path.join(SUMMARY_FILE);
+        let file = File::open(&path).with_context(|| format!("read `{}`", path.display()))?;
+        Ok(run_data::figures(BufReader::new(file))?)
+    }
+
+    /// Reads the run and its problems. Without a summary.json, only the problem names are available.
+    pub(super) fn read(&self) -> anyhow::Result<RunData> {
+        let path = self.path.join(SUMMARY_FILE);
+        if !path.exists() {
+            return Ok(RunData::unfinished(self.problems()?));
+        }
+        let mut text = String::new();
+        if let Some(mut file) = self.overview()
+            && file.read_to_string(&mut text).is_ok()
+            && let Ok(data) = serde_json::from_str(&text)
+        {
+            return Ok(data);
+        }
+        // Runs from older releases have no ledger.
+        let ledger = fs::read(self.path.join(LEDGER_FILE)).unwrap_or_default();
+        let summary = fs::read(&path).with_context(|| format!("read `{}`", path.display()))?;
+        Ok(RunData::parse(&summary, &ledger)?)
+    }
+
+    /// Reads what the table of scores needs of the run.
+    pub(super) fn scored(&self) -> Result<ScoredRun, LeftOutRun> {
+        let run = self.read().map_err(|error| LeftOutRun {
+            run: self.key.clone(),
+            reason: LeftOutReason::Unreadable(format!("{error:#}")),
+        })?;
+        ScoredRun::of(&self.key, &run)
+    }
+
+    /// Opens the overview file, if it exists and matches the current summary.json.
+    fn overview(&self) -> Option<impl Read + use<>> {
+        let open = |name| File::open(self.path.join(name)).ok();
+        let summary = open(SUMMARY_FILE)?;
+        let bytes = summary.metadata().ok()?.len();
+        overview::matching(BufReader::new(open(OVERVIEW_FILE)?), summary, bytes)
+    }
+
+    /// Returns the sorted names of the problem directories.
+    fn problems(&self) -> io::Result<Vec<String>> {
+        let names = fs::read_dir(&self.path)?.flatten().map(|entry| entry.file_name());
+        let names = names.filter_map(|name| name.into_string().ok());
+        let mut names: Vec<String> = names
+            .filter(|name| problem_files::is_problem(&self.path, name))
+            .collect();
+        names.sort();
+        Ok(names)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
+
+    use super::*;
+
+    #[test]
+    fn each_run_is_found_once() {
+        let temp = tempfile::tempdir().unwrap();
+        for file in [
+            "study/.state/hidden/summary.json",
+            "study/finished/summary.json",
+            "study/open/problem_001/problem_statement.txt",
+            "study/notes/text",
+            "run_of_runs/deep/summary.json",
+            "new/.state/db",
+        ] {
+            let path = temp.path().join(file);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, "").unwrap();
+        }
+        std::os::unix::fs::symlink(temp.path(), temp.path().join("loop")).unwrap();
+        let found = find(&[temp.path().to_owned(), temp.path().join("study/../study")]);
+        let names = found.iter().map(|run| run.path.file_name().unwrap());
+        assert_eq!(Vec::from_iter(names), ["open", "new", "finished", "deep"]);
+    }
+}
