@@ -7,6 +7,7 @@ mod by_name;
 mod checkers;
 mod environments;
 mod evaluating;
+mod experiments;
 mod exporting;
 mod finding;
 mod host;

@@ -42,7 +42,7 @@ pub enum CoordinatorCommand {
     /// Run a benchmark on this machine: generate, evaluate and report
     #[command(short_help = &[
         "benchmark", "problems", "limit", "ids", "samples", "model", "base-url", "method", "language",
-        "temperature", "max-tokens", "workers", "budget", "dry-run", "output-dir", "lang", "resume",
+        "temperature", "max-tokens", "workers", "budget", "dry-run", "output-dir", "lang", "resume", "config",
     ])]
     Run(Box<args::RunArgs>),
     /// Judge existing programs, such as a `samples.jsonl` from EvalPlus
@@ -54,7 +54,7 @@ pub enum CoordinatorCommand {
     /// Submit a run to a coordinator
     #[command(short_help = &[
         "benchmark", "problems", "limit", "ids", "samples", "model", "endpoint", "method", "language",
-        "temperature", "max-tokens", "budget", "access", "coordinator", "wait", "new",
+        "temperature", "max-tokens", "budget", "access", "coordinator", "wait", "new", "config",
     ])]
     Submit(Box<submit::SubmitArgs>),
     /// Show the progress of a coordinator's runs
@@ -178,10 +178,15 @@ fn parse() -> CoordinatorCli {
             .exit();
     }
     let mut cli = CoordinatorCli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    if let (CoordinatorCommand::Start(args), Some(("start", given))) =
-        (&mut cli.command, matches.subcommand())
+    if let Some((name, given)) = matches.subcommand()
+        && let Some(subcommand) = command.find_subcommand(name)
     {
-        args.describes_run = start::is_described(given);
+        match &mut cli.command {
+            CoordinatorCommand::Start(args) => args.describes_run = start::is_described(given),
+            CoordinatorCommand::Run(args) => args.config.note_given(subcommand, given),
+            CoordinatorCommand::Submit(args) => args.config.note_given(subcommand, given),
+            _ => {}
+        }
     }
     cli
 }

@@ -6,6 +6,7 @@
 pub mod exit_code;
 pub mod messages;
 pub mod progress;
+pub mod prompt;
 pub mod protocol;
 pub mod run_printer;
 pub mod signals;

@@ -8,6 +8,7 @@ pub mod endpoints;
 #[cfg(feature = "local")]
 pub mod environment;
 pub mod estimate;
+pub mod experiment;
 pub mod inputs;
 pub mod model_servers;
 pub mod model_source;

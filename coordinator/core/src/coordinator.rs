@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use roundhouse_proto::link::{CoordMsg, WorkerMsg};
-use roundhouse_proto::{JobId, LeaseId, Role, RunId};
+use roundhouse_proto::{JobId, LeaseId, Role, RunId, SessionEvent};
 
 use crate::clock::EventTime;
 use crate::effects::Effects;
@@ -180,6 +180,7 @@ impl Coordinator {
                 coordinator.pending_files.add(pending);
             }
         }
+        coordinator.share_spending();
         let ids: Vec<RunId> = coordinator.runs.keys().copied().collect();
         for run in ids {
             coordinator.request_files(run, effects);
@@ -302,7 +303,18 @@ impl Coordinator {
                 lease,
                 seq,
                 event,
-            } => self.session_advanced(now, link, job, lease, seq, event, effects),
+            } => {
+                let is_answer = matches!(event, SessionEvent::Said { .. });
+                self.session_advanced(now, link, job, lease, seq, event, effects);
+                if is_answer
+                    && self
+                        .runs
+                        .get(&job.run)
+                        .is_some_and(|run| run.group_spent.is_some())
+                {
+                    self.share_spending();
+                }
+            }
             WorkerMsg::Result { job, lease, result } => {
                 self.result_received(now, link, job, lease, result, effects);
             }

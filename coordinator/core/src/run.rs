@@ -437,6 +437,9 @@ pub struct CallSettings {
     pub budget: RunBudget,
     /// Prices by model.
     pub prices: PriceTable,
+    /// If set, the budget also counts the spending of all other runs with the same group.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub budget_group: Option<String>,
 }
 
 /// The highest run priority. The lowest is `-PRIORITY_MAX`.

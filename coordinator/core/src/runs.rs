@@ -8,5 +8,6 @@ pub mod pending_files;
 pub(crate) mod pipeline;
 pub(crate) mod sessions;
 pub(crate) mod settle;
+pub(crate) mod shared_budget;
 pub(crate) mod stalls;
 pub(crate) mod submit;

@@ -117,6 +117,23 @@ impl RunDir {
         started: WallTimestamp,
         fill: impl FnOnce(&Path) -> Result<T, E>,
     ) -> Result<(Self, T), E> {
+        Self::create_named(output_dir, &Self::name_at(started), fill)
+    }
+
+    /// Returns the usual name for the directory of a run that starts at this time.
+    pub fn name_at(started: WallTimestamp) -> String {
+        format!("run_{}", moment::for_a_name(started))
+    }
+
+    /// Like [`Self::create`], but with the given name.
+    ///
+    /// # Errors
+    /// Fails in the same cases.
+    pub fn create_named<T, E: From<RunDirError>>(
+        output_dir: &Path,
+        name: &str,
+        fill: impl FnOnce(&Path) -> Result<T, E>,
+    ) -> Result<(Self, T), E> {
         let output_is_new = !output_dir.exists();
         fs::create_dir_all(output_dir).map_err(|source| RunDirError::make(output_dir, source))?;
         remove_unfinished(output_dir, UNFINISHED_PREFIX);
@@ -124,7 +141,7 @@ impl RunDir {
         fs::create_dir(&unnamed).map_err(|source| RunDirError::make(&unnamed, source))?;
         let named = fill(&unnamed).and_then(|filled| {
             DirectoryHandle::open(&unnamed)?.sync()?;
-            Ok((give_name(&unnamed, output_dir, started)?, filled))
+            Ok((give_name(&unnamed, output_dir, name)?, filled))
         });
         match named {
             Ok((path, filled)) => Ok((Self::open(&path)?, filled)),
@@ -254,12 +271,12 @@ impl RunDir {
 }
 
 /// Renames a directory to the first unused run name.
-fn give_name(unnamed: &Path, output_dir: &Path, started: WallTimestamp) -> Result<PathBuf, RunDirError> {
-    let first = output_dir.join(format!("run_{}", moment::for_a_name(started)));
+fn give_name(unnamed: &Path, output_dir: &Path, name: &str) -> Result<PathBuf, RunDirError> {
+    let first = output_dir.join(name);
     for n in 1..=NAMES_MAX {
         let path = match n {
             1 => first.clone(),
-            n => output_dir.join(format!("run_{}_{n}", moment::for_a_name(started))),
+            n => output_dir.join(format!("{name}_{n}")),
         };
         match renameat_with(CWD, unnamed, CWD, &path, RenameFlags::NOREPLACE) {
             Ok(()) => {

@@ -33,7 +33,7 @@ pub struct CompareArgs {
     #[arg(long)]
     table: bool,
     /// Output language [default: the language of the baseline's report]
-    #[arg(long, value_name = "zh|en")]
+    #[arg(long, value_name = "zh|en", env = "ROUNDHOUSE_LANG")]
     lang: Option<ReportLanguage>,
     /// Output format; `latex` needs `--table`; `csv` has a row per problem, or per run with `--table`
     #[arg(long, value_name = "FORMAT", default_value = "text")]

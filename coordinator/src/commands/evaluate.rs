@@ -100,7 +100,13 @@ pub struct EvaluateArgs {
     #[arg(long, value_name = "LANGUAGE", help_heading = "Problems and samples")]
     language: Option<Language>,
     /// Language of the console output and REPORT.txt
-    #[arg(long, value_name = "zh|en", default_value = "zh", help_heading = "Output")]
+    #[arg(
+        long,
+        value_name = "zh|en",
+        env = "ROUNDHOUSE_LANG",
+        default_value = "zh",
+        help_heading = "Output"
+    )]
     lang: ReportLanguage,
     /// Exit with code 100 if Pass@1 is below this percentage
     #[arg(long, value_name = "PERCENT", value_parser = percent(), help_heading = "Output")]

@@ -1,5 +1,6 @@
 //! `coordinator run`: runs a benchmark on this machine, from a problems file to the report.
 
+mod experiment;
 pub mod foreground;
 pub mod local_workers;
 mod method_file;
@@ -7,7 +8,7 @@ pub mod model_check;
 mod references;
 
 use std::collections::BTreeSet;
-use std::io::{IsTerminal as _, Stdout};
+use std::io::Stdout;
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -59,6 +60,9 @@ const SLOTS_MAX: u32 = 4096;
 
 /// Starts or resumes a run, and follows it to completion.
 pub fn run(args: &RunArgs) -> anyhow::Result<ExitCode> {
+    if let Some(path) = &args.config.config {
+        return experiment::run(path, args);
+    }
     let interpreter = &find_interpreter(args)?;
     match &args.resume {
         Some(run_dir) => block_on(resume(args, run_dir, interpreter)),
@@ -204,7 +208,9 @@ async fn begin(
         started = stamp();
     }
     plan.environment = Some(local).filter(|local| *local != LocalEnvironment::default());
-    let (run_dir, (spec, spec_blob)) = RunDir::create(&args.output_dir, started, |dir| {
+    let name = args.experiment.as_ref().map(|part| part.dir_name.clone());
+    let name = name.unwrap_or_else(|| RunDir::name_at(started));
+    let (run_dir, (spec, spec_blob)) = RunDir::create_named(&args.output_dir, &name, |dir| {
         store_run(plan, &servers, dir, elsewhere.as_ref(), started)
     })?;
     drop((loaded, given));
@@ -425,23 +431,16 @@ fn confirmed(args: &RunArgs, plan: &RunPlan<'_>) -> anyhow::Result<bool> {
         print(&estimate)?;
         return Ok(false);
     }
-    eprint_and_ask(&estimate)
+    confirm_cost(&estimate)
 }
 
-/// Prompts the user on the terminal to confirm the run.
-#[expect(clippy::print_stderr, reason = "a question to the user")]
-fn eprint_and_ask(estimate: &str) -> anyhow::Result<bool> {
-    if !std::io::stdin().is_terminal() {
-        return Err(exit_code::usage(
+/// Prompts the user on the terminal to accept an estimate.
+fn confirm_cost(estimate: &str) -> anyhow::Result<bool> {
+    console::prompt::confirm(&format!("{estimate}start the run?"))?.ok_or_else(|| {
+        exit_code::usage(
             "`--confirm-cost` needs a terminal to ask on\nhint: print the estimate with `--dry-run`",
-        ));
-    }
-    eprint!("{estimate}start the run? [y/N] ");
-    let mut answer = String::new();
-    std::io::stdin()
-        .read_line(&mut answer)
-        .context("read the answer")?;
-    Ok(matches!(answer.trim(), "y" | "Y" | "yes"))
+        )
+    })
 }
 
 /// Checks that the interpreter or compiler version matches the version that judged the run's first programs.

@@ -4,6 +4,7 @@
 //! The client reads and validates the problems, uploads the blobs and the specification, and then submits the run. The
 //! run id is a hash of the specification, so repeating the command refers to the same run, even if a response was lost.
 
+mod experiment;
 mod method;
 mod run_spec;
 
@@ -36,6 +37,7 @@ use crate::console::run_printer::RunPrinter;
 use crate::console::signals::ShutdownSignals;
 use crate::console::{ProgressCounts, ProgressDisplay, RunConsole, TerminalProperties};
 use crate::server::rpc::RUN_DIR_PREFIX;
+use crate::spec::args::config::ConfigArgs;
 use crate::spec::args::{SpecArgs, percent};
 use crate::spec::build::GivenSamples;
 use crate::spec::inputs::RunInputs;
@@ -71,7 +73,7 @@ pub struct SubmitArgs {
     #[arg(long, help_heading = "Submission")]
     pub wait: bool,
     /// Start a new run even if an identical one was already submitted
-    #[arg(long, help_heading = "Submission")]
+    #[arg(long, conflicts_with = "config", help_heading = "Submission")]
     pub new: bool,
     /// Priority of the run, from -100 to 100 [default: 0]
     ///
@@ -94,6 +96,9 @@ pub struct SubmitArgs {
         help_heading = "Failure handling"
     )]
     pub fail_under: Option<f64>,
+    /// The experiment file.
+    #[command(flatten)]
+    pub config: ConfigArgs,
 }
 
 /// Checks that a name is a single path component.
@@ -125,6 +130,9 @@ pub(crate) struct SubmitOutput {
 /// Submits a run, and follows it if `--wait` is given.
 pub fn run(args: &SubmitArgs) -> anyhow::Result<ExitCode> {
     block_on(async {
+        if let Some(path) = &args.config.config {
+            return experiment::submit(path, args).await;
+        }
         let mut args = args.clone();
         method::resolve(&mut args.spec.method, &args.at).await?;
         let inputs = RunInputs::of_fleet(&args.spec, args.endpoint.as_deref())?;
@@ -178,7 +186,7 @@ pub async fn submit(
         explain_repeated(&client, args, known);
     }
     if let Some(console) = console {
-        return follow(&client, args, spec, &submitted.dir, console).await;
+        return Ok(follow(&client, args, spec, &submitted.dir, console).await?.0);
     }
     let text = format!("{}\n{}\n", submitted.run, submitted.dir);
     print_json_or(args.json, &submitted, &text)?;
@@ -308,14 +316,14 @@ async fn send(client: &CoordinatorConnection, blobs: &BlobSpool) -> anyhow::Resu
     sent.map(drop).context("send the problems")
 }
 
-/// Follows the run until it ends or the user interrupts.
+/// Follows the run until it ends or the user interrupts. Returns the exit code and, if the run ended, its summary.json.
 async fn follow(
     client: &CoordinatorConnection,
     args: &SubmitArgs,
     spec: RunSpec,
     run_dir: &str,
     mut console: RunConsole<std::io::Stdout>,
-) -> anyhow::Result<ExitCode> {
+) -> anyhow::Result<(ExitCode, Vec<u8>)> {
     let mut interrupts = ShutdownSignals::listen().context("listen for Ctrl-C")?;
     let id = spec.run;
     let command = |name: &str| client.command(&format!("{name} {}", brief(id)));
@@ -341,18 +349,15 @@ async fn follow(
         let run = follower.run();
         let is_unfinished = run.state != RunState::Complete;
         let unfinished = is_unfinished.then(|| (state(run), next_step(client, run)));
-        Ok(exit_code::of_run(
-            unfinished,
-            results.figures.pass_at_1(),
-            args.fail_under,
-        ))
+        let code = exit_code::of_run(unfinished, results.figures.pass_at_1(), args.fail_under);
+        Ok((code, summary.to_vec()))
     };
     let ended = tokio::select! {
         ended = following => match ended {
-            Ok(code) => return Ok(code),
+            Ok(ended) => return Ok(ended),
             Err(error) => Err(error),
         },
-        () = interrupts.next() => Ok(exit_code::INTERRUPTED.into()),
+        () = interrupts.next() => Ok((exit_code::INTERRUPTED.into(), Vec::new())),
     };
     note!("run {} continues in the background", brief(id));
     let again = match args.new {

@@ -39,7 +39,7 @@ pub struct WatchArgs {
     #[arg(long)]
     once: bool,
     /// Output language
-    #[arg(long, value_name = "zh|en", default_value = "en")]
+    #[arg(long, value_name = "zh|en", env = "ROUNDHOUSE_LANG", default_value = "en")]
     lang: ReportLanguage,
     #[command(flatten)]
     at: CoordinatorArgs,

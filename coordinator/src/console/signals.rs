@@ -1,6 +1,13 @@
 //! Shutdown signals: Ctrl-C and SIGTERM.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use tokio::signal::unix::{Signal, SignalKind, signal};
+
+use super::exit_code::INTERRUPTED;
+
+/// The number of [`ShutdownSignals`] that exist.
+static LISTENERS_N: AtomicUsize = AtomicUsize::new(0);
 
 /// Receives shutdown signals. A signal that arrives while no caller is waiting is not lost.
 #[derive(Debug)]
@@ -15,10 +22,9 @@ impl ShutdownSignals {
     /// # Errors
     /// Fails if the signal handlers cannot be installed.
     pub fn listen() -> std::io::Result<Self> {
-        Ok(Self {
-            interrupt: signal(SignalKind::interrupt())?,
-            terminate: signal(SignalKind::terminate())?,
-        })
+        let (interrupt, terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+        LISTENERS_N.fetch_add(1, Ordering::SeqCst);
+        Ok(Self { interrupt, terminate })
     }
 
     /// Waits for the next signal.
@@ -31,4 +37,40 @@ impl ShutdownSignals {
             _ = self.terminate.recv() => {}
         }
     }
+}
+
+impl Drop for ShutdownSignals {
+    fn drop(&mut self) {
+        LISTENERS_N.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
+/// Makes a shutdown signal end the process whenever nothing else listens for it. A command that follows several runs
+/// needs this between them, because signal handlers stay installed after their listener is gone.
+///
+/// # Errors
+/// Fails if the signal handlers or their thread cannot be created.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "it stands in for the default action of the signals"
+)]
+pub fn exit_on_unawaited_signal() -> std::io::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_io()
+        .build()?;
+    let mut signals = {
+        let _context = runtime.enter();
+        ShutdownSignals::listen()?
+    };
+    let watch = async move {
+        loop {
+            signals.next().await;
+            if LISTENERS_N.load(Ordering::SeqCst) == 1 {
+                std::process::exit(INTERRUPTED.into());
+            }
+        }
+    };
+    std::thread::Builder::new()
+        .spawn(move || runtime.block_on(watch))
+        .map(drop)
 }

@@ -1,6 +1,7 @@
 //! The flags of `coordinator run`, including those that describe a run and are shared with other commands.
 
 pub mod calls;
+pub mod config;
 pub mod judging;
 pub mod method;
 pub mod request;
@@ -19,6 +20,7 @@ use serde_json::{Map, Value};
 use strum::VariantArray;
 
 use crate::spec::args::calls::CallArgs;
+use crate::spec::args::config::ConfigArgs;
 use crate::spec::args::judging::{JudgingArgs, RuleChoice};
 use crate::spec::args::method::MethodArgs;
 use crate::spec::args::selection::SelectionArgs;
@@ -29,7 +31,8 @@ use roundhouse_text::or_none::OrNone;
 
 /// Flags that apply only to new runs. They conflict with `--resume` only when given on the command line, because a
 /// value in an environment variable is assumed to be meant for other runs.
-const NEW_RUN_FLAGS: [&str; 6] = [
+const NEW_RUN_FLAGS: [&str; 7] = [
+    "lang",
     "benchmark",
     "problems",
     "model",
@@ -78,8 +81,8 @@ pub struct RunArgs {
             "limit", "ids", "filter", "split", "since", "until", "samples", "sequential", "parallel", "staged", "problem_names", "preset", "max_rounds",
             "temperature", "top_p", "max_tokens", "tester", "final_choice", "prompts", "tests", "comparator",
             "timeouts_max", "stop_on_first_failure", "ignore_exit_status", "no_patch", "attempts_max", "model_for",
-            "method_timeout", "method_calls", "extraction", "language", "lang", "reasoning_effort", "seed", "stop", "trim_prompt", "model_option", "mixed_versions", "evaluate_rounds", "zygote", "audit_rate", "no_cache", "time_limit",
-            "memory_limit", "checkers", "quarantine", "price", "dry_run", "confirm_cost",
+            "method_timeout", "method_calls", "extraction", "language", "reasoning_effort", "seed", "stop", "trim_prompt", "model_option", "mixed_versions", "evaluate_rounds", "zygote", "audit_rate", "no_cache", "time_limit",
+            "memory_limit", "checkers", "quarantine", "price", "dry_run", "confirm_cost", "config",
         ],
         help_heading = "Failure handling"
     )]
@@ -118,7 +121,7 @@ pub struct RunArgs {
         help_heading = "Output"
     )]
     pub output_dir: PathBuf,
-    /// Directory that stores the state of the run [default: RUN_DIR/.state]
+    /// Directory that stores the state of the run; ignored with `--config` [default: RUN_DIR/.state]
     #[arg(
         long,
         value_name = "DIR",
@@ -127,7 +130,7 @@ pub struct RunArgs {
     )]
     pub data_dir: Option<PathBuf>,
     /// Save all model answers to this file when the run ends, for replay with `--model recorded:FILE`
-    #[arg(long, value_name = "FILE", help_heading = "Output")]
+    #[arg(long, value_name = "FILE", conflicts_with = "config", help_heading = "Output")]
     pub record: Option<PathBuf>,
 
     /// Python 3 interpreter that runs the programs [default: `python3` on the PATH]
@@ -164,8 +167,24 @@ pub struct RunArgs {
     pub confirm_cost: bool,
 
     /// Exit with code 100 if Pass@1 is below this percentage
-    #[arg(long, value_name = "PERCENT", value_parser = in_range(0.0, 100.0), help_heading = "Failure handling")]
+    #[arg(long, value_name = "PERCENT", value_parser = in_range(0.0, 100.0), conflicts_with = "config", help_heading = "Failure handling")]
     pub fail_under: Option<f64>,
+
+    /// The experiment file.
+    #[command(flatten)]
+    pub config: ConfigArgs,
+    /// Set if the run is part of an experiment.
+    #[arg(skip)]
+    pub experiment: Option<ExperimentPart>,
+}
+
+/// How a run that is part of an experiment differs from a run on its own.
+#[derive(Clone, Debug)]
+pub struct ExperimentPart {
+    /// The name of the run's directory.
+    pub dir_name: String,
+    /// The command that continues the experiment, and with it the run.
+    pub command: String,
 }
 
 /// The flags that describe a run, whether local or remote.
@@ -249,7 +268,13 @@ pub struct SpecArgs {
     #[arg(long, value_name = "LANGUAGE", help_heading = "Generation")]
     pub language: Option<Language>,
     /// Language of the console output and REPORT.txt
-    #[arg(long, value_name = "zh|en", default_value = "zh", help_heading = "Output")]
+    #[arg(
+        long,
+        value_name = "zh|en",
+        env = "ROUNDHOUSE_LANG",
+        default_value = "zh",
+        help_heading = "Output"
+    )]
     pub lang: ReportLanguage,
     /// Which problems to take.
     #[command(flatten)]

@@ -62,7 +62,8 @@ pub struct EstimatedTotals {
     calls: u64,
     usage: Usage,
     cost: Money,
-    /// The total duration if the calls run sequentially, in milliseconds.
+    /// The duration in milliseconds. Within a run, this assumes that the calls run sequentially, until
+    /// [`RunEstimate::of`] accounts for concurrency.
     ms: u64,
 }
 
@@ -82,7 +83,6 @@ impl EstimatedTotals {
 pub struct RunEstimate {
     sessions_n: usize,
     width: u32,
-    limits: CallLimits,
     knows_prices: bool,
     /// Whether the method is external. The estimate then covers one call for each sample.
     is_external: bool,
@@ -203,15 +203,28 @@ impl RunEstimate {
         let all = |case: &EstimateScenario| {
             let sessions = statements.iter();
             let sessions = sessions.map(|bytes| session(settings, prices, *bytes, case));
-            sessions.fold(EstimatedTotals::default(), EstimatedTotals::plus)
+            let totals = sessions.fold(EstimatedTotals::default(), EstimatedTotals::plus);
+            let ms = duration_ms(&totals, *limits, statements.len(), width);
+            EstimatedTotals { ms, ..totals }
         };
         Self {
             sessions_n: statements.len(),
             width,
-            limits: *limits,
             knows_prices: settings.models().iter().all(|model| prices.contains_key(*model)),
             is_external: settings.external.is_some(),
             totals: [all(&SCENARIOS[0]), all(&SCENARIOS[1]), all(&SCENARIOS[2])],
+        }
+    }
+
+    /// Returns the estimate for this run and another one after it.
+    #[must_use]
+    pub fn followed_by(self, next: &Self) -> Self {
+        Self {
+            sessions_n: self.sessions_n + next.sessions_n,
+            width: self.width.max(next.width),
+            knows_prices: self.knows_prices && next.knows_prices,
+            is_external: self.is_external || next.is_external,
+            totals: std::array::from_fn(|n| self.totals[n].plus(next.totals[n])),
         }
     }
 
@@ -235,7 +248,7 @@ impl RunEstimate {
         if self.knows_prices {
             line("cost", &|totals| usd(totals.cost.dollars()));
         }
-        line("time", &|totals| minutes(self.duration_ms(totals)));
+        line("time", &|totals| minutes(totals.ms));
         if self.is_external {
             text.push_str(
                 "this is for one call per sample; multiply it by the number of calls that the method makes\n",
@@ -243,19 +256,18 @@ impl RunEstimate {
         }
         text
     }
+}
 
-    /// Returns the duration with concurrent sessions, taking the per-minute rate limits into account.
-    fn duration_ms(&self, totals: &EstimatedTotals) -> u64 {
-        let limits = self.limits;
-        let sessions = u64::try_from(self.sessions_n).unwrap_or(u64::MAX);
-        let connections = limits.connections.map_or(u64::MAX, |n| n.get().into());
-        let at_a_time = sessions.min(connections).min(self.width.into()).max(1);
-        let by_rate =
-            |n: u64, rate: Option<NonZeroU32>| rate.map_or(0, |rate| n * 60_000 / u64::from(rate.get()));
-        (totals.ms / at_a_time)
-            .max(by_rate(totals.calls, limits.requests_per_minute))
-            .max(by_rate(totals.usage.total(), limits.tokens_per_minute))
-    }
+/// Returns the duration with concurrent sessions, taking the per-minute rate limits into account.
+fn duration_ms(totals: &EstimatedTotals, limits: CallLimits, sessions_n: usize, width: u32) -> u64 {
+    let sessions = u64::try_from(sessions_n).unwrap_or(u64::MAX);
+    let connections = limits.connections.map_or(u64::MAX, |n| n.get().into());
+    let at_a_time = sessions.min(connections).min(width.into()).max(1);
+    let by_rate =
+        |n: u64, rate: Option<NonZeroU32>| rate.map_or(0, |rate| n * 60_000 / u64::from(rate.get()));
+    (totals.ms / at_a_time)
+        .max(by_rate(totals.calls, limits.requests_per_minute))
+        .max(by_rate(totals.usage.total(), limits.tokens_per_minute))
 }
 
 fn minutes(ms: u64) -> String {
@@ -333,6 +345,6 @@ mod tests {
         // At one request per minute, each call adds a minute.
         paid.limits.requests_per_minute = NonZeroU32::new(1);
         let slow = RunEstimate::of(&settings, &paid, &[4_000; 100], 10);
-        assert_eq!(slow.duration_ms(&low), low.calls * 60_000);
+        assert_eq!(slow.totals[0].ms, low.calls * 60_000);
     }
 }

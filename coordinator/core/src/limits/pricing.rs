@@ -155,6 +155,26 @@ pub struct RunBudget {
     pub tokens: Option<u64>,
 }
 
+/// What counts against a budget.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Spending {
+    /// The tokens of prompts and responses.
+    pub tokens: u64,
+    /// The cost of the calls whose prices are known.
+    pub cost: Money,
+}
+
+impl Spending {
+    /// Returns the sum of `self` and `other`.
+    #[must_use]
+    pub fn plus(self, other: Self) -> Self {
+        Self {
+            tokens: self.tokens.saturating_add(other.tokens),
+            cost: self.cost.plus(other.cost),
+        }
+    }
+}
+
 /// What a budget limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BudgetUnit {
@@ -195,8 +215,19 @@ impl RunBudget {
         }
     }
 
+    /// Returns what is left of this budget after `spent`.
+    #[must_use]
+    pub fn less(self, spent: Spending) -> Self {
+        Self {
+            micros: self
+                .micros
+                .map(|micros| micros.saturating_sub(spent.cost.micros())),
+            tokens: self.tokens.map(|tokens| tokens.saturating_sub(spent.tokens)),
+        }
+    }
+
     /// Returns a message if the budget is exhausted, or None if some of it remains.
-    pub fn is_reached(self, tokens: u64, cost: Money) -> Option<(BudgetUnit, String)> {
+    pub fn is_reached(self, Spending { tokens, cost }: Spending) -> Option<(BudgetUnit, String)> {
         let by_money = self.micros.map(Money::of_micros).filter(|budget| cost >= *budget);
         let by_tokens = self.tokens.filter(|budget| tokens >= *budget);
         if let Some(budget) = by_money {
@@ -309,7 +340,12 @@ mod tests {
             micros: Some(5 * MICROS),
             tokens: Some(1_000),
         };
-        let reached = |tokens, micros| budget.is_reached(tokens, Money::of_micros(micros));
+        let reached = |tokens, micros| {
+            budget.is_reached(Spending {
+                tokens,
+                cost: Money::of_micros(micros),
+            })
+        };
         assert_eq!(reached(999, 5 * MICROS - 1), None);
         let money = "budget: $5.00 of $5.00 used";
         assert_eq!(
@@ -324,6 +360,10 @@ mod tests {
             BudgetUnit::named_in("several problems in a row failed: budget: $1"),
             None
         );
-        assert_eq!(RunBudget::default().is_reached(u64::MAX, Money(u128::MAX)), None);
+        let most = Spending {
+            tokens: u64::MAX,
+            cost: Money(u128::MAX),
+        };
+        assert_eq!(RunBudget::default().is_reached(most), None);
     }
 }

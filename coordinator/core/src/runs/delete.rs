@@ -28,6 +28,7 @@ impl Coordinator {
                 self.queue.remove(run.order, job.id);
             }
             self.pending_files.forget(id);
+            self.share_spending();
         }
         effects.write(StoreWrite::Deleted(id));
         effects.commands.push(Command::ForgetRun { run: id });

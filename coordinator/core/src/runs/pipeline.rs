@@ -30,7 +30,7 @@ use self::stall::RunStall;
 use crate::clock::EventTime;
 use crate::job::{Job, JobState};
 use crate::leases::table::PoisonSuspicion;
-use crate::limits::pricing::{BudgetUnit, RunBudget};
+use crate::limits::pricing::{BudgetUnit, RunBudget, Spending};
 use crate::record::{AnswerOrigin, JobOutcome, JobRecord, LostCalls, RunRecord, SessionRecord};
 use crate::run::{ModelAt, ProblemSpec, RunSpec, limits_of};
 use crate::workers::fleet::FleetCapacity;
@@ -69,6 +69,8 @@ pub(crate) enum PinnedResource {
 #[derive(Debug)]
 pub(crate) struct Run {
     pub(crate) spec: Arc<RunSpec>,
+    /// What all runs in this run's budget group have spent, or None if it is in no group.
+    pub(crate) group_spent: Option<Spending>,
     /// The most recently introduced worker feature that the run's sessions need.
     pub(crate) session_feature: Option<WorkerFeature>,
     /// The features that the run's checkers require of evaluation workers.
@@ -131,6 +133,7 @@ impl Run {
         let mut clock = RunClock::started(now.monotonic_ms);
         clock.advance_to(record.first_grant_ms.unwrap_or(0));
         let mut run = Self {
+            group_spent: None,
             session_feature: session_feature(&spec),
             judge_needs: JudgeNeeds::of(&spec),
             spec,
@@ -272,8 +275,7 @@ impl Run {
         if budget == RunBudget::default() || !self.pays_for_calls() {
             return None;
         }
-        let (usage, cost) = self.spent();
-        budget.is_reached(usage.total(), cost)
+        budget.is_reached(self.group_spent.unwrap_or_else(|| self.spent()))
     }
 
     /// Whether the run's calls are billed, which is the case when it uses an endpoint.

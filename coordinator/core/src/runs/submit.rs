@@ -48,6 +48,7 @@ impl Coordinator {
         self.queue.set_priority(order, record.priority);
         let run = Run::new(spec, record, order, now);
         self.runs.insert(id, run);
+        self.share_spending();
         self.write_files(PendingFile::Statements { run: id }, effects);
         self.take_given_programs(now, id, effects);
         self.sort_jobs(id);

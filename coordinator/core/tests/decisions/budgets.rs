@@ -279,3 +279,30 @@ fn waiting_call_of_lost_worker_is_dropped() {
     bench.on(ended(1, 1, None));
     bench.expect(call_request(1, lease(1), 3), &[], &[allowed(1, 3)]);
 }
+
+#[test]
+fn group_shares_its_budget_across_restarts() {
+    let in_group = |run, group: &str| {
+        let mut spec = RunSpec::clone(&with_budget(1, tokens(100)));
+        (spec.run, spec.calls.budget_group) = (run, Some(group.to_owned()));
+        Arc::new(spec)
+    };
+    let first = in_group(run(), "paper");
+    let mut bench = TestBench::asking(&first, 3);
+    bench.on(submitted(&in_group(run_numbered(2), "paper")));
+    bench.on(submitted(&in_group(run_numbered(3), "other")));
+    bench.sessions(1, lease(1), 1, &[answer(1, 0, Some(output(100)), 0)]);
+    bench.expect(call_request(1, lease(2), 1), &[], &[refused(1, 1)]);
+    bench.expect(call_request(1, lease(3), 2), &[], &[allowed(1, 2)]);
+
+    let mut bench = bench.restart(&first, 9);
+    bench.join_as(2, local(2, 1));
+    assert_eq!(
+        granted(&bench.on(submitted(&in_group(run_numbered(4), "paper"))), 2),
+        []
+    );
+    assert_eq!(
+        granted(&bench.on(submitted(&in_group(run_numbered(5), "new"))), 2).len(),
+        1
+    );
+}

@@ -107,7 +107,10 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
         let dir = shell_word(&run_dir.path().display().to_string());
         Self {
             args,
-            resume: format!("coordinator run --resume {dir}{flags}"),
+            resume: match &args.experiment {
+                Some(part) => part.command.clone(),
+                None => format!("coordinator run --resume {dir}{flags}"),
+            },
             run_dir,
             spec,
             blobs: state.blobs.clone(),

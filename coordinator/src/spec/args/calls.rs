@@ -171,6 +171,7 @@ impl CallArgs {
             limits: self.limits().unwrap_or_default(),
             budget: self.budget().unwrap_or_default(),
             prices,
+            budget_group: None,
         })
     }
 }

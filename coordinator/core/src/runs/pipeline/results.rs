@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use roundhouse_proto::amounts::counted;
-use roundhouse_proto::{Audit, SessionEvent, Usage};
+use roundhouse_proto::{Audit, SessionEvent};
 
 use super::IdleReason;
 use super::Run;
@@ -14,7 +14,7 @@ use crate::clock::EventTime;
 use crate::effects::RunFiles;
 use crate::job::Job;
 use crate::leases::history::LostCalls;
-use crate::limits::pricing::{Money, cost_of};
+use crate::limits::pricing::{Money, Spending, cost_of};
 use crate::record::{JobOutcome, PendingFile, UserPause};
 use crate::run::ProblemSpec;
 use crate::views::status::{PauseCause, ProblemState, ProblemView, RunState, RunView, StallReason};
@@ -186,18 +186,21 @@ impl Run {
 
     /// Returns the tokens and known cost of all answers, including late ones. An answer without a token count is
     /// assumed to have used the maximum, so that budgets also work with servers that do not report usage.
-    pub(super) fn spent(&self) -> (Usage, Money) {
+    pub(crate) fn spent(&self) -> Spending {
         let lost = self.lost.usage;
         let cost = cost_of(&self.spec.calls.prices, &self.spec.session.model, lost, None);
         let usage = self.calls.usage.plus(self.calls.guessed).plus(lost);
-        (usage, self.calls.cost.plus(cost))
+        Spending {
+            tokens: usage.total(),
+            cost: self.calls.cost.plus(cost),
+        }
     }
 
     /// Returns the cost so far, or None if the price of any model is unknown.
     fn cost(&self) -> Option<Money> {
         let has_price = |model: &str| self.spec.calls.prices.contains_key(model);
         let is_known = self.pays_for_calls() && self.spec.session.models().into_iter().all(has_price);
-        is_known.then(|| self.spent().1)
+        is_known.then(|| self.spent().cost)
     }
 
     /// Returns the files that the run's directory should contain at this point.

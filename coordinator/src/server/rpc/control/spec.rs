@@ -159,6 +159,9 @@ pub(super) fn check(spec: &RunSpec, run: RunId) -> Result<(), WireError> {
     }
     in_range(SPEC, "attempts_max", spec.attempts_max, 1..=ATTEMPTS_MAX)?;
     in_range(SPEC, "priority", spec.priority, -PRIORITY_MAX..=PRIORITY_MAX)?;
+    if let Some(group) = &spec.calls.budget_group {
+        plain_text("calls.budget_group", group, NAME_MAX_BYTES)?;
+    }
     let prices = &spec.calls.prices;
     entries("calls.prices", prices.len(), TEMPLATES_MAX)?;
     for model in prices.keys() {

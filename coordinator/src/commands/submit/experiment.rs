@@ -1,0 +1,124 @@
+//! `coordinator submit --config FILE`: submits the runs of an experiment, and with `--wait` prints its table.
+//!
+//! The runs go to one subdirectory of the coordinator's output directory. They run at the same time, and the
+//! coordinator keeps them within one budget.
+
+use std::path::Path;
+use std::process::ExitCode;
+
+use anyhow::Context;
+use roundhouse_core::limits::pricing::RunBudget;
+use roundhouse_core::run::RunSpec;
+use roundhouse_core::views::status::RunState;
+use roundhouse_dataset::BlobSpool;
+use roundhouse_proto::wire::v1;
+use roundhouse_results::report::summary::SUMMARY_FILE;
+use roundhouse_results::sentences::Texts;
+
+use super::{SubmitArgs, build_run_spec, follow, id_of, method, templates, upload_and_submit};
+use crate::client::find::brief;
+use crate::client::{ControlClient, CoordinatorConnection};
+use crate::commands::compare::print_table;
+use crate::commands::print_json_or;
+use crate::console::RunConsole;
+use crate::console::exit_code::{INTERRUPTED, usage};
+use crate::console::messages::{hint, warning};
+use crate::spec::experiment::Experiment;
+use crate::spec::inputs::RunInputs;
+
+/// Submits or continues the experiment in the file at `path`.
+pub(super) async fn submit(path: &Path, args: &SubmitArgs) -> anyhow::Result<ExitCode> {
+    let Experiment { name, runs } = Experiment::<SubmitArgs>::read(path, &args.config)?;
+    let name = match &args.name {
+        Some(name) => name.clone(),
+        None => super::directory_name(&name)
+            .map_err(|fault| usage(format!("{fault}\nhint: add `--name NAME`")))?,
+    };
+    let client = CoordinatorConnection::new(&args.at)?;
+    // Plan every run first, so that a mistake in the last one shows before the first one has cost anything.
+    let mut planned: Vec<(RunSpec, BlobSpool)> = Vec::new();
+    for run in runs {
+        let run = plan(run, &name).await?;
+        if planned.iter().all(|(spec, _)| spec.run != run.0.run) {
+            planned.push(run);
+        }
+    }
+    let (mut specs, mut outputs) = (Vec::new(), Vec::new());
+    for (spec, parts) in planned {
+        let submitted = upload_and_submit(&client, &spec, &name, parts).await?;
+        if submitted.repeated {
+            continue_run(&client, &spec).await?;
+        }
+        specs.push(spec);
+        outputs.push(submitted);
+    }
+    if !args.wait {
+        let text: String = outputs
+            .iter()
+            .map(|run| format!("{} {}\n", run.run, run.dir))
+            .collect();
+        print_json_or(args.json, &outputs, &text)?;
+        hint!("repeat this command with `--wait` to follow the runs and print their table");
+        return Ok(ExitCode::SUCCESS);
+    }
+
+    let summaries = tempfile::tempdir().context("create a temporary directory")?;
+    let (lang, mut dirs, mut worst) = (specs[0].lang, Vec::new(), ExitCode::SUCCESS);
+    for (spec, submitted) in specs.into_iter().zip(outputs) {
+        let mut console = RunConsole::new(std::io::stdout(), Texts::of(spec.lang));
+        console.header(&spec.data_set.name, Some(&spec.session));
+        let dir = summaries.path().join(brief(spec.run));
+        let (code, summary) = follow(&client, args, spec, &submitted.dir, console).await?;
+        if code == INTERRUPTED.into() {
+            return Ok(code);
+        }
+        if code != ExitCode::SUCCESS {
+            worst = code;
+        }
+        let saved = std::fs::create_dir(&dir).and_then(|()| std::fs::write(dir.join(SUMMARY_FILE), summary));
+        saved.context("save a summary for the table")?;
+        dirs.push(dir);
+    }
+    print_table(&dirs, lang)?;
+    Ok(worst)
+}
+
+async fn plan(mut args: SubmitArgs, name: &str) -> anyhow::Result<(RunSpec, BlobSpool)> {
+    method::resolve(&mut args.spec.method, &args.at).await?;
+    let inputs = RunInputs::of_fleet(&args.spec, args.endpoint.as_deref())?;
+    let templates = templates(args.spec.prompts.as_deref())?;
+    inputs.check_before_download(&args.spec)?;
+    let (loaded, source) = inputs.load()?;
+    let (mut spec, parts) = build_run_spec(&args.spec, &inputs, templates, (&loaded, &source), None)?;
+    spec.priority = args.priority.unwrap_or(0);
+    spec.calls.budget_group = Some(name.to_owned());
+    spec.run = id_of(&spec, name)?;
+    Ok((spec, parts))
+}
+
+/// Gives a run from an earlier submission the current budget, and retries its errors. A run that a user has paused or
+/// cancelled stays so.
+async fn continue_run(client: &CoordinatorConnection, spec: &RunSpec) -> anyhow::Result<()> {
+    let Some(known) = client.run(spec.run).await? else {
+        return Ok(());
+    };
+    if known.pause.is_some() || matches!(known.state, RunState::Complete | RunState::Cancelled { .. }) {
+        return Ok(());
+    }
+    let (run, budget) = (spec.run, spec.calls.budget);
+    client
+        .call(ControlClient::retry, v1::RetryRequest { run: run.into() })
+        .await?;
+    let request = v1::ResumeRequest {
+        run: run.into(),
+        budget_micros: budget.micros,
+        budget_tokens: budget.tokens,
+    };
+    // Only an admin may change a budget.
+    if budget != RunBudget::default()
+        && let Err(error) = client.call(ControlClient::resume, request).await
+    {
+        warning!("run {} keeps the budget that it had: {error}", brief(run));
+    }
+    Ok(())
+}

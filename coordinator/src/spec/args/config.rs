@@ -1,0 +1,59 @@
+//! The flags that name an experiment file.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args, Command};
+
+/// Flags by their long names, each with its values. A switch has no values.
+pub type FlagValues = BTreeMap<String, Vec<String>>;
+
+/// The experiment file of `run` or `submit`.
+#[derive(Clone, Debug, Default, Args)]
+#[command(next_help_heading = "Experiment")]
+pub struct ConfigArgs {
+    /// TOML file with flags as keys; a list of models or benchmarks makes several runs
+    ///
+    /// A list for `model`, `benchmark`, `problems` or `method` makes one run for each combination. Flags override the
+    /// file. The runs share one budget, and repeating the command continues them. See docs/experiments.md.
+    #[arg(long, value_name = "FILE")]
+    pub config: Option<PathBuf>,
+    /// Let the file of `--config` name servers, key files and executables without asking
+    #[arg(long, requires = "config")]
+    pub trust_config: bool,
+    /// The other flags on the command line.
+    #[arg(skip)]
+    pub given: FlagValues,
+}
+
+impl ConfigArgs {
+    /// Records which flags of `command` were on the command line, since they override the file.
+    pub fn note_given(&mut self, command: &Command, matches: &ArgMatches) {
+        for flag in command.get_arguments() {
+            let id = flag.get_id().as_str();
+            let is_known = matches.ids().any(|known| known == id);
+            let is_given = is_known && matches.value_source(id) == Some(ValueSource::CommandLine);
+            let Some(name) = flag
+                .get_long()
+                .filter(|name| is_given && !name.ends_with("config"))
+            else {
+                continue;
+            };
+            let values = matches.get_raw(id).filter(|_| flag.get_action().takes_values());
+            let values = values.into_iter().flatten();
+            let values = values.map(|value| value.to_string_lossy().into_owned());
+            self.given.insert(name.to_owned(), values.collect());
+        }
+    }
+}
+
+/// Returns the command-line arguments that set `flags`.
+pub fn arguments_of(flags: &FlagValues) -> impl Iterator<Item = String> {
+    flags.iter().flat_map(|(name, values)| {
+        let switch = values.is_empty().then(|| format!("--{name}"));
+        switch
+            .into_iter()
+            .chain(values.iter().map(move |value| format!("--{name}={value}")))
+    })
+}

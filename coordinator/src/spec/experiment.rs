@@ -1,0 +1,210 @@
+//! Experiment files: expands a TOML file into the flags of one run for each combination of its lists.
+//!
+//! The flags then go through the command's own parser, so a key means exactly what its flag means. Users pass these
+//! files around, so `keys` decides what a file may set.
+
+mod keys;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::Read as _;
+use std::path::Path;
+
+use anyhow::Context;
+use clap::{Args, Command, FromArgMatches};
+use roundhouse_results::run_dir::name::safe_name;
+use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
+use toml::{Table, Value};
+
+use self::keys::KeyReader;
+use crate::console::exit_code::usage;
+use crate::console::messages::note;
+use crate::console::prompt::confirm;
+use crate::spec::args::config::{ConfigArgs, FlagValues, arguments_of};
+
+/// The keys whose lists make one run for each entry. The first key varies slowest.
+const DIMENSIONS: [&str; 4] = ["model", "method", "benchmark", "problems"];
+/// The keys that apply to all runs together, and so cannot belong to one entry of a list.
+const SHARED_KEYS: [&str; 3] = ["budget", "budget-tokens", "output-dir"];
+/// The maximum size of a file, in bytes.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+/// The maximum number of runs in an experiment.
+const RUNS_MAX: usize = 1_000;
+
+/// The runs of an experiment. `A` is the arguments of the command.
+#[derive(Debug)]
+pub struct Experiment<A> {
+    /// The name of the file without its extension, usable as a directory name.
+    pub name: String,
+    /// The arguments of each run. There is at least one.
+    pub runs: Vec<A>,
+}
+
+impl<A: Args + FromArgMatches> Experiment<A> {
+    /// Reads the file at `path`. Asks the user before it accepts a server, a key file or an executable.
+    ///
+    /// # Errors
+    /// Fails if the file is unreadable or invalid, or if the user does not confirm it.
+    pub fn read(path: &Path, args: &ConfigArgs) -> anyhow::Result<Self> {
+        let shown = one_line(&path.display().to_string(), MESSAGE_CHARS_MAX);
+        let mut bytes = Vec::new();
+        let read = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
+        read.with_context(|| format!("read `{shown}`"))?;
+        let invalid = |fault: String| usage(format!("`{shown}`: {fault}"));
+        let mut command = A::augment_args(Command::new("coordinator"));
+        command.build();
+        let mut reader = KeyReader::new(&command, path.parent().unwrap_or(Path::new("")));
+        let combinations = combinations(&bytes, &mut reader, &args.given).map_err(invalid)?;
+        for key in &reader.ignored {
+            note!("`{key}` in `{shown}` has no effect on this command");
+        }
+        let risky: BTreeSet<String> = combinations.iter().flat_map(keys::risky_settings).collect();
+        let parsed = combinations.into_iter().map(|mut flags| {
+            flags.extend(args.given.clone());
+            parse(&flags).map_err(invalid)
+        });
+        let runs = parsed.collect::<Result<_, _>>()?;
+        if !risky.is_empty() && !args.trust_config {
+            let list: String = risky.iter().map(|setting| format!("\n  {setting}")).collect();
+            let warning = format!(
+                "`{shown}` can send your keys to a server, or start a program outside the sandbox:{list}"
+            );
+            if confirm(&format!("{warning}\nallow this?"))? != Some(true) {
+                return Err(usage(format!(
+                    "{warning}\nhint: if you trust these settings, add `--trust-config`"
+                )));
+            }
+        }
+        let name = safe_name(&path.file_stem().unwrap_or_default().to_string_lossy());
+        Ok(Self { name, runs })
+    }
+}
+
+/// Returns the file's flags for each run, without those that the command line overrides.
+fn combinations(
+    bytes: &[u8],
+    reader: &mut KeyReader<'_>,
+    given: &FlagValues,
+) -> Result<Vec<FlagValues>, String> {
+    let mut table = table_of(bytes)?;
+    let mut own = vec![FlagValues::new()];
+    for key in DIMENSIONS {
+        let entries = match table.get(key) {
+            Some(Value::Array(entries)) => entries.clone(),
+            Some(entry @ Value::Table(_)) => vec![entry.clone()],
+            Some(_) | None => continue,
+        };
+        table.remove(key);
+        let entries = entries_of(key, entries, reader, given)?;
+        if own.len() * entries.len() > RUNS_MAX {
+            return Err(format!("an experiment may have at most {RUNS_MAX} runs"));
+        }
+        let pairs = own
+            .iter()
+            .flat_map(|flags| entries.iter().map(move |entry| merged(flags, entry)));
+        own = pairs.collect::<Result<_, _>>()?;
+    }
+    let common = reader.flags(table)?;
+    let mut combinations = Vec::new();
+    for own in own {
+        let mut flags = common.clone();
+        flags.extend(own);
+        flags.retain(|name, values| !given.contains_key(name) && *values != [keys::SWITCHED_OFF]);
+        if !combinations.contains(&flags) {
+            combinations.push(flags);
+        }
+    }
+    Ok(combinations)
+}
+
+fn table_of(bytes: &[u8]) -> Result<Table, String> {
+    if bytes.len() as u64 > FILE_BYTES_MAX {
+        return Err(format!(
+            "an experiment file may have at most {} MiB",
+            FILE_BYTES_MAX >> 20
+        ));
+    }
+    let text = roundhouse_proto::text::decode(bytes).map_err(|error| error.to_string())?;
+    text.parse().map_err(|error: toml::de::Error| {
+        let before = error.span().and_then(|span| text.get(..span.start));
+        let line = before.map_or(0, |before| before.matches('\n').count()) + 1;
+        format!("line {line}: {}", one_line(error.message(), MESSAGE_CHARS_MAX))
+    })
+}
+
+/// Returns the flags of each entry in a list. An entry is a value, or a table with the value as its `name`. If the
+/// command line sets the key, only the entries with that value remain.
+fn entries_of(
+    key: &str,
+    entries: Vec<Value>,
+    reader: &mut KeyReader<'_>,
+    given: &FlagValues,
+) -> Result<Vec<FlagValues>, String> {
+    if entries.is_empty() {
+        return Err(format!("the list `{key}` is empty"));
+    }
+    let mut all = Vec::new();
+    for entry in entries {
+        let mut table = match entry {
+            Value::Table(table) => table,
+            name => Table::from_iter([("name".to_owned(), name)]),
+        };
+        let name = table.remove("name");
+        let name = name.ok_or_else(|| format!("a table in `{key}` has no `name`"))?;
+        if table.insert(key.to_owned(), name).is_some() {
+            return Err(format!(
+                "a table in `{key}` has the key `{key}`; `name` alone sets that"
+            ));
+        }
+        let flags = reader.flags(table)?;
+        if let Some(shared) = SHARED_KEYS.into_iter().find(|shared| flags.contains_key(*shared)) {
+            return Err(format!(
+                "`{shared}` applies to all runs\nhint: move it to the top of the file"
+            ));
+        }
+        all.push(flags);
+    }
+    all.retain(|flags| given.get(key).is_none_or(|chosen| flags.get(key) == Some(chosen)));
+    if all.is_empty() {
+        all.push(FlagValues::new());
+    }
+    Ok(all)
+}
+
+fn merged(flags: &FlagValues, entry: &FlagValues) -> Result<FlagValues, String> {
+    match entry
+        .iter()
+        .find(|(key, values)| flags.get(*key).is_some_and(|other| other != *values))
+    {
+        Some((key, _)) => Err(format!(
+            "two lists give `{key}` different values for the same run"
+        )),
+        None => Ok(flags
+            .iter()
+            .chain(entry)
+            .map(|(key, values)| (key.clone(), values.clone()))
+            .collect()),
+    }
+}
+
+/// Parses the flags of one run as the command does.
+fn parse<A: Args + FromArgMatches>(flags: &FlagValues) -> Result<A, String> {
+    let mut command = A::augment_args(Command::new("coordinator").no_binary_name(true));
+    if flags.contains_key("benchmark") {
+        // As on the command line, `ROUNDHOUSE_PROBLEMS` is meant for runs without a benchmark.
+        command = command.mut_arg("problems", |flag| flag.env(None));
+    }
+    let matches = command.try_get_matches_from(arguments_of(flags));
+    matches
+        .and_then(|matches| A::from_arg_matches(&matches))
+        .map_err(|error| {
+            let text = error.to_string();
+            let first_paragraph = text.split("\n\n").next().unwrap_or_default();
+            one_line(
+                first_paragraph.trim_start_matches("error: "),
+                2 * MESSAGE_CHARS_MAX,
+            )
+        })
+}

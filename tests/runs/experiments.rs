@@ -1,0 +1,161 @@
+//! Tests of `--config`: several runs from one file, with one budget and one table.
+
+use std::fs;
+use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use roundhouse_tests::fleet::Fleet;
+use roundhouse_tests::model_server::{ModelServer, Request, ScriptedResponse};
+use roundhouse_tests::processes::{kill_9, tree};
+use roundhouse_tests::{ProcessOutput, TestDir, coordinator, wait_until};
+use serde_json::json;
+
+use super::evaluating::write_rows;
+
+/// The model `good` solves every problem, and any other model solves none.
+fn solving(request: &Request) -> ScriptedResponse {
+    let factor = if request.model() == "good" { 2 } else { 3 };
+    ScriptedResponse::text(format!("```python\nprint({factor} * int(input()))\n```"))
+}
+
+/// Writes `lab/paper.toml`, and three files with one problem each beside it.
+fn write_experiment(place: &TestDir, settings: &str) {
+    fs::create_dir_all(place.path().join("lab")).unwrap();
+    for name in ["first", "second", "third"] {
+        let none = json!({"input": [], "output": []});
+        let row = json!({
+            "name": name, "description": format!("Double the {name} number."),
+            "public_tests": none, "generated_tests": none, "private_tests": {"input": ["7\n"], "output": ["14\n"]},
+        });
+        write_rows(place, &format!("lab/{name}.jsonl"), &[row]);
+    }
+    fs::write(
+        place.path().join("lab/paper.toml"),
+        format!("method = 'direct'\n{settings}"),
+    )
+    .unwrap();
+}
+
+fn command(place: &TestDir, flags: &[&str]) -> Command {
+    let mut command = place.command(&coordinator());
+    command.args(["run", "--config", "lab/paper.toml"]).args(flags);
+    command.env("ROUNDHOUSE_LANG", "en");
+    command
+}
+
+fn run(place: &TestDir, flags: &[&str], code: i32) -> ProcessOutput {
+    let ran = ProcessOutput::of(command(place, flags).output().unwrap());
+    assert_eq!(ran.code, Some(code), "{}", ran.stderr);
+    ran
+}
+
+/// Returns how often `score` occurs in the last line that begins with `model`, which is its row in the table.
+fn cells(ran: &ProcessOutput, model: &str, score: &str) -> usize {
+    let row = ran.stdout.lines().rfind(|line| line.starts_with(model));
+    row.unwrap_or_default().matches(&format!(" {score} [")).count()
+}
+
+#[test]
+fn killed_experiment_ends_in_one_table() {
+    let has_hung = AtomicBool::new(false);
+    let server = ModelServer::start(move |request| {
+        match request.number == 1 && !has_hung.swap(true, Ordering::SeqCst) {
+            true => ScriptedResponse::Hang,
+            false => solving(request),
+        }
+    });
+    let (place, url) = (TestDir::new(), server.url());
+    let problems = "problems = ['first.jsonl', 'second.jsonl', 'third.jsonl']";
+    write_experiment(
+        &place,
+        &format!("{problems}\nmodel = [{{ name = 'good', base-url = '{url}' }}]"),
+    );
+    let refused = run(&place, &[], 2);
+    assert!(
+        refused.stderr.contains(&url) && refused.stderr.contains("--trust-config"),
+        "{}",
+        refused.stderr
+    );
+
+    let mut started = command(&place, &["--trust-config"]);
+    let mut child = started
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .spawn()
+        .unwrap();
+    wait_until("the second run calls the model", || server.calls_n() == 2);
+    tree(child.id()).into_iter().for_each(kill_9);
+    child.wait().unwrap();
+
+    write_experiment(&place, &format!("{problems}\nmodel = ['poor', 'good']"));
+    let estimate = run(&place, &["--base-url", &url, "--dry-run"], 0).stdout;
+    assert!(
+        estimate.contains("all of these runs: rough estimate for 5 samples"),
+        "{estimate}"
+    );
+    let ran = run(&place, &["--base-url", &url], 0);
+    assert_eq!(
+        (cells(&ran, "good", "100.0"), cells(&ran, "poor", "0.0")),
+        (3, 3),
+        "{}",
+        ran.stdout
+    );
+    assert_eq!(server.calls_n(), 7);
+}
+
+#[test]
+fn local_runs_share_one_budget() {
+    let (place, server) = (TestDir::new(), ModelServer::start(solving));
+    write_experiment(
+        &place,
+        "model = ['good', 'poor']\nproblems = 'first.jsonl'\nbudget-tokens = 1",
+    );
+    let ran = run(&place, &["--base-url", &server.url()], 3);
+    assert!(
+        ran.stderr.contains("all runs together: budget: "),
+        "{}",
+        ran.stderr
+    );
+    assert_eq!(server.calls_n(), 1);
+    run(
+        &place,
+        &["--base-url", &server.url(), "--budget-tokens", "9999"],
+        0,
+    );
+    assert_eq!(server.calls_n(), 2);
+}
+
+#[test]
+fn fleet_runs_share_one_budget() {
+    let (place, server) = (TestDir::new(), ModelServer::start(solving));
+    write_experiment(
+        &place,
+        "model = ['good', 'poor']\nproblems = 'first.jsonl'\nbudget-tokens = 1\nworkers = 4",
+    );
+    let mut fleet = Fleet::start();
+    fleet.join(
+        &[
+            "--role",
+            "gen,eval",
+            "--slots",
+            "1",
+            "--endpoint",
+            &format!("lab={}", server.url()),
+        ],
+        &[],
+    );
+    let submit = ["submit", "--config", "lab/paper.toml", "--wait", "--lang", "en"];
+    let ran = fleet.client_in(place.path(), &submit);
+    assert_eq!((ran.code, server.calls_n()), (Some(3), 1), "{}", ran.stderr);
+    let ran = fleet.client_in(
+        place.path(),
+        &[&submit[..], &["--budget-tokens", "9999"]].concat(),
+    );
+    assert_eq!((ran.code, server.calls_n()), (Some(0), 2), "{}", ran.stderr);
+    assert_eq!(
+        (cells(&ran, "good", "100.0"), cells(&ran, "poor", "0.0")),
+        (1, 1),
+        "{}",
+        ran.stdout
+    );
+}
