@@ -49,7 +49,8 @@ pub struct JudgeArgs {
     /// comparator can also be `checker:FILE` or `interactor:FILE`, in Python or C++.
     ///
     /// To test a function, name it in `entry_point`; `input` is then Python code that calls it. `harness` is Python
-    /// code that runs before the program. If `separate` is true, `input` and the program run in separate processes.
+    /// code that runs before the program. If `separate` is true or `joined` is false, `input` and the program run in
+    /// separate processes.
     #[arg(long, value_name = "FILE")]
     cases: Option<PathBuf>,
     /// Serve the judge over HTTP at this address (127.0.0.1:8080 if none is given)

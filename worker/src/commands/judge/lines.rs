@@ -83,12 +83,18 @@ fn task(fields: &mut Map<String, Value>) -> Result<TaskType<Harness>> {
         ));
     }
     let mut flag = |field| match fields.remove(field) {
-        None | Some(Value::Null) => Ok(false),
-        Some(Value::Bool(flag)) => Ok(flag),
+        None | Some(Value::Null) => Ok(None),
+        Some(Value::Bool(flag)) => Ok(Some(flag)),
         Some(other) => Err(wrong(field, &other, "true or false")),
     };
-    let separate = flag("separate")?;
-    let joined = flag("joined")?;
+    // For a function, `joined` is the opposite of `separate`.
+    let (separate, joined) = match (flag("separate")?, flag("joined")?) {
+        (Some(true), Some(true)) => {
+            bail!("fields `separate` and `joined` are both true: expected at most one")
+        }
+        (None, Some(false)) => (entry_point.is_some(), false),
+        (separate, joined) => (separate == Some(true), joined == Some(true)),
+    };
     if entry_point.is_none() && separate {
         return Err(missing(
             "entry_point",
@@ -233,6 +239,17 @@ mod tests {
                 ..limits
             })
         );
+    }
+
+    #[test]
+    fn joined_applies_to_a_function() {
+        let mut line = with("entry_point", json!("f"));
+        for joined in [false, true] {
+            line["joined"] = json!(joined);
+            assert_eq!(parse(&line).map(|line| line.task.is_separate()), Ok(!joined));
+        }
+        line["separate"] = json!(true);
+        assert!(parse(&line).is_err_and(|error| error.contains("both true")));
     }
 
     #[test]
