@@ -3,6 +3,8 @@
 use roundhouse_proto::language::{Lexer, is_word, words};
 use roundhouse_proto::task::code_of;
 
+use super::names::is_listed;
+
 /// Returns the function tested by the first assertion in `tests`. `code` is the reference solution.
 pub(crate) fn tested_function(tests: &[String], code: &str) -> Option<String> {
     match tests.first() {
@@ -47,35 +49,15 @@ pub(crate) fn is_name(text: &str) -> bool {
 /// Returns the function under test, which is the last top-level function in `code` that the test calls. If there is
 /// none, returns the first name that the test calls, excluding attributes and Python built-ins.
 fn function_of(test: &str, code: &str) -> Option<String> {
-    const BUILTINS: [&str; 20] = [
-        "abs",
-        "all",
-        "any",
-        "assert",
-        "bool",
-        "dict",
-        "float",
-        "frozenset",
-        "int",
-        "isclose",
-        "len",
-        "list",
-        "max",
-        "min",
-        "not",
-        "round",
-        "set",
-        "sorted",
-        "str",
-        "tuple",
-    ];
+    const BUILTINS: &str = "abs all and any assert bool dict enumerate float frozenset if in int is isclose isinstance \
+        len list map max min next not or range repr reversed round set sorted str sum tuple type zip";
     let called = called(test);
     let mut defined = code.lines().filter_map(|line| {
         let rest = line.strip_prefix("def ")?;
         Some(rest.split('(').next().unwrap_or("").trim())
     });
     let known = defined.rfind(|name| called.contains(name));
-    let first = || called.iter().find(|name| !BUILTINS.contains(name)).copied();
+    let first = || called.iter().find(|name| !is_listed(BUILTINS, name)).copied();
     known.or_else(first).map(str::to_owned)
 }
 
@@ -148,6 +130,7 @@ mod tests {
                 Some("chain"),
             ),
             ("assert abs(unknown(1)) == 1", "f = lambda x: x", Some("unknown")),
+            ("assert isinstance(sum(unknown(1)), int)", "", Some("unknown")),
             ("assert sorted([2, 1]) == [1, 2]", "", None),
             ("assert True", "def f():", None),
         ] {
