@@ -8,15 +8,16 @@
 
 mod cache;
 pub(crate) mod cancellation;
+mod cores;
 pub(crate) mod evaluation;
 mod run_queue;
 
 use std::num::NonZeroUsize;
 use std::panic::AssertUnwindSafe;
-use std::path::PathBuf;
-use std::sync::Arc;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::sync_channel;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -27,6 +28,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 use tracing::{error, info};
 
 use self::cache::{ReportCache, ReportKey};
+use self::cores::{CoreLocks, HeldCore};
 use self::evaluation::LoadedEvaluation;
 use self::run_queue::{RunQueue, ScheduledRun};
 use crate::language;
@@ -36,7 +38,7 @@ use crate::plan::step::{RunStep, StepResult};
 use crate::plan::{PlanRules, ProgramVerdicts, ReportStability, TestPlan};
 use crate::run::references::ReferenceCache;
 use crate::run::{EvaluationCancelled, JudgeTask, SandboxResources};
-use crate::sandboxes::gate::HostSharing;
+use crate::sandboxes::gate::{EntryMode, HostSharing};
 use crate::sandboxes::isolation::{self, EXIT_REFUSED, IsolationDecision, IsolationFlags, isolation_of};
 use crate::sandboxes::runner::{HostSandboxes, ProgramText, SandboxFailure, SandboxKind, SandboxSource};
 use crate::sandboxes::{ThreadSandboxes, ToolchainSandboxes};
@@ -115,6 +117,8 @@ struct PoolState {
     urgent_permits: Arc<Semaphore>,
     normal_permits: Arc<Semaphore>,
     reports: ReportCache,
+    /// Set if the pool takes turns on the cores with the pools of other processes.
+    cores: OnceLock<CoreLocks>,
 }
 
 /// The pool's data for a queued program.
@@ -212,6 +216,7 @@ impl SandboxPool {
             urgent_permits: Arc::new(Semaphore::new(QUEUE_MAX)),
             normal_permits: Arc::new(Semaphore::new(QUEUE_MAX)),
             reports: ReportCache::default(),
+            cores: OnceLock::new(),
         });
         // If one sandbox fails to start, stop the threads of the other sandboxes.
         let containment = shared.start_threads(source).inspect_err(|_| shared.close())?;
@@ -274,6 +279,17 @@ impl SandboxPool {
         };
         self.shared.resources.gate.set_host(host);
         self.shared.changed.notify_all();
+    }
+
+    /// Makes this pool take turns with all pools that use the lock files in `directory`. Together they run at most one
+    /// program per core, and a test that is repeated alone pauses them all. Only the first call has an effect.
+    ///
+    /// # Errors
+    /// Fails if the lock files cannot be created or locked.
+    pub fn share_cores(&self, directory: &Path) -> std::io::Result<()> {
+        let _ = self.shared.cores.set(CoreLocks::open(directory, &usable_cpus())?);
+        self.shared.resources.gate.set_host(HostSharing::Shared);
+        Ok(())
     }
 
     /// Keeps the number of usable sandboxes equal to the value in `share`, until the sender is dropped. `None` means
@@ -468,8 +484,13 @@ impl PoolState {
         let mut own = None;
         let mut run_queue = self.run_queue.lock();
         while !self.is_closed() {
+            let core = self.lock_core(&mut run_queue, cpu);
             let Some((turn, job)) = run_queue.take(own) else {
-                self.changed.wait(&mut run_queue);
+                drop(core);
+                // The pool may have been closed during the wait for the core.
+                if !self.is_closed() {
+                    self.changed.wait(&mut run_queue);
+                }
                 continue;
             };
             let (task, span) = (Arc::clone(&job.task), job.task.span.clone());
@@ -480,6 +501,10 @@ impl PoolState {
             // assigning CPUs.
             let shares_host = run_queue.share < self.sandboxes;
             let (outcome, took) = MutexGuard::unlocked(&mut run_queue, || {
+                // An exclusive run gives up its core before it waits for all cores.
+                let is_alone = turn.step.entry == EntryMode::Alone;
+                let _core = core.filter(|_| !is_alone);
+                let _all = self.cores.get().filter(|_| is_alone).map(CoreLocks::wait_for_all);
                 slot.pin(cpu.filter(|_| !shares_host));
                 let began = Instant::now();
                 let result = (self.execute(&mut slot, &task, turn.step), began.elapsed());
@@ -490,6 +515,20 @@ impl PoolState {
             span.in_scope(|| Self::record(&mut run_queue, turn, outcome, took));
             own = Some(turn.place);
         }
+    }
+
+    /// Locks a core if the cores are shared and a run is available. The run stays in the queue during the wait, so that
+    /// it goes to the sandbox whose core is free first.
+    fn lock_core(
+        &self,
+        run_queue: &mut MutexGuard<'_, RunQueue<QueuedProgram>>,
+        cpu: Option<usize>,
+    ) -> Option<HeldCore<'_>> {
+        let cores = self.cores.get().filter(|_| run_queue.has_more())?;
+        Some(cores.try_one(cpu).unwrap_or_else(|| {
+            self.changed.notify_one();
+            MutexGuard::unlocked(run_queue, || cores.wait_for_one(cpu))
+        }))
     }
 
     fn record(

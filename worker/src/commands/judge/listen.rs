@@ -1,4 +1,4 @@
-//! `worker judge --listen`: starts the service, and stops it on a signal.
+//! `worker judge --listen`: starts the service, and stops it on a signal or when its parent ends.
 
 use std::fs::File;
 use std::io::Read;
@@ -30,6 +30,8 @@ const MEMORY_BYTES: u64 = 2 << 30;
 const ANSWER_MEMORY_BYTES_MAX: u64 = 4 << 30;
 /// The time allowed for notifying clients that their requests were aborted.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The interval at which the service checks whether its parent has ended.
+const PARENT_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Number of sandboxes per thread of the async runtime. These threads read requests and write replies.
 const SANDBOXES_PER_THREAD: usize = 8;
 
@@ -44,6 +46,9 @@ pub(super) struct ListenArgs {
     /// Number of programs to run at once, up to the number of cores [default: all cores]
     #[arg(long, value_name = "N")]
     slots: Option<NonZeroUsize>,
+    /// Take turns on the cores with all services that keep their lock files in this directory
+    #[arg(long, value_name = "DIR")]
+    share_cores: Option<PathBuf>,
     /// Languages to judge besides Python 3 [default: every language installed on this host]
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     languages: Option<Vec<Language>>,
@@ -63,6 +68,9 @@ pub(super) struct ListenArgs {
     /// How long accepted requests may continue after Ctrl-C or SIGTERM
     #[arg(long, value_name = "TIME", value_parser = amounts::duration, default_value = "25s")]
     stop_timeout: Duration,
+    /// Exit as soon as this process is no longer the parent of the service
+    #[arg(long, hide = true, value_name = "PID")]
+    parent: Option<u32>,
 }
 
 /// Serves until a signal arrives.
@@ -81,6 +89,10 @@ pub(super) fn run(address: SocketAddr, judge: &JudgeArgs) -> anyhow::Result<Exit
     else {
         return Ok(EXIT_REFUSED.into());
     };
+    if let Some(directory) = &args.share_cores {
+        pool.share_cores(directory)
+            .with_context(|| format!("create the lock files of the cores in `{}`", directory.display()))?;
+    }
     let offer = ServiceCapabilities {
         languages: pool
             .languages()
@@ -108,6 +120,7 @@ pub(super) fn run(address: SocketAddr, judge: &JudgeArgs) -> anyhow::Result<Exit
         tokio::select! {
             () = Arc::clone(&service).serve(listener) => {}
             () = stop(&service, signals, args.stop_timeout) => {}
+            () = parent_ended(args.parent) => {}
         }
         Ok(ExitCode::SUCCESS)
     })
@@ -124,6 +137,19 @@ async fn stop(service: &HttpJudgeService, mut signals: StopSignals, limit: Durat
     let _ = tokio::time::timeout(limit, signals.next()).await;
     service.enter(ShutdownPhase::Closing);
     tokio::time::sleep(CLOSE_TIMEOUT).await;
+}
+
+/// Waits until `parent` has ended, or forever if it is `None`.
+///
+/// `PR_SET_PDEATHSIG` would fire when the parent's creating thread ends, and a pipe would stay open in the parent's
+/// forks. The parent's process id has neither problem.
+async fn parent_ended(parent: Option<u32>) {
+    let Some(parent) = parent else {
+        return std::future::pending().await;
+    };
+    while std::os::unix::process::parent_id() == parent {
+        tokio::time::sleep(PARENT_POLL_INTERVAL).await;
+    }
 }
 
 /// Checks whether the service may listen on `address`. If it may, returns an optional warning. Otherwise returns an
