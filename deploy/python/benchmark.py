@@ -1,0 +1,149 @@
+"""Times `compute_score` beside verl's own local reward, on real programs. Prints a Markdown table.
+
+Usage: python3 deploy/python/benchmark.py SHARED
+
+SHARED is the test data of CONTRIBUTING.md. The Python needs `roundhouse-bench`, numpy and verl, which may be
+installed with `--no-deps`. verl runs the programs without a sandbox, so use a machine that you can discard.
+"""
+
+from __future__ import annotations
+
+import gzip
+import importlib.util
+import json
+import multiprocessing
+import os
+import statistics
+import sys
+import time
+from collections.abc import Iterator
+from concurrent.futures import ProcessPoolExecutor
+from importlib import metadata
+from pathlib import Path
+from typing import Any, Callable
+
+from roundhouse_bench import Judge
+from roundhouse_bench.rewards import compute_score, compute_score_batch
+
+# The tests of a light program take at most this much CPU time together.
+LIGHT_CPU_S = 0.1
+PROGRAMS_MAX = 100
+ROUNDS = 3
+OVERHEAD_CALLS = 2000
+CORES = len(os.sched_getaffinity(0))
+
+
+def load_prime_code() -> Any:
+    """Loads verl's reward alone. Importing all of verl would load torch, which slows the reward's forks."""
+    path = metadata.distribution("verl").locate_file("verl/utils/reward_score/prime_code/__init__.py")
+    spec = importlib.util.spec_from_file_location("prime_code", str(path))
+    assert spec and spec.loader
+    module = sys.modules["prime_code"] = importlib.util.module_from_spec(spec)
+    spec.loader.exec_module(module)
+    return module
+
+
+prime_code = load_prime_code()
+
+
+def verl_reward(answer: str, tests: str) -> float:
+    """Calls the reward as verl's `default_compute_score` does."""
+    return float(prime_code.compute_score(answer, tests, continuous=True)[0])
+
+
+def read(path: Path) -> list[Any]:
+    with (gzip.open if path.suffix == ".gz" else open)(path, "rt") as file:
+        return [json.loads(line) for line in file] if ".jsonl" in path.name else json.load(file)
+
+
+def programs(data: Path) -> Iterator[tuple[str, str, list[Any], str | None]]:
+    """Yields the group, the code, the tests and the tested function of each program."""
+    problems = {row["question_id"]: row for row in read(data / "livecodebench/problems.jsonl.gz")}
+    for answer in read(data / "livecodebench/o1-mini.json.gz"):
+        row = problems[answer["question_id"]]
+        function = json.loads(row["metadata"]).get("func_name")
+        group = f"LiveCodeBench, {'functions' if function else 'standard input'}"
+        yield group, answer["code_list"][0], json.loads(row["public_test_cases"]), function
+    tests = {row["problem_id"]: row["hidden_tests"] for row in read(data / "apps/problems.jsonl")}
+    for row in read(data / "apps/verdicts.jsonl"):
+        yield "APPS", row["code"], tests[row["problem_id"]], None
+    for row in read(data / "code_contests/train_human.jsonl"):
+        pairs = zip(row["private_tests"]["input"], row["private_tests"]["output"])
+        cases = [{"input": given, "output": expected} for given, expected in pairs]
+        yield "CodeContests", row["solutions"]["solution"][0], cases, None
+
+
+def light_groups(data: Path) -> dict[str, dict[str, str]]:
+    """Maps each group's answers to their tests. Answers are distinct, since the judge reuses its verdicts."""
+    groups: dict[str, dict[str, str]] = {}
+    with Judge() as judge:
+        for name, code, cases, function in programs(data):
+            if len(groups.get(f"{name}, right", ())) == PROGRAMS_MAX or not code.strip():
+                continue
+            sides = {side + "s": [case[side] for case in cases] for side in ("input", "output")}
+            answer, tests = f"```python\n{code}\n```", json.dumps({**sides, "fn_name": function})
+            row = {"id": 0, "question": "", "input_output": tests}
+            result = judge.judge(row, answer, time_limit="1s", timeouts_max=1)
+            is_light = sum(test["cpu_s"] for test in result.tests) <= LIGHT_CPU_S and result.verdict != "TLE"
+            # verl tests a wrong program again on each of ten tests, so wrong programs get a row of their own.
+            group = groups.setdefault(f"{name}, right" if result.passed else "all three, wrong", {})
+            if is_light and len(group) < PROGRAMS_MAX:
+                group[answer] = tests
+    return groups
+
+
+def timed(work: Callable[[], Any]) -> tuple[float, Any]:
+    began = time.perf_counter()
+    result = work()
+    return time.perf_counter() - began, result
+
+
+def compare(answers: list[str], tests: list[str], is_parallel: bool) -> tuple[float, float, int]:
+    """Returns our seconds, verl's seconds, and the number of answers that only one side accepts."""
+    with Judge() as judge:
+        if is_parallel:
+            our_s, ours = timed(lambda: compute_score_batch(None, answers, tests, judge=judge))
+        else:
+            our_s, ours = timed(lambda: [compute_score(None, *it, judge=judge) for it in zip(answers, tests)])
+    with ProcessPoolExecutor(CORES if is_parallel else 1, multiprocessing.get_context("fork")) as pool:
+        their_s, theirs = timed(lambda: list(pool.map(verl_reward, answers, tests)))
+    return our_s, their_s, sum((our == 1) != (their == 1) for our, their in zip(ours, theirs))
+
+
+def print_overhead() -> None:
+    """An answer without a program takes the whole path of a call, except for the sandbox."""
+    tests = json.dumps({"inputs": ["1 2\n"] * 3, "outputs": ["3\n"] * 3})
+    row = {"id": 0, "question": "", "input_output": tests}
+    start_s, judge = timed(Judge().__enter__)
+    print(f"The judge starts in {start_s:.2f} s.")
+    calls: dict[str, Callable[[], Any]] = {
+        "Judge.judge": lambda: judge.judge(row, "No."),
+        "compute_score": lambda: compute_score(None, "No.", tests),
+    }
+    for name, call in calls.items():
+        times = sorted(1000 * timed(call)[0] for _ in range(OVERHEAD_CALLS))
+        median, high = statistics.median(times), times[len(times) * 99 // 100]
+        print(f"The overhead of `{name}` is {median:.2f} ms (median) and {high:.2f} ms (99th percentile).")
+    judge.close()
+
+
+def main() -> None:
+    if len(sys.argv) != 2:
+        sys.exit(__doc__)
+    print(f"verl {metadata.version('verl')}, Python {sys.version.split()[0]}, {CORES} cores")
+    print_overhead()
+    print("\n| programs | number | tests each | calls | Roundhouse | verl | speed | verdicts that differ |")
+    print("|---" * 8 + "|")
+    for name, group in sorted(light_groups(Path(sys.argv[1], "data")).items()):
+        answers, tests = list(group), list(group.values())
+        tests_each = statistics.mean(len(json.loads(it)["inputs"]) for it in tests)
+        for is_parallel in (False, True):
+            rounds = [compare(answers, tests, is_parallel) for _ in range(ROUNDS)]
+            ours, theirs, differ = map(statistics.median, zip(*rounds))
+            cells = [name, len(group), f"{tests_each:.0f}", "batch" if is_parallel else "single"]
+            cells += [f"{1000 * seconds / len(group):.1f} ms" for seconds in (ours, theirs)]
+            print("|", " | ".join(map(str, [*cells, f"{theirs / ours:.1f}x", differ])), "|", flush=True)
+
+
+if __name__ == "__main__":
+    main()

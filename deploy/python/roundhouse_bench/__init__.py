@@ -1,0 +1,15 @@
+"""Roundhouse's judge as a function, and the results of its runs. `roundhouse_bench.rewards` has rewards."""
+
+from ._errors import InfrastructureError, InvalidRequestError, JudgeError
+from ._judge import Judge, JudgeResult
+from ._runs import Run, load_run
+
+__all__ = [
+    "InfrastructureError",
+    "InvalidRequestError",
+    "Judge",
+    "JudgeError",
+    "JudgeResult",
+    "Run",
+    "load_run",
+]

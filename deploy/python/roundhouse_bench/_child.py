@@ -1,0 +1,103 @@
+"""Runs `worker judge --listen` as a child process that only this process and its forks can use."""
+
+from __future__ import annotations
+
+import os
+import re
+import secrets
+import select
+import stat
+import subprocess
+import tempfile
+import time
+import weakref
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import IO
+
+from ._errors import InfrastructureError
+from ._http import Check, Endpoint, is_ready
+from ._program import find_coordinator
+
+START_TIMEOUT_S = 120.0
+START_POLL_INTERVAL_S = 0.005
+STOP_TIMEOUT_S = 3.0
+LOG_BYTES_MAX = 16_384
+
+
+class ChildService:
+    """A running service. It exits by itself when the process that started it ends."""
+
+    def __init__(self, flags: Sequence[str], check: Check) -> None:
+        """Starts the service and waits until it listens. `flags` replace the defaults of the same names."""
+        self._parent = os.getpid()
+        command = [find_coordinator(), "worker", "judge", *flags]
+        given = {flag.partition("=")[0] for flag in flags}
+        # The client has its own timeout, and the largest rows of LiveCodeBench exceed the usual body limit.
+        defaults = {"--queue-timeout": "1h", "--stop-timeout": "1s", "--body-limit": "512MiB"}
+        if "--share-cores" not in given:
+            defaults["--share-cores"] = _lock_directory()
+        command += [f"{name}={value}" for name, value in defaults.items() if name not in given]
+        command += ["--listen=127.0.0.1:0", "--credential-file=/dev/stdin", f"--parent={self._parent}"]
+        secret = secrets.token_hex(32)
+        # Only the service holds the other end of this pipe. So a fork, which cannot wait for the service, also
+        # notices its end, and never sends the secret to a port that another process may have taken since.
+        self._lifeline, held = os.pipe()
+        weakref.finalize(self, os.close, self._lifeline).atexit = False
+        with open(held, "wb") as stdout, tempfile.TemporaryFile() as log:
+            # In a session of its own, the service gets neither Ctrl-C nor Ctrl-Z from the terminal.
+            self._process = subprocess.Popen(
+                command, bufsize=0, stdin=subprocess.PIPE, stdout=stdout, stderr=log, start_new_session=True
+            )
+            try:
+                assert self._process.stdin
+                with self._process.stdin as stdin, suppress(BrokenPipeError):
+                    stdin.write(secret.encode())
+                self.warning, url = self._wait_for_address(log, check)
+            except BaseException:
+                self.stop()
+                raise
+        self.endpoint = Endpoint(url, secret)
+
+    def is_alive(self) -> bool:
+        return not is_ready(self._lifeline, select.POLLIN)
+
+    def stop(self) -> None:
+        """Ends the service, unless this process is a fork of the one that started it."""
+        if os.getpid() != self._parent:
+            return
+        for end in (self._process.terminate, self._process.kill):
+            end()
+            with suppress(subprocess.TimeoutExpired):
+                self._process.wait(STOP_TIMEOUT_S)
+                return
+
+    def _wait_for_address(self, log: IO[bytes], check: Check) -> tuple[str, str]:
+        """Returns the messages that the service printed before its address, and the address."""
+        end = time.monotonic() + START_TIMEOUT_S
+        while True:
+            status = self._process.poll()
+            text = os.pread(log.fileno(), LOG_BYTES_MAX, 0).decode(errors="replace")
+            found = re.search(r"^.*listening on (http://\S+)\n", text, re.MULTILINE)
+            if found:
+                return text[: found.start()].strip(), found[1]
+            if status is not None or time.monotonic() > end:
+                why = f"within {START_TIMEOUT_S:g} s" if status is None else f"(exit code {status})"
+                raise InfrastructureError(f"the judge did not start {why}\n{text}".strip())
+            check()
+            time.sleep(START_POLL_INTERVAL_S)
+
+
+def _lock_directory() -> str:
+    """Returns the directory through which this user's services share the cores."""
+    # TMPDIR often differs between the jobs on a host, and a home directory is often shared between hosts.
+    path = os.environ.get("ROUNDHOUSE_CORE_LOCKS") or f"/tmp/roundhouse-cores-{os.geteuid()}"
+    with suppress(FileExistsError):
+        os.mkdir(path, 0o700)
+    found = os.lstat(path)
+    if not stat.S_ISDIR(found.st_mode) or found.st_uid != os.geteuid() or found.st_mode & 0o077:
+        raise InfrastructureError(
+            f"`{path}` is not a private directory of this user\n"
+            "hint: set ROUNDHOUSE_CORE_LOCKS to a new directory for the lock files of the cores"
+        )
+    return path

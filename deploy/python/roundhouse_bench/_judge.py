@@ -1,0 +1,229 @@
+"""Judges a model's answers on the rows of benchmarks, through `POST /judge`."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import sys
+import threading
+import time
+import warnings
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import FIRST_EXCEPTION, Future, wait
+from contextlib import contextmanager
+from dataclasses import dataclass, field, fields
+from typing import TYPE_CHECKING, Any, Literal, overload
+
+from ._errors import InfrastructureError, InvalidRequestError, JudgeError
+from ._http import Check
+from ._service import Service, ServiceSettings
+
+if TYPE_CHECKING:
+    Row = Mapping[str, Any] | str
+    Pairs = Iterable[tuple[Row, str] | tuple[Row, str, Mapping[str, Any]]]
+
+# Two requests for each core keep the sandboxes busy. A remote service is assumed to have this many cores.
+REQUESTS_PER_SLOT = 2
+REMOTE_SLOTS = 32
+
+
+@dataclass(frozen=True)
+class JudgeResult:
+    """The verdict on one answer, with the keys of the reply in docs/service.md. It is true if it passed."""
+
+    passed: bool
+    verdict: str
+    passed_tests: int
+    total: int
+    first_failed: int | None
+    scores: dict[str, bool]
+    benchmark: str
+    source_id: str
+    joined: bool
+    tests: list[dict[str, Any]] = field(repr=False)
+    program: str | None = field(repr=False)
+    patched: list[str] = field(repr=False)
+    warnings: list[str] = field(repr=False)
+
+    def __bool__(self) -> bool:
+        return self.passed
+
+
+class Judge:
+    """Judges answers by the rules of a run. It works from threads, after a fork and after pickling.
+
+    Args:
+        url: The address of a running `worker judge --listen`. Without it, the judge starts a child process.
+        credential: The secret of that service; by default the variable ROUNDHOUSE_JUDGE_CREDENTIAL.
+        slots: How many programs run at once; by default all cores, or 32 with `url`.
+        python: The interpreter that runs the programs; by default the current one.
+        flags: More flags of `worker judge`, such as `["--allow-weak-isolation"]`.
+        timeout: The seconds that one answer may take, including its wait for a core and all retries.
+    """
+
+    def __init__(
+        self,
+        url: str | None = None,
+        *,
+        credential: str | None = None,
+        slots: int | None = None,
+        python: str | os.PathLike[str] | None = None,
+        flags: Sequence[str] = (),
+        timeout: float = 3600,
+    ) -> None:
+        if not 0 < timeout < float("inf") or (slots is not None and slots < 1):
+            raise InvalidRequestError("`timeout` and `slots` must be finite numbers above 0")
+        if isinstance(flags, str):
+            raise InvalidRequestError("`flags` must be a list of strings")
+        if url is None:
+            flags = [f"--python={python or sys.executable}", *([f"--slots={slots}"] if slots else []), *flags]
+        elif python or flags:
+            raise InvalidRequestError("`python` and `flags` do not apply to a service at a `url`")
+        else:
+            credential = credential or os.environ.get("ROUNDHOUSE_JUDGE_CREDENTIAL")
+        slots = slots or (REMOTE_SLOTS if url else os.cpu_count() or 1)
+        self.__setstate__(
+            (ServiceSettings(url, credential, tuple(flags), slots * REQUESTS_PER_SLOT), timeout)
+        )
+
+    def judge(self, row: Row, answer: str, **options: Any) -> JudgeResult:
+        """Judges a model's whole answer on a row of a benchmark.
+
+        `options` are the fields of `POST /judge`, such as `benchmark="humaneval"` or `time_limit="2s"`.
+
+        Raises:
+            InvalidRequestError: The row or an option is invalid.
+            InfrastructureError: No verdict was possible within the timeout.
+        """
+        return self._judge(row, answer, options, None)
+
+    @overload
+    def judge_many(
+        self, pairs: Pairs, *, return_errors: Literal[False] = False, **options: Any
+    ) -> list[JudgeResult]: ...
+    @overload
+    def judge_many(
+        self, pairs: Pairs, *, return_errors: bool, **options: Any
+    ) -> list[JudgeResult | JudgeError]: ...
+    def judge_many(self, pairs: Pairs, *, return_errors: bool = False, **options: Any) -> list[Any]:
+        """Judges `(row, answer)` pairs on all cores, and returns their results in the same order.
+
+        A third item of a pair has options for that answer alone. The first error stops all other answers and
+        is raised. With `return_errors`, each error takes the place of its result instead.
+        """
+        with self._submitted(pairs, options, return_errors) as futures:
+            wait(futures, return_when=FIRST_EXCEPTION)
+            # If an answer failed, others are unfinished, and this raises its error.
+            return [future.result() for future in futures if future.done()]
+
+    async def ajudge(self, row: Row, answer: str, **options: Any) -> JudgeResult:
+        """Like `judge`. Cancelling the task stops the program."""
+        return (await self.ajudge_many([(row, answer, options)]))[0]
+
+    @overload
+    async def ajudge_many(
+        self, pairs: Pairs, *, return_errors: Literal[False] = False, **options: Any
+    ) -> list[JudgeResult]: ...
+    @overload
+    async def ajudge_many(
+        self, pairs: Pairs, *, return_errors: bool, **options: Any
+    ) -> list[JudgeResult | JudgeError]: ...
+    async def ajudge_many(self, pairs: Pairs, *, return_errors: bool = False, **options: Any) -> list[Any]:
+        """Like `judge_many`. Cancelling the task stops the programs."""
+        with self._submitted(pairs, options, return_errors) as futures:
+            return await asyncio.gather(*map(asyncio.wrap_future, futures))
+
+    def close(self) -> None:
+        """Ends the calls in progress, and the child process unless another judge shares it."""
+        self._is_closed = True
+        self._service.release(self)
+
+    def __enter__(self) -> Judge:  # noqa: PYI034 - Python 3.8 has no `Self`
+        """Starts or contacts the service, so that a failure shows before the first answer."""
+        self._service.request("GET", "/v1/ping", b"", self._start_call(None))
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    async def __aenter__(self) -> Judge:  # noqa: PYI034
+        return await asyncio.wrap_future(self._service.threads.submit(self.__enter__))
+
+    async def __aexit__(self, *_: object) -> None:
+        await asyncio.get_running_loop().run_in_executor(None, self.close)
+
+    def __getstate__(self) -> tuple[ServiceSettings, float]:
+        return self._settings, self._timeout
+
+    def __setstate__(self, state: tuple[ServiceSettings, float]) -> None:
+        self._settings, self._timeout = state
+        self._is_closed = False
+        self._service = Service.acquire(self._settings, self)
+
+    @contextmanager
+    def _submitted(
+        self, pairs: Pairs, options: Mapping[str, Any], return_errors: bool
+    ) -> Iterator[list[Future[JudgeResult | JudgeError]]]:
+        """Gives the pairs to the service's threads, and cancels the unfinished ones when the block ends."""
+        cancelled, items = threading.Event(), list(pairs)
+
+        def judge(index: int, row: Row, answer: str, own: Mapping[str, Any] = {}) -> JudgeResult | JudgeError:
+            try:
+                return self._judge(row, answer, {**options, **own}, cancelled)
+            except JudgeError as error:
+                if len(items) > 1:
+                    error.args = (f"answer at index {index}: {error}",)
+                if return_errors:
+                    return error
+                raise
+
+        futures = []
+        try:
+            for index, item in enumerate(items):
+                futures.append(self._service.threads.submit(judge, index, *item))
+            yield futures
+        finally:
+            for future in futures:
+                future.cancel()
+            cancelled.set()
+
+    def _judge(
+        self, row: Row, answer: str, options: Mapping[str, Any], cancelled: threading.Event | None
+    ) -> JudgeResult:
+        try:
+            body = json.dumps({**options, "row": row, "answer": answer}, default=to_plain).encode()
+        except (TypeError, ValueError) as error:
+            raise InvalidRequestError(f"the request cannot be written as JSON: {error}") from error
+        reply = self._service.request("POST", "/judge", body, self._start_call(cancelled))
+        try:
+            result = JudgeResult(*(reply[key.name] for key in fields(JudgeResult)))
+        except (KeyError, TypeError):
+            raise InfrastructureError(f"the service's reply is not a verdict: {reply!s:.200}") from None
+        for warning in result.warnings:
+            warnings.warn(warning, RuntimeWarning, stacklevel=1)
+        return result
+
+    def _start_call(self, cancelled: threading.Event | None) -> Check:
+        """Starts the clock of a call, and returns the function that raises when the call must end."""
+        end = time.monotonic() + self._timeout
+
+        def check() -> None:
+            if self._is_closed:
+                raise JudgeError("the judge is closed")
+            if cancelled and cancelled.is_set():
+                raise JudgeError("the call was cancelled")
+            if time.monotonic() > end:
+                raise InfrastructureError(f"no verdict within the judge's `timeout` of {self._timeout:g} s")
+
+        return check
+
+
+def to_plain(value: Any) -> Any:
+    """Converts the values that `datasets`, pandas and numpy put into rows, and that JSON lacks."""
+    if isinstance(value, Mapping):
+        return dict(value)
+    for method in ("to_dict", "tolist", "isoformat"):
+        if hasattr(value, method):
+            return getattr(value, method)()
+    raise TypeError(f"it contains a value of the type `{type(value).__name__}`")

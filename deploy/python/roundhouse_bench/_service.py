@@ -1,0 +1,154 @@
+"""The services that this process uses: starts and restarts them, repeats failed requests, and handles forks.
+
+All judges with equal settings share one `Service`. So a pool that unpickles a judge for every task still starts
+only one child process in each of its processes.
+"""
+
+from __future__ import annotations
+
+import atexit
+import json
+import os
+import threading
+import time
+import warnings
+import weakref
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
+from typing import Any
+
+from ._child import ChildService
+from ._errors import InfrastructureError, InvalidRequestError
+from ._http import WAKE_INTERVAL_S, Check, ConnectionLost, Endpoint, Unresponsive
+
+# How often a request is sent if the service fails. A busy service (504) is tried until the call's timeout.
+ATTEMPTS_MAX = 3
+RETRY_PAUSE_S = 0.5
+
+_services: dict[ServiceSettings, Service] = {}
+# Guards `_services` and the start of a child. A fork waits for it, so that it copies no half-started child.
+_lock = threading.RLock()
+
+
+@dataclass(frozen=True)
+class ServiceSettings:
+    """The address of a remote service, or the flags of a local one."""
+
+    url: str | None
+    credential: str | None = field(repr=False)
+    flags: tuple[str, ...]
+    concurrency: int
+
+
+class Service:
+    """A remote service or a child process, with the threads that send concurrent requests to it."""
+
+    def __init__(self, settings: ServiceSettings) -> None:
+        self._settings = settings
+        self._remote = None if settings.url is None else Endpoint(settings.url, settings.credential)
+        self._child: ChildService | None = None
+        self._users: weakref.WeakSet[object] = weakref.WeakSet()
+        self.threads = ThreadPoolExecutor(settings.concurrency, "roundhouse")
+
+    @staticmethod
+    def acquire(settings: ServiceSettings, user: object) -> Service:
+        """Returns the service with these settings. A child process starts only with the first request."""
+        with _lock:
+            if settings not in _services:
+                _services[settings] = Service(settings)
+            _services[settings]._users.add(user)
+            return _services[settings]
+
+    def release(self, user: object) -> None:
+        """Stops the child process if `user` was the last user."""
+        with _lock:
+            self._users.discard(user)
+            if not self._users:
+                self._disconnect()
+
+    def request(self, method: str, path: str, body: bytes, check: Check) -> Any:
+        """Returns the JSON of a successful reply."""
+        failures = 0
+        while True:
+            check()
+            endpoint = self._remote or self._running_child(check).endpoint
+            try:
+                status, content = endpoint.request(method, path, body, check)
+                if status == 200:
+                    return json.loads(content)
+            except (ConnectionLost, ValueError) as error:
+                status, cause = 500, str(error)
+                if isinstance(error, Unresponsive):
+                    self._abandon(endpoint)
+            else:
+                cause = _message_of(status, content)
+            if status < 500 and status not in (408, 429):
+                raise InvalidRequestError(cause)
+            failures += status not in (429, 504)
+            if failures == ATTEMPTS_MAX:
+                raise InfrastructureError(f"the judge at {endpoint.url} failed {failures} times: {cause}")
+            time.sleep(RETRY_PAUSE_S)
+
+    def _running_child(self, check: Check) -> ChildService:
+        child = self._child
+        if child and child.is_alive():
+            return child
+        while not _lock.acquire(timeout=WAKE_INTERVAL_S):
+            check()
+        try:
+            check()
+            if self._child and self._child.is_alive():
+                return self._child
+            self._disconnect()
+            child = self._child = ChildService(self._settings.flags, check)
+        except OSError as error:
+            raise InfrastructureError(f"the judge did not start: {error}") from error
+        finally:
+            _lock.release()
+        if child.warning:
+            warnings.warn(child.warning, RuntimeWarning, stacklevel=1)
+        return child
+
+    def _abandon(self, endpoint: Endpoint) -> None:
+        """Stops an unresponsive child, unless another thread has replaced it already."""
+        with _lock:
+            if self._child and self._child.endpoint is endpoint:
+                self._disconnect()
+
+    def _disconnect(self) -> None:
+        self._close_idle()
+        child, self._child = self._child, None
+        if child:
+            child.stop()
+
+    def _close_idle(self) -> None:
+        endpoint = self._child.endpoint if self._child else self._remote
+        if endpoint:
+            endpoint.close_idle()
+
+
+def _message_of(status: int, content: bytes) -> str:
+    try:
+        return str(json.loads(content)["detail"])
+    except (ValueError, KeyError, TypeError):
+        return f"status {status}: {content[:200]!r}"
+
+
+def _after_fork() -> None:
+    """Lets a fork use its parent's services, with connections and threads of its own."""
+    global _lock
+    _lock = threading.RLock()
+    for settings, service in _services.items():
+        service._close_idle()
+        service.threads = ThreadPoolExecutor(settings.concurrency, "roundhouse")
+
+
+@atexit.register
+def _stop_all() -> None:
+    for service in list(_services.values()):
+        service._disconnect()
+
+
+os.register_at_fork(
+    before=lambda: _lock.acquire(), after_in_parent=lambda: _lock.release(), after_in_child=_after_fork
+)

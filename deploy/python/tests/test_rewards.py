@@ -1,0 +1,166 @@
+"""The formats of training sets, and the calling conventions of the trainers."""
+
+import json
+import pickle
+
+import pytest
+from problems import FLAGS, RIGHT, SQUARE, TWICE, fenced
+
+from roundhouse_bench import InfrastructureError, InvalidRequestError, Judge
+from roundhouse_bench.rewards import CodeReward, compute_score, compute_score_batch
+
+STDIN = {"inputs": ["2\n", "3\n"], "outputs": ["4\n", "6\n"]}
+STDIN_CASES = [
+    {"type": "stdin_stdout", "input": f"{n}\n", "output": f"{2 * n}\n", "fn_name": None} for n in (2, 3)
+]
+CALLS = {"fn_name": "twice", "inputs": [[2], [3]], "outputs": [4, 6]}
+CALL_CASES = [{"type": "function_call", "fn_name": "twice", "input": [n], "output": [2 * n]} for n in (2, 3)]
+ASSERTIONS = ["assert twice(2) == 4", "assert twice(3) == 6"]
+FUNCTION = fenced("def twice(n):\n    return 2 * n")
+WRONG_FUNCTION = fenced("def twice(n):\n    return n * n")
+# Programs that pass where the tests are appended to the program and the exit code is the result.
+CHEATS = [
+    fenced("import sys\ndef twice(n):\n    return 0\nsys.exit(0)"),
+    fenced("import os\ndef twice(n):\n    os._exit(0)"),
+    fenced("class Any:\n    def __eq__(self, other):\n        return True\ndef twice(n):\n    return Any()"),
+]
+
+
+@pytest.mark.parametrize(
+    "tests",
+    [
+        STDIN,
+        json.dumps(STDIN),
+        json.dumps(json.dumps(STDIN)),
+        {"inputs": [["2"], [3]], "outputs": [["4"], 6], "fn_name": None},
+        {**STDIN, "fn_name": ""},
+        STDIN_CASES,
+        repr({"test_cases": STDIN_CASES, "language": "python"}),
+        {"style": "rule", "ground_truth": json.dumps(STDIN_CASES)},
+        TWICE,
+        json.dumps(TWICE),
+    ],
+)
+def test_formats_of_standard_input(judge, tests):
+    assert CodeReward(judge).score([RIGHT, SQUARE, "No."], [tests] * 3) == [1.0, 0.0, 0.0]
+
+
+@pytest.mark.parametrize(
+    "tests",
+    [
+        CALLS,
+        json.dumps({**CALLS, "outputs": [[4], [6]]}),
+        {**CALLS, "inputs": ["2", "3"], "outputs": ["4", "6"]},
+        repr({"test_cases": CALL_CASES, "language": "Python"}),
+        ASSERTIONS,
+        json.dumps(ASSERTIONS),
+        "\n".join(ASSERTIONS),
+        {"assert_case": ASSERTIONS, "inputs": ["", ""], "outputs": [None, None]},
+        ["assert isinstance(twice(2), int)", "assert math.isclose(twice(3), 6)"],
+    ],
+)
+def test_formats_of_functions(judge, tests):
+    assert CodeReward(judge).score([FUNCTION, WRONG_FUNCTION], [tests] * 2) == [1.0, 0.0]
+
+
+@pytest.mark.parametrize(
+    ("code", "inputs", "outputs"),
+    [
+        ("class Solution:\n    def f(self, xs: List[int]):\n        return xs[0]", [[[7]]], [7]),
+        ("def f(a, b):\n    return b, a", [[1, "x"]], [[["x", 1]]]),
+        ("def f(d):\n    return {d[1]: 0}", [[{"1": 2}]], [[{"2": 0}]]),
+        ("def f(a, b):\n    return a + b", ['"x"\n"y"'], ['"xy"']),
+    ],
+)
+def test_quirks_of_apps_are_accepted(judge, code, inputs, outputs):
+    tests = {"fn_name": "f", "inputs": inputs, "outputs": outputs}
+    assert CodeReward(judge).score([fenced(code)], [tests]) == [1.0]
+
+
+def test_huge_integers_keep_their_digits(judge):
+    tests = '{"fn_name": "f", "inputs": [[5000]], "outputs": [1' + "0" * 5000 + "]}"
+    answers = [fenced(f"def f(n):\n    return 10**n + {error}") for error in (0, 1)]
+    assert CodeReward(judge).score(answers, [tests] * 2) == [1.0, 0.0]
+
+
+@pytest.mark.parametrize("tests", [CALLS, ASSERTIONS])
+def test_cheats_earn_nothing(judge, tests):
+    assert CodeReward(judge, partial=True).score(CHEATS, [tests] * len(CHEATS)) == [0.0] * len(CHEATS)
+
+
+@pytest.mark.parametrize(
+    ("tests", "message"),
+    [
+        (None, "expected tests"),
+        ("[]", "expected tests"),
+        ("", "no `assert`"),
+        ({"inputs": [], "outputs": []}, "no tests"),
+        ({"inputs": ["1"], "outputs": []}, "input_output"),
+        ('{"inputs": ["1"', "neither JSON nor Python"),
+        ({"func_name": "twice", "inputs": [[2]], "outputs": [4]}, "unknown key `func_name`"),
+        ({"fn_name": "twice", "test_cases": [{"input": [2], "output": 4}]}, "`fn_name` is beside"),
+        ([{"type": "function_call", "input": [2], "output": 4}], "no `fn_name`"),
+        ([{"testtype": "functional", "input": "2", "output": "4"}], "fn_name"),
+        (["def test_it():\n    assert twice(2) == 5"], "every program would pass"),
+        (["if __name__ == '__main__':\n    assert twice(2) == 5"], "every program would pass"),
+        (["assert Doubler().twice(2) == 4"], "allow_joined"),
+    ],
+)
+def test_unusable_tests_raise_an_error(judge, tests, message):
+    with pytest.raises(InvalidRequestError, match=message):
+        CodeReward(judge).score([FUNCTION], [tests])
+
+
+def test_joined_tests_need_consent(judge):
+    answer = fenced("class Doubler:\n    def twice(self, n):\n        return 2 * n")
+    assert CodeReward(judge, allow_joined=True).score([answer], [["assert Doubler().twice(2) == 4"]]) == [1.0]
+
+
+def test_partial_reward_counts_all_tests(judge):
+    assert CodeReward(judge, partial=True).score([SQUARE, "No."], [TWICE] * 2) == [2 / 3, 0.0]
+
+
+def test_errors_are_rewards_only_on_request(judge, caplog):
+    broken = Judge(python="/nowhere/python")
+    with pytest.raises(InfrastructureError):
+        CodeReward(broken).score([RIGHT], [STDIN])
+    assert CodeReward(broken, error_reward=-1).score([RIGHT], [STDIN]) == [-1.0]
+    assert CodeReward(judge, error_reward=-1).score([RIGHT] * 3, [None, STDIN, {"a": 1}]) == [-1.0, 1.0, -1.0]
+    assert len(caplog.records) == 3
+
+
+@pytest.mark.parametrize(
+    "row",
+    [
+        {"verification_info": {"test_cases": STDIN_CASES}, "language": "en"},
+        {**STDIN, "source": "mine"},
+        TWICE,
+    ],
+)
+def test_trl_passes_messages_and_columns(judge, row):
+    completions = [
+        RIGHT,
+        [{"role": "assistant", "content": RIGHT, "reasoning_content": SQUARE}],
+        [{"role": "assistant", "content": [{"type": "text", "text": RIGHT}]}],
+        [{"role": "assistant", "content": SQUARE}, {"role": "tool", "content": RIGHT}],
+        [{"role": "assistant", "content": RIGHT}, {"role": "assistant", "content": None}],
+    ]
+    columns = {name: [value] * 5 for name, value in row.items()}
+    others = {"completion_ids": [[1]] * 5, "trainer_state": object(), "log_extra": print, "log_metric": print}
+    reward = pickle.loads(pickle.dumps(CodeReward(judge)))
+    assert reward(prompts=["?"] * 5, completions=completions, **columns, **others) == [1, 1, 1, 0, 0]
+
+
+def test_ambiguous_columns_need_a_choice(judge):
+    columns = {"completions": [SQUARE], "tests": [STDIN], "test_cases": [STDIN_CASES[:1]]}
+    for column in (None, "missing"):
+        with pytest.raises(InvalidRequestError, match="`column` must name the tests"):
+            CodeReward(judge, column=column)(**columns)
+    assert CodeReward(judge, column="test_cases")(**columns) == [1.0]
+
+
+def test_verl_passes_names_and_settings(judge):
+    one = {"data_source": "taco", "solution_str": SQUARE, "ground_truth": STDIN, "extra_info": {}}
+    assert compute_score(**one, flags=FLAGS, partial=True, reward_router_address="") == 0.5
+    many = {"data_sources": ["a", "b"], "solution_strs": [RIGHT, FUNCTION], "extra_infos": [{}, {}]}
+    assert compute_score_batch(**many, ground_truths=[STDIN, ASSERTIONS], judge=judge) == [1.0, 1.0]

@@ -1,0 +1,85 @@
+"""`load_run`, on new runs and on those of older releases."""
+
+import csv
+import io
+import json
+import subprocess
+import tarfile
+from pathlib import Path
+
+import pytest
+
+from roundhouse_bench import load_run
+from roundhouse_bench._program import find_coordinator
+
+STORED = Path(__file__).parents[3] / "tests/stored"
+
+
+def coordinator(*arguments, cwd=None):
+    command = [find_coordinator(), *map(str, arguments)]
+    return subprocess.run(command, cwd=cwd, capture_output=True, text=True, check=True, timeout=300).stdout
+
+
+def stored_run(release, kind, directory):
+    with tarfile.open(STORED / f"{release}.tar.gz") as archive:
+        archive.extractall(directory, [it for it in archive if it.name.startswith(kind)])
+    return next(directory.glob(f"{kind}/baseline_outputs/run_*"))
+
+
+def assert_equals_export(run):
+    exported = csv.DictReader(io.StringIO(coordinator("export", run.path, "--to", "csv")))
+    frame = run.to_pandas()
+    assert list(frame.columns) == exported.fieldnames
+    for row, texts in zip(frame.to_dict("records"), list(exported), strict=True):
+        assert row == {key: it if isinstance(row[key], str) else json.loads(it) for key, it in texts.items()}
+    assert 100 * frame.passed.mean() == pytest.approx(run.summary["pass_at_1"], abs=0.01)
+
+
+def test_new_run_equals_its_export(tmp_path):
+    coordinator("run", "--model", "reference", "--limit", "2", "--samples", "2", cwd=tmp_path)
+    run = load_run(next(tmp_path.glob("baseline_outputs/run_*")))
+    assert run.finished and len(run.results) == 4
+    assert_equals_export(run)
+    assert load_run(str(tmp_path / "baseline_results.json")).rows() == run.rows()
+
+
+@pytest.mark.parametrize("release", ["a6a6053", "f2336dd"])
+def test_old_run_equals_its_export(tmp_path, release):
+    assert_equals_export(load_run(stored_run(release, "finished", tmp_path)))
+
+
+def test_killed_run_is_read_unchanged(tmp_path):
+    path = stored_run("f2336dd", "interrupted", tmp_path)
+    before = {file: file.stat().st_mtime_ns for file in path.rglob("*")}
+    with pytest.warns(RuntimeWarning, match="unfinished"):
+        run = load_run(path)
+    assert {file: file.stat().st_mtime_ns for file in path.rglob("*")} == before
+    assert not run.finished and "open" in set(run.to_pandas().outcome)
+    coordinator("report", path)
+    assert_equals_export(run)
+
+
+def test_wrong_path_gives_a_hint(tmp_path):
+    (tmp_path / "run_1").mkdir()
+    for name, message in [
+        ("missing", "does not exist"),
+        ("", "newest run in it"),
+        ("run_1", "no summary.json"),
+    ]:
+        with pytest.raises(FileNotFoundError, match=message):
+            load_run(tmp_path / name)
+
+
+@pytest.mark.parametrize(
+    ("content", "message"),
+    [
+        ('{"summary": {', "summary.json`: Expecting"),
+        ("[]", "expected the summary of a run"),
+        ('{"summary": {}, "results": [{}]}', "expected the summary of a run"),
+        ('{"summary": {"schema_version": 2}}', "newer release"),
+    ],
+)
+def test_unreadable_summary_is_refused(tmp_path, content, message):
+    (tmp_path / "summary.json").write_text(content)
+    with pytest.raises(ValueError, match=message):
+        load_run(tmp_path)
