@@ -27,10 +27,11 @@ from roundhouse_bench.rewards import compute_score, compute_score_batch
 
 # The tests of a light program take at most this much CPU time together.
 LIGHT_CPU_S = 0.1
-PROGRAMS_MAX = 100
+PROGRAMS_MAX = 30
 ROUNDS = 3
 OVERHEAD_CALLS = 2000
 CORES = len(os.sched_getaffinity(0))
+FORK = multiprocessing.get_context("fork")
 
 
 def load_prime_code() -> Any:
@@ -66,7 +67,9 @@ def programs(data: Path) -> Iterator[tuple[str, str, list[Any], str | None]]:
         yield group, answer["code_list"][0], json.loads(row["public_test_cases"]), function
     tests = {row["problem_id"]: row["hidden_tests"] for row in read(data / "apps/problems.jsonl")}
     for row in read(data / "apps/verdicts.jsonl"):
-        yield "APPS", row["code"], tests[row["problem_id"]], None
+        # verl rejects every program if an output is a list of lines.
+        cases = [{**case, "output": "\n".join(case["output"])} for case in tests[row["problem_id"]]]
+        yield "APPS", row["code"], cases, None
     for row in read(data / "code_contests/train_human.jsonl"):
         pairs = zip(row["private_tests"]["input"], row["private_tests"]["output"])
         cases = [{"input": given, "output": expected} for given, expected in pairs]
@@ -76,19 +79,25 @@ def programs(data: Path) -> Iterator[tuple[str, str, list[Any], str | None]]:
 def light_groups(data: Path) -> dict[str, dict[str, str]]:
     """Maps each group's answers to their tests. Answers are distinct, since the judge reuses its verdicts."""
     groups: dict[str, dict[str, str]] = {}
-    with Judge() as judge:
+    compared, disputed = 0, [0, 0]
+    with ProcessPoolExecutor(1, FORK) as pool, Judge() as judge:
         for name, code, cases, function in programs(data):
-            if len(groups.get(f"{name}, right", ())) == PROGRAMS_MAX or not code.strip():
+            if len(groups.get(name, ())) == PROGRAMS_MAX or not code.strip():
                 continue
             sides = {side + "s": [case[side] for case in cases] for side in ("input", "output")}
             answer, tests = f"```python\n{code}\n```", json.dumps({**sides, "fn_name": function})
             row = {"id": 0, "question": "", "input_output": tests}
             result = judge.judge(row, answer, time_limit="1s", timeouts_max=1)
             is_light = sum(test["cpu_s"] for test in result.tests) <= LIGHT_CPU_S and result.verdict != "TLE"
-            # verl tests a wrong program again on each of ten tests, so wrong programs get a row of their own.
-            group = groups.setdefault(f"{name}, right" if result.passed else "all three, wrong", {})
-            if is_light and len(group) < PROGRAMS_MAX:
-                group[answer] = tests
+            # verl starts a program that it rejects up to ten more times, so those get a group of their own.
+            group = groups.setdefault(name if result.passed else "wrong programs", {})
+            if is_light and len(group) < PROGRAMS_MAX and answer not in group:
+                compared += 1
+                if result.passed == (pool.submit(verl_reward, answer, tests).result() == 1):
+                    group[answer] = tests
+                else:
+                    disputed[result.passed] += 1
+    print(f"Of {compared} programs, only verl accepts {disputed[0]}, and only Roundhouse {disputed[1]}.")
     return groups
 
 
@@ -98,16 +107,17 @@ def timed(work: Callable[[], Any]) -> tuple[float, Any]:
     return time.perf_counter() - began, result
 
 
-def compare(answers: list[str], tests: list[str], is_parallel: bool) -> tuple[float, float, int]:
-    """Returns our seconds, verl's seconds, and the number of answers that only one side accepts."""
+def compare(answers: list[str], tests: list[str], is_parallel: bool) -> tuple[float, float]:
+    """Returns our seconds and verl's."""
     with Judge() as judge:
         if is_parallel:
             our_s, ours = timed(lambda: compute_score_batch(None, answers, tests, judge=judge))
         else:
             our_s, ours = timed(lambda: [compute_score(None, *it, judge=judge) for it in zip(answers, tests)])
-    with ProcessPoolExecutor(CORES if is_parallel else 1, multiprocessing.get_context("fork")) as pool:
+    with ProcessPoolExecutor(CORES if is_parallel else 1, FORK) as pool:
         their_s, theirs = timed(lambda: list(pool.map(verl_reward, answers, tests)))
-    return our_s, their_s, sum((our == 1) != (their == 1) for our, their in zip(ours, theirs))
+    assert ours == [float(reward == 1) for reward in theirs]
+    return our_s, their_s
 
 
 def print_overhead() -> None:
@@ -132,17 +142,17 @@ def main() -> None:
         sys.exit(__doc__)
     print(f"verl {metadata.version('verl')}, Python {sys.version.split()[0]}, {CORES} cores")
     print_overhead()
-    print("\n| programs | number | tests each | calls | Roundhouse | verl | speed | verdicts that differ |")
-    print("|---" * 8 + "|")
-    for name, group in sorted(light_groups(Path(sys.argv[1], "data")).items()):
+    groups = light_groups(Path(sys.argv[1], "data"))
+    print("\n| programs | number | tests each | calls | Roundhouse | verl | speed |\n" + "|---" * 7 + "|")
+    for name, group in sorted(groups.items()):
         answers, tests = list(group), list(group.values())
         tests_each = statistics.mean(len(json.loads(it)["inputs"]) for it in tests)
         for is_parallel in (False, True):
             rounds = [compare(answers, tests, is_parallel) for _ in range(ROUNDS)]
-            ours, theirs, differ = map(statistics.median, zip(*rounds))
+            ours, theirs = map(statistics.median, zip(*rounds))
             cells = [name, len(group), f"{tests_each:.0f}", "batch" if is_parallel else "single"]
             cells += [f"{1000 * seconds / len(group):.1f} ms" for seconds in (ours, theirs)]
-            print("|", " | ".join(map(str, [*cells, f"{theirs / ours:.1f}x", differ])), "|", flush=True)
+            print("|", " | ".join(map(str, [*cells, f"{theirs / ours:.1f}x"])), "|", flush=True)
 
 
 if __name__ == "__main__":

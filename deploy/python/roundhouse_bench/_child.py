@@ -6,6 +6,7 @@ import os
 import re
 import secrets
 import select
+import signal
 import stat
 import subprocess
 import tempfile
@@ -61,6 +62,12 @@ class ChildService:
 
     def is_alive(self) -> bool:
         return not is_ready(self._lifeline, select.POLLIN)
+
+    def kill(self) -> None:
+        """Ends a service that hangs. A fork does this too, since the service may hold the locks of cores."""
+        if self.is_alive():
+            with suppress(ProcessLookupError):
+                os.kill(self._process.pid, signal.SIGKILL)
 
     def stop(self) -> None:
         """Ends the service, unless this process is a fork of the one that started it."""

@@ -112,6 +112,11 @@ class Judge:
         A third item of a pair has options for that answer alone. The first error stops all other answers and
         is raised. With `return_errors`, each error takes the place of its result instead.
         """
+        pairs = list(pairs)
+        if len(pairs) == 1 and not return_errors:
+            # Switching threads would double the overhead.
+            row, answer, *own = pairs[0]
+            return [self._judge(row, answer, {**options, **dict(*own)}, None)]
         with self._submitted(pairs, options, return_errors) as futures:
             wait(futures, return_when=FIRST_EXCEPTION)
             # If an answer failed, others are unfinished, and this raises its error.

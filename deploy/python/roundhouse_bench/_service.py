@@ -110,9 +110,10 @@ class Service:
         return child
 
     def _abandon(self, endpoint: Endpoint) -> None:
-        """Stops an unresponsive child, unless another thread has replaced it already."""
+        """Kills an unresponsive child, unless another thread has replaced it already."""
         with _lock:
             if self._child and self._child.endpoint is endpoint:
+                self._child.kill()
                 self._disconnect()
 
     def _disconnect(self) -> None:

@@ -12,13 +12,12 @@ import pytest
 from problems import FLAGS, ONE_TEST, RIGHT, SLEEPS, TWICE, fenced
 from processes import is_alive, pid_of, programs_of, wait_until
 
-from roundhouse_bench import InfrastructureError, InvalidRequestError, Judge, _child, _http, _service
+from roundhouse_bench import InfrastructureError, InvalidRequestError, Judge, _http, _service
 
 
 @pytest.fixture(autouse=True)
 def short_pauses(monkeypatch):
     monkeypatch.setattr(_service, "RETRY_PAUSE_S", 0.001)
-    monkeypatch.setattr(_child, "STOP_TIMEOUT_S", 0.2)
 
 
 @pytest.fixture
@@ -65,7 +64,7 @@ def test_suspended_service_is_replaced(judge, monkeypatch):
     monkeypatch.setattr(judge._service, "_abandon", lambda it: (abandon(it), monkeypatch.undo()))
     os.kill(service, signal.SIGSTOP)
     # This request does not fit into the socket's buffers.
-    assert judge.judge({**TWICE, "unused": "x" * 10_000_000}, RIGHT).passed
+    assert judge.judge({**TWICE, "unused": "x" * 8_000_000}, RIGHT).passed
     wait_until(lambda: not is_alive(service))
 
 
