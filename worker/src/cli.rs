@@ -30,7 +30,7 @@ pub enum WorkerCommand {
     Join(Box<JoinArgs>),
     /// Judge programs from a file, or serve the judge over HTTP
     #[cfg(feature = "judge")]
-    Judge(crate::commands::judge::JudgeArgs),
+    Judge(Box<crate::commands::judge::JudgeArgs>),
     /// Not part of this build
     #[cfg(not(feature = "judge"))]
     #[command(hide = true)]
