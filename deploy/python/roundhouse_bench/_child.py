@@ -85,7 +85,7 @@ class ChildService:
         while True:
             status = self._process.poll()
             text = os.pread(log.fileno(), LOG_BYTES_MAX, 0).decode(errors="replace")
-            found = re.search(r"^.*listening on (http://\S+)\n", text, re.MULTILINE)
+            found = re.search(r"^.*listening on (http://[\d.:]+).*\n", text, re.MULTILINE)
             if found:
                 return text[: found.start()].strip(), found[1]
             if status is not None or time.monotonic() > end:

@@ -77,7 +77,10 @@ class Judge:
         if isinstance(flags, str):
             raise InvalidRequestError("`flags` must be a list of strings")
         if url is None:
-            flags = [f"--python={python or sys.executable}", *([f"--slots={slots}"] if slots else []), *flags]
+            python = os.fspath(python or sys.executable)
+            # Before Python 3.11, `sys.executable` may contain `..`, which a sandbox cannot follow.
+            python = os.path.abspath(python) if os.sep in python else python
+            flags = [f"--python={python}", *([f"--slots={slots}"] if slots else []), *flags]
         elif python or flags:
             raise InvalidRequestError("`python` and `flags` do not apply to a service at a `url`")
         else:

@@ -8,6 +8,7 @@ import shutil
 import subprocess
 import tempfile
 import warnings
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -81,20 +82,23 @@ def _summary_of_state(path: Path) -> bytes:
     """Builds the summary of a killed or running run, from a copy of its state."""
     with tempfile.TemporaryDirectory() as directory:
         copy = Path(directory, "run")
-        # The state of a running run has sockets, and files that disappear. `report` fails if it needs one.
-        try:
-            shutil.copytree(path / ".state", copy / ".state", copy_function=shutil.copyfile)
-        except shutil.Error:
-            pass
+        # A running run writes a blob, then the database, then its logs. So they are copied in the opposite order.
+        last = {"db": 1, "blobs": 2}
+        (copy / ".state").mkdir(parents=True)
+        for part in sorted((path / ".state").iterdir(), key=lambda part: last.get(part.name, 0)):
+            # It also has sockets, and files that disappear. `report` fails if it needs one of those.
+            with suppress(shutil.Error, FileNotFoundError):
+                if part.is_dir():
+                    shutil.copytree(part, copy / ".state" / part.name, copy_function=shutil.copyfile)
+                elif part.is_file():
+                    shutil.copyfile(part, copy / ".state" / part.name)
         command = [find_coordinator(), "report", str(copy)]
         ran = subprocess.run(command, capture_output=True, timeout=REPORT_TIMEOUT_S, check=False)
         if ran.returncode != 0:
-            raise ValueError(f"read the state of `{path}`: {ran.stderr.decode(errors='replace').strip()}")
-        return (copy / "summary.json").read_bytes().replace(bytes(copy), _in_json(path))
-
-
-def _in_json(path: Path) -> bytes:
-    return json.dumps(str(path))[1:-1].encode()
+            cause = ran.stderr.decode(errors="replace").strip().partition("\n")[0]
+            raise ValueError(f"read a copy of `{path}`: {cause}\nhint: if the run is in progress, try again")
+        # The summary names the directories of the problems.
+        return (copy / "summary.json").read_bytes().replace(bytes(copy), json.dumps(str(path))[1:-1].encode())
 
 
 def _row_of(result: dict[str, Any]) -> dict[str, Any]:
