@@ -54,7 +54,7 @@ fn examples_find_the_right_program() {
 fn tool_call(api: ApiFormat) -> ScriptedResponse {
     let usage = json!({"input_tokens": 10, "output_tokens": 2});
     let delta = |call| json!({"choices": [{"index": 0, "delta": {"tool_calls": [call]}}]});
-    let input = |json| json!({"type": "content_block_delta", "index": 0, "delta": {"type": "input_json_delta", "partial_json": json}});
+    let input = |json| json!({"type": "content_block_delta", "index": 1, "delta": {"type": "input_json_delta", "partial_json": json}});
     let events = match api {
         ApiFormat::Chat | ApiFormat::Completions => vec![
             delta(json!({"index": 0, "id": "t1", "function": {"name": "run", "arguments": "{\"code\""}})),
@@ -63,7 +63,10 @@ fn tool_call(api: ApiFormat) -> ScriptedResponse {
                    "usage": {"prompt_tokens": 10, "completion_tokens": 2}}),
         ],
         ApiFormat::Messages => vec![
-            json!({"type": "content_block_start", "index": 0,
+            json!({"type": "content_block_start", "index": 0, "content_block": {"type": "thinking", "thinking": "H"}}),
+            json!({"type": "content_block_delta", "index": 0, "delta": {"type": "thinking_delta", "thinking": "m"}}),
+            json!({"type": "content_block_delta", "index": 0, "delta": {"type": "signature_delta", "signature": "s"}}),
+            json!({"type": "content_block_start", "index": 1,
                    "content_block": {"type": "tool_use", "id": "t1", "name": "run", "input": {}}}),
             input("{\"code\""),
             input(":\"x\"}"),
@@ -100,7 +103,10 @@ fn conversation(api: ApiFormat) -> (&'static str, Value) {
             "messages",
             json!([
                 {"role": "user", "content": [{"type": "text", "text": "Double it."}]},
-                {"role": "assistant", "content": [{"type": "tool_use", "id": "t1", "name": "run", "input": {"code": "x"}}]},
+                {"role": "assistant", "content": [
+                    {"type": "thinking", "thinking": "Hm", "signature": "s"},
+                    {"type": "tool_use", "id": "t1", "name": "run", "input": {"code": "x"}},
+                ]},
                 {"role": "user", "content": [{"type": "tool_result", "tool_use_id": "t1", "content": "42"}]},
             ]),
         ),

@@ -24,7 +24,7 @@ assert (first.choices[0].finish_reason, first.usage.total_tokens) == ("tool_call
 (call,) = first.choices[0].message.tool_calls
 assert (call.id, call.function.name, json.loads(call.function.arguments)) == ("t1", "run", {"code": "x"}), call
 
-function = {"name": call.function.name, "arguments": call.function.arguments}
-messages.append({"role": "assistant", "tool_calls": [{"id": call.id, "type": "function", "function": function}]})
+returned = call.model_dump(exclude={"index": True, "function": {"parsed_arguments"}})
+messages.append({"role": "assistant", "tool_calls": [returned]})
 messages.append({"role": "tool", "tool_call_id": call.id, "content": "42"})
 print(client.chat.completions.create(model=model, messages=messages, tools=tools).choices[0].message.content)

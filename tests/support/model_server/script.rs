@@ -56,9 +56,11 @@ impl Request {
         fn text(content: &Value) -> Option<&str> {
             // A tool call stands for its name, and a tool result for its content.
             let of_block = |field| content[0][field].as_str();
-            content
-                .as_str()
-                .or_else(|| ["text", "name", "content"].into_iter().find_map(of_block))
+            content.as_str().or_else(|| {
+                ["text", "thinking", "name", "content"]
+                    .into_iter()
+                    .find_map(of_block)
+            })
         }
         let (system, turns) = match self.api() {
             ApiFormat::Chat => (None, &self.body["messages"]),

@@ -2,10 +2,15 @@
 
 use serde_json::{Map, Value, json};
 
+/// The field of the first tool call that carries Claude's signed thinking blocks. The Messages API needs them back with
+/// the tool results, and a client that returns the message as it got it keeps the field.
+pub(super) const THINKING_FIELD: &str = "thinking_blocks";
+
 /// The tool calls received so far.
 #[derive(Debug, Default)]
 pub(super) struct ToolCallBuilder {
     calls: Vec<PartialCall>,
+    thinking: Vec<Value>,
     /// The total size of the pieces, in bytes.
     pub(super) bytes: usize,
 }
@@ -58,8 +63,33 @@ impl ToolCallBuilder {
             .extend(others.map(|(name, value)| (name.clone(), value.clone())));
     }
 
+    /// Adds a thinking block of the Messages API, or a delta of the last one.
+    pub(super) fn add_thinking(&mut self, piece: &Value) {
+        let field = match piece["type"].as_str() {
+            Some("thinking_delta") => "thinking",
+            Some("signature_delta") => "signature",
+            _ => {
+                self.bytes += piece.to_string().len() - piece["thinking"].as_str().map_or(0, str::len);
+                return self.thinking.push(piece.clone());
+            }
+        };
+        let added = piece[field].as_str().unwrap_or_default();
+        // The thinking itself already counts as the answer's reasoning.
+        self.bytes += if field == "signature" { added.len() } else { 0 };
+        match self.thinking.last_mut().map(|block| &mut block[field]) {
+            Some(Value::String(text)) => text.push_str(added),
+            Some(missing) => *missing = added.into(),
+            None => {}
+        }
+    }
+
     /// Returns the complete calls.
-    pub(super) fn finish(self) -> Vec<Value> {
+    pub(super) fn finish(mut self) -> Vec<Value> {
+        if let Some(first) = self.calls.first_mut().filter(|_| !self.thinking.is_empty()) {
+            first
+                .others
+                .insert(THINKING_FIELD.to_owned(), self.thinking.into());
+        }
         let calls = self.calls.into_iter().filter(|call| !call.name.is_empty());
         let complete = |(n, call): (usize, PartialCall)| {
             let mut fields = Value::Object(call.others);

@@ -143,7 +143,10 @@ fn read_block(block: &Value, index: &Value, answer: &mut AnswerBuilder) {
             let piece = json!({"index": index, "id": block["id"], "function": function});
             answer.tool_calls.add(&piece);
         }
-        "thinking" | "thinking_delta" => parts.reasoning.push_str(text(block, "thinking")),
+        "thinking" | "thinking_delta" | "signature_delta" | "redacted_thinking" => {
+            parts.reasoning.push_str(text(block, "thinking"));
+            answer.tool_calls.add_thinking(block);
+        }
         _ => {}
     }
 }

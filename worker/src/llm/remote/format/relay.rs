@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::{items, text};
 use crate::llm::relayed::{RawFields, content_of, is_instruction, raw};
+use crate::llm::remote::tool_calls::THINKING_FIELD;
 
 /// Converts `fields` to the Messages API, and adds the messages.
 pub(super) fn to_messages(messages: &[Value], fields: &mut RawFields) {
@@ -75,7 +76,8 @@ fn blocks_of(message: &Value) -> Vec<Value> {
         let input = input.unwrap_or_else(|_| json!({}));
         json!({"type": "tool_use", "id": call["id"], "name": call["function"]["name"], "input": input})
     });
-    block.into_iter().chain(calls).collect()
+    let thinking = items(&message["tool_calls"][0], THINKING_FIELD).iter().cloned();
+    thinking.chain(block).chain(calls).collect()
 }
 
 /// Converts `fields` to the Responses API, and adds the messages.
