@@ -71,7 +71,10 @@ impl Coordinator {
         }
         if !self.may_start(id) {
             return match run.mode {
-                RunMode::Running => JobStatus::OneAtATime,
+                RunMode::Running => match run.budget_reached() {
+                    Some((_, reason)) => JobStatus::OverBudget { reason },
+                    None => JobStatus::OneAtATime,
+                },
                 RunMode::Draining | RunMode::Drained => JobStatus::Stopping,
             };
         }

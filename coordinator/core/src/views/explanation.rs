@@ -42,6 +42,11 @@ pub enum JobStatus {
     AwaitsSessions { open_n: usize },
     /// The run allows only one session at a time, and another session is in progress.
     OneAtATime,
+    /// The budget is used up.
+    OverBudget {
+        /// How much of it is used.
+        reason: String,
+    },
     /// The session that requested these tests has ended.
     Abandoned,
     /// No connected worker can run the job.
@@ -81,7 +86,7 @@ impl JobStatus {
     pub fn as_str(&self) -> &'static str {
         match self {
             Self::Cancelled { .. } => "run-cancelled",
-            Self::Paused(_) => "run-paused",
+            Self::Paused(_) | Self::OverBudget { .. } => "run-paused",
             Self::Stopping => "run-stopping",
             Self::AwaitsSession => "awaits-its-session",
             Self::NothingToJudge => "nothing-to-judge",
@@ -142,6 +147,7 @@ impl fmt::Display for JobDiagnosis {
             JobStatus::OneAtATime => {
                 waiting("the run generates one sample at a time, and another one is in progress")
             }
+            JobStatus::OverBudget { reason } => waiting(&format!("the run has reached its {reason}")),
             JobStatus::Abandoned => "will not run: generation for this problem is over".to_owned(),
             JobStatus::Stuck(stuck) => format!("is waiting: {stuck}"),
             JobStatus::Queued { before_n } => {

@@ -250,6 +250,13 @@ fn session_in_sequential_run_waits_its_turn() {
 }
 
 #[test]
+fn exhausted_budget_is_named() {
+    let bench = TestBench::asking(&paid(1, |spec| spec.calls.budget.tokens = Some(0)), 1);
+    let text = "generate:001 is waiting: the run has reached its budget: 0 of 0 tokens used.";
+    assert_eq!(session_of(&bench, 1).1, text);
+}
+
+#[test]
 fn jobs_are_explained_in_creation_order() {
     let mut bench = TestBench::serving(&spec(1, |_| {}), 1, 0);
     bench.sessions(1, lease(1), 1, &[test_request(1, 0)]);
