@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::{ModelServer, Request, ScriptedResponse};
 use roundhouse_tests::processes::{kill_9, tree};
-use roundhouse_tests::{ProcessOutput, TestDir, coordinator, wait_until};
+use roundhouse_tests::{ProcessOutput, TestDir, coordinator, entries, wait_until};
 use serde_json::json;
 
 use super::evaluating::write_rows;
@@ -123,6 +123,46 @@ fn local_runs_share_one_budget() {
         0,
     );
     assert_eq!(server.calls_n(), 2);
+}
+
+#[test]
+fn stored_runs_are_not_trusted() {
+    let (place, server, other) = (
+        TestDir::new(),
+        ModelServer::start(solving),
+        ModelServer::start(solving),
+    );
+    write_experiment(&place, "model = 'good'\nproblems = 'first.jsonl'");
+    run(&place, &["--base-url", &other.url(), "--budget-tokens", "0"], 3);
+    let mut again = command(&place, &["--budget-tokens", "9999"]);
+    let ran = ProcessOutput::of(again.env("OPENAI_BASE_URL", server.url()).output().unwrap());
+    assert_eq!(
+        (ran.code, server.calls_n(), other.calls_n()),
+        (Some(0), 1, 0),
+        "{}",
+        ran.stderr
+    );
+    assert!(
+        ran.stderr
+            .contains(&format!("made with --base-url {}", other.url())),
+        "{}",
+        ran.stderr
+    );
+
+    let flags = ["--base-url", &server.url(), "--model", "poor"];
+    let estimate = run(&place, &[&flags[..], &["--dry-run"]].concat(), 0).stdout;
+    let dir = place.path().join("baseline_outputs/paper");
+    fs::rename(
+        dir.join(&entries(&dir)[0]),
+        dir.join(estimate.split(':').next().unwrap()),
+    )
+    .unwrap();
+    let ran = run(&place, &flags, 1);
+    assert!(
+        ran.stderr.contains("does not match the experiment's settings"),
+        "{}",
+        ran.stderr
+    );
 }
 
 #[test]

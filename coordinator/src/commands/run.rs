@@ -140,14 +140,19 @@ fn endpoints(args: &RunArgs) -> anyhow::Result<ConfiguredEndpoints> {
     Ok(endpoints)
 }
 
+/// Returns the servers of a new run's model.
+fn servers_of(inputs: &RunInputs, endpoints: &ConfiguredEndpoints) -> ModelServers {
+    match &inputs.model_at {
+        ModelAt::Endpoint { name: Some(name) } => ModelServers::new(endpoints.servers_of(name)),
+        ModelAt::Offline | ModelAt::Endpoint { name: None } => ModelServers::default(),
+    }
+}
+
 async fn start(args: &RunArgs, interpreter: &PythonInstallation) -> anyhow::Result<ExitCode> {
     let spec = &args.spec;
     let endpoints = endpoints(args)?;
     let inputs = RunInputs::of_machine(spec, &endpoints)?;
-    let servers = match &inputs.model_at {
-        ModelAt::Endpoint { name: Some(name) } => ModelServers::new(endpoints.servers_of(name)),
-        ModelAt::Offline | ModelAt::Endpoint { name: None } => ModelServers::default(),
-    };
+    let servers = servers_of(&inputs, &endpoints);
     if let (None, ModelAt::Endpoint { name: Some(name) }) = (&spec.model, &inputs.model_at) {
         note!(
             "using the model `{}` at the endpoint `{name}`; choose another one with `--model NAME`",
@@ -211,7 +216,8 @@ async fn begin(
     let name = args.experiment.as_ref().map(|part| part.dir_name.clone());
     let name = name.unwrap_or_else(|| RunDir::name_at(started));
     let (run_dir, (spec, spec_blob)) = RunDir::create_named(&args.output_dir, &name, |dir| {
-        store_run(plan, &servers, dir, elsewhere.as_ref(), started)
+        let stored = store_run(plan, &servers, dir, elsewhere.as_ref(), started)?;
+        experiment::check_planned(args, &stored.0).map(|()| stored)
     })?;
     drop((loaded, given));
     let state = elsewhere.map_or_else(|| PersistentState::open(&run_dir.path().join(STATE_DIR)), Ok)?;
@@ -337,6 +343,7 @@ async fn resume(args: &RunArgs, path: &Path, interpreter: &PythonInstallation) -
             (Arc::clone(&spec), Event::Submitted { spec, spec_blob })
         }
     };
+    experiment::check_planned(args, &spec)?;
     check_recording(args, spec.session.external.as_ref())?;
     if args.spec.method.choice.is_some()
         && (spec.session.external.is_none() || args.spec.method.file().is_none())
@@ -360,7 +367,10 @@ async fn resume(args: &RunArgs, path: &Path, interpreter: &PythonInstallation) -
             path.display()
         )));
     }
-    let servers = servers_of_resumed(args, &spec, &data_dir)?;
+    let servers = match &args.experiment {
+        Some(part) => part.servers.clone(),
+        None => servers_of_resumed(args, &spec, &data_dir)?,
+    };
     let has_price = |model: &str| spec.calls.prices.contains_key(model);
     if args.spec.calls.budget.is_some() && !spec.session.models().into_iter().all(has_price) {
         return Err(exit_code::usage(

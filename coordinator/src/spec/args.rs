@@ -15,7 +15,7 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, ValueEnum};
 use roundhouse_core::run::ReportLanguage;
 use roundhouse_proto::endpoint::ApiFormat;
-use roundhouse_proto::{ExtractionRule, FinalChoice, Language, Speaker, TesterMode, Tier};
+use roundhouse_proto::{ExtractionRule, FinalChoice, Language, RunId, Speaker, TesterMode, Tier};
 use serde_json::{Map, Value};
 use strum::VariantArray;
 
@@ -25,6 +25,7 @@ use crate::spec::args::judging::{JudgingArgs, RuleChoice};
 use crate::spec::args::method::MethodArgs;
 use crate::spec::args::selection::SelectionArgs;
 use crate::spec::endpoints::EndpointArgs;
+use crate::spec::model_servers::ModelServers;
 use crate::spec::presets::Preset;
 use roundhouse_dataset::samples::SAMPLES_MAX;
 use roundhouse_text::or_none::OrNone;
@@ -183,6 +184,10 @@ pub struct RunArgs {
 pub struct ExperimentPart {
     /// The name of the run's directory.
     pub dir_name: String,
+    /// The hash of the settings and problems that the experiment expects the run to have.
+    pub id: RunId,
+    /// The model's servers. They replace any that are stored, because the directory may come from another user.
+    pub servers: ModelServers,
     /// The command that continues the experiment, and with it the run.
     pub command: String,
 }

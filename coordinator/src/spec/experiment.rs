@@ -28,6 +28,8 @@ use crate::spec::args::config::{ConfigArgs, FlagValues, arguments_of};
 const DIMENSIONS: [&str; 4] = ["model", "method", "benchmark", "problems"];
 /// The keys that apply to all runs together, and so cannot belong to one entry of a list.
 const SHARED_KEYS: [&str; 3] = ["budget", "budget-tokens", "output-dir"];
+/// The keys that set prices.
+const PRICE_KEYS: [&str; 2] = ["price", "prices"];
 /// The maximum size of a file, in bytes.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 /// The maximum number of runs in an experiment.
@@ -111,6 +113,10 @@ fn combinations(
     for own in own {
         let mut flags = common.clone();
         flags.extend(own);
+        // The user's prices replace the file's, whichever of the two flags each has.
+        if PRICE_KEYS.into_iter().any(|key| given.contains_key(key)) {
+            flags.retain(|name, _| !PRICE_KEYS.contains(&name.as_str()));
+        }
         flags.retain(|name, values| !given.contains_key(name) && *values != [keys::SWITCHED_OFF]);
         if !combinations.contains(&flags) {
             combinations.push(flags);

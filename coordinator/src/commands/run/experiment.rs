@@ -10,20 +10,21 @@ use std::process::ExitCode;
 
 use anyhow::{Context, bail};
 use roundhouse_core::limits::pricing::{RunBudget, Spending};
-use roundhouse_core::run::ModelAt;
+use roundhouse_core::run::{ModelAt, RunSpec};
 use roundhouse_core::views::status::RunState;
 use roundhouse_core::{Coordinator, CoordinatorTimeouts, Effects};
+use roundhouse_proto::RunId;
 use roundhouse_proto::amounts::counted;
 use roundhouse_results::report::summary::SUMMARY_FILE;
 use roundhouse_results::run_dir::name::safe_name;
 use roundhouse_storage::data_dir::STATE_DIR;
 
-use super::{confirm_cost, cores, endpoints};
+use super::{confirm_cost, cores, endpoints, servers_of};
 use crate::client::table::print;
 use crate::commands::compare::print_table;
 use crate::commands::submit::{id_of, templates};
 use crate::console::exit_code::{INCOMPLETE, INTERRUPTED, NOTHING_TO_DO, usage};
-use crate::console::messages::{self, hint, note};
+use crate::console::messages::{self, hint, note, warning};
 use crate::console::signals::exit_on_unawaited_signal;
 use crate::server::PersistentState;
 use crate::server::driver::{CoreClock, stamp};
@@ -35,10 +36,8 @@ use crate::spec::build::RunPlan;
 use crate::spec::estimate::RunEstimate;
 use crate::spec::experiment::Experiment;
 use crate::spec::inputs::RunInputs;
-use crate::spec::model_servers::shell_word;
+use crate::spec::model_servers::{ModelServers, shell_word};
 
-/// The file that one process locks while it runs the experiment.
-const LOCK_FILE: &str = ".lock";
 /// How many characters of a run's id end its directory name.
 const ID_CHARS: usize = 12;
 
@@ -47,6 +46,8 @@ struct PlannedRun {
     args: RunArgs,
     /// The name of the run's directory.
     name: String,
+    id: RunId,
+    servers: ModelServers,
     /// `None` for an offline model.
     estimate: Option<RunEstimate>,
 }
@@ -129,7 +130,8 @@ fn plan_all(runs: Vec<RunArgs>) -> anyhow::Result<Vec<PlannedRun>> {
 }
 
 fn plan(args: RunArgs) -> anyhow::Result<PlannedRun> {
-    let inputs = RunInputs::of_machine(&args.spec, &endpoints(&args)?)?;
+    let endpoints = endpoints(&args)?;
+    let inputs = RunInputs::of_machine(&args.spec, &endpoints)?;
     let templates = templates(args.spec.prompts.as_deref())?;
     inputs.check_before_download(&args.spec)?;
     let (loaded, source) = inputs.load()?;
@@ -144,10 +146,12 @@ fn plan(args: RunArgs) -> anyhow::Result<PlannedRun> {
         .unwrap_or(&spec.data_set.name)
         .replace('+', "-plus");
     let words = [&spec.session.model, &data_set, spec.session.method_name()].map(safe_name);
-    let id = id_of(&spec, "")?.0.simple().to_string();
+    let id = id_of(&spec, "")?;
     let estimate = RunEstimate::of(&spec.session, &spec.calls, &statements, args.workers(cores()));
     Ok(PlannedRun {
-        name: format!("{}_{}", words.join("_"), &id[..ID_CHARS]),
+        name: format!("{}_{}", words.join("_"), &id.0.simple().to_string()[..ID_CHARS]),
+        id,
+        servers: servers_of(&inputs, &endpoints),
         estimate: (spec.model_at != ModelAt::Offline).then_some(estimate),
         args,
     })
@@ -180,6 +184,17 @@ fn continue_run(
     command: &str,
 ) -> anyhow::Result<ExitCode> {
     let run_dir = dir.join(&planned.name);
+    let (stored, current) = (
+        ModelServers::read(&run_dir.join(STATE_DIR))?,
+        planned.servers.flags(),
+    );
+    if let Some(before) = stored
+        .map(|servers| servers.flags())
+        .filter(|before| *before != current)
+    {
+        warning!("this run was made with{before}, and the experiment now has{current}");
+        hint!("if that is a different model, give it a different name, so that it gets its own run");
+    }
     let mut args = RunArgs {
         output_dir: dir.to_owned(),
         data_dir: None,
@@ -187,6 +202,8 @@ fn continue_run(
         resume: run_dir.exists().then_some(run_dir),
         experiment: Some(ExperimentPart {
             dir_name: planned.name.clone(),
+            id: planned.id,
+            servers: planned.servers.clone(),
             command: command.to_owned(),
         }),
         ..planned.args.clone()
@@ -206,6 +223,18 @@ fn continue_run(
             .take_if(|choice| !matches!(choice, MethodChoice::File(_)));
     }
     super::run(&args)
+}
+
+/// Checks that a run of an experiment has the settings and problems after which its directory is named.
+pub(super) fn check_planned(args: &RunArgs, spec: &RunSpec) -> anyhow::Result<()> {
+    match &args.experiment {
+        Some(part) if id_of(spec, "")? != part.id => bail!(
+            "`{}` does not match the experiment's settings\n\
+             hint: if a file has changed since the command began, repeat the command; otherwise remove that directory",
+            part.dir_name
+        ),
+        Some(_) | None => Ok(()),
+    }
 }
 
 /// Adds up what the runs in the experiment's directory have spent, apart from the run named `except`.
@@ -239,7 +268,7 @@ fn progress_of(run_dir: &Path) -> anyhow::Result<Option<(RunState, Spending)>> {
 
 /// Creates the experiment's directory, and keeps other processes from running the same experiment.
 fn lock(dir: &Path) -> anyhow::Result<File> {
-    let file = fs::create_dir_all(dir).and_then(|()| File::create(dir.join(LOCK_FILE)));
+    let file = fs::create_dir_all(dir).and_then(|()| File::open(dir));
     let file = file.with_context(|| format!("create the directory `{}`", dir.display()))?;
     // On a file system without locks, the lock on each run's state still keeps two processes apart.
     if let Err(fs::TryLockError::WouldBlock) = file.try_lock() {

@@ -43,6 +43,10 @@ fn flags_override_and_select() {
     let text = "samples = 10\n[[model]]\nname = 'a'\n[[model]]\nname = 'b'\ntop_p = 0.5";
     assert_eq!(lines(text, &[("model", "b"), ("samples", "1")]), ["--top-p=0.5"]);
     assert_eq!(lines(text, &[("model", "c")]), ["--samples=10"]);
+    assert_eq!(
+        lines("price = '0,0'\nlimit = 1", &[("prices", "own.json")]),
+        ["--limit=1"]
+    );
 }
 
 #[test]
