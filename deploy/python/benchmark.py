@@ -1,9 +1,10 @@
 """Times `compute_score` beside verl's own local reward, on real programs. Prints a Markdown table.
 
-Usage: python3 deploy/python/benchmark.py SHARED
+Usage: python3 deploy/python/benchmark.py SHARED [--without-torch]
 
-SHARED is the test data of CONTRIBUTING.md. The Python needs `roundhouse-bench`, numpy and verl, which may be
-installed with `--no-deps`. verl runs the programs without a sandbox, so use a machine that you can discard.
+SHARED is the test data of CONTRIBUTING.md. The Python needs `roundhouse-bench` and verl. `--without-torch` loads
+only verl's reward, which then forks much faster than in a trainer; numpy and `pip install --no-deps verl` are
+enough for that. verl runs the programs without a sandbox, so use a machine that you can discard.
 """
 
 from __future__ import annotations
@@ -28,6 +29,7 @@ from roundhouse_bench.rewards import compute_score, compute_score_batch
 # The tests of a light program take at most this much CPU time together.
 LIGHT_CPU_S = 0.1
 PROGRAMS_MAX = 30
+# Each side's best round counts.
 ROUNDS = 3
 OVERHEAD_CALLS = 2000
 CORES = len(os.sched_getaffinity(0))
@@ -35,7 +37,8 @@ FORK = multiprocessing.get_context("fork")
 
 
 def load_prime_code() -> Any:
-    """Loads verl's reward alone. Importing all of verl would load torch, which slows the reward's forks."""
+    if "--without-torch" not in sys.argv:
+        return importlib.import_module("verl.utils.reward_score.prime_code")
     path = metadata.distribution("verl").locate_file("verl/utils/reward_score/prime_code/__init__.py")
     spec = importlib.util.spec_from_file_location("prime_code", str(path))
     assert spec and spec.loader
@@ -77,7 +80,7 @@ def programs(data: Path) -> Iterator[tuple[str, str, list[Any], str | None]]:
 
 
 def light_groups(data: Path) -> dict[str, dict[str, str]]:
-    """Maps each group's answers to their tests. Answers are distinct, since the judge reuses its verdicts."""
+    """Maps each group's answers to their tests. Both sides give each of them the same verdict."""
     groups: dict[str, dict[str, str]] = {}
     compared, disputed = 0, [0, 0]
     with ProcessPoolExecutor(1, FORK) as pool, Judge() as judge:
@@ -108,12 +111,13 @@ def timed(work: Callable[[], Any]) -> tuple[float, Any]:
 
 
 def compare(answers: list[str], tests: list[str], is_parallel: bool) -> tuple[float, float]:
-    """Returns our seconds and verl's."""
-    with Judge() as judge:
-        if is_parallel:
-            our_s, ours = timed(lambda: compute_score_batch(None, answers, tests, judge=judge))
-        else:
-            our_s, ours = timed(lambda: [compute_score(None, *it, judge=judge) for it in zip(answers, tests)])
+    """Returns our seconds and verl's. The judge is already running, as it is during training."""
+    # The judge reuses the verdicts of identical programs, so each round changes a comment.
+    answers = [answer.replace("\n", f"\n# {time.time_ns()}\n", 1) for answer in answers]
+    if is_parallel:
+        our_s, ours = timed(lambda: compute_score_batch(None, answers, tests))
+    else:
+        our_s, ours = timed(lambda: [compute_score(None, *pair) for pair in zip(answers, tests)])
     with ProcessPoolExecutor(CORES if is_parallel else 1, FORK) as pool:
         their_s, theirs = timed(lambda: list(pool.map(verl_reward, answers, tests)))
     assert ours == [float(reward == 1) for reward in theirs]
@@ -138,7 +142,7 @@ def print_overhead() -> None:
 
 
 def main() -> None:
-    if len(sys.argv) != 2:
+    if len(sys.argv) < 2 or sys.argv[2:] not in ([], ["--without-torch"]):
         sys.exit(__doc__)
     print(f"verl {metadata.version('verl')}, Python {sys.version.split()[0]}, {CORES} cores")
     print_overhead()
@@ -149,7 +153,7 @@ def main() -> None:
         tests_each = statistics.mean(len(json.loads(it)["inputs"]) for it in tests)
         for is_parallel in (False, True):
             rounds = [compare(answers, tests, is_parallel) for _ in range(ROUNDS)]
-            ours, theirs = map(statistics.median, zip(*rounds))
+            ours, theirs = map(min, zip(*rounds))
             cells = [name, len(group), f"{tests_each:.0f}", "batch" if is_parallel else "single"]
             cells += [f"{1000 * seconds / len(group):.1f} ms" for seconds in (ours, theirs)]
             print("|", " | ".join(map(str, [*cells, f"{theirs / ours:.1f}x"])), "|", flush=True)
