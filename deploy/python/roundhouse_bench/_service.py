@@ -78,7 +78,8 @@ class Service:
                     return json.loads(content)
             except (ConnectionLost, ValueError) as error:
                 status, cause = 500, str(error)
-                if isinstance(error, Unresponsive):
+                # A dying child closes its port before `is_alive` notices.
+                if isinstance(error, Unresponsive) or isinstance(error.__cause__, ConnectionRefusedError):
                     self._abandon(endpoint)
             else:
                 cause = _message_of(status, content)
@@ -110,7 +111,7 @@ class Service:
         return child
 
     def _abandon(self, endpoint: Endpoint) -> None:
-        """Kills an unresponsive child, unless another thread has replaced it already."""
+        """Kills a child that no longer answers, unless another thread has replaced it already."""
         with _lock:
             if self._child and self._child.endpoint is endpoint:
                 self._child.kill()

@@ -15,14 +15,10 @@ from processes import is_alive, pid_of, programs_of, wait_until
 from roundhouse_bench import InfrastructureError, InvalidRequestError, Judge, _http, _service
 
 
-@pytest.fixture(autouse=True)
-def short_pauses(monkeypatch):
-    monkeypatch.setattr(_service, "RETRY_PAUSE_S", 0.001)
-
-
 @pytest.fixture
-def scripted():
+def scripted(monkeypatch):
     """Returns a function that starts a server with a list of raw replies. The last reply repeats."""
+    monkeypatch.setattr(_service, "RETRY_PAUSE_S", 0.001)
     servers = []
 
     def start(replies, **settings):
