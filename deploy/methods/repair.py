@@ -11,7 +11,7 @@ REPAIRS = 3
 
 problem = json.load(sys.stdin)
 client = OpenAI()
-messages: list[Any] = []
+messages: Any = []
 
 
 def ask(prompt: str) -> str:

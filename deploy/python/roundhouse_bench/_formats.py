@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ast
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from ._errors import InvalidRequestError
@@ -13,6 +13,8 @@ from ._errors import InvalidRequestError
 NESTING_KEYS = ("ground_truth", "test_cases", "assert_case")
 # An unknown key could name a function, whose tests would then be mistaken for standard input.
 PAIRS_KEYS = {"inputs", "outputs", "input", "output", "fn_name"}
+# The keys under which training sets name the tested function. Only the first is read, and only within the tests.
+NAME_KEYS = ("fn_name", "func_name", "function_name", "entry_point")
 
 
 def row_of(tests: Any) -> tuple[Any, dict[str, Any]]:
@@ -23,9 +25,8 @@ def row_of(tests: Any) -> tuple[Any, dict[str, Any]]:
         present = {key for key, item in value.items() if item is not None}
         nested = [key for key in NESTING_KEYS if key in present]
         if nested and "checker" not in present:
-            if "fn_name" in present:
-                raise InvalidRequestError(f"`fn_name` is beside `{nested[0]}`; expected it in each test")
             row, options = row_of(value[nested[0]])
+            _check_function_name(row, [value])
             language = str(value.get("language") or "python").lower()
             return row, options if language == "python" else {"language": language}
         if present & {"inputs", "outputs"} or present <= PAIRS_KEYS:
@@ -48,7 +49,20 @@ def row_of(tests: Any) -> tuple[Any, dict[str, Any]]:
         for it in items
     ):
         raise InvalidRequestError("a test of the type `function_call` has no `fn_name`")
-    return _pairs_row(items), {}
+    row = _pairs_row(items)
+    _check_function_name(row, items)
+    return row, {}
+
+
+def _check_function_name(row: Mapping[str, Any], places: Sequence[Any]) -> None:
+    """Refuses pairs that would be fed to standard input, although one of `places` names a function."""
+    names = [key for place in places if isinstance(place, Mapping) for key in NAME_KEYS if place.get(key)]
+    if not names or "input_output" not in row:
+        return
+    pairs = _parsed(row["input_output"])
+    tests = pairs if isinstance(pairs, (list, tuple)) else [pairs]
+    if not any(isinstance(test, Mapping) and test.get("fn_name") for test in tests):
+        raise InvalidRequestError(f"`{names[0]}` is beside the tests; expected `fn_name` in each test")
 
 
 def _parsed(tests: Any) -> Any:
@@ -69,6 +83,15 @@ def _parsed(tests: Any) -> Any:
 
 
 def _pairs_row(tests: Any) -> dict[str, Any]:
+    pending = [tests]
+    while pending:
+        value = pending.pop()
+        if isinstance(value, Mapping):
+            if not all(isinstance(key, str) for key in value):
+                raise InvalidRequestError(f"JSON would turn the keys of {value!r:.100} into strings")
+            pending.extend(value.values())
+        elif isinstance(value, (list, tuple)):
+            pending.extend(item for item in value if not isinstance(item, (str, int, float)))
     return {"problem_id": 0, "question": "", "input_output": tests}
 
 

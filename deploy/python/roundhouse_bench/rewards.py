@@ -7,21 +7,21 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from ._errors import InvalidRequestError, JudgeError
-from ._formats import row_of
+from ._formats import NAME_KEYS, row_of
 from ._judge import Judge, JudgeResult
 
 __all__ = ["CodeReward", "code_reward", "compute_score", "compute_score_batch"]
 
-# The columns that hold tests. If the column on the right exists too, all columns together are a benchmark's
+# The columns that hold tests. If a column on the right exists too, all columns together are a benchmark's
 # row, which has more rules than its tests.
-_TEST_COLUMNS = {
-    "verification_info": None,
-    "ground_truth": None,
-    "reward_model": None,
-    "test_cases": "checker",
-    "tests": "stop_tokens",
-    "test_list": "code",
-    "input_output": "question",
+_TEST_COLUMNS: dict[str, set[str]] = {
+    "verification_info": set(),
+    "ground_truth": set(),
+    "reward_model": set(),
+    "test_cases": {"checker"},
+    "tests": {"stop_tokens"},
+    "test_list": {"code", "test", "test_imports", "test_setup_code"},
+    "input_output": {"question"},
 }
 # The arguments of the trainers that are neither columns nor settings.
 _TRL_ARGUMENTS = {"completion_ids", "environments", "log_extra", "log_metric", "trainer_state"}
@@ -97,17 +97,18 @@ class CodeReward:
 
     def _tests(self, prompts: Sequence[Any] | None, columns: dict[str, Any]) -> Sequence[Any]:
         """Returns the column with the tests, or else the whole rows."""
-        usual = [name for name, other in _TEST_COLUMNS.items() if name in columns and other not in columns]
+        usual = [name for name in columns if name in _TEST_COLUMNS and _TEST_COLUMNS[name].isdisjoint(columns)]
         names = [self._column] if self._column else usual
         if len(names) == 1 and names[0] in columns:
-            return list(columns[names[0]])
+            return [_with_names(tests, columns, index) for index, tests in enumerate(columns[names[0]])]
         if names or not columns:
             raise InvalidRequestError(f"`column` must name the tests; the data set has {sorted(columns)}")
         if prompts is not None and all(isinstance(prompt, str) for prompt in prompts):
             columns = {**columns, "prompt": prompts}
         rows = [dict(zip(columns, items)) for items in zip(*columns.values())]
         if {"inputs", "outputs"} <= columns.keys():
-            rows = [{key: row[key] for key in row if key in ("inputs", "outputs", "fn_name")} for row in rows]
+            pairs = [{key: row[key] for key in row if key in ("inputs", "outputs", "fn_name")} for row in rows]
+            return [_with_names(tests, columns, index) for index, tests in enumerate(pairs)]
         return rows
 
 
@@ -134,6 +135,12 @@ def compute_score_batch(
     if of_judge:
         settings["judge"] = Judge(**of_judge)
     return CodeReward(**settings).score(solution_strs, ground_truths)
+
+
+def _with_names(tests: Any, columns: Mapping[str, Any], index: int) -> Any:
+    """Puts the row's function names beside its tests, so that tests that lack the name are refused."""
+    names = {key: columns[key][index] for key in NAME_KEYS if key in columns and columns[key][index]}
+    return {"test_cases": tests, **names} if names else tests
 
 
 def _text_of(completion: Any) -> str:

@@ -99,6 +99,10 @@ def test_cheats_earn_nothing(judge, tests):
         ('{"inputs": ["1"', "neither JSON nor Python"),
         ({"func_name": "twice", "inputs": [[2]], "outputs": [4]}, "unknown key `func_name`"),
         ({"fn_name": "twice", "test_cases": [{"input": [2], "output": 4}]}, "`fn_name` is beside"),
+        ({"func_name": "twice", "test_cases": [{"input": [2], "output": 4}]}, "`func_name` is beside"),
+        ([{"entry_point": "twice", "input": [2], "output": 4}], "`entry_point` is beside"),
+        ({"fn_name": "f", "inputs": [[5, {1: 2}]], "outputs": [2]}, "into strings"),
+        (["assert twice(2) == 4 != datetime(2020, 1, 1)"], "allow_joined"),
         ([{"type": "function_call", "input": [2], "output": 4}], "no `fn_name`"),
         ([{"testtype": "functional", "input": "2", "output": "4"}], "fn_name"),
         (["def test_it():\n    assert twice(2) == 5"], "every program would pass"),
@@ -149,6 +153,23 @@ def test_trl_passes_messages_and_columns(judge, row):
     others = {"completion_ids": [[1]] * 5, "trainer_state": object(), "log_extra": print, "log_metric": print}
     reward = pickle.loads(pickle.dumps(CodeReward(judge)))
     assert reward(prompts=["?"] * 5, completions=completions, **columns, **others) == [1, 1, 1, 0, 0]
+
+
+@pytest.mark.parametrize(
+    "row",
+    [
+        {"test_cases": [{"input": [2], "output": 4}], "fn_name": "twice"},
+        {"inputs": [[2]], "outputs": [4], "entry_point": "twice"},
+    ],
+)
+def test_function_name_is_never_dropped(judge, row):
+    with pytest.raises(InvalidRequestError, match="is beside the tests"):
+        CodeReward(judge)(completions=[FUNCTION], **{name: [value] for name, value in row.items()})
+
+
+@pytest.mark.parametrize("tests", [CALLS, ASSERTIONS])
+def test_repeated_function_name_is_harmless(judge, tests):
+    assert CodeReward(judge)(completions=[FUNCTION], tests=[tests], entry_point=["twice"]) == [1.0]
 
 
 def test_ambiguous_columns_need_a_choice(judge):

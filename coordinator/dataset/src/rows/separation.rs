@@ -177,7 +177,11 @@ impl ProblemContext<'_> {
                     (Some(found), _) if name != "_value" => found,
                     _ if is_listed(BUILTINS, name) => continue,
                     (_, Some(found)) => found,
-                    _ if is_listed(MODULES, name) && !self.reference.contains_key(name) => {
+                    // A name that the test calls is not a module, but something like `datetime.datetime`.
+                    _ if is_listed(MODULES, name)
+                        && !self.reference.contains_key(name)
+                        && !is_called(name, part) =>
+                    {
                         imports.insert(format!("import {name}\n"));
                         scope.modules.insert(name, name);
                         continue;
@@ -492,4 +496,10 @@ fn is_definition_or_docstring(block: &StatementBlock) -> bool {
         .next()
         .is_some_and(|first| first.role == TokenRole::Variable);
     assigns && block.has("=") || matches!(block.keyword(), "class" | "def" | "from" | "import" | LITERAL)
+}
+
+fn is_called(name: &str, blocks: &[StatementBlock]) -> bool {
+    let statements = blocks.iter().flat_map(|block| &block.statements);
+    let mut pairs = statements.flat_map(|tokens| tokens.windows(2));
+    pairs.any(|pair| pair[0].role == TokenRole::Used && pair[0].text == name && pair[1].text == "(")
 }
