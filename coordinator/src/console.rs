@@ -17,6 +17,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::path::Path;
 
+use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::status::RunState;
 use roundhouse_core::views::summary::RunTimes;
 use roundhouse_proto::{Failure, GenerationMethod, SessionSettings};
@@ -126,6 +127,13 @@ impl<W: Write> RunConsole<W> {
         self.fill(self.texts.parallel_mode, &[&parallel]);
         self.fill(self.texts.workers, &[&workers]);
         self.fill(self.texts.cores, &[&cores]);
+    }
+
+    /// Prints the model and the benchmark, as the last lines of the settings.
+    pub fn subject(&mut self, spec: &RunSpec) {
+        for line in self.texts.subject(&spec.session.model, &spec.data_set) {
+            self.line(&line);
+        }
     }
 
     /// Prints the heading of step 2 (generation).

@@ -121,10 +121,13 @@ fn context_overflow_leaves_run_resumable() {
     assert!(page.contains("The final score will lie between 50.0% and 100.0%."));
     let compared = place.coordinator(&["compare", run_dir, run_dir]);
     assert!(compared.stderr.contains("is unfinished"), "{}", compared.stderr);
+    let table = || place.coordinator(&["compare", "--table", "."]).stdout;
+    assert!(table().contains("50.0–100.0 u\n"), "{}", table());
 
     let resumed = place.coordinator(&["run", "--resume", run_dir]);
     assert!(resumed.stdout.contains("(2/2)") && resumed.stdout.contains(FINISHED));
     assert!(!report(&place).contains("Unfinished"));
+    assert!(table().contains("100.0 [34.2, 100.0]\n"), "{}", table());
 }
 
 #[test]

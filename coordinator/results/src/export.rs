@@ -23,6 +23,7 @@ use serde_json::{Map, Value};
 
 use crate::report::pass_at::PassAt;
 use crate::report::session::{STATEMENT_FILE, TRANSCRIPT_FILE};
+use crate::report::subject::{self, RunSubject};
 use crate::report::summary::{self, SUMMARY_FILE, SummaryError};
 
 /// An export format.
@@ -230,24 +231,12 @@ impl ExportedRun {
         method.filter(|_| !self.results.iter().any(is_given))
     }
 
-    /// Returns the sampling parameters that reached the model unchanged. Omits any that the run left unset or that the
-    /// server rejected or lowered. The result is empty if no model was called, or if an external method chose them.
     fn sampling(&self) -> Map<String, Value> {
-        let provenance = &self.summary.provenance;
-        let remarks = provenance["remarks"].as_array().into_iter().flatten();
-        let was_changed = |name: &str| {
-            let beginnings = [format!("`{name}` is left out"), format!("`{name}` is lowered")];
-            let mut remarks = remarks.clone().filter_map(Value::as_str);
-            remarks.any(|remark| beginnings.iter().any(|words| remark.starts_with(words)))
-        };
-        let names = ["temperature", "top_p", "max_tokens"].into_iter();
-        names
-            .filter(|name| {
-                provenance["offline"] != true && provenance["external_method"].is_null() && !was_changed(name)
-            })
-            .filter_map(|name| Some((name.to_owned(), provenance["sampling"].get(name)?.clone())))
-            .filter(|(_, value)| !value.is_null())
-            .collect()
+        subject::sampling(&self.summary.provenance)
+    }
+
+    fn subject(&self) -> RunSubject {
+        RunSubject::of_model(&self.summary.model, &self.summary.provenance)
     }
 }
 

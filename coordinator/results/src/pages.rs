@@ -11,11 +11,13 @@ mod figures;
 pub mod overview;
 mod plots;
 pub mod problem;
+pub mod problem_rows;
 pub mod problems;
 pub mod report;
 pub mod run;
 pub mod run_data;
 pub mod runs;
+mod syntax;
 pub mod table;
 pub mod workers;
 
@@ -55,7 +57,7 @@ macro_rules! templates {
 
 templates! {
     "layout.html" "runs.html" "run.html" "figures.html" "problems.html" "problem.html" "failure.html" "comparison.html" "message.html"
-    "report.html" "plots.html" "table.html" "workers.html"
+    "report.html" "plots.html" "table.html" "workers.html" "problem_rows.html" "samples.html" "program.html"
 }
 
 static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(environment);
@@ -185,6 +187,11 @@ fn environment() -> Environment<'static> {
     });
     environment.add_filter("fill", |template: &str, a: Value, b: Option<Value>| {
         fill(template, &[&a, &b.unwrap_or_default()])
+    });
+    // Renders a value with another template. The engine is built without `include`.
+    environment.add_filter("part", |value: Value, name: &str| {
+        let html = ENVIRONMENT.get_template(name)?.render(context! { value })?;
+        Ok::<_, minijinja::Error>(Value::from_safe_string(html))
     });
     environment.add_function("link", link);
     environment.add_function("score_range", |summary: Value| {

@@ -19,6 +19,7 @@ use roundhouse_core::run::benchmark::{DateWindow, ProtocolDeparture};
 use serde::Serialize;
 use serde_json::Value;
 
+pub use self::formats::markdown as escape_markdown;
 pub use self::scored_run::ScoredRun;
 use self::settings::{RunSetting, SettingScope, distinguishing};
 use crate::report::figures::ScoreRange;
@@ -132,10 +133,9 @@ impl ScoreTable {
             (&runs[at].benchmark_id, runs[at].settings_of(SettingScope::Column))
         });
         let mut cells: Vec<ScoreCell> = runs.iter().map(|run| run.cell.clone()).collect();
-        let names = by_column.iter().map(|((_, settings), members)| {
-            let first = runs[members[0]];
-            ((&first.subject.benchmark, first.solved.len()), settings)
-        });
+        let names = by_column
+            .iter()
+            .map(|((_, settings), members)| (&runs[members[0]].subject.benchmark, settings));
         let mut columns = Vec::new();
         for (members, settings) in by_column.values().zip(distinguishing(names)) {
             let of_column: Vec<&ScoredRun> = members.iter().map(|at| runs[*at]).collect();

@@ -29,8 +29,8 @@ pub mod scores;
 
 use std::fmt::Display;
 
-use roundhouse_core::run::ReportLanguage;
 use roundhouse_core::run::benchmark::{DateWindow, ProtocolDeparture};
+use roundhouse_core::run::{DataSet, ReportLanguage};
 use roundhouse_proto::amounts::plural;
 
 use self::pages::PageTexts;
@@ -38,6 +38,7 @@ use self::scores::ScoreTexts;
 use crate::report::figures::ScoreRange;
 use crate::report::harness::HarnessIdioms;
 use crate::report::pass_at::PassAt;
+use crate::report::subject::benchmark_name;
 use crate::report::suites::{SuiteScore, SuiteScores};
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
@@ -100,6 +101,9 @@ words! {
         parallel_off "关闭" "off",
         workers "  - 工作进程数: {}" "  - Generation slots: {}",
         cores "  - CPU 核心数: {}" "  - CPU cores: {}",
+        /// The lines that name what a run measures. Also used in REPORT.txt.
+        model "  - 模型: {}" "  - Model: {}",
+        benchmark "  - 基准: {}" "  - Benchmark: {}",
         generating "[步骤 2/5] 开始生成代码..." "[Step 2/5] Generating code...",
         generating_parallel "🚀 使用 {} 个进程并行生成..." "🚀 Using {} slot{s} to generate in parallel...",
         generating_sequential "⏩ 顺序生成模式..." "⏩ Generating problems one by one...",
@@ -173,6 +177,12 @@ impl Texts {
             ReportLanguage::Zh => &ZH,
             ReportLanguage::En => &EN,
         }
+    }
+
+    /// Formats the lines that name a run's model and benchmark.
+    pub fn subject(&self, model: &str, data_set: &DataSet) -> [String; 2] {
+        let lines = [(self.model, model), (self.benchmark, &benchmark_name(data_set))];
+        lines.map(|(line, name)| fill(line, &[&report_line(name, MESSAGE_CHARS_MAX)]))
     }
 
     /// Formats the line that follows Pass@1 for an unfinished run with `problems` problems.

@@ -20,6 +20,7 @@ use crate::console::messages::{note, warning};
 use roundhouse_results::pages::run_data::{self, RunData, SampleTableRow};
 use roundhouse_results::report::figures::ScoreRange;
 use roundhouse_results::report::speedup::speedup_line;
+use roundhouse_results::report::subject::RunSubject;
 use roundhouse_results::report::summary::SUMMARY_FILE;
 use roundhouse_results::sentences::Texts;
 
@@ -82,6 +83,8 @@ struct ComparedSummary {
     lang: ReportLanguage,
     busy_s: Option<BusySeconds>,
     #[serde(default)]
+    model: String,
+    #[serde(default)]
     provenance: Value,
     #[serde(default)]
     token_usage: Value,
@@ -102,6 +105,10 @@ struct BusySeconds {
 }
 
 impl ComparedSummary {
+    fn subject(&self) -> RunSubject {
+        RunSubject::of_model(&self.model, &self.provenance)
+    }
+
     /// Whether evaluation ran as a separate stage. This is always true for files written by other programs.
     fn is_staged(&self) -> bool {
         self.provenance["staged"].as_bool().unwrap_or(true)

@@ -55,7 +55,8 @@ fn write_html(path: &Path, summary: &[u8]) -> anyhow::Result<()> {
         .filter(exists)
         .map(|id| Ok((id.to_owned(), problem_files::read(path, id)?)))
         .collect();
-    run_dir.write_html(html::html(run.lang(), &run, &details?)?)?;
+    let statement = |name: &str| problem_files::statement_beginning(path, name);
+    run_dir.write_html(html::html(run.lang(), &run, &details?, &statement)?)?;
     note!("wrote `{}`", path.join(html::HTML_REPORT_FILE).display());
     Ok(())
 }

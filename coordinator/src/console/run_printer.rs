@@ -112,6 +112,7 @@ impl<W: Write> RunPrinter<W> {
         };
         let slots = self.capacity.generation_slots;
         self.console.config(mode, slots, self.capacity.cores);
+        self.console.subject(&self.spec);
         if self.spec.only_judges() {
             self.has_generated = true;
             self.console.evaluation_heading(self.capacity.evaluation_slots);

@@ -70,6 +70,7 @@ fn print_sample(console: &mut RunConsole<&mut Vec<u8>>) {
     console.header("CodeContests", Some(&SessionSettings::of("m")));
     console.loaded(100, RUN_DIR);
     console.config(ConcurrencyMode::Parallel, 4, 8);
+    console.subject(&Fixture::empty().run.spec);
     console.generation_heading(ConcurrencyMode::Parallel, 4);
     for place in 1..=4 {
         console.problem_started(place, 100, &format!("problem_{place:03}"));
@@ -96,6 +97,8 @@ CodeContests Baseline - Self-collaboration-Code-Generation
   - 并行模式: 开启
   - 工作进程数: 4
   - CPU 核心数: 8
+  - 模型: deepseek-chat
+  - 基准: CodeContests (test.parquet)
 
 [步骤 2/5] 开始生成代码...
 ================================================================================

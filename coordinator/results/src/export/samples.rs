@@ -16,7 +16,12 @@ pub(super) fn export(run: &ExportedRun) -> ExportOutput {
     let id_prefix = data_set
         .and_then(|data_set| data_set.rules().id_prefix.clone())
         .unwrap_or_default();
-    let rows = run.results.iter().map(|sample| row(run, sample, &id_prefix));
+    let subject = run.subject();
+    let rows = run.results.iter().map(|sample| {
+        let mut row = row(run, sample, &id_prefix);
+        (row["model"], row["benchmark"]) = (json!(subject.model), json!(subject.benchmark));
+        row
+    });
     let mut exported = ExportOutput::file("samples.jsonl", json_lines(rows));
     let missing = run.results.iter().filter(|sample| !is_generated(sample)).count();
     if missing > 0 {

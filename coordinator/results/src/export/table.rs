@@ -25,6 +25,8 @@ fn columns(run: &ExportedRun) -> Vec<(&'static str, ExportColumn)> {
         ExportColumn::Text(run.results.iter().map(|sample| of(sample).to_owned()).collect())
     };
     let count = |of: fn(&ExportedSample) -> i64| ExportColumn::Count(run.results.iter().map(of).collect());
+    let same = |name: String| ExportColumn::Text(vec![name; run.results.len()]);
+    let subject = run.subject();
     vec![
         ("problem", text(|sample| &sample.instance_id)),
         ("id", text(ExportedSample::task)),
@@ -55,6 +57,9 @@ fn columns(run: &ExportedRun) -> Vec<(&'static str, ExportColumn)> {
             "run_finished",
             ExportColumn::Flag(vec![run.without_verdict() == 0; run.results.len()]),
         ),
+        ("model", same(subject.model)),
+        ("method", same(subject.method.unwrap_or_default())),
+        ("benchmark", same(subject.benchmark)),
     ]
 }
 

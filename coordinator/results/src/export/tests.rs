@@ -33,7 +33,8 @@ fn run_dir() -> TempDir {
             "model": "m", "pass_at_k": [{"k": 1, "rate": 33.3, "low": 6.1, "high": 79.2}],
             "token_usage": {"total": 21, "input": 14, "output": 7},
             "provenance": {
-                "version": "0.1.0", "data_set": {"name": "Mine", "path": "mine.jsonl", "sha256": "0".repeat(64), "rows": 3},
+                "version": "0.1.0", "data_set": {"name": "Mine", "path": "mine.jsonl", "sha256": "0".repeat(64), "rows": 3,
+                    "format": "apps jsonl"},
                 "sampling": {"temperature": 0.0, "top_p": 0.95, "max_tokens": 4096},
             },
         },
@@ -80,8 +81,15 @@ fn samples_without_verdict_are_marked() {
     let exported = changed(ExportFormat::Samples, |file| {
         file["results"][1]["outcome"] = "open".into();
     });
+    let mut rows = values(&exported.main);
+    for row in rows.iter_mut().filter_map(Value::as_object_mut) {
+        assert_eq!(
+            ["model", "benchmark"].map(|key| row.remove(key).unwrap()),
+            ["m", "Mine (mine.jsonl)"]
+        );
+    }
     assert_eq!(
-        values(&exported.main),
+        rows,
         [
             json!({"task_id": "a", "solution": "print(1)\n", "completion": "print(1)\n"}),
             json!({"task_id": "b", "solution": "=1+1", "completion": "=1+1", "outcome": "open"}),
@@ -161,7 +169,9 @@ fn only_parameters_sent_to_model_are_exported() {
 fn tables_list_samples_and_escape_formulas() {
     let csv = String::from_utf8(exported(ExportFormat::Csv).main.to_vec()).unwrap();
     assert!(
-        csv.contains("problem_002,b,0,failed,false,WA,0.5,2,1,1,passed,7,'=1+1,false\r\n"),
+        csv.contains(
+            "problem_002,b,0,failed,false,WA,0.5,2,1,1,passed,7,'=1+1,false,m,,Mine (mine.jsonl)\r\n"
+        ),
         "{csv}"
     );
     let parquet = SerializedFileReader::new(exported(ExportFormat::Parquet).main).unwrap();

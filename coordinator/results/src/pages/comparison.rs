@@ -1,31 +1,72 @@
 //! The page that compares two runs side by side.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use minijinja::context;
 use minijinja::value::Value;
 use serde_json::Value as Json;
 
-use super::run_data::RunData;
-use super::{PageContext, PageError, of, render};
+use super::problem::{self, ProblemFiles};
+use super::problem_rows::{ProblemSamples, sample};
+use super::run_data::{RunData, SampleOutcome};
+use super::{PageContext, PageError, address, of, render};
+use crate::report::subject::RunSubject;
 use crate::sentences::Texts;
+
+/// The maximum number of problems in each list.
+const IDS_MAX: usize = 500;
 
 /// A run and the key that identifies it in URLs.
 pub type KeyedRun<'r> = (&'r str, &'r RunData);
 
 /// Renders the page that compares two runs. `pair` is the output of `coordinator compare --format json` for them.
 ///
+/// The page shows the two programs for the problem in the parameter `problem`, or else for the first one in its lists.
+/// `files` reads a sample's directory in the run with the given index.
+///
 /// # Errors
 /// Fails if a template cannot be rendered.
-pub fn page(frame: &PageContext, a: KeyedRun<'_>, b: KeyedRun<'_>, pair: &Json) -> Result<String, PageError> {
+pub fn page(
+    frame: &PageContext,
+    runs: [KeyedRun<'_>; 2],
+    pair: &Json,
+    files: &dyn Fn(usize, &str) -> Option<ProblemFiles>,
+) -> Result<String, PageError> {
     let texts = Texts::of(frame.lang);
-    let directories = [a, b].map(|(_, run)| directories(run));
-    let in_one = |path: &str| -> Vec<Value> {
-        let only = pair.pointer(path).and_then(Json::as_array);
-        let only = only.into_iter().flatten().filter_map(Json::as_str);
-        let name = |run: usize, id| directories[run].get(id).copied().map(str::to_owned);
-        only.map(|id| context! { id => id.to_owned(), names => [name(0, id), name(1, id)] })
-            .collect()
+    let problems = runs.map(|(_, run)| ProblemSamples::of(run));
+    let by_id = problems.each_ref().map(|all| by_id(all));
+    let [only_a, only_b] = ["only_a", "only_b"].map(|key| {
+        let ids = pair["paired"][key].as_array().into_iter().flatten();
+        Vec::from_iter(ids.filter_map(Json::as_str))
+    });
+    let listed: HashSet<&str> = only_a.iter().chain(&only_b).copied().collect();
+    let others = problems[0].iter().map(|problem| problem.all[0].problem_id());
+    let others = Vec::from_iter(others.filter(|id| !listed.contains(id) && by_id[1].contains_key(id)));
+    let first = only_a.iter().chain(&only_b).chain(&others).next().copied();
+    let chosen = frame.param("problem").or(first);
+    let side = |n: usize| {
+        let problem = by_id[n].get(chosen?)?;
+        let passing = problem.all.iter().find(|row| row.result == SampleOutcome::Passed);
+        let row = passing.unwrap_or(&problem.all[0]);
+        let files = files(n, &row.id).unwrap_or_default();
+        let url = address("/problem", &[("run", runs[n].0), ("name", &row.id)]);
+        Some(context! {
+            sample => sample(frame.lang, row, Some(url)),
+            passed => problem.passed(),
+            total => problem.all.len(),
+            program => problem::program(frame.lang, &files, &format!("{n}-L")),
+            statement => problem::statement(frame.lang, &files),
+        })
+    };
+    let links = |ids: &[&str]| {
+        let link = |id: &&str| {
+            let url = address(
+                "/compare",
+                &[("run", runs[0].0), ("run", runs[1].0), ("problem", id)],
+            );
+            context! { id => *id, url => url + "#programs", is_chosen => Some(*id) == chosen }
+        };
+        context! { shown => Vec::from_iter(ids.iter().take(IDS_MAX).map(link)), total => ids.len() }
     };
     let values = context! {
         pair => of(pair),
@@ -34,8 +75,11 @@ pub fn page(frame: &PageContext, a: KeyedRun<'_>, b: KeyedRun<'_>, pair: &Json) 
             nothing_in_common => texts.pair.nothing_in_common,
             left_out => texts.pair.left_out,
         },
-        runs => [a, b].map(|(key, run)| context! { key, s => of(&run.summary) }),
-        only => [in_one("/paired/only_a"), in_one("/paired/only_b")],
+        runs => runs.map(|(key, run)| context! { key, s => of(&run.summary), subject => of(&RunSubject::of(&run.summary)) }),
+        existing_programs => texts.existing_programs,
+        lists => [links(&only_a), links(&only_b), links(&others)],
+        chosen,
+        sides => side(0).zip(side(1)).map(|(a, b)| Value::from(vec![a, b])),
     };
     let trail = [(texts.pages.runs.to_owned(), "/".to_owned())];
     frame.page(
@@ -62,10 +106,11 @@ pub fn without_results(frame: &PageContext, key: &str) -> Result<String, PageErr
     super::message(frame, &text, "")
 }
 
-/// Maps problem names to problem directories. Includes every name that a comparison may use for a problem.
-fn directories(run: &RunData) -> HashMap<&str, &str> {
-    let names = run.rows.iter().rev();
-    names
-        .flat_map(|row| [(&*row.id, &*row.id), (&*row.source_id, &*row.id)])
-        .collect()
+/// Indexes problems by every name that a comparison may use for them. The ids of the data set take precedence.
+fn by_id<'p, 'r>(problems: &'p [ProblemSamples<'r>]) -> HashMap<&'r str, &'p ProblemSamples<'r>> {
+    let names = problems.iter().map(|problem| (problem.all[0].problem(), problem));
+    let ids = problems
+        .iter()
+        .map(|problem| (problem.all[0].problem_id(), problem));
+    names.chain(ids).collect()
 }

@@ -6,6 +6,7 @@ use minijinja::context;
 use minijinja::value::Value;
 use roundhouse_core::run::ReportLanguage;
 use roundhouse_core::run::benchmark::{DateWindow, ProtocolDeparture};
+use roundhouse_text::number::ratio;
 use serde::Deserialize as _;
 
 use super::categories;
@@ -13,6 +14,8 @@ use super::plots::{PlotBar, bars};
 use super::run_data::{RunData, SampleOutcome, SampleTableRow};
 use super::{PageError, duration, of, render};
 use crate::report::pass_at::{PassAt, shown, so_far};
+use crate::report::subject::{RunSubject, sampling};
+use crate::report::suites::SuiteScores;
 use crate::sentences::{Texts, fill};
 
 /// The number of bins in the histogram of time per problem.
@@ -53,11 +56,17 @@ fn totals(lang: ReportLanguage, summary: &serde_json::Value) -> Result<String, P
     let departures = Vec::<ProtocolDeparture>::deserialize(&summary["departures"]);
     let mut pass_at = Vec::<PassAt>::deserialize(&summary["pass_at_k"]).unwrap_or_default();
     pass_at.retain(|pass| pass.k > 1);
+    let count = |key: &str| summary[key].as_f64();
     let values = context! {
         s => of(summary),
         window => window.ok().map(|window| texts.window(&window)),
         departures => of(&departures.ok().map(|all| texts.departures(&all))),
         pass_at => of(&Vec::from_iter(shown(&pass_at))),
+        suites => of(&SuiteScores::deserialize(&summary["suites"]).unwrap_or_default()),
+        subject => of(&RunSubject::of(summary)),
+        existing_programs => texts.existing_programs,
+        sampling => of(&sampling(&summary["provenance"])),
+        samples => count("total").zip(count("problems")).map(|(total, problems)| ratio(total, problems)),
     };
     render("figures.html", lang, values)
 }
@@ -89,6 +98,16 @@ pub(super) fn counts(lang: ReportLanguage, rows: &[SampleTableRow]) -> Vec<(Stri
     counts.map(|((_, name, class), n)| (name, class, n)).collect()
 }
 
+/// Explains the verdicts that occur in the run.
+pub(super) fn legend(lang: ReportLanguage, run: &RunData) -> Vec<Value> {
+    let verdicts = counts(lang, &run.rows).into_iter().filter(|_| run.has_results());
+    let explained = verdicts.filter_map(|(name, class, _)| {
+        let meaning = Texts::of(lang).pages.of_verdict(&name)?;
+        Some(context! { name, class, meaning })
+    });
+    explained.collect()
+}
+
 fn verdicts(lang: ReportLanguage, run: &RunData) -> Option<(&'static str, String)> {
     let title = Texts::of(lang).pages.verdicts;
     let bar = |(name, class, n)| PlotBar::of_count(name, n, class);
@@ -116,7 +135,11 @@ fn by_round(lang: ReportLanguage, run: &RunData) -> Option<(&'static str, String
 }
 
 fn times(lang: ReportLanguage, run: &RunData) -> Option<(&'static str, String)> {
-    let title = Texts::of(lang).pages.time_per_problem;
+    let words = &Texts::of(lang).pages;
+    let title = match run.has_samples() {
+        true => words.time_per_sample,
+        false => words.time_per_problem,
+    };
     let settled = || run.rows.iter().filter(|row| row.result != SampleOutcome::Open);
     let longest = settled().map(|row| row.seconds).fold(0.0, f64::max);
     if longest <= 0.0 {

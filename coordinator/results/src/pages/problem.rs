@@ -4,13 +4,15 @@
 use minijinja::context;
 use minijinja::value::Value;
 use roundhouse_core::run::ReportLanguage;
+use roundhouse_proto::Language;
 use serde::Serialize;
 use serde_json::Value as Json;
 
-use super::diff::diff;
+use super::diff::{LineChange, diff};
 use super::figures::verdict;
+use super::problem_rows::sample;
 use super::run_data::{RunData, SampleTableRow};
-use super::{PageContext, PageError, address, of, render, run};
+use super::{PageContext, PageError, address, of, render, run, syntax};
 use crate::report::evaluation::{EvaluationView, TestOutcome};
 use crate::sentences::{Texts, fill};
 
@@ -28,6 +30,8 @@ pub struct ProblemFiles {
     pub statement: String,
     /// The program that was judged.
     pub program: String,
+    /// The language of the programs, if the extension of their files is known.
+    pub language: Option<Language>,
     /// The contents of evaluation.json.
     pub evaluation: Option<EvaluationView>,
     /// The contents of failed_test.jsonl.
@@ -38,6 +42,14 @@ pub struct ProblemFiles {
     pub rounds: Vec<RoundFiles>,
     /// The lines of transcript.jsonl.
     pub transcript: Vec<Json>,
+}
+
+impl ProblemFiles {
+    fn first_failed(&self) -> Option<&TestOutcome> {
+        let evaluation = self.evaluation.as_ref()?;
+        let number = evaluation.first_failed?;
+        evaluation.tests.iter().find(|test| test.test == number)
+    }
 }
 
 /// The files of a round.
@@ -66,21 +78,31 @@ pub fn page(
     let at = run.rows.iter().position(|row| row.id == id);
     let unknown = SampleTableRow::default();
     let row = at.map_or(&unknown, |at| &run.rows[at]);
-    let neighbour = |at: Option<usize>| {
-        let id = &run.rows.get(at?)?.id;
-        Some(address("/problem", &[("run", key), ("name", id)]))
-    };
+    let url = |row: &SampleTableRow| address("/problem", &[("run", key), ("name", &row.id)]);
+    let neighbour = |at: Option<usize>| run.rows.get(at?).map(url);
+    let samples = run.rows.iter().filter(|other| other.problem() == row.problem());
+    let samples = samples.map(|other| sample(lang, other, (other.id != id).then(|| url(other))));
     let (name, class) = verdict(lang, row);
     let mut before = "";
     let rounds: Vec<Value> = files
         .rounds
         .iter()
         .map(|round| {
-            let changes = diff(std::mem::replace(&mut before, &round.program), &round.program);
-            let is_changed = changes.iter().any(|(change, _)| *change != super::diff::LineChange::Same);
+            let old = std::mem::replace(&mut before, &round.program);
+            let changes = diff(old, &round.program);
+            let [mut old, mut new] =
+                [old, before].map(|text| syntax::lines(files.language, text).into_iter());
+            let lines = changes.iter().take(ROWS_MAX).map(|(change, _)| {
+                let text = match change {
+                    LineChange::Same => old.next().and(new.next()),
+                    LineChange::Added => new.next(),
+                    LineChange::Removed => old.next(),
+                };
+                context! { change => of(change), text }
+            });
             context! {
-                is_changed,
-                lines => changes.iter().take(ROWS_MAX).map(|(change, text)| context! { change => of(change), text => *text }).collect::<Vec<_>>(),
+                is_changed => changes.iter().any(|(change, _)| *change != LineChange::Same),
+                lines => Vec::from_iter(lines),
                 report => TruncatedText::of(lang, &round.report),
                 tests => TruncatedText::of(lang, &round.tests),
             }
@@ -90,13 +112,14 @@ pub fn page(
         id, class,
         verdict => name,
         row => of(row),
+        samples => Vec::from_iter(samples),
         before => neighbour(at.and_then(|at| at.checked_sub(1))),
         after => neighbour(at.map(|at| at + 1)),
         failure => Value::from_safe_string(failure(lang, files, "L")?),
         rounds,
         tests => files.evaluation.iter().flat_map(|evaluation| &evaluation.tests).take(ROWS_MAX).map(test).collect::<Vec<_>>(),
         tests_left_out => files.evaluation.as_ref().map_or(0, |found| found.tests.len().saturating_sub(ROWS_MAX)),
-        statement => TruncatedText::of(lang, &files.statement),
+        statement => statement(lang, files),
         transcript => files.transcript.iter().take(ROWS_MAX).map(|line| answer(lang, line)).collect::<Vec<_>>(),
     };
     let trail = [
@@ -113,11 +136,6 @@ pub fn page(
 /// Fails if a template cannot be rendered.
 pub(super) fn failure(lang: ReportLanguage, files: &ProblemFiles, anchor: &str) -> Result<String, PageError> {
     let evaluation = files.evaluation.as_ref();
-    let failed = evaluation.and_then(|evaluation| {
-        let number = evaluation.first_failed?;
-        evaluation.tests.iter().find(|test| test.test == number)
-    });
-    let failing_line = failed.and_then(|test| failing_line(&test.stderr));
     let text_of = |key: &str| {
         let text = files.failed_test.as_ref().and_then(|test| test[key].as_str());
         text.map(|text| TruncatedText::of(lang, text))
@@ -126,14 +144,27 @@ pub(super) fn failure(lang: ReportLanguage, files: &ProblemFiles, anchor: &str) 
         is_judged => evaluation.is_some(),
         passed => evaluation.map(|evaluation| evaluation.passed),
         total => evaluation.map(|evaluation| evaluation.total),
-        failed => failed.map(test),
-        failing_line, anchor,
+        failed => files.first_failed().map(test),
         input => text_of("input"),
         expected => text_of("expected"),
         command => files.command.as_deref(),
-        program => TruncatedText::new(lang, &files.program).text.lines().map(str::to_owned).collect::<Vec<_>>(),
+        program => program(lang, files, anchor),
     };
     render("failure.html", lang, values)
+}
+
+/// Converts the program that was judged to the value that `program.html` needs.
+pub(super) fn program(lang: ReportLanguage, files: &ProblemFiles, anchor: &str) -> Value {
+    context! {
+        anchor,
+        lines => syntax::lines(files.language, TruncatedText::new(lang, &files.program).text),
+        failing_line => files.first_failed().and_then(|test| failing_line(&test.stderr)),
+    }
+}
+
+/// Converts the statement to a template value.
+pub(super) fn statement(lang: ReportLanguage, files: &ProblemFiles) -> Value {
+    TruncatedText::of(lang, &files.statement)
 }
 
 /// A text to display, with a note if it was truncated.

@@ -1,11 +1,14 @@
 //! Renders a run's problems as a filtered, sorted and paginated table.
 
+use std::cmp::Reverse;
+
 use minijinja::context;
 use minijinja::value::Value;
 use roundhouse_core::run::ReportLanguage;
 
 use super::categories::{CategoryGroup, difficulties, tags};
 use super::figures::{counts, verdict};
+use super::problem_rows::{self, ProblemSamples, StatementReader};
 use super::run::LiveProgress;
 use super::run_data::{ProgramChange, RunData, SampleTableRow};
 use super::{PageContext, PageError, address, of, render};
@@ -13,6 +16,8 @@ use crate::sentences::Texts;
 
 /// The number of problems per page.
 const PER_PAGE: usize = 100;
+/// The maximum number of verdicts in a problem's row. The problem's page has all of them.
+const SAMPLES_MAX: usize = 20;
 /// The maximum number of options in a filter.
 const OPTIONS_MAX: usize = 200;
 
@@ -51,14 +56,21 @@ impl<'f> TableQuery<'f> {
             && (self.search.is_empty() || is_found(&row.id) || is_found(&row.source_id))
     }
 
-    /// Returns the matching rows in the requested order.
-    fn rows<'r>(&self, lang: ReportLanguage, rows: &'r [SampleTableRow]) -> Vec<&'r SampleTableRow> {
-        let mut chosen: Vec<&SampleTableRow> = rows.iter().filter(|row| self.fits(lang, row)).collect();
+    /// Returns the problems that have matching samples, in the requested order.
+    fn problems<'r>(&self, lang: ReportLanguage, run: &'r RunData) -> Vec<ProblemSamples<'r>> {
+        let mut chosen = ProblemSamples::of(run);
+        chosen.retain_mut(|problem| {
+            problem.shown.retain(|row| self.fits(lang, row));
+            !problem.shown.is_empty()
+        });
         let by = |key: fn(&SampleTableRow) -> f64| {
-            move |a: &&SampleTableRow, b: &&SampleTableRow| key(b).total_cmp(&key(a))
+            move |a: &ProblemSamples<'_>, b: &ProblemSamples<'_>| b.sum(key).total_cmp(&a.sum(key))
         };
         match self.sort {
-            "verdict" => chosen.sort_by_cached_key(|row| (row.result, verdict(lang, row).0)),
+            "verdict" => chosen.sort_by_cached_key(|problem| {
+                let first = problem.shown[0];
+                (Reverse(problem.passed()), first.result, verdict(lang, first).0)
+            }),
             "time" => chosen.sort_by(by(|row| row.seconds)),
             "tokens" => chosen.sort_by(by(|row| row.tokens as f64)),
             "cost" => chosen.sort_by(by(|row| row.usd.unwrap_or(0.0))),
@@ -74,9 +86,10 @@ pub(super) fn section(
     key: &str,
     run: &RunData,
     progress: Option<&LiveProgress>,
+    statement: StatementReader<'_>,
 ) -> Result<String, PageError> {
     let choice = TableQuery::of(frame);
-    let chosen = choice.rows(frame.lang, &run.rows);
+    let chosen = choice.problems(frame.lang, run);
     let pages = chosen.len().div_ceil(PER_PAGE).max(1);
     let page = choice.page.min(pages);
     let address_of = |page: usize| {
@@ -90,10 +103,13 @@ pub(super) fn section(
         params.push(("page", &page));
         address(&frame.path, &params) + "#problems"
     };
-    let shown = chosen.iter().skip((page - 1) * PER_PAGE).take(PER_PAGE);
+    let shown = chosen.chunks(PER_PAGE).nth(page - 1).unwrap_or_default();
+    let link = |row: &SampleTableRow| {
+        (!run.is_elsewhere).then(|| address("/problem", &[("run", key), ("name", &row.id)]))
+    };
     let values = context! {
         key, page, pages,
-        rows => shown.map(|row| table_row(frame.lang, row)).collect::<Vec<_>>(),
+        table => problem_rows::table(frame.lang, run, (shown, SAMPLES_MAX), statement, &link)?,
         found => chosen.len(),
         filters => filters(frame, &run.rows),
         search => choice.search,
@@ -101,17 +117,12 @@ pub(super) fn section(
         before => (page > 1).then(|| address_of(page - 1)),
         after => (page < pages).then(|| address_of(page + 1)),
         has_results => run.has_results(),
-        has_pages => !run.is_elsewhere,
-        has_difficulty => run.rows.iter().any(|row| !row.difficulty.is_empty()),
         is_live => progress.is_some_and(|progress| !progress.is_over),
-        has_rounds => run.rows.iter().any(|row| row.rounds > 0),
-        has_cost => run.rows.iter().any(|row| row.usd.is_some()),
-        has_tokens => run.rows.iter().any(|row| row.tokens > 0),
     };
     render("problems.html", frame.lang, values)
 }
 
-/// Returns the filters that have at least one option for this run, with each option's problem count.
+/// Returns the filters that have at least one option for this run, with each option's number of samples.
 fn filters(frame: &PageContext, rows: &[SampleTableRow]) -> Vec<Value> {
     let words = &Texts::of(frame.lang).pages;
     let option = |name: &str, n: usize| context! { value => name, name, n };
@@ -143,10 +154,4 @@ fn filters(frame: &PageContext, rows: &[SampleTableRow]) -> Vec<Value> {
         .filter(|(_, _, options)| !options.is_empty())
         .map(|(param, label, options)| context! { param, label, options, chosen => frame.param(param) })
         .collect()
-}
-
-/// Converts a row to a template value that includes its verdict label.
-pub(super) fn table_row(lang: ReportLanguage, row: &SampleTableRow) -> Value {
-    let (name, class) = verdict(lang, row);
-    context! { verdict => name, class, row => of(row) }
 }

@@ -10,9 +10,10 @@ use minijinja::value::Value;
 use roundhouse_core::run::ReportLanguage;
 use roundhouse_proto::Digest;
 
-use super::problems::table_row;
-use super::run_data::{RunData, SampleOutcome};
+use super::problem_rows::{self, ProblemSamples, StatementReader};
+use super::run_data::{RunData, SampleOutcome, SampleTableRow};
 use super::{PageError, STYLE, code, figures, of, problem, render};
+use crate::report::subject::RunSubject;
 
 /// The file name of the HTML report.
 pub const HTML_REPORT_FILE: &str = "REPORT.html";
@@ -28,18 +29,18 @@ pub fn html(
     lang: ReportLanguage,
     run: &RunData,
     details: &[(String, problem::ProblemFiles)],
+    statement: StatementReader<'_>,
 ) -> Result<String, PageError> {
     let failures: Result<Vec<Value>, PageError> = details
         .iter()
         .map(|(id, files)| {
             let why = problem::failure(lang, files, &format!("{id}-L"))?;
-            Ok(context! { id, why => Value::from_safe_string(why) })
+            let row = run.rows.iter().find(|row| row.id == *id);
+            Ok(context! { id, source_id => row.map(|row| row.source_id.as_str()), why => Value::from_safe_string(why) })
         })
         .collect();
     let explained: HashSet<&str> = details.iter().map(|(id, _)| id.as_str()).collect();
-    let rows = run.rows.iter().map(|row| {
-        context! { is_explained => explained.contains(&*row.id), ..table_row(lang, row) }
-    });
+    let link = |row: &SampleTableRow| explained.contains(&*row.id).then(|| format!("#{}", row.id));
     let style = STANDARD.encode(Digest::of(STYLE.as_bytes()).0);
     let values = context! {
         lang => code(lang),
@@ -47,7 +48,8 @@ pub fn html(
         style => Value::from_safe_string(STYLE.to_owned()),
         s => of(&run.summary),
         figures => Value::from_safe_string(figures::section(lang, run)?),
-        rows => rows.collect::<Vec<_>>(),
+        heading => RunSubject::of(&run.summary).heading(),
+        table => problem_rows::table(lang, run, (&ProblemSamples::of(run), usize::MAX), statement, &link)?,
         failures => failures?,
     };
     render("report.html", lang, values)

@@ -4,10 +4,12 @@ use minijinja::context;
 use minijinja::value::Value;
 use serde::Serialize;
 
+use super::problem_rows::StatementReader;
 use super::run_data::{RunData, SampleOutcome};
 use super::table::DisplayTable;
 use super::{PageContext, PageError, address, figures, of, problems, render};
 use crate::report::pass_at::{PassAt, so_far};
+use crate::report::subject::RunSubject;
 use crate::sentences::Texts;
 
 /// The progress of a run, as its coordinator reports it.
@@ -86,15 +88,23 @@ pub fn page(
     run: &RunData,
     progress: Option<&LiveProgress>,
     error: Option<&str>,
+    statement: StatementReader<'_>,
 ) -> Result<String, PageError> {
     let words = &Texts::of(frame.lang).pages;
     let figures = figures::section(frame.lang, run)?;
     let is_live = progress.is_some_and(|progress| !progress.is_over);
-    let problems = problems::section(frame, key, run, progress)?;
+    let problems = problems::section(frame, key, run, progress, statement)?;
     let tables = progress.iter().flat_map(|progress| &progress.tables);
     let tables = tables.map(|table| Ok(context! { title => table.title, html => table.html(frame.lang)? }));
+    let of_progress = |progress: &LiveProgress| RunSubject {
+        model: progress.model.clone(),
+        method: None,
+        benchmark: progress.data_set.clone(),
+    };
+    let subject = progress.map_or_else(|| RunSubject::of(&run.summary), of_progress);
     let values = context! {
         key, error, is_live,
+        heading => subject.heading(),
         tables => tables.collect::<Result<Vec<_>, PageError>>()?,
         progress => progress.map(of),
         pass_at => progress.and_then(LiveProgress::pass_at).map(|found| of(&found)),

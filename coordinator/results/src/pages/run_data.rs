@@ -217,6 +217,11 @@ impl RunData {
         self.is_interim || !self.summary.is_null()
     }
 
+    /// Whether a problem has several samples.
+    pub(super) fn has_samples(&self) -> bool {
+        self.rows.iter().any(|row| row.problem() != row.id)
+    }
+
     /// Returns the language of the run's reports.
     pub fn lang(&self) -> ReportLanguage {
         // Older files have no `lang` field.

@@ -10,6 +10,8 @@ use super::plots::{PlotPoint, scatter, short_count};
 use super::run::LiveProgress;
 use super::{PageContext, PageError, of, render};
 use crate::report::figures::ScoreRange;
+use crate::report::subject::RunSubject;
+use crate::score_table::ScoreTable;
 use crate::sentences::Texts;
 
 /// A run in the list.
@@ -27,11 +29,11 @@ pub struct ListedRun {
     pub is_here: bool,
 }
 
-/// Renders the page that lists all runs.
+/// Renders the page with the table of scores and the list of all runs.
 ///
 /// # Errors
 /// Fails if a template cannot be rendered.
-pub fn page(frame: &PageContext, runs: &[ListedRun]) -> Result<String, PageError> {
+pub fn page(frame: &PageContext, runs: &[ListedRun], scores: &ScoreTable) -> Result<String, PageError> {
     let words = &Texts::of(frame.lang).pages;
     let is_live = runs.iter().any(|run| {
         run.progress
@@ -41,6 +43,9 @@ pub fn page(frame: &PageContext, runs: &[ListedRun]) -> Result<String, PageError
     let (plot, plotted) = plot(runs, frame);
     let values = context! {
         runs => of(&runs),
+        subjects => Vec::from_iter(runs.iter().map(|run| of(&RunSubject::of(&run.summary)))),
+        existing_programs => Texts::of(frame.lang).existing_programs,
+        scores => of(&scores.worded(frame.lang)),
         is_live,
         plot_title => plot.as_ref().map(|(title, _)| *title),
         plot => plot.map(|(_, svg)| Value::from_safe_string(svg)),

@@ -10,6 +10,7 @@ use super::run_data::{RunData, SampleOutcome, figures};
 use super::runs::ListedRun;
 use super::*;
 use crate::report::evaluation::{EvaluationView, OutputDifference, TestOutcome};
+use crate::score_table::{ScoreTable, ScoredRun};
 
 /// Text that tries to break out of an attribute, an element, a script and a comment.
 const HOSTILE: &str =
@@ -53,6 +54,10 @@ fn hostile_run() -> RunData {
     RunData::parse(&summary(&results), format!("{ledger}\n{{\"half").as_bytes()).unwrap()
 }
 
+fn hostile_statement(_problem: &str) -> String {
+    HOSTILE.to_owned()
+}
+
 fn hostile_files() -> ProblemFiles {
     let test = TestOutcome {
         test: 1,
@@ -84,6 +89,7 @@ fn hostile_files() -> ProblemFiles {
     ProblemFiles {
         statement: HOSTILE.to_owned(),
         program: HOSTILE.to_owned(),
+        language: Some(roundhouse_proto::Language::Python3),
         evaluation: Some(EvaluationView {
             verdict: HOSTILE.to_owned(),
             passed: 0,
@@ -142,7 +148,13 @@ fn failed_call_appears_in_page_and_report() {
     let run = hostile_run();
     for page in [
         super::problem::page(&frame(ReportLanguage::En), ("r", &run), HOSTILE, &hostile_files()).unwrap(),
-        report::html(ReportLanguage::En, &run, &[(HOSTILE.to_owned(), hostile_files())]).unwrap(),
+        report::html(
+            ReportLanguage::En,
+            &run,
+            &[(HOSTILE.to_owned(), hostile_files())],
+            &hostile_statement,
+        )
+        .unwrap(),
     ] {
         assert!(
             page.contains("<h3>Arguments</h3><pre class=\"text\">arguments "),
@@ -195,6 +207,7 @@ fn every_page_escapes_hostile_text() {
         listed(Some(progress.clone()), None),
         listed(None, Some(HOSTILE)),
     ];
+    let scores = ScoreTable::of(&[ScoredRun::of(HOSTILE, &run)]);
     let pair = json!({"differing": [HOSTILE], "tokens": [1, null], "cost_usd": [0.5, null], "paired": {
         "both": 1, "only_a": [HOSTILE], "only_b": ["b"], "neither": 0, "left_out": 1,
         "difference": 1.5, "low": -1.0, "high": 2.0, "p_value": 0.5}});
@@ -202,14 +215,28 @@ fn every_page_escapes_hostile_text() {
         let frame = frame(lang);
         let named = (HOSTILE, &run);
         for page in [
-            super::runs::page(&frame, &runs).unwrap(),
-            super::run::page(&frame, HOSTILE, &run, Some(&progress), Some(HOSTILE)).unwrap(),
+            super::runs::page(&frame, &runs, &scores).unwrap(),
+            super::run::page(
+                &frame,
+                HOSTILE,
+                &run,
+                Some(&progress),
+                Some(HOSTILE),
+                &hostile_statement,
+            )
+            .unwrap(),
             super::problem::page(&frame, named, HOSTILE, &files).unwrap(),
-            super::comparison::page(&frame, named, named, &pair).unwrap(),
+            super::comparison::page(&frame, [named; 2], &pair, &|_, _| Some(hostile_files())).unwrap(),
             super::comparison::without_results(&frame, HOSTILE).unwrap(),
             workers::page(&frame, progress.tables.first()).unwrap(),
             message(&frame, HOSTILE, HOSTILE).unwrap(),
-            report::html(lang, &run, &[(HOSTILE.to_owned(), hostile_files())]).unwrap(),
+            report::html(
+                lang,
+                &run,
+                &[(HOSTILE.to_owned(), hostile_files())],
+                &hostile_statement,
+            )
+            .unwrap(),
         ] {
             assert_harmless(&page);
         }
@@ -247,7 +274,7 @@ fn earliest_summary_format_still_renders() {
         params: Vec::new(),
         ..frame(ReportLanguage::En)
     };
-    let page = super::run::page(&frame, "old", &run, None, None).unwrap();
+    let page = super::run::page(&frame, "old", &run, None, None, &hostile_statement).unwrap();
     assert!(
         page.contains("problem_001") && page.contains("2026-02-09 15:30"),
         "{page}"
@@ -266,13 +293,23 @@ fn malformed_summary_does_not_hide_other_runs() {
         is_here: true,
     };
     let runs = [run("odd", odd.clone()), run("good", hostile_run().summary)];
-    let page = super::runs::page(&frame(ReportLanguage::En), &runs).unwrap();
+    let page = super::runs::page(&frame(ReportLanguage::En), &runs, &ScoreTable::default()).unwrap();
     assert!(page.contains("odd") && page.contains("50.0%"), "{page}");
     let run = RunData {
         summary: odd,
         ..RunData::default()
     };
-    assert!(super::run::page(&frame(ReportLanguage::En), "odd", &run, None, None).is_ok());
+    assert!(
+        super::run::page(
+            &frame(ReportLanguage::En),
+            "odd",
+            &run,
+            None,
+            None,
+            &hostile_statement
+        )
+        .is_ok()
+    );
 }
 
 #[test]
@@ -311,7 +348,7 @@ fn table_is_filtered_sorted_and_paginated() {
 
 #[test]
 fn html_report_loads_no_external_resources() {
-    let page = report::html(ReportLanguage::En, &hostile_run(), &[]).unwrap();
+    let page = report::html(ReportLanguage::En, &hostile_run(), &[], &hostile_statement).unwrap();
     for outside in [
         "<link", "<script", "src=", "url(", "@import", "http://", "https://",
     ] {
@@ -331,7 +368,7 @@ fn numbers_shown(run: &RunData, params: &[(&str, &str)]) -> Vec<usize> {
         params: params.collect(),
         ..frame(ReportLanguage::En)
     };
-    let page = super::run::page(&frame, "r", run, None, None).unwrap();
+    let page = super::run::page(&frame, "r", run, None, None, &hostile_statement).unwrap();
     let rows = page.split(">problem_").skip(1);
     rows.map(|row| row[..5].parse().unwrap()).collect()
 }
@@ -362,17 +399,69 @@ fn problems_are_filtered_by_tag_difficulty_and_change() {
     );
     let changes =
         ["changed", "unchanged", "fixed", "broken"].map(|change| numbers_shown(&run, &[("change", change)]));
-    assert_eq!(changes, [vec![1, 2, 4], vec![3, 3], vec![1], vec![2]]);
+    assert_eq!(changes, [vec![1, 2, 4], vec![3], vec![1], vec![2]]);
 }
 
 #[test]
 fn category_score_is_problem_average_excluding_errors() {
-    let page = report::html(ReportLanguage::En, &run_with_categories(), &[]).unwrap();
+    let page = report::html(
+        ReportLanguage::En,
+        &run_with_categories(),
+        &[],
+        &hostile_statement,
+    )
+    .unwrap();
     // The ranges are the Wilson confidence intervals for 0 passes out of 1, and for 1 pass out of 2.
     for plot in [
         "800-1199: 0% (2), 0–79%; 1200-1599: 50% (2), 9–91%",
         "dp: 50% (2), 9–91%; math: 50% (3), 9–91%",
     ] {
         assert!(page.contains(plot), "{plot} in {page}");
+    }
+}
+
+#[test]
+fn pages_say_what_was_measured() {
+    let results = [
+        ("p1", "AC"),
+        ("p2", "WA"),
+        ("p1/sample_1", "TLE"),
+        ("p2/sample_1", "WA"),
+    ]
+    .map(|(id, status)| {
+        json!({"instance_id": id, "source_id": format!("Task-{}", &id[1..2]), "passed": status == "AC",
+            "test_results": [{"status": status}]})
+    });
+    let mut run = RunData::parse(&summary(&results), b"").unwrap();
+    let pass_at = |k: u32| json!({"k": k, "rate": 25 * k, "low": 1, "high": 99});
+    run.summary = json!({
+        "model": "m", "total": 4, "problems": 2, "pass_at_k": [pass_at(1), pass_at(2)],
+        "suites": {"plus": {"passed": 1, "total": 4, "rate": 25.0}},
+        "provenance": {"method": "direct", "sampling": {"temperature": 0.8}, "data_set": {"name": "B",
+            "path": "data/b.jsonl", "sha256": "0".repeat(64), "format": "f", "rows": 2}},
+    });
+    let frame = PageContext {
+        params: Vec::new(),
+        ..frame(ReportLanguage::En)
+    };
+    let statement = |name: &str| format!("import os\n\nSolve\n  {name}.");
+    for page in [
+        super::run::page(&frame, "r", &run, None, None, &statement).unwrap(),
+        report::html(ReportLanguage::En, &run, &[], &statement).unwrap(),
+    ] {
+        for part in [
+            "<h1>m · B (b.jsonl)",
+            "<dt>pass@2</dt><dd>50.0%",
+            "<dt>Score plus</dt><dd>25.0%",
+            "<dt>Samples per problem</dt><dd>2</dd>",
+            "<dt>temperature</dt><dd>0.8</dd>",
+            "TLE</dt><dd>time limit exceeded",
+            ">Task-1",
+            ">Task-2",
+            ">Solve p1.<",
+            ">1/2<",
+        ] {
+            assert_eq!(page.matches(part).count(), 1, "{part} in {page}");
+        }
     }
 }

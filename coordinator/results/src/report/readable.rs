@@ -70,6 +70,11 @@ pub fn report_of_bytes(summary: &[u8]) -> Result<String, SummaryError> {
     if provenance.is_some_and(|run| run.completion.is_some()) {
         page.line(words.base_model);
     }
+    if let Some(data_set) = provenance.and_then(|run| run.data_set.as_ref()) {
+        for line in texts.subject(&summary.model, data_set) {
+            page.line(&line);
+        }
+    }
 
     if let Some(departures) = &summary.departures {
         let (heading, lines) = texts.departures(departures);

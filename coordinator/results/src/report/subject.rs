@@ -4,7 +4,7 @@ use std::path::Path;
 
 use roundhouse_core::run::DataSet;
 use serde::{Deserialize as _, Serialize};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use crate::recording::{RECORDED_PREFIX, REFERENCE_MODEL};
 
@@ -29,7 +29,7 @@ impl RunSubject {
     }
 
     /// Like [`Self::of`], from the keys `model` and `provenance`.
-    pub(crate) fn of_model(model: &str, provenance: &Value) -> Self {
+    pub fn of_model(model: &str, provenance: &Value) -> Self {
         let only_judges =
             provenance["offline"] == true && model != REFERENCE_MODEL && !model.starts_with(RECORDED_PREFIX);
         let data_set = DataSet::deserialize(&provenance["data_set"]);
@@ -38,6 +38,13 @@ impl RunSubject {
             method: (!only_judges).then(|| provenance["method"].as_str().unwrap_or_default().to_owned()),
             benchmark: data_set.as_ref().map(benchmark_name).unwrap_or_default(),
         }
+    }
+
+    /// Returns the model and the benchmark as a heading, or `None` if both are unknown.
+    pub fn heading(&self) -> Option<String> {
+        let known = [&self.model, &self.benchmark].map(String::as_str);
+        let known = Vec::from_iter(known.into_iter().filter(|name| !name.is_empty()));
+        (!known.is_empty()).then(|| known.join(" · "))
     }
 }
 
@@ -55,4 +62,23 @@ pub fn benchmark_name(data_set: &DataSet) -> String {
         0 | 1 => format!("{name} ({file})"),
         files => format!("{name} ({file} +{})", files - 1),
     }
+}
+
+/// Returns the sampling parameters that reached the model unchanged. Omits any that the run left unset or that the
+/// server rejected or lowered. The result is empty if no model was called, or if an external method chose them.
+pub(crate) fn sampling(provenance: &Value) -> Map<String, Value> {
+    let remarks = provenance["remarks"].as_array().into_iter().flatten();
+    let was_changed = |name: &str| {
+        let beginnings = [format!("`{name}` is left out"), format!("`{name}` is lowered")];
+        let mut remarks = remarks.clone().filter_map(Value::as_str);
+        remarks.any(|remark| beginnings.iter().any(|words| remark.starts_with(words)))
+    };
+    let names = ["temperature", "top_p", "max_tokens"].into_iter();
+    names
+        .filter(|name| {
+            provenance["offline"] != true && provenance["external_method"].is_null() && !was_changed(name)
+        })
+        .filter_map(|name| Some((name.to_owned(), provenance["sampling"].get(name)?.clone())))
+        .filter(|(_, value)| !value.is_null())
+        .collect()
 }

@@ -74,6 +74,8 @@ CodeContests Baseline 运行报告
   - 并行模式: 开启
   - 生成进程数: 4
   - 评估进程数: 16
+  - 模型: deepseek-chat
+  - 基准: CodeContests (test.parquet)
 
 结果统计:
   - Pass@1: 45.00% (45/100)

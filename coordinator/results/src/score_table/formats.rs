@@ -36,7 +36,7 @@ impl ScoreTable {
             table
                 .legend
                 .iter()
-                .map(|(mark, meaning)| format!("{mark} {meaning}\n")),
+                .map(|(mark, meaning)| format!("{mark}: {meaning}\n")),
         );
         text.extend(table.notes.iter().map(|note| format!("- {note}\n")));
         text
@@ -143,7 +143,7 @@ impl WordedTable {
         let legend = self
             .legend
             .iter()
-            .map(|(mark, meaning)| format!("{mark} {meaning}"));
+            .map(|(mark, meaning)| format!("{mark}: {meaning}"));
         legend.chain(self.notes.iter().cloned())
     }
 }
@@ -175,7 +175,8 @@ fn plain(value: &impl Serialize) -> String {
     }
 }
 
-fn markdown(text: &str) -> String {
+/// Escapes a line of text, so that Markdown shows it as it is.
+pub fn markdown(text: &str) -> String {
     let mut escaped = String::new();
     for sign in text.chars() {
         if "\\`*_[]<>|&~#$@".contains(sign) {
@@ -203,9 +204,10 @@ fn latex(text: &str) -> String {
         ' '..='}' => sign.to_string(),
         _ => format!("(U+{:04X})", u32::from(sign)),
     };
-    // Two hyphens would become a dash.
+    // Two hyphens would become a dash. The second pass is for three or more.
     text.chars()
         .map(escaped)
         .collect::<String>()
+        .replace("--", "-{}-")
         .replace("--", "-{}-")
 }

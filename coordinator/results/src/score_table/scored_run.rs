@@ -71,6 +71,7 @@ impl ScoredRun {
         let rules = rules.unwrap_or_default();
         let derived = json!({
             "ids": Digest::of(json!(Vec::from_iter(solved.keys())).to_string().as_bytes()),
+            "problems": solved.len(),
             "samples": samples as f64 / solved.len() as f64,
             "joined": run.rows.iter().any(|row| row.is_joined),
         });

@@ -14,6 +14,8 @@ const VALUE_CHARS_MAX: usize = 60;
 const HASH_CHARS: usize = 8;
 /// The name of the setting that numbers runs which differ in nothing else.
 const REPETITION: &str = "run";
+/// The name of the number of problems, which the heading of a column always shows.
+const PROBLEMS: &str = "problems";
 
 /// What a difference in a setting means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,6 +91,7 @@ pub(super) fn of(
         (Column, "memory-limit", any("/memory_limit")),
         (Column, "ignore-exit-status", any("/ignore_exit_status")),
         (Column, "data", any("/data_set/sha256")),
+        (Column, PROBLEMS, text(&derived["problems"])),
         (Column, "subset", text(&derived["ids"])),
         (Column, "checkers", any("/checkers")),
         (Row, "sha256", any("/external_method/id/sha256")),
@@ -96,6 +99,7 @@ pub(super) fn of(
         (Row, "model-for", any("/model_for")),
         (Row, "model-option", any("/model_options")),
         (Row, "max-rounds", of_rounds("/max_rounds")),
+        (Cell, "endpoint", any("/endpoint")),
         (Cell, "api", called("/api", "chat")),
         (Cell, "temperature", called("/sampling/temperature", "none")),
         (Cell, "top-p", called("/sampling/top_p", "none")),
@@ -125,9 +129,13 @@ pub(super) fn differing(runs: &[&ScoredRun]) -> Vec<&'static str> {
         .map(|run| run.settings_of(SettingScope::Cell))
         .collect();
     let differs = |(n, setting): &(usize, &RunSetting)| {
-        // Different methods always have different prompts.
-        let method = |at: usize| runs[at].row_name().1.filter(|_| setting.name == "prompts");
-        grouped(0..runs.len(), method).values().any(|alike| {
+        // Different methods are expected to have different prompts, and different models different endpoints.
+        let owner = |at: usize| match setting.name {
+            "prompts" => runs[at].row_name().1,
+            "endpoint" => Some(runs[at].row_name().0),
+            _ => None,
+        };
+        grouped(0..runs.len(), owner).values().any(|alike| {
             let known = alike.iter().filter_map(|at| all[*at][*n].value.as_ref());
             known.collect::<BTreeSet<_>>().len() > 1
         })
@@ -152,6 +160,9 @@ pub(super) fn distinguishing<'s, N: Ord>(
                 }
             }
         }
+    }
+    for labels in &mut labels {
+        labels.retain(|label| label.split('=').next() != Some(PROBLEMS));
     }
     labels
 }

@@ -75,10 +75,10 @@ b      direct   90.0 [69.9, 97.2] =   –
 c      direct   10.0 [2.8, 30.1]      –
 
 Pass@1 in percent, with its 95% confidence interval.
-* the best score of its column
-= not significantly below the best (paired test at 5%, Holm's correction)
-d departs from the benchmark's protocol
-u unfinished: the final score will lie in this range
+*: the best score of its column
+=: not significantly below the best (paired test at 5%, Holm's correction)
+d: departs from the benchmark's protocol
+u: unfinished: the final score will lie in this range
 - bench, a / direct: samples: 1 (protocol: 10)
 - other: no verdict for 2 of 4 samples
 - Left out out/1: it only retries the failed samples of another run
@@ -186,6 +186,10 @@ fn other_problems_or_rules_are_other_columns() {
         headings.join("; ")
     };
     assert_eq!(headings("0 1", &[]), "bench, 2 problems");
+    assert_eq!(
+        headings("0", &[("provenance/language", json!("cpp"))]),
+        "bench, 1 problem, language=cpp; bench, 2 problems"
+    );
     assert_eq!(headings("0", &[]), "bench, 1 problem; bench, 2 problems");
     assert_eq!(headings("- 0 1", &[]).matches("2 problems, subset=").count(), 2);
     assert_eq!(
@@ -200,7 +204,8 @@ fn other_problems_or_rules_are_other_columns() {
 
 #[test]
 fn different_sample_counts_are_noted() {
-    let table = ScoreTable::of(&[run("a", "1 0", &[]), run("b", "1110 0000", &[])]);
+    let at = |name: &str| [("provenance/endpoint", json!(name))];
+    let table = ScoreTable::of(&[run("a", "1 0", &at("x")), run("b", "1110 0000", &at("y"))]);
     assert_eq!(
         table.notes(En),
         ["bench: the runs differ in these settings: samples"]

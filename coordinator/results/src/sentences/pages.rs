@@ -13,6 +13,9 @@ words! {
         runs "运行" "Runs",
         no_runs "这里没有运行。" "There are no runs here.",
         first_run "用 coordinator run 开始一次运行。" "Start one with coordinator run.",
+        scores "得分" "Scores",
+        notes "说明" "Notes",
+        all_runs "全部运行" "All runs",
         run "运行" "Run",
         state "状态" "State",
         solved "通过" "Solved",
@@ -20,6 +23,11 @@ words! {
         model "模型" "Model",
         method "方法" "Method",
         data_set "数据集" "Data set",
+        benchmark "基准" "Benchmark",
+        samples "样本" "Samples",
+        samples_per_problem "每题样本数" "Samples per problem",
+        named_score "分数 {}" "Score {}",
+        model_options "模型选项" "Model options",
         started "开始时间" "Started",
         time "耗时" "Time",
         cost "成本" "Cost",
@@ -49,6 +57,7 @@ words! {
         verdicts "判定结果" "Verdicts",
         by_round "各轮的 Pass@1" "Pass@1 by round",
         time_per_problem "每题耗时" "Time per problem",
+        time_per_sample "每个样本的耗时" "Time per sample",
         spending "各角色和各轮的用量" "Use by role and round",
         role "角色" "Role",
         round "第 {} 轮" "Round {}",
@@ -70,6 +79,16 @@ words! {
         next "下一页" "Next",
         previous_problem "上一题" "Previous problem",
         next_problem "下一题" "Next problem",
+        means_accepted "通过了全部测试" "passed every test",
+        means_wrong "答案错误" "wrong answer",
+        means_time "超出时间限制" "time limit exceeded",
+        means_memory "超出内存限制" "memory limit exceeded",
+        means_output "超出输出限制" "output limit exceeded",
+        means_runtime "运行时错误" "runtime error",
+        means_compile "编译错误" "compile error",
+        means_error "基础设施错误，不是答案错误" "infrastructure error, not a wrong answer",
+        means_open "还没有判定结果" "no verdict yet",
+        means_not_judgeable "交互题缺少交互器，无法评测" "not judgeable: interactive, and there is no interactor",
         no_program "没有程序" "No program",
         reason "原因" "Reason",
         all_passed "全部 {} 个测试都通过了。" "The program passed every test ({} in total).",
@@ -115,6 +134,7 @@ words! {
         without_results "{} 还没有结果。" "{} has no results yet.",
         both_solved "两次都通过" "Solved by both",
         neither_solved "两次都未通过" "Solved by neither",
+        other_problems "其他题目" "Other problems",
         only_in "仅 {} 通过" "Solved by {} only",
         difference "Pass@1 之差（B − A），百分点" "Pass@1 of B minus A, in points",
         p_value "p 值（McNemar 精确检验）" "p-value (McNemar's exact test)",
@@ -172,6 +192,23 @@ words! {
 }
 
 impl PageTexts {
+    /// Explains the abbreviation of a verdict.
+    pub(crate) fn of_verdict(&self, verdict: &str) -> Option<&'static str> {
+        Some(match verdict {
+            "AC" => self.means_accepted,
+            "WA" => self.means_wrong,
+            "TLE" => self.means_time,
+            "MLE" => self.means_memory,
+            "OLE" => self.means_output,
+            "RE" => self.means_runtime,
+            "CE" => self.means_compile,
+            "IE" | "ERROR" => self.means_error,
+            "OPEN" => self.means_open,
+            "N/A" => self.means_not_judgeable,
+            _ => return None,
+        })
+    }
+
     /// Translates the state of a run, worker or job. An unknown state is returned unchanged.
     pub fn of_state<'s>(&self, state: &'s str) -> &'s str {
         match state {

@@ -30,6 +30,8 @@ const PRINTED: &str = "
   - 并行模式: 开启
   - 工作进程数: 8
   - CPU 核心数: 16
+  - 模型: deepseek-chat
+  - 基准: CodeContests (test.parquet)
 
 [步骤 2/5] 开始生成代码...
 ================================================================================
@@ -163,6 +165,8 @@ fn slot_counts_and_replayed_updates_are_printed_once() {
   - 并行模式: 开启
   - 工作进程数: 8
   - CPU 核心数: 16
+  - 模型: deepseek-chat
+  - 基准: CodeContests (test.parquet)
 
 [步骤 2/5] 开始生成代码...
 ================================================================================

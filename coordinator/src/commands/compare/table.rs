@@ -10,8 +10,10 @@ use serde::{Deserialize as _, Serialize};
 use super::{ComparedRun, ComparedSample};
 use roundhouse_results::pages::run_data;
 use roundhouse_results::report::paired::{PairedComparison, SolveCounts};
+use roundhouse_results::report::subject::RunSubject;
 use roundhouse_results::report::summary::is_joined;
 use roundhouse_results::run_dir::name::SAMPLE_PREFIX;
+use roundhouse_results::score_table::escape_markdown;
 use roundhouse_results::sentences::Texts;
 use roundhouse_text::csv::row;
 use roundhouse_text::line::one_line;
@@ -59,6 +61,8 @@ pub(super) struct RunPair {
     /// Each run's total tokens and its cost in dollars, if known.
     tokens: [Option<u64>; 2],
     cost_usd: [Option<f64>; 2],
+    /// Each run's model, method and benchmark.
+    measured: [RunSubject; 2],
 }
 
 fn are_unknown(windows: &[Option<DateWindow>; 2]) -> bool {
@@ -100,12 +104,13 @@ impl RunPair {
             paired: PairedComparison::of(&ids.solved(run_a), &ids.solved(run_b)),
             tokens: runs.map(|run| run.summary.token_usage["total"].as_u64()),
             cost_usd: runs.map(|run| run.summary.cost["exact_usd"].as_f64()),
+            measured: runs.map(|run| run.summary.subject()),
         }
     }
 
     /// Formats the comparison for a terminal.
     pub(super) fn text(&self, lang: ReportLanguage) -> String {
-        self.written(lang, |rows| {
+        self.written(lang, str::to_owned, |rows| {
             let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max();
             let [first, second, third] = [0, 1, 2].map(|column| width(column).unwrap_or(0));
             let line = |[a, b, c]: &[String; 3]| format!("{a:>first$}  {b:>second$}  {c:>third$}\n");
@@ -115,17 +120,30 @@ impl RunPair {
 
     /// Formats the comparison as Markdown.
     pub(super) fn markdown(&self, lang: ReportLanguage) -> String {
-        self.written(lang, |rows| {
+        self.written(lang, escape_markdown, |rows| {
             let line = |row: &[String; 3]| format!("| {} |\n", row.join(" | "));
             let body: String = rows[1..].iter().map(line).collect();
             format!("\n{}|---|---|---|\n{body}\n", line(&rows[0]))
         })
     }
 
-    fn written(&self, lang: ReportLanguage, table: impl Fn(&[[String; 3]; 3]) -> String) -> String {
+    fn written(
+        &self,
+        lang: ReportLanguage,
+        escape: fn(&str) -> String,
+        table: impl Fn(&[[String; 3]; 3]) -> String,
+    ) -> String {
         let words = &Texts::of(lang).pair;
         let mut page = format!("A: {}\nB: {}\n", self.a, self.b);
         let mut line = |text: String| page += &(text + "\n");
+        for (run, subject) in ["A", "B"].iter().zip(&self.measured) {
+            if let Some(heading) = subject.heading() {
+                line(format!(
+                    "{run} = {}",
+                    escape(&one_line(&heading, 2 * NAME_CHARS_MAX))
+                ));
+            }
+        }
         for (run, window) in ["A", "B"].iter().zip(&self.windows) {
             if let Some(window) = window {
                 line(format!("{run}: {}", Texts::of(lang).window(window)));
@@ -231,13 +249,19 @@ impl ProblemMatcher {
 }
 
 /// Formats a CSV table with one row per problem and one column per run. Each cell is the fraction of samples that
-/// passed, or empty if there is no verdict.
+/// passed, or empty if there is no verdict. The model and the benchmark of each run follow.
 pub(super) fn csv(runs: &[(String, &ComparedRun)]) -> String {
     let ids = ProblemMatcher::of(&runs.iter().map(|(_, run)| *run).collect::<Vec<_>>());
     let solved: Vec<_> = runs.iter().map(|(_, run)| ids.solved(run)).collect();
     let problems: BTreeSet<&String> = solved.iter().flat_map(BTreeMap::keys).collect();
     let head = std::iter::once("problem").chain(runs.iter().map(|(name, _)| name.as_str()));
-    let mut table = row(head);
+    let labels = (1..=runs.len()).flat_map(|n| [format!("model_{n}"), format!("benchmark_{n}")]);
+    let labels: Vec<String> = labels.collect();
+    let subjects = runs.iter().map(|(_, run)| run.summary.subject());
+    let names: Vec<String> = subjects
+        .flat_map(|subject| [subject.model, subject.benchmark])
+        .collect();
+    let mut table = row(head.chain(labels.iter().map(String::as_str)));
     for problem in problems {
         let shares = solved.iter().map(|run| match run.get(problem) {
             Some(solved) if solved.judged > 0 => {
@@ -245,7 +269,7 @@ pub(super) fn csv(runs: &[(String, &ComparedRun)]) -> String {
             }
             Some(_) | None => String::new(),
         });
-        let shares: Vec<String> = shares.collect();
+        let shares: Vec<String> = shares.chain(names.iter().cloned()).collect();
         table.push_str(&row(
             std::iter::once(problem.as_str()).chain(shares.iter().map(String::as_str))
         ));
@@ -268,7 +292,7 @@ mod tests {
         };
         let results: Vec<Value> = passed.iter().map(result).collect();
         let time = json!({"total": 1.0, "generation": 1.0, "evaluation": 0.0});
-        let summary = json!({"passed": 0, "total": 0, "time_cost": time, "provenance": {"method": method},
+        let summary = json!({"passed": 0, "total": 0, "time_cost": time, "model": "m_1", "provenance": {"method": method},
             "token_usage": {"total": 7}});
         serde_json::from_value(json!({"summary": summary, "results": results})).unwrap()
     }
@@ -291,12 +315,13 @@ mod tests {
         let text = RunPair::of(("x", &a), ("y", &b)).text(ReportLanguage::En);
         assert_eq!(
             text,
-            "A: x\nB: y\nSettings that differ: method\n          B passed  B failed\nA passed         0         5\n\
+            "A: x\nB: y\nA = m_1\nB = m_1\nSettings that differ: method\n          B passed  B failed\nA passed         0         5\n\
              A failed         1         4\n\
              Pass@1 of B minus A, in points (95 % confidence interval): -40.00 (-80.00 … +0.00)\n\
              McNemar p = 0.21875\nPassed only in A: p0, p1, p2, p3, p4\nPassed only in B: p9\nTokens: A 7, B 7\n\n"
         );
         let markdown = RunPair::of(("x", &a), ("y", &b)).markdown(ReportLanguage::En);
+        assert!(markdown.contains("A = m\\_1\n"), "{markdown}");
         assert!(
             markdown.contains("\n|  | B passed | B failed |\n|---|---|---|\n| A passed | 0 | 5 |\n"),
             "{markdown}"
@@ -344,7 +369,7 @@ mod tests {
         );
         assert_eq!(
             csv(&[("r".to_owned(), &run)]),
-            "problem,r\r\n'=1+1,1\r\n\"a,\"\"b\"\"\",\r\nc,0\r\n"
+            "problem,r,model_1,benchmark_1\r\n'=1+1,1,m_1,\r\n\"a,\"\"b\"\"\",,m_1,\r\nc,0,m_1,\r\n"
         );
     }
 }

@@ -1,6 +1,7 @@
 //! Caches the contents of run directories until their files change.
 
 use std::collections::VecDeque;
+use std::convert::Infallible;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use super::super::compare;
 use super::super::saved_runs::{self, RunPath};
 use roundhouse_results::pages::run_data::RunData;
 use roundhouse_results::report::summary::SUMMARY_FILE;
+use roundhouse_results::score_table::{LeftOutRun, ScoreTable, ScoredRun};
 use roundhouse_storage::data_dir::STATE_DIR;
 
 /// The maximum number of runs to list. The newest are kept.
@@ -88,6 +90,8 @@ pub(super) struct RunLibrary {
     figures: BoundedCache<RunCacheKey, Arc<Value>>,
     runs: BoundedCache<RunCacheKey, Arc<RunData>>,
     pairs: BoundedCache<[RunCacheKey; 2], Arc<Option<Value>>>,
+    scored: BoundedCache<RunCacheKey, Arc<Result<ScoredRun, LeftOutRun>>>,
+    table: BoundedCache<Vec<RunCacheKey>, Arc<ScoreTable>>,
 }
 
 impl RunLibrary {
@@ -97,6 +101,8 @@ impl RunLibrary {
             figures: BoundedCache::new(RUNS_MAX),
             runs: BoundedCache::new(CACHED_RUNS_MAX),
             pairs: BoundedCache::new(CACHED_PAIRS_MAX),
+            scored: BoundedCache::new(RUNS_MAX),
+            table: BoundedCache::new(1),
         }
     }
 
@@ -129,6 +135,22 @@ impl RunLibrary {
             None => read(),
             version => self.runs.value((run.path.clone(), version), read),
         }
+    }
+
+    /// Returns the table that `coordinator compare --table` prints for `runs`.
+    pub(super) fn scores(&self, runs: &[RunPath]) -> Arc<ScoreTable> {
+        let key = |run: &RunPath| (run.path.clone(), FileVersion::of(&run.path));
+        let scored = |run: &RunPath| {
+            let Ok(scored) = self
+                .scored
+                .value(key(run), || Ok::<_, Infallible>(Arc::new(run.scored())));
+            scored
+        };
+        let Ok(table) = self.table.value(runs.iter().map(key).collect(), || {
+            let all = Vec::from_iter(runs.iter().map(scored));
+            Ok::<_, Infallible>(Arc::new(ScoreTable::of(all.iter().map(Arc::as_ref))))
+        });
+        table
     }
 
     /// Compares two runs as `coordinator compare` does. Returns `None` if either run has no results.

@@ -118,7 +118,7 @@ impl SiteData {
                 is_here: true,
             });
         }
-        Ok(pages::runs::page(frame, &listed)?)
+        Ok(pages::runs::page(frame, &listed, &self.library.scores(&here))?)
     }
 
     /// Looks up the run whose key is in a query parameter. Only listed runs match, so a URL cannot reach any other
@@ -166,7 +166,18 @@ impl SiteData {
         };
         let error = data.as_ref().err().map(|error| format!("{error:#}"));
         let data = data.unwrap_or_default();
-        let page = pages::run::page(frame, name, &data, progress.as_ref(), error.as_deref());
+        let statement = |problem: &str| {
+            let read = |run: &RunPath| problem_files::statement_beginning(&run.path, problem);
+            here.as_ref().map(read).unwrap_or_default()
+        };
+        let page = pages::run::page(
+            frame,
+            name,
+            &data,
+            progress.as_ref(),
+            error.as_deref(),
+            &statement,
+        );
         Ok(Some(page?))
     }
 
@@ -198,8 +209,12 @@ impl SiteData {
         };
         let pair = self.library.pair(a, b)?;
         let (of_a, of_b) = (self.library.run(a)?, self.library.run(b)?);
+        let files = |run: usize, name: &str| {
+            let dir = &chosen[run].path;
+            problem_files::is_problem(dir, name).then(|| problem_files::read(dir, name).ok())?
+        };
         let page = match &*pair {
-            Some(pair) => comparison::page(frame, (&a.key, &of_a), (&b.key, &of_b), pair),
+            Some(pair) => comparison::page(frame, [(&a.key, &of_a), (&b.key, &of_b)], pair, &files),
             None => {
                 let without = if of_a.summary.is_null() { a } else { b };
                 comparison::without_results(frame, &without.key)

@@ -108,7 +108,9 @@ async fn failing_line_is_two_clicks_away() {
     let run = pages.click(&runs, "alert(1)").await;
     let problem = pages.click(&run, "problem_002").await;
     assert!(
-        problem.contains("<span id=\"L2\" class=\"failing\">    return 1 &#x2f;&#x2f; 0"),
+        problem.contains(
+            "<span id=\"L2\" class=\"failing\">    <span class=\"keyword\">return</span> 1 &#x2f;&#x2f; 0"
+        ),
         "{problem}"
     );
 }
@@ -129,6 +131,18 @@ async fn runs_from_all_directories_are_sorted_newest_first() {
 }
 
 #[tokio::test]
+async fn first_page_follows_changed_scores() {
+    let temp = tempfile::tempdir().unwrap();
+    let (pages, run) = (Pages::of(temp.path()), temp.path().join("study/model"));
+    for (solved, score) in [(&[][..], "0.0"), (&["problem_001"], "50.0")] {
+        make_run(&run, solved);
+        let (_, page) = pages.get("/").await;
+        assert!(page.contains(&format!(">{score}</a><sup>")), "{page}");
+        assert!(pages.click(&page, score).await.contains("Add two numbers."));
+    }
+}
+
+#[tokio::test]
 async fn comparison_page_matches_compare_command() {
     let temp = tempfile::tempdir().unwrap();
     make_run(&temp.path().join("run_a"), &["problem_001"]);
@@ -142,6 +156,9 @@ async fn comparison_page_matches_compare_command() {
         page.contains("+50.00") && page.contains("problem_002 of the source"),
         "{page}"
     );
+    assert_eq!(page.matches("<pre class=\"code\"").count(), 2, "{page}");
+    let other = pages.click(&page, "problem_001 of the source").await;
+    assert!(other.contains("<h2>problem_001 of the source</h2>"), "{other}");
     let (_, page) = pages.get(&format!("/compare?{}", run("run_a"))).await;
     assert!(page.contains("Select two runs"), "{page}");
 }
