@@ -29,6 +29,8 @@ const CODE_FIELD: &str = "code";
 const COMPLETION_FIELD: &str = "completion";
 /// The field that lists the lines added to the program, in a run's files and in its exports.
 const ADDED_FIELD: &str = "patched";
+/// The fields in which an export describes a sample. They may contain brackets, but never the answer.
+const EXPORT_FIELDS: [&str; 3] = [ADDED_FIELD, "model", "benchmark"];
 /// The field that identifies a row as coming from MBPP.
 const MBPP_FIELD: &str = "test_list";
 
@@ -169,7 +171,7 @@ fn find_copies(rows: &mut [MatchedRow<'_>], loaded: &LoadedDataset) -> Result<()
 
 fn may_be_answer(name: &str, value: &RowValue, data_set: &RowFields) -> bool {
     PROGRAM_FIELDS.contains(&name)
-        || name != ADDED_FIELD && !data_set.has_name(name) && looks_like_code(value)
+        || !EXPORT_FIELDS.contains(&name) && !data_set.has_name(name) && looks_like_code(value)
 }
 
 impl<'a> AnswerFields<'a> {
