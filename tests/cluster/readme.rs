@@ -55,6 +55,12 @@ fn commands(page: &str) -> Vec<String> {
 #[test]
 fn documented_commands_parse() {
     let place = TestDir::new();
+    // Parsing `--method PATH` reads the file.
+    std::os::unix::fs::symlink(
+        workspace().join("deploy/methods/repair.py"),
+        place.path().join("mine.py"),
+    )
+    .unwrap();
     let mut shown = BTreeSet::new();
     for (name, text) in pages() {
         for line in commands(&text) {
