@@ -34,8 +34,8 @@ class Run:
 
     def rows(self) -> list[dict[str, Any]]:
         """Returns a row for each sample, with the columns of `coordinator export --to csv`."""
-        finished = self.finished
-        return [{**_row_of(result), "run_finished": finished} for result in self.results]
+        of_run = {"run_finished": self.finished, **_subject_of(self.summary)}
+        return [{**_row_of(result), **of_run} for result in self.results]
 
     def to_pandas(self) -> Any:
         """Returns `rows()` as a `pandas.DataFrame`. You must install pandas yourself."""
@@ -99,6 +99,24 @@ def _summary_of_state(path: Path) -> bytes:
             raise ValueError(f"read a copy of `{path}`: {cause}\nhint: if the run is in progress, try again")
         # The summary names the directories of the problems.
         return (copy / "summary.json").read_bytes().replace(bytes(copy), json.dumps(str(path))[1:-1].encode())
+
+
+def _subject_of(summary: dict[str, Any]) -> dict[str, str]:
+    """Names the model, the method and the benchmark as the exports do. An unknown name is empty."""
+    provenance = summary.get("provenance") or {}
+    model = summary.get("model") or ""
+    only_judges = provenance.get("offline") and model != "reference" and not model.startswith("recorded:")
+    data_set = provenance.get("data_set") or {}
+    rules = data_set.get("benchmark") or {}
+    benchmark = rules.get("name") or data_set.get("name", "")
+    if data_set and not rules.get("has_own_files"):
+        others = len(data_set.get("paths", [])) - 1
+        benchmark += f" ({Path(data_set['path']).name}{f' +{others}' if others > 0 else ''})"
+    return {
+        "model": model,
+        "method": "" if only_judges else provenance.get("method", ""),
+        "benchmark": benchmark,
+    }
 
 
 def _row_of(result: dict[str, Any]) -> dict[str, Any]:

@@ -43,6 +43,24 @@ def test_new_run_equals_its_export(tmp_path):
     assert load_run(str(tmp_path / "baseline_results.json")).rows() == run.rows()
 
 
+def test_existing_programs_on_several_files_equal_their_export(tmp_path):
+    for name in "ab":
+        problem = {
+            "task_id": name,
+            "prompt": "def f():\n",
+            "entry_point": "f",
+            "test": "def check(f): assert f() == 1",
+        }
+        (tmp_path / f"{name}.jsonl").write_text(json.dumps(problem))
+    samples = [json.dumps({"task_id": name, "completion": "    return 1"}) for name in "ab"]
+    (tmp_path / "samples.jsonl").write_text("\n".join(samples))
+    files = ["--problems", "a.jsonl", "--problems", "b.jsonl"]
+    coordinator("evaluate", "--samples", "samples.jsonl", *files, cwd=tmp_path)
+    run = load_run(next(tmp_path.glob("baseline_outputs/run_*")))
+    assert run.rows()[0]["benchmark"].endswith(" (a.jsonl +1)") and run.rows()[0]["method"] == ""
+    assert_equals_export(run)
+
+
 @pytest.mark.parametrize("release", ["a6a6053", "f2336dd"])
 def test_old_run_equals_its_export(tmp_path, release):
     assert_equals_export(load_run(stored_run(release, "finished", tmp_path)))
