@@ -55,7 +55,7 @@ pub struct BlobClient {
 /// Why a transfer failed.
 #[derive(Debug, thiserror::Error)]
 enum TransferError {
-    #[error("the coordinator did not send it: {}", .0.message())]
+    #[error("the request to the coordinator failed: {}", .0.message())]
     Rpc(#[from] tonic::Status),
     #[error("it arrived damaged: {0}")]
     Damaged(&'static str),
