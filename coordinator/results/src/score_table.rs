@@ -47,7 +47,7 @@ struct ScoreRow {
 #[derive(Debug, Serialize)]
 struct ScoreColumn {
     benchmark: String,
-    /// What tells this column from others with the same benchmark and number of problems.
+    /// What tells this column from others with the same benchmark and number of problems, and unusual judging rules.
     settings: Vec<String>,
     problems: usize,
     window: Option<DateWindow>,
@@ -137,7 +137,7 @@ impl ScoreTable {
             .iter()
             .map(|((_, settings), members)| (&runs[members[0]].subject.benchmark, settings));
         let mut columns = Vec::new();
-        for (members, settings) in by_column.values().zip(distinguishing(names)) {
+        for (members, mut settings) in by_column.values().zip(distinguishing(names)) {
             let of_column: Vec<&ScoredRun> = members.iter().map(|at| runs[*at]).collect();
             let ranks = ranking::of(&of_column);
             for (n, at) in members.iter().enumerate() {
@@ -146,6 +146,11 @@ impl ScoreTable {
                 (cell.rank, cell.p_value) = ranks.as_ref().map_or((None, None), |ranks| ranks[n]);
             }
             let first = of_column[0];
+            for label in settings::unusual_rules(first) {
+                if !settings.contains(&label) {
+                    settings.push(label);
+                }
+            }
             columns.push(ScoreColumn {
                 benchmark: first.subject.benchmark.clone(),
                 settings,

@@ -6,7 +6,7 @@ use roundhouse_text::csv;
 use serde::Serialize;
 use unicode_width::UnicodeWidthStr as _;
 
-use super::wording::{WordedCell, WordedRow, WordedTable};
+use super::wording::{self, WordedCell, WordedRow, WordedTable};
 use super::{ScoreCell, ScoreRank, ScoreTable};
 
 /// The number of columns before the scores: the model and the method.
@@ -107,10 +107,10 @@ impl ScoreTable {
             let departures = cell.departures.iter().flatten();
             let departures = departures.map(|departure| departure.setting.as_str());
             [
-                ("model", row.model.clone()),
+                ("model", wording::line(&row.model)),
                 ("method", plain(&row.method)),
                 ("row_settings", row.settings.join(", ")),
-                ("benchmark", column.benchmark.clone()),
+                ("benchmark", wording::line(&column.benchmark)),
                 ("column_settings", column.settings.join(", ")),
                 ("problems", column.problems.to_string()),
                 ("samples", cell.samples.to_string()),

@@ -28,7 +28,8 @@ pub struct ScoredRun {
     pub(super) solved: Vec<SolveCounts>,
     /// The run's cell, without its position and rank.
     pub(super) cell: ScoreCell,
-    settings: Vec<(SettingScope, RunSetting)>,
+    /// Every run has the same names in the same order.
+    pub(super) settings: Vec<(SettingScope, RunSetting)>,
 }
 
 impl ScoredRun {
@@ -107,7 +108,7 @@ impl ScoredRun {
         (&self.subject.model, self.subject.method.as_deref())
     }
 
-    /// Returns the settings of one scope. Every run has the same names in the same order.
+    /// Returns the settings of one scope.
     pub(super) fn settings_of(&self, scope: SettingScope) -> Vec<RunSetting> {
         let of_scope = self.settings.iter().filter(|(of, _)| *of == scope);
         of_scope.map(|(_, setting)| setting.clone()).collect()

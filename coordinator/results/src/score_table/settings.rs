@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use roundhouse_proto::{Digest, GenerationMethod};
+use roundhouse_proto::{Comparator, Digest, GenerationMethod, Tier};
 use serde_json::Value;
+use strum::VariantArray as _;
 
 use super::{ScoredRun, grouped};
 use crate::report::subject::RunSubject;
@@ -83,13 +84,17 @@ pub(super) fn of(
     let is_built_in = subject.method.is_some() && provenance["external_method"].is_null();
     let has_rounds = is_built_in && subject.method.as_deref() != Some(GenerationMethod::Direct.into());
     let of_rounds = |path: &str| any(path).filter(|_| has_rounds);
+    let tiers = provenance["tests"].as_array();
+    let some_tiers = tiers.filter(|tiers| tiers.len() < Tier::VARIANTS.len());
+    let tests = some_tiers.map(|tiers| Vec::from_iter(tiers.iter().filter_map(text)).join("+"));
+    let ignores_exit_status = any("/ignore_exit_status").filter(|value| value == "true");
     let all = [
         (Column, "language", any("/language")),
-        (Column, "tests", any("/tests")),
+        (Column, "tests", tests),
         (Column, "comparator", any("/comparator")),
         (Column, "time-limit", any("/time_limit")),
         (Column, "memory-limit", any("/memory_limit")),
-        (Column, "ignore-exit-status", any("/ignore_exit_status")),
+        (Column, "ignore-exit-status", ignores_exit_status),
         (Column, "data", any("/data_set/sha256")),
         (Column, PROBLEMS, text(&derived["problems"])),
         (Column, "subset", text(&derived["ids"])),
@@ -122,26 +127,37 @@ pub(super) fn of(
     Vec::from(all.map(|(scope, name, value)| (scope, RunSetting { name, value })))
 }
 
-/// Returns the names of the settings in which the runs of a column differ, apart from those that their rows show.
+/// Returns the names of the settings in which the runs of a column differ.
 pub(super) fn differing(runs: &[&ScoredRun]) -> Vec<&'static str> {
-    let all: Vec<Vec<RunSetting>> = runs
-        .iter()
-        .map(|run| run.settings_of(SettingScope::Cell))
-        .collect();
-    let differs = |(n, setting): &(usize, &RunSetting)| {
-        // Different methods are expected to have different prompts, and different models different endpoints.
-        let owner = |at: usize| match setting.name {
-            "prompts" => runs[at].row_name().1,
-            "endpoint" => Some(runs[at].row_name().0),
+    let differs = |(n, (scope, setting)): &(usize, &(SettingScope, RunSetting))| {
+        // Different methods are expected to have different settings, and different models different endpoints.
+        let owner = |at: usize| match (scope, setting.name) {
+            (SettingScope::Row, _) | (_, "prompts") => runs[at].row_name().1,
+            (_, "endpoint") => Some(runs[at].row_name().0),
             _ => None,
         };
         grouped(0..runs.len(), owner).values().any(|alike| {
-            let known = alike.iter().filter_map(|at| all[*at][*n].value.as_ref());
+            let values = alike.iter().map(|at| &runs[*at].settings[*n].1.value);
+            // A row's setting without a value has its default. A cell's setting may be unknown instead.
+            let known = values.filter(|value| value.is_some() || *scope == SettingScope::Row);
             known.collect::<BTreeSet<_>>().len() > 1
         })
     };
-    let settings = all[0].iter().enumerate().filter(differs);
-    settings.map(|(_, setting)| setting.name).collect()
+    let settings = runs[0].settings.iter().enumerate().filter(differs);
+    settings.map(|(_, (_, setting))| setting.name).collect()
+}
+
+/// Returns the labels of the judging rules that a reader would not expect. It is empty if the benchmark has a protocol,
+/// because the run's departures then name these rules.
+pub(super) fn unusual_rules(run: &ScoredRun) -> impl Iterator<Item = String> {
+    let usual = [Comparator::CodeContests, Comparator::LiveCodeBench].map(|rule| Some(rule.to_string()));
+    let is_unusual = move |setting: &&RunSetting| match setting.name {
+        "comparator" => !usual.contains(&setting.value),
+        name => ["tests", "ignore-exit-status"].contains(&name),
+    };
+    let settings = run.settings.iter().filter(|_| run.cell.departures.is_none());
+    let unusual = settings.map(|(_, setting)| setting).filter(is_unusual);
+    unusual.filter_map(RunSetting::label)
 }
 
 /// Returns the labels, such as `language=cpp`, that tell each row or column from the others with the same name. A

@@ -214,6 +214,52 @@ fn different_sample_counts_are_noted() {
 }
 
 #[test]
+fn models_with_different_method_settings_are_noted() {
+    let rounds = |count: u32| {
+        [
+            ("provenance/method", json!("collab")),
+            ("provenance/max_rounds", json!(count)),
+        ]
+    };
+    let effort = [(
+        "provenance/model_options",
+        json!("{\"reasoning_effort\":\"high\"}"),
+    )];
+    let notes = |runs: &[FoundRun]| ScoreTable::of(runs).notes(En);
+    assert_eq!(
+        notes(&[run("a", "1", &rounds(2)), run("b", "0", &rounds(10))]),
+        ["bench: the runs differ in these settings: max-rounds"]
+    );
+    assert_eq!(
+        notes(&[run("a", "1", &effort), run("b", "0", &[])]),
+        ["bench: the runs differ in these settings: model-option"]
+    );
+    assert_eq!(notes(&[run("a", "1", &rounds(2)), run("a", "0", &[])]), [""; 0]);
+}
+
+#[test]
+fn only_column_shows_unusual_judging_rules() {
+    let labels = |tests: Value, comparator: &str, ignores: bool, departures: Value| {
+        let changes = [
+            ("provenance/tests", tests),
+            ("provenance/comparator", json!(comparator)),
+            ("provenance/ignore_exit_status", json!(ignores)),
+            ("departures", departures),
+        ];
+        ScoreTable::of(&[run("a", "1", &changes)]).columns[0]
+            .settings
+            .join(" ")
+    };
+    let all = json!(["public", "private", "generated"]);
+    assert_eq!(labels(all, "code-contests", false, Value::Null), "");
+    assert_eq!(
+        labels(json!(["public", "private"]), "tokens", true, Value::Null),
+        "tests=public+private comparator=tokens ignore-exit-status=true"
+    );
+    assert_eq!(labels(json!(["public"]), "tokens", true, json!([])), "");
+}
+
+#[test]
 fn earliest_summaries_do_not_share_rows() {
     let old = [("provenance", Value::Null), ("model", Value::Null)];
     let text = ScoreTable::of(&[run("", "1 0", &old), run("", "1 1", &old)]).text(En);
@@ -233,5 +279,5 @@ fn names_stay_text_in_every_format() {
         r"={[}a\_b](c)\textbar{}\textless{}i\textgreater{}\textbackslash{}x 5\%\&  (U+6A21) & direct"
     ));
     assert!(table.latex().is_ascii());
-    assert!(table.csv().contains("\r\n\"'=[a_b]"));
+    assert!(table.csv().contains("\r\n'=[a_b](c)|<i>\\x 5%&  模,direct,"));
 }

@@ -189,6 +189,6 @@ fn listed(first: &str, others: &[String]) -> String {
     line(&Vec::from_iter(all).join(", "))
 }
 
-fn line(text: &str) -> String {
+pub(super) fn line(text: &str) -> String {
     one_line(text, NAME_CHARS_MAX)
 }

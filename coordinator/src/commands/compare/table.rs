@@ -260,6 +260,7 @@ pub(super) fn csv(runs: &[(String, &ComparedRun)]) -> String {
     let subjects = runs.iter().map(|(_, run)| run.summary.subject());
     let names: Vec<String> = subjects
         .flat_map(|subject| [subject.model, subject.benchmark])
+        .map(|name| one_line(&name, NAME_CHARS_MAX))
         .collect();
     let mut table = row(head.chain(labels.iter().map(String::as_str)));
     for problem in problems {
