@@ -1,4 +1,4 @@
-//! Decodes text files written by users, in the encodings that editors and shells produce.
+//! Decodes text files written by users, in the encodings that editors and shells produce, and takes the end of a text.
 
 use std::borrow::Cow;
 use std::fs::File;
@@ -57,6 +57,12 @@ pub(crate) fn too_large(bytes_max: usize) -> io::Error {
     )
 }
 
+/// Returns the last `n` characters of `text`, or all of it if it is shorter.
+pub fn last_chars(text: &str, n: usize) -> &str {
+    let start = text.char_indices().rev().take(n).last();
+    &text[start.map_or(text.len(), |(at, _)| at)..]
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -79,6 +85,11 @@ mod tests {
             assert_eq!(decode(&bytes).as_deref(), Ok(text));
         }
         assert_eq!(decode(b"").as_deref(), Ok(""));
+    }
+
+    #[test]
+    fn last_chars_counts_characters() {
+        assert_eq!([0, 2, 9].map(|n| last_chars("a价b", n)), ["", "价b", "a价b"]);
     }
 
     #[test]

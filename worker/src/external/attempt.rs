@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use roundhouse_proto::text::last_chars;
 use roundhouse_proto::{
     ExternalMethod, Failure, FailureClass, FinishReason, GenerationOutcome, Payload, SessionEvent, Speaker,
     StopReason,
@@ -220,20 +221,14 @@ impl MethodAttempt<'_> {
             return Failure::new(class, summary).into();
         }
         if !HAS_PRINTED.swap(true, Ordering::Relaxed) {
-            let lines = tail(stderr, PRINTED_CHARS).lines();
+            let lines = last_chars(stderr, PRINTED_CHARS).lines();
             let lines = lines.map(|line| format!("\n  | {}", line.replace(char::is_control, " ")));
             print_message(&format!("warning: {summary}{}", String::from_iter(lines)));
         }
         let message = format!(
             "{summary}; its standard error ends with: {}",
-            tail(stderr, QUOTED_CHARS)
+            last_chars(stderr, QUOTED_CHARS)
         );
         Failure::new(class, message).into()
     }
-}
-
-/// Returns the last `chars` characters of `text`.
-fn tail(text: &str, chars: usize) -> &str {
-    let start = text.char_indices().rev().take(chars).last();
-    &text[start.map_or(0, |(at, _)| at)..]
 }

@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 
 use roundhouse_proto::Clip;
+use roundhouse_proto::text::last_chars;
 
 /// Collects a [`Clip`] of at most `chars` characters. If `chars` is odd, the head gets the extra character.
 #[derive(Debug, Default)]
@@ -96,11 +97,7 @@ impl ClipCollector {
             return;
         }
         self.after_head += u64::try_from(rest.chars().count()).expect("a length fits in 64 bits");
-        let start = match self.tail_max {
-            0 => rest.len(),
-            max => rest.char_indices().rev().nth(max - 1).map_or(0, |(at, _)| at),
-        };
-        self.tail.extend(rest[start..].chars());
+        self.tail.extend(last_chars(rest, self.tail_max).chars());
         let surplus = self.tail.len().saturating_sub(self.tail_max);
         self.tail.drain(..surplus);
     }

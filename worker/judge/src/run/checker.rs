@@ -9,6 +9,7 @@
 use std::sync::Arc;
 
 use roundhouse_proto::checker::{CheckerKind, PARTIAL_SCORE_EXIT_MIN, parts};
+use roundhouse_proto::text::last_chars;
 use roundhouse_proto::{Case, CheckerFeedback, Comparator, EvaluationReport, Limits, Verdict};
 use roundhouse_sandbox::{CrossedLimit, ProcessTermination, RunContinuation, RunEnd, RunLimits};
 
@@ -294,10 +295,7 @@ fn undecided(ended: &str, end: &RunEnd) -> SandboxFailure {
 
 /// Returns the tail of stderr.
 fn message(stderr: &[u8]) -> String {
-    let stderr = String::from_utf8_lossy(stderr);
-    let stderr = stderr.trim_end();
-    let start = stderr.char_indices().rev().nth(STDERR_CHARS_MAX - 1);
-    stderr[start.map_or(0, |(at, _)| at)..].to_owned()
+    last_chars(String::from_utf8_lossy(stderr).trim_end(), STDERR_CHARS_MAX).to_owned()
 }
 
 #[cfg(test)]
