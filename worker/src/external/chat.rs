@@ -10,7 +10,7 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
 use super::server::{HttpReply, RequestRefusal, json_reply, reply_of};
-use crate::llm::relayed::{RawFields, RelayedChat, content_of, is_instruction, raw};
+use crate::llm::relayed::{RawFields, RelayedChat, content_of, raw, split_instructions};
 use crate::llm::{CallKind, ConversationMessage, ModelCall, ModelReply, options_for_sample};
 
 /// The distance between the seeds of identical calls. It exceeds every sample number, which is added to the seed too.
@@ -93,9 +93,7 @@ impl ChatRequest {
         if let Some(effort) = take(&mut fields, "reasoning_effort")? {
             options.insert("reasoning_effort".to_owned(), effort);
         }
-        let (instructions, conversation): (Vec<_>, Vec<_>) =
-            messages.iter().partition(|message| is_instruction(message));
-        let instructions = Vec::from_iter(instructions.into_iter().map(content_of));
+        let (system, conversation) = split_instructions(&messages);
         let call = ModelCall {
             model: settings.model_of(speaker).to_owned(),
             speaker,
@@ -103,7 +101,7 @@ impl ChatRequest {
             ask: 0,
             messages: conversation.into_iter().map(text_message).collect(),
             kind: CallKind::Relayed(RelayedChat {
-                system: (!instructions.is_empty()).then(|| instructions.join("\n\n")),
+                system,
                 messages,
                 fields: raw(&fields).to_string(),
             }),

@@ -30,9 +30,12 @@ pub fn content_of(message: &Value) -> String {
     }
 }
 
-/// Whether a message instructs the model instead of taking part in the conversation.
-pub fn is_instruction(message: &Value) -> bool {
-    matches!(message["role"].as_str(), Some("system" | "developer"))
+/// Returns the text of the system and developer messages, if there are any, and the other messages.
+pub fn split_instructions(messages: &[Value]) -> (Option<String>, Vec<&Value>) {
+    let is_instruction = |message: &&Value| matches!(message["role"].as_str(), Some("system" | "developer"));
+    let (instructions, conversation): (Vec<_>, Vec<_>) = messages.iter().partition(is_instruction);
+    let texts = Vec::from_iter(instructions.into_iter().map(content_of));
+    ((!texts.is_empty()).then(|| texts.join("\n\n")), conversation)
 }
 
 /// Serializes a value for use in [`RawFields`].

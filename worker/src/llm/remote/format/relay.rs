@@ -7,16 +7,14 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::{items, text};
-use crate::llm::relayed::{RawFields, content_of, is_instruction, raw};
+use crate::llm::relayed::{RawFields, content_of, raw, split_instructions};
 use crate::llm::remote::tool_calls::THINKING_FIELD;
 
 /// Converts `fields` to the Messages API, and adds the messages.
 pub(super) fn to_messages(messages: &[Value], fields: &mut RawFields) {
-    let (instructions, mut conversation): (Vec<_>, Vec<_>) =
-        messages.iter().partition(|message| is_instruction(message));
-    if !instructions.is_empty() {
-        let texts = Vec::from_iter(instructions.into_iter().map(content_of));
-        fields.insert("system".to_owned(), raw(&texts.join("\n\n")));
+    let (system, mut conversation) = split_instructions(messages);
+    if let Some(system) = system {
+        fields.insert("system".to_owned(), raw(&system));
     }
     // The API rejects empty messages.
     conversation.retain(|message| !blocks_of(message).is_empty());
