@@ -20,6 +20,7 @@ mod receiving;
 mod samples;
 mod scores;
 mod servers;
+mod summary_files;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

@@ -56,6 +56,7 @@ use roundhouse_results::writer::WriteErrors;
 use roundhouse_storage::blobs::BlobStore;
 use roundhouse_storage::identity::identity_of;
 use roundhouse_storage::registry::RunRegistry;
+use roundhouse_storage::store::committer::CommitTimings;
 use roundhouse_storage::store::{Committer, RecordStore, SledStore, StoreHealth};
 
 /// The maximum number of progress batches queued for printing. If a slow terminal lets the queue fill up, the run slows
@@ -254,6 +255,8 @@ struct LaunchOptions {
     socket: Option<SocketFile>,
     timing: CoordinatorTimeouts,
     registry: RunRegistry,
+    /// See [`CommitTimings::linger`].
+    linger: Duration,
     /// The destination for a copy of the run's summary.
     copy: Option<Arc<ResultsCopy>>,
     /// The output directory for submitted runs, or `None` if the server accepts no submissions.
@@ -262,7 +265,7 @@ struct LaunchOptions {
 
 impl CoordinatorServer {
     /// Starts a coordinator for one run on a Unix socket, and returns it with the socket's path. Results are written to
-    /// `run_dir`, and the summary is also written to `copy`.
+    /// `run_dir`, and the summary is also written to `copy`. For `linger`, see [`CommitTimings::linger`].
     ///
     /// # Errors
     /// Fails if the socket or a thread cannot be created.
@@ -270,9 +273,11 @@ impl CoordinatorServer {
         state: PersistentState,
         run_dir: &RunDir,
         copy: Arc<ResultsCopy>,
+        linger: Duration,
     ) -> anyhow::Result<(Self, PathBuf)> {
         let socket = SocketFile::make(&state.data_dir)?;
         let path = socket.path.clone();
+        let specs = state.specs()?;
         let plan = LaunchOptions {
             listener: ServerListener::Unix(socket.listen()?),
             security: ServerSecurity::default(),
@@ -281,10 +286,10 @@ impl CoordinatorServer {
             // The workers of `coordinator run` exit together with this process, so a lost worker never reconnects.
             timing: CoordinatorTimeouts::without_grace(),
             registry: RunRegistry::of_one(run_dir.path().to_owned()),
+            linger,
             copy: Some(copy),
             output_dir: None,
         };
-        let specs = state.specs()?;
         Ok((Self::launch(state, specs, plan).await?, path))
     }
 
@@ -304,6 +309,7 @@ impl CoordinatorServer {
             socket: None,
             timing: setting.timing,
             registry,
+            linger: Duration::ZERO,
             copy: None,
             output_dir: Some(setting.output_dir),
         };
@@ -358,7 +364,12 @@ impl CoordinatorServer {
         let blob_service = BlobService::new(blobs.clone());
         let partial_uploads = blob_service.partial_uploads.clone();
         let reopen_dir = state.data_dir.clone();
-        let committer = Committer::start(
+        let timings = CommitTimings {
+            linger: plan.linger,
+            ..CommitTimings::default()
+        };
+        let committer = Committer::start_with(
+            timings,
             state.store,
             move || {
                 partial_uploads.make_room();

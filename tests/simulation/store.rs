@@ -117,7 +117,8 @@ impl Disk {
                 }
                 StoreWrite::Session(record) => self.check_session(record, ledger),
                 StoreWrite::Run(record) => self.check_run(record),
-                StoreWrite::Pending(_)
+                StoreWrite::Schema(_)
+                | StoreWrite::Pending(_)
                 | StoreWrite::Written(_)
                 | StoreWrite::Draining(_)
                 | StoreWrite::DrainEnded(_) => {}
@@ -137,6 +138,7 @@ impl Disk {
                 Some(record.run)
             }
             StoreWrite::Epoch(_)
+            | StoreWrite::Schema(_)
             | StoreWrite::Run(_)
             | StoreWrite::Job(_)
             | StoreWrite::Session(_)
@@ -161,6 +163,7 @@ impl Disk {
     fn put(&mut self, write: &StoreWrite) {
         match write.clone() {
             StoreWrite::Epoch(epoch) => self.epoch = epoch,
+            StoreWrite::Schema(_) => {}
             StoreWrite::Run(record) => drop(self.runs.insert(record.run, record)),
             StoreWrite::Job(record) => drop(self.jobs.insert(record.job, record)),
             StoreWrite::Session(record) => {

@@ -163,6 +163,7 @@ pub(crate) fn write(write: &StoreWrite) -> String {
             record.endpoint
         ),
         StoreWrite::Epoch(_)
+        | StoreWrite::Schema(_)
         | StoreWrite::Pending(_)
         | StoreWrite::Written(_)
         | StoreWrite::Draining(_)

@@ -116,7 +116,7 @@ pub enum Command {
 /// Files to write to the run directory, with all the data needed to build them.
 #[derive(Clone, Debug, PartialEq)]
 pub enum RunFiles {
-    /// The statements of all problems.
+    /// The statements of all problems, and the programs that were supplied ready-made.
     Statements { spec: Arc<RunSpec> },
     /// The directory of one round.
     Round {

@@ -219,7 +219,7 @@ pub struct SessionRecord {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PendingFile {
-    /// The statements of all problems.
+    /// The statements of all problems, and the programs that were supplied ready-made.
     Statements { run: RunId },
     /// The directory of one round.
     Round {
@@ -246,12 +246,18 @@ impl PendingFile {
     }
 }
 
+/// The oldest version of the store in which a ready-made program has no job record until it is assigned to a worker.
+/// Older releases would try to generate such a program.
+pub const GIVEN_PROGRAMS_SCHEMA: u32 = 2;
+
 /// One change to the store.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StoreWrite {
     /// Records how many times the coordinator has started.
     Epoch(u32),
+    /// Raises the store's version, so that older releases refuse to open it.
+    Schema(u32),
     /// Inserts or replaces a run.
     Run(RunRecord),
     /// Inserts or replaces a job.
@@ -274,7 +280,9 @@ impl StoreWrite {
     /// Returns the run that this write belongs to, or None for coordinator-level writes, which include deletions.
     pub fn run(&self) -> Option<RunId> {
         match self {
-            Self::Epoch(_) | Self::Draining(_) | Self::DrainEnded(_) | Self::Deleted(_) => None,
+            Self::Epoch(_) | Self::Schema(_) | Self::Draining(_) | Self::DrainEnded(_) | Self::Deleted(_) => {
+                None
+            }
             Self::Run(record) => Some(record.run),
             Self::Job(record) => Some(record.job.run),
             Self::Session(record) => Some(record.job.run),

@@ -10,8 +10,8 @@ use std::num::NonZeroU32;
 
 use roundhouse_proto::names::UnknownName;
 use roundhouse_proto::{
-    Comparator, CompletionPrompt, Digest, Execution, Limits, RunId, SessionSettings, TaskType, Tier,
-    is_default,
+    Comparator, CompletionPrompt, Digest, Execution, GenerationOutcome, Limits, Payload, RunId,
+    SessionSettings, StopReason, TaskType, Tier, is_default,
 };
 use serde::{Deserialize, Serialize};
 use strum::{Display, EnumString, VariantArray};
@@ -305,6 +305,19 @@ pub struct GivenProgram {
     pub patched: Vec<String>,
 }
 
+impl GivenProgram {
+    /// Returns the outcome that stands in for a session's.
+    pub fn outcome(&self) -> GenerationOutcome {
+        GenerationOutcome {
+            program: Some(Payload::Blob(self.program)),
+            stop_reason: StopReason::Given,
+            patched: self.patched.clone(),
+            notes: Vec::new(),
+            unaccounted: 0,
+        }
+    }
+}
+
 impl RunSpec {
     /// Whether all programs were supplied ready-made, so that the run only evaluates them.
     pub fn only_judges(&self) -> bool {
@@ -402,6 +415,24 @@ fn unknown_lang(text: &str) -> UnknownName {
     UnknownName::new::<ReportLanguage>("language", text)
 }
 
+/// Which files a run directory gets.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Display, EnumString, VariantArray)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+#[strum(parse_err_ty = UnknownName, parse_err_fn = unknown_file_set)]
+pub enum RunFileSet {
+    /// The reports, and a directory for each sample.
+    #[default]
+    All,
+    /// The reports, and one archive in place of the directories.
+    Summary,
+}
+
+fn unknown_file_set(text: &str) -> UnknownName {
+    UnknownName::new::<RunFileSet>("set of files", text)
+}
+
 /// Fleet-wide limits on calls to a model. If a limit is None, only the endpoint restricts the calls.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -463,6 +494,9 @@ pub struct RunSpec {
     /// The language of the reports.
     #[serde(default)]
     pub lang: ReportLanguage,
+    /// Which files the run directory gets.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub files: RunFileSet,
     /// The digests of the prompt templates in use, by name.
     #[serde(with = "tagged")]
     pub prompts: BTreeMap<String, Digest>,
@@ -513,6 +547,7 @@ impl RunSpec {
             session,
             model_at: ModelAt::Offline,
             lang: ReportLanguage::default(),
+            files: RunFileSet::All,
             prompts: BTreeMap::new(),
             prompt_set: None,
             evaluation: EvaluationSettings::default(),

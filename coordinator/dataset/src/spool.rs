@@ -59,6 +59,13 @@ impl BlobSpool {
         self.spool.read_exact_at(&mut bytes, offset)?;
         Ok(bytes.into())
     }
+
+    /// Removes a blob and returns its content, or `None` if the blob is not present.
+    pub fn take(&mut self, digest: &Digest) -> Option<io::Result<Bytes>> {
+        let content = self.places.contains_key(digest).then(|| self.read(digest));
+        self.places.remove(digest);
+        content
+    }
 }
 
 /// An append-only byte buffer. Beyond a few megabytes it spills to an anonymous file, which the kernel removes no

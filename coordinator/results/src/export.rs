@@ -17,7 +17,6 @@ use bytes::Bytes;
 use roundhouse_core::run::benchmark::DateWindow;
 use roundhouse_proto::amounts::{counted, plural};
 use roundhouse_proto::{StopReason, Usage};
-use roundhouse_storage::disk::if_found;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -25,6 +24,7 @@ use crate::report::pass_at::PassAt;
 use crate::report::session::{STATEMENT_FILE, TRANSCRIPT_FILE};
 use crate::report::subject::{self, RunSubject};
 use crate::report::summary::{self, SUMMARY_FILE, SummaryError};
+use crate::run_dir::{ProblemReader, RunDirError};
 
 /// An export format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,6 +48,9 @@ pub enum ExportError {
     /// A file cannot be read.
     #[error("read `{}`", path.display())]
     Read { path: PathBuf, source: io::Error },
+    /// A problem's file cannot be read.
+    #[error(transparent)]
+    Problem(#[from] RunDirError),
     /// summary.json cannot be read.
     #[error(transparent)]
     Summary(#[from] SummaryError),
@@ -68,7 +71,7 @@ struct ExportedRun {
     summary: SummaryHeader,
     results: Vec<ExportedSample>,
     #[serde(skip)]
-    dir: PathBuf,
+    files: ProblemReader,
 }
 
 #[derive(Deserialize)]
@@ -164,7 +167,7 @@ pub fn export(run_dir: &Path, request: ExportRequest<'_>) -> Result<ExportOutput
     let path = run_dir.join(SUMMARY_FILE);
     let bytes = fs::read(&path).map_err(|source| ExportError::Read { path, source })?;
     let mut run: ExportedRun = summary::parse(&bytes)?;
-    run.dir = run_dir.to_owned();
+    run.files = ProblemReader::open(run_dir)?;
     let mut exported = match request.format {
         ExportFormat::Samples => samples::export(&run),
         ExportFormat::Csv => ExportOutput::file("results.csv", table::csv(&run)),
@@ -270,21 +273,21 @@ impl ExportedSample {
     }
 
     fn statement(&self, run: &ExportedRun) -> Result<String, ExportError> {
-        text(run.dir.join(&self.instance_id).join(STATEMENT_FILE))
+        Ok(run
+            .files
+            .text(&self.instance_id, STATEMENT_FILE)?
+            .unwrap_or_default())
     }
 
     fn calls(&self, run: &ExportedRun) -> Result<Vec<ExportedCall>, ExportError> {
-        let path = run.dir.join(&self.instance_id).join(TRANSCRIPT_FILE);
-        let text = text(path.clone())?;
+        let path = run.files.run_dir().join(&self.instance_id).join(TRANSCRIPT_FILE);
+        let text = run
+            .files
+            .text(&self.instance_id, TRANSCRIPT_FILE)?
+            .unwrap_or_default();
         let calls: Result<Vec<ExportedCall>, _> = text.lines().map(serde_json::from_str).collect();
         calls.map_err(|source| ExportError::Shape { path, source })
     }
-}
-
-/// Reads a text file. A missing file yields an empty string.
-fn text(path: PathBuf) -> Result<String, ExportError> {
-    let bytes = if_found(fs::read(&path)).map_err(|source| ExportError::Read { path, source })?;
-    Ok(String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned())
 }
 
 fn document(value: &impl Serialize) -> Bytes {

@@ -16,8 +16,8 @@
 pub mod playback;
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{self, BufRead, BufReader, BufWriter, Write};
+use std::fs;
+use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use roundhouse_core::run::RunSpec;
@@ -33,8 +33,8 @@ use crate::report::SCHEMA_VERSION;
 use crate::report::session::TRANSCRIPT_FILE;
 use crate::report::summary::{self, SUMMARY_FILE, SummaryError, SummaryFile};
 use crate::run_dir::name::check_sample;
+use crate::run_dir::{ProblemReader, RunDirError};
 use roundhouse_dataset::new_file::NewFile;
-use roundhouse_storage::disk::if_found;
 use roundhouse_text::or_none::OrNone;
 
 /// The newest format version. A recording is written with the oldest version that can represent its settings.
@@ -193,6 +193,9 @@ pub struct RecordingStats {
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say what the fields are")]
 pub enum RecordingError {
+    /// A transcript cannot be read.
+    #[error(transparent)]
+    Problem(#[from] RunDirError),
     /// The recording file cannot be written.
     #[error("write the recording `{}`", path.display())]
     Write { path: PathBuf, source: io::Error },
@@ -342,17 +345,17 @@ impl RecordingPlan {
         let mut out = BufWriter::new(NewFile::create(file).map_err(failed)?);
         let mut written = RecordingStats::default();
         write_line(&mut out, &self.head).map_err(failed)?;
+        let files = ProblemReader::open(run_dir)?;
         for session in &self.sessions {
             let path = run_dir.join(&session.name).join(TRANSCRIPT_FILE);
-            let Some(transcript) = if_found(File::open(&path)).map_err(unreadable(&path))? else {
+            let Some(transcript) = files.text(&session.name, TRANSCRIPT_FILE)? else {
                 written.open += 1;
                 continue;
             };
             written.sessions += 1;
-            for (line, text) in (1..).zip(BufReader::new(transcript).lines()) {
-                let text = text.map_err(unreadable(&path))?;
+            for (line, text) in (1..).zip(transcript.lines()) {
                 let mut call: TranscriptCall =
-                    serde_json::from_str(&text).map_err(|source| RecordingError::Transcript {
+                    serde_json::from_str(text).map_err(|source| RecordingError::Transcript {
                         path: path.clone(),
                         line,
                         source,

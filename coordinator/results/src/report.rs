@@ -10,6 +10,7 @@ mod departures;
 pub mod evaluation;
 pub mod figures;
 pub mod harness;
+mod json_list;
 mod judged;
 pub mod ledger;
 pub(crate) mod losses;

@@ -1,12 +1,15 @@
 //! Creates a run's directory and writes each of its files atomically.
 //!
-//! [`crate::report`] generates the content from the store's records. This module reads a file only to check whether it
-//! already has the right content. That check makes it cheap and idempotent to repeat a write after a crash.
+//! [`crate::report`] generates the content from the store's records. A problem's file is not written again if it
+//! already has the right content, so it is cheap to repeat a write after a crash. [`ProblemReader`] reads those files.
 
+mod archive;
 mod batch;
 mod copy;
 mod directory;
 pub mod name;
+mod problem_reader;
+mod reports;
 
 use std::fs;
 use std::io;
@@ -16,22 +19,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use roundhouse_core::clock::WallTimestamp;
-use roundhouse_core::run::ProblemSpec;
-use roundhouse_core::views::summary::RunSummary;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
 
-use crate::pages::overview::{self, OVERVIEW_FILE};
 use crate::pages::report::HTML_REPORT_FILE;
-use crate::report::checkpoint::{CHECKPOINT_FILE, checkpoint};
-use crate::report::collect::collect_with;
-use crate::report::ledger::{LEDGER_FILE, ledger};
-use crate::report::readable::{REPORT_FILE, report_of_bytes};
-use crate::report::summary::SUMMARY_FILE;
-use crate::report::{BlobReader, ReportError, losses};
+use crate::report::ReportError;
 pub use batch::FileBatch;
 pub use copy::{RESULTS_FILE, ResultsCopy};
 use directory::DirectoryHandle;
+pub use problem_reader::ProblemReader;
 use roundhouse_text::moment;
 
 /// The maximum number of names tried for a run directory. It limits how many runs can start in the same second.
@@ -56,6 +52,9 @@ pub enum RunDirError {
     /// A directory cannot be opened.
     #[error("open the directory `{}`", path.display())]
     Open { path: PathBuf, source: io::Error },
+    /// A file cannot be read.
+    #[error("read `{}`", path.display())]
+    Read { path: PathBuf, source: io::Error },
     /// A file cannot be written.
     #[error("write `{}`", path.display())]
     Write { path: PathBuf, source: io::Error },
@@ -78,6 +77,11 @@ impl RunDirError {
         Self::Open { path, source }
     }
 
+    fn read(path: &Path, source: io::Error) -> Self {
+        let path = path.to_owned();
+        Self::Read { path, source }
+    }
+
     /// Creates the error for a file or directory that cannot be written.
     pub fn write(path: &Path, source: impl Into<io::Error>) -> Self {
         let (path, source) = (path.to_owned(), source.into());
@@ -91,7 +95,11 @@ impl RunDirError {
             Self::Open { source, .. } => [Errno::NOTDIR, Errno::LOOP]
                 .iter()
                 .any(|errno| source.raw_os_error() == Some(errno.raw_os_error())),
-            Self::Make { .. } | Self::Taken { .. } | Self::Write { .. } | Self::Report(_) => false,
+            Self::Make { .. }
+            | Self::Taken { .. }
+            | Self::Read { .. }
+            | Self::Write { .. }
+            | Self::Report(_) => false,
         }
     }
 }
@@ -195,62 +203,6 @@ impl RunDir {
         let mut batch = self.begin();
         batch.add(&[], files)?;
         batch.finish()
-    }
-
-    /// Writes the run's reports, then touches the directory so that `ls -lt` lists it first. Returns the contents of
-    /// summary.json.
-    ///
-    /// # Errors
-    /// Fails if a blob cannot be read or a file cannot be written.
-    pub fn write_reports(&self, run: &RunSummary, blobs: &dyn BlobReader) -> Result<Bytes, RunDirError> {
-        let run_dir = self.shown();
-        let mut batch = self.begin();
-        let mut add = |problem: &ProblemSpec, files| match batch.add_files(problem, files) {
-            // Even if a problem's directory has been replaced by a file or symlink, the reports still include that
-            // problem.
-            Err(error) if error.is_not_a_directory() => Ok(()),
-            added => added,
-        };
-        let collected = match collect_with(run, &run_dir, blobs, &mut add) {
-            Err(RunDirError::Report(error)) if error.is_loss() => {
-                collect_with(&losses::with_losses(run, blobs)?, &run_dir, blobs, &mut add)?
-            }
-            collected => collected?,
-        };
-        batch.finish()?;
-        let summary = collected.to_bytes()?;
-        let readable = report_of_bytes(&summary).map_err(ReportError::from)?;
-        let ledger = ledger(run)?;
-        self.write_overview(&summary, &ledger)?;
-        self.write(vec![
-            (CHECKPOINT_FILE.to_owned(), checkpoint(&collected)?),
-            (LEDGER_FILE.to_owned(), ledger),
-            (REPORT_FILE.to_owned(), readable.into()),
-            (SUMMARY_FILE.to_owned(), summary.clone()),
-        ])?;
-        self.touch()?;
-        Ok(summary)
-    }
-
-    fn write_overview(&self, summary: &[u8], ledger: &[u8]) -> Result<(), RunDirError> {
-        let file = overview::of(summary, ledger);
-        file.map_or(Ok(()), |file| self.write(vec![(OVERVIEW_FILE.to_owned(), file)]))
-    }
-
-    /// Regenerates REPORT.txt from the contents of summary.json, and returns it. For a large run, also regenerates the
-    /// overview file.
-    ///
-    /// # Errors
-    /// Fails if the input is not a valid summary or a file cannot be written.
-    pub fn write_report(&self, summary: &[u8]) -> Result<String, RunDirError> {
-        let readable = report_of_bytes(summary).map_err(ReportError::from)?;
-        self.write(vec![(REPORT_FILE.to_owned(), readable.clone().into())])?;
-        // Runs from older releases have no cost ledger.
-        self.write_overview(
-            summary,
-            &fs::read(self.path().join(LEDGER_FILE)).unwrap_or_default(),
-        )?;
-        Ok(readable)
     }
 
     /// Writes REPORT.html.

@@ -281,21 +281,17 @@ fn write(
                         Err(failure) => ProblemOutcome::Error(failure.clone()),
                     },
                     events: events.clone(),
-                    callers: Vec::new(),
                     generation: outcome.clone().ok(),
-                    attempts: 0,
-                    calls_unaccounted: 0,
-                    lost: Default::default(),
-                    rounds: Vec::new(),
+                    ..ProblemSummary::default()
                 };
                 batch.add_session(&spec.session, problem, &summary, &blobs)?;
             }
             RunFiles::Reports { summary } => {
                 // The reports describe the files that precede them in the batch, so finish writing those files first.
                 std::mem::replace(&mut batch, run_dir.begin()).finish()?;
-                let summary = run_dir.write_reports(summary, &blobs)?;
+                run_dir.write_reports(summary, &blobs)?;
                 if let Some(copy) = copy {
-                    copy.write(&summary);
+                    copy.write_from(run_dir.path());
                 }
             }
         }

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use clap::{Args, Parser};
-use roundhouse_core::run::ReportLanguage;
+use roundhouse_core::run::{ReportLanguage, RunFileSet};
 use roundhouse_dataset::LoadedDataset;
 use roundhouse_dataset::samples::SampleSet;
 use roundhouse_proto::{CoordinatorAddress, GenerationMethod, Language};
@@ -75,6 +75,14 @@ pub struct EvaluateArgs {
         help_heading = "Output"
     )]
     output_dir: PathBuf,
+    /// Which files to write, as in `coordinator run`; `summary` suits runs with many samples
+    #[arg(
+        long,
+        value_name = "all|summary",
+        default_value = "all",
+        help_heading = "Output"
+    )]
+    files: RunFileSet,
     /// Judge on this coordinator's workers instead of on this machine
     ///
     /// The run directory is then created on the coordinator's host.
@@ -196,6 +204,7 @@ pub fn run(args: &EvaluateArgs) -> anyhow::Result<ExitCode> {
     run.spec.method.choice = Some(MethodChoice::BuiltIn(GenerationMethod::Direct));
     run.spec.selection = args.selection;
     run.spec.lang = args.lang;
+    run.spec.files = args.files;
     run.spec.tests = args.tests;
     run.spec.comparator = args.comparator;
     run.spec.no_patch = no_patch;

@@ -89,7 +89,7 @@ async fn fetch_into(
     match summary {
         Some(summary) => {
             let copy = ResultsCopy::new(working_dir.to_owned());
-            copy.write(&summary);
+            copy.write(&*summary);
             if let Some(copy) = crate::console::messages::name_of_copy(&copy) {
                 note!("summary saved to `{copy}`");
             }

@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow};
 use clap::Args;
-use roundhouse_core::views::summary::ProblemOutcome;
+use roundhouse_core::run::RunFileSet;
 use roundhouse_core::{Coordinator, CoordinatorTimeouts, Effects};
-use roundhouse_proto::{Digest, SessionEvent};
+use roundhouse_proto::Digest;
+use roundhouse_proto::amounts::counted;
 
 use super::problem_files;
 use crate::client::table::print;
@@ -17,9 +18,9 @@ use crate::server::driver::CoreClock;
 use roundhouse_results::pages::report as html;
 use roundhouse_results::pages::run_data::RunData;
 use roundhouse_results::report::ledger::LEDGER_FILE;
-use roundhouse_results::report::readable::{REPORT_FILE, report_of_bytes};
+use roundhouse_results::report::readable::REPORT_FILE;
 use roundhouse_results::report::summary::SUMMARY_FILE;
-use roundhouse_results::run_dir::RunDir;
+use roundhouse_results::run_dir::{ProblemReader, RunDir};
 use roundhouse_storage::data_dir::{STATE_DIR, state_dir_of};
 use roundhouse_storage::disk::if_found;
 use roundhouse_storage::store::StoreError;
@@ -33,36 +34,46 @@ pub struct ReportArgs {
     /// Also write REPORT.html, a single file with scores, plots, problems and failure details
     #[arg(long)]
     pub html: bool,
+    /// Also write the directory of each sample, for a run that was started with `--files summary`
+    #[arg(long, value_name = "all", value_parser = ["all"], hide_possible_values = true)]
+    pub files: Option<String>,
 }
 
 /// Writes the reports and prints REPORT.txt.
 pub fn run(args: &ReportArgs) -> anyhow::Result<()> {
-    let summary = rebuild(&args.run_dir)?;
-    if args.html {
-        write_html(&args.run_dir, &summary)?;
+    let report = rebuild(&args.run_dir)?;
+    if args.files.is_some()
+        && let Some(n) = RunDir::open(&args.run_dir)?.unpack_problems()?
+    {
+        note!("wrote the directories of {}", counted(n, "sample"));
     }
-    print(&report_of_bytes(&summary)?)
+    if args.html {
+        write_html(&args.run_dir)?;
+    }
+    print(&report)
 }
 
 /// Writes REPORT.html in the run's report language.
-fn write_html(path: &Path, summary: &[u8]) -> anyhow::Result<()> {
+fn write_html(path: &Path) -> anyhow::Result<()> {
     let run_dir = RunDir::open(path)?;
     // Runs from older releases have no cost ledger, so their page omits the cost per role.
     let ledger = std::fs::read(path.join(LEDGER_FILE)).unwrap_or_default();
-    let run = RunData::parse(summary, &ledger)?;
-    let exists = |id: &&str| problem_files::is_problem(path, id);
+    let file = path.join(SUMMARY_FILE);
+    let summary = std::fs::read(&file).with_context(|| format!("read `{}`", file.display()))?;
+    let run = RunData::parse(&summary, &ledger)?;
+    let files = ProblemReader::open(path)?;
     let details: anyhow::Result<Vec<_>> = html::wanted(&run)
-        .filter(exists)
-        .map(|id| Ok((id.to_owned(), problem_files::read(path, id)?)))
+        .filter(|id| files.has(id))
+        .map(|id| Ok((id.to_owned(), problem_files::read(&files, id)?)))
         .collect();
-    let statement = |name: &str| problem_files::statement_beginning(path, name);
+    let statement = |name: &str| problem_files::statement_beginning(&files, name);
     run_dir.write_html(html::html(run.lang(), &run, &details?, &statement)?)?;
     note!("wrote `{}`", path.join(html::HTML_REPORT_FILE).display());
     Ok(())
 }
 
-/// Regenerates the reports and returns the contents of summary.json.
-fn rebuild(path: &Path) -> anyhow::Result<Vec<u8>> {
+/// Regenerates the reports and returns the contents of REPORT.txt.
+fn rebuild(path: &Path) -> anyhow::Result<String> {
     let run_dir = RunDir::open(path)?;
     match open_state(path) {
         Ok(state) => from_state(&run_dir, state),
@@ -97,8 +108,8 @@ fn open_state(path: &Path) -> Result<PersistentState, StateUnavailable> {
     Ok(state)
 }
 
-/// Regenerates REPORT.txt from summary.json, and returns the contents of summary.json.
-fn from_summary(run_dir: &RunDir, closed: StateUnavailable) -> anyhow::Result<Vec<u8>> {
+/// Regenerates REPORT.txt from summary.json, and returns its contents.
+fn from_summary(run_dir: &RunDir, closed: StateUnavailable) -> anyhow::Result<String> {
     let file = run_dir.path().join(SUMMARY_FILE);
     let summary = if_found(std::fs::read(&file)).with_context(|| format!("read `{}`", file.display()))?;
     let Some(summary) = summary else {
@@ -115,8 +126,7 @@ fn from_summary(run_dir: &RunDir, closed: StateUnavailable) -> anyhow::Result<Ve
             warning!("{error:#}; rebuilding only {REPORT_FILE}, from {SUMMARY_FILE}");
         }
     }
-    run_dir.write_report(&summary)?;
-    Ok(summary)
+    Ok(run_dir.write_report(&summary)?)
 }
 
 /// Returns the error for a directory without summary.json.
@@ -136,7 +146,7 @@ fn without_summary(run_dir: &Path, closed: StateUnavailable) -> anyhow::Error {
     }
 }
 
-fn from_state(run_dir: &RunDir, state: PersistentState) -> anyhow::Result<Vec<u8>> {
+fn from_state(run_dir: &RunDir, state: PersistentState) -> anyhow::Result<String> {
     run_dir.remove_leftovers()?;
     let specs = state.specs()?;
     let no_run = || format!("`{}` contains no run", state.data_dir.display());
@@ -153,29 +163,10 @@ fn from_state(run_dir: &RunDir, state: PersistentState) -> anyhow::Result<Vec<u8
     );
     let summary = core.summary(run).with_context(no_run)?;
     let read = |digest: &Digest| state.blobs.read(digest).map_err(std::io::Error::from);
-    let settings = &summary.spec.session;
-    let mut batch = run_dir.begin();
-    batch.add_statements(&summary.spec, &read)?;
-    for (problem, summary_of_problem) in summary.spec.problems.iter().zip(&summary.problems) {
-        for event in &summary_of_problem.events {
-            if let SessionEvent::RoundEnd {
-                round,
-                code,
-                report,
-                tests_raw,
-                ..
-            } = event
-            {
-                let texts = [code, report, tests_raw];
-                batch.add_round(settings.language, problem, *round, texts, &read)?;
-            }
-        }
-        if summary_of_problem.outcome != ProblemOutcome::Open {
-            batch.add_session(settings, problem, summary_of_problem, &read)?;
-        }
+    if summary.spec.files == RunFileSet::All {
+        run_dir.write_problems(&summary, &read)?;
     }
-    batch.finish()?;
-    Ok(run_dir.write_reports(&summary, &read)?.to_vec())
+    Ok(run_dir.write_reports(&summary, &read)?)
 }
 
 #[cfg(test)]
@@ -205,9 +196,8 @@ mod tests {
 
     /// Regenerates the reports. Returns the contents of REPORT.txt and whether the half-written file still exists.
     fn rebuilt(place: &Path) -> (String, bool) {
-        let summary = rebuild(place).unwrap();
-        assert_eq!(summary, fs::read(place.join(SUMMARY_FILE)).unwrap());
-        let report = fs::read_to_string(place.join(REPORT_FILE)).unwrap();
+        let report = rebuild(place).unwrap();
+        assert_eq!(report, fs::read_to_string(place.join(REPORT_FILE)).unwrap());
         (report, half_written(place).exists())
     }
 

@@ -403,7 +403,7 @@ async fn resume(args: &RunArgs, path: &Path, interpreter: &PythonInstallation) -
     let is_session = |job: &&JobRecord| job.job.kind == JobKind::Generate;
     let mut sessions = state.stored.jobs.iter().filter(is_session);
     // If only judging is left, no model is needed.
-    if sessions.clone().count() < spec.problems.len() || sessions.any(is_open) {
+    if !spec.only_judges() && (sessions.clone().count() < spec.problems.len() || sessions.any(is_open)) {
         if let Some(external) = &spec.session.external {
             let method = method_file::resumed(&external.id, args.spec.method.file(), &data_dir)?;
             method_file::store(&method, &data_dir)?;

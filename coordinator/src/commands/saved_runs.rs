@@ -2,18 +2,18 @@
 
 use std::collections::HashSet;
 use std::fs::{self, File};
-use std::io::{self, BufReader, Read};
+use std::io::{BufReader, Read};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use serde_json::Value;
 
-use super::problem_files;
 use roundhouse_results::pages::overview::{self, OVERVIEW_FILE};
 use roundhouse_results::pages::run_data::{self, RunData};
 use roundhouse_results::report::ledger::LEDGER_FILE;
 use roundhouse_results::report::session::STATEMENT_FILE;
 use roundhouse_results::report::summary::SUMMARY_FILE;
+use roundhouse_results::run_dir::ProblemReader;
 use roundhouse_results::score_table::{LeftOutReason, LeftOutRun, ScoredRun};
 use roundhouse_storage::data_dir::STATE_DIR;
 
@@ -105,6 +105,11 @@ impl RunPath {
         Ok(RunData::parse(&summary, &ledger)?)
     }
 
+    /// Opens the files of the run's problems.
+    pub(super) fn files(&self) -> anyhow::Result<ProblemReader> {
+        Ok(ProblemReader::open(&self.path)?)
+    }
+
     /// Reads what the table of scores needs of the run.
     pub(super) fn scored(&self) -> Result<ScoredRun, LeftOutRun> {
         let run = self.read().map_err(|error| LeftOutRun {
@@ -123,12 +128,11 @@ impl RunPath {
     }
 
     /// Returns the sorted names of the problem directories.
-    fn problems(&self) -> io::Result<Vec<String>> {
+    fn problems(&self) -> anyhow::Result<Vec<String>> {
+        let files = self.files()?;
         let names = fs::read_dir(&self.path)?.flatten().map(|entry| entry.file_name());
         let names = names.filter_map(|name| name.into_string().ok());
-        let mut names: Vec<String> = names
-            .filter(|name| problem_files::is_problem(&self.path, name))
-            .collect();
+        let mut names: Vec<String> = names.filter(|name| files.has(name)).collect();
         names.sort();
         Ok(names)
     }

@@ -2,20 +2,20 @@
 
 use std::fs;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use anyhow::Context;
+use anyhow::{Context, bail};
 use clap::Args;
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::problem::problem_name;
 use serde::Serialize;
-use serde_json::Value;
 
 use super::{print_json_or, problem_files};
 use crate::console::exit_code;
+use roundhouse_results::pages::run_data::RunData;
 use roundhouse_results::report::evaluation::{EvaluationView, TestOutcome};
 use roundhouse_results::report::summary::SUMMARY_FILE;
-use roundhouse_results::run_dir::name;
+use roundhouse_results::run_dir::{ProblemReader, name};
 use roundhouse_text::line::one_line;
 
 /// The maximum length of a printed line, in characters.
@@ -55,16 +55,17 @@ struct ProblemDetails {
 
 /// Shows a problem.
 pub fn run(args: &ShowArgs) -> anyhow::Result<()> {
-    let dir = directory(&args.run_dir, &args.problem)?;
-    let shown = ProblemDetails::read(&args.run_dir, &dir)?;
+    let files = ProblemReader::open(&args.run_dir)?;
+    let shown = ProblemDetails::read(&files, &directory(&files, &args.problem)?)?;
     print_json_or(args.json, &shown, &shown.text())
 }
 
 /// Resolves `problem` to the name of its directory.
-fn directory(run_dir: &Path, problem: &str) -> anyhow::Result<String> {
+fn directory(files: &ProblemReader, problem: &str) -> anyhow::Result<String> {
+    let run_dir = files.run_dir();
     let by_number = problem.parse().map(problem_name);
     for name in [Ok(problem.to_owned()), by_number].into_iter().flatten() {
-        if problem_files::is_problem(run_dir, &name) {
+        if files.has(&name) {
             return Ok(name);
         }
     }
@@ -77,15 +78,17 @@ fn directory(run_dir: &Path, problem: &str) -> anyhow::Result<String> {
                 run_dir.display()
             )));
         }
+        Err(error) if error.kind() == io::ErrorKind::NotFound => bail!(
+            "`{0}` has no files for `{1}`, and no `{SUMMARY_FILE}` yet\n\
+             hint: if the run was interrupted, `coordinator report {0}` writes its results so far",
+            run_dir.display(),
+            one_line(problem, LINE_CHARS_MAX)
+        ),
         Err(error) => return Err(error).with_context(|| format!("read `{}`", path.display())),
     };
-    let summary: Value =
-        serde_json::from_slice(&summary).with_context(|| format!("read `{}`", path.display()))?;
-    let results = summary["results"].as_array().into_iter().flatten();
-    let mut named = results.filter(|result| result["source_id"] == problem);
-    let name = named.find_map(|result| result["instance_id"].as_str());
-    match name {
-        Some(name) if name::check(name).is_ok() => Ok(name.to_owned()),
+    let summary = RunData::parse(&summary, &[]).with_context(|| format!("read `{}`", path.display()))?;
+    match summary.rows.into_iter().find(|row| row.source_id == problem) {
+        Some(row) if name::check(&row.id).is_ok() => Ok(row.id),
         Some(_) | None => Err(exit_code::usage(format!(
             "`{}` has no problem `{}`",
             run_dir.display(),
@@ -95,8 +98,8 @@ fn directory(run_dir: &Path, problem: &str) -> anyhow::Result<String> {
 }
 
 impl ProblemDetails {
-    fn read(run_dir: &Path, problem: &str) -> anyhow::Result<Self> {
-        let files = problem_files::read(run_dir, problem)?;
+    fn read(run: &ProblemReader, problem: &str) -> anyhow::Result<Self> {
+        let files = problem_files::read(run, problem)?;
         let input = files.failed_test.as_ref().and_then(|test| test["input"].as_str());
         Ok(Self {
             problem: problem.to_owned(),

@@ -339,7 +339,7 @@ async fn follow(
         let followed = to_the_end(client, &mut follower).await;
         follower.printer.remove_bars();
         let summary = followed?;
-        copy.write(&summary);
+        copy.write(&*summary);
         let results = RunFigures::from_summary(&summary)?;
         let copy = name_of_copy(&copy);
         follower.finish(&results, copy);

@@ -39,6 +39,8 @@ pub struct RunPrinter<W: Write> {
     console: RunConsole<W>,
     bars: Bars,
     spec: Arc<RunSpec>,
+    /// [`RunSpec::only_judges`], which takes linear time.
+    only_judges: bool,
     /// Counts of the problems that were already done before the first progress event.
     before: ProgressCounts,
     has_begun: bool,
@@ -58,6 +60,7 @@ impl<W: Write> RunPrinter<W> {
             reported: ProgressCounts::default(),
             console,
             bars,
+            only_judges: spec.only_judges(),
             spec,
             before,
             has_begun: false,
@@ -113,7 +116,7 @@ impl<W: Write> RunPrinter<W> {
         let slots = self.capacity.generation_slots;
         self.console.config(mode, slots, self.capacity.cores);
         self.console.subject(&self.spec);
-        if self.spec.only_judges() {
+        if self.only_judges {
             self.has_generated = true;
             self.console.evaluation_heading(self.capacity.evaluation_slots);
         } else {
@@ -150,7 +153,7 @@ impl<W: Write> RunPrinter<W> {
     fn problem_generated(&mut self, index: u32, program: &Result<bool, Failure>) {
         if let Some(name) = self.name(index).map(str::to_owned)
             && self.generated.insert(index)
-            && !self.spec.only_judges()
+            && !self.only_judges
         {
             let n = self.spec.problems.len();
             self.console.problem_generated(index as usize, n, &name, program);

@@ -15,8 +15,8 @@ use futures_util::{Stream, StreamExt, stream};
 use prost::Message;
 use roundhouse_core::{Event, LinkId};
 use roundhouse_proto::link::{CoordMsg, Hello, JobResult, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, WorkerMsg};
-use roundhouse_proto::wire::{GRANTS_MAX, v1};
-use roundhouse_proto::{CoordinatorId, EvaluationReport, GenerationOutcome, Payload, SessionEvent};
+use roundhouse_proto::wire::{GRANTS_MAX, WIRE_INLINE_MAX, v1};
+use roundhouse_proto::{CoordinatorId, EvaluationReport, GenerationOutcome, Payload, SessionEvent, Work};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
@@ -124,9 +124,9 @@ impl v1::link_server::Link for LinkService {
             }
         };
         tokio::spawn(serving.instrument(span));
-        let id = self.id;
+        let (id, blobs) = (self.id, self.blobs.clone());
         let outgoing = ReceiverStream::new(outgoing)
-            .map(move |msg| with_coordinator(msg, id))
+            .map(move |msg| with_packed_programs(with_coordinator(msg, id), &blobs))
             .flat_map(|msg| stream::iter(split(msg)))
             .map(move |msg| {
                 let _ = &sending;
@@ -140,6 +140,22 @@ impl v1::link_server::Link for LinkService {
 fn with_coordinator(mut msg: CoordMsg, id: CoordinatorId) -> CoordMsg {
     if let CoordMsg::Welcome { coordinator, .. } = &mut msg {
         *coordinator = Some(id);
+    }
+    msg
+}
+
+/// Sends small programs from the pack along with their jobs, which saves the worker a request for each. Only a local
+/// run has a pack, and it is normally in the page cache. If a program cannot be read, the worker's request reports why.
+fn with_packed_programs(mut msg: CoordMsg, blobs: &BlobStore) -> CoordMsg {
+    if let CoordMsg::Jobs(grants) = &mut msg {
+        for grant in grants {
+            if let Work::Evaluate(work) = &mut grant.work
+                && let Payload::Blob(digest) = work.program
+                && let Some(program) = blobs.read_packed(&digest, WIRE_INLINE_MAX)
+            {
+                work.program = Payload::Inline(program);
+            }
+        }
     }
     msg
 }

@@ -13,7 +13,7 @@ use std::str::FromStr;
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, ValueEnum};
-use roundhouse_core::run::ReportLanguage;
+use roundhouse_core::run::{ReportLanguage, RunFileSet};
 use roundhouse_proto::endpoint::ApiFormat;
 use roundhouse_proto::{ExtractionRule, FinalChoice, Language, RunId, Speaker, TesterMode, Tier};
 use serde_json::{Map, Value};
@@ -79,7 +79,7 @@ pub struct RunArgs {
         long,
         value_name = "RUN_DIR",
         conflicts_with_all = [
-            "limit", "ids", "filter", "split", "since", "until", "samples", "sequential", "parallel", "staged", "problem_names", "preset", "max_rounds",
+            "limit", "ids", "filter", "split", "since", "until", "samples", "sequential", "parallel", "staged", "problem_names", "files", "preset", "max_rounds",
             "temperature", "top_p", "max_tokens", "tester", "final_choice", "prompts", "tests", "comparator",
             "timeouts_max", "stop_on_first_failure", "ignore_exit_status", "no_patch", "attempts_max", "model_for",
             "method_timeout", "method_calls", "extraction", "language", "reasoning_effort", "seed", "stop", "trim_prompt", "model_option", "mixed_versions", "evaluate_rounds", "zygote", "audit_rate", "no_cache", "time_limit",
@@ -317,6 +317,17 @@ pub struct SpecArgs {
         help_heading = "Output"
     )]
     pub problem_names: ProblemNames,
+    /// Which files to write: `all`, or `summary` for no directory for each sample
+    ///
+    /// With `summary`, one archive holds the samples' files. `show`, `view` and `export` read it, and `coordinator
+    /// report RUN_DIR --files all` unpacks it.
+    #[arg(
+        long,
+        value_name = "all|summary",
+        default_value = "all",
+        help_heading = "Output"
+    )]
+    pub files: RunFileSet,
     /// Use the settings of a known experiment; other flags override them
     ///
     /// `paper` is 4 rounds with `--tester review` (Dong et al., arXiv 2304.07590). `seed` is 2 rounds with `--tester

@@ -254,7 +254,12 @@ impl<'a> RunPlan<'a> {
         blobs: &BlobStore,
         started: WallTimestamp,
     ) -> anyhow::Result<(RunSpec, Digest)> {
-        let (spec, parts) = self.build_spec(started)?;
+        let (spec, mut parts) = self.build_spec(started)?;
+        if spec.only_judges() {
+            let programs = spec.problems.iter().flat_map(|problem| &problem.given);
+            let programs = programs.filter_map(|given| parts.take(&given.program));
+            blobs.put_pack(programs).context(STORE)?;
+        }
         let spec_blob = store_with_parts(&spec, parts, blobs)?;
         let place = data_dir.join(SUBMITTED_FILE);
         write_synced(&place, &format!("{spec_blob}\n"))
@@ -497,6 +502,7 @@ impl<'a> RunPlan<'a> {
         let mut spec = RunSpec {
             model_at: self.model_at.clone(),
             lang: args.lang,
+            files: args.files,
             prompts: match session.external {
                 Some(_) => BTreeMap::new(),
                 None => roundhouse_worker::generate::prompts::hashes(&self.templates.templates),

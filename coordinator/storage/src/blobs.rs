@@ -2,7 +2,7 @@
 //!
 //! A blob is durable before any record refers to it. It is written to `blobs/tmp`, synced and renamed to
 //! `blobs/ab/cd…`, and then the directory is synced. A file under its final name is therefore complete and never
-//! changes.
+//! changes. The many small programs of a `coordinator evaluate` share one file instead (`pack`).
 //!
 //! Reads verify the content. Every call blocks on disk I/O. Only [`audit`] removes blobs, and only for commands that
 //! hold the directory lock.
@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use roundhouse_proto::{Digest, Payload};
 use tempfile::TempPath;
 use tracing::{error, info};
@@ -26,6 +26,7 @@ use crate::parallel::for_each_concurrently;
 
 pub mod audit;
 pub mod named;
+mod pack;
 mod pieces;
 
 pub use pieces::{BlobReader, BlobWriter};
@@ -104,6 +105,7 @@ struct BlobStoreInner {
     dir: PathBuf,
     tmp: PathBuf,
     tmp_next: AtomicU64,
+    packed: RwLock<pack::PackIndex>,
     /// For each shard directory, whether all of its entries are durable. Indexed by the first byte of the digest.
     shards: [Mutex<ShardDurability>; 256],
 }
@@ -139,6 +141,7 @@ impl BlobStore {
         sync_dir(data_dir)?;
         let shards = std::array::from_fn(|_| Mutex::new(ShardDurability::Unknown));
         Ok(Self(Arc::new(BlobStoreInner {
+            packed: RwLock::new(pack::read_index(&dir)?),
             dir,
             tmp,
             tmp_next: AtomicU64::new(0),
@@ -225,9 +228,8 @@ impl BlobStore {
     /// # Errors
     /// Fails if the blob is missing, corrupt or unreadable.
     pub fn read(&self, digest: &Digest) -> Result<Bytes, BlobError> {
-        let (mut file, length) = self.open_blob(digest)?;
-        let path = self.path(digest);
-        let mut bytes = Vec::with_capacity(usize::try_from(length).unwrap_or(0));
+        let (mut file, path) = self.open_blob(digest)?;
+        let mut bytes = Vec::with_capacity(usize::try_from(file.limit()).unwrap_or(0));
         file.read_to_end(&mut bytes).map_err(cannot("read", &path))?;
         match Digest::of(&bytes) {
             found if found == *digest => Ok(bytes.into()),
@@ -243,9 +245,7 @@ impl BlobStore {
     /// # Errors
     /// Fails if the blob is missing or unreadable.
     pub fn len(&self, digest: &Digest) -> Result<u64, BlobError> {
-        let path = self.path(digest);
-        let metadata = fs::metadata(&path).map_err(|error| open_error(digest, &path, error))?;
-        Ok(metadata.len())
+        Ok(self.open_blob(digest)?.0.limit())
     }
 
     /// Returns the bytes of a payload, reading its blob if it is not inline.
@@ -259,12 +259,15 @@ impl BlobStore {
         }
     }
 
-    fn open_blob(&self, digest: &Digest) -> Result<(File, u64), BlobError> {
+    /// Returns a reader of a blob's content, and the path of the file that holds it.
+    fn open_blob(&self, digest: &Digest) -> Result<(io::Take<File>, PathBuf), BlobError> {
         let path = self.path(digest);
-        let failed = |error| open_error(digest, &path, error);
-        let file = File::open(&path).map_err(failed)?;
-        let length = file.metadata().map_err(failed)?.len();
-        Ok((file, length))
+        let opened = File::open(&path).and_then(|file| Ok((file.metadata()?.len(), file)));
+        match opened.map_err(|error| open_error(digest, &path, error)) {
+            Ok((length, file)) => Ok((file.take(length), path)),
+            Err(BlobError::Missing { .. }) => self.open_packed(digest),
+            Err(error) => Err(error),
+        }
     }
 
     fn path(&self, digest: &Digest) -> PathBuf {

@@ -152,8 +152,8 @@ impl Run {
             reports_written: false,
             calls: RunCallTotals::default(),
             lengths: DurationEstimates::default(),
-            generation_open: problems.len(),
-            problems_open: problems.len(),
+            generation_open: 0,
+            problems_open: 0,
             errors_n: 0,
             rounds_open: 0,
             problems,
@@ -162,10 +162,23 @@ impl Run {
             failed_at: BTreeMap::new(),
             has_verdicts: false,
         };
+        run.take_given_programs();
+        run.count_open();
         if run.is_over() {
             run.clock.stop(now.monotonic_ms);
         }
         run
+    }
+
+    /// Settles the session of each problem whose program was supplied ready-made, and adds its evaluation. Both jobs
+    /// follow from the specification, so neither needs a record yet, and judging starts at once in a run of any size.
+    fn take_given_programs(&mut self) {
+        for (index, problem) in Arc::clone(&self.spec).problems.iter().enumerate() {
+            let Some(given) = &problem.given else { continue };
+            let outcome = JobOutcome::Generated(given.outcome());
+            self.problems[index].generate.state = JobState::Settled(Box::new(outcome));
+            self.add_evaluations(problem.position);
+        }
     }
 
     /// Restores a stored job, and advances the run's clock to the job's timestamp.

@@ -3,12 +3,8 @@
 //! A settled job changes only if the user retries the run. Failures that another attempt might fix are handled by
 //! [`crate::leases::take_back`] instead.
 
-use std::sync::Arc;
-
 use roundhouse_proto::link::{CoordMsg, JobResult};
-use roundhouse_proto::{
-    Failure, FailureClass, GenerationOutcome, JobId, JobKind, LeaseId, Payload, RunId, StopReason,
-};
+use roundhouse_proto::{Failure, FailureClass, JobId, JobKind, LeaseId, RunId};
 
 use crate::clock::EventTime;
 use crate::coordinator::Coordinator;
@@ -77,31 +73,6 @@ impl Coordinator {
             }
         };
         self.settle(now, id, outcome, effects);
-    }
-
-    /// Marks the session as finished for each problem whose program was supplied ready-made.
-    pub(crate) fn take_given_programs(&mut self, now: EventTime, run: RunId, effects: &mut Effects) {
-        let Some(state) = self.runs.get_mut(&run) else {
-            return;
-        };
-        let spec = Arc::clone(&state.spec);
-        state.generation_end_reported = spec.only_judges();
-        for problem in &spec.problems {
-            let Some(given) = &problem.given else { continue };
-            let id = JobId {
-                run,
-                problem: problem.position,
-                kind: JobKind::Generate,
-            };
-            let outcome = GenerationOutcome {
-                program: Some(Payload::Blob(given.program)),
-                stop_reason: StopReason::Given,
-                patched: given.patched.clone(),
-                notes: Vec::new(),
-                unaccounted: 0,
-            };
-            self.settle(now, id, JobOutcome::Generated(outcome), effects);
-        }
     }
 
     /// Records a job's final outcome. This is the only place where a job is settled.

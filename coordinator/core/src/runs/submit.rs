@@ -7,7 +7,7 @@ use roundhouse_proto::{Digest, JobKind, RunId};
 use crate::clock::EventTime;
 use crate::coordinator::Coordinator;
 use crate::effects::{Command, Effects, ProgressEvent};
-use crate::record::{PendingFile, RunRecord, StoreWrite};
+use crate::record::{GIVEN_PROGRAMS_SCHEMA, PendingFile, RunRecord, StoreWrite};
 use crate::run::{PRIORITY_MAX, RunSpec};
 use crate::runs::pipeline::{Run, RunMode};
 
@@ -44,13 +44,16 @@ impl Coordinator {
         // an existing run's `order`.
         let last = self.runs.values().map(|run| run.order).max();
         let order = last.map_or(0, |last| last.saturating_add(1));
+        if spec.problems.iter().any(|problem| problem.given.is_some()) {
+            effects.write(StoreWrite::Schema(GIVEN_PROGRAMS_SCHEMA));
+        }
         effects.write(StoreWrite::Run(record.clone()));
         self.queue.set_priority(order, record.priority);
-        let run = Run::new(spec, record, order, now);
+        let mut run = Run::new(spec, record, order, now);
+        run.generation_end_reported = run.spec.only_judges();
         self.runs.insert(id, run);
         self.share_spending();
         self.write_files(PendingFile::Statements { run: id }, effects);
-        self.take_given_programs(now, id, effects);
         self.sort_jobs(id);
         self.after_settling(id, now, effects);
     }
@@ -87,6 +90,13 @@ impl Coordinator {
     /// Requests that files be written to a run's directory from the current state. They are first recorded as pending,
     /// so that they are still written after a crash.
     pub(crate) fn write_files(&mut self, pending: PendingFile, effects: &mut Effects) {
+        if !self
+            .runs
+            .get(&pending.run())
+            .is_some_and(|run| run.wants(pending))
+        {
+            return;
+        }
         effects.write(StoreWrite::Pending(pending));
         self.pending_files.add(pending);
         self.request_files(pending.run(), effects);

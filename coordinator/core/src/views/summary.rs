@@ -12,9 +12,10 @@ use crate::run::RunSpec;
 use crate::views::status::RunState;
 
 /// Outcome of one problem.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum ProblemOutcome {
     /// The problem has no final outcome yet.
+    #[default]
     Open,
     /// The problem's program was judged.
     Judged {
@@ -41,7 +42,7 @@ impl ProblemOutcome {
 }
 
 /// The results of one problem. Summaries are in the same order as [`RunSpec::problems`].
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct ProblemSummary {
     pub outcome: ProblemOutcome,
     /// The session's events, ordered by sequence number.

@@ -33,6 +33,7 @@ impl FakeDisk {
                     assert!(epoch > self.epoch, "epoch {epoch} came after {}", self.epoch);
                     self.epoch = epoch;
                 }
+                StoreWrite::Schema(_) => {}
                 StoreWrite::Run(record) => {
                     self.runs.insert(record.run, record);
                 }

@@ -1,6 +1,7 @@
 //! Tests of how programs are judged: their limits, and audit results.
 
 use roundhouse_core::Effects;
+use roundhouse_core::record::{PendingFile, StoreWrite};
 use roundhouse_core::run::{GivenProgram, LimitsRule, MemoryRule, TimeRule};
 use roundhouse_proto::link::JobResult;
 use roundhouse_proto::{Audit, Digest, Limits, Payload, StopReason, Work};
@@ -115,4 +116,29 @@ fn supplied_program_is_judged_without_a_session() {
     assert_eq!(generation.program, Some(Payload::Blob(program)));
     assert_eq!(generation.stop_reason, StopReason::Given);
     assert_eq!(summary.problems[1].attempts, 0);
+}
+
+#[test]
+fn submission_of_supplied_programs_stores_no_jobs() {
+    let spec = spec(500, |spec| {
+        for problem in &mut spec.problems {
+            problem.given = Some(GivenProgram {
+                program: Digest::of(&problem.position.to_le_bytes()),
+                patched: Vec::new(),
+            });
+        }
+    });
+    let effects = TestBench::new().on(submitted(&spec));
+    assert!(
+        matches!(
+            effects.writes[..],
+            [
+                StoreWrite::Schema(2),
+                StoreWrite::Run(_),
+                StoreWrite::Pending(PendingFile::Statements { .. })
+            ]
+        ),
+        "{:?}",
+        effects.writes
+    );
 }

@@ -14,7 +14,7 @@ use super::run_data::RunData;
 /// The file name of the overview.
 pub const OVERVIEW_FILE: &str = "overview.jsonl";
 /// No overview is written if summary.json is smaller than this, because parsing it then takes only a few milliseconds.
-const SUMMARY_BYTES_MIN: usize = 2 << 20;
+const SUMMARY_BYTES_MIN: u64 = 2 << 20;
 /// summary.json is identified by its length and its first `HEAD_BYTES` bytes, which contain the score and the times.
 const HEAD_BYTES: u64 = 4 << 10;
 /// The format version of the overview's second line. Increment it when [`RunData`] changes.
@@ -22,11 +22,22 @@ const VERSION: u32 = 2;
 
 /// Builds the overview from the contents of summary.json and ledger.jsonl. Returns `None` for a small run.
 pub fn of(summary: &[u8], ledger: &[u8]) -> Option<Bytes> {
-    if summary.len() < SUMMARY_BYTES_MIN {
+    encode(summary, summary.len() as u64, || {
+        RunData::parse(summary, ledger).ok()
+    })
+}
+
+/// Builds the overview of a summary.json that has `summary_bytes` bytes. Returns `None` for a small run.
+pub(crate) fn encode(
+    summary: impl Read,
+    summary_bytes: u64,
+    data: impl FnOnce() -> Option<RunData>,
+) -> Option<Bytes> {
+    if summary_bytes < SUMMARY_BYTES_MIN {
         return None;
     }
-    let mut file = first_line(summary, summary.len() as u64).ok()?.into_bytes();
-    serde_json::to_writer(&mut file, &RunData::parse(summary, ledger).ok()?).ok()?;
+    let mut file = first_line(summary, summary_bytes).ok()?.into_bytes();
+    serde_json::to_writer(&mut file, &data()?).ok()?;
     file.push(b'\n');
     Some(file.into())
 }

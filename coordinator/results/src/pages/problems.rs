@@ -105,7 +105,7 @@ pub(super) fn section(
     };
     let shown = chosen.chunks(PER_PAGE).nth(page - 1).unwrap_or_default();
     let link = |row: &SampleTableRow| {
-        (!run.is_elsewhere).then(|| address("/problem", &[("run", key), ("name", &row.id)]))
+        (!run.lacks_files).then(|| address("/problem", &[("run", key), ("name", &row.id)]))
     };
     let values = context! {
         key, page, pages,

@@ -30,9 +30,9 @@ pub struct RunData {
     /// Whether the rows are interim results from the run's coordinator.
     #[serde(skip)]
     pub is_interim: bool,
-    /// Whether the run directory is on another host, in which case the problems have no pages.
+    /// Whether the problems have no pages, because their files are on another host or are not written yet.
     #[serde(skip)]
-    pub is_elsewhere: bool,
+    pub lacks_files: bool,
 }
 
 /// One sample (attempt at solving a problem).
@@ -197,19 +197,11 @@ impl RunData {
             Ok(file) => file,
             Err(error) => return Err(figures(summary).err().unwrap_or(SummaryError::Shape(error))),
         };
-        let mut calls = CallSpending::default();
-        for line in ledger.split(|byte| *byte == b'\n') {
-            // A crash can leave a partial line.
-            if let Ok(line) = serde_json::from_slice::<LedgerLine>(line) {
-                calls.add(&line);
-            }
+        let mut data = RunDataBuilder::new(file.summary, ledger)?;
+        for entry in file.results {
+            data.add(entry);
         }
-        Ok(Self {
-            summary: checked(file.summary)?,
-            rows: file.results.into_iter().map(|entry| entry.row(&calls)).collect(),
-            spending: calls.spending(),
-            ..Self::default()
-        })
+        Ok(data.finish())
     }
 
     /// Whether the rows contain results rather than just problem names.
@@ -241,9 +233,42 @@ impl RunData {
     }
 }
 
+/// Builds [`RunData`] from the parts of summary.json.
+pub(crate) struct RunDataBuilder {
+    data: RunData,
+    calls: CallSpending,
+}
+
+impl RunDataBuilder {
+    /// Begins with the `summary` object and the contents of ledger.jsonl.
+    pub(crate) fn new(summary: Value, ledger: &[u8]) -> Result<Self, SummaryError> {
+        let mut calls = CallSpending::default();
+        for line in ledger.split(|byte| *byte == b'\n') {
+            // A crash can leave a partial line.
+            if let Ok(line) = serde_json::from_slice::<LedgerLine>(line) {
+                calls.add(&line);
+            }
+        }
+        let data = RunData {
+            summary: checked(summary)?,
+            spending: calls.spending(),
+            ..RunData::default()
+        };
+        Ok(Self { data, calls })
+    }
+
+    pub(crate) fn add(&mut self, entry: ResultEntry) {
+        self.data.rows.push(entry.row(&self.calls));
+    }
+
+    pub(crate) fn finish(self) -> RunData {
+        self.data
+    }
+}
+
 /// A result in summary.json.
 #[derive(Deserialize)]
-struct ResultEntry {
+pub(crate) struct ResultEntry {
     instance_id: String,
     #[serde(default)]
     source_id: Option<String>,

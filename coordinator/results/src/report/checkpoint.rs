@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use serde::Serialize;
 
-use super::summary::SummaryFile;
+use super::json_list::JsonList;
+use super::summary::{ProblemResult, SummaryDocument};
 use super::{ReportError, json};
 
 /// The file name of the checkpoint.
@@ -29,35 +30,28 @@ struct CheckpointEntry<'a> {
     outcome: &'a str,
 }
 
-/// Returns the contents of eval_checkpoint.json. The file lists every problem in the run. A problem without a verdict
-/// has no passed cases.
-///
-/// # Errors
-/// Fails if a value cannot be serialised as JSON.
-pub(crate) fn checkpoint(file: &SummaryFile) -> Result<Bytes, ReportError> {
-    let summary = &file.summary;
-    let eval_results = file
-        .results
-        .iter()
-        .map(|result| CheckpointEntry {
-            instance_id: &result.instance_id,
-            accuracy: result.accuracy,
-            passed: result.passed,
-            test_count: result.test_count,
-            passed_tests: result.passed_tests,
-            test_statuses: result
-                .test_results
-                .iter()
-                .map(|test| test.status.as_str())
-                .collect(),
-            outcome: &result.outcome,
-        })
-        .collect();
+/// Begins eval_checkpoint.json.
+pub(super) fn begin(summary: &SummaryDocument) -> Result<JsonList, ReportError> {
     let checkpoint = EvaluationCheckpoint {
-        eval_results,
+        eval_results: Vec::new(),
         eval_time: summary.time_cost.evaluation,
         eval_workers: summary.config.eval_workers,
         timestamp: &summary.timestamp,
     };
-    json(CHECKPOINT_FILE, &checkpoint)
+    JsonList::begin(CHECKPOINT_FILE, &checkpoint, "eval_results")
+}
+
+/// Returns a problem's entry. The file lists every problem in the run. A problem without a verdict has no passed cases.
+pub(super) fn entry(result: &ProblemResult) -> Result<Bytes, ReportError> {
+    let statuses = result.test_results.iter().map(|test| test.status.as_str());
+    let entry = CheckpointEntry {
+        instance_id: &result.instance_id,
+        accuracy: result.accuracy,
+        passed: result.passed,
+        test_count: result.test_count,
+        passed_tests: result.passed_tests,
+        test_statuses: statuses.collect(),
+        outcome: &result.outcome,
+    };
+    json(CHECKPOINT_FILE, &entry)
 }

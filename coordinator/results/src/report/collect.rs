@@ -1,82 +1,162 @@
-//! Builds summary.json from a run's records and the blobs that they reference.
-//!
-//! The result also contains everything needed for eval_checkpoint.json.
+//! Builds summary.json from a run's records and the blobs that they reference, along with the reports that are derived
+//! from it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roundhouse_core::run::{EvaluationSettings, LimitsRule, ProblemLimits, ProblemSpec};
+use bytes::Bytes;
+use roundhouse_core::run::{EvaluationSettings, LimitsRule, ProblemLimits, ProblemSpec, QuarantineReason};
 use roundhouse_core::views::status::{PauseCause, RunState};
 use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary, RunSummary};
-use roundhouse_proto::{FinishReason, Isolation, SessionEvent, Speaker, Tier, Verdict};
+use roundhouse_proto::{EvaluationReport, FinishReason, Isolation, SessionEvent, Speaker, Tier, Verdict};
+use serde::de::DeserializeOwned;
 
 use super::evaluation::evaluation_files;
 use super::figures::{RunStatistics, TokenTotals, USD_PER_MILLION_TOKENS};
 use super::harness::HarnessIdioms;
-use super::judged::JudgedProblem;
+use super::json_list::JsonList;
+use super::judged::{JudgedProblem, report_of};
 use super::provenance::Provenance;
+use super::readable::ReadableReport;
 use super::rounds::{RoundResult, RoundStatistics};
 use super::session::{NamedFile, final_solution, history};
 use super::suites::SuitesCount;
 use super::summary::{
     BusyTimes, ConcurrencyConfig, JudgeSummary, ModelWindow, NOT_JUDGEABLE, ProblemResult, ProblemTokens,
-    RunCost, SummaryDocument, SummaryFile, TestLimits, TierFigures, TimeCost, TokenUsage,
+    RunCost, SUMMARY_FILE, SummaryDocument, SummaryError, SummaryFile, TestLimits, TierFigures, TimeCost,
+    TokenUsage,
 };
-use super::{BlobReader, ReportError, SCHEMA_VERSION, ledger, text};
+use super::{BlobReader, ReportError, SCHEMA_VERSION, checkpoint, json, ledger, text};
+use crate::pages::run_data::{RunData, RunDataBuilder};
 use roundhouse_text::moment;
 use roundhouse_text::number::{ratio, seconds_value};
 
-/// Builds summary.json, discarding the evaluation files.
+/// Builds the reports of a run, one problem at a time.
+pub(crate) struct ReportBuilder<'a> {
+    run: &'a RunSummary,
+    run_dir: &'a str,
+    blobs: &'a dyn BlobReader,
+    quarantine: BTreeMap<u32, QuarantineReason>,
+    /// summary.json. The caller may take its text at any time, since it can be larger than the memory.
+    pub(crate) summary: JsonList,
+    /// eval_checkpoint.json, whose text may be taken too.
+    pub(crate) checkpoint: JsonList,
+    readable: ReadableReport,
+    overview: RunDataBuilder,
+    ledger: Bytes,
+}
+
+/// The contents of the reports, apart from any text that was taken earlier.
+pub(crate) struct BuiltReports {
+    pub(crate) summary: Vec<u8>,
+    pub(crate) checkpoint: Vec<u8>,
+    pub(crate) readable: String,
+    pub(crate) overview: RunData,
+    pub(crate) ledger: Bytes,
+}
+
+impl<'a> ReportBuilder<'a> {
+    /// Begins the reports with the run's statistics. `run_dir` is the run directory's path as the user typed it.
+    ///
+    /// # Errors
+    /// Fails if a blob is missing or malformed, or if the summary does not match the run's spec.
+    pub(crate) fn begin(
+        run: &'a RunSummary,
+        run_dir: &'a str,
+        blobs: &'a dyn BlobReader,
+    ) -> Result<Self, ReportError> {
+        let (wanted, found) = (run.spec.problems.len(), run.problems.len());
+        if wanted != found {
+            return Err(ReportError::Problems { wanted, found });
+        }
+        let run_dir = run_dir.trim_end_matches('/');
+        let mut judging = EvaluationTotals {
+            suites: SuitesCount::new(&run.spec),
+            ..EvaluationTotals::default()
+        };
+        for (spec, problem) in run.spec.problems.iter().zip(&run.problems) {
+            judging.add(spec, report_of(spec, problem, blobs)?.as_ref());
+        }
+        let mut file = SummaryFile::<()> {
+            summary: summary(run, run_dir, judging, blobs),
+            results: Vec::new(),
+        };
+        let summary = JsonList::begin(SUMMARY_FILE, &file, "results")?;
+        file.summary.token_usage.per_problem_details = Vec::new();
+        let (figures, ledger) = (json(SUMMARY_FILE, &file.summary)?, ledger::ledger(run)?);
+        Ok(Self {
+            run,
+            run_dir,
+            blobs,
+            quarantine: run.spec.not_judgeable(),
+            summary,
+            checkpoint: checkpoint::begin(&file.summary)?,
+            readable: ReadableReport::new(read_back(&figures)?),
+            overview: RunDataBuilder::new(read_back(&figures)?, &ledger)?,
+            ledger,
+        })
+    }
+
+    /// Adds the run's next problem, and returns the files of its evaluation.
+    ///
+    /// # Errors
+    /// Fails if a blob is missing or malformed.
+    pub(crate) fn add(
+        &mut self,
+        spec: &ProblemSpec,
+        problem: &ProblemSummary,
+    ) -> Result<Vec<NamedFile>, ReportError> {
+        let judged = JudgedProblem::read(spec, problem, self.blobs)?;
+        let result = ProblemResult {
+            quarantined: self.quarantine.get(&spec.position).map(ToString::to_string),
+            ..result(self.run, self.run_dir, spec, problem, &judged, self.blobs)?
+        };
+        let text = json(SUMMARY_FILE, &result)?;
+        self.summary.push(&text);
+        self.checkpoint.push(&checkpoint::entry(&result)?);
+        self.readable.add(&read_back(&text)?);
+        self.overview.add(read_back(&text)?);
+        let Some(report) = &judged.report else {
+            return Ok(Vec::new());
+        };
+        evaluation_files(
+            &self.run.spec,
+            spec,
+            result.code.as_bytes(),
+            (report, &judged.tests),
+            self.blobs,
+        )
+    }
+
+    /// Ends the reports.
+    pub(crate) fn finish(self) -> BuiltReports {
+        BuiltReports {
+            summary: self.summary.finish(),
+            checkpoint: self.checkpoint.finish(),
+            readable: self.readable.finish(),
+            overview: self.overview.finish(),
+            ledger: self.ledger,
+        }
+    }
+}
+
+/// Parses a part of summary.json. REPORT.txt and the overview are built from that text, so that they equal the ones
+/// that are later rebuilt from the file.
+fn read_back<T: DeserializeOwned>(text: &[u8]) -> Result<T, SummaryError> {
+    serde_json::from_slice(text).map_err(SummaryError::Shape)
+}
+
+/// Builds the whole reports in memory, discarding the evaluation files.
 #[cfg(test)]
 pub(crate) fn collect(
     run: &RunSummary,
     run_dir: &str,
     blobs: &dyn BlobReader,
-) -> Result<SummaryFile, ReportError> {
-    collect_with(run, run_dir, blobs, |_, _| Ok(()))
-}
-
-/// Builds summary.json. `run_dir` is the run directory's path as the user typed it. `write` receives the evaluation
-/// files one problem at a time, because their total size may be large.
-///
-/// # Errors
-/// Fails if a blob is missing or malformed, the summary does not match the run's spec, or `write` fails.
-pub(crate) fn collect_with<E: From<ReportError>>(
-    run: &RunSummary,
-    run_dir: &str,
-    blobs: &dyn BlobReader,
-    mut write: impl FnMut(&ProblemSpec, Vec<NamedFile>) -> Result<(), E>,
-) -> Result<SummaryFile, E> {
-    let (wanted, found) = (run.spec.problems.len(), run.problems.len());
-    if wanted != found {
-        return Err(ReportError::Problems { wanted, found }.into());
-    }
-    let run_dir = run_dir.trim_end_matches('/');
-    let quarantine = run.spec.not_judgeable();
-    let mut judging = EvaluationTotals {
-        suites: SuitesCount::new(&run.spec),
-        ..EvaluationTotals::default()
-    };
-    let mut results = Vec::with_capacity(run.problems.len());
+) -> Result<BuiltReports, ReportError> {
+    let mut reports = ReportBuilder::begin(run, run_dir, blobs)?;
     for (spec, problem) in run.spec.problems.iter().zip(&run.problems) {
-        let judged = JudgedProblem::read(spec, problem, blobs)?;
-        judging.add(spec, &judged);
-        let result = ProblemResult {
-            quarantined: quarantine.get(&spec.position).map(ToString::to_string),
-            ..result(run, run_dir, spec, problem, &judged, blobs)?
-        };
-        if let Some(report) = &judged.report {
-            let program = result.code.as_bytes();
-            write(
-                spec,
-                evaluation_files(&run.spec, spec, program, (report, &judged.tests), blobs)?,
-            )?;
-        }
-        results.push(result);
+        reports.add(spec, problem)?;
     }
-    Ok(SummaryFile {
-        summary: summary(run, run_dir, judging, blobs),
-        results,
-    })
+    Ok(reports.finish())
 }
 
 /// Totals over the evaluation reports of a run.
@@ -91,8 +171,8 @@ struct EvaluationTotals {
 }
 
 impl EvaluationTotals {
-    fn add(&mut self, spec: &ProblemSpec, judged: &JudgedProblem) {
-        let cases = judged.report.as_ref().map_or(&[][..], |report| &report.cases);
+    fn add(&mut self, spec: &ProblemSpec, report: Option<&EvaluationReport>) {
+        let cases = report.map_or(&[][..], |report| &report.cases);
         self.suites.add(spec, cases);
         let mut verdicts = cases.iter();
         for (tier, cases) in spec.tiers.iter().filter(|(_, cases)| *cases > 0) {
@@ -108,7 +188,7 @@ impl EvaluationTotals {
             figures.problems += 1;
             figures.problems_passed += u64::from(passed == cases);
         }
-        if let Some(report) = &judged.report {
+        if let Some(report) = report {
             self.reused += usize::from(report.reused);
             let weakest = self.isolation.unwrap_or(report.isolation);
             self.isolation = Some(weakest.min(report.isolation));

@@ -291,10 +291,7 @@ mod tests {
         {
             generation.program = Some(Payload::text(THREAD));
         }
-        let bytes = collect(&fixture.run, "d", &fixture.reader())
-            .unwrap()
-            .to_bytes()
-            .unwrap();
+        let bytes = collect(&fixture.run, "d", &fixture.reader()).unwrap().summary;
         let read = RunFigures::from_summary(&bytes).unwrap().figures.harness_idioms;
         assert_eq!(read, HarnessIdioms::of(&fixture.run, &fixture.reader()));
         let summary: Value = serde_json::from_slice(&bytes).unwrap();

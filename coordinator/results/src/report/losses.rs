@@ -99,7 +99,8 @@ mod tests {
         };
         let temp = tempfile::tempdir().unwrap();
         let run_dir = RunDir::open(temp.path()).unwrap();
-        let summary = run_dir.write_reports(&fixture.run, &fixture.reader()).unwrap();
+        run_dir.write_reports(&fixture.run, &fixture.reader()).unwrap();
+        let summary = std::fs::read(temp.path().join("summary.json")).unwrap();
         let summary: serde_json::Value = serde_json::from_slice(&summary).unwrap();
         let result = &summary["results"][lost];
         assert_eq!(result["outcome"], "error");

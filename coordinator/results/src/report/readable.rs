@@ -22,6 +22,58 @@ const STATUS_CHARS_MAX: usize = 40;
 /// Fails if the input is not a valid summary.json or was written by a newer release.
 pub fn report_of_bytes(summary: &[u8]) -> Result<String, SummaryError> {
     let SummaryFile { summary, results } = parse::<SummaryFile>(summary)?;
+    let mut report = ReadableReport::new(summary);
+    for result in &results {
+        report.add(result);
+    }
+    Ok(report.finish())
+}
+
+/// Builds REPORT.txt from the parts of summary.json.
+pub(super) struct ReadableReport {
+    summary: SummaryDocument,
+    /// The lines about individual problems.
+    details: ReportText,
+    errors_n: u64,
+    open_n: u64,
+}
+
+impl ReadableReport {
+    pub(super) fn new(summary: SummaryDocument) -> Self {
+        Self {
+            summary,
+            details: ReportText::default(),
+            errors_n: 0,
+            open_n: 0,
+        }
+    }
+
+    pub(super) fn add(&mut self, result: &ProblemResult) {
+        self.errors_n += u64::from(result.outcome == "error");
+        self.open_n += u64::from(result.outcome == "open");
+        self.details
+            .add_result(result, &Texts::of(self.summary.lang).report);
+    }
+
+    pub(super) fn finish(self) -> String {
+        let words = &Texts::of(self.summary.lang).report;
+        let mut page = settings_of(&self.summary);
+        page.line("");
+        page.line(words.figures);
+        page.add_figures(&self.summary);
+        page.fill_positive(words.errors, self.errors_n);
+        if self.open_n > 0 {
+            let status = report_line(&self.summary.status, MESSAGE_CHARS_MAX);
+            page.fill(words.open, &[&self.open_n, &status]);
+        }
+        page.line("");
+        page.line(words.details);
+        page.0 + &self.details.0
+    }
+}
+
+/// Returns the beginning of the report: what was run, and with which settings.
+fn settings_of(summary: &SummaryDocument) -> ReportText {
     let texts = Texts::of(summary.lang);
     let words = &texts.report;
     let mut page = ReportText::default();
@@ -84,24 +136,14 @@ pub fn report_of_bytes(summary: &[u8]) -> Result<String, SummaryError> {
             page.line(&format!("  - {line}"));
         }
     }
-
-    page.line("");
-    page.line(words.figures);
-    page.add_figures(&summary, &results);
-
-    page.line("");
-    page.line(words.details);
-    for result in &results {
-        page.add_result(result, words);
-    }
-    Ok(page.0)
+    page
 }
 
 #[derive(Default)]
 struct ReportText(String);
 
 impl ReportText {
-    fn add_figures(&mut self, summary: &SummaryDocument, results: &[ProblemResult]) {
+    fn add_figures(&mut self, summary: &SummaryDocument) {
         let texts = Texts::of(summary.lang);
         let words = &texts.report;
         let pass_at_1 = format!("{:.2}", summary.pass_at_1);
@@ -153,15 +195,6 @@ impl ReportText {
             self.fill(
                 words.calls_repeated,
                 &[&repeated.total, &repeated.with_more_tokens],
-            );
-        }
-        let count = |outcome: &str| results.iter().filter(|result| result.outcome == outcome).count();
-        self.fill_positive(words.errors, count("error") as u64);
-        let open = count("open");
-        if open > 0 {
-            self.fill(
-                words.open,
-                &[&open, &report_line(&summary.status, MESSAGE_CHARS_MAX)],
             );
         }
     }

@@ -3,6 +3,7 @@
 use std::num::NonZeroU32;
 
 use bytes::Bytes;
+use roundhouse_core::run::ProblemSpec;
 use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary};
 use roundhouse_proto::{
     FinishReason, Language, Payload, SessionEvent, SessionSettings, Speaker, StopReason, Usage,
@@ -34,6 +35,43 @@ pub fn final_solution_file(language: Language) -> String {
 /// A file's name and content.
 pub type NamedFile = (String, Bytes);
 
+/// Returns all files of a problem's directory except those of its evaluation. The name of a round's file begins with
+/// the round's directory.
+///
+/// # Errors
+/// Fails if a blob cannot be read.
+pub fn problem_files(
+    settings: &SessionSettings,
+    spec: &ProblemSpec,
+    problem: &ProblemSummary,
+    blobs: &dyn BlobReader,
+) -> Result<Vec<NamedFile>, ReportError> {
+    let statement = content_or_note(&Payload::Blob(spec.statement), &spec.name, "statement", blobs)?;
+    let mut files = vec![(STATEMENT_FILE.to_owned(), statement)];
+    for event in &problem.events {
+        if let SessionEvent::RoundEnd {
+            round,
+            code,
+            report,
+            tests_raw,
+            ..
+        } = event
+        {
+            files.extend(round_files(
+                settings.language,
+                &spec.name,
+                *round,
+                [code, report, tests_raw],
+                blobs,
+            )?);
+        }
+    }
+    if problem.generation.is_some() || problem.outcome != ProblemOutcome::Open {
+        files.extend(session_files(settings, &spec.name, problem, blobs)?);
+    }
+    Ok(files)
+}
+
 /// Returns the files of a finished session: the history, transcript and final program. `name` is the problem's name.
 ///
 /// # Errors
@@ -58,18 +96,19 @@ pub fn session_files(
     ])
 }
 
-/// Returns the files that go in a round's directory, `round_K`.
+/// Returns the files of a round. Their names begin with the round's directory, `round_K`.
 ///
 /// # Errors
 /// Fails if a blob cannot be read.
 pub fn round_files(
     language: Language,
     name: &str,
+    round: u32,
     [code, report, tests_raw]: [&Payload; 3],
     blobs: &dyn BlobReader,
 ) -> Result<Vec<NamedFile>, ReportError> {
     let file = |file: &str, payload, what| {
-        content_or_note(payload, name, what, blobs).map(|bytes| (file.to_owned(), bytes))
+        content_or_note(payload, name, what, blobs).map(|bytes| (format!("round_{round}/{file}"), bytes))
     };
     Ok(vec![
         file(

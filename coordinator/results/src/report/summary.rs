@@ -7,7 +7,6 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use roundhouse_core::record::LostCalls;
 use roundhouse_core::run::benchmark::ProtocolDeparture;
 use roundhouse_core::run::{LimitFrom, ReportLanguage};
@@ -26,7 +25,7 @@ use super::repeats::RepeatedCalls;
 use super::rounds::{RoundResult, RoundStatistics};
 use super::session::SessionHistory;
 use super::suites::SuiteScores;
-use super::{ReportError, SCHEMA_VERSION, is_default, json};
+use super::{SCHEMA_VERSION, is_default};
 
 /// The file name of the summary.
 pub const SUMMARY_FILE: &str = "summary.json";
@@ -52,14 +51,6 @@ pub enum SummaryError {
         "summary.json has schema version {found}, but this program knows versions up to {SCHEMA_VERSION}"
     )]
     Newer { found: u64 },
-}
-
-impl SummaryFile {
-    /// # Errors
-    /// Fails if a value cannot be serialised as JSON.
-    pub(crate) fn to_bytes(&self) -> Result<Bytes, ReportError> {
-        json(SUMMARY_FILE, self)
-    }
 }
 
 /// Parses summary.json as `T`. Checks the schema version first, since a newer file may have a different structure.
@@ -477,7 +468,7 @@ mod tests {
     fn figures_round_trip_through_summary() {
         for fixture in [Fixture::sample(), Fixture::empty()] {
             let file = collect(&fixture.run, "d", &fixture.reader()).unwrap();
-            let found = RunFigures::from_summary(&file.to_bytes().unwrap()).unwrap();
+            let found = RunFigures::from_summary(&file.summary).unwrap();
             assert_eq!(found.figures, RunStatistics::of(&fixture.run));
             let busy_ms = fixture.run.times.evaluation_busy_ms;
             assert_eq!(found.times.evaluation_busy_ms, busy_ms);

@@ -17,7 +17,6 @@ use roundhouse_proto::{
 };
 use serde_json::{Value, json};
 
-use super::checkpoint::checkpoint;
 use super::collect::collect;
 use super::readable::report_of_bytes;
 use super::session::{round_files, session_files};
@@ -29,7 +28,7 @@ const RUN_DIR: &str = "baseline_outputs/run_20260209_153045";
 
 fn summary_json(fixture: &Fixture) -> Bytes {
     let collected = collect(&fixture.run, RUN_DIR, &fixture.reader()).unwrap();
-    collected.to_bytes().unwrap()
+    collected.summary.into()
 }
 
 fn readable(summary: &[u8]) -> String {
@@ -148,11 +147,15 @@ fn sample_summary_has_published_values_and_key_order() {
 fn mixed_run_matches_golden_files() {
     let fixture = Fixture::mixed();
     let file = collect(&fixture.run, RUN_DIR, &fixture.reader()).unwrap();
-    let summary = file.to_bytes().unwrap();
-    assert_golden("summary.json", std::str::from_utf8(&summary).unwrap());
-    let verdicts = checkpoint(&file).unwrap();
-    assert_golden("eval_checkpoint.json", std::str::from_utf8(&verdicts).unwrap());
-    assert_golden("REPORT.txt", &readable(&summary));
+    assert_golden("summary.json", std::str::from_utf8(&file.summary).unwrap());
+    assert_golden(
+        "eval_checkpoint.json",
+        std::str::from_utf8(&file.checkpoint).unwrap(),
+    );
+    assert_golden("REPORT.txt", &file.readable);
+    assert_eq!(file.readable, readable(&file.summary));
+    let parsed = crate::pages::run_data::RunData::parse(&file.summary, &file.ledger);
+    assert_eq!(file.overview, parsed.unwrap());
 }
 
 #[test]
@@ -621,23 +624,26 @@ fn files_of_a_round_are_written_verbatim() {
         _ => None,
     });
     let files = Vec::from_iter(
-        rounds.map(|texts| round_files(Language::Python3, "p", texts, &fixture.reader()).unwrap()),
+        rounds.map(|texts| round_files(Language::Python3, "p", 0, texts, &fixture.reader()).unwrap()),
     );
     let named = |name: &str, text: &'static str| (name.to_owned(), Bytes::from_static(text.as_bytes()));
     assert_eq!(
         files[0],
         vec![
-            named("code_iteration.py", "print(0)  # 第一轮\n"),
+            named("round_0/code_iteration.py", "print(0)  # 第一轮\n"),
             named(
-                "report_iteration.txt",
+                "round_0/report_iteration.txt",
                 "The compilation output of the preceding code is: …"
             ),
-            named("tests_raw.txt", "tests"),
+            named("round_0/tests_raw.txt", "tests"),
         ]
     );
     assert_eq!(
         files[1][1],
-        named("report_iteration.txt", "no test ran: the round limit was reached")
+        named(
+            "round_0/report_iteration.txt",
+            "no test ran: the round limit was reached"
+        )
     );
     assert_eq!(files.len(), 2);
 }

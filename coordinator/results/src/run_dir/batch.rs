@@ -11,15 +11,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use roundhouse_core::run::{ProblemSpec, RunSpec};
+use roundhouse_core::run::{GivenProgram, ProblemSpec, RunSpec};
 use roundhouse_core::views::summary::ProblemSummary;
 use roundhouse_proto::{Language, Payload, SessionSettings};
 
 use super::directory::{DirectoryHandle, StagedFile};
 use super::{RunDirError, name};
 use crate::report::BlobReader;
-use crate::report::losses::content_or_note;
-use crate::report::session::{NamedFile, STATEMENT_FILE, round_files, session_files};
+use crate::report::session::{NamedFile, problem_files, round_files, session_files};
 use roundhouse_storage::parallel::for_each_concurrently;
 
 /// The maximum number of files and directories that a batch keeps open, well below the per-process limit. A larger
@@ -54,19 +53,17 @@ impl FileBatch {
         }
     }
 
-    /// Adds the statements of all problems.
+    /// Adds the files that follow from the specification: the statements, and any ready-made programs.
     ///
     /// # Errors
     /// Fails if a blob cannot be read or a file cannot be written.
     pub fn add_statements(&mut self, spec: &RunSpec, blobs: &dyn BlobReader) -> Result<(), RunDirError> {
         for problem in &spec.problems {
-            let statement = content_or_note(
-                &Payload::Blob(problem.statement),
-                &problem.name,
-                "statement",
-                blobs,
-            )?;
-            self.add(&parts(problem)?, vec![(STATEMENT_FILE.to_owned(), statement)])?;
+            let summary = ProblemSummary {
+                generation: problem.given.as_ref().map(GivenProgram::outcome),
+                ..ProblemSummary::default()
+            };
+            self.add_files(problem, problem_files(&spec.session, problem, &summary, blobs)?)?;
         }
         Ok(())
     }
@@ -83,11 +80,10 @@ impl FileBatch {
         texts: [&Payload; 3],
         blobs: &dyn BlobReader,
     ) -> Result<(), RunDirError> {
-        let files = round_files(language, &problem.name, texts, blobs)?;
-        let round = format!("round_{round}");
-        let mut names = parts(problem)?;
-        names.push(&round);
-        self.add(&names, files)
+        self.add_files(
+            problem,
+            round_files(language, &problem.name, round, texts, blobs)?,
+        )
     }
 
     /// Adds a session's history, transcript and final program.
@@ -101,8 +97,7 @@ impl FileBatch {
         summary: &ProblemSummary,
         blobs: &dyn BlobReader,
     ) -> Result<(), RunDirError> {
-        let files = session_files(settings, &problem.name, summary, blobs)?;
-        self.add(&parts(problem)?, files)
+        self.add_files(problem, session_files(settings, &problem.name, summary, blobs)?)
     }
 
     /// Adds files to a problem's directory.
@@ -113,22 +108,30 @@ impl FileBatch {
         self.add(&parts(problem)?, files)
     }
 
-    /// Adds files to the subdirectory whose path components are `names`. Files that already have the right content are
-    /// left untouched.
+    /// Adds files to the subdirectory whose path components are `names`. A file's own name may begin with further
+    /// directories. Files that already have the right content are left untouched.
     pub(super) fn add(&mut self, names: &[&str], files: Vec<(String, Bytes)>) -> Result<(), RunDirError> {
         if self.directories.len() + self.unnamed.len() >= OPEN_MAX {
             self.flush()?;
         }
-        let directory = self.directory(names)?;
-        for (name, bytes) in files {
-            if let Some(unnamed) = directory.write_unnamed(name, &bytes)? {
-                self.unnamed.push(unnamed);
-            }
+        for (path, bytes) in files {
+            let mut parts = path.split('/');
+            let name = parts.next_back().unwrap_or_default();
+            let directory = self.directory(names.iter().copied().chain(parts))?;
+            self.unnamed.extend(directory.write_unnamed(name, &bytes)?);
         }
         Ok(())
     }
 
-    fn directory(&mut self, names: &[&str]) -> Result<Arc<DirectoryHandle>, RunDirError> {
+    /// Adds a file that the caller has written under a temporary name.
+    pub(super) fn add_staged(&mut self, file: StagedFile) {
+        self.unnamed.push(file);
+    }
+
+    fn directory<'n>(
+        &mut self,
+        names: impl Iterator<Item = &'n str>,
+    ) -> Result<Arc<DirectoryHandle>, RunDirError> {
         let mut found = Arc::clone(&self.root);
         for name in names {
             name::check(name)?;

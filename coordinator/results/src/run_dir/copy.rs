@@ -1,12 +1,14 @@
 //! A best-effort copy of summary.json in the working directory.
 
 use std::error::Error as _;
-use std::path::PathBuf;
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
 
-use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::{RunDir, RunDirError};
+use crate::report::summary::SUMMARY_FILE;
 
 /// The file name of the copy in the working directory.
 pub const RESULTS_FILE: &str = "baseline_results.json";
@@ -28,15 +30,27 @@ impl ResultsCopy {
     }
 
     /// Writes or replaces the copy.
-    pub fn write(&self, summary: &Bytes) {
-        let written = RunDir::open(&self.working_dir)
-            .and_then(|dir| dir.write(vec![(RESULTS_FILE.to_owned(), summary.clone())]));
+    pub fn write(&self, summary: impl Read) {
+        let written = RunDir::open(&self.working_dir).and_then(|dir| {
+            let (mut batch, mut file) = (dir.begin(), dir.directory.stage(RESULTS_FILE)?);
+            file.append(summary)?;
+            batch.add_staged(file);
+            batch.finish()
+        });
         let reason = |error: RunDirError| {
             error
                 .source()
                 .map_or_else(|| error.to_string(), ToString::to_string)
         };
         *self.failure.lock() = written.err().map(reason);
+    }
+
+    /// Like [`Self::write`], with the summary.json in `run_dir`.
+    pub(crate) fn write_from(&self, run_dir: &Path) {
+        match File::open(run_dir.join(SUMMARY_FILE)) {
+            Ok(summary) => self.write(summary),
+            Err(error) => *self.failure.lock() = Some(error.to_string()),
+        }
     }
 
     /// Returns the copy's file name, for use in messages.

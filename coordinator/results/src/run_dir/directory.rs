@@ -5,7 +5,7 @@
 //! directory, and symbolic links inside it are not followed.
 
 use std::fs::{self, File};
-use std::io::{self, Read, Write};
+use std::io::{self, Read, Seek};
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::process;
@@ -69,26 +69,29 @@ impl DirectoryHandle {
     /// Writes a file under a temporary name. Returns `None` if the target file already has this content.
     pub(super) fn write_unnamed(
         self: &Arc<Self>,
-        name: String,
+        name: &str,
         bytes: &[u8],
     ) -> Result<Option<StagedFile>, RunDirError> {
-        name::check(&name)?;
-        if self.holds(&name, bytes) {
+        name::check(name)?;
+        if self.holds(name, bytes) {
             return Ok(None);
         }
-        let failed = |source| RunDirError::write(&self.path.join(&name), source);
+        let mut unnamed = self.stage(name)?;
+        unnamed.append(bytes)?;
+        Ok(Some(unnamed))
+    }
+
+    /// Creates an empty file under a temporary name. `name` is its final name.
+    pub(super) fn stage(self: &Arc<Self>, name: &str) -> Result<StagedFile, RunDirError> {
         failpoint::reach("file.write");
+        let failed = |source| RunDirError::write(&self.path.join(name), source);
         let (temporary, file) = self.temporary().map_err(failed)?;
-        let mut unnamed = StagedFile {
+        Ok(StagedFile {
             directory: Arc::clone(self),
             file,
             temporary: Some(temporary),
-            name,
-        };
-        match unnamed.file.write_all(bytes) {
-            Ok(()) => Ok(Some(unnamed)),
-            Err(source) => Err(unnamed.failed(source)),
-        }
+            name: name.to_owned(),
+        })
     }
 
     /// Whether the file contains exactly `bytes`. Returns `false` for an unreadable file, so that it is rewritten.
@@ -112,7 +115,7 @@ impl DirectoryHandle {
 
     fn temporary(&self) -> io::Result<(String, File)> {
         static NEXT: AtomicU64 = AtomicU64::new(0);
-        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC | OFlags::NOFOLLOW;
+        let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC | OFlags::NOFOLLOW;
         for _ in 0..TEMPORARY_NAMES_MAX {
             let n = NEXT.fetch_add(1, Ordering::Relaxed);
             let name = format!("{LEFTOVER_START}{}-{n}{LEFTOVER_END}", process::id());
@@ -170,7 +173,20 @@ pub(super) struct StagedFile {
 }
 
 impl StagedFile {
-    fn failed(&self, source: io::Error) -> RunDirError {
+    /// Appends all of `content`.
+    pub(super) fn append(&mut self, mut content: impl Read) -> Result<(), RunDirError> {
+        let copied = io::copy(&mut content, &mut self.file);
+        copied.map(drop).map_err(|source| self.failed(source))
+    }
+
+    /// Returns the content, and its length in bytes. Nothing may be appended after this call.
+    pub(super) fn content(&mut self) -> Result<(&File, u64), RunDirError> {
+        let length = self.file.stream_position();
+        let length = length.and_then(|length| self.file.rewind().map(|()| length));
+        Ok((&self.file, length.map_err(|source| self.failed(source))?))
+    }
+
+    pub(super) fn failed(&self, source: io::Error) -> RunDirError {
         RunDirError::write(&self.directory.path.join(&self.name), source)
     }
 

@@ -94,7 +94,7 @@ pub fn safe_names(problems: &[(u32, &str)]) -> Vec<String> {
 }
 
 /// The names of the run's own files, in lower case.
-pub const RESERVED_NAMES: [&str; 7] = [
+pub const RESERVED_NAMES: [&str; 8] = [
     "summary.json",
     "report.txt",
     "report.html",
@@ -102,6 +102,7 @@ pub const RESERVED_NAMES: [&str; 7] = [
     "ledger.jsonl",
     "overview.jsonl",
     "console.log",
+    super::archive::ARCHIVE_FILE,
 ];
 
 #[cfg(test)]

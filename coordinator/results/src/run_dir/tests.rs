@@ -7,8 +7,6 @@ use std::os::unix::fs::{MetadataExt, symlink};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use roundhouse_proto::{Language, SessionEvent};
-
 use super::*;
 use roundhouse_tests::run_fixture::{Fixture, STARTED};
 
@@ -32,37 +30,10 @@ fn files(path: &Path) -> BTreeMap<String, String> {
 
 fn write_all(dir: &RunDir, fixture: &Fixture, working_dir: &Path) {
     let (run, blobs) = (&fixture.run, fixture.reader());
-    let mut batch = dir.begin();
-    batch.add_statements(&run.spec, &blobs).unwrap();
-    for (problem, summary) in run.spec.problems.iter().zip(&run.problems) {
-        for event in &summary.events {
-            if let SessionEvent::RoundEnd {
-                round,
-                code,
-                report,
-                tests_raw,
-                ..
-            } = event
-            {
-                batch
-                    .add_round(
-                        Language::Python3,
-                        problem,
-                        *round,
-                        [code, report, tests_raw],
-                        &blobs,
-                    )
-                    .unwrap();
-            }
-        }
-        batch
-            .add_session(&run.spec.session, problem, summary, &blobs)
-            .unwrap();
-    }
-    batch.finish().unwrap();
-    let summary = dir.write_reports(run, &blobs).unwrap();
+    dir.write_problems(run, &blobs).unwrap();
+    dir.write_reports(run, &blobs).unwrap();
     let copy = ResultsCopy::new(working_dir.to_owned());
-    copy.write(&summary);
+    copy.write_from(dir.path());
     assert_eq!(copy.name(), Ok(RESULTS_FILE));
 }
 
@@ -169,6 +140,8 @@ fn run_directory_keeps_legacy_file_layout() {
             wanted.push(format!("problem_00{n}/{file}"));
         }
     }
+    // The session of the last problem has not ended.
+    wanted.retain(|file| !file.starts_with("problem_006") || file.ends_with("statement.txt"));
     wanted.push("summary.json".to_owned());
     assert_eq!(found.keys().cloned().collect::<Vec<_>>(), wanted);
     assert_eq!(found["problem_002/problem_statement.txt"], "statement 2\n");

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use roundhouse_core::record::JobOutcome;
-use roundhouse_core::run::{ModelAt, RunSpec};
+use roundhouse_core::run::{ModelAt, RunFileSet, RunSpec};
 use roundhouse_core::views::status::{PauseCause, RunState, RunView, StallReason};
 use roundhouse_core::views::summary::{ProblemOutcome, RunSummary};
 use roundhouse_core::{Event, ProgressEvent};
@@ -44,6 +44,9 @@ use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 const STOPPING_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How often the progress is updated.
 const COUNT_EVERY: Duration = Duration::from_millis(500);
+/// How long verdicts are collected before they are stored together, in a run that only judges. No session waits for
+/// them, and the worker has enough further programs to stay busy.
+const JUDGING_LINGER: Duration = Duration::from_millis(20);
 
 /// A run in the foreground.
 pub struct ForegroundRun<'a, W: Write> {
@@ -87,7 +90,7 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
         console: RunConsole<W>,
         servers: ModelServers,
     ) -> Self {
-        let before = counts_of(state);
+        let before = counts_of(&spec, state);
         let bars = console::ProgressDisplay::new(spec.problems.len(), before);
         let mut printer = RunPrinter::new(console, bars, Arc::clone(&spec), before);
         printer.capacity = RunCapacity {
@@ -134,7 +137,12 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
         let working_dir = std::env::current_dir().context("find the working directory")?;
         let copy = Arc::new(ResultsCopy::new(working_dir));
         let (workers_dir, blobs) = (state.data_dir.join("workers"), state.blobs.dir().to_owned());
-        let (mut server, socket) = CoordinatorServer::start(state, &self.run_dir, Arc::clone(&copy)).await?;
+        let linger = match self.spec.only_judges() {
+            true => JUDGING_LINGER,
+            false => Duration::ZERO,
+        };
+        let (mut server, socket) =
+            CoordinatorServer::start(state, &self.run_dir, Arc::clone(&copy), linger).await?;
         server.events.send(first).await;
         let local = LocalWorkers {
             socket,
@@ -231,7 +239,9 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
 
     /// Writes the recording requested by `--record`.
     fn record(&self, summary: Option<&RunSummary>) -> Result<(), RecordingError> {
-        if let Some(file) = &self.args.record {
+        // Until a run has reports, its archive holds no transcripts.
+        let has_transcripts = summary.is_some() || self.spec.files == RunFileSet::All;
+        if let Some(file) = self.args.record.as_ref().filter(|_| has_transcripts) {
             let plan = recording::RecordingPlan::of_run(&self.spec, summary);
             recorded(plan.write(self.run_dir.path(), file)?, file);
         }
@@ -443,7 +453,7 @@ impl From<&RunView> for ProgressCounts {
 }
 
 /// Counts the work that a resumed run has already finished.
-fn counts_of(state: &PersistentState) -> ProgressCounts {
+fn counts_of(spec: &RunSpec, state: &PersistentState) -> ProgressCounts {
     let done = |kind: JobKind| {
         let jobs = state.stored.jobs.iter().filter(|job| job.job.kind == kind);
         let outcomes = jobs.filter_map(|job| job.state.outcome());
@@ -451,7 +461,10 @@ fn counts_of(state: &PersistentState) -> ProgressCounts {
         settled.count() as u64
     };
     ProgressCounts {
-        generated: done(JobKind::Generate),
+        generated: match spec.only_judges() {
+            true => spec.problems.len() as u64,
+            false => done(JobKind::Generate),
+        },
         settled: done(JobKind::Evaluate),
         ..ProgressCounts::default()
     }

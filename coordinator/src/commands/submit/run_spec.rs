@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::Context;
 use roundhouse_core::WallTimestamp;
 use roundhouse_core::run::benchmark::BenchmarkRules;
-use roundhouse_core::run::{CallSettings, DataSet, ReportLanguage, RunSpec};
+use roundhouse_core::run::{CallSettings, DataSet, ReportLanguage, RunFileSet, RunSpec};
 use roundhouse_proto::{Digest, PromptSet, RepeatRules, RunId, Sampling};
 use uuid::Uuid;
 
@@ -93,10 +93,11 @@ pub fn id_of(spec: &RunSpec, name: &str) -> anyhow::Result<RunId> {
         version: String::new(),
         workers: 0,
         eval_workers: 0,
-        // Priority, limits, prices, categories and the report language do not affect the results.
+        // Priority, limits, prices, categories, the report language and the set of files do not affect the results.
         priority: 0,
         calls: CallSettings::default(),
         lang: ReportLanguage::default(),
+        files: RunFileSet::default(),
         categories: [].into(),
         data_set: DataSet {
             // The file is identified by its content, not its path.

@@ -137,6 +137,8 @@ impl SiteData {
             None => live.iter().find(|run| run.key() == name),
         };
         let words = &Texts::of(frame.lang).pages;
+        // The page of a problem reports why the files cannot be read.
+        let files = here.as_ref().and_then(|run| run.files().ok());
         let (mut progress, mut interim) = (None, None);
         if let Some(live) = live {
             let progress = progress.insert(live.progress.clone());
@@ -150,7 +152,8 @@ impl SiteData {
                     let counts = details.waiting.iter().map(|jobs| jobs.jobs_n);
                     progress.waiting = counts.fold(0, u64::saturating_add);
                     let data = interim.insert(RunData::interim(details));
-                    data.is_elsewhere = here.is_none();
+                    let first = data.rows.first().zip(files.as_ref());
+                    data.lacks_files = !first.is_some_and(|(row, files)| files.has(&row.id));
                     progress.recount(data);
                 }
                 Err(error) => progress
@@ -167,8 +170,8 @@ impl SiteData {
         let error = data.as_ref().err().map(|error| format!("{error:#}"));
         let data = data.unwrap_or_default();
         let statement = |problem: &str| {
-            let read = |run: &RunPath| problem_files::statement_beginning(&run.path, problem);
-            here.as_ref().map(read).unwrap_or_default()
+            let read = |files| problem_files::statement_beginning(files, problem);
+            files.as_ref().map(read).unwrap_or_default()
         };
         let page = pages::run::page(
             frame,
@@ -186,11 +189,12 @@ impl SiteData {
         let (Some(run), Some(name)) = (run, frame.param("name")) else {
             return Ok(None);
         };
-        if !problem_files::is_problem(&run.path, name) {
+        let reader = run.files()?;
+        if !reader.has(name) {
             return Ok(None);
         }
-        let mut files = problem_files::read(&run.path, name)?;
-        files.transcript = problem_files::transcript(&run.path, name)?;
+        let mut files = problem_files::read(&reader, name)?;
+        files.transcript = problem_files::transcript(&reader, name)?;
         let data = match in_progress(&run, live).and_then(|live| live.details(name).ok()) {
             Some(details) => {
                 files.evaluation = serde_json::from_slice(&details.evaluation).ok();
@@ -209,9 +213,10 @@ impl SiteData {
         };
         let pair = self.library.pair(a, b)?;
         let (of_a, of_b) = (self.library.run(a)?, self.library.run(b)?);
+        let readers = [a.files()?, b.files()?];
         let files = |run: usize, name: &str| {
-            let dir = &chosen[run].path;
-            problem_files::is_problem(dir, name).then(|| problem_files::read(dir, name).ok())?
+            let reader = &readers[run];
+            reader.has(name).then(|| problem_files::read(reader, name).ok())?
         };
         let page = match &*pair {
             Some(pair) => comparison::page(frame, [(&a.key, &of_a), (&b.key, &of_b)], pair, &files),

@@ -226,7 +226,12 @@ fn html_report_marks_failing_line() {
     let page = run_dir.join("REPORT.html");
     for (html, exists) in [(false, false), (true, true)] {
         let run_dir = run_dir.clone();
-        report::run(&report::ReportArgs { run_dir, html }).unwrap();
+        report::run(&report::ReportArgs {
+            run_dir,
+            html,
+            files: None,
+        })
+        .unwrap();
         assert_eq!(page.exists(), exists);
     }
     let page = fs::read_to_string(page).unwrap();

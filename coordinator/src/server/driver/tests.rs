@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 use uuid::Uuid;
 
 use super::*;
-use roundhouse_storage::store::committer::{QUEUE_MAX, RetryTimings};
+use roundhouse_storage::store::committer::{CommitTimings, QUEUE_MAX};
 use roundhouse_storage::store::memory::CommitFault;
 use roundhouse_storage::store::{MemoryStore, RecordStore, StoreError};
 use roundhouse_tests::run_fixture::Fixture;
@@ -33,7 +33,8 @@ struct DriverFixture {
 async fn driver_of_a_failing_store() -> DriverFixture {
     let store = MemoryStore::new();
     store.fail_after(0, CommitFault::Lost);
-    let timings = RetryTimings {
+    let timings = CommitTimings {
+        linger: Duration::ZERO,
         pause_min: Duration::from_millis(1),
         pause_max: Duration::from_millis(4),
         close_max: Duration::from_millis(50),

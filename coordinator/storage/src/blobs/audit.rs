@@ -12,7 +12,7 @@ use std::time::SystemTime;
 use roundhouse_proto::Digest;
 use sha2::{Digest as _, Sha256};
 
-use super::BlobStore;
+use super::{BlobError, BlobStore};
 use crate::disk::sync_dir;
 
 /// The subdirectory of the blob directory that holds corrupt blobs.
@@ -71,7 +71,7 @@ struct BlobFile {
 }
 
 impl BlobStore {
-    /// Reads every blob and moves damaged ones to `blobs/damaged`.
+    /// Reads every blob and moves damaged ones to `blobs/damaged`. A damaged blob in the pack stays where it is.
     ///
     /// # Errors
     /// Fails if an I/O error occurs.
@@ -92,6 +92,13 @@ impl BlobStore {
             sync_dir(&aside)?;
             sync_dir(&self.shard(&found.digest))?;
             verified.damaged.push(to);
+        }
+        for digest in self.packed() {
+            match self.read(&digest) {
+                Ok(content) if verified.intact.insert(digest) => verified.amount.add(content.len() as u64),
+                Ok(_) | Err(BlobError::Damaged { .. }) => {}
+                Err(error) => return Err(error.into()),
+            }
         }
         Ok(verified)
     }

@@ -17,7 +17,8 @@ impl BlobStore {
     /// # Errors
     /// Fails if the blob is missing, shorter than `offset` or unreadable.
     pub fn reader(&self, digest: &Digest, offset: u64) -> Result<BlobReader, BlobError> {
-        let (mut file, length) = self.open_blob(digest)?;
+        let (mut file, path) = self.open_blob(digest)?;
+        let length = file.limit();
         if offset > length {
             return Err(BlobError::BeyondEnd {
                 digest: *digest,
@@ -26,10 +27,10 @@ impl BlobStore {
             });
         }
         file.seek(SeekFrom::Start(offset))
-            .map_err(cannot("read", &self.path(digest)))?;
+            .map_err(cannot("read", &path))?;
         let check = (offset == 0).then(|| DigestCheck {
             digest: *digest,
-            path: self.path(digest),
+            path,
             hash: Sha256::new(),
             read: 0,
         });
@@ -60,7 +61,7 @@ impl BlobStore {
 /// `InvalidData` error instead of its last chunk.
 #[derive(Debug)]
 pub struct BlobReader {
-    file: File,
+    file: io::Take<File>,
     length: u64,
     check: Option<DigestCheck>,
 }

@@ -29,9 +29,11 @@ const BUSY_BATCHES: usize = 16;
 /// How long the committer waits for more batches when it is busy.
 const BUSY_PAUSE: Duration = Duration::from_millis(3);
 
-/// The backoff settings for retries after a store failure.
+/// How long the committer waits for more batches, and between retries after a store failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RetryTimings {
+pub struct CommitTimings {
+    /// How long a batch waits for others while the committer is not busy. A longer wait means fewer syncs.
+    pub linger: Duration,
     /// The delay before the first retry. It doubles with each further retry.
     pub pause_min: Duration,
     /// The maximum delay. Retries continue for as long as the process runs.
@@ -40,9 +42,10 @@ pub struct RetryTimings {
     pub close_max: Duration,
 }
 
-impl Default for RetryTimings {
+impl Default for CommitTimings {
     fn default() -> Self {
         Self {
+            linger: Duration::ZERO,
             pause_min: Duration::from_millis(100),
             pause_max: Duration::from_secs(5),
             close_max: Duration::from_secs(2),
@@ -124,15 +127,15 @@ impl<T: Send + 'static> Committer<T> {
         reopen: impl FnMut() -> Result<S, StoreError> + Send + 'static,
         released: impl FnMut(Vec<T>) + Send + 'static,
     ) -> io::Result<Self> {
-        Self::start_with(RetryTimings::default(), store, reopen, released)
+        Self::start_with(CommitTimings::default(), store, reopen, released)
     }
 
-    /// Like [`Self::start`], but with custom retry timings.
+    /// Like [`Self::start`], but with custom timings.
     ///
     /// # Errors
     /// Fails if the thread cannot be spawned.
     pub fn start_with<S: RecordStore + 'static>(
-        timings: RetryTimings,
+        timings: CommitTimings,
         store: S,
         reopen: impl FnMut() -> Result<S, StoreError> + Send + 'static,
         released: impl FnMut(Vec<T>) + Send + 'static,
@@ -188,7 +191,7 @@ impl<T: Send + 'static> Committer<T> {
     }
 
     /// Commits and releases all submitted batches, closes the store and joins the thread. If the store is failing,
-    /// blocks for at most [`RetryTimings::close_max`].
+    /// blocks for at most [`CommitTimings::close_max`].
     ///
     /// # Errors
     /// Fails if the store does not recover in time.
@@ -217,7 +220,7 @@ struct CommitterThread<S, O, T> {
     reopen: O,
     queue: mpsc::Receiver<CommitBatch<T>>,
     health: watch::Sender<StoreHealth>,
-    timings: RetryTimings,
+    timings: CommitTimings,
     acknowledged: u64,
     /// Set if the store has lost acknowledged commits. All later commits fail.
     went_back_to: Option<u64>,
@@ -228,8 +231,9 @@ impl<S: RecordStore, O: FnMut() -> Result<S, StoreError>, T> CommitterThread<S, 
     fn run(&mut self, mut released: impl FnMut(Vec<T>)) -> Result<(), UnstoredBatches> {
         let mut is_busy = false;
         while let Some(first) = self.queue.blocking_recv() {
-            if is_busy {
-                thread::park_timeout(BUSY_PAUSE);
+            let pause = if is_busy { BUSY_PAUSE } else { self.timings.linger };
+            if !pause.is_zero() {
+                thread::park_timeout(pause);
             }
             let (group, mut batches) = self.gather(first);
             is_busy = batches >= BUSY_BATCHES;
@@ -376,7 +380,8 @@ mod tests {
         }
     }
 
-    const QUICK: RetryTimings = RetryTimings {
+    const QUICK: CommitTimings = CommitTimings {
+        linger: Duration::ZERO,
         pause_min: Duration::from_millis(1),
         pause_max: Duration::from_millis(4),
         close_max: Duration::from_millis(50),

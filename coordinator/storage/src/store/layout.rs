@@ -24,12 +24,15 @@ use super::texts::{EncodedWrites, record_in};
 /// never removes.
 pub const RECORD_BYTES_MAX: usize = 8 * 1024;
 
-/// The schema version of keys and values. Increment it for any change that older code would misread.
-pub(super) const SCHEMA: u32 = 1;
+/// The newest schema version of keys and values. Increment it for any change that older code would misread.
+pub(super) const SCHEMA: u32 = 2;
+/// The version of a new store. [`StoreWrite::Schema`] raises it when the store first needs a newer one, so that older
+/// releases can open the store until then.
+pub(super) const SCHEMA_FIRST: u32 = 1;
 /// First byte of every value.
 const VALUE_VERSION: u8 = 1;
 
-/// The key that stores [`SCHEMA`] as a four-byte value.
+/// The key that stores the schema version as a four-byte value.
 pub(super) const SCHEMA_KEY: &[u8] = b"Mschema";
 /// The key that stores the last commit number as an eight-byte value.
 pub(super) const COMMIT_KEY: &[u8] = b"Mcommit";
@@ -65,6 +68,7 @@ pub(super) fn changes(
         let put = |record| value(record, text).map(Some);
         let (key, value) = match write {
             StoreWrite::Epoch(_) => (EPOCH_KEY.to_vec(), put("epoch")?),
+            StoreWrite::Schema(version) => (SCHEMA_KEY.to_vec(), Some(version.to_be_bytes().to_vec())),
             StoreWrite::Run(record) => (run_key(record.run), put("run")?),
             StoreWrite::Job(record) => (job_key(JOB, &record.job), put("job")?),
             StoreWrite::Session(record) => (session_key(record), put("session")?),

@@ -14,7 +14,7 @@ use roundhouse_core::record::{StoreWrite, StoredRecords};
 use roundhouse_proto::RunId;
 
 use super::journal::{self, JournalLine, LastCommit};
-use super::layout::{self, COMMIT_KEY, SCHEMA, SCHEMA_KEY};
+use super::layout::{self, COMMIT_KEY, SCHEMA_FIRST, SCHEMA_KEY};
 use super::lock::DataDirLock;
 use super::replace::{OldDatabase, damaged_name, db_dir, replace};
 use super::texts::EncodedWrites;
@@ -91,7 +91,8 @@ pub fn repair(data_dir: &Path) -> Result<RepairOutcome, RepairError> {
         commit,
         lost,
     } = JournalContents::of(data_dir)?;
-    entries.insert(SCHEMA_KEY.to_vec(), SCHEMA.to_be_bytes().to_vec());
+    let schema = entries.entry(SCHEMA_KEY.to_vec());
+    schema.or_insert(SCHEMA_FIRST.to_be_bytes().to_vec());
     entries.insert(COMMIT_KEY.to_vec(), commit.to_be_bytes().to_vec());
     let name = damaged_name(data_dir);
     let kept = data_dir.join(&name);

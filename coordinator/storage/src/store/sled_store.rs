@@ -18,7 +18,7 @@ use roundhouse_core::record::{StoreWrite, StoredRecords};
 use tracing::warn;
 
 use super::journal::EventJournal;
-use super::layout::{self, COMMIT_KEY, SCHEMA, SCHEMA_KEY};
+use super::layout::{self, COMMIT_KEY, SCHEMA, SCHEMA_FIRST, SCHEMA_KEY};
 use super::lock::{DataDirLock, LOCK_PAUSE};
 use super::replace::{self, OldDatabase, bytes_of};
 use super::texts::EncodedWrites;
@@ -26,8 +26,8 @@ use super::{RecordStore, StoreError, decode};
 use crate::disk::{DiskError, cannot, if_found, sync_dir};
 use crate::failpoint;
 
-/// The size of sled's page cache, in bytes.
-const CACHE_BYTES: u64 = 64 * 1024 * 1024;
+/// The size of sled's page cache, in bytes. It can be small, because the store is read only on startup.
+const CACHE_BYTES: u64 = 32 * 1024 * 1024;
 /// How often sled's background thread syncs and collects garbage, in milliseconds. Commits do not wait for that thread.
 const FLUSH_EVERY_MS: u64 = 500;
 
@@ -290,7 +290,7 @@ fn check_schema(db: &sled::Db, db_dir: &Path) -> Result<u64, StoreError> {
         if catch_sled_panic(db_dir, || Ok(!db.is_empty()))? {
             return Err(damaged("its version is missing"));
         }
-        catch_sled_panic(db_dir, || db.insert(SCHEMA_KEY, &SCHEMA.to_be_bytes()))?;
+        catch_sled_panic(db_dir, || db.insert(SCHEMA_KEY, &SCHEMA_FIRST.to_be_bytes()))?;
         return Ok(0);
     };
     let found = schema.as_ref().try_into().map(u32::from_be_bytes);

@@ -16,7 +16,7 @@ use crate::job::Job;
 use crate::leases::history::LostCalls;
 use crate::limits::pricing::{Money, Spending, cost_of};
 use crate::record::{JobOutcome, PendingFile, UserPause};
-use crate::run::ProblemSpec;
+use crate::run::{ProblemSpec, RunFileSet};
 use crate::views::status::{PauseCause, ProblemState, ProblemView, RunState, RunView, StallReason};
 use crate::views::summary::{ProblemOutcome, ProblemSummary, RunSummary, RunTimes};
 
@@ -203,22 +203,28 @@ impl Run {
         is_known.then(|| self.spent().cost)
     }
 
+    /// Whether the run's directory gets files of this kind.
+    pub(crate) fn wants(&self, file: PendingFile) -> bool {
+        self.spec.files == RunFileSet::All || matches!(file, PendingFile::Reports { .. })
+    }
+
     /// Returns the files that the run's directory should contain at this point.
     pub(crate) fn existing_files(&self) -> Vec<PendingFile> {
         let run = self.spec.run;
         let mut files = vec![PendingFile::Statements { run }];
-        for (ProblemSpec { position, .. }, state) in self.spec.problems.iter().zip(&self.problems) {
-            let problem = *position;
+        for (spec, state) in self.spec.problems.iter().zip(&self.problems) {
+            let problem = spec.position;
             for round in state.rounds_ended().map(|ended| ended.round) {
                 files.push(PendingFile::Round { run, problem, round });
             }
-            if state.generate.is_settled() {
+            if state.generate.is_settled() && spec.given.is_none() {
                 files.push(PendingFile::Session { run, problem });
             }
         }
         if self.has_reports() {
             files.push(PendingFile::Reports { run });
         }
+        files.retain(|file| self.wants(*file));
         files
     }
 

@@ -261,9 +261,10 @@ fn run_dir_error_status(error: &RunDirError) -> Status {
                 "{text}\nhint: the coordinator creates run directories in its `--output-dir`"
             ))
         }
-        RunDirError::Write { .. } | RunDirError::Name { .. } | RunDirError::Report(_) => {
-            Status::internal(text)
-        }
+        RunDirError::Read { .. }
+        | RunDirError::Write { .. }
+        | RunDirError::Name { .. }
+        | RunDirError::Report(_) => Status::internal(text),
     }
 }
 

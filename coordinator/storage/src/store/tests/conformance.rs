@@ -424,13 +424,29 @@ fn open_removes_unfinished_snapshot() {
 fn newer_store_version_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let db = sled::open(dir.path().join("db")).unwrap();
-    db.insert("Mschema", &2_u32.to_be_bytes()).unwrap();
+    db.insert("Mschema", &3_u32.to_be_bytes()).unwrap();
     drop(db);
     let error = SledStore::open(dir.path()).unwrap_err().to_string();
     assert!(
-        error.contains("has version 2, but this release supports versions up to 1; use a newer release"),
+        error.contains("has version 3, but this release supports versions up to 2; use a newer release"),
         "{error}"
     );
+}
+
+#[test]
+fn raised_version_survives_repair() {
+    let dir = tempfile::tempdir().unwrap();
+    let version = |store: &SledStore| {
+        let mut entries = store.entries().map(Result::unwrap);
+        entries.find(|(key, _)| key == b"Mschema").unwrap().1
+    };
+    let mut store = SledStore::open(dir.path()).unwrap();
+    assert_eq!(version(&store), [0, 0, 0, 1]);
+    store.commit(&[StoreWrite::Schema(2)]).unwrap();
+    drop(store);
+    fs::remove_dir_all(dir.path().join("db")).unwrap();
+    crate::store::repair::repair(dir.path()).unwrap();
+    assert_eq!(version(&SledStore::open(dir.path()).unwrap()), [0, 0, 0, 2]);
 }
 
 #[test]
