@@ -16,6 +16,10 @@ use crate::whole::coordinator;
 
 /// The Python script that invokes a harness.
 const HARNESSES: &str = include_str!("harnesses.py");
+/// The arguments of `evaluate`. Like the harnesses, the command does not reuse results for duplicate programs, and stops
+/// each program at its first failure.
+const EVALUATE: &str =
+    "evaluate --problems problems.jsonl --samples samples.jsonl --no-cache --stop-on-first-failure";
 /// CPU time above which a program counts as slow, in milliseconds.
 const SLOW_MS: f64 = 100.0;
 /// If the best possible schedule takes longer than this many milliseconds, the programs' own CPU time dominates the
@@ -32,7 +36,7 @@ pub(crate) struct Comparison<'a> {
     pub(crate) problems: &'a [String],
     pub(crate) samples: &'a [Value],
     pub(crate) judge: JudgeCommand,
-    /// Number of repetitions after the first run.
+    /// Number of repetitions after the first run. The first run counts only if there are none.
     pub(crate) rounds: usize,
 }
 
@@ -40,6 +44,8 @@ pub(crate) struct Comparison<'a> {
 #[derive(Clone, Copy)]
 pub(crate) enum JudgeCommand {
     Evaluate,
+    /// Runs `evaluate --files summary`.
+    EvaluateSummary,
     /// Runs `dataset verify`, which judges the solutions included in the problems file.
     Verify,
 }
@@ -87,13 +93,18 @@ impl Comparison<'_> {
             rustix::fs::sync();
             ours.push(self.judge.run(&place));
         }
-        self.report(&ours, &mut theirs, &json(&place.path().join("theirs.json")));
-        self.report_bound(&ours, median(&mut theirs[1..]));
+        self.report(&ours, &theirs, &json(&place.path().join("theirs.json")));
+        self.report_bound(&ours, self.typical_ms(theirs.iter().copied()));
         let slow = ours.pop()?.programs.into_iter().filter(|(.., ms)| *ms > SLOW_MS);
         Some(slow.map(|(problem, ..)| problem).collect())
     }
 
-    fn report(&self, ours: &[JudgeResults], theirs: &mut [f64], answer: &Value) {
+    /// Returns the median time of the runs that count.
+    fn typical_ms(&self, times: impl Iterator<Item = f64>) -> f64 {
+        median(&mut Vec::from_iter(times.skip(self.rounds.min(1))))
+    }
+
+    fn report(&self, ours: &[JudgeResults], theirs: &[f64], answer: &Value) {
         let expected: BTreeMap<String, u64> = serde_json::from_value(answer["passed"].clone()).unwrap();
         let mut differing = BTreeSet::new();
         for judged in ours {
@@ -120,35 +131,38 @@ impl Comparison<'_> {
         if self.package == "evalplus" {
             row(&format!("{work}, first run"), ours[0].ms, &peer, theirs[0]);
         }
-        let ours_ms = median(&mut Vec::from_iter(ours[1..].iter().map(|judged| judged.ms)));
-        let theirs_ms = median(&mut theirs[1..]);
+        let ours_ms = self.typical_ms(ours.iter().map(|judged| judged.ms));
+        let theirs_ms = self.typical_ms(theirs.iter().copied());
         line(&peer, theirs_ms);
         line("judged", ours_ms);
-        ratio("programs/s against the harness", theirs_ms / ours_ms, ">= 4");
+        ratio(
+            "programs/s against the harness",
+            theirs_ms / ours_ms,
+            &format!(">= {}", self.judge.goal()),
+        );
         row(&work, ours_ms, &peer, theirs_ms);
     }
 
-    /// Adds a row with a lower bound on Roundhouse's time, unless Roundhouse is more than four times as fast as the
-    /// harness.
+    /// Adds a row with a lower bound on Roundhouse's time, unless Roundhouse reaches its goal.
     fn report_bound(&self, ours: &[JudgeResults], theirs_ms: f64) {
-        let ours_ms = median(&mut Vec::from_iter(ours[1..].iter().map(|judged| judged.ms)));
-        if ours_ms < theirs_ms / 4.0 || matches!(self.judge, JudgeCommand::Verify) {
+        let ours_ms = self.typical_ms(ours.iter().map(|judged| judged.ms));
+        if ours_ms < theirs_ms / self.judge.goal() || matches!(self.judge, JudgeCommand::Verify) {
             return;
         }
         let work = format!("{}, {} programs, `evaluate`", self.name, self.samples.len());
-        let times = Vec::from_iter(ours[1].programs.iter().map(|(.., ms)| *ms));
+        let times = Vec::from_iter(ours[ours.len() - 1].programs.iter().map(|(.., ms)| *ms));
         let own_ms = best_schedule_ms(times.iter().sum(), times);
         if own_ms > LONG_MS {
             return row(&work, ours_ms, OWN_TIME, own_ms);
         }
         let place = TestDir::new();
-        let ids = 0..self.samples.len();
+        let problems_n = self.problems.len();
         let problem =
             |id| json!({"task_id": id, "text": "Nothing.", "code": "", "test_list": ["assert f()"]});
-        let sample = |id| json!({"task_id": id, "solution": "def f(): return 1"});
-        write(&place, "problems.jsonl", ids.clone().map(problem));
-        write(&place, "samples.jsonl", ids.map(sample));
-        let empty_ms = median(&mut [(); 3].map(|()| evaluate(&place).ms));
+        let sample = |n| json!({"task_id": n % problems_n, "solution": "def f(): return 1"});
+        write(&place, "problems.jsonl", (0..problems_n).map(problem));
+        write(&place, "samples.jsonl", (0..self.samples.len()).map(sample));
+        let empty_ms = self.typical_ms((0..=self.rounds.min(3)).map(|_| self.judge.run(&place).ms));
         let work = format!("{}, as many programs that do nothing", self.name);
         row(&work, empty_ms, "the harness with the real programs", theirs_ms);
     }
@@ -158,13 +172,23 @@ impl JudgeCommand {
     fn command(self) -> &'static str {
         match self {
             Self::Evaluate => "evaluate",
+            Self::EvaluateSummary => "evaluate --files summary",
             Self::Verify => "dataset verify",
+        }
+    }
+
+    /// Returns how many times as fast as the harness the command should be.
+    fn goal(self) -> f64 {
+        match self {
+            Self::Evaluate | Self::Verify => 4.0,
+            Self::EvaluateSummary => 5.0,
         }
     }
 
     fn run(self, place: &TestDir) -> JudgeResults {
         match self {
             Self::Evaluate => evaluate(place),
+            Self::EvaluateSummary => evaluate_summary(place),
             Self::Verify => verify(place),
         }
     }
@@ -175,12 +199,8 @@ fn write(place: &TestDir, file: &str, rows: impl IntoIterator<Item = impl Displa
     std::fs::write(place.path().join(file), lines).unwrap();
 }
 
-/// Runs `evaluate`. Like the harnesses, the command does not reuse results for duplicate programs, and stops each
-/// program at its first failure.
 fn evaluate(place: &TestDir) -> JudgeResults {
-    let words =
-        "evaluate --problems problems.jsonl --samples samples.jsonl --no-cache --stop-on-first-failure";
-    let (ms, _) = coordinator(place, &Vec::from_iter(words.split(' ')));
+    let (ms, _) = coordinator(place, &Vec::from_iter(EVALUATE.split(' ')));
     let summary = json(&place.path().join("baseline_results.json"));
     let program = |result: &Value| {
         let evaluation = json(
@@ -197,6 +217,15 @@ fn evaluate(place: &TestDir) -> JudgeResults {
             seconds * 1e3,
         )
     };
+    JudgeResults::of(ms, &summary["results"], program)
+}
+
+/// Also prints what the run costs the coordinator. The programs' CPU times are not read.
+fn evaluate_summary(place: &TestDir) -> JudgeResults {
+    let arguments = Vec::from_iter(EVALUATE.split(' ').chain(["--files", "summary"]));
+    let ms = crate::footprint::measure(place, &arguments);
+    let summary = json(&place.path().join("baseline_results.json"));
+    let program = |result: &Value| (text(&result["source_id"]), result["passed"] == true, 0.0);
     JudgeResults::of(ms, &summary["results"], program)
 }
 

@@ -23,17 +23,11 @@ const MBPP_SLOW: [u32; 20] = [
 
 /// Compares the judges on HumanEval, using the reference solutions and recorded answers from two models.
 pub(crate) fn human_eval() {
-    let Some(data) = shared().map(|shared| shared.join("data/humaneval")) else {
+    let Some((problems, answers)) = human_eval_answers() else {
         return;
     };
-    let problems = lines(&data.join("HumanEval.jsonl"));
-    let sessions = ["sessions_doubao.jsonl", "sessions_gpt35.jsonl"].map(|name| rows(&data.join(name)));
-    let sample = |row: &Value| json!({"task_id": row["task_id"], "completion": row["completion"]});
     for (judge, samples) in [
-        (
-            JudgeCommand::Evaluate,
-            sessions.iter().flatten().map(sample).collect(),
-        ),
+        (JudgeCommand::Evaluate, answers),
         (JudgeCommand::Verify, references(&problems)),
     ] {
         let comparison = Comparison {
@@ -46,6 +40,37 @@ pub(crate) fn human_eval() {
         };
         comparison.run();
     }
+}
+
+/// Compares the judges on a pass@100 experiment: 200 samples of each HumanEval task. Each recorded answer is repeated
+/// with 100 different comments, so that no two programs are equal.
+pub(crate) fn many_samples() {
+    let Some((problems, answers)) = human_eval_answers() else {
+        return;
+    };
+    let sample = |n: usize| {
+        let answer = &answers[n % answers.len()];
+        let completion = format!("{}\n# sample {n}\n", text(&answer["completion"]));
+        json!({"task_id": answer["task_id"], "completion": completion})
+    };
+    let comparison = Comparison {
+        name: "HumanEval",
+        package: "human-eval",
+        problems: &problems,
+        samples: &Vec::from_iter((0..100 * answers.len()).map(sample)),
+        judge: JudgeCommand::EvaluateSummary,
+        rounds: 0,
+    };
+    comparison.run();
+}
+
+/// Returns the lines of HumanEval's problems file, and two models' answers as samples.
+fn human_eval_answers() -> Option<(Vec<String>, Vec<Value>)> {
+    let data = shared()?.join("data/humaneval");
+    let sessions = ["sessions_doubao.jsonl", "sessions_gpt35.jsonl"].map(|name| rows(&data.join(name)));
+    let sample = |row: &Value| json!({"task_id": row["task_id"], "completion": row["completion"]});
+    let answers = sessions.iter().flatten().map(sample).collect();
+    Some((lines(&data.join("HumanEval.jsonl")), answers))
 }
 
 /// Compares the judges on MBPP+, using a model's answers if available and the reference solutions otherwise.

@@ -9,6 +9,7 @@
 mod bare;
 mod comparison;
 mod compiled;
+mod footprint;
 mod functions;
 mod judged;
 mod parts;
@@ -26,6 +27,7 @@ const PARTS: &[&str] = &[
     "compiled",
     "recorded",
     "humaneval",
+    "samples",
     "mbpp",
     "leetcode",
     "livecodebench",
@@ -58,6 +60,7 @@ fn main() {
                 "run" => whole::run(),
                 "service" => service::all(),
                 "humaneval" => functions::human_eval(),
+                "samples" => functions::many_samples(),
                 "mbpp" => functions::mbpp_plus(),
                 "leetcode" => functions::leetcode(),
                 "livecodebench" => functions::live_code_bench(),

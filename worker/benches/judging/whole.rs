@@ -2,6 +2,7 @@
 //! reports.
 
 use std::fmt::Write as _;
+use std::process::Command;
 
 use roundhouse_proto::Limits;
 use roundhouse_tests::{ProcessOutput, TestDir, json};
@@ -118,15 +119,17 @@ pub(crate) fn verify(place: &TestDir, problems: &str) -> (f64, Value) {
 /// Runs a coordinator command to completion, with the interpreter chosen for benchmarking. Returns the elapsed
 /// milliseconds and the output.
 pub(crate) fn coordinator(place: &TestDir, arguments: &[&str]) -> (f64, ProcessOutput) {
-    // Creating the command builds the coordinator, so do it before the measurement starts.
-    let mut command = place.command(&roundhouse_tests::coordinator());
-    command
-        .env("XDG_CACHE_HOME", place.path())
-        .args(arguments)
-        .arg("--python")
-        .arg(&interpreter().executable);
+    let mut command = coordinator_command(place, arguments);
     let begun = std::time::Instant::now();
     let ran = ProcessOutput::of(command.output().unwrap());
     assert!(matches!(ran.code, Some(0 | 3)), "{}", ran.stderr);
     (begun.elapsed().as_secs_f64() * 1e3, ran)
+}
+
+/// Prepares a coordinator command. This builds the coordinator, so call it before a measurement starts.
+pub(crate) fn coordinator_command(place: &TestDir, arguments: &[&str]) -> Command {
+    let mut command = place.command(&roundhouse_tests::coordinator());
+    command.env("XDG_CACHE_HOME", place.path()).args(arguments);
+    command.arg("--python").arg(&interpreter().executable);
+    command
 }
