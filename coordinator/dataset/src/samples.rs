@@ -1,11 +1,12 @@
 //! Loads samples, which are programs that other tools generated for a data set's problems.
 //!
-//! Supports the sample files written by the benchmarks' own harnesses, and a run's summary.json. Compression is
-//! detected in the same way as for data sets. `source` reads the rows, `ids` matches each row to its problem, and
+//! Supports the sample files written by the benchmarks' own harnesses, and a run's files. Compression is detected in
+//! the same way as for data sets. `source` and `run_dir` read the rows, `ids` matches each row to its problem, and
 //! `answer` extracts the row's programs.
 
 mod answer;
 mod ids;
+mod run_dir;
 mod source;
 
 use std::collections::BTreeMap;
@@ -36,11 +37,18 @@ pub enum SamplesError {
     File(#[from] DatasetError),
     /// A directory has no samples.
     #[error(
-        "read samples from `{}`: the directory has neither the `summary.json` of a run nor programs such as \
+        "read samples from `{}`: the directory has neither the files of a run nor programs such as \
          `HumanEval_0/0.{extension}`, and no JSON files with `completions`",
         path.display()
     )]
     Directory { path: PathBuf, extension: String },
+    /// A problem directory of a run does not fit the data set.
+    #[error(
+        "read samples from `{}`: the statement in {} does not identify a problem of the data set",
+        path.display(),
+        quoted(name)
+    )]
+    OtherStatement { path: PathBuf, name: String },
     /// A row is malformed or ambiguous.
     #[error("read samples from `{}`, {place}: {why}", path.display())]
     Row {
@@ -128,10 +136,8 @@ impl SamplesError {
         let hint = match self {
             Self::File(DatasetError::NotFound { .. }) => "check the name after `--samples`",
             Self::File(error) => return error.hint(),
-            Self::Directory { .. } => {
-                "`--language` names the language of the programs in a directory; for an interrupted run, \
-                 `coordinator report RUN_DIR` writes `summary.json`"
-            }
+            Self::Directory { .. } => "`--language` names the language of the programs in a directory",
+            Self::OtherStatement { .. } => "give the same `--benchmark` and `--problems` as for that run",
             Self::Missing { .. } => {
                 "`--partial` judges only the problems that have samples; `--ids` and `--limit` choose problems"
             }
@@ -166,7 +172,7 @@ impl SampleSet {
         language: Option<Language>,
     ) -> Result<Self, SamplesError> {
         let usual = language.unwrap_or(Language::Python3);
-        let (path, rows) = source::rows(path, usual, &loaded.problems)?;
+        let (path, rows) = source::rows(path, usual, loaded)?;
         let wrong = |row: &SampleRow, why: String| SamplesError::Row {
             path: path.clone(),
             place: row.place.clone(),
@@ -193,6 +199,10 @@ impl SampleSet {
         let fields = AnswerFields::of(&mut matched, loaded)?;
         for matched in &matched {
             let (row, problem) = (matched.row, matched.problem);
+            if answer::is_not_generated(row) {
+                *samples.not_generated.entry(problem.position).or_default() += 1;
+                continue;
+            }
             let found = language_of(row).map_err(|why| wrong(row, why))?.unwrap_or(usual);
             let expected = *samples.language.get_or_insert(found);
             if found != expected {
@@ -203,10 +213,6 @@ impl SampleSet {
                     found,
                     expected,
                 });
-            }
-            if answer::is_not_generated(row) {
-                *samples.not_generated.entry(problem.position).or_default() += 1;
-                continue;
             }
             let of_problem = samples.of_problems.entry(problem.position).or_default();
             of_problem.extend(fields.samples(matched).map_err(|why| wrong(row, why))?);

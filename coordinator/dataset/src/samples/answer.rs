@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, HashSet};
 use roundhouse_proto::{Language, Problem};
 
 use super::ProgramSample;
-use super::source::SampleRow;
+use super::source::{RowOrigin, SampleRow};
 use crate::error::joined;
 use crate::fields::PROGRAM_FIELDS;
 use crate::value::{JsonObject, RowValue};
@@ -92,7 +92,7 @@ impl RowAnswer {
     ) -> Result<ProgramSample, E> {
         let mut sample = self.sample.clone();
         let is_joined = problem.task.is_joined();
-        sample.is_final = is_joined && self.form != AnswerForm::Solution;
+        sample.is_final |= is_joined && self.form != AnswerForm::Solution;
         match self.form {
             AnswerForm::Completion if is_joined => sample.text.insert_str(0, &prefix()?),
             AnswerForm::Completion if has_signature(&problem.statement, problem) => {
@@ -131,7 +131,9 @@ fn find_copies(rows: &mut [MatchedRow<'_>], loaded: &LoadedDataset) -> Result<()
             .0
             .iter()
             .filter(|(name, value)| may_be_answer(name, value, &loaded.fields));
-        !row.is_result && list_in(fields).is_none() && (fields.has(MBPP_FIELD) || answers.nth(1).is_some())
+        row.origin == RowOrigin::Samples
+            && list_in(fields).is_none()
+            && (fields.has(MBPP_FIELD) || answers.nth(1).is_some())
     };
     if !rows.iter().any(|matched| has_choice(matched.row)) {
         return Ok(());
@@ -184,7 +186,9 @@ impl<'a> AnswerFields<'a> {
             copied: BTreeMap::new(),
             references: Vec::new(),
         };
-        let rows = rows.iter().filter(|matched| !matched.row.is_result);
+        let rows = rows
+            .iter()
+            .filter(|matched| matched.row.origin == RowOrigin::Samples);
         for name in PROGRAM_FIELDS {
             let with_text = rows
                 .clone()
@@ -226,7 +230,7 @@ impl<'a> AnswerFields<'a> {
                     .get(ADDED_FIELD)
                     .and_then(RowValue::texts)
                     .unwrap_or_default(),
-                is_final: false,
+                is_final: matched.row.origin == RowOrigin::ProblemDir,
             },
             form,
         };
@@ -247,12 +251,12 @@ impl<'a> AnswerFields<'a> {
         let Some((name, text)) = names.find_map(|name| Some((name, fields.text(name)?))) else {
             return Err(self.without_answer(fields));
         };
-        if !matched.row.is_result {
+        if matched.row.origin == RowOrigin::Samples {
             self.check(matched, name)?;
         }
         let form = match name {
             COMPLETION_FIELD => AnswerForm::Completion,
-            _ if matched.row.is_result => AnswerForm::Whole,
+            _ if matched.row.origin != RowOrigin::Samples => AnswerForm::Whole,
             _ => AnswerForm::Solution,
         };
         Ok(vec![answer(text.to_owned(), form)])
@@ -338,9 +342,11 @@ pub(super) fn count(row: &SampleRow) -> usize {
 /// only a comment.
 pub(super) fn is_not_generated(row: &SampleRow) -> bool {
     let fields = &row.fields;
-    let has_program = match row.is_result {
-        true => fields.text("stop_reason").is_some(),
-        false => list_in(fields).is_some() || PROGRAM_FIELDS.iter().any(|name| fields.has(name)),
+    let has_program = match row.origin {
+        RowOrigin::Summary => fields.text("stop_reason").is_some(),
+        RowOrigin::Samples | RowOrigin::ProblemDir => {
+            list_in(fields).is_some() || PROGRAM_FIELDS.iter().any(|name| fields.has(name))
+        }
     };
     !has_program && matches!(fields.text("outcome"), Some("open" | "error"))
 }

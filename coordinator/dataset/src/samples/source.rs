@@ -9,17 +9,15 @@ use std::path::{Path, PathBuf};
 use roundhouse_proto::Language;
 use roundhouse_text::quote::quoted;
 
-use super::SamplesError;
 use super::answer::{COMPLETIONS_FIELD, LIST_FIELD};
+use super::{SamplesError, run_dir};
 use crate::container::DataFile;
 use crate::parse::parse;
 use crate::value::{FieldProjection, JsonObject, RowValue};
-use crate::{DataSetLimits, DatasetError, ProblemHead, RowError};
+use crate::{DataSetLimits, DatasetError, LoadedDataset, ProblemHead, RowError};
 
 /// The file in a run directory that contains the programs.
 const SUMMARY_FILE: &str = "summary.json";
-/// The file stem of a problem's program in a run directory. Not every sample in the run has such a file.
-const RUN_PROGRAM_STEM: &str = "final_solution";
 /// The field of a score file that maps problem ids to answers.
 const GENERATIONS_FIELD: &str = "raw_generations";
 
@@ -28,8 +26,18 @@ pub(super) struct SampleRow {
     /// The row's location, for error messages.
     pub(super) place: String,
     pub(super) fields: JsonObject,
-    /// Whether the row is a result from summary.json.
-    pub(super) is_result: bool,
+    pub(super) origin: RowOrigin,
+}
+
+/// Where a row comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum RowOrigin {
+    /// A file or directory that another tool wrote, or an export.
+    Samples,
+    /// A result in a run's summary.json.
+    Summary,
+    /// A sample's directory in a run. Its program has all additions already, but they are not listed.
+    ProblemDir,
 }
 
 impl SampleRow {
@@ -37,7 +45,7 @@ impl SampleRow {
         Self {
             place,
             fields,
-            is_result: false,
+            origin: RowOrigin::Samples,
         }
     }
 
@@ -56,15 +64,26 @@ impl SampleRow {
 pub(super) fn rows(
     path: &Path,
     language: Language,
-    problems: &[ProblemHead],
+    loaded: &LoadedDataset,
 ) -> Result<(PathBuf, Vec<SampleRow>), SamplesError> {
     let summary = path.join(SUMMARY_FILE);
-    let path = match path.is_dir() {
-        true if summary.exists() => summary,
-        true => return Ok((path.to_owned(), directory_rows(path, language.extension())?)),
-        false => path.to_owned(),
+    if !path.is_dir() {
+        return Ok((path.to_owned(), rows_in_file(path, &loaded.problems)?));
+    }
+    if summary.exists() {
+        let mut rows = rows_in_file(&summary, &loaded.problems)?;
+        run_dir::complete(path, &mut rows, language)?;
+        return Ok((summary, rows));
+    }
+    let rows = match run_dir::problem_dirs(path)?.as_slice() {
+        [] => directory_rows(path, language.extension())?,
+        dirs => run_dir::rows(path, dirs, language, loaded)?,
     };
-    let file = DataFile::open(&path, DataSetLimits::DEFAULT)?;
+    Ok((path.to_owned(), rows))
+}
+
+fn rows_in_file(path: &Path, problems: &[ProblemHead]) -> Result<Vec<SampleRow>, SamplesError> {
+    let file = DataFile::open(path, DataSetLimits::DEFAULT)?;
     let rows = match file_rows(&file) {
         Ok(rows) => rows,
         Err(DatasetError::Row { path, row, line, why }) => {
@@ -78,7 +97,7 @@ pub(super) fn rows(
         }
         Err(error) => return Err(error.into()),
     };
-    Ok((path, rows))
+    Ok(rows)
 }
 
 /// Converts a file with one list of programs per problem into rows. Lists are matched to problems by position.
@@ -184,7 +203,7 @@ fn results(file: &mut JsonObject) -> Option<Vec<SampleRow>> {
         SampleRow {
             place: place(number, None),
             fields,
-            is_result: true,
+            origin: RowOrigin::Summary,
         }
     };
     Some((1..).zip(results).map(row).collect())
@@ -197,10 +216,10 @@ fn directory_rows(dir: &Path, extension: &str) -> Result<Vec<SampleRow>, Samples
     for (problem, folder) in entries(dir)?.into_iter().filter(|(_, path)| path.is_dir()) {
         for (name, file) in entries(&folder)? {
             let is_program = file.extension().is_some_and(|own| own == extension);
-            if !is_program || !file.is_file() || name.starts_with(RUN_PROGRAM_STEM) {
+            if !is_program || !file.is_file() || name.starts_with(run_dir::PROGRAM_STEM) {
                 continue;
             }
-            let program = DataFile::open(&file, DataSetLimits::DEFAULT)?.text()?;
+            let program = read_text(&file)?;
             let place = quoted(&format!("{problem}/{name}"));
             rows.push(SampleRow::of(
                 place,
@@ -235,9 +254,13 @@ fn completion_files(dir: &Path) -> Result<Vec<SampleRow>, DatasetError> {
     Ok(rows)
 }
 
+pub(super) fn read_text(path: &Path) -> Result<String, DatasetError> {
+    DataFile::open(path, DataSetLimits::DEFAULT)?.text()
+}
+
 /// Returns the names and paths of a directory's entries, sorted so that `2.py` precedes `10.py`. Skips hidden entries
 /// and names such as `__init__.py` and `__MACOSX`.
-fn entries(dir: &Path) -> Result<Vec<(String, PathBuf)>, DatasetError> {
+pub(super) fn entries(dir: &Path) -> Result<Vec<(String, PathBuf)>, DatasetError> {
     let named = |entry: fs::DirEntry| (entry.file_name().to_string_lossy().into_owned(), entry.path());
     let entries: io::Result<Vec<_>> =
         fs::read_dir(dir).and_then(|entries| entries.map(|entry| entry.map(named)).collect());

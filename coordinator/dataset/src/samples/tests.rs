@@ -389,3 +389,84 @@ fn error_for_malformed_row_gives_its_location() {
         assert!(error.contains(why), "{error}");
     }
 }
+
+/// Writes a run directory with the given files. Each of their directories gets the statement [`PROMPT`].
+fn run_dir(files: &[(&str, &str)]) -> tempfile::TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    for (name, text) in files {
+        let path = dir.path().join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path.with_file_name("problem_statement.txt"), PROMPT).unwrap();
+        fs::write(path, text).unwrap();
+    }
+    dir
+}
+
+#[test]
+fn run_without_summary_gives_its_finished_programs() {
+    let loaded = load(&["A/0", "A/1", "A/2"].map(human_eval));
+    let no_code = "# Generation failed\n# stop reason: no_code\n";
+    let dir = run_dir(&[
+        ("problem_001/final_solution.py", ANSWER),
+        ("problem_001/sample_1/final_solution.py", no_code),
+        (
+            "problem_002/final_solution.py",
+            "# Generation failed\n# infrastructure error:\n# 503\n",
+        ),
+        ("problem_002/sample_1/final_solution.py", REFERENCE),
+        ("problem_003/problem_statement.txt", PROMPT),
+        (
+            "problem_003/sample_1/final_solution.py",
+            "# lost: the blob is missing\n",
+        ),
+    ]);
+    let samples = SampleSet::read(dir.path(), &loaded, None).unwrap();
+    assert_eq!(
+        texts(&samples, &loaded),
+        [vec![ANSWER, no_code], vec![REFERENCE], vec![]]
+    );
+    let problems = Vec::from_iter(&loaded.problems);
+    let checked = samples.check(&problems, false);
+    assert!(
+        matches!(checked, Err(SamplesError::Unfinished { count: 3, .. })),
+        "{checked:?}"
+    );
+    assert!(samples.check(&problems, true).is_ok());
+}
+
+#[test]
+fn run_without_summary_must_have_the_same_statements() {
+    let read = |name: &str, problems: &[Value]| {
+        let dir = run_dir(&[(&format!("{name}/final_solution.cpp"), "int f();")]);
+        let loaded = load(problems);
+        let samples = SampleSet::read(dir.path(), &loaded, None)?;
+        let counts = Vec::from_iter(loaded.problems.iter().map(|problem| samples.count(problem)));
+        Ok((counts, samples.language()))
+    };
+    let other = with(
+        &human_eval("B 1"),
+        &json!({"prompt": "def f(x):\n    \"Halves.\"\n"}),
+    );
+    let different = [other, human_eval("B 2")];
+    assert_eq!(read("B_2", &different).unwrap(), (vec![0, 1], Language::Cpp));
+    for refused in [
+        read("problem_001", &different),
+        read("B_2", &["B 1", "B 2"].map(human_eval)),
+    ] {
+        assert!(
+            matches!(refused, Err(SamplesError::OtherStatement { .. })),
+            "{refused:?}"
+        );
+    }
+}
+
+#[test]
+fn outdated_summary_is_completed_from_problem_directories() {
+    let loaded = load(&["A/0", "A/1"].map(human_eval));
+    let open = |name, id| json!({"instance_id": name, "source_id": id, "outcome": "open", "code": "# open"});
+    let summary = json!({"summary": {}, "results": [open("problem_001", "A/0"), open("problem_002", "A/1")]});
+    let dir = run_dir(&[("problem_002/final_solution.py", ANSWER)]);
+    fs::write(dir.path().join("summary.json"), summary.to_string()).unwrap();
+    let samples = SampleSet::read(dir.path(), &loaded, None).unwrap();
+    assert_eq!(texts(&samples, &loaded), [vec![], vec![ANSWER]]);
+}
