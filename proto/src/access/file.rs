@@ -4,7 +4,8 @@
 //! rejected, and unknown keys are ignored.
 
 use std::fmt::Display;
-use std::os::unix::fs::PermissionsExt;
+use std::fs::Metadata;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
@@ -19,8 +20,10 @@ const VERSION: u32 = 1;
 const FILE_BYTES_MAX: u64 = 256 << 10;
 /// The maximum number of addresses for one coordinator.
 pub const ADDRESSES_MAX: usize = 16;
-/// Permission bits that let users other than the owner read a file.
-const READ_BY_OTHERS: u32 = 0o044;
+/// The permission bit that lets a file's group read it.
+const READ_BY_GROUP: u32 = 0o040;
+/// The permission bit that lets every user read a file.
+const READ_BY_ALL: u32 = 0o004;
 
 /// The contents of an access file. The [`std::fmt::Debug`] output omits secrets.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -200,6 +203,24 @@ pub struct OpenToOthers {
     pub mode: u32,
 }
 
+impl OpenToOthers {
+    /// Returns the warning for a file with a secret, if its mode calls for one.
+    pub fn of(path: &Path, metadata: &Metadata) -> Option<Self> {
+        let mode = metadata.mode() & 0o777;
+        is_open(mode, metadata.uid(), rustix::process::geteuid().as_raw()).then(|| Self {
+            path: path.to_owned(),
+            mode,
+        })
+    }
+}
+
+/// Whether a file is readable by more users than necessary. If root provides a secret to another `user`, as Kubernetes
+/// and systemd do, the group's permission is what lets that user read it.
+fn is_open(mode: u32, owner: u32, user: u32) -> bool {
+    let is_provided = owner == 0 && user != 0;
+    mode & READ_BY_ALL != 0 || (mode & READ_BY_GROUP != 0 && !is_provided)
+}
+
 /// Reads a file that contains only a credential.
 ///
 /// # Errors
@@ -221,11 +242,7 @@ fn read_secret<T, E: Display>(
         return Err(FileError::new(what, path, why));
     }
     let text = std::fs::read_to_string(path).map_err(failed)?;
-    let mode = metadata.permissions().mode() & 0o777;
-    let open = (mode & READ_BY_OTHERS != 0).then(|| OpenToOthers {
-        path: path.to_owned(),
-        mode,
-    });
+    let open = OpenToOthers::of(path, &metadata);
     let secret = parse(&text).map_err(|why| FileError::new(what, path, why))?;
     Ok((secret, open))
 }
@@ -233,6 +250,8 @@ fn read_secret<T, E: Display>(
 #[cfg(test)]
 mod tests {
     #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
+
+    use std::os::unix::fs::PermissionsExt;
 
     use super::*;
 
@@ -328,5 +347,12 @@ mod tests {
             .unwrap_err()
             .to_string();
         assert!(error.starts_with("read the access file `"), "{error}");
+    }
+
+    #[test]
+    fn root_may_provide_a_secret_through_its_group() {
+        let of_root = [0o440, 0o444].map(|mode| is_open(mode, 0, 1000));
+        assert_eq!(of_root, [false, true]);
+        assert!(is_open(0o440, 1000, 1000) && is_open(0o440, 0, 0) && is_open(0o440, 1001, 1000));
     }
 }

@@ -1,16 +1,14 @@
 //! API keys. A key is sent in one request header, and never printed or stored.
 
 use std::fmt;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use reqwest::header::HeaderValue;
+use roundhouse_proto::access::OpenToOthers;
 use roundhouse_proto::text::decode;
 
 /// The maximum size of a key file, in bytes.
 const FILE_BYTES_MAX: u64 = 64 << 10;
-/// Permission bits that let users other than the owner read a file.
-const READ_BY_OTHERS: u32 = 0o044;
 
 /// The API key of an endpoint. It is printed as `***`.
 #[derive(Clone, PartialEq, Eq)]
@@ -145,10 +143,9 @@ impl KeyFile {
             path: path.to_owned(),
             why,
         })?;
-        let mode = metadata.permissions().mode() & 0o777;
         Ok(Self {
             key,
-            open_to_others: (mode & READ_BY_OTHERS != 0).then_some(mode),
+            open_to_others: OpenToOthers::of(path, &metadata).map(|open| open.mode),
         })
     }
 }
@@ -156,6 +153,8 @@ impl KeyFile {
 #[cfg(test)]
 mod tests {
     #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
+
+    use std::os::unix::fs::PermissionsExt;
 
     use super::*;
 
