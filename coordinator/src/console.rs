@@ -255,6 +255,9 @@ impl<W: Write> RunConsole<W> {
                 self.fill(texts.cost_exact, &[&usd]);
             }
         }
+        if figures.cost_may_be_incomplete {
+            self.fill(texts.cost_incomplete, &[]);
+        }
         self.rule();
     }
 

@@ -1,14 +1,17 @@
 //! Tests operational scenarios: run priorities, a lost machine, a lost data directory and a dead worker.
 
 use std::fs;
+use std::path::Path;
 
 use roundhouse_tests::fleet::Fleet;
+use roundhouse_tests::model_server::sessions::Sessions;
+use roundhouse_tests::model_server::{ModelServer, ScriptedResponse};
 use roundhouse_tests::processes::terminate;
 use roundhouse_tests::run_outcome::{run_outcome, undisturbed};
 use roundhouse_tests::{TestDir, json, wait_until};
 use serde_json::{Value, json};
 
-use super::{assert_code, only_run, run_dir, text_of, write_sums};
+use super::{KEY, assert_code, only_run, run_dir, text_of, write_sums};
 
 const BOTH: [&str; 4] = ["--role", "gen,eval", "--slots", "2"];
 
@@ -119,6 +122,136 @@ fn backup_of_active_run_resumes_on_another_machine() {
         only_run(&outputs)
             .join("problem_001/round_0/code_iteration.py")
             .is_file()
+    );
+}
+
+#[test]
+fn restore_reports_what_the_backup_lacks() {
+    let lost = Fleet::start_with(&["--secure"]);
+    let problems = write_sums(&lost.place, 2);
+    let server = {
+        let sessions = Sessions::of_jsonl(&problems);
+        ModelServer::start(move |request| sessions.answer(request))
+    };
+    let problems = problems.to_str().unwrap();
+    let submit = [
+        "submit",
+        "--problems",
+        problems,
+        "--model",
+        "m",
+        "--method",
+        "direct",
+        "--lang",
+        "en",
+    ];
+    assert_code(&lost.client(&submit), 0);
+    let new = TestDir::new();
+    let backup = new.path().join("backup.tar.zst");
+    assert_code(&lost.place.coordinator(&["credential", "revoke", "client"]), 0);
+    assert_code(&lost.place.coordinator(&["backup", backup.to_str().unwrap()]), 0);
+    assert_code(&lost.place.coordinator(&["credential", "revoke", "worker"]), 0);
+
+    let restored = new.coordinator(&["restore", "backup.tar.zst"]);
+    assert_code(&restored, 0);
+    let lines = Vec::from_iter(restored.stdout.lines());
+    assert!(
+        lines[1].starts_with("the backup is from 2") && lines[1].ends_with(" old"),
+        "{lines:?}"
+    );
+    assert!(
+        lines[2].starts_with("1 unfinished run will continue"),
+        "{lines:?}"
+    );
+    let valid = Vec::from_iter(lines[4..].iter().filter_map(|line| line.split(' ').next()));
+    assert_eq!(valid, ["worker", "admin"]);
+    assert!(
+        restored.stderr.contains("revoke them again"),
+        "{}",
+        restored.stderr
+    );
+
+    let mut fleet = Fleet::start_in(new, &[], &["--output-dir", "elsewhere"]);
+    assert_eq!(status(&fleet)["runs"][0]["cost_may_be_incomplete"], true);
+    let endpoint = format!("openai={}", server.url());
+    fleet.join(&[&BOTH[..], &["--endpoint", &endpoint]].concat(), &[KEY]);
+    let finished = fleet.client(&[&submit[..], &["--wait"]].concat());
+    assert_code(&finished, 0);
+    let dir = only_run(&fleet.place.path().join("elsewhere"));
+    assert_eq!(
+        json(&dir.join("summary.json"))["summary"]["cost"]["may_be_incomplete"],
+        true
+    );
+    for text in [
+        finished.stdout,
+        fs::read_to_string(dir.join("REPORT.txt")).unwrap(),
+    ] {
+        assert!(text.contains("The cost may be incomplete"), "{text}");
+    }
+}
+
+#[test]
+fn programs_of_a_lost_coordinator_can_be_judged() {
+    let mut lost = Fleet::start();
+    let problems = write_sums(&lost.place, 3);
+    let sessions = Sessions::of_jsonl(&problems);
+    let server = ModelServer::start(move |request| match request.prompt().contains("Problem 2.") {
+        true => ScriptedResponse::Hang,
+        false => sessions.answer(request),
+    });
+    let endpoint = format!("openai={}", server.url());
+    lost.join(
+        &["--role", "gen", "--slots", "6", "--endpoint", &endpoint],
+        &[KEY],
+    );
+    let problems = problems.to_str().unwrap();
+    let submit = [
+        "submit",
+        "--problems",
+        problems,
+        "--model",
+        "m",
+        "--method",
+        "direct",
+        "--samples",
+        "2",
+    ];
+    assert_code(&lost.client(&submit), 0);
+    let dir = run_dir(&lost);
+    let finished = [
+        "problem_001",
+        "problem_001/sample_1",
+        "problem_003",
+        "problem_003/sample_1",
+    ];
+    let program = |dir: &Path, name: &str| fs::read_to_string(dir.join(name).join("final_solution.py")).ok();
+    wait_until("four programs are written", || {
+        finished.iter().all(|name| program(&dir, name).is_some())
+    });
+    lost.kill_coordinator();
+    fs::remove_dir_all(lost.place.path().join("roundhouse_data")).unwrap();
+
+    let place = TestDir::new();
+    let evaluate = [
+        "evaluate",
+        "--problems",
+        problems,
+        "--samples",
+        dir.to_str().unwrap(),
+    ];
+    let refused = place.coordinator(&evaluate);
+    assert_code(&refused, 1);
+    assert!(
+        refused.stderr.contains("2 of them have no program"),
+        "{}",
+        refused.stderr
+    );
+    assert_code(&place.coordinator(&[&evaluate[..], &["--partial"]].concat()), 0);
+    let judged = place.run_dir();
+    assert_eq!(json(&judged.join("summary.json"))["summary"]["total"], 4);
+    assert_eq!(
+        finished.map(|name| program(&judged, name)),
+        finished.map(|name| program(&dir, name))
     );
 }
 

@@ -71,6 +71,7 @@ impl Fixture {
         };
         let run = RunSummary {
             rooms: Vec::new(),
+            cost_may_be_incomplete: false,
             spec: Arc::new(spec),
             status: RunState::Complete,
             pause: None,

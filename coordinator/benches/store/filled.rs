@@ -156,6 +156,7 @@ fn run_record(spec: Digest) -> RunRecord {
     RunRecord {
         limits: None,
         rooms: Vec::new(),
+        is_restored: false,
         run: RUN,
         spec,
         first_grant_ms: Some(1),

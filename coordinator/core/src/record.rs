@@ -72,6 +72,10 @@ pub struct RunRecord {
     /// The last [`ROOMS_MAX`] reported decreases in the endpoint's concurrency limit.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rooms: Vec<WindowDecrease>,
+    /// Whether the run was unfinished in a backup from which it was restored. Calls made after that backup are in no
+    /// record.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_restored: bool,
 }
 
 /// The maximum number of entries in [`RunRecord::rooms`].
@@ -306,4 +310,19 @@ pub struct StoredRecords {
     pub pending: Vec<PendingFile>,
     /// Workers that are draining.
     pub draining: Vec<WorkerId>,
+}
+
+impl StoredRecords {
+    /// Returns the writes that mark the unfinished runs as restored from a backup.
+    pub fn writes_after_restore(self) -> Vec<StoreWrite> {
+        let unfinished = self.runs.into_iter().filter(|run| run.finished.is_none());
+        unfinished
+            .map(|run| {
+                StoreWrite::Run(RunRecord {
+                    is_restored: true,
+                    ..run
+                })
+            })
+            .collect()
+    }
 }

@@ -60,6 +60,9 @@ pub struct SeenRun {
     pub calls_unaccounted_n: u64,
     /// The cost of the run's calls so far, in US dollars. `None` unless every model's price is known.
     pub cost_usd: Option<Money>,
+    /// Whether the run was restored from a backup, so that its calls and its cost omit what was spent after that backup.
+    #[serde(skip_serializing_if = "roundhouse_proto::is_default")]
+    pub cost_may_be_incomplete: bool,
     /// The time that coordinators have spent on the run, in milliseconds.
     pub active_ms: u64,
     /// When the run was submitted, in local time.
@@ -183,6 +186,7 @@ impl TryFrom<v1::RunStatus> for SeenRun {
             usage: status.usage.map(Usage::from).unwrap_or_default(),
             calls_n: status.calls_n,
             calls_unaccounted_n: status.calls_unaccounted_n,
+            cost_may_be_incomplete: status.cost_may_be_incomplete,
             cost_usd: status.cost_micros.map(Money::of_micros),
             active_ms: status.active_ms,
             started: name(&status.started),

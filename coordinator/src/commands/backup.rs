@@ -7,11 +7,14 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use clap::Args;
+use jiff::Timestamp;
+use roundhouse_proto::amounts::counted;
 
-use super::DataDirArgs;
+use super::{DataDirArgs, credential};
 use crate::client::table::print;
-use crate::console::messages::hint;
-use roundhouse_storage::backup::{restore, save};
+use crate::console::messages::{hint, warning};
+use crate::server::auth::{CredentialList, SecurityDir, credentials_file};
+use roundhouse_storage::backup::{BackupTime, restore, save};
 use roundhouse_text::number::bytes;
 
 /// The file name that means stdout or stdin.
@@ -32,6 +35,9 @@ pub struct BackupArgs {
 
 /// Arguments of `coordinator restore`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Everything that happened after the backup is lost, including revocations of credentials. The command prints the age of \
+the backup and the credentials that will be valid.")]
 pub struct RestoreArgs {
     /// The backup file to read, or `-` for standard input
     #[arg(value_name = "FILE")]
@@ -71,17 +77,103 @@ pub fn run(args: &BackupArgs) -> anyhow::Result<()> {
 /// Restores a backup.
 pub fn restore_backup(args: &RestoreArgs) -> anyhow::Result<()> {
     let data_dir = &args.data_dir;
-    if args.file == Path::new(STREAM) {
-        restore(io::stdin().lock(), data_dir)?;
+    let restored = if args.file == Path::new(STREAM) {
+        restore(io::stdin().lock(), data_dir)?
     } else {
         let file = File::open(&args.file).with_context(|| format!("open `{}`", args.file.display()))?;
-        restore(BufReader::new(file), data_dir)?;
+        restore(BufReader::new(file), data_dir)?
+    };
+    let (shown, now) = (data_dir.display(), Timestamp::now());
+    print(&format!(
+        "restored `{shown}`\n{}\n",
+        age_text(restored.taken, now)
+    ))?;
+    if restored.unfinished_runs > 0 {
+        print(&format!(
+            "{} will continue; model calls made after the backup are missing from costs and budgets\n",
+            counted(restored.unfinished_runs, "unfinished run")
+        ))?;
     }
-    let shown = data_dir.display();
-    print(&format!("restored `{shown}`\n"))?;
+    // The restore is complete, so an unreadable credentials file must not make the command fail.
+    if let Err(error) = print_credentials(data_dir, now) {
+        warning!("the credentials that will be valid cannot be listed: {error:#}");
+    }
     hint!(
         "continue its runs with `coordinator start --data-dir {shown} --output-dir DIR`, which writes their run \
          directories into DIR; the coordinator that the backup is from must not run any more"
     );
     Ok(())
+}
+
+/// Says when a backup was taken, and how long ago that was.
+fn age_text(taken: BackupTime, now: Timestamp) -> String {
+    let (time, bound, age_bound) = match taken {
+        BackupTime::At(time) => (time, "", ""),
+        BackupTime::NotBefore(time) => (time, " or later", "at most "),
+    };
+    let minutes = now.duration_since(time).as_mins().max(0).unsigned_abs();
+    let age = match minutes {
+        ..120 => counted(minutes, "minute"),
+        120..2_880 => counted(minutes / 60, "hour"),
+        2_880.. => counted(minutes / 1_440, "day"),
+    };
+    format!("the backup is from {time}{bound}, so it is {age_bound}{age} old")
+}
+
+/// Prints the credentials that the restored coordinator will accept.
+fn print_credentials(data_dir: &Path, now: Timestamp) -> anyhow::Result<()> {
+    let path = credentials_file(None, &SecurityDir::of(data_dir))?;
+    let credentials = CredentialList::read(&path)?.unwrap_or_default();
+    let entries = credentials.entries().iter();
+    let valid = Vec::from_iter(entries.filter(|entry| entry.expires.is_none_or(|expires| expires > now)));
+    if valid.is_empty() {
+        return print(&format!(
+            "there are no valid credentials in `{}`\n",
+            path.display()
+        ));
+    }
+    print(&format!(
+        "these credentials in `{}` will be valid:\n{}",
+        path.display(),
+        credential::listing(&valid)
+    ))?;
+    warning!(
+        "a backup does not know which credentials were revoked after it; before you start the coordinator, revoke \
+         them again with `coordinator credential revoke NAME --data-dir {}`",
+        data_dir.display()
+    );
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn age_is_given_in_a_fitting_unit() -> Result<(), jiff::Error> {
+        let time: Timestamp = "2026-03-01T10:00:00Z".parse()?;
+        for (taken, now, expected) in [
+            (
+                BackupTime::At(time),
+                "2026-03-01T09:00:00Z",
+                ", so it is 0 minutes old",
+            ),
+            (
+                BackupTime::At(time),
+                "2026-03-01T15:30:00Z",
+                ", so it is 5 hours old",
+            ),
+            (
+                BackupTime::NotBefore(time),
+                "2026-03-10T10:00:00Z",
+                " or later, so it is at most 9 days old",
+            ),
+        ] {
+            assert_eq!(
+                age_text(taken, now.parse()?),
+                format!("the backup is from {time}{expected}")
+            );
+        }
+        Ok(())
+    }
 }

@@ -12,8 +12,8 @@ use serde::Serialize;
 
 use crate::client::table::{print, print_json};
 use crate::server::auth::{
-    ConnectionInfo, CredentialList, SecurityDir, credential_name, credentials_file, new_credential,
-    write_private,
+    ConnectionInfo, CredentialEntry, CredentialList, SecurityDir, credential_name, credentials_file,
+    new_credential, write_private,
 };
 
 /// Subcommands of `coordinator credential`.
@@ -158,26 +158,27 @@ struct CredentialRow<'a> {
 
 fn list(args: &ListArgs) -> anyhow::Result<()> {
     let book = read(&args.of)?.1;
-    let shown: Vec<CredentialRow<'_>> = book
-        .entries()
-        .iter()
-        .map(|entry| CredentialRow {
-            name: &entry.name,
-            role: entry.role,
-            created: entry.created.to_string(),
-            expires: entry.expires.map(|time| time.to_string()),
-        })
-        .collect();
-    if args.json {
-        return print_json(&shown);
+    if !args.json {
+        return print(&listing(&Vec::from_iter(book.entries())));
     }
-    let width = shown.iter().map(|shown| shown.name.len()).max().unwrap_or(0);
-    for shown in &shown {
-        let expires = shown.expires.as_ref().map(|time| format!(", expires {time}"));
-        let (name, role, expires) = (shown.name, shown.role, expires.unwrap_or_default());
-        print(&format!("{name:width$}  {role:6}  {}{expires}\n", shown.created))?;
-    }
-    Ok(())
+    let rows = book.entries().iter().map(|entry| CredentialRow {
+        name: &entry.name,
+        role: entry.role,
+        created: entry.created.to_string(),
+        expires: entry.expires.map(|time| time.to_string()),
+    });
+    print_json(&Vec::from_iter(rows))
+}
+
+/// Formats credentials, one per line.
+pub(super) fn listing(entries: &[&CredentialEntry]) -> String {
+    let width = entries.iter().map(|entry| entry.name.len()).max().unwrap_or(0);
+    let line = |entry: &&CredentialEntry| {
+        let expires = entry.expires.map(|time| format!(", expires {time}"));
+        let (name, role, expires) = (&entry.name, entry.role, expires.unwrap_or_default());
+        format!("{name:width$}  {role:6}  {}{expires}\n", entry.created)
+    };
+    entries.iter().map(line).collect()
 }
 
 fn revoke(args: &RevokeArgs) -> anyhow::Result<()> {

@@ -518,6 +518,7 @@ mod tests {
         RunRecord {
             limits: None,
             rooms: Vec::new(),
+            is_restored: false,
             run: spec.run,
             spec: roundhouse_proto::Digest::of(b"spec"),
             first_grant_ms: None,

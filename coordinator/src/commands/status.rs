@@ -295,6 +295,9 @@ fn details(run: &SeenRun) -> String {
             counted(run.cores, "core")
         ),
     );
+    if run.cost_may_be_incomplete {
+        text += "warning: the cost may be incomplete, because the run was restored from a backup\n";
+    }
     for warning in &run.warnings {
         text += &format!("warning: the run is blocked: {warning}\n");
     }

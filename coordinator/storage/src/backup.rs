@@ -12,10 +12,12 @@ use std::io::{self, BufRead as _, BufReader, Read as _, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
+use jiff::Timestamp;
+
 use crate::disk::{DiskError, cannot, if_found, parent_dir};
-use crate::store::StoreError;
 use crate::store::journal::{journal_files, last_complete_commit};
 use crate::store::repair::{RepairError, repair};
+use crate::store::{RecordStore, SledStore, StoreError};
 
 /// The entries of the data directory that a backup excludes: the database, which is rebuilt on restore, and the files
 /// that belong to running processes.
@@ -28,6 +30,27 @@ const BLOBS: &str = "blobs";
 const NON_BLOB_DIRS: [&str; 2] = ["tmp", "damaged"];
 /// The file name of a journal.
 const JOURNAL: &str = "events.jsonl";
+/// An empty entry whose modification time is the start of the backup. An older release unpacks it, but its prefix keeps
+/// it out of later backups.
+const START_MARK: &str = ".roundhouse-backup-started";
+
+/// What a restore found in the backup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RestoredBackup {
+    /// The time of the backup.
+    pub taken: BackupTime,
+    /// The number of runs that were unfinished at that time.
+    pub unfinished_runs: usize,
+}
+
+/// When a backup was taken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BackupTime {
+    /// The time that the backup records.
+    At(Timestamp),
+    /// The last change to a journal. Backups of older releases record no time of their own.
+    NotBefore(Timestamp),
+}
 
 /// An error from backing up or restoring a data directory.
 #[derive(Debug, thiserror::Error)]
@@ -53,10 +76,17 @@ pub enum BackupError {
 /// Fails if a file cannot be read or `out` cannot be written.
 pub fn save(data_dir: &Path, out: impl Write) -> Result<(), BackupError> {
     let to_out = || cannot("write the backup of", data_dir);
+    let started = Timestamp::now();
     let journals = journal_files(data_dir)?;
     let commit = last_complete_commit(&journals)?;
     let packed = zstd::Encoder::new(out, zstd::DEFAULT_COMPRESSION_LEVEL).map_err(to_out())?;
     let mut tar = tar::Builder::new(packed);
+    let mark = tar.append_data(
+        &mut header(0, 0o600, started.as_second()),
+        START_MARK,
+        io::empty(),
+    );
+    mark.map_err(to_out())?;
     for path in journals {
         let Some(bytes) = length_until(&path, commit)? else {
             // The run has just been deleted.
@@ -124,13 +154,18 @@ fn add(
     };
     let metadata = file.metadata().map_err(cannot("read", path))?;
     let bytes = bytes.unwrap_or(metadata.len());
-    let mut header = tar::Header::new_gnu();
-    header.set_size(bytes);
-    header.set_mode(metadata.mode() & 0o777);
-    header.set_mtime(u64::try_from(metadata.mtime()).unwrap_or(0));
+    let mut header = header(bytes, metadata.mode() & 0o777, metadata.mtime());
     tar.append_data(&mut header, name, file.take(bytes))
         .map_err(cannot("copy", path))?;
     Ok(())
+}
+
+fn header(bytes: u64, mode: u32, modified_unix_s: i64) -> tar::Header {
+    let mut header = tar::Header::new_gnu();
+    header.set_size(bytes);
+    header.set_mode(mode);
+    header.set_mtime(u64::try_from(modified_unix_s).unwrap_or(0));
+    header
 }
 
 /// Returns the length, in bytes, of a journal up to the end of `commit`, or `None` if the file does not exist.
@@ -157,11 +192,11 @@ fn length_until(path: &Path, commit: u64) -> Result<Option<u64>, BackupError> {
     }
 }
 
-/// Restores a backup into a new data directory and rebuilds its database.
+/// Restores a backup into a new data directory, rebuilds its database, and marks the unfinished runs as restored.
 ///
 /// # Errors
 /// Fails if `data_dir` is not empty or the backup cannot be read. No files are left behind on failure.
-pub fn restore(backup: impl io::Read, data_dir: &Path) -> Result<(), BackupError> {
+pub fn restore(backup: impl io::Read, data_dir: &Path) -> Result<RestoredBackup, BackupError> {
     if data_dir.exists() {
         // `remove_dir` succeeds only if the directory is empty.
         fs::remove_dir(data_dir).map_err(|_| BackupError::Taken {
@@ -173,8 +208,10 @@ pub fn restore(backup: impl io::Read, data_dir: &Path) -> Result<(), BackupError
     let unfinished = above.join(format!(".restoring-{}", uuid::Uuid::new_v4()));
     let made = fs::DirBuilder::new().mode(0o700).create(&unfinished);
     made.map_err(cannot("make", &unfinished))?;
-    let restored = unpack(backup, &unfinished)
-        .and_then(|()| Ok(fs::rename(&unfinished, data_dir).map_err(cannot("make", data_dir))?));
+    let restored = unpack(backup, &unfinished).and_then(|restored| {
+        fs::rename(&unfinished, data_dir).map_err(cannot("make", data_dir))?;
+        Ok(restored)
+    });
     if restored.is_err() {
         // Ignore cleanup failures and report the original error.
         let _ = fs::remove_dir_all(&unfinished);
@@ -182,16 +219,37 @@ pub fn restore(backup: impl io::Read, data_dir: &Path) -> Result<(), BackupError
     restored
 }
 
-fn unpack(backup: impl io::Read, dir: &Path) -> Result<(), BackupError> {
+fn unpack(backup: impl io::Read, dir: &Path) -> Result<RestoredBackup, BackupError> {
     let packed = zstd::Decoder::new(backup).map_err(cannot("unpack the backup into", dir))?;
     let mut tar = tar::Archive::new(packed);
     tar.set_preserve_permissions(true);
     // `unpack` never writes entries whose paths escape the directory.
     tar.unpack(dir).map_err(cannot("unpack the backup into", dir))?;
+    let taken = take_backup_time(dir)?;
     let synced = File::open(dir).and_then(|dir| rustix::fs::syncfs(&dir).map_err(io::Error::from));
     synced.map_err(cannot("sync", dir))?;
     repair(dir)?;
-    Ok(())
+    let mut store = SledStore::open(dir)?;
+    let writes = store.load()?.writes_after_restore();
+    if !writes.is_empty() {
+        store.commit(&writes)?;
+    }
+    Ok(RestoredBackup {
+        taken,
+        unfinished_runs: writes.len(),
+    })
+}
+
+/// Returns the time of the backup that was just unpacked into `dir`, and removes its mark.
+fn take_backup_time(dir: &Path) -> Result<BackupTime, BackupError> {
+    let modified = |path: &Path| Timestamp::from_second(fs::symlink_metadata(path).ok()?.mtime()).ok();
+    let mark = dir.join(START_MARK);
+    if let Some(started) = modified(&mark) {
+        fs::remove_file(&mark).map_err(cannot("remove", &mark))?;
+        return Ok(BackupTime::At(started));
+    }
+    let changed = journal_files(dir)?.iter().filter_map(|path| modified(path)).max();
+    Ok(BackupTime::NotBefore(changed.unwrap_or_default()))
 }
 
 #[cfg(test)]
@@ -230,7 +288,8 @@ mod tests {
 
         let mut backup = Vec::new();
         save(&live, &mut backup).unwrap();
-        restore(&*backup, &copy).unwrap();
+        let taken = restore(&*backup, &copy).unwrap().taken;
+        assert!(matches!(taken, BackupTime::At(_)) && !copy.join(START_MARK).exists());
         let mut restored = SledStore::open(&copy).unwrap();
         let stored = restored.load().unwrap();
         assert_eq!((stored.epoch, stored.draining.len()), (7, 2));
@@ -239,6 +298,26 @@ mod tests {
             b"a statement"
         );
         assert_eq!(fs::read_to_string(copy.join("coordinator-id")).unwrap(), "id");
+    }
+
+    #[test]
+    fn older_backup_is_dated_by_its_journal() {
+        let place = tempfile::tempdir().unwrap();
+        let (live, copy) = (place.path().join("live"), place.path().join("copy"));
+        SledStore::open(&live)
+            .unwrap()
+            .commit(&[Record::Epoch(1)])
+            .unwrap();
+        let journal = fs::read(live.join(JOURNAL)).unwrap();
+        let mut tar = tar::Builder::new(Vec::new());
+        let mut header = header(journal.len() as u64, 0o600, 1_700_000_000);
+        tar.append_data(&mut header, JOURNAL, &*journal).unwrap();
+        let backup = zstd::encode_all(&*tar.into_inner().unwrap(), 0).unwrap();
+        let expected = RestoredBackup {
+            taken: BackupTime::NotBefore(Timestamp::from_second(1_700_000_000).unwrap()),
+            unfinished_runs: 0,
+        };
+        assert_eq!(restore(&*backup, &copy).unwrap(), expected);
     }
 
     #[test]

@@ -2063,6 +2063,9 @@ pub struct RunStatus {
     /// The number of waiting jobs that need an evaluation worker; unset from an older coordinator.
     #[prost(uint64, optional, tag = "43")]
     pub evaluation_jobs_ready_n: ::core::option::Option<u64>,
+    /// Whether the run was restored from a backup, so that its calls and its cost omit what was spent after that backup.
+    #[prost(bool, tag = "50")]
+    pub cost_may_be_incomplete: bool,
 }
 /// Asks for the details of a run.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

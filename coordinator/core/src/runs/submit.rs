@@ -25,6 +25,7 @@ impl Coordinator {
         }
         let record = RunRecord {
             rooms: Vec::new(),
+            is_restored: false,
             limits: None,
             run: id,
             spec: spec_blob,

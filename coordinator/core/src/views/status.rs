@@ -222,6 +222,8 @@ pub struct RunView {
     pub calls_n: u32,
     /// The number of possibly billed calls with unknown token usage. Always 0 for offline models.
     pub calls_unaccounted_n: u32,
+    /// Whether the run was restored from a backup, so that its calls and its cost omit what was spent after that backup.
+    pub cost_may_be_incomplete: bool,
     /// Answers that arrived too late to be used.
     pub lost: LostCalls,
     /// The total cost of all answers, including late ones. None if the price of any model is unknown.

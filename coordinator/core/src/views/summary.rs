@@ -125,6 +125,8 @@ pub struct RunSummary {
     pub pause: Option<UserPause>,
     /// The recorded decreases in the endpoint's concurrency limit.
     pub rooms: Vec<WindowDecrease>,
+    /// Whether the run was restored from a backup, so that its calls and its cost omit what was spent after that backup.
+    pub cost_may_be_incomplete: bool,
     pub times: RunTimes,
     /// The peak number of generation slots available to the run. The next two fields are also peak values.
     pub generation_slots: u32,

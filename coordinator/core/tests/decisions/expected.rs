@@ -237,6 +237,7 @@ pub(crate) fn run_record(spec: &RunSpec) -> RunRecord {
     RunRecord {
         limits: None,
         rooms: Vec::new(),
+        is_restored: false,
         run: spec.run,
         spec: spec_blob(spec),
         first_grant_ms: None,

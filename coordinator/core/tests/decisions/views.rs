@@ -34,6 +34,7 @@ fn new_run_has_all_sessions_queued() {
         lost: LostCalls::default(),
         cost: None,
         calls_unaccounted_n: 0,
+        cost_may_be_incomplete: false,
         active_ms: 40,
         generation_ms: None,
         endpoint: None,

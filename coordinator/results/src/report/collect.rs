@@ -338,6 +338,7 @@ fn summary(
             usd_per_million_tokens: figures.usd_per_million_tokens().unwrap_or(USD_PER_MILLION_TOKENS),
             estimate_usd: figures.cost.map(|cost| cost.usd).into(),
             exact_usd: figures.cost.filter(|cost| cost.is_exact).map(|cost| cost.usd),
+            may_be_incomplete: figures.cost_may_be_incomplete,
         }),
         tiers: judging.tiers,
         suites: judging.suites.finish(figures.total),

@@ -50,6 +50,8 @@ pub struct RunStatistics {
     pub repeated: RepeatedCalls,
     /// The cost of the calls, including late responses. `None` if no tokens were counted.
     pub cost: Option<CallCost>,
+    /// Whether the run was restored from a backup, so that its calls and its cost omit what was spent after that backup.
+    pub cost_may_be_incomplete: bool,
     /// Calls that might have been billed but whose tokens are not in any total.
     pub calls_unaccounted: u64,
     /// Calls whose responses arrived too late to be used.
@@ -93,6 +95,7 @@ impl RunStatistics {
             tokens,
             repeated: RepeatedCalls::of(run),
             cost: CallCost::of(ledger::paid(run), tokens.total()),
+            cost_may_be_incomplete: run.cost_may_be_incomplete,
             calls_unaccounted: tokens.calls_unaccounted(&run.spec.model_at),
             lost: (run.problems.iter().map(|problem| problem.lost))
                 .fold(LostCalls::default(), LostCalls::plus),

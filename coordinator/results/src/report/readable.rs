@@ -188,6 +188,9 @@ impl ReportText {
         if let Some(cost) = summary.cost.as_ref().and_then(|cost| cost.exact_usd) {
             self.fill(words.cost, &[&format!("{cost:.4}")]);
         }
+        if summary.cost.as_ref().is_some_and(|cost| cost.may_be_incomplete) {
+            self.line(texts.cost_incomplete);
+        }
         self.fill_positive(words.programs_patched, summary.programs_patched as u64);
         self.fill_positive(words.answers_cut_off, summary.answers_cut_off as u64);
         let repeated = summary.calls_repeated;

@@ -244,6 +244,9 @@ pub(crate) struct RunCost {
     /// Present only if every model's price is known.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) exact_usd: Option<f64>,
+    /// Present only if the run was restored from a backup.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) may_be_incomplete: bool,
 }
 
 /// The total time that slots were busy, in seconds.
@@ -393,6 +396,7 @@ impl SummaryDocument {
             evaluation_busy_ms: busy(|busy| busy.evaluation),
         };
         let tokens = self.token_usage.tokens();
+        let cost_may_be_incomplete = self.cost.as_ref().is_some_and(|cost| cost.may_be_incomplete);
         // Prefer the exact cost, because release 0.1.0 wrote a flat-rate estimate even when the exact cost was known.
         let cost = self.cost.and_then(|cost| {
             Some(figures::CallCost {
@@ -417,6 +421,7 @@ impl SummaryDocument {
             tokens,
             repeated: self.calls_repeated,
             cost: cost.or_else(|| tokens.total().map(figures::CallCost::without_prices)),
+            cost_may_be_incomplete,
             calls_unaccounted: self.token_usage.calls_unaccounted,
             lost: LostCalls {
                 calls: lost.calls,

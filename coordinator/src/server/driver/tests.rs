@@ -200,6 +200,7 @@ fn backlog() -> (Arc<RunSpec>, Vec<StoreWrite>) {
     let record = RunRecord {
         limits: None,
         rooms: Vec::new(),
+        is_restored: false,
         run,
         spec: Digest::of(b"spec"),
         first_grant_ms: None,

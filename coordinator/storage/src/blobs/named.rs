@@ -113,6 +113,7 @@ mod tests {
             runs: vec![RunRecord {
                 limits: None,
                 rooms: Vec::new(),
+                is_restored: false,
                 run: spec.run,
                 spec: spec_blob,
                 first_grant_ms: None,

@@ -105,6 +105,7 @@ impl Run {
             usage: self.calls.usage,
             calls_n: self.calls.answers_n,
             calls_unaccounted_n: self.calls_unaccounted_n(),
+            cost_may_be_incomplete: self.cost_may_be_incomplete(),
             lost: self.lost,
             cost: self.cost(),
             active_ms: self.clock_ms(now),
@@ -126,6 +127,11 @@ impl Run {
         }
         view.state = self.state(self.record.finished.is_some(), view.errors_n);
         view
+    }
+
+    /// Whether a model may have billed calls that a restore has lost.
+    fn cost_may_be_incomplete(&self) -> bool {
+        self.record.is_restored && self.pays_for_calls()
     }
 
     /// Derives the run's state from its counters, without scanning its problems.
@@ -263,6 +269,7 @@ impl Run {
             status: self.status(&problems),
             pause: self.record.pause.clone(),
             rooms: self.record.rooms.clone(),
+            cost_may_be_incomplete: self.cost_may_be_incomplete(),
             times: self.times(),
             generation_slots: self.record.generation_slots,
             evaluation_slots: self.record.evaluation_slots,

@@ -38,6 +38,7 @@ pub(crate) fn of_run(view: &RunView, dir: &str, url: Option<&CoordinatorUrl>) ->
         usage: Some(view.usage.into()),
         calls_n: view.calls_n.into(),
         calls_unaccounted_n: view.calls_unaccounted_n.into(),
+        cost_may_be_incomplete: view.cost_may_be_incomplete,
         active_ms: view.active_ms,
         started: moment::to_the_second(view.spec.started),
         model: view.spec.session.model.clone(),

@@ -260,6 +260,7 @@ fn largest_run_record_fits() {
         let record = RunRecord {
             limits: None,
             rooms: Vec::new(),
+            is_restored: false,
             run: RunId(Uuid::from_u128(1)),
             spec: Digest::of(b"spec"),
             first_grant_ms: Some(u64::MAX),

@@ -68,6 +68,7 @@ pub(in crate::store) fn run_record(n: u128, slots: u32) -> RunRecord {
     RunRecord {
         limits: None,
         rooms: Vec::new(),
+        is_restored: false,
         run: run(n),
         spec: Digest::of(b"spec"),
         first_grant_ms: Some(3),
