@@ -169,17 +169,21 @@ pub fn run(args: &JoinArgs) -> anyhow::Result<ExitCode> {
     );
     let runtime = tokio::runtime::Runtime::new().context("start the runtime")?;
     let code = runtime.block_on(async {
+        let end = args.time_limit.map(|limit| Instant::now() + limit);
         let mut known = None;
         loop {
-            let joined = join(args, known).await;
+            let joined = join(args, known, end).await;
             // Retry now that the coordinator's id is known, so that the worker picks a directory that holds no messages
-            // intended for another coordinator.
+            // intended for another coordinator. With `--data-dir`, a different address is more likely a mistake.
             if let Err(error) = &joined
-                && args.data_dir.is_none()
                 && let Some(LinkError::OwnerMismatch(mismatch)) = error.downcast_ref()
+                && (args.data_dir.is_none() || mismatch.is_replaced())
                 && mismatch.id.is_some_and(|id| known.replace(id) != Some(id))
             {
-                print_message(&format!("warning: {mismatch}"));
+                print_message(&format!(
+                    "warning: {}\nnote: the results stay there, and this worker continues with another directory",
+                    mismatch.cause()
+                ));
                 continue;
             }
             return joined;
@@ -190,9 +194,13 @@ pub fn run(args: &JoinArgs) -> anyhow::Result<ExitCode> {
     code
 }
 
-/// Joins the coordinator once. `known` is the coordinator's id, if an earlier attempt learned it.
-async fn join(args: &JoinArgs, known: Option<CoordinatorId>) -> anyhow::Result<ExitCode> {
-    let end = args.time_limit.map(|limit| Instant::now() + limit);
+/// Joins the coordinator once. `known` is the coordinator's id, if an earlier attempt learned it. `end` is the
+/// worker's time limit.
+async fn join(
+    args: &JoinArgs,
+    known: Option<CoordinatorId>,
+    end: Option<Instant>,
+) -> anyhow::Result<ExitCode> {
     let signals = StopSignals::watch(args.with_parent)?;
     let console = if args.with_parent {
         StderrSharing::Shared
@@ -345,9 +353,11 @@ async fn data_dir(
     access: &CoordinatorAccess,
     known: Option<CoordinatorId>,
 ) -> Result<DataDir, DataDirError> {
-    let choice = match &args.data_dir {
-        Some(dir) => DataDirChoice::This(dir.clone()),
-        None => {
+    let choice = match (&args.data_dir, known) {
+        (Some(dir), None) => DataDirChoice::This(dir.clone()),
+        // The directory itself holds the messages for this coordinator's predecessor.
+        (Some(dir), Some(id)) => DataDirChoice::This(dir.join(format!("for-{id}"))),
+        (None, _) => {
             let roles: Vec<&str> = args.roles.iter().map(Role::as_ref).collect();
             let name = args.name.clone().unwrap_or_else(|| roles.join("-"));
             DataDirChoice::default_for(&name, |variable| std::env::var_os(variable).map(PathBuf::from))?

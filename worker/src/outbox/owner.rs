@@ -22,13 +22,7 @@ struct CoordinatorIdentity {
 
 /// The messages are addressed to a different coordinator than the one that responded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "`{}` contains results for another coordinator than the one at {here}; that one was last at {there}\n\
-     hint: to deliver them, use `--data-dir {}` with the address of that coordinator; to join this one, use \
-     another `--data-dir`, or none",
-    dir.display(),
-    dir.display()
-)]
+#[error("{}\nhint: {}", self.cause(), self.hint())]
 pub struct OwnerMismatch {
     /// The worker's directory.
     pub dir: PathBuf,
@@ -38,6 +32,36 @@ pub struct OwnerMismatch {
     pub id: Option<CoordinatorId>,
     /// The last known address of the coordinator that the messages are addressed to.
     pub there: String,
+}
+
+impl OwnerMismatch {
+    /// Whether a different coordinator now answers at the owner's address, as after the loss of its data directory.
+    pub fn is_replaced(&self) -> bool {
+        self.here == self.there
+    }
+
+    /// Describes the mismatch, without advice.
+    pub fn cause(&self) -> String {
+        let (dir, Self { here, there, .. }) = (self.dir.display(), self);
+        if self.is_replaced() {
+            format!(
+                "the coordinator at {here} has a new data directory, so it cannot use the results that `{dir}` \
+                 contains for its predecessor"
+            )
+        } else {
+            format!(
+                "`{dir}` contains results for another coordinator than the one at {here}; that one was last at {there}"
+            )
+        }
+    }
+
+    fn hint(&self) -> String {
+        format!(
+            "to deliver them, use `--data-dir {}` with the address of that coordinator; to join this one, use \
+             another `--data-dir`, or none",
+            self.dir.display()
+        )
+    }
 }
 
 /// The coordinator that the outbox's messages are addressed to.

@@ -364,7 +364,8 @@ async fn coordinator_is_identified_by_id_not_address() {
     let (second, _, spooled) = side.welcome_as(id(2), 1).await;
     assert_eq!(spooled, []);
     assert_ne!(second.worker, first.worker);
-    worker.wait_for_stderr(&format!("warning: {why}")).await;
+    let cause = why.lines().next().unwrap();
+    worker.wait_for_stderr(&format!("warning: {cause}\nnote: ")).await;
     worker.child.kill().await.unwrap();
 
     let mut moved = Coordinator::start().await;
@@ -372,6 +373,40 @@ async fn coordinator_is_identified_by_id_not_address() {
     let mut side = moved.next_link().await;
     let (third, _, spooled) = side.welcome_as(id(1), 2).await;
     assert_eq!((third.worker, spooled), (first.worker, vec![lease(1)]));
+    assert_eq!(side.receive().await, Some(reply));
+}
+
+#[tokio::test]
+async fn worker_continues_with_a_replaced_coordinator() {
+    let id = |n| Some(CoordinatorId(Uuid::from_u128(n)));
+    let server = ModelServer::in_sequence([program(), ScriptedResponse::Hang]);
+    let mut coordinator = Coordinator::start().await;
+    let dir = tempfile::tempdir().unwrap();
+    let mut worker = start_in(dir.path(), &coordinator, &server, &[]);
+    let mut side = coordinator.next_link().await;
+    let first = side.welcome_as(id(1), 1).await.0;
+    assert_eq!(side.receive().await, credit(1));
+    grant(&side, &coordinator, 1).await;
+    let reply = side.receive().await.unwrap();
+    wait_for_file(&dir.path().join("spool/1-1.spool")).await;
+    drop(side);
+
+    // A coordinator with a new data directory answers at the same address.
+    let mut side = coordinator.next_link().await;
+    assert!(matches!(side.receive().await, Some(WorkerMsg::Hello(_))));
+    side.send(welcome(id(2))).await;
+    let mut side = coordinator.next_link().await;
+    let (_, running, spooled) = side.welcome_as(id(2), 1).await;
+    assert_eq!((running, spooled), (vec![], vec![]));
+    assert_eq!(side.receive().await, credit(1));
+    worker.wait_for_stderr("has a new data directory").await;
+    worker.child.kill().await.unwrap();
+
+    // The first coordinator still gets its results if it returns.
+    let _worker = start_in(dir.path(), &coordinator, &server, &[]);
+    let mut side = coordinator.next_link().await;
+    let (hello, _, spooled) = side.welcome_as(id(1), 2).await;
+    assert_eq!((hello.worker, spooled), (first.worker, vec![lease(1)]));
     assert_eq!(side.receive().await, Some(reply));
 }
 
