@@ -4,7 +4,7 @@
 //! outbox of unacknowledged messages), and the coordinator replies with instructions. A closed stream does not mean
 //! that the worker has left: a worker that is leaving says so with [`WorkerMsg::Goodbye`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::completion::CompletionPrompt;
 use crate::digest::{Digest, Payload};
@@ -48,10 +48,12 @@ pub struct Hello {
     pub features: Vec<WorkerFeature>,
     /// The isolation level of the worker's sandbox, or `None` if the worker does not run programs.
     pub isolation: Option<Isolation>,
-    /// The number of CPU cores on the worker's host.
+    /// The number of CPU cores that the worker may use.
     pub cores: u32,
-    /// The boot id of the worker's host. Workers with the same boot id share the host's cores.
+    /// The boot id of the worker's host. Only workers with the same boot id can share cores.
     pub boot_id: String,
+    /// Which of the host's cores the worker may use.
+    pub cpu_limits: CpuLimits,
     /// Free-form labels, for information only. The scheduler ignores them.
     pub labels: BTreeMap<String, String>,
     /// The model endpoints that the worker can reach.
@@ -65,6 +67,15 @@ pub struct Hello {
     pub test_sets: Vec<Digest>,
     /// The id of the worker process, or `None` for older releases.
     pub process: Option<ProcessId>,
+}
+
+/// The limits on a worker's use of its host's CPUs. Empty for older releases, and for workers that run no programs.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CpuLimits {
+    /// The numbers of the CPUs on which the worker may run.
+    pub cpus: BTreeSet<u32>,
+    /// The CPU quotas of the control groups that contain the worker, in cores. The key identifies a group on its host.
+    pub quotas: BTreeMap<u64, u32>,
 }
 
 /// A model endpoint that a worker can reach. Contains neither the endpoint's address nor its API key.
@@ -371,8 +382,8 @@ pub enum CoordMsg {
         /// The ping's sequence number.
         seq: u64,
     },
-    /// Sets how many programs the worker may run in parallel. Several workers may use the same host, so this is the
-    /// worker's share of the host's cores.
+    /// Sets how many programs the worker may run in parallel. Several workers may use the same cores, so this is the
+    /// worker's share of them.
     Sandboxes {
         /// The number of sandboxes, at least 1.
         n: u32,

@@ -8,8 +8,10 @@ use roundhouse_tests::model_server::ModelServer;
 use roundhouse_tests::model_server::sessions::Sessions;
 use roundhouse_tests::processes::terminate;
 use roundhouse_tests::run_outcome::{assert_calls_are_unique, run_outcome};
+use roundhouse_tests::skip::Need;
 use roundhouse_tests::sweep::sample_or_whole;
 use roundhouse_tests::{TestDir, entries, json, wait_until};
+use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
 use super::{KEY, assert_code, only_run, run_dir, text_of, write_sums};
 
@@ -234,4 +236,36 @@ fn coordinator_exits_when_done_if_requested() {
     fleet.join(&["--role", "gen,eval", "--slots", "2"], &[]);
     assert!(fleet.wait_for_coordinator().success());
     assert_eq!(run_outcome(&run_dir(&fleet)).len(), 2);
+}
+
+#[test]
+fn only_common_cores_count_once() {
+    let all = sched_getaffinity(None).unwrap();
+    let cpus = Vec::from_iter((0..CpuSet::MAX_CPU).filter(|cpu| all.is_set(*cpu)));
+    if !Need::HOST.check(cpus.len() > 1, "there is only one CPU") {
+        return;
+    }
+    let mut fleet = Fleet::start();
+    for (cpu, roles) in [(cpus[0], "gen,eval"), (cpus[0], "eval"), (cpus[1], "eval")] {
+        // A worker inherits the CPU set of the thread that starts it.
+        let mut only = CpuSet::new();
+        only.set(cpu);
+        sched_setaffinity(None, &only).unwrap();
+        fleet.join(&["--role", roles], &[]);
+    }
+    sched_setaffinity(None, &all).unwrap();
+    wait_until("all workers have joined", || {
+        fleet
+            .client(&["workers", "--json"])
+            .stdout
+            .matches("\"cores\"")
+            .count()
+            == 3
+    });
+    assert_code(
+        &fleet.client(&["submit", "--model", "reference", "--limit", "1", "--wait"]),
+        0,
+    );
+    let summary = json(&run_dir(&fleet).join("summary.json"));
+    assert_eq!(summary["summary"]["provenance"]["cores"], 2);
 }

@@ -75,6 +75,7 @@ fn hello(protocol_min: u32, protocol_max: u32) -> v1::WorkerMsg {
         isolation: None,
         cores: 1,
         boot_id: "another".to_owned(),
+        cpu_limits: Default::default(),
         labels: BTreeMap::new(),
         endpoints: Vec::new(),
         time_limit_ms: None,

@@ -38,6 +38,7 @@ fn hello(n: usize) -> Hello {
         isolation: None,
         cores: 8,
         boot_id: format!("host {n}"),
+        cpu_limits: Default::default(),
         labels: BTreeMap::new(),
         endpoints: Vec::new(),
         time_limit_ms: None,

@@ -6,9 +6,10 @@
 //! and resends unacknowledged messages.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
 
 use roundhouse_core::{Event, LinkId};
-use roundhouse_proto::link::{EndpointOffer, Hello, JobResult, RunningLease, WorkerMsg};
+use roundhouse_proto::link::{CpuLimits, EndpointOffer, Hello, JobResult, RunningLease, WorkerMsg};
 use roundhouse_proto::work::Priority;
 use roundhouse_proto::{
     Failure, Isolation, JobId, JobKind, Language, LeaseId, Payload, ProcessId, Role, SessionEvent,
@@ -17,12 +18,49 @@ use roundhouse_proto::{
 use crate::simulation::plan::PlannedWorker;
 use crate::simulation::runs::worker_id;
 
-/// The number of CPU cores on each host. A host's workers have more slots than the host has cores, and sometimes the
+/// The sets of cores that workers use. The workers of a set have more slots than the set has cores, and sometimes the
 /// workers themselves outnumber the cores.
-const HOST_CORES: [u32; 2] = [4, 2];
+const ALLOCATIONS: [Allocation; 4] = [
+    Allocation {
+        host: 0,
+        cores: 4,
+        cpus: 0..4,
+        quota: None,
+    },
+    Allocation {
+        host: 0,
+        cores: 2,
+        cpus: 4..6,
+        quota: None,
+    },
+    Allocation {
+        host: 0,
+        cores: 2,
+        cpus: 8..16,
+        quota: Some((77, 2)),
+    },
+    // Workers of an older release do not report their CPUs.
+    Allocation {
+        host: 1,
+        cores: 2,
+        cpus: 0..0,
+        quota: None,
+    },
+];
+/// The index in [`ALLOCATIONS`] for each worker number. The list repeats.
+const ALLOCATION_OF: [usize; 8] = [0, 1, 0, 3, 2, 3, 2, 1];
 /// The minimum number of evaluations that a worker prefetches in addition to those it may run in parallel. Matches the
 /// value in the coordinator's core.
 const AHEAD_MIN: u32 = 2;
+
+/// Cores of a host that some workers share, and that no other worker uses.
+struct Allocation {
+    host: u32,
+    cores: u32,
+    cpus: Range<u32>,
+    /// A control group and its quota in cores.
+    quota: Option<(u64, u32)>,
+}
 
 /// The state of a worker's link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -182,6 +220,7 @@ impl Worker {
                 .contains(name)
                 .then(|| "401: the key is refused".to_owned()),
         };
+        let allocation = &ALLOCATIONS[ALLOCATION_OF[self.n % ALLOCATION_OF.len()]];
         Box::new(Hello {
             protocol_min: 1,
             protocol_max: 1,
@@ -201,8 +240,12 @@ impl Worker {
                 Vec::new()
             },
             isolation: is_evaluating.then_some(Isolation::Full),
-            cores: HOST_CORES[self.n % HOST_CORES.len()],
-            boot_id: format!("host {}", self.n % HOST_CORES.len()),
+            cores: allocation.cores,
+            boot_id: format!("host {}", allocation.host),
+            cpu_limits: CpuLimits {
+                cpus: allocation.cpus.clone().collect(),
+                quotas: allocation.quota.into_iter().collect(),
+            },
             labels: BTreeMap::new(),
             endpoints: if self.member.slots.contains_key(&Role::Gen) {
                 self.member.endpoints.iter().map(endpoint).collect()

@@ -99,10 +99,11 @@ pub(crate) struct World {
 /// A connected evaluation worker and its share of the host's cores.
 #[derive(Clone, Debug)]
 struct HostSeat {
-    host: String,
-    /// Number of CPU cores on the host.
+    /// Names the cores that the worker uses. Workers with different names share no core.
+    allocation: String,
+    /// Number of CPU cores in the allocation.
     cores: u32,
-    /// Number of programs that the worker could run in parallel if it were alone on the host.
+    /// Number of programs that the worker could run in parallel if it were alone in the allocation.
     most: u32,
     /// The number of programs that the worker may run in parallel, as last sent by the coordinator.
     share: Option<u32>,

@@ -225,6 +225,7 @@ fn hello(slots: BTreeMap<Role, u32>) -> Hello {
         languages: vec![(Language::Python3, "CPython 3.11.7".to_owned())],
         isolation: Some(Isolation::Full),
         boot_id: worker.to_string(),
+        cpu_limits: Default::default(),
         labels: BTreeMap::new(),
         endpoints: Vec::new(),
         time_limit_ms: None,

@@ -48,7 +48,7 @@ pub struct RunRecord {
     pub generation_slots: u32,
     /// The peak number of available evaluation slots.
     pub evaluation_slots: u32,
-    /// The peak number of CPU cores across the workers' hosts.
+    /// The peak number of CPU cores that the workers could use.
     pub cores: u32,
     /// When the run's last job reached its final outcome.
     pub finished: Option<WallTimestamp>,

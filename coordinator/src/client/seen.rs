@@ -77,7 +77,7 @@ pub struct SeenRun {
     pub generation_slots: u32,
     /// The peak number of evaluation slots.
     pub evaluation_slots: u32,
-    /// The number of CPU cores on the hosts of the run's workers.
+    /// The number of CPU cores that the run's workers may use.
     pub cores: u32,
     /// The reasons why the run is blocked. Each has a second line of the form `hint: …`.
     pub warnings: Vec<String>,
@@ -272,7 +272,7 @@ pub struct SeenWorker {
     pub languages: Vec<SeenLanguage>,
     /// The isolation level of the worker's sandbox. `None` if the worker has no evaluation slots.
     pub isolation: Option<Isolation>,
-    /// The number of CPU cores on the worker's host.
+    /// The number of CPU cores that the worker may use.
     pub cores: u32,
     /// The endpoints that the worker can use.
     pub endpoints: Vec<SeenEndpoint>,

@@ -26,7 +26,7 @@ pub struct RunCapacity {
     pub generation_slots: u32,
     /// The number of evaluation slots.
     pub evaluation_slots: u32,
-    /// The number of cores on the workers' hosts.
+    /// The number of cores that the workers may use.
     pub cores: u32,
 }
 

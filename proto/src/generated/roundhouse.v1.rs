@@ -1351,7 +1351,7 @@ pub struct Hello {
     /// The worker's isolation level; unset if it runs no programs.
     #[prost(enumeration = "Isolation", optional, tag = "8")]
     pub isolation: ::core::option::Option<i32>,
-    /// The number of CPU cores on the worker's host.
+    /// The number of CPU cores that the worker may use.
     #[prost(uint64, tag = "9")]
     pub cores: u64,
     /// The host's boot id, at most 256 bytes.
@@ -1407,6 +1407,23 @@ pub struct Hello {
     /// The external methods that the worker's operator has installed, at most 64.
     #[prost(message, repeated, tag = "25")]
     pub methods: ::prost::alloc::vec::Vec<MethodId>,
+    /// The numbers of the CPUs on which the worker may run, at most 4096. If the list is empty, as from an older worker, the
+    /// coordinator assumes that the worker shares its cores with all workers on its host. An older coordinator always does.
+    #[prost(uint64, repeated, tag = "26")]
+    pub cpus: ::prost::alloc::vec::Vec<u64>,
+    /// The CPU quotas of the control groups that contain the worker, at most 64. Each group appears at most once.
+    #[prost(message, repeated, tag = "27")]
+    pub cpu_quotas: ::prost::alloc::vec::Vec<CpuQuota>,
+}
+/// A limit on the combined CPU time of all processes in a control group.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CpuQuota {
+    /// The inode number of the group's directory, which is the same in every container on the host.
+    #[prost(uint64, tag = "1")]
+    pub group: u64,
+    /// The quota in whole cores.
+    #[prost(uint64, tag = "2")]
+    pub cores: u64,
 }
 /// An endpoint that a worker can reach. Includes neither its URL nor its API key.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2035,7 +2052,7 @@ pub struct RunStatus {
     /// The peak number of evaluation slots that served the run.
     #[prost(uint64, tag = "21")]
     pub evaluation_slots: u64,
-    /// The number of CPU cores on the hosts of the run's workers.
+    /// The number of CPU cores that the run's workers may use.
     #[prost(uint64, tag = "22")]
     pub cores: u64,
     /// Reasons why the run is not progressing, each with a suggested command and at most 4 KiB long.
@@ -2530,7 +2547,7 @@ pub struct WorkerStatus {
     /// The worker's isolation level; unset if it runs no programs.
     #[prost(enumeration = "Isolation", optional, tag = "7")]
     pub isolation: ::core::option::Option<i32>,
-    /// The number of CPU cores on the worker's host.
+    /// The number of CPU cores that the worker may use.
     #[prost(uint64, tag = "8")]
     pub cores: u64,
     /// The endpoints that the worker can reach.

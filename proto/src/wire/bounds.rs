@@ -13,6 +13,8 @@ pub const TEXT_MAX_BYTES: usize = 8 << 20;
 pub const CASES_MAX: usize = 100_000;
 /// The maximum number of entries in each list that a worker advertises: roles, languages, labels and endpoints.
 pub const TRAITS_MAX: usize = 64;
+/// The maximum number of CPUs that a worker lists.
+pub const CPUS_MAX: usize = 4_096;
 /// The maximum length of each lease list that a worker reports: running leases, and leases with queued results.
 pub const LEASES_MAX: usize = 65_536;
 /// The maximum number of jobs in one message.

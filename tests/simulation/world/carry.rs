@@ -84,7 +84,7 @@ impl World {
     fn record_joined(&mut self, link: LinkId, hello: &Hello) {
         if let Some(slots) = hello.slots.get(&Role::Eval) {
             let seat = HostSeat {
-                host: hello.boot_id.clone(),
+                allocation: format!("{} with the CPUs {:?}", hello.boot_id, hello.cpu_limits.cpus),
                 cores: hello.cores,
                 most: hello.cores.min(*slots),
                 share: None,

@@ -369,7 +369,7 @@ impl World {
         }
     }
 
-    /// Asserts that each host's cores are divided among its connected workers, and that each worker has been sent its
+    /// Asserts that each allocation's cores are divided among its connected workers, and that each worker has been sent its
     /// share. The shares sum to at most the number of cores, unless every share is 1. The shares are as equal as the
     /// workers' own limits allow.
     pub(super) fn check_shares(&mut self, effects: &Effects) {
@@ -396,9 +396,13 @@ impl World {
                 | Command::Notify { .. } => {}
             }
         }
-        let hosts: BTreeSet<&str> = self.seats.values().map(|seat| seat.host.as_str()).collect();
-        for host in hosts {
-            let seats: Vec<&HostSeat> = self.seats.values().filter(|seat| seat.host == host).collect();
+        let allocations: BTreeSet<&str> = self.seats.values().map(|seat| seat.allocation.as_str()).collect();
+        for allocation in allocations {
+            let seats: Vec<&HostSeat> = self
+                .seats
+                .values()
+                .filter(|seat| seat.allocation == allocation)
+                .collect();
             let shares: Vec<u32> = seats.iter().map(|seat| seat.share.unwrap_or(0)).collect();
             let (sum, cores) = (shares.iter().sum::<u32>(), seats[0].cores);
             let workers_n = u32::try_from(seats.len()).expect("the count fits");
@@ -417,13 +421,13 @@ impl World {
             });
             assert!(
                 is_known && is_within && is_used && is_even,
-                "the {cores} cores of {host} are divided incorrectly: {seats:?}"
+                "the {cores} cores of {allocation} are divided incorrectly: {seats:?}"
             );
         }
     }
 
-    /// Asserts that each worker has received its share of the cores, and that the shares on a host do not add up to
-    /// more than the host's cores. This holds once no messages are in transit and the coordinator is not waiting for
+    /// Asserts that each worker has received its share of the cores, and that the shares in an allocation do not add up to
+    /// more than its cores. This holds once no messages are in transit and the coordinator is not waiting for
     /// any worker.
     pub(super) fn check_shares_received(&self) {
         let mut heard: BTreeMap<&str, Vec<u32>> = BTreeMap::new();
@@ -438,16 +442,16 @@ impl World {
                 "worker {} has not received its share",
                 worker.n
             );
-            heard.entry(&seat.host).or_default().extend(worker.share);
+            heard.entry(&seat.allocation).or_default().extend(worker.share);
         }
         assert_eq!(seated_n, self.seats.len(), "a disconnected worker has a share");
-        for (host, shares) in heard {
-            let mut seats = self.seats.values().filter(|seat| seat.host == host);
+        for (allocation, shares) in heard {
+            let mut seats = self.seats.values().filter(|seat| seat.allocation == allocation);
             let cores = seats.next().map_or(0, |seat| seat.cores);
             let most = cores.max(u32::try_from(shares.len()).expect("the count fits"));
             assert!(
                 shares.iter().sum::<u32>() <= most,
-                "{host} runs {shares:?} programs at once"
+                "{allocation} runs {shares:?} programs at once"
             );
         }
     }

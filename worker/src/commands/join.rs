@@ -11,7 +11,7 @@ use anyhow::Context;
 use roundhouse_proto::access::{CoordinatorAccess, CoordinatorArgs};
 use roundhouse_proto::amounts::plural;
 use roundhouse_proto::endpoint::gather;
-use roundhouse_proto::link::{EndpointOffer, Hello, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
+use roundhouse_proto::link::{CpuLimits, EndpointOffer, Hello, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
 use roundhouse_proto::monitoring::MonitoringArgs;
 use roundhouse_proto::wire::TRAITS_MAX;
 use roundhouse_proto::{CoordinatorId, Language, ProcessId, Role, amounts};
@@ -250,6 +250,7 @@ async fn join(
         slots,
         cores: u32::try_from(cores).unwrap_or(u32::MAX),
         boot_id: boot_id(),
+        cpu_limits: CpuLimits::default(),
         labels,
         endpoints: offers.collect(),
         methods: args.methods.iter().map(|method| method.id.clone()).collect(),

@@ -193,6 +193,7 @@ fn hello() -> Hello {
         isolation: None,
         cores: 1,
         boot_id: "boot".to_owned(),
+        cpu_limits: Default::default(),
         labels: BTreeMap::new(),
         endpoints: vec![offer(None)],
         time_limit_ms: None,

@@ -304,7 +304,7 @@ pub struct WorkerView {
     pub languages: Vec<(Language, String)>,
     /// How strictly the worker isolates programs, or None if it runs no programs.
     pub isolation: Option<Isolation>,
-    /// The number of CPU cores on the worker's host.
+    /// The number of CPU cores that the worker may use.
     pub cores: u32,
     pub endpoints: Vec<EndpointOffer>,
     /// The time since the worker's last message, in milliseconds.

@@ -14,6 +14,7 @@ use roundhouse_proto::work::Priority;
 use roundhouse_proto::{Digest, Language, ProcessId, Role, WorkerFeature, WorkerId};
 use strum::VariantArray;
 
+use self::shares::HostShares;
 use self::test_sets::TestSets;
 use crate::event::LinkId;
 use crate::leases::table::PoisonSuspicion;
@@ -132,13 +133,6 @@ impl ConnectedWorker {
             .is_none_or(|limit_ms| left_ms(limit_ms) >= length_ms)
     }
 
-    /// Returns how many programs the worker could run concurrently if it had the host to itself, or None if it runs no
-    /// programs.
-    fn programs_max(&self) -> Option<u32> {
-        let slots = self.slots(Role::Eval);
-        (slots > 0).then(|| slots.min(self.hello.cores))
-    }
-
     /// Rates how well suited the worker is to a job, or returns None if the worker has no capacity. Among workers with
     /// an idle sandbox, one that already has the test set gets the highest rating.
     fn bid(&self, demand: &JobDemand<'_>, load: WorkerLoad) -> Option<(bool, i64)> {
@@ -197,14 +191,6 @@ struct LostWorker {
     since_ms: u64,
 }
 
-/// The workers of one host.
-#[derive(Debug, Default)]
-struct HostWorkers {
-    cores: u32,
-    /// How many programs each evaluation worker could run concurrently if it had the host to itself.
-    programs_max: BTreeMap<WorkerId, u32>,
-}
-
 /// A job that needs a worker.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct JobDemand<'a> {
@@ -253,7 +239,7 @@ pub(crate) enum WorkerMatch {
 pub(crate) struct FleetCapacity {
     pub(crate) generation_slots: u32,
     pub(crate) evaluation_slots: u32,
-    /// The total CPU cores of the workers' hosts. Workers with the same boot id share a host.
+    /// The CPU cores that the workers may use. A core that several workers share counts once.
     pub(crate) cores: u32,
     /// The endpoints that at least one generation worker can reach with a valid key.
     pub(crate) open_endpoints: BTreeSet<String>,
@@ -282,6 +268,8 @@ pub(crate) struct Fleet {
     /// The fleet's capacity, cached because every assignment reads it. It is recomputed when a worker joins, leaves or
     /// has its key rejected.
     capacity: FleetCapacity,
+    /// The cores that the connected workers may use on each host, by boot id.
+    host_cores: BTreeMap<String, u32>,
     /// How many times an API key has been rejected so far.
     refusal_count: u64,
     /// Whether any worker's share of its host's cores might have changed since the share was last sent.
@@ -303,6 +291,7 @@ impl Fleet {
             unusable.insert(offer.name.clone(), self.refusal_count);
         }
         let test_sets = TestSets::announced(&hello.test_sets);
+        let host = hello.boot_id.clone();
         let worker = ConnectedWorker {
             link,
             hello,
@@ -315,14 +304,16 @@ impl Fleet {
             test_sets,
             is_leaving: false,
         };
-        let before = self.workers.insert(id, worker).map(|worker| worker.link);
+        let before = self.workers.insert(id, worker);
         self.update_offering(id);
-        if let Some(before) = before {
-            self.by_link.remove(&before);
+        if let Some(before) = &before {
+            self.by_link.remove(&before.link);
+            self.share_cores(&before.hello.boot_id);
         }
         self.by_link.insert(link, id);
+        self.share_cores(&host);
         self.count();
-        before
+        before.map(|worker| worker.link)
     }
 
     /// Whether another process with the same worker id is connected.
@@ -410,6 +401,7 @@ impl Fleet {
         let id = self.by_link.remove(&link)?;
         let worker = self.workers.remove(&id)?;
         self.update_offering(id);
+        self.share_cores(&worker.hello.boot_id);
         self.count();
         Some((id, worker))
     }
@@ -570,18 +562,6 @@ impl Fleet {
 
     fn count(&mut self) {
         let slots = |role| self.accepting_workers().map(|worker| worker.slots(role)).sum();
-        let mut hosts: BTreeMap<&str, HostWorkers> = BTreeMap::new();
-        for (id, worker) in &self.workers {
-            let host = hosts.entry(&worker.hello.boot_id).or_default();
-            // Use the maximum, because a worker that is restricted to some cores reports fewer.
-            host.cores = worker.hello.cores.max(host.cores);
-            host.programs_max
-                .extend(worker.programs_max().map(|most| (*id, most)));
-        }
-        let cores = hosts.values().map(|host| host.cores).sum();
-        let shares = hosts.values();
-        let shares = shares.flat_map(|host| shares::divide(host.cores, &host.programs_max));
-        let shares: BTreeMap<WorkerId, u32> = shares.collect();
         let generating = self.workers_with(Role::Gen);
         let offers = generating.flat_map(|worker| &worker.hello.endpoints);
         let open = offers.filter(|offer| offer.unusable.is_none());
@@ -592,12 +572,23 @@ impl Fleet {
         self.capacity = FleetCapacity {
             generation_slots: slots(Role::Gen),
             evaluation_slots: slots(Role::Eval),
-            cores,
+            cores: self.host_cores.values().sum(),
             open_endpoints: open.map(|offer| endpoint_of(&offer.name).to_owned()).collect(),
             interpreters: interpreters.collect(),
         };
-        for (id, worker) in &mut self.workers {
-            worker.share = shares.get(id).copied().unwrap_or(0);
+    }
+
+    /// Divides the cores of a host again. Must be called whenever one of its workers joins or leaves.
+    fn share_cores(&mut self, boot_id: &str) {
+        let hellos = self.workers.values().map(|worker| &worker.hello);
+        let hellos = Vec::from_iter(hellos.filter(|hello| hello.boot_id == boot_id));
+        let HostShares { cores, shares } = HostShares::of(&hellos);
+        match cores {
+            0 => self.host_cores.remove(boot_id),
+            _ => self.host_cores.insert(boot_id.to_owned(), cores),
+        };
+        for (id, share) in shares {
+            self.workers.entry(id).and_modify(|worker| worker.share = share);
         }
         self.shares_changed = true;
     }

@@ -1,7 +1,10 @@
 //! Tests of how the workers on one host share its cores, and where evaluations are assigned.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
+
 use roundhouse_core::{Command, CoordinatorTimeouts, Effects, Event};
-use roundhouse_proto::link::{CoordMsg, Hello};
+use roundhouse_proto::link::{CoordMsg, CpuLimits, Hello};
 use roundhouse_proto::{JobKind, Role};
 
 use crate::expected::*;
@@ -13,6 +16,25 @@ fn on_host(host: &str, cores: u32, n: u8, slots: u32) -> Box<Hello> {
     hello.boot_id = host.to_owned();
     hello.cores = cores;
     hello
+}
+
+/// A worker's CPUs, and its quotas as pairs of a group and its cores.
+type Allocation<'a> = (Range<u32>, &'a [(u64, u32)]);
+
+/// Joins one worker for each allocation on one host, and returns their shares.
+fn shares_of(workers: &[Allocation<'_>]) -> Vec<u32> {
+    let mut bench = TestBench::new();
+    let mut shares = BTreeMap::new();
+    for (n, (cpus, quotas)) in (1..).zip(workers) {
+        let limits = quotas.iter().map(|(_, cores)| *cores);
+        let mut hello = on_host("a", limits.fold(cpus.end - cpus.start, u32::min), n, 100);
+        hello.cpu_limits = CpuLimits {
+            cpus: cpus.clone().collect(),
+            quotas: quotas.iter().copied().collect(),
+        };
+        shares.extend(shares_sent(&bench.on(joined(n.into(), hello))));
+    }
+    shares.into_values().collect()
 }
 
 /// Returns the core shares that `effects` sends to workers, by link.
@@ -76,6 +98,36 @@ fn different_hosts_have_independent_shares() {
     assert_eq!(shares_sent(&bench.on(joined(1, on_host("a", 8, 1, 8)))), [(1, 8)]);
     assert_eq!(shares_sent(&bench.on(joined(2, on_host("b", 2, 2, 8)))), [(2, 2)]);
     assert_eq!(shares_sent(&bench.on(left(1))), []);
+}
+
+#[test]
+fn workers_share_only_common_cpus() {
+    let allocations = Vec::from_iter((0..8).map(|n| (8 * n..8 * n + 8, &[][..])));
+    assert_eq!(shares_of(&allocations), [8; 8]);
+    assert_eq!(shares_of(&[(0..4, &[]), (0..4, &[]), (4..8, &[])]), [2, 2, 4]);
+    assert_eq!(shares_of(&[(0..4, &[]), (2..6, &[])]), [3, 3]);
+    assert_eq!(shares_of(&[(0..8, &[]), (0..2, &[]), (0..2, &[])]), [6, 1, 1]);
+}
+
+#[test]
+fn workers_share_only_common_quotas() {
+    assert_eq!(shares_of(&[(0..64, &[(1, 4)]), (0..64, &[(2, 4)])]), [4, 4]);
+    assert_eq!(shares_of(&[(0..64, &[(1, 4)]), (0..64, &[(1, 4)])]), [2, 2]);
+    assert_eq!(shares_of(&[(0..6, &[(1, 4)]), (0..6, &[(2, 4)])]), [3, 3]);
+    assert_eq!(
+        shares_of(&[(0..64, &[(1, 2), (9, 6)]), (0..64, &[(2, 8), (9, 6)])]),
+        [2, 4]
+    );
+}
+
+#[test]
+fn older_worker_shares_with_its_whole_host() {
+    let mut bench = TestBench::new();
+    let mut pinned = on_host("a", 4, 1, 8);
+    pinned.cpu_limits.cpus = (4..8).collect();
+    bench.on(joined(1, pinned));
+    let effects = bench.on(joined(2, on_host("a", 6, 2, 8)));
+    assert_eq!(shares_sent(&effects), [(1, 3), (2, 3)]);
 }
 
 #[test]

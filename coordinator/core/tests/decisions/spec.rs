@@ -295,6 +295,7 @@ pub(crate) fn hello(n: u8, generation: u32, evaluation: u32) -> Box<Hello> {
         isolation: Some(Isolation::Full),
         cores: 8,
         boot_id: "one host".to_owned(),
+        cpu_limits: Default::default(),
         labels: BTreeMap::new(),
         endpoints: Vec::new(),
         time_limit_ms: None,

@@ -128,6 +128,7 @@ fn joined(link: usize) -> Event {
             isolation: None,
             cores: 1,
             boot_id: "boot".to_owned(),
+            cpu_limits: Default::default(),
             labels: BTreeMap::new(),
             endpoints: Vec::new(),
             time_limit_ms: None,

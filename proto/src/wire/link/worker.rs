@@ -4,8 +4,8 @@ use strum::VariantArray;
 
 use crate::feature::WorkerFeature;
 use crate::language::Language;
-use crate::link::{CallEnd, CallWanted, EndpointOffer, Hello, JobResult, RunningLease, WorkerMsg};
-use crate::wire::bounds::{LEASES_MAX, TRAITS_MAX};
+use crate::link::{CallEnd, CallWanted, CpuLimits, EndpointOffer, Hello, JobResult, RunningLease, WorkerMsg};
+use crate::wire::bounds::{CPUS_MAX, LEASES_MAX, TRAITS_MAX};
 use crate::wire::fields::number_of;
 use crate::wire::languages::custom_id;
 use crate::wire::{FieldReader, WireError, split_languages, v1};
@@ -90,6 +90,8 @@ impl From<Hello> for v1::Hello {
             isolation: hello.isolation.map(number_of::<_, v1::Isolation>),
             cores: hello.cores.into(),
             boot_id: hello.boot_id,
+            cpus: hello.cpu_limits.cpus.into_iter().map(Into::into).collect(),
+            cpu_quotas: hello.cpu_limits.quotas.into_iter().map(Into::into).collect(),
             labels: hello.labels.into_iter().map(Into::into).collect(),
             endpoints: hello.endpoints.into_iter().map(Into::into).collect(),
             methods: hello.methods.into_iter().map(Into::into).collect(),
@@ -107,6 +109,8 @@ impl TryFrom<v1::Hello> for Hello {
         let protocol_min = fields.number_from_1("protocol_min", hello.protocol_min)?;
         let protocol_max = fields.at_least("protocol_max", hello.protocol_max, protocol_min)?;
         fields.bounded("features", hello.features.len(), TRAITS_MAX, "entries")?;
+        fields.bounded("cpus", hello.cpus.len(), CPUS_MAX, "entries")?;
+        let cpus = hello.cpus.iter().map(|cpu| fields.number("cpus", *cpu));
         let is_announced = |feature: &WorkerFeature| match feature {
             WorkerFeature::Harness => hello.runs_harnesses,
             WorkerFeature::Separation => hello.separates_tests,
@@ -136,6 +140,10 @@ impl TryFrom<v1::Hello> for Hello {
                 .transpose()?,
             cores: fields.number("cores", hello.cores)?,
             boot_id: fields.name("boot_id", hello.boot_id)?,
+            cpu_limits: CpuLimits {
+                cpus: cpus.collect::<Result<_, _>>()?,
+                quotas: fields.map("cpu_quotas", hello.cpu_quotas, TRAITS_MAX)?,
+            },
             labels: fields.map("labels", hello.labels, TRAITS_MAX)?,
             endpoints: fields.each("endpoints", hello.endpoints, TRAITS_MAX)?,
             methods: fields.each("methods", hello.methods, TRAITS_MAX)?,
@@ -150,6 +158,8 @@ message!(EndpointOffer {
     name: name,
     benched: optional(reason),
 } as EndpointOffer => { EndpointOffer { name, unusable: benched } });
+
+message!(CpuQuota { group, cores: number } as (u64, u32) => { (group, cores) });
 
 message!(RoleSlots { role: choice(Role), n: number } as (Role, u32) => { (role, n) });
 

@@ -388,6 +388,10 @@ pub(super) fn hello() -> Hello {
         isolation: Some(Isolation::Full),
         cores: 64,
         boot_id: "8f1c".to_owned(),
+        cpu_limits: crate::link::CpuLimits {
+            cpus: [0, 1, 70].into(),
+            quotas: [(1 << 40, 2)].into(),
+        },
         labels: [("rack", "b"), ("zone", "")].map(text).into(),
         endpoints: vec![
             EndpointOffer {

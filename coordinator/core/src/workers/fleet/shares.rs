@@ -1,45 +1,173 @@
 //! How the evaluation workers of one host share its cores.
 //!
+//! Workers compete only for the CPUs and the quotas that they have in common. So the workers of two Slurm allocations
+//! or Kubernetes pods on one node each keep their own cores.
+//!
 //! Only connected workers get a share. A worker that lost its link while others on its host stayed connected has
 //! probably died. If that worker does return, the coordinator sends it a new share.
 
-use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet, VecDeque, btree_set};
 
-use roundhouse_proto::WorkerId;
+use roundhouse_proto::link::Hello;
+use roundhouse_proto::wire::CPUS_MAX;
+use roundhouse_proto::{Role, WorkerId};
 
-/// Computes each worker's share of the cores, which is at least 1. `most` holds the number of programs that each worker
-/// could run concurrently if it had the host to itself.
-///
-/// Shares are as even as the limits in `most` allow, and workers with lower ids get the remainder. The total never
-/// exceeds `cores`, unless there are more workers than cores, in which case each worker gets 1.
-pub(super) fn divide(cores: u32, most: &BTreeMap<WorkerId, u32>) -> BTreeMap<WorkerId, u32> {
-    // Serve the workers with the lowest limits first, so that the others can share the remaining cores.
-    let mut workers: Vec<(u32, WorkerId)> = most.iter().map(|(id, most)| (*most, *id)).collect();
-    workers.sort_unstable();
-    let mut cores_left = cores;
-    let mut workers_left = u32::try_from(workers.len()).unwrap_or(u32::MAX);
-    let mut shares = BTreeMap::new();
-    for (most, id) in workers {
-        let share = cores_left.div_ceil(workers_left).min(most).max(1);
-        cores_left = cores_left.saturating_sub(share);
-        workers_left -= 1;
-        shares.insert(id, share);
+/// The division of one host's cores.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct HostShares {
+    /// The number of cores that the host's workers can use together.
+    pub(super) cores: u32,
+    /// How many programs each evaluation worker may run concurrently, at least 1.
+    pub(super) shares: BTreeMap<WorkerId, u32>,
+}
+
+impl HostShares {
+    /// Divides a host's cores among its workers. Shares are as even as the workers' limits allow, and workers that come
+    /// first get the remainder. A core is given out twice only to a worker that would otherwise have none.
+    pub(super) fn of(workers: &[&Hello]) -> Self {
+        let all_cpus = all_cpus(workers);
+        let claim = |hello, most| CoreClaim::of(hello, most, &all_cpus);
+        let everybody = Vec::from_iter(workers.iter().map(|hello| claim(*hello, hello.cores)));
+        let (ids, judging): (Vec<_>, Vec<_>) = workers
+            .iter()
+            .filter_map(|hello| {
+                let slots = hello.slots.get(&Role::Eval).filter(|slots| **slots > 0)?;
+                Some((hello.worker, claim(*hello, hello.cores.min(*slots))))
+            })
+            .unzip();
+        let shares = divide(&judging).into_iter().map(|share| share.max(1));
+        Self {
+            cores: divide(&everybody).into_iter().sum(),
+            shares: ids.into_iter().zip(shares).collect(),
+        }
+    }
+}
+
+/// The cores that one worker asks for.
+struct CoreClaim<'a> {
+    /// How many cores the worker could use if it had the host to itself.
+    most: u32,
+    cpus: &'a BTreeSet<u32>,
+    quotas: &'a BTreeMap<u64, u32>,
+}
+
+impl<'a> CoreClaim<'a> {
+    /// A worker that does not list its CPUs might use any of `all_cpus`.
+    fn of(hello: &'a Hello, most: u32, all_cpus: &'a BTreeSet<u32>) -> Self {
+        let limits = &hello.cpu_limits;
+        Self {
+            most,
+            cpus: if limits.cpus.is_empty() {
+                all_cpus
+            } else {
+                &limits.cpus
+            },
+            quotas: &limits.quotas,
+        }
+    }
+}
+
+/// Returns the smallest set of CPUs that the host must have: those that workers list, and as many more as it takes to
+/// reach the largest core count.
+fn all_cpus(workers: &[&Hello]) -> BTreeSet<u32> {
+    let listed = workers.iter().flat_map(|hello| &hello.cpu_limits.cpus);
+    let mut cpus: BTreeSet<u32> = listed.copied().collect();
+    let cores = workers.iter().map(|hello| hello.cores as usize).max();
+    for cpu in 0.. {
+        if cpus.len() >= cores.unwrap_or(0).min(CPUS_MAX) {
+            break;
+        }
+        cpus.insert(cpu);
+    }
+    cpus
+}
+
+/// Returns how many cores each claim gets. The claims take turns, one core at a time, until none can get another.
+fn divide(claims: &[CoreClaim<'_>]) -> Vec<u32> {
+    let mut shares = vec![0; claims.len()];
+    let mut quotas_used: BTreeMap<u64, u32> = BTreeMap::new();
+    let mut assignment = CpuAssignment {
+        claims,
+        owners: BTreeMap::new(),
+        free: claims.iter().map(|claim| claim.cpus.iter()).collect(),
+        stuck: BTreeSet::new(),
+    };
+    let mut growing = Vec::from_iter(0..claims.len());
+    while !growing.is_empty() {
+        growing.retain(|&at| {
+            let CoreClaim { most, quotas, .. } = claims[at];
+            let has_room = |(group, cores): (&u64, &u32)| quotas_used.get(group).unwrap_or(&0) < cores;
+            let grows = shares[at] < most && quotas.iter().all(has_room) && assignment.add(at);
+            if grows {
+                shares[at] += 1;
+                for group in quotas.keys() {
+                    *quotas_used.entry(*group).or_default() += 1;
+                }
+            }
+            grows
+        });
     }
     shares
+}
+
+/// A matching of CPUs to claims. It only proves that the shares fit; workers are never told which CPUs they got.
+struct CpuAssignment<'a> {
+    claims: &'a [CoreClaim<'a>],
+    /// The index of the claim that holds each assigned CPU.
+    owners: BTreeMap<u32, usize>,
+    /// For each claim, those of its CPUs that might still be free. An assigned CPU never becomes free again.
+    free: Vec<btree_set::Iter<'a, u32>>,
+    /// The claims from which a search found no free CPU. Later searches skip them.
+    stuck: BTreeSet<usize>,
+}
+
+impl CpuAssignment<'_> {
+    /// Gives a claim one more CPU, if necessary by moving other claims to different CPUs. Returns whether that was
+    /// possible.
+    fn add(&mut self, claim: usize) -> bool {
+        // A breadth-first search for a claim with a free CPU. `takers` maps each claim that was reached to the claim that
+        // would take a CPU from it, and to that CPU.
+        let mut takers = BTreeMap::new();
+        let mut reached = VecDeque::from([claim]);
+        while let Some(mut at) = reached.pop_front() {
+            if let Some(cpu) = self.free[at].find(|cpu| !self.owners.contains_key(cpu)) {
+                self.owners.insert(*cpu, at);
+                while let Some(&(taker, cpu)) = takers.get(&at) {
+                    self.owners.insert(cpu, taker);
+                    at = taker;
+                }
+                return true;
+            }
+            for cpu in self.claims[at].cpus {
+                let owner = self.owners[cpu];
+                if owner != claim
+                    && !self.stuck.contains(&owner)
+                    && let Entry::Vacant(entry) = takers.entry(owner)
+                {
+                    entry.insert((at, *cpu));
+                    reached.push_back(owner);
+                }
+            }
+        }
+        self.stuck.extend(takers.into_keys());
+        false
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Returns the shares that workers with the given concurrency limits receive, in id order.
-    fn divided(cores: u32, most: &[u32]) -> Vec<u32> {
-        let id = |n: usize| {
-            let id = format!("00000000-0000-4000-9000-{n:012x}");
-            id.parse::<WorkerId>().expect("the UUID is valid")
-        };
-        let most = most.iter().enumerate().map(|(n, most)| (id(n), *most)).collect();
-        divide(cores, &most).into_values().collect()
+    /// Returns the cores that claims without quotas get, given the limit and the CPUs of each.
+    fn divided(claims: &[(u32, BTreeSet<u32>)]) -> Vec<u32> {
+        let quotas = &BTreeMap::new();
+        let claims = claims.iter().map(|(most, cpus)| CoreClaim {
+            most: *most,
+            cpus,
+            quotas,
+        });
+        divide(&Vec::from_iter(claims))
     }
 
     #[test]
@@ -53,26 +181,27 @@ mod tests {
             (8, &[8, 1], &[7, 1]),
             (8, &[2, 8, 8], &[2, 3, 3]),
             (7, &[2, 8, 8], &[2, 3, 2]),
-            (2, &[2, 2, 2], &[1, 1, 1]),
-            (0, &[4], &[1]),
-            (4, &[0], &[1]),
+            (2, &[2, 2, 2], &[1, 1, 0]),
+            (2, &[u32::MAX], &[2]),
         ] {
-            assert_eq!(divided(cores, most), shares, "{cores} cores among {most:?}");
+            let claims = Vec::from_iter(most.iter().map(|most| (*most, (0..cores).collect())));
+            assert_eq!(divided(&claims), shares, "{cores} cores among {most:?}");
         }
     }
 
     #[test]
-    fn cores_are_oversubscribed_only_if_workers_outnumber_them() {
-        for cores in 0..12 {
-            for a in 0..6 {
-                for b in 0..6 {
-                    for c in 0..6 {
-                        let sum: u32 = divided(cores, &[a, b, c]).iter().sum();
-                        assert!(sum <= cores.max(3), "{cores} cores among {:?}", [a, b, c]);
-                    }
-                }
+    fn overlapping_cpus_are_all_used_and_none_twice() {
+        let cpus = |bits: u32| BTreeSet::from_iter((0..4).filter(|cpu| bits >> cpu & 1 == 1));
+        for all_bits in 0..1 << 12 {
+            let bits = [0, 4, 8].map(|shift| all_bits >> shift & 15_u32);
+            let shares = divided(&bits.map(|bits| (4, cpus(bits))));
+            for subset in 1..8 {
+                let members = (0..3).filter(|at| subset >> at & 1 == 1);
+                let used: u32 = members.clone().map(|at| shares[at]).sum();
+                let available = members.fold(0, |union, at| union | bits[at]).count_ones();
+                assert!(used <= available, "{bits:?}: {shares:?}");
+                assert!(subset < 7 || used == available, "{bits:?}: {shares:?}");
             }
         }
-        assert_eq!(divided(u32::MAX, &[u32::MAX, u32::MAX]), [1 << 31, (1 << 31) - 1]);
     }
 }

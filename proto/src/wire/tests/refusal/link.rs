@@ -25,6 +25,7 @@ fn invalid_hello_field_is_named() {
         isolation = Some(0) => "field `isolation` of {}: expected one of None, Partial, FullNocg, Full, got 0",
         cores = 1 << 32 => "field `cores` of {}: expected 0 to 4294967295, got 4294967296",
         boot_id = long(NAME_MAX_BYTES) => "field `boot_id` of {}: expected at most 256 bytes, got 257",
+        cpus = vec![0; 4097] => "field `cpus` of {}: expected at most 4096 entries, got 4097",
         labels = vec![label.clone(), label] => "field `labels[1]` of {}: expected each key once, got one again",
         labels = vec![v1::Label { key: long(NAME_MAX_BYTES), value: String::new() }]
             => "field `labels[0].key` of {}: expected at most 256 bytes, got 257",

@@ -136,6 +136,7 @@ pub(super) async fn join_idle_worker(channel: &Channel) {
         isolation: None,
         cores: 2,
         boot_id: "boot".to_owned(),
+        cpu_limits: Default::default(),
         labels: BTreeMap::new(),
         endpoints: Vec::new(),
         time_limit_ms: None,
