@@ -50,11 +50,12 @@ spec:
             exec: {command: [worker, health]}
             periodSeconds: 10
             timeoutSeconds: 5
-          # The worker runs one program per core, and each program may use 1 GiB. Setting requests equal to limits keeps
-          # other pods from slowing the programs down.
+          # The worker runs one program per core, and fewer if their memory would exceed this limit. It needs three times
+          # the limit of a program, which is 4 GiB in some benchmarks. Setting requests equal to limits keeps other pods from
+          # slowing the programs down.
           resources:
-            requests: {cpu: "4", memory: 6Gi}
-            limits: {cpu: "4", memory: 6Gi}
+            requests: {cpu: "4", memory: 12Gi}
+            limits: {cpu: "4", memory: 12Gi}
           # The sandbox needs these settings; ../README.md explains why.
           securityContext:
             allowPrivilegeEscalation: false

@@ -10,9 +10,10 @@
 #SBATCH --nodes=1
 #SBATCH --ntasks=1
 #SBATCH --time=2:00:00
-# Evaluation workers run one program on each core, and each program may use 1 GiB. Generation workers need one core.
+# Evaluation workers run one program on each core, and fewer if memory is short. They need three times the memory limit of
+# a program, which is 4 GiB in some benchmarks. Generation workers need one core and 1 GiB.
 #SBATCH --cpus-per-task=8
-#SBATCH --mem-per-cpu=1536M
+#SBATCH --mem=12G
 # Slurm sends SIGTERM this many seconds before the allocation ends, or up to a minute earlier. The worker then finishes
 # its jobs and accepts no new ones. `B:` keeps the signal from reaching the programs in the sandbox.
 #SBATCH --signal=B:TERM@60

@@ -27,7 +27,7 @@ mod user_cache;
 pub use plan::NOT_JUDGED;
 pub use pool::cancellation::CancellationHandle;
 pub use pool::evaluation::LoadedEvaluation;
-pub use pool::{PoolError, SandboxPool, sandboxes_for};
+pub use pool::{PoolError, SandboxPool, cpu_limits, sandboxes_for};
 pub use roundhouse_sandbox::{NetworkAccess, enter_if_sandbox};
 pub use run::checker::record_checker_warnings;
 pub use sandboxes::isolation;

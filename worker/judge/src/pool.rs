@@ -20,7 +20,8 @@ use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
+use roundhouse_proto::link::CpuLimits;
 use roundhouse_proto::work::Priority;
 use roundhouse_proto::{Digest, EvaluationReport, Failure, FailureClass, Isolation, Language, StartMode};
 use roundhouse_sandbox::{Containment, NetworkAccess, OvertimePolicy};
@@ -34,10 +35,10 @@ use self::run_queue::{RunQueue, ScheduledRun};
 use crate::language;
 use crate::language::{Interpreter, Toolchain};
 use crate::plan::audit::AuditSample;
-use crate::plan::step::{RunStep, StepResult};
+use crate::plan::step::{CaseRunOutcome, RunStep, StepResult};
 use crate::plan::{PlanRules, ProgramVerdicts, ReportStability, TestPlan};
 use crate::run::references::ReferenceCache;
-use crate::run::{EvaluationCancelled, JudgeTask, SandboxResources};
+use crate::run::{JudgeTask, SandboxResources, StepInterruption};
 use crate::sandboxes::gate::{EntryMode, HostSharing};
 use crate::sandboxes::isolation::{self, EXIT_REFUSED, IsolationDecision, IsolationFlags, isolation_of};
 use crate::sandboxes::runner::{HostSandboxes, ProgramText, SandboxFailure, SandboxKind, SandboxSource};
@@ -119,6 +120,8 @@ struct PoolState {
     reports: ReportCache,
     /// Set if the pool takes turns on the cores with the pools of other processes.
     cores: OnceLock<CoreLocks>,
+    /// Every step holds this lock. A step that ran out of memory holds it exclusively for its second attempt.
+    memory: RwLock<()>,
 }
 
 /// The pool's data for a queued program.
@@ -139,9 +142,19 @@ struct ProgramContext {
     span: tracing::Span,
 }
 
-/// Returns the number of sandboxes to create: one per slot, capped at the number of CPUs that this process may use.
+/// Returns the number of sandboxes to create: one per slot, capped at the number of cores that this process may use,
+/// given its CPU set and its quota.
 pub fn sandboxes_for(slots: NonZeroUsize) -> NonZeroUsize {
-    slots.min(NonZeroUsize::new(usable_cpus().len()).unwrap_or(NonZeroUsize::MIN))
+    slots.min(std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN))
+}
+
+/// Returns the CPU set and the quotas of this process.
+pub fn cpu_limits() -> CpuLimits {
+    let cpus = allowed_cpus().unwrap_or_default().into_iter();
+    CpuLimits {
+        cpus: cpus.filter_map(|cpu| u32::try_from(cpu).ok()).collect(),
+        quotas: roundhouse_sandbox::cpu_quotas(),
+    }
 }
 
 impl SandboxPool {
@@ -217,6 +230,7 @@ impl SandboxPool {
             normal_permits: Arc::new(Semaphore::new(QUEUE_MAX)),
             reports: ReportCache::default(),
             cores: OnceLock::new(),
+            memory: RwLock::new(()),
         });
         // If one sandbox fails to start, stop the threads of the other sandboxes.
         let containment = shared.start_threads(source).inspect_err(|_| shared.close())?;
@@ -257,7 +271,7 @@ impl SandboxPool {
     /// Sets this worker's share of the host's cores, which is the number of programs that may run concurrently. The
     /// value is clamped between 1 and [`Self::sandboxes`]. Runs in progress continue.
     ///
-    /// A value below the maximum means that other workers use the same host. Programs are then not pinned to a CPU, and
+    /// A value below the maximum means that other workers use the same cores. Programs are then not pinned to a CPU, and
     /// any timeout might be caused by load.
     pub fn set_sandboxes(&self, share: usize) {
         let share = share.clamp(1, self.sandboxes());
@@ -501,13 +515,16 @@ impl PoolState {
             // assigning CPUs.
             let shares_host = run_queue.share < self.sandboxes;
             let (outcome, took) = MutexGuard::unlocked(&mut run_queue, || {
-                // An exclusive run gives up its core before it waits for all cores.
-                let is_alone = turn.step.entry == EntryMode::Alone;
-                let _core = core.filter(|_| !is_alone);
-                let _all = self.cores.get().filter(|_| is_alone).map(CoreLocks::wait_for_all);
+                let cores = match turn.step.entry {
+                    EntryMode::Shared => Vec::from_iter(core),
+                    EntryMode::Alone => self.lock_all_cores(core),
+                };
                 slot.pin(cpu.filter(|_| !shares_host));
                 let began = Instant::now();
-                let result = (self.execute(&mut slot, &task, turn.step), began.elapsed());
+                let result = (
+                    self.execute_within_memory(&mut slot, &task, turn.step, cores),
+                    began.elapsed(),
+                );
                 // Dropping the last reference frees the test set, which must not happen while the lock is held.
                 drop(task);
                 result
@@ -531,6 +548,12 @@ impl PoolState {
         }))
     }
 
+    /// Gives up the cores that this thread holds, and then waits for all cores if they are shared.
+    fn lock_all_cores<'p>(&'p self, held: impl IntoIterator<Item = HeldCore<'p>>) -> Vec<HeldCore<'p>> {
+        drop(held);
+        self.cores.get().map(CoreLocks::wait_for_all).unwrap_or_default()
+    }
+
     fn record(
         run_queue: &mut RunQueue<QueuedProgram>,
         turn: ScheduledRun,
@@ -551,13 +574,34 @@ impl PoolState {
         }
     }
 
+    /// Executes a step. If the worker runs out of memory, repeats the step while no other step is running.
+    fn execute_within_memory(
+        &self,
+        slot: &mut ThreadSandboxes,
+        task: &ProgramContext,
+        step: RunStep,
+        cores: Vec<HeldCore<'_>>,
+    ) -> Result<StepResult, Failure> {
+        let _within = task.span.enter();
+        let shared = self.memory.read();
+        if let Some(result) = self.execute(slot, task, step)? {
+            return Ok(result);
+        }
+        drop(shared);
+        info!(target: LOG_TARGET, case = step.case, "memory is short, so a case is repeated alone");
+        let _cores = self.lock_all_cores(cores);
+        let _exclusive = self.memory.write();
+        let result = self.execute(slot, task, step)?;
+        Ok(result.unwrap_or_else(|| CaseRunOutcome::Failed(out_of_memory(task)).into()))
+    }
+
+    /// Executes a step once. Returns `None` if the worker or its host ran out of memory.
     fn execute(
         &self,
         slot: &mut ThreadSandboxes,
         task: &ProgramContext,
         step: RunStep,
-    ) -> Result<StepResult, Failure> {
-        let _within = task.span.enter();
+    ) -> Result<Option<StepResult>, Failure> {
         let (evaluation, cancellation) = (&task.evaluation, &task.evaluation.cancellation);
         let judge = JudgeTask {
             work: &evaluation.work,
@@ -576,11 +620,12 @@ impl PoolState {
         let run = cancellation.begin_run();
         let judge = || {
             run.as_ref()
-                .map_or(Err(EvaluationCancelled), |_| judge.run(slot, step))
+                .map_or(Err(StepInterruption::Cancelled), |_| judge.run(slot, step))
         };
         match std::panic::catch_unwind(AssertUnwindSafe(judge)) {
-            Ok(Ok(outcome)) => Ok(outcome),
-            Ok(Err(EvaluationCancelled)) => Err(Failure::new(
+            Ok(Ok(outcome)) => Ok(Some(outcome)),
+            Ok(Err(StepInterruption::OutOfMemory)) => Ok(None),
+            Ok(Err(StepInterruption::Cancelled)) => Err(Failure::new(
                 FailureClass::Cancelled,
                 "the evaluation was cancelled",
             )),
@@ -602,14 +647,30 @@ fn closed() -> Failure {
     Failure::new(FailureClass::Cancelled, "the evaluation pool is closed")
 }
 
-/// The CPUs that this process may use, in ascending order.
+/// Describes the infrastructure error for a program that does not fit into memory even when it runs alone.
+fn out_of_memory(task: &ProgramContext) -> SandboxFailure {
+    let limit = task.evaluation.work.limits.memory_bytes >> 20;
+    let of_worker = roundhouse_sandbox::memory_limit_bytes();
+    let of_worker = of_worker.map(|bytes| format!(", which may use {} MiB,", bytes >> 20));
+    SandboxFailure(format!(
+        "the worker{} ran out of memory before the program reached its limit of {limit} MiB; give the worker \
+         three times that limit",
+        of_worker.unwrap_or_default()
+    ))
+}
+
+/// The CPUs that this process may use, in ascending order, or just the first CPU if they are unknown.
 fn usable_cpus() -> Vec<usize> {
-    match rustix::thread::sched_getaffinity(None) {
-        Ok(set) => (0..rustix::thread::CpuSet::MAX_CPU)
+    allowed_cpus().unwrap_or_else(|| vec![0])
+}
+
+fn allowed_cpus() -> Option<Vec<usize>> {
+    let set = rustix::thread::sched_getaffinity(None).ok()?;
+    Some(
+        (0..rustix::thread::CpuSet::MAX_CPU)
             .filter(|cpu| set.is_set(*cpu))
             .collect(),
-        Err(_) => vec![0],
-    }
+    )
 }
 
 #[cfg(test)]

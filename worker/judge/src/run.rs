@@ -133,9 +133,14 @@ impl SandboxResources {
     }
 }
 
-/// The evaluation was cancelled, so there is no report.
+/// Why a step has no result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct EvaluationCancelled;
+pub(crate) enum StepInterruption {
+    /// The evaluation was cancelled, so there is no report.
+    Cancelled,
+    /// The worker or its host ran out of memory. The step may succeed when no other step is running.
+    OutOfMemory,
+}
 
 /// A program to judge.
 pub(crate) struct JudgeTask<'a> {
@@ -161,7 +166,7 @@ impl JudgeTask<'_> {
         &self,
         sandboxes: &mut ThreadSandboxes,
         step: RunStep,
-    ) -> Result<StepResult, EvaluationCancelled> {
+    ) -> Result<StepResult, StepInterruption> {
         let case = step.case;
         let slow = &self.resources.slow_harnesses;
         if let Some(failure) = self
@@ -173,7 +178,7 @@ impl JudgeTask<'_> {
         let mut tries = 0;
         loop {
             if (self.is_stopped)() {
-                return Err(EvaluationCancelled);
+                return Err(StepInterruption::Cancelled);
             }
             tries += 1;
             let single = |ran| StepResult::Single(CaseRunOutcome::Ran(Box::new(ran)));
@@ -188,12 +193,13 @@ impl JudgeTask<'_> {
                 Ok(StepResult::Single(CaseRunOutcome::Ran(ran)))
                     if (self.is_stopped)() && ran.crossed == Some(CrossedLimit::Stopped) =>
                 {
-                    return Err(EvaluationCancelled);
+                    return Err(StepInterruption::Cancelled);
                 }
-                Ok(StepResult::Series(_)) if (self.is_stopped)() => return Err(EvaluationCancelled),
+                Ok(StepResult::Series(_)) if (self.is_stopped)() => return Err(StepInterruption::Cancelled),
                 Ok(end) => return Ok(end),
                 Err(RunError::NotServed(reason)) => return Ok(CaseRunOutcome::NotServed(reason).into()),
                 Err(RunError::Unjudged(failure)) => return Ok(CaseRunOutcome::Failed(failure).into()),
+                Err(RunError::OutOfMemory) => return Err(StepInterruption::OutOfMemory),
                 Err(RunError::Failed(failure)) => {
                     sandboxes.clear();
                     if tries == SANDBOX_TRIES {

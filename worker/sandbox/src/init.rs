@@ -27,6 +27,7 @@ mod wall_clock;
 mod watch;
 
 pub(crate) use cgroup::remove_shared;
+pub use cgroup::{cpu_quotas, memory_limit_bytes};
 pub(crate) use privileges::is_root;
 pub use privileges::is_root_without_other_users;
 pub(crate) use scratch::is_plain;

@@ -165,6 +165,22 @@ pub struct RunEnd {
     pub stderr_tail: Vec<u8>,
 }
 
+impl RunEnd {
+    /// Accounts for an OOM kill that the run's own control group did not cause. A program that was already above its
+    /// memory limit keeps that result.
+    pub(crate) fn killed_by_host(self, limit_bytes: u64) -> Self {
+        let crossed = if self.memory_bytes > limit_bytes {
+            CrossedLimit::Memory
+        } else {
+            CrossedLimit::HostMemory
+        };
+        Self {
+            crossed: Some(crossed),
+            ..self
+        }
+    }
+}
+
 /// How a process ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -194,6 +210,9 @@ pub enum CrossedLimit {
     Output,
     /// No limit was exceeded. The caller stopped the program.
     Stopped,
+    /// No limit of the run was exceeded, but the worker or its host ran out of memory. The result says nothing about the
+    /// program.
+    HostMemory,
 }
 
 /// The worker's ends of a run's pipes.
@@ -356,7 +375,7 @@ impl OutputCollector<'_> {
     /// Completes the init's result with the information that only the worker has.
     fn complete(self, end: RunEnd) -> RunEnd {
         RunEnd {
-            crossed: end.crossed.or(self.crossed),
+            crossed: end.crossed.into_iter().chain(self.crossed).min(),
             has_slept: end.has_slept && self.stdout_bytes.max(self.stderr_bytes) < PIPE_BYTES_MIN,
             stderr_tail: self.stderr_tail,
             ..end

@@ -52,10 +52,11 @@ impl JudgingResources {
         }
     }
 
-    /// Tells the coordinator what this worker can judge, and which test sets it has in memory.
+    /// Tells the coordinator what this worker can judge, on which CPUs, and which test sets it has in memory.
     pub(crate) fn offer(&self, hello: &mut Hello) {
         hello.languages = self.pool.languages();
         hello.isolation = Some(self.pool.isolation());
+        hello.cpu_limits = roundhouse_judge::cpu_limits();
         hello.test_sets = self.test_sets.most_recently_used(DIGESTS_MAX);
     }
 

@@ -14,6 +14,7 @@ use tokio::time::timeout;
 
 use super::*;
 use crate::CancellationHandle;
+use crate::sandboxes::runner::RunError;
 use crate::tests::fake::{
     FakeRunResult, FakeSandboxes, broken, echo_cases, failed, killed, not_served, work, wrote,
 };
@@ -478,4 +479,46 @@ async fn cancellation_releases_all_sandboxes() {
         [Verdict::Accepted, Verdict::Accepted]
     );
     assert_eq!(pool.shared.run_queue.lock().len(), 0);
+}
+
+#[tokio::test]
+async fn case_without_memory_is_repeated_alone() {
+    // The first attempts of both programs overlap. From then on, a run fails if it overlaps with another one.
+    let (both, started, running) = (Barrier::new(2), AtomicUsize::new(0), AtomicUsize::new(0));
+    let sandboxes = FakeSandboxes::new(move |asked| {
+        let mut others = running.fetch_add(1, Ordering::SeqCst);
+        if started.fetch_add(1, Ordering::SeqCst) < 2 {
+            both.wait();
+            others = 1;
+        }
+        std::thread::yield_now();
+        others += running.fetch_sub(1, Ordering::SeqCst) - 1;
+        match others {
+            0 => wrote(asked.input),
+            _ => Err(RunError::OutOfMemory),
+        }
+    });
+    let pool = pool(&sandboxes, 2);
+    let judge = |program| pool.evaluate(evaluation(program, &["1", "2", "3"], Priority::NORMAL));
+    let both = async { tokio::join!(judge("a"), judge("b")) };
+    let (a, b) = timeout(WAIT_TIMEOUT, both).await.unwrap();
+    assert_eq!([verdicts(a), verdicts(b)], [[Verdict::Accepted; 3]; 2]);
+}
+
+#[tokio::test]
+async fn case_that_never_fits_is_an_infrastructure_error() {
+    let sandboxes = FakeSandboxes::new(|asked| match asked.input {
+        "large" => Err(RunError::OutOfMemory),
+        input => wrote(input),
+    });
+    let judged = pool(&sandboxes, 1);
+    let report = judged
+        .evaluate(evaluation("a", &["large", "small"], Priority::NORMAL))
+        .await;
+    let message = report.as_ref().unwrap().cases[0].stderr_tail.clone();
+    assert!(
+        message.contains("ran out of memory before the program reached its limit"),
+        "{message}"
+    );
+    assert_eq!(verdicts(report), [Verdict::InternalError, Verdict::Accepted]);
 }

@@ -51,7 +51,7 @@ fn follow(
     judge: &JudgeTask<'_>,
     slot: &mut ThreadSandboxes,
     between: &mut dyn FnMut(&mut ThreadSandboxes),
-) -> Result<ProgramVerdicts, EvaluationCancelled> {
+) -> Result<ProgramVerdicts, StepInterruption> {
     let mut test_plan = test_plan(judge);
     let mut is_first = true;
     while let Some(step) = test_plan.peek() {
@@ -336,7 +336,7 @@ fn cancellation_prevents_further_cases() {
     };
     assert_eq!(
         follow(&judge, &mut slot, &mut |_| stop.set(true)),
-        Err(EvaluationCancelled)
+        Err(StepInterruption::Cancelled)
     );
     assert_eq!(sandboxes.log(), ["start", "load p", "run a"]);
 }

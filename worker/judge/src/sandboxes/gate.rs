@@ -2,8 +2,8 @@
 //! exclusive run.
 //!
 //! All of a worker's sandboxes share one gate. Waiting is bounded by the runs' wall-clock limits. The gate knows only
-//! one thing about other workers: whether any of them use the same host. Such workers have their own cores but share
-//! caches and memory with this worker, so no run counts as isolated while they are present.
+//! one thing about other workers: whether any of them use the same cores. This worker cannot pause their programs, so no
+//! run counts as isolated while they are present.
 
 use parking_lot::{Condvar, Mutex};
 

@@ -12,8 +12,8 @@ use std::sync::Arc;
 
 use roundhouse_proto::{Digest, Harness};
 use roundhouse_sandbox::{
-    Containment, NetworkAccess, OutputRedirects, ProcessStart, RunContinuation, RunEnd, RunLimits,
-    RunParameters, Sandbox, SandboxConfig, SandboxError, StartedRun,
+    Containment, CrossedLimit, NetworkAccess, OutputRedirects, ProcessStart, RunContinuation, RunEnd,
+    RunLimits, RunParameters, Sandbox, SandboxConfig, SandboxError, StartedRun,
 };
 
 use crate::language::{Interpreter, MAIN_FILE, PROGRAM_FILE, SandboxContents, Toolchain};
@@ -57,6 +57,8 @@ pub(crate) enum RunError {
     NotServed(String),
     /// The program finished, but the checker or the test itself failed. The sandbox can be reused.
     Unjudged(SandboxFailure),
+    /// The worker or its host ran out of memory before the program reached its own limit.
+    OutOfMemory,
 }
 
 /// Builds the error for a run that got no verdict even though the sandbox is working.
@@ -236,7 +238,7 @@ impl SandboxRunner for HostSandbox {
         run: &RunParameters<'_>,
         stdout: &mut dyn FnMut(&[u8]) -> RunContinuation,
     ) -> Result<RunEnd, RunError> {
-        Ok(self.sandbox.run(run, stdout)?)
+        reject_out_of_memory(self.sandbox.run(run, stdout)?)
     }
 
     fn begin<'l>(
@@ -252,7 +254,16 @@ impl SandboxRunner for HostSandbox {
         begun: StartedRun<'_>,
         is_stopped: &dyn Fn() -> bool,
     ) -> Result<(RunEnd, Vec<u8>), RunError> {
-        Ok(self.sandbox.finish(begun, &mut |_| flow(is_stopped))?)
+        let (end, collected) = self.sandbox.finish(begun, &mut |_| flow(is_stopped))?;
+        Ok((reject_out_of_memory(end)?, collected))
+    }
+}
+
+/// Keeps a lack of memory from becoming a verdict, whether it ended a program, a compiler, a checker or a test.
+fn reject_out_of_memory(end: RunEnd) -> Result<RunEnd, RunError> {
+    match end.crossed {
+        Some(CrossedLimit::HostMemory) => Err(RunError::OutOfMemory),
+        _ => Ok(end),
     }
 }
 

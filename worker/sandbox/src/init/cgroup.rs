@@ -5,7 +5,7 @@
 //! its privileges, and removes them after the init process exits. Every program joins the cgroups before `exec`.
 //!
 //! Resource limits (`setrlimit`) apply per process. Only a cgroup can limit the combined memory of several processes,
-//! or memory that no process has mapped.
+//! or memory that no process has mapped. The worker's own cgroups may have limits too (see `allocation`).
 //!
 //! The init process does not join the cgroups. When memory runs out, the kernel kills a cgroup's processes one by one
 //! until enough memory is free. In-memory files are freed only when the last process that uses them exits, so if the
@@ -24,6 +24,7 @@
 //! The process that creates a group keeps the group locked for as long as the process lives. This lets the next sandbox
 //! detect and remove abandoned groups.
 
+mod allocation;
 mod controls;
 mod hierarchy;
 
@@ -37,6 +38,8 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 
+pub(super) use allocation::WorkerMemory;
+pub use allocation::{cpu_quotas, memory_limit_bytes};
 pub(super) use controls::{CgroupControls, GroupLimits};
 use hierarchy::{CgroupController, CgroupHierarchy, CgroupVersion};
 
@@ -66,6 +69,7 @@ pub(super) struct Cgroup {
     groups: Vec<GroupDirectory>,
     controls: CgroupControls,
     refusals: Vec<SetupRefusal>,
+    worker_memory: WorkerMemory,
 }
 
 /// The parts of the cgroup state that are passed to the init.
@@ -74,6 +78,7 @@ pub(super) struct CgroupHandle {
     pub(super) controls: Option<CgroupControls>,
     /// The reason why each unavailable limit cannot be enforced.
     pub(super) refusals: Vec<SetupRefusal>,
+    pub(super) worker_memory: WorkerMemory,
 }
 
 /// A single group and its parent directories.
@@ -97,6 +102,7 @@ impl Cgroup {
             groups: Vec::new(),
             controls: CgroupControls::default(),
             refusals,
+            worker_memory: WorkerMemory::open(),
         };
         for hierarchy in hierarchies {
             if let Err(refusal) = cgroup.add(&hierarchy, remover) {
@@ -135,6 +141,7 @@ impl Cgroup {
         CgroupHandle {
             controls: (!self.groups.is_empty()).then_some(controls),
             refusals: std::mem::take(&mut self.refusals),
+            worker_memory: std::mem::take(&mut self.worker_memory),
         }
     }
 

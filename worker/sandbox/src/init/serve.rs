@@ -13,7 +13,7 @@ use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::time::{Duration, Instant};
 
-use super::cgroup::CgroupControls;
+use super::cgroup::{CgroupControls, WorkerMemory};
 use super::confinement::OwnedConfinement;
 use super::oom_score::OomScore;
 use super::processes::{ProcessScope, ProgramProcesses};
@@ -27,7 +27,7 @@ use crate::channel::{MessageChannel, wait_readable};
 use crate::files::open_pidfd;
 use crate::laps::LapTracker;
 use crate::message::{InitReply, InitRequest, ProcessOrigin};
-use crate::run::{RunContinuation, RunEnd, RunLimits};
+use crate::run::{ProcessTermination, RunContinuation, RunEnd, RunLimits};
 use crate::sys::{self, ExecParameters, ProcessParent, ResourceLimit, StartReport, StringList, UnixIdentity};
 
 /// How long a sandbox must be idle before it starts a spare fork server.
@@ -50,6 +50,7 @@ pub(super) struct InitState {
     pub(super) best_pace: Cell<u64>,
     /// The combined limits for all processes, if the host supports cgroups.
     pub(super) controls: Option<CgroupControls>,
+    pub(super) worker_memory: WorkerMemory,
     pub(super) oom_score: OomScore,
 }
 
@@ -137,7 +138,7 @@ impl InitState {
                             // The server may have forked before it failed.
                             self.processes.end_all(|_| ())?;
                         }
-                        self.reply(seq, ending)?
+                        self.reply(seq, &limits, ending)?
                     }
                 }
             }
@@ -234,7 +235,7 @@ impl InitState {
         match (ending, self.report.take()) {
             (Err(ServerError::Fatal(fatal)), _) => Err(fatal),
             (_, Some((step, error))) => Ok(not_started(step, &error)),
-            (ending, None) => self.reply(seq, ending),
+            (ending, None) => self.reply(seq, &limits, ending),
         }
     }
 
@@ -283,6 +284,7 @@ impl InitState {
 
     /// Sets the cgroup limits for a run. Any OOM kill after this point is attributed to that run.
     fn limit_group(&mut self, limits: &RunLimits) -> io::Result<()> {
+        self.worker_memory.begin();
         match &mut self.controls {
             Some(controls) => controls.begin(limits, self.scratch_bytes),
             None => Ok(()),
@@ -290,16 +292,27 @@ impl InitState {
     }
 
     /// Builds the reply for a run, taking OOM kills into account.
-    fn reply(&self, seq: u64, ending: Result<RunEnd, ServerError>) -> Result<InitReply, FatalInitError> {
-        match (ending, &self.controls) {
-            (Ok(ending), Some(controls)) => Ok(InitReply::Ended {
-                seq,
-                end: controls.with_kills(ending)?,
-            }),
-            (Ok(end), None) => Ok(InitReply::Ended { seq, end }),
-            (Err(ServerError::NotServed(reason)), _) => Ok(InitReply::NotServed { seq, reason }),
-            (Err(ServerError::Fatal(fatal)), _) => Err(fatal),
-        }
+    fn reply(
+        &self,
+        seq: u64,
+        limits: &RunLimits,
+        ending: Result<RunEnd, ServerError>,
+    ) -> Result<InitReply, FatalInitError> {
+        let end = match ending {
+            Ok(end) => end,
+            Err(ServerError::NotServed(reason)) => return Ok(InitReply::NotServed { seq, reason }),
+            Err(ServerError::Fatal(fatal)) => return Err(fatal),
+        };
+        let end = match &self.controls {
+            Some(controls) if controls.counts_oom_kills() => controls.with_kills(end)?,
+            // Without a group of its own, the sandbox cannot tell whose process the kernel killed. It assumes that a
+            // program that failed at the same time was affected.
+            _ if end.ended != ProcessTermination::Exit(0) && self.worker_memory.has_oom_kills() => {
+                end.killed_by_host(limits.memory_bytes)
+            }
+            _ => end,
+        };
+        Ok(InitReply::Ended { seq, end })
     }
 
     fn watch<'a>(
@@ -317,6 +330,7 @@ impl InitState {
             processors: self.processors,
             best_pace: &self.best_pace,
             controls: self.controls.as_ref(),
+            worker_memory: &self.worker_memory,
         }
     }
 

@@ -13,7 +13,7 @@ use rustix::fs::{CWD, Gid, OFlags, Uid, fchown};
 use rustix::process::{DumpableBehavior, Pid, set_dumpable_behavior};
 use rustix::thread::sched_getaffinity;
 
-use super::cgroup::{CgroupControls, CgroupHandle, GroupLimits};
+use super::cgroup::{CgroupControls, CgroupHandle, GroupLimits, WorkerMemory};
 use super::confinement::{AccessPolicy, OwnedConfinement, SignalIsolation};
 use super::oom_score::OomScore;
 use super::processes::{ProcessScope, ProgramProcesses};
@@ -67,7 +67,7 @@ pub(super) fn within_namespaces(
     server_files: Option<OwnedFd>,
     program: UnixIdentity,
     supervisor: OwnedFd,
-    cgroup: CgroupHandle,
+    mut cgroup: CgroupHandle,
 ) -> Result<(), SetupRefusal> {
     let mut granted = GrantedLayers::default();
 
@@ -89,6 +89,7 @@ pub(super) fn within_namespaces(
     granted.record(SandboxLayer::CgroupNamespace, sys::unshare(libc::CLONE_NEWCGROUP));
     // Set the limits after entering the cgroup namespace, because a write that the kernel allows outside the namespace
     // might be refused inside it.
+    let worker_memory = std::mem::take(&mut cgroup.worker_memory);
     let controls = limit_group(setup, cgroup, &mut granted);
     rustix::system::sethostname(b"sandbox").step("name the host")?;
 
@@ -212,6 +213,7 @@ pub(super) fn within_namespaces(
         processors: processors(),
         best_pace: setup.pace.into(),
         controls,
+        worker_memory,
         oom_score,
     };
     init.serve(channel, granted);
@@ -219,15 +221,20 @@ pub(super) fn within_namespaces(
 }
 
 /// Sets up a sandbox without namespaces in the supervisor's own process, and serves requests until the worker exits.
-pub(super) fn without_namespaces(mut channel: MessageChannel, setup: &SandboxSetup, cgroup: CgroupHandle) {
+pub(super) fn without_namespaces(
+    mut channel: MessageChannel,
+    setup: &SandboxSetup,
+    mut cgroup: CgroupHandle,
+) {
     let mut granted = GrantedLayers::default();
     granted.layers.extend([
         SandboxLayer::NoCapabilities,
         SandboxLayer::NoNewPrivileges,
         SandboxLayer::AllProcessesWatched,
     ]);
+    let worker_memory = std::mem::take(&mut cgroup.worker_memory);
     let controls = limit_group(setup, cgroup, &mut granted);
-    match init_on_host(setup, controls, &mut granted) {
+    match init_on_host(setup, controls, worker_memory, &mut granted) {
         Ok(init) => init.serve(&mut channel, granted),
         Err(reason) => {
             // The worker may already have exited.
@@ -239,6 +246,7 @@ pub(super) fn without_namespaces(mut channel: MessageChannel, setup: &SandboxSet
 fn init_on_host(
     setup: &SandboxSetup,
     controls: Option<CgroupControls>,
+    worker_memory: WorkerMemory,
     granted: &mut GrantedLayers,
 ) -> Result<InitState, SetupRefusal> {
     if setup.network == NetworkAccess::OwnLoopback {
@@ -298,6 +306,7 @@ fn init_on_host(
         processors: processors(),
         best_pace: setup.pace.into(),
         controls,
+        worker_memory,
         oom_score,
     })
 }

@@ -1,4 +1,4 @@
-//! Watches one run: enforces its CPU, memory and wall limits, and detects its end.
+//! Watches one run: enforces its CPU, memory and wall limits and the worker's own memory limit, and detects its end.
 //!
 //! Takes a program that has just started (executed by the init process or forked by a server), handles the worker's
 //! messages during the run, and returns a [`RunEnd`]. A run ends when its main process exits. All other processes are
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
 
-use super::cgroup::CgroupControls;
+use super::cgroup::{CgroupControls, WorkerMemory};
 use super::processes::{ProcessScope, ProgramProcesses};
 use super::server::{ForkServerProcess, ServerError, ServerMessage};
 use super::wall_clock::WallClock;
@@ -31,6 +31,8 @@ const MEASURE_EVERY_ON_HOST: Duration = Duration::from_millis(100);
 const MEASURE_PAUSE_MIN: Duration = Duration::from_millis(2);
 /// The interval between measurements of proportional memory, which counts shared pages once.
 const SUM_EVERY: Duration = Duration::from_millis(100);
+/// A program that uses at most this much memory may continue when the worker is short of memory.
+const SMALL_PROGRAM_BYTES: u64 = 64 << 20;
 /// Timeout for a fork server to report the exit of a killed program. It is shorter than the time that the worker waits
 /// for the init's reply.
 const SERVER_REPORTS_WITHIN: Duration = Duration::from_secs(2);
@@ -90,6 +92,7 @@ pub(super) struct RunWatchdog<'a> {
     pub(super) processors: u32,
     pub(super) best_pace: &'a Cell<u64>,
     pub(super) controls: Option<&'a CgroupControls>,
+    pub(super) worker_memory: &'a WorkerMemory,
 }
 
 /// The main process of a run.
@@ -293,7 +296,10 @@ impl RunWatchdog<'_> {
         seen.clock
             .sample(elapsed, cpu, || self.processes.activity(&count.pids));
         seen.memory_bytes = seen.memory_bytes.max(count.largest_bytes).max(memory_bytes);
-        let sum_is_due = seen.summed_at.is_none_or(|at| now - at >= SUM_EVERY);
+        let may_be_large = count.sum_bytes > SMALL_PROGRAM_BYTES || self.processes.proc.is_none();
+        let lacks_memory = may_be_large && self.worker_memory.is_nearly_full();
+        // A program above its own limit must get that verdict, even if the worker is short of memory too.
+        let sum_is_due = lacks_memory || seen.summed_at.is_none_or(|at| now - at >= SUM_EVERY);
         if count.pids.len() > 1 && count.sum_bytes > self.limits.memory_bytes && sum_is_due {
             seen.summed_at = Some(now);
             let sum = self.processes.proportional_bytes(&count.pids);
@@ -323,6 +329,8 @@ impl RunWatchdog<'_> {
             seen.limit.get_or_insert(CrossedLimit::Wall);
         } else if elapsed - seen.before_lap.0 >= self.limits.elapsed_max() {
             seen.limit.get_or_insert(CrossedLimit::Starved);
+        } else if lacks_memory {
+            seen.limit.get_or_insert(CrossedLimit::HostMemory);
         }
     }
 

@@ -32,7 +32,7 @@ fn main() {
         ["serve", holds] => server::serve(holds),
         ["hold"] => worker::hold(),
         ["hold-without-namespaces"] => worker::hold_without_namespaces(),
-        ["fill-in-sandbox", mebibytes] => worker::fill_in_sandbox(mebibytes),
+        ["in-sandbox", command @ ..] => worker::in_sandbox(command),
         ["many", count] => worker::many(count.parse().unwrap()),
         ["many-forks", count] => worker::many_forks(count.parse().unwrap()),
         ["serve-as-any-user"] => worker::serve_as_any_user(),
@@ -122,6 +122,10 @@ fn perform(command: &[&str]) {
         ["fill", mebibytes] => {
             fill(mebibytes.parse().unwrap());
             print("filled");
+        }
+        ["fill-and-sleep", mebibytes] => {
+            fill(mebibytes.parse().unwrap());
+            wait_for_ever();
         }
         ["connect", address] => {
             let address: SocketAddr = address.parse().unwrap();

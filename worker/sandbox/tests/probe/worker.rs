@@ -101,11 +101,11 @@ fn hold_in(mut sandbox: Sandbox) {
     run(&mut sandbox, ProcessStart::Execute(&argv), LIMITS);
 }
 
-/// Runs a program that allocates memory without exceeding its limit, and prints how the program ended.
-pub(crate) fn fill_in_sandbox(mebibytes: &str) {
+/// Runs a command of the probe with a memory limit of 1 GiB, and prints how the program ended.
+pub(crate) fn in_sandbox(command: &[&str]) {
     let mut sandbox = sandbox();
     let stdin = seal(b"").unwrap();
-    let argv = ["./probe", "fill", mebibytes].map(str::to_owned);
+    let argv = Vec::from_iter(["./probe"].iter().chain(command).map(ToString::to_string));
     let run = RunParameters {
         start: ProcessStart::Execute(&argv),
         stdin: stdin.as_fd(),

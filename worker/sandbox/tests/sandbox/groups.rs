@@ -233,15 +233,29 @@ impl TestGroups {
         Ok(test_groups)
     }
 
+    /// Limits the combined memory of the workers and their sandboxes.
+    fn limit_memory(&self, mebibytes: u64) {
+        let files = ["memory.limit_in_bytes", "memory.max"].map(|name| self.groups[0].join(name));
+        let file = files.iter().find(|file| file.exists()).unwrap();
+        fs::write(file, (mebibytes << 20).to_string()).unwrap();
+    }
+
     /// Starts the probe as a worker in these groups.
     fn worker(&self, command: &[&str]) -> Worker {
+        self.worker_as(&[], command)
+    }
+
+    /// Like [`Self::worker`], with a command prefix that switches to another user.
+    fn worker_as(&self, user: &[&str], command: &[&str]) -> Worker {
         let enter: String = self
             .worker_groups
             .iter()
             .map(|worker_group| format!("echo 0 > '{}/cgroup.procs' && ", worker_group.display()))
             .collect();
         let child = Command::new("/bin/sh")
-            .args(["-c", &format!("{enter} exec \"$@\""), "sh", PROBE])
+            .args(["-c", &format!("{enter} exec \"$@\""), "sh"])
+            .args(user)
+            .arg(PROBE)
             .args(command)
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
@@ -395,24 +409,37 @@ fn next_sandbox_removes_abandoned_cgroups() {
 }
 
 #[test]
-fn host_memory_exhaustion_is_an_infrastructure_error() {
+fn program_is_stopped_before_worker_runs_out_of_memory() {
     let Some(test_groups) = TestGroups::new() else {
         return;
     };
-    // Limit the worker's own group to simulate a host that runs out of memory.
-    let (memory, text) = (&test_groups.groups[0], (200 << 20).to_string());
-    let bounds = ["memory.limit_in_bytes", "memory.max"].map(|name| memory.join(name));
-    let bound = bounds.iter().find(|bound| bound.exists()).unwrap();
-    fs::write(bound, text).unwrap();
-    for (mebibytes, expected) in [
-        ("50", "Exit(0), None\n"),
-        (
-            "400",
-            "the sandbox failed: the host, or what the worker runs in, ran out of memory before the program reached \
-             its limit\n",
-        ),
-    ] {
-        let output = test_groups.worker(&["fill-in-sandbox", mebibytes]).into_output();
-        assert_eq!(output, expected, "{mebibytes} MiB");
+    test_groups.limit_memory(420);
+    // The worker's group has room for 370 MiB, but not with its reserve. So the kernel kills nothing.
+    let end = |command, mebibytes| {
+        test_groups
+            .worker(&["in-sandbox", command, mebibytes])
+            .into_output()
+    };
+    assert_eq!(end("fill", "300"), "Exit(0), None\n");
+    assert_eq!(end("fill-and-sleep", "370"), "Signal(9), Some(HostMemory)\n");
+}
+
+#[test]
+fn oom_kill_within_limit_is_attributed_to_host() {
+    // A worker that is not root cannot create groups inside the test's, as in a container.
+    for user in [&[][..], &host::AS_OTHER_USER] {
+        let Some(test_groups) = TestGroups::new() else {
+            return;
+        };
+        let is_usable = user.is_empty() || (host::is_root() && host::is_usable_by_ordinary_user(PROBE));
+        if !is_usable {
+            continue;
+        }
+        // The program is still so small that the sandbox lets it continue, and the kernel has to kill it.
+        test_groups.limit_memory(48);
+        let output = test_groups
+            .worker_as(user, &["in-sandbox", "fill", "400"])
+            .into_output();
+        assert_eq!(output, "Signal(9), Some(HostMemory)\n", "{user:?}");
     }
 }

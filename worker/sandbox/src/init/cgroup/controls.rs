@@ -105,6 +105,8 @@ pub(crate) struct CgroupControls {
 #[derive(Debug, Default)]
 struct RunStart {
     counted: CgroupCounters,
+    /// The memory limit of the program.
+    memory_limit_bytes: u64,
     /// The combined memory limit of the program and the scratch directory.
     memory_bytes_max: u64,
 }
@@ -218,6 +220,7 @@ impl CgroupControls {
         self.set(GroupLimits::of_run(limits, scratch_bytes))?;
         self.run = RunStart {
             counted: self.counters()?,
+            memory_limit_bytes: limits.memory_bytes,
             memory_bytes_max: limits.memory_bytes.saturating_add(scratch_bytes),
         };
         Ok(())
@@ -230,11 +233,15 @@ impl CgroupControls {
             .is_ok_and(|now| now.killed_since(counted).is_some())
     }
 
+    /// Whether the group counts the OOM kills of its own processes.
+    pub(crate) fn counts_oom_kills(&self) -> bool {
+        self.memory.is_some()
+    }
+
     /// Adjusts the run's `ending` to account for OOM kills.
     ///
     /// # Errors
-    /// Fails if the kernel killed processes even though the run was within its limit. That is an infrastructure error,
-    /// not a verdict.
+    /// Fails if the counters cannot be read.
     pub(crate) fn with_kills(&self, ending: RunEnd) -> io::Result<RunEnd> {
         match self.counters()?.killed_since(self.run.counted) {
             None => Ok(ending),
@@ -245,9 +252,7 @@ impl CgroupControls {
                 memory_bytes: ending.memory_bytes.max(self.run.memory_bytes_max),
                 ..ending
             }),
-            Some(OomKillCause::ByHost) => Err(io::Error::other(
-                "the host, or what the worker runs in, ran out of memory before the program reached its limit",
-            )),
+            Some(OomKillCause::ByHost) => Ok(ending.killed_by_host(self.run.memory_limit_bytes)),
         }
     }
 
@@ -326,13 +331,13 @@ fn processes_text(processes: u64) -> String {
     }
 }
 
-fn text<'a>(file: &OwnedFd, buffer: &'a mut [u8]) -> io::Result<&'a str> {
+pub(super) fn text<'a>(file: &OwnedFd, buffer: &'a mut [u8]) -> io::Result<&'a str> {
     let length = rustix::io::pread(file, &mut *buffer, 0)?;
     std::str::from_utf8(&buffer[..length]).map_err(io::Error::other)
 }
 
 /// Parses the number on the line that starts with `key`.
-fn value(text: &str, key: &str) -> Option<u64> {
+pub(super) fn value(text: &str, key: &str) -> Option<u64> {
     let mut lines = text.lines().filter_map(|line| line.split_once(' '));
     lines.find(|(word, _)| *word == key)?.1.trim().parse().ok()
 }

@@ -40,6 +40,15 @@ pub(super) struct CgroupHierarchy {
     pub(super) own: PathBuf,
 }
 
+impl CgroupHierarchy {
+    /// Returns the directories of this process's group and of its visible ancestors, innermost first.
+    pub(super) fn enclosing_groups(&self) -> impl Iterator<Item = &Path> {
+        self.own
+            .ancestors()
+            .take_while(|group| group.starts_with(&self.mount))
+    }
+}
+
 /// Returns the hierarchies that provide the controllers, and an explanation for each controller that has no hierarchy.
 ///
 /// A controller belongs either to one v1 hierarchy or to the v2 hierarchy. On a host with both versions, v2 has the
@@ -47,10 +56,13 @@ pub(super) struct CgroupHierarchy {
 pub(super) fn find(memberships: &str, mounts: &str) -> (Vec<CgroupHierarchy>, Vec<String>) {
     let (mut hierarchies, mut reasons): (Vec<CgroupHierarchy>, Vec<String>) = Default::default();
     for &controller in CgroupController::VARIANTS {
-        match hierarchy_of(controller, memberships, mounts) {
+        match hierarchy_of(controller.as_ref(), memberships, mounts) {
             Ok(found) => match hierarchies.iter_mut().find(|known| known.own == found.own) {
                 Some(known) => known.controllers.push(controller),
-                None => hierarchies.push(found),
+                None => hierarchies.push(CgroupHierarchy {
+                    controllers: vec![controller],
+                    ..found
+                }),
             },
             Err(reason) => reasons.push(format!("limit `{controller}` with a control group: {reason}")),
         }
@@ -58,17 +70,14 @@ pub(super) fn find(memberships: &str, mounts: &str) -> (Vec<CgroupHierarchy>, Ve
     (hierarchies, reasons)
 }
 
-fn hierarchy_of(
-    controller: CgroupController,
+/// Returns the hierarchy that has the controller with this name. Its list of controllers is left empty.
+pub(super) fn hierarchy_of(
+    controller: &str,
     memberships: &str,
     mounts: &str,
 ) -> Result<CgroupHierarchy, &'static str> {
     let lines = || memberships.lines().filter_map(CgroupMembership::parse);
-    let of_one = lines().find(|line| {
-        line.controllers
-            .split(',')
-            .any(|word| word == controller.as_ref())
-    });
+    let of_one = lines().find(|line| line.controllers.split(',').any(|word| word == controller));
     let of_two = || lines().find(|line| line.number == "0" && line.controllers.is_empty());
     let (version, membership) = match of_one {
         Some(membership) => (CgroupVersion::One, membership),
@@ -81,7 +90,7 @@ fn hierarchy_of(
     for mount in mounts.lines().filter_map(MountEntry::parse) {
         let has_it = match version {
             CgroupVersion::One => {
-                mount.kind == "cgroup" && mount.options.split(',').any(|word| word == controller.as_ref())
+                mount.kind == "cgroup" && mount.options.split(',').any(|word| word == controller)
             }
             CgroupVersion::Two => mount.kind == "cgroup2",
         };
@@ -95,7 +104,7 @@ fn hierarchy_of(
                 let own = mount.join(&rest).components().collect();
                 return Ok(CgroupHierarchy {
                     version,
-                    controllers: vec![controller],
+                    controllers: Vec::new(),
                     mount,
                     own,
                 });
