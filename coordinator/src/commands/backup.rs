@@ -107,17 +107,23 @@ pub fn restore_backup(args: &RestoreArgs) -> anyhow::Result<()> {
 
 /// Says when a backup was taken, and how long ago that was.
 fn age_text(taken: BackupTime, now: Timestamp) -> String {
-    let (time, bound, age_bound) = match taken {
-        BackupTime::At(time) => (time, "", ""),
-        BackupTime::NotBefore(time) => (time, " or later", "at most "),
+    let (BackupTime::At(time) | BackupTime::NotBefore(time)) = taken;
+    let seconds = now.duration_since(time).as_secs().max(0).unsigned_abs();
+    let (unit, unit_s) = match seconds / 3_600 {
+        ..2 => ("minute", 60),
+        2..48 => ("hour", 3_600),
+        48.. => ("day", 86_400),
     };
-    let minutes = now.duration_since(time).as_mins().max(0).unsigned_abs();
-    let age = match minutes {
-        ..120 => counted(minutes, "minute"),
-        120..2_880 => counted(minutes / 60, "hour"),
-        2_880.. => counted(minutes / 1_440, "day"),
-    };
-    format!("the backup is from {time}{bound}, so it is {age_bound}{age} old")
+    match taken {
+        BackupTime::At(_) => {
+            let age = counted(seconds / unit_s, unit);
+            format!("the backup is from {time}, so it is {age} old")
+        }
+        BackupTime::NotBefore(_) => {
+            let age = counted(seconds.div_ceil(unit_s), unit);
+            format!("the backup is from {time} or later, so it is at most {age} old")
+        }
+    }
 }
 
 /// Prints the credentials that the restored coordinator will accept.
@@ -165,7 +171,7 @@ mod tests {
             ),
             (
                 BackupTime::NotBefore(time),
-                "2026-03-10T10:00:00Z",
+                "2026-03-09T20:00:00Z",
                 " or later, so it is at most 9 days old",
             ),
         ] {
