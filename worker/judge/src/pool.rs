@@ -666,11 +666,8 @@ fn usable_cpus() -> Vec<usize> {
 
 fn allowed_cpus() -> Option<Vec<usize>> {
     let set = rustix::thread::sched_getaffinity(None).ok()?;
-    Some(
-        (0..rustix::thread::CpuSet::MAX_CPU)
-            .filter(|cpu| set.is_set(*cpu))
-            .collect(),
-    )
+    let cpus = 0..rustix::thread::CpuSet::MAX_CPU;
+    Some(cpus.filter(|cpu| set.is_set(*cpu)).collect())
 }
 
 #[cfg(test)]

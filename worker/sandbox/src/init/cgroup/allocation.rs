@@ -20,6 +20,8 @@ use crate::files::open_at;
 /// A group keeps one part in this many of its memory limit free. That covers what programs allocate between two
 /// measurements, and the kernel's own memory.
 const RESERVE_DIVISOR: u64 = 8;
+/// The largest reserve. Other processes, such as a trainer, may rightly use most of a large group.
+const RESERVE_BYTES_MAX: u64 = 4 << 30;
 /// Cgroup v1 shows a missing memory limit as a number above this one.
 const LIMIT_BYTES_MAX: u64 = 1 << 60;
 /// Maximum number of bytes read from a file of counters. `/proc/vmstat` is the longest.
@@ -103,7 +105,8 @@ impl WorkerMemory {
     /// Whether a group that contains the worker has only its reserve left.
     pub(crate) fn is_nearly_full(&self) -> bool {
         self.groups.iter().any(|group| {
-            sum(&group.stat, group.keys) > group.limit_bytes - group.limit_bytes / RESERVE_DIVISOR
+            let reserve_bytes = (group.limit_bytes / RESERVE_DIVISOR).min(RESERVE_BYTES_MAX);
+            sum(&group.stat, group.keys) > group.limit_bytes - reserve_bytes
         })
     }
 
