@@ -13,6 +13,7 @@ mod losses;
 mod operations;
 mod readme;
 mod secure;
+mod standby;
 mod stopping;
 mod user_commands;
 mod viewing;

@@ -13,8 +13,9 @@ pub mod watchers;
 
 mod listener;
 pub(crate) mod recovery;
+mod state;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -22,7 +23,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use roundhouse_core::record::StoredRecords;
 use roundhouse_core::run::RunSpec;
 use roundhouse_core::{Coordinator, CoordinatorTimeouts, Effects, Event, ProgressEvent};
 use roundhouse_proto::access::{CoordinatorArgs, CredentialRole};
@@ -30,7 +30,7 @@ use roundhouse_proto::link::CoordMsg;
 use roundhouse_proto::wire::v1::blobs_server::BlobsServer;
 use roundhouse_proto::wire::v1::control_server::ControlServer;
 use roundhouse_proto::wire::v1::link_server::LinkServer;
-use roundhouse_proto::{CoordinatorAddress, Digest, RunId};
+use roundhouse_proto::{CoordinatorAddress, RunId};
 use tokio::net::TcpListener;
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};
@@ -42,6 +42,7 @@ pub(crate) use self::listener::connection_limit::ConnectionGuard;
 pub(crate) use self::listener::serve_pages;
 pub use self::listener::unix_socket::SocketFile;
 use self::recovery::StoredRuns;
+pub use self::state::{PersistentState, ServerStore, is_store_outage};
 use crate::server::auth::ServerSecurity;
 use crate::server::driver::{
     CommandExecutor, CoreClock, CoreDriver, DriverChannels, DriverHandle, WorkerLinks,
@@ -53,11 +54,10 @@ use crate::server::rpc::{
 use crate::server::watchers::RunWatchers;
 use roundhouse_results::run_dir::{ResultsCopy, RunDir};
 use roundhouse_results::writer::WriteErrors;
-use roundhouse_storage::blobs::BlobStore;
 use roundhouse_storage::identity::identity_of;
 use roundhouse_storage::registry::RunRegistry;
 use roundhouse_storage::store::committer::CommitTimings;
-use roundhouse_storage::store::{Committer, RecordStore, SledStore, StoreHealth};
+use roundhouse_storage::store::{Committer, StoreHealth};
 
 /// The maximum number of progress batches queued for printing. If a slow terminal lets the queue fill up, the run slows
 /// down.
@@ -73,68 +73,6 @@ pub const STOP_MAX: Duration = SHUTDOWN_TIMEOUT.saturating_add(DRIVER_END_TIMEOU
 const RETRY_AFTER_MS: u64 = 1_000;
 /// The maximum size of a request in bytes, excluding worker messages. The largest request is a blob chunk.
 const REQUEST_BYTES_MAX: usize = 1 << 20;
-
-/// The state of a coordinator, opened for exclusive use by this process.
-pub struct PersistentState {
-    /// The data directory.
-    pub data_dir: PathBuf,
-    /// The blob store, for large values.
-    pub blobs: BlobStore,
-    /// The records that were loaded when the state was opened.
-    pub stored: StoredRecords,
-    store: SledStore,
-}
-
-impl PersistentState {
-    /// Opens the state in a directory, creating it if necessary.
-    ///
-    /// # Errors
-    /// Fails if the state is in use, was written by a newer version, or cannot be read or written.
-    pub fn open(data_dir: &Path) -> anyhow::Result<Self> {
-        let mut store = SledStore::open(data_dir)?;
-        let stored = store.load()?;
-        let blobs = BlobStore::open(data_dir)
-            .with_context(|| format!("open the blobs in `{}`", data_dir.display()))?;
-        Ok(Self {
-            data_dir: data_dir.to_owned(),
-            blobs,
-            stored,
-            store,
-        })
-    }
-
-    /// Loads the specifications of the stored runs.
-    ///
-    /// # Errors
-    /// Fails if a specification is missing or damaged.
-    pub fn specs(&self) -> anyhow::Result<BTreeMap<RunId, Arc<RunSpec>>> {
-        let records = self.stored.runs.iter();
-        let specs = records.map(|record| Ok((record.run, Arc::new(self.spec(&record.spec)?))));
-        specs.collect()
-    }
-
-    /// Loads the specification of a run.
-    ///
-    /// # Errors
-    /// Fails if the specification is missing or damaged.
-    pub fn spec(&self, blob: &Digest) -> anyhow::Result<RunSpec> {
-        let text = self.blobs.read(blob).context("read the settings of the run")?;
-        serde_json::from_slice(&text).context("read the settings of the run")
-    }
-
-    /// Returns the size of the database in bytes.
-    ///
-    /// # Errors
-    /// Fails if the directory cannot be read.
-    pub fn store_bytes(&self) -> std::io::Result<u64> {
-        self.store.bytes()
-    }
-
-    /// Consumes the state and returns the open store.
-    pub fn into_store(self) -> SledStore {
-        self.store
-    }
-}
 
 /// The address that workers and clients use to reach a coordinator.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -298,9 +236,15 @@ impl CoordinatorServer {
     ///
     /// # Errors
     /// Fails if the state was created by `coordinator run`, or if a thread cannot be created.
-    pub async fn start_for_many(state: PersistentState, setting: ServerSettings) -> anyhow::Result<Self> {
-        let registry = RunRegistry::open(&state.data_dir)?;
-        let without_files = registry.move_to(&setting.output_dir)?;
+    pub async fn start_for_many(
+        state: PersistentState<impl ServerStore>,
+        setting: ServerSettings,
+    ) -> anyhow::Result<Self> {
+        let registry = RunRegistry::open(&state.data_dir)?.shared_through(state.store.shared());
+        let mut without_files = BTreeSet::from_iter(registry.move_to(&setting.output_dir)?);
+        if state.store.shared().is_some() {
+            without_files.extend(recovery::possibly_outdated(&state.stored, &registry));
+        }
         let runs = StoredRuns::read(&state, &registry)?;
         let plan = LaunchOptions {
             listener: ServerListener::Tcp(setting.listener),
@@ -333,7 +277,7 @@ impl CoordinatorServer {
     }
 
     async fn launch(
-        state: PersistentState,
+        state: PersistentState<impl ServerStore>,
         specs: BTreeMap<RunId, Arc<RunSpec>>,
         plan: LaunchOptions,
     ) -> anyhow::Result<Self> {
@@ -363,7 +307,7 @@ impl CoordinatorServer {
         };
         let blob_service = BlobService::new(blobs.clone());
         let partial_uploads = blob_service.partial_uploads.clone();
-        let reopen_dir = state.data_dir.clone();
+        let mut reopen = state.store.reopener();
         let timings = CommitTimings {
             linger: plan.linger,
             ..CommitTimings::default()
@@ -373,7 +317,7 @@ impl CoordinatorServer {
             state.store,
             move || {
                 partial_uploads.make_room();
-                SledStore::reopen(&reopen_dir)
+                reopen()
             },
             move |releases| executor.execute(releases),
         )

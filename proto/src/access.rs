@@ -31,7 +31,7 @@ pub use self::fault::{ConnectFailure, refusal};
 pub use self::file::{
     ADDRESSES_MAX, AccessFile, ClientIdentity, FileError, OpenToOthers, ParseAccessFileError,
 };
-use crate::address::{CoordinatorAddress, DEFAULT_ADDRESS};
+use crate::address::{AddressList, CoordinatorAddress, DEFAULT_ADDRESS};
 
 /// The interval between HTTP/2 keepalive pings to a remote host, and the timeout for each reply.
 const KEEPALIVE: Duration = Duration::from_secs(5);
@@ -61,15 +61,15 @@ pub struct CoordinatorArgs {
     pub access: Option<PathBuf>,
     /// Address of the coordinator [default: http://127.0.0.1:7717]
     ///
-    /// The forms are `http://HOST:PORT`, `https://HOST:PORT` and `unix:PATH`. This overrides the address in the access
-    /// file.
+    /// The forms are `http://HOST:PORT`, `https://HOST:PORT` and `unix:PATH`. Separate the addresses of a coordinator
+    /// and its standbys with commas. This overrides the addresses in the access file.
     #[arg(
         long,
         value_name = "ADDRESS",
         env = "ROUNDHOUSE_COORDINATOR",
         help_heading = "Connection"
     )]
-    pub coordinator: Option<CoordinatorAddress>,
+    pub coordinator: Option<AddressList>,
     /// File that contains only a credential; overrides the access file
     #[arg(
         long,
@@ -132,6 +132,7 @@ impl From<FileError> for AccessError {
 #[derive(Clone)]
 pub struct CoordinatorAccess {
     addresses: Vec<CoordinatorAddress>,
+    shown: String,
     tls: Option<Arc<ClientConfig>>,
     bearer: BearerInterceptor,
     /// The flags that select this coordinator, for use in hints. Empty for the default coordinator.
@@ -144,10 +145,10 @@ impl fmt::Debug for CoordinatorAccess {
     }
 }
 
-/// Displays the first address.
+/// Displays the addresses that the user gave, or else the first one of the access file.
 impl fmt::Display for CoordinatorAccess {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.addresses[0].fmt(f)
+        self.shown.fmt(f)
     }
 }
 
@@ -155,7 +156,7 @@ impl CoordinatorAccess {
     /// Creates a `CoordinatorAccess` for `address` without a credential. Encrypted connections trust the system's certificates.
     pub fn to(address: CoordinatorAddress) -> Self {
         let args = CoordinatorArgs {
-            coordinator: Some(address),
+            coordinator: Some(address.into()),
             ..CoordinatorArgs::default()
         };
         let made = Self::of(&args).map(|(access, _)| access);
@@ -187,9 +188,9 @@ impl CoordinatorAccess {
         let addresses = match (&args.coordinator, &file) {
             (None, None) => vec![DEFAULT_ADDRESS.parse().expect("an address")],
             (None, Some((_, file))) => file.addresses.clone(),
-            (Some(address), file) => {
+            (Some(list), file) => {
                 if let Some((path, file)) = file
-                    && !is_encrypted(address)
+                    && let Some(address) = list.0.iter().find(|address| !is_encrypted(address))
                     && file.addresses.iter().any(is_encrypted)
                 {
                     return Err(AccessError::NotEncrypted {
@@ -197,10 +198,10 @@ impl CoordinatorAccess {
                         address: address.to_string(),
                     });
                 }
-                if address.to_string() != DEFAULT_ADDRESS {
-                    flags.push(format!("--coordinator {address}"));
+                if list.to_string() != DEFAULT_ADDRESS {
+                    flags.push(format!("--coordinator {list}"));
                 }
-                vec![address.clone()]
+                list.0.clone()
             }
         };
         let (credential, source) = match (&args.credential_file, &file) {
@@ -237,9 +238,10 @@ impl CoordinatorAccess {
         } else {
             None
         };
+        let is_exposed =
+            |address: &&CoordinatorAddress| !is_encrypted(address) && !address.stays_on_this_host();
         if credential.is_some()
-            && tls.is_none()
-            && let Some(address) = addresses.iter().find(|address| !address.stays_on_this_host())
+            && let Some(address) = addresses.iter().find(is_exposed)
         {
             warnings.push(format!(
                 "the credential is sent to {address} without encryption: anyone who can read the network \
@@ -248,6 +250,10 @@ impl CoordinatorAccess {
         }
         let value = Arc::new(RwLock::new(credential.as_ref().map(Credential::bearer)));
         let access = Self {
+            shown: args
+                .coordinator
+                .as_ref()
+                .map_or_else(|| addresses[0].to_string(), ToString::to_string),
             addresses,
             tls,
             bearer: BearerInterceptor { value, source },

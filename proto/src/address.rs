@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use tonic::transport::Uri;
 
-use crate::access::{AuthenticatedChannel, CoordinatorAccess};
+use crate::access::{ADDRESSES_MAX, AuthenticatedChannel, CoordinatorAccess};
 
 /// The default address of a coordinator.
 pub const DEFAULT_ADDRESS: &str = "http://127.0.0.1:7717";
@@ -83,6 +83,39 @@ impl CoordinatorAddress {
     }
 }
 
+/// One address, or the addresses of a coordinator and its standbys. As text, they are separated by commas.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AddressList(pub Vec<CoordinatorAddress>);
+
+impl From<CoordinatorAddress> for AddressList {
+    fn from(address: CoordinatorAddress) -> Self {
+        Self(vec![address])
+    }
+}
+
+impl FromStr for AddressList {
+    type Err = ParseAddressError;
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        // The path of a socket may contain commas.
+        if text.starts_with("unix:") {
+            return text.parse::<CoordinatorAddress>().map(Self::from);
+        }
+        // The last part keeps any further commas, and is then invalid.
+        let parts = text.splitn(ADDRESSES_MAX, ',').map(str::trim);
+        let parse = |part: &str| match part.contains(',') {
+            true => Err(ParseAddressError(part.to_owned())),
+            false => part.parse(),
+        };
+        parts.map(parse).collect::<Result<_, _>>().map(Self)
+    }
+}
+
+impl fmt::Display for AddressList {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&Vec::from_iter(self.0.iter().map(ToString::to_string)).join(","))
+    }
+}
+
 /// Whether a Host header value is `localhost` or an address that routes to loopback, including `0.0.0.0` and `[::]`.
 /// Any port is allowed. A DNS rebinding attack requires a domain name, so it cannot produce any of these values.
 pub fn is_loopback_host(host: &str) -> bool {
@@ -146,6 +179,28 @@ mod tests {
         ] {
             let address = text.parse::<CoordinatorAddress>().expect("an address");
             assert_eq!(address.stays_on_this_host(), stays, "{text}");
+        }
+    }
+
+    #[test]
+    fn address_list_is_split_at_commas() {
+        let parsed = |text: &str| {
+            text.parse::<AddressList>()
+                .map(|list| (list.0.len(), list.to_string()))
+                .ok()
+        };
+        assert_eq!(
+            parsed("http://a:1, https://b:2/"),
+            Some((2, "http://a:1,https://b:2".to_owned()))
+        );
+        assert_eq!(parsed("unix:/a,b"), Some((1, "unix:/a,b".to_owned())));
+        for invalid in [
+            "",
+            "http://a:1,",
+            "http://a:1,b",
+            &["http://a:1"; ADDRESSES_MAX + 1].join(","),
+        ] {
+            assert_eq!(parsed(invalid), None, "{invalid}");
         }
     }
 }

@@ -138,7 +138,7 @@ impl fmt::Display for JobId {
     Deserialize
 )]
 pub struct LeaseId {
-    /// The number of times that the coordinator has started, counting from 1.
+    /// Counts the coordinator's starts from 1. Restoring a backup skips ahead.
     pub epoch: u32,
     /// The lease's sequence number within the epoch, counting from 1.
     pub seq: u64,

@@ -161,7 +161,7 @@ impl MetricsServer {
     }
 
     /// Serves requests until the future is dropped.
-    pub async fn serve(self, monitoring: Arc<impl MonitoredProcess>) -> Infallible {
+    pub async fn serve(&self, monitoring: Arc<impl MonitoredProcess>) -> Infallible {
         let semaphore = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         loop {
             // The semaphore is never closed.

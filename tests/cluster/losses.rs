@@ -12,16 +12,16 @@ use roundhouse_tests::{json, wait_until};
 
 use super::{KEY, assert_code, run_dir, text_of};
 
-const SUBMIT: [&str; 4] = ["submit", "--model", "m", "--wait"];
+pub(super) const SUBMIT: [&str; 4] = ["submit", "--model", "m", "--wait"];
 
 /// Returns the path of the bundled problems. The path must be passed explicitly, because only the offline model uses
 /// these problems by default.
-fn bundled() -> String {
+pub(super) fn bundled() -> String {
     let path: PathBuf = roundhouse_tests::workspace().join("coordinator/dataset/bundled/problems.jsonl");
     path.to_str().unwrap().to_owned()
 }
 
-fn join(fleet: &mut Fleet, server: &ModelServer) -> (usize, usize) {
+pub(super) fn join(fleet: &mut Fleet, server: &ModelServer) -> (usize, usize) {
     let endpoint = format!("openai={}", server.url());
     let generation = fleet.join(
         &["--role", "gen", "--slots", "4", "--endpoint", &endpoint],
@@ -35,7 +35,7 @@ fn usage(fleet: &Fleet) -> serde_json::Value {
     json(&run_dir(fleet).join("summary.json"))["summary"]["token_usage"].clone()
 }
 
-fn undisturbed() -> (Vec<RunOutcome>, Tokens) {
+pub(super) fn undisturbed() -> (Vec<RunOutcome>, Tokens) {
     let server = ModelServer::start(answering_sessions());
     let mut fleet = Fleet::start();
     join(&mut fleet, &server);

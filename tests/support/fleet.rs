@@ -1,10 +1,11 @@
 //! A cluster of real processes on this host: a coordinator and workers.
 
 use std::fs::File;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus};
 
-use crate::processes::kill_9;
+use crate::processes::{is_alive, kill_9};
 use crate::{ProcessOutput, TestDir, coordinator, wait_until, worker};
 
 /// A coordinator with its workers. Dropping it kills them all.
@@ -79,7 +80,34 @@ impl Fleet {
 
     /// Starts a coordinator in an existing test directory, with a command prefix and additional flags.
     pub fn start_in(place: TestDir, prefix: &[String], flags: &[&str]) -> Self {
-        let mut fleet = Self {
+        let mut fleet = Self::without_processes(place, prefix, flags);
+        fleet.start_coordinator("127.0.0.1:0", &[], &[]);
+        fleet
+    }
+
+    /// Starts a coordinator on `address`, and does not wait for it, since it may become a standby.
+    pub fn spawn_at(place: TestDir, address: SocketAddr, flags: &[&str]) -> Self {
+        let mut fleet = Self::without_processes(place, &[], flags);
+        fleet.url = format!("http://{address}");
+        fleet.coordinator = Some(fleet.spawn_coordinator(&address.to_string(), &[], &[]));
+        fleet
+    }
+
+    /// Waits until the coordinator has printed `text` at least `n` times.
+    pub fn wait_for_output(&self, text: &str, n: usize) {
+        wait_until(&format!("the coordinator prints `{text}`"), || {
+            let (is_running, output) = (
+                self.coordinator_pid().is_some_and(is_alive),
+                self.coordinator_output(),
+            );
+            let is_printed = output.matches(text).count() >= n;
+            assert!(is_printed || is_running, "{output}");
+            is_printed
+        });
+    }
+
+    fn without_processes(place: TestDir, prefix: &[String], flags: &[&str]) -> Self {
+        Self {
             place,
             url: String::new(),
             coordinator: None,
@@ -87,12 +115,15 @@ impl Fleet {
             coordinator_prefix: prefix.to_vec(),
             coordinator_flags: flags.iter().map(|flag| (*flag).to_owned()).collect(),
             workers: Vec::new(),
-        };
-        fleet.start_coordinator("127.0.0.1:0", &[], &[]);
-        fleet
+        }
     }
 
-    fn start_coordinator(&mut self, address: &str, more_flags: &[&str], environment: &[(&str, &str)]) {
+    fn spawn_coordinator(
+        &mut self,
+        address: &str,
+        more_flags: &[&str],
+        environment: &[(&str, &str)],
+    ) -> LoggedProcess {
         self.coordinators_n += 1;
         let log = self
             .place
@@ -111,7 +142,11 @@ impl Fleet {
             .args(&self.coordinator_flags)
             .args(more_flags)
             .envs(environment.iter().copied());
-        let process = LoggedProcess::start(command, log);
+        LoggedProcess::start(command, log)
+    }
+
+    fn start_coordinator(&mut self, address: &str, more_flags: &[&str], environment: &[(&str, &str)]) {
+        let process = self.spawn_coordinator(address, more_flags, environment);
         wait_until("the coordinator is listening", || {
             process.output().contains("listens on http")
         });

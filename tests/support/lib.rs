@@ -10,6 +10,7 @@ pub mod mask;
 pub mod model_server;
 pub mod monitoring;
 pub mod peer;
+pub mod postgres;
 pub mod processes;
 pub mod proxy;
 pub mod rng;

@@ -29,6 +29,8 @@ impl Need {
     pub const PYTHON_PACKAGES: Self = Self("python-packages");
     /// The tools that read our exports.
     pub const EXPORT_TOOLS: Self = Self("export-tools");
+    /// The programs of a PostgreSQL server.
+    pub const POSTGRES: Self = Self("postgres");
     /// Real problems, published verdicts and hostile programs.
     pub const SHARED_DATA: Self = Self("shared-data");
     /// A kernel that allows namespaces and system-call filters.
@@ -43,12 +45,13 @@ impl Need {
     /// An explicit opt-in for a test that is too slow or too expensive to run every time.
     pub const OPT_IN: Self = Self("opt-in");
 
-    const ALL: [Self; 11] = [
+    const ALL: [Self; 12] = [
         Self::COMPILERS,
         Self::BROWSER,
         Self::SYSTEM_TOOLS,
         Self::PYTHON_PACKAGES,
         Self::EXPORT_TOOLS,
+        Self::POSTGRES,
         Self::SHARED_DATA,
         Self::SANDBOX,
         Self::ROOT,

@@ -49,7 +49,7 @@ pub(crate) fn measure() {
     };
     let mut ratios = Vec::new();
     for _ in 0..TURNS {
-        let ours = measure_throughput(tasks_n, JobEffort::Process).rate();
+        let ours = measure_throughput(tasks_n, JobEffort::Process, None).rate();
         let theirs = theirs();
         println!("hyperqueue: {tasks_n} processes `/bin/true`: {ours:.0} a second here, {theirs:.0} there");
         ratios.push(ours / theirs);

@@ -26,7 +26,7 @@ pub(crate) fn measure() {
         ..files
     };
     setrlimit(Resource::Nofile, most).unwrap();
-    let (fleet, shown) = MetricsEndpoint::start();
+    let (fleet, shown) = MetricsEndpoint::start(None);
     let pid = fleet.coordinator_pid().unwrap();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let (before, after) = runtime.block_on(async {

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use roundhouse_proto::Role;
 use roundhouse_proto::access::CoordinatorAccess;
+use roundhouse_tests::postgres::PostgresServer;
 
 use crate::answerer::{AckCounter, JobEffort, run_fake_worker};
 use crate::shown::MetricsEndpoint;
@@ -44,8 +45,12 @@ impl ThroughputSample {
 }
 
 /// Measures the evaluation of `jobs_n` programs by fake workers.
-pub(crate) fn measure_throughput(jobs_n: usize, effort: JobEffort) -> ThroughputSample {
-    let (fleet, shown) = MetricsEndpoint::start();
+pub(crate) fn measure_throughput(
+    jobs_n: usize,
+    effort: JobEffort,
+    postgres: Option<&PostgresServer>,
+) -> ThroughputSample {
+    let (fleet, shown) = MetricsEndpoint::start(postgres);
     problems::submit(&fleet, &problems::write(fleet.place.path(), jobs_n));
     let pid = fleet.coordinator_pid().unwrap();
     let runtime = tokio::runtime::Runtime::new().unwrap();
@@ -76,7 +81,7 @@ pub(crate) fn measure_throughput(jobs_n: usize, effort: JobEffort) -> Throughput
 
 /// Prints the throughput and cost of no-op jobs.
 pub(crate) fn measure() {
-    let passed = measure_throughput(scaled(40_000), JobEffort::None);
+    let passed = measure_throughput(scaled(40_000), JobEffort::None, None);
     println!(
         "jobs: {} durable jobs without work, {WORKERS} workers with {SLOTS} slots: {:.0} a second; {:.1} µs of the \
          coordinator's processor time each; {} MiB at most",

@@ -10,7 +10,8 @@
 //!   transfer;
 //! - `queue`: memory use, idle CPU time, and restart time after `kill -9`, with many queued jobs;
 //! - `makespan`: the total time that sessions take with a constant-latency model, compared with the minimum time that
-//!   their calls require.
+//!   their calls require;
+//! - `postgres`: `jobs` and `tests` with the state in PostgreSQL, and the time that a standby needs to take over.
 //!
 //! `ROUNDHOUSE_BENCH_SCALE=0.1` makes every workload ten times smaller. The workers in `jobs`, `hyperqueue` and
 //! `workers` are tasks in this process, so they share the machine with the coordinator.
@@ -22,6 +23,7 @@ mod hyperqueue;
 mod idle_workers;
 mod jobs;
 mod makespan;
+mod postgres;
 mod problems;
 mod queue;
 mod shown;
@@ -31,13 +33,14 @@ mod usage;
 /// The name of a measurement and the function that runs it.
 type Measurement = (&'static str, fn());
 
-const MEASUREMENTS: [Measurement; 6] = [
+const MEASUREMENTS: [Measurement; 7] = [
     ("jobs", jobs::measure),
     ("hyperqueue", hyperqueue::measure),
     ("workers", idle_workers::measure),
     ("tests", test_sets::measure),
     ("queue", queue::measure),
     ("makespan", makespan::measure),
+    ("postgres", postgres::measure),
 ];
 
 fn main() {

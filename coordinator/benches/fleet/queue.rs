@@ -14,7 +14,7 @@ const MEASUREMENT_WINDOW: Duration = Duration::from_secs(10);
 /// Prints the memory use, restart time and idle CPU use.
 pub(crate) fn measure() {
     let jobs_n = scaled(100_000);
-    let (mut fleet, shown) = MetricsEndpoint::start();
+    let (mut fleet, shown) = MetricsEndpoint::start(None);
     problems::submit(&fleet, &problems::write(fleet.place.path(), jobs_n));
     shown.wait_for_files();
     let handed_in = ProcessUsage::of(fleet.coordinator_pid().unwrap());

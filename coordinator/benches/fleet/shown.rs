@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::monitoring::{address_in, figures, page, sum};
+use roundhouse_tests::postgres::PostgresServer;
 use roundhouse_tests::{wait_until, wait_within};
 
 /// How long to wait for a slow disk to write the run directories.
@@ -13,9 +14,17 @@ const FILES_TIMEOUT: Duration = Duration::from_secs(600);
 pub(crate) struct MetricsEndpoint(String);
 
 impl MetricsEndpoint {
-    /// Starts a coordinator with metrics enabled.
-    pub(crate) fn start() -> (Fleet, Self) {
-        let fleet = Fleet::start_with(&["--metrics", "127.0.0.1:0"]);
+    /// Starts a coordinator with metrics enabled. It keeps its state in `postgres`, if that is given.
+    pub(crate) fn start(postgres: Option<&PostgresServer>) -> (Fleet, Self) {
+        let store = postgres.into_iter().flat_map(|server| {
+            let password = server.password_file();
+            [
+                format!("--store={}", server.url()),
+                format!("--store-password-file={}", password.display()),
+            ]
+        });
+        let flags = Vec::from_iter(store.chain(["--metrics=127.0.0.1:0".to_owned()]));
+        let fleet = Fleet::start_with(&Vec::from_iter(flags.iter().map(String::as_str)));
         let shown = Self::of_fleet(&fleet);
         (fleet, shown)
     }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use roundhouse_proto::Role;
 use roundhouse_proto::access::CoordinatorAccess;
+use roundhouse_tests::postgres::PostgresServer;
 use roundhouse_tests::wait_until;
 use tokio::sync::oneshot;
 
@@ -40,8 +41,13 @@ fn write_problem(dir: &Path, cases_n: usize) -> PathBuf {
 
 /// Prints the transfer count, peak memory and heartbeat latency.
 pub(crate) fn measure() {
+    measure_with(None);
+}
+
+/// Like [`measure`], with the state in `postgres` if that is given.
+pub(crate) fn measure_with(postgres: Option<&PostgresServer>) {
     let cases_n = scaled(64);
-    let (mut fleet, shown) = MetricsEndpoint::start();
+    let (mut fleet, shown) = MetricsEndpoint::start(postgres);
     let pid = fleet.coordinator_pid().unwrap();
     let problem = write_problem(fleet.place.path(), cases_n);
     for _ in 0..RUNS {

@@ -313,16 +313,18 @@ pub struct StoredRecords {
 }
 
 impl StoredRecords {
-    /// Returns the writes that mark the unfinished runs as restored from a backup.
-    pub fn writes_after_restore(self) -> Vec<StoreWrite> {
+    /// Returns the writes that mark the unfinished runs as restored from a backup, followed by a new epoch.
+    ///
+    /// Workers may still hold leases from starts that the backup does not know, and those ids must not be used again.
+    /// Starts are rarer than seconds, so `now_s`, the seconds since 1970, is greater than all of their epochs.
+    pub fn writes_after_restore(self, now_s: u32) -> Vec<StoreWrite> {
         let unfinished = self.runs.into_iter().filter(|run| run.finished.is_none());
-        unfinished
-            .map(|run| {
-                StoreWrite::Run(RunRecord {
-                    is_restored: true,
-                    ..run
-                })
+        let marked = unfinished.map(|run| {
+            StoreWrite::Run(RunRecord {
+                is_restored: true,
+                ..run
             })
-            .collect()
+        });
+        marked.chain([StoreWrite::Epoch(self.epoch.max(now_s))]).collect()
     }
 }

@@ -5,15 +5,17 @@ use std::fs::File;
 use std::io::{self, BufReader, BufWriter};
 use std::path::{Path, PathBuf};
 
-use anyhow::Context;
+use anyhow::{Context, anyhow};
 use clap::Args;
 use jiff::Timestamp;
 use roundhouse_proto::amounts::counted;
 
+use super::start::StoreArgs;
 use super::{DataDirArgs, credential};
 use crate::client::table::print;
 use crate::console::messages::{hint, warning};
 use crate::server::auth::{CredentialList, SecurityDir, credentials_file};
+use crate::spec::build::is_of_one_run;
 use roundhouse_storage::backup::{BackupTime, restore, save};
 use roundhouse_text::number::bytes;
 
@@ -24,7 +26,8 @@ const STREAM: &str = "-";
 #[derive(Debug, Args)]
 #[command(after_help = "\
 You can back up a directory while a coordinator uses it; the backup holds everything that was saved when it began. It \
-includes the credentials, so keep it secret. It omits run directories, which `coordinator start` recreates.")]
+includes the credentials, so keep it secret. It omits run directories, which `coordinator start` recreates. If \
+the directory belongs to a store in PostgreSQL, the backup holds that store, in the same format.")]
 pub struct BackupArgs {
     /// The backup file to write, such as `backup.tar.zst`, or `-` for standard output
     #[arg(value_name = "FILE")]
@@ -45,6 +48,8 @@ pub struct RestoreArgs {
     /// The data directory to create
     #[arg(long, value_name = "DIR", default_value = "roundhouse_data")]
     data_dir: PathBuf,
+    #[command(flatten)]
+    store: StoreArgs,
 }
 
 /// Writes a backup.
@@ -77,6 +82,10 @@ pub fn run(args: &BackupArgs) -> anyhow::Result<()> {
 /// Restores a backup.
 pub fn restore_backup(args: &RestoreArgs) -> anyhow::Result<()> {
     let data_dir = &args.data_dir;
+    let shared = args.store.find(data_dir)?;
+    if let Some((store, _)) = &shared {
+        store.prepare()?;
+    }
     let restored = if args.file == Path::new(STREAM) {
         restore(io::stdin().lock(), data_dir)?
     } else {
@@ -84,10 +93,19 @@ pub fn restore_backup(args: &RestoreArgs) -> anyhow::Result<()> {
         restore(BufReader::new(file), data_dir)?
     };
     let (shown, now) = (data_dir.display(), Timestamp::now());
-    print(&format!(
-        "restored `{shown}`\n{}\n",
-        age_text(restored.taken, now)
-    ))?;
+    let mut place = format!("`{shown}`");
+    if let Some((store, address)) = &shared {
+        let imported = match is_of_one_run(data_dir) {
+            true => Err(anyhow!(
+                "this is the backup of a `coordinator run`, which cannot use `--store`"
+            )),
+            false => store.import(data_dir, address).map_err(Into::into),
+        };
+        // This command has just created the directory.
+        imported.inspect_err(|_| drop(std::fs::remove_dir_all(data_dir)))?;
+        place += &format!(" and its store at {store}");
+    }
+    print(&format!("restored {place}\n{}\n", age_text(restored.taken, now)))?;
     if restored.unfinished_runs > 0 {
         print(&format!(
             "{} will continue; model calls made after the backup are missing from costs and budgets\n",

@@ -1,19 +1,19 @@
 //! `coordinator credential`: creates, lists and revokes worker and client credentials by editing files in the data
-//! directory. A running coordinator picks up a change within about a second.
+//! directory. A running coordinator picks up a change within a second or two.
 
 use std::path::PathBuf;
 
 use anyhow::bail;
 use clap::{Args, Subcommand};
 use jiff::{SignedDuration, Timestamp};
-use roundhouse_proto::CoordinatorAddress;
 use roundhouse_proto::access::CredentialRole;
+use roundhouse_proto::address::AddressList;
 use serde::Serialize;
 
 use crate::client::table::{print, print_json};
 use crate::server::auth::{
-    ConnectionInfo, CredentialEntry, CredentialList, SecurityDir, credential_name, credentials_file,
-    new_credential, write_private,
+    ConnectionInfo, CredentialEntry, CredentialList, CredentialSource, SecurityDir, credential_name,
+    credentials_file, new_credential, write_private,
 };
 
 /// Subcommands of `coordinator credential`.
@@ -62,9 +62,9 @@ pub struct NewArgs {
     /// Write only the credential to this file, without an access file
     #[arg(long, value_name = "FILE")]
     pub credential_file: Option<PathBuf>,
-    /// Address of the coordinator [default: the address at which it was last started]
+    /// Address of the coordinator, or several separated by commas [default: the address at which it was last started]
     #[arg(long, value_name = "ADDRESS", conflicts_with = "credential_file")]
-    pub address: Option<CoordinatorAddress>,
+    pub address: Option<AddressList>,
     #[command(flatten)]
     of: OfCoordinatorArgs,
 }
@@ -102,7 +102,7 @@ fn new(args: &NewArgs) -> anyhow::Result<()> {
     let place = SecurityDir::of(&args.of.data_dir);
     let reach = match (&args.address, ConnectionInfo::read(&place)?) {
         (Some(address), reach) => ConnectionInfo {
-            addresses: vec![address.to_string()],
+            addresses: address.0.iter().map(ToString::to_string).collect(),
             ..reach.unwrap_or_default()
         },
         (None, Some(reach)) => reach,
@@ -115,7 +115,8 @@ fn new(args: &NewArgs) -> anyhow::Result<()> {
             args.of.data_dir.display()
         ),
     };
-    let _lock = place.lock()?;
+    let source = CredentialSource::of(&args.of.data_dir)?;
+    let lock = source.lock()?;
     let path = credentials_file(args.of.credentials.as_deref(), &place)?;
     let mut book = CredentialList::read(&path)?.unwrap_or_default();
     let name = args.name.clone().unwrap_or_else(|| free_name(&book, args.role));
@@ -135,7 +136,9 @@ fn new(args: &NewArgs) -> anyhow::Result<()> {
         );
     }
     write_private(&out, &text)?;
-    book.write(&path)?;
+    // An access file that nothing accepts would block the next attempt.
+    lock.save(&book, &path)
+        .inspect_err(|_| drop(std::fs::remove_file(&out)))?;
     print(&format!("{}\n", out.display()))
 }
 
@@ -157,6 +160,7 @@ struct CredentialRow<'a> {
 }
 
 fn list(args: &ListArgs) -> anyhow::Result<()> {
+    CredentialSource::of(&args.of.data_dir)?.update()?;
     let book = read(&args.of)?.1;
     if !args.json {
         return print(&listing(&Vec::from_iter(book.entries())));
@@ -182,12 +186,14 @@ pub(super) fn listing(entries: &[&CredentialEntry]) -> String {
 }
 
 fn revoke(args: &RevokeArgs) -> anyhow::Result<()> {
+    let source = CredentialSource::of(&args.of.data_dir)?;
+    source.update()?;
     // Check that credentials exist before taking the lock, because taking it creates a file.
     read(&args.of)?;
-    let _lock = SecurityDir::of(&args.of.data_dir).lock()?;
+    let lock = source.lock()?;
     let (path, mut book) = read(&args.of)?;
     let gone = book.remove(&args.name)?;
-    book.write(&path)?;
+    lock.save(&book, &path)?;
     print(&format!("revoked {} {}\n", gone.role, gone.name))
 }
 

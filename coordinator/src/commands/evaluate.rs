@@ -9,7 +9,8 @@ use clap::{Args, Parser};
 use roundhouse_core::run::{ReportLanguage, RunFileSet};
 use roundhouse_dataset::LoadedDataset;
 use roundhouse_dataset::samples::SampleSet;
-use roundhouse_proto::{CoordinatorAddress, GenerationMethod, Language};
+use roundhouse_proto::address::AddressList;
+use roundhouse_proto::{GenerationMethod, Language};
 
 use crate::client::block_on;
 use crate::commands::submit;
@@ -92,7 +93,7 @@ pub struct EvaluateArgs {
         conflicts_with = "allow_weak_isolation",
         help_heading = "Connection"
     )]
-    coordinator: Option<CoordinatorAddress>,
+    coordinator: Option<AddressList>,
     /// Like `--coordinator`, but read the address and the credential from this access file
     #[arg(
         long,

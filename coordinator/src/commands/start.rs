@@ -1,13 +1,14 @@
 //! `coordinator start`: runs a coordinator that accepts runs until it is stopped.
 //!
 //! The listen address, run progress, and each worker's arrival and departure are printed to stderr. Unfinished runs
-//! resume on the next start with the same data directory.
+//! resume on the next start with the same data directory, or on a standby that shares the store.
 
 mod address;
 mod fleet;
 mod monitor;
 mod overview;
 mod own_run;
+mod standby;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -28,13 +29,17 @@ use self::monitor::{CoordinatorMonitor, RunEnd};
 use self::overview::ClusterOverview;
 use self::own_run::OwnRun;
 pub(crate) use self::own_run::is_described;
+pub(super) use self::standby::StoreArgs;
+use self::standby::{Standby, WaitContext};
 use super::observer::follow;
 use super::view::PageServer;
 use crate::client::find::brief;
 use crate::console::exit_code;
 use crate::console::signals::ShutdownSignals;
 use crate::server::auth::{SecurityArgs, ServerSecurity};
-use crate::server::{CoordinatorServer, CoordinatorUrl, PersistentState, STOP_MAX, ServerSettings};
+use crate::server::{
+    CoordinatorServer, CoordinatorUrl, PersistentState, STOP_MAX, ServerSettings, is_store_outage,
+};
 use crate::spec::args::SpecArgs;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
@@ -82,7 +87,7 @@ pub struct StartArgs {
         help_heading = "Server"
     )]
     pub listen: String,
-    /// Directory that stores the state of all runs
+    /// Directory that stores the state of all runs; with `--store`, it holds only keys and a cache
     #[arg(
         long,
         value_name = "DIR",
@@ -100,6 +105,9 @@ pub struct StartArgs {
         help_heading = "Server"
     )]
     pub output_dir: PathBuf,
+    /// The store that this coordinator shares with others.
+    #[command(flatten)]
+    pub store: StoreArgs,
     /// Encryption and credentials.
     #[command(flatten)]
     pub security: SecurityArgs,
@@ -145,14 +153,49 @@ pub struct StartArgs {
 
 /// Runs a coordinator until it is stopped.
 pub async fn run(args: &StartArgs) -> anyhow::Result<ExitCode> {
+    let result = serve(args).await;
+    SCREEN.flush();
+    match result {
+        Err(error) if is_store_outage(&error) => {
+            tokio::time::sleep(standby::RETRY_PAUSE).await;
+            standby::start_over(&format!("{error:#}"))
+        }
+        result => result,
+    }
+}
+
+/// The state that a coordinator starts from.
+enum StartingState {
+    Embedded(Box<PersistentState>),
+    Shared(Standby),
+}
+
+async fn serve(args: &StartArgs) -> anyhow::Result<ExitCode> {
+    let shared = args.store.find(&args.data_dir)?;
     // Do this before installing the signal handlers, so that a signal aborts a download immediately.
     let own_run = OwnRun::of(args)?;
     let mut interrupts = ShutdownSignals::listen().context("listen for signals")?;
     let output_dir = output_dir(&args.output_dir)?;
-    let (listener, bound) = address::listen(&args.listen).await?;
     let metrics = args.monitoring.open().await?;
-    let state = PersistentState::open(&args.data_dir)?;
-    let blobs = state.blobs.clone();
+    if let Some(metrics) = metrics.as_ref().filter(|_| shared.is_some()) {
+        SCREEN.print_message(metrics.to_string());
+    }
+    let mut standby = None;
+    if let Some(shared) = shared {
+        let wait = WaitContext {
+            metrics: metrics.as_ref(),
+            interrupts: &mut interrupts,
+        };
+        standby = Standby::connect(shared, &args.data_dir, wait).await?;
+        if standby.is_none() {
+            return Ok(ExitCode::SUCCESS);
+        }
+    }
+    let (listener, bound) = address::listen(&args.listen).await?;
+    let state = match standby {
+        Some(standby) => StartingState::Shared(standby),
+        None => StartingState::Embedded(Box::new(PersistentState::open(&args.data_dir)?)),
+    };
     std::fs::create_dir_all(&output_dir).map_err(|error| {
         anyhow!(
             "failed to create the directory `{}`: {error}\nhint: choose another one with `--output-dir`",
@@ -172,7 +215,7 @@ pub async fn run(args: &StartArgs) -> anyhow::Result<ExitCode> {
     };
     let security_messages = security.messages.clone();
     let is_open = security.authenticator.is_none();
-    let setting = ServerSettings {
+    let setting = |listener| ServerSettings {
         listener,
         url: url.clone(),
         security,
@@ -183,15 +226,39 @@ pub async fn run(args: &StartArgs) -> anyhow::Result<ExitCode> {
             ..CoordinatorTimeouts::default()
         },
     };
-    let mut server = CoordinatorServer::start_for_many(state, setting).await?;
+    let (blobs, mut server, mut term) = match state {
+        StartingState::Embedded(state) => (
+            state.blobs.clone(),
+            CoordinatorServer::start_for_many(*state, setting(listener)).await?,
+            None,
+        ),
+        StartingState::Shared(standby) => {
+            let wait = WaitContext {
+                metrics: metrics.as_ref(),
+                interrupts: &mut interrupts,
+            };
+            let Some((state, listener, term)) = standby.take_over(listener, wait).await? else {
+                return Ok(ExitCode::SUCCESS);
+            };
+            (
+                state.blobs.clone(),
+                CoordinatorServer::start_for_many(state, setting(listener)).await?,
+                Some(term),
+            )
+        }
+    };
 
     let data_dir = std::path::absolute(&args.data_dir).unwrap_or_else(|_| args.data_dir.clone());
     for line in banner(&url, &data_dir, &output_dir, !is_open) {
         SCREEN.print_message(line);
     }
     if let Some(metrics) = metrics {
-        SCREEN.print_message(metrics.to_string());
-        tokio::spawn(metrics.serve(Arc::clone(&server.metrics)));
+        // A standby has printed the address already.
+        if term.is_none() {
+            SCREEN.print_message(metrics.to_string());
+        }
+        let process = Arc::clone(&server.metrics);
+        tokio::spawn(async move { metrics.serve(process).await });
     }
     if let Some(pages) = pages {
         SCREEN.print_message(format!("runs in a browser: {pages}"));
@@ -224,9 +291,10 @@ pub async fn run(args: &StartArgs) -> anyhow::Result<ExitCode> {
     };
     let mut monitor = CoordinatorMonitor::new(&server, url, output_dir, args.exit_when_done, own_run_id);
     let end = follow(&mut server, &mut monitor, &mut interrupts, &mut submitting).await;
-    let code = finish(end, server, &mut interrupts, &data_dir).await;
-    SCREEN.flush();
-    code
+    if let Some(term) = &mut term {
+        term.begin_shutdown();
+    }
+    finish(end, server, &mut interrupts, &data_dir).await
 }
 
 /// Makes the output directory absolute, because the next start may use a different working directory.

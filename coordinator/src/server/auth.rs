@@ -11,6 +11,7 @@ mod host;
 mod methods;
 mod security_dir;
 mod setup;
+mod shared;
 mod tls;
 
 use std::path::PathBuf;
@@ -23,6 +24,7 @@ pub use self::security_dir::{SecurityDir, write_private};
 pub use self::setup::{
     ConnectionInfo, SecurityArgs, ServerSecurity, add_names, credentials_file, new_credential,
 };
+pub use self::shared::CredentialSource;
 pub use self::tls::ReloadableTlsAcceptor;
 
 /// An error while reading or writing credentials or certificates.
@@ -66,6 +68,22 @@ pub enum SecurityError {
     NoAuthority {
         /// The path of the key file.
         path: PathBuf,
+    },
+    /// The shared store failed.
+    #[error("cannot share the credentials")]
+    Store(#[from] roundhouse_storage::store::StoreError),
+    /// Another host has changed the shared credentials.
+    #[error("another host has just changed the credentials\nhint: run the command again")]
+    Changed,
+    /// The shared store belongs to coordinators with another certificate authority.
+    #[error(
+        "this coordinator lacks the certificate authority that the workers of this store trust\n\
+         hint: copy the contents of `security` from the data directory of another coordinator into `{}`",
+        dir.display()
+    )]
+    OtherAuthority {
+        /// The security directory.
+        dir: PathBuf,
     },
     /// A credential with this name already exists.
     #[error(

@@ -27,6 +27,24 @@ const DISK_FREE_MIN: u64 = 1 << 20;
 /// The text that ends a hint when the coordinator can recover from the failure without a restart.
 const CONTINUES: &str = "no results are lost, and it continues automatically";
 
+const STANDBY_HELP: &str =
+    "1 if the coordinator waits for the lease of a shared store, and so has no other metrics";
+
+/// The metrics and health of a coordinator that waits for the lease of a shared store.
+pub struct StandbyMetrics;
+
+impl monitoring::MonitoredProcess for StandbyMetrics {
+    async fn figures(&self) -> MetricsSnapshot {
+        let mut page = MetricsSnapshot::of_this_process(env!("CARGO_PKG_VERSION"));
+        page.level("standby", STANDBY_HELP, 1);
+        page
+    }
+
+    async fn condition(&self) -> HealthStatus {
+        HealthStatus::unwell("it is a standby")
+    }
+}
+
 /// The reason why a coordinator is unhealthy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HealthProblem {
@@ -161,6 +179,7 @@ impl monitoring::MonitoredProcess for ServerMetrics {
     async fn figures(&self) -> MetricsSnapshot {
         let core = self.query_core().await;
         let mut page = MetricsSnapshot::of_this_process(env!("CARGO_PKG_VERSION"));
+        page.level("standby", STANDBY_HELP, 0);
         page.level(
             "core_answers",
             "1 if the coordinator's core answers in time; if not, most metrics are missing",

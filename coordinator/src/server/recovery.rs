@@ -5,15 +5,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use anyhow::bail;
+use roundhouse_core::record::{RunRecord, StoredRecords};
 use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::status::RunView;
 use roundhouse_core::{Coordinator, CoordinatorTimeouts, Effects, Event};
 use roundhouse_proto::{Digest, RunId};
 
-use super::PersistentState;
+use super::{PersistentState, is_store_outage};
 use crate::server::driver::CoreClock;
 use crate::spec::build;
+use roundhouse_results::report::summary::SUMMARY_FILE;
 use roundhouse_storage::registry::RunRegistry;
+use roundhouse_storage::store::RecordStore;
 
 /// The runs found in the stored state.
 pub(super) struct StoredRuns {
@@ -30,7 +33,10 @@ impl StoredRuns {
     ///
     /// # Errors
     /// Fails if the state was created by `coordinator run`.
-    pub(super) fn read(state: &PersistentState, registry: &RunRegistry) -> anyhow::Result<Self> {
+    pub(super) fn read(
+        state: &PersistentState<impl RecordStore>,
+        registry: &RunRegistry,
+    ) -> anyhow::Result<Self> {
         let stored: BTreeSet<RunId> = state.stored.runs.iter().map(|record| record.run).collect();
         if build::is_of_one_run(&state.data_dir) {
             let run = stored
@@ -63,14 +69,14 @@ impl StoredRuns {
                 registry.mark_unreadable(record.run, reason);
                 continue;
             }
-            if let Some(spec) = read_spec(state, registry, record.run, &record.spec) {
+            if let Some(spec) = read_spec(state, registry, record.run, &record.spec)? {
                 runs.specs.insert(record.run, spec);
             }
         }
         for entry in entries {
             if entry.deleting.is_none()
                 && !stored.contains(&entry.run)
-                && let Some(spec) = read_spec(state, registry, entry.run, &entry.spec)
+                && let Some(spec) = read_spec(state, registry, entry.run, &entry.spec)?
             {
                 let spec_blob = entry.spec;
                 runs.unstored.push(Event::Submitted { spec, spec_blob });
@@ -82,18 +88,39 @@ impl StoredRuns {
 
 /// Reads a run's specification. If it is damaged, marks the run as unreadable in the registry and returns `None`.
 fn read_spec(
-    state: &PersistentState,
+    state: &PersistentState<impl RecordStore>,
     registry: &RunRegistry,
     run: RunId,
     blob: &Digest,
-) -> Option<Arc<RunSpec>> {
+) -> anyhow::Result<Option<Arc<RunSpec>>> {
     match state.spec(blob) {
-        Ok(spec) => Some(Arc::new(spec)),
+        Ok(spec) => Ok(Some(Arc::new(spec))),
+        Err(error) if is_store_outage(&error) => Err(error),
         Err(error) => {
             registry.mark_unreadable(run, format!("{error:#}"));
-            None
+            Ok(None)
         }
     }
+}
+
+/// Returns the runs whose directories on this host may lack files that another coordinator has written on its own host.
+/// Only a directory whose summary is newer than the end of its run is known to be complete.
+pub(super) fn possibly_outdated(stored: &StoredRecords, registry: &RunRegistry) -> Vec<RunId> {
+    let is_complete = |record: &RunRecord| {
+        let written = registry
+            .dir_of(record.run)?
+            .join(SUMMARY_FILE)
+            .metadata()
+            .ok()?
+            .modified()
+            .ok()?;
+        Some(jiff::Timestamp::try_from(written).ok()?.as_microsecond() >= record.finished?.unix_us)
+    };
+    let outdated = stored
+        .runs
+        .iter()
+        .filter(|record| is_complete(record) != Some(true));
+    outdated.map(|record| record.run).collect()
 }
 
 /// Returns the status of every run, newest first, by reading the state of a coordinator that is not running. Moves the

@@ -13,11 +13,13 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
+use roundhouse_core::record::StoreWrite;
 
 use crate::disk::{DiskError, cannot, if_found, parent_dir};
 use crate::store::journal::{journal_files, last_complete_commit};
+use crate::store::postgres::StoreAddress;
 use crate::store::repair::{RepairError, repair};
-use crate::store::{RecordStore, SledStore, StoreError};
+use crate::store::{PostgresStore, RecordStore, SledStore, StoreError};
 
 /// The entries of the data directory that a backup excludes: the database, which is rebuilt on restore, and the files
 /// that belong to running processes.
@@ -70,13 +72,32 @@ pub enum BackupError {
     Taken { dir: PathBuf },
 }
 
-/// Writes a backup of a data directory to `out`.
+/// Writes a backup of a data directory to `out`. If the directory belongs to a store in PostgreSQL, the backup has the
+/// same form, and the directory needs room for a temporary copy of that store.
 ///
 /// # Errors
 /// Fails if a file cannot be read or `out` cannot be written.
 pub fn save(data_dir: &Path, out: impl Write) -> Result<(), BackupError> {
-    let to_out = || cannot("write the backup of", data_dir);
     let started = Timestamp::now();
+    let Some(address) = StoreAddress::of(data_dir)? else {
+        return save_embedded(data_dir, started, None, out);
+    };
+    let copy = tempfile::Builder::new()
+        .prefix(".roundhouse-")
+        .tempdir_in(data_dir);
+    let copy = copy.map_err(cannot("write to", data_dir))?;
+    PostgresStore::at(&address)?.export(copy.path())?;
+    save_embedded(copy.path(), started, Some(data_dir), out)
+}
+
+/// Writes a backup of a directory with an embedded store. The private keys come from `keys_dir`, if it is given.
+fn save_embedded(
+    data_dir: &Path,
+    started: Timestamp,
+    keys_dir: Option<&Path>,
+    out: impl Write,
+) -> Result<(), BackupError> {
+    let to_out = || cannot("write the backup of", data_dir);
     let journals = journal_files(data_dir)?;
     let commit = last_complete_commit(&journals)?;
     let packed = zstd::Encoder::new(out, zstd::DEFAULT_COMPRESSION_LEVEL).map_err(to_out())?;
@@ -94,6 +115,10 @@ pub fn save(data_dir: &Path, out: impl Write) -> Result<(), BackupError> {
         };
         let name = path.strip_prefix(data_dir).unwrap_or(&path);
         add(&mut tar, &path, name, Some(bytes))?;
+    }
+    if let Some(dir) = keys_dir {
+        // The store's own version of a file comes later, and so replaces this one when the backup is unpacked.
+        add_all(&mut tar, &dir.join("security"), Path::new("security"))?;
     }
     let is_last = |path: &Path| path.file_name().is_some_and(|name| name == BLOBS);
     let mut top = entries(data_dir)?;
@@ -230,13 +255,15 @@ fn unpack(backup: impl io::Read, dir: &Path) -> Result<RestoredBackup, BackupErr
     synced.map_err(cannot("sync", dir))?;
     repair(dir)?;
     let mut store = SledStore::open(dir)?;
-    let writes = store.load()?.writes_after_restore();
-    if !writes.is_empty() {
-        store.commit(&writes)?;
-    }
+    let now_s = u32::try_from(Timestamp::now().as_second()).unwrap_or(0);
+    let writes = store.load()?.writes_after_restore(now_s);
+    store.commit(&writes)?;
     Ok(RestoredBackup {
         taken,
-        unfinished_runs: writes.len(),
+        unfinished_runs: writes
+            .iter()
+            .filter(|write| matches!(write, StoreWrite::Run(_)))
+            .count(),
     })
 }
 
@@ -282,7 +309,7 @@ mod tests {
         let whole = fs::read_to_string(&journal).unwrap();
         fs::write(
             &journal,
-            whole + r#"{"commit":3,"of":2,"write":{"epoch":8}}"# + "\n",
+            whole + r#"{"commit":3,"of":2,"write":{"epoch":4000000000}}"# + "\n",
         )
         .unwrap();
 
@@ -292,7 +319,9 @@ mod tests {
         assert!(matches!(taken, BackupTime::At(_)) && !copy.join(START_MARK).exists());
         let mut restored = SledStore::open(&copy).unwrap();
         let stored = restored.load().unwrap();
-        assert_eq!((stored.epoch, stored.draining.len()), (7, 2));
+        assert_eq!(stored.draining.len(), 2);
+        // The original may have started many times since the backup.
+        assert!((1_000_000..4_000_000_000).contains(&stored.epoch));
         assert_eq!(
             &*BlobStore::open(&copy).unwrap().read(&blob).unwrap(),
             b"a statement"

@@ -2,7 +2,8 @@
 //!
 //! A blob is durable before any record refers to it. It is written to `blobs/tmp`, synced and renamed to
 //! `blobs/ab/cd…`, and then the directory is synced. A file under its final name is therefore complete and never
-//! changes. The many small programs of a `coordinator evaluate` share one file instead (`pack`).
+//! changes. The many small programs of a `coordinator evaluate` share one file instead (`pack`). If the blobs
+//! are in PostgreSQL, the directory is a cache (`cache`).
 //!
 //! Reads verify the content. Every call blocks on disk I/O. Only [`audit`] removes blobs, and only for commands that
 //! hold the directory lock.
@@ -23,8 +24,10 @@ use tracing::{error, info};
 use crate::disk::{DiskError, cannot, create_private_dir, if_found, private_options, sync_dir};
 use crate::failpoint;
 use crate::parallel::for_each_concurrently;
+use crate::store::StoreError;
 
 pub mod audit;
+mod cache;
 pub mod named;
 mod pack;
 mod pieces;
@@ -78,6 +81,9 @@ pub enum BlobError {
     /// An I/O operation failed.
     #[error(transparent)]
     Io(#[from] DiskError),
+    /// The store behind the cache failed.
+    #[error("cannot fetch a blob")]
+    Store(#[from] StoreError),
 }
 
 impl From<BlobError> for io::Error {
@@ -90,7 +96,8 @@ impl From<BlobError> for io::Error {
             | BlobError::Length { .. }
             | BlobError::TooLong { .. }
             | BlobError::BeyondEnd { .. }
-            | BlobError::Io(_) => io::ErrorKind::Other,
+            | BlobError::Io(_)
+            | BlobError::Store(_) => io::ErrorKind::Other,
         };
         Self::new(kind, error)
     }
@@ -106,6 +113,8 @@ struct BlobStoreInner {
     tmp: PathBuf,
     tmp_next: AtomicU64,
     packed: RwLock<pack::PackIndex>,
+    /// The store that this directory caches, if it is a cache.
+    origin: Option<cache::BlobOrigin>,
     /// For each shard directory, whether all of its entries are durable. Indexed by the first byte of the digest.
     shards: [Mutex<ShardDurability>; 256],
 }
@@ -123,6 +132,10 @@ impl BlobStore {
     /// # Errors
     /// Fails if the directory cannot be created, read or written.
     pub fn open(data_dir: &Path) -> io::Result<Self> {
+        Self::open_with(data_dir, None)
+    }
+
+    fn open_with(data_dir: &Path, origin: Option<cache::BlobOrigin>) -> io::Result<Self> {
         let dir = data_dir.join("blobs");
         let tmp = dir.join("tmp");
         create_private_dir(&tmp)?;
@@ -142,6 +155,7 @@ impl BlobStore {
         let shards = std::array::from_fn(|_| Mutex::new(ShardDurability::Unknown));
         Ok(Self(Arc::new(BlobStoreInner {
             packed: RwLock::new(pack::read_index(&dir)?),
+            origin,
             dir,
             tmp,
             tmp_next: AtomicU64::new(0),
@@ -163,9 +177,7 @@ impl BlobStore {
         if !self.is_stored(&digest, checked_len(&digest, bytes)?)? {
             let file = self.begin_tmp()?;
             file.write(bytes)?;
-            file.sync()?;
-            self.name(file, &digest)?;
-            self.make_names_durable(&digest)?;
+            self.persist_all(vec![(digest, file)])?;
         }
         Ok(digest)
     }
@@ -199,6 +211,15 @@ impl BlobStore {
     }
 
     fn persist_all(&self, files: Vec<(Digest, PendingBlobFile)>) -> io::Result<()> {
+        if let Some(origin) = &self.0.origin {
+            let uploaded = origin
+                .store
+                .upload(files.iter().map(|(digest, file)| (*digest, &*file.path)));
+            uploaded.map_err(io::Error::other)?;
+            return files
+                .into_iter()
+                .try_for_each(|(digest, file)| self.name(file, &digest));
+        }
         if files.len() >= OPEN_FILES_MAX {
             self.sync_file_system()?;
             for (digest, file) in files {
@@ -228,6 +249,17 @@ impl BlobStore {
     /// # Errors
     /// Fails if the blob is missing, corrupt or unreadable.
     pub fn read(&self, digest: &Digest) -> Result<Bytes, BlobError> {
+        match self.read_file(digest) {
+            Err(BlobError::Damaged { path, .. })
+                if self.0.origin.is_some() && fs::remove_file(&path).is_ok() =>
+            {
+                self.read_file(digest)
+            }
+            read => read,
+        }
+    }
+
+    fn read_file(&self, digest: &Digest) -> Result<Bytes, BlobError> {
         let (mut file, path) = self.open_blob(digest)?;
         let mut bytes = Vec::with_capacity(usize::try_from(file.limit()).unwrap_or(0));
         file.read_to_end(&mut bytes).map_err(cannot("read", &path))?;
@@ -245,7 +277,13 @@ impl BlobStore {
     /// # Errors
     /// Fails if the blob is missing or unreadable.
     pub fn len(&self, digest: &Digest) -> Result<u64, BlobError> {
-        Ok(self.open_blob(digest)?.0.limit())
+        match (self.open_file(digest), &self.0.origin) {
+            (Err(BlobError::Missing { digest }), Some(origin)) => origin
+                .store
+                .blob_length(&digest)?
+                .ok_or(BlobError::Missing { digest }),
+            (opened, _) => Ok(opened?.0.limit()),
+        }
     }
 
     /// Returns the bytes of a payload, reading its blob if it is not inline.
@@ -261,6 +299,17 @@ impl BlobStore {
 
     /// Returns a reader of a blob's content, and the path of the file that holds it.
     fn open_blob(&self, digest: &Digest) -> Result<(io::Take<File>, PathBuf), BlobError> {
+        match (self.open_file(digest), &self.0.origin) {
+            (Err(BlobError::Missing { .. }), Some(origin)) => {
+                self.download(origin, digest)?;
+                self.open_file(digest)
+            }
+            (opened, _) => opened,
+        }
+    }
+
+    /// Like [`Self::open_blob`], but downloads nothing.
+    fn open_file(&self, digest: &Digest) -> Result<(io::Take<File>, PathBuf), BlobError> {
         let path = self.path(digest);
         let opened = File::open(&path).and_then(|file| Ok((file.metadata()?.len(), file)));
         match opened.map_err(|error| open_error(digest, &path, error)) {
@@ -309,7 +358,7 @@ impl BlobStore {
 
     fn make_names_durable(&self, digest: &Digest) -> io::Result<()> {
         let mut durable = self.lock_shard(digest);
-        if *durable == ShardDurability::Unknown {
+        if *durable == ShardDurability::Unknown && self.0.origin.is_none() {
             failpoint::reach("blob.name_sync");
             sync_dir(&self.shard(digest))?;
             *durable = ShardDurability::Yes;

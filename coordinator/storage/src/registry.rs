@@ -9,6 +9,8 @@
 //! registry file. A deletion that was interrupted by a crash is completed on the next startup. An unreadable run is set
 //! aside (skipped but left untouched), and the reason is recorded.
 //!
+//! With a store in PostgreSQL, each change goes there first, and the files are a cache.
+//!
 //! ```text
 //! {"version":1,"run":"…","spec":"…","dir":"/srv/outputs/run_20260209_153045","name":""}
 //! {"version":1,"run":"…",…,"deleting":"keep_results"}
@@ -26,6 +28,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::disk::{DiskError, cannot, create_private_dir, if_found, private_options, sync_dir};
 use crate::failpoint;
+use crate::store::{PostgresStore, StoreError};
 
 /// The version of the file format. Newer versions are rejected.
 const VERSION: u32 = 1;
@@ -41,6 +44,9 @@ pub enum RegistryError {
     /// An I/O operation failed.
     #[error(transparent)]
     Io(#[from] DiskError),
+    /// The shared store failed.
+    #[error("cannot change the list of runs")]
+    Store(#[from] StoreError),
     /// A registry file has invalid content.
     #[error("`{}` is damaged: {detail}", path.display())]
     Damaged { path: PathBuf, detail: String },
@@ -107,6 +113,7 @@ struct RegistryVersion {
 #[derive(Debug)]
 pub struct RunRegistry {
     place: RegistryLocation,
+    shared: Option<PostgresStore>,
     entries: Mutex<BTreeMap<RunId, Arc<RegistryEntry>>>,
     set_aside: Mutex<BTreeMap<RunId, UnreadableRun>>,
 }
@@ -124,6 +131,7 @@ impl RunRegistry {
     pub fn of_one(dir: PathBuf) -> Self {
         Self {
             place: RegistryLocation::One(dir),
+            shared: None,
             entries: Mutex::default(),
             set_aside: Mutex::default(),
         }
@@ -168,9 +176,24 @@ impl RunRegistry {
         }
         Ok(Self {
             place: RegistryLocation::Many(place),
+            shared: None,
             entries: Mutex::new(entries),
             set_aside: Mutex::new(set_aside),
         })
+    }
+
+    /// Makes the registry write every change to `store` too. The directory must be that store's cache.
+    #[must_use]
+    pub fn shared_through(self, store: Option<PostgresStore>) -> Self {
+        Self {
+            shared: store,
+            ..self
+        }
+    }
+
+    fn share(&self, run: RunId, content: Option<&[u8]>) -> Result<(), StoreError> {
+        let write = |store: &PostgresStore| store.write_file(&format!("runs/{run}{FILE_SUFFIX}"), content);
+        self.shared.as_ref().map_or(Ok(()), write)
     }
 
     /// Updates every run's entry to point to a directory with the same name under `output_dir`. After a restore or a
@@ -277,6 +300,7 @@ impl RunRegistry {
             path: path.clone(),
             detail: error.to_string(),
         })?;
+        self.share(stored.entry.run, Some(&text))?;
         failpoint::reach("registry.write");
         write_synced(&unfinished, &text).map_err(cannot("write", &unfinished))?;
         failpoint::reach("registry.rename");
@@ -313,6 +337,7 @@ impl RunRegistry {
             return Ok(());
         };
         let path = place.join(format!("{run}{FILE_SUFFIX}"));
+        self.share(run, None)?;
         failpoint::reach("registry.remove");
         if_found(fs::remove_file(&path)).map_err(cannot("remove", &path))?;
         sync_dir(place).map_err(cannot("sync", place))?;

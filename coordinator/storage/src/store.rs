@@ -20,6 +20,7 @@ pub mod journal;
 mod layout;
 mod lock;
 pub mod memory;
+pub mod postgres;
 pub mod repair;
 mod replace;
 pub mod sled_store;
@@ -33,6 +34,7 @@ pub use committer::{Committer, StoreHealth};
 pub use layout::RECORD_BYTES_MAX;
 pub use lock::LockHolder;
 pub use memory::MemoryStore;
+pub use postgres::PostgresStore;
 pub use sled_store::SledStore;
 
 /// A durable store of the core's records.
@@ -123,6 +125,25 @@ pub enum StoreError {
     /// An earlier commit failed, so the store must be reopened.
     #[error("the database accepts no writes after a failed one until it is opened again")]
     Closed,
+    /// PostgreSQL is unreachable, or has refused a statement.
+    #[error("cannot use the store at {server}: {detail}")]
+    Postgres {
+        server: String,
+        detail: String,
+        is_transient: bool,
+    },
+    /// The address of a store is unusable.
+    #[error("invalid `--store`: {0}")]
+    Address(String),
+    /// This process has lost the lease of a shared store.
+    #[error("this coordinator is no longer the active one")]
+    Fenced,
+    /// A command that needs an embedded store was given the data directory of a shared one.
+    #[error("the state that belongs to `{}` is in PostgreSQL, and this command needs an embedded store", dir.display())]
+    Shared { dir: PathBuf },
+    /// A shared store was requested for a data directory with an embedded one.
+    #[error("`{}` holds the state of a coordinator without `--store`", dir.display())]
+    Embedded { dir: PathBuf },
 }
 
 impl StoreError {
@@ -132,12 +153,18 @@ impl StoreError {
             Self::InUse { .. } | Self::Io(_) | Self::Database { .. } | Self::Gone { .. } | Self::Closed => {
                 true
             }
+            // The process ends when it learns that the lease is lost, so a retry does no harm.
+            Self::Fenced => true,
+            Self::Postgres { is_transient, .. } => *is_transient,
             Self::Newer { .. }
             | Self::Damaged { .. }
             | Self::Behind { .. }
             | Self::WentBack { .. }
             | Self::TooLarge { .. }
-            | Self::Encode(_) => false,
+            | Self::Encode(_)
+            | Self::Address(_)
+            | Self::Shared { .. }
+            | Self::Embedded { .. } => false,
         }
     }
 
@@ -178,7 +205,26 @@ impl StoreError {
                 "mount it again, or stop the coordinator and restore a backup with `coordinator restore`"
                     .to_owned(),
             ),
+            Self::Shared { .. } => Some(
+                "`coordinator backup` and `coordinator restore` copy the state into an embedded store".to_owned(),
+            ),
+            Self::Embedded { .. } => Some(
+                "choose another `--data-dir`, or move the state with `coordinator backup` and `coordinator restore \
+                 --store URL`"
+                    .to_owned(),
+            ),
+            Self::Postgres { detail, .. } if detail.contains("password") => {
+                Some("give the password in `PGPASSWORD`, or in the file that `--store-password-file` names".to_owned())
+            }
+            Self::Postgres { detail, .. } if detail.contains("TLS") => Some(
+                "the server needs a certificate for the host name in `--store`; if its CA is not one of the system's, \
+                 add `?sslrootcert=FILE` to the address"
+                    .to_owned(),
+            ),
             Self::Newer { .. }
+            | Self::Postgres { .. }
+            | Self::Address(_)
+            | Self::Fenced
             | Self::WentBack { .. }
             | Self::TooLarge { .. }
             | Self::Encode(_)

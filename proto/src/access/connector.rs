@@ -18,7 +18,7 @@ use crate::address::CoordinatorAddress;
 
 /// The timeout for connecting to one address, including the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long to wait for the coordinator's first bytes after the TLS handshake.
+/// How long to wait for the coordinator's first bytes.
 const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// The size of the read buffer for the coordinator's first bytes. Larger reads bypass the buffer.
 const FIRST_READ_BYTES: usize = 256;
@@ -46,11 +46,18 @@ impl FailoverConnector {
 
     pub(super) async fn connect(self: Arc<Self>) -> Result<ConnectionIo, ConnectFailure> {
         let first = self.last.load(Ordering::Relaxed);
-        let mut fault = None;
+        let (mut fault, mut silent) = (None, None);
         for i in 0..self.addresses.len() {
             let i = (first + i) % self.addresses.len();
             match self.connect_to(&self.addresses[i]).await {
                 Ok(stream) => {
+                    let stream = match self.check_answer(&self.addresses[i], stream).await {
+                        Ok(stream) => stream,
+                        Err(stream) => {
+                            silent = silent.or(Some(stream));
+                            continue;
+                        }
+                    };
                     self.last.store(i, Ordering::Relaxed);
                     return Ok(TokioIo::new(stream));
                 }
@@ -59,7 +66,27 @@ impl FailoverConnector {
                 Err(new) => fault = Some(prefer_retry(fault, new)),
             }
         }
-        Err(fault.expect("there is at least one address"))
+        // Some proxies wait for the client to send first.
+        silent
+            .map(TokioIo::new)
+            .ok_or_else(|| fault.expect("there is at least one address"))
+    }
+
+    /// Returns the stream as an error if the server stays silent while another address might answer. The kernel accepts
+    /// connections even for a coordinator that is frozen. With TLS, the handshake has already ruled that out.
+    async fn check_answer(
+        &self,
+        address: &CoordinatorAddress,
+        stream: Box<dyn ClientIo>,
+    ) -> Result<Box<dyn ClientIo>, Box<dyn ClientIo>> {
+        if self.addresses.len() == 1 || !matches!(address, CoordinatorAddress::Http(_)) {
+            return Ok(stream);
+        }
+        let mut stream = BufReader::with_capacity(FIRST_READ_BYTES, stream);
+        match tokio::time::timeout(FIRST_READ_TIMEOUT, stream.fill_buf()).await {
+            Ok(Ok([_, ..])) => Ok(Box::new(stream)),
+            Ok(Ok([]) | Err(_)) | Err(_) => Err(Box::new(stream)),
+        }
     }
 
     async fn connect_to(&self, address: &CoordinatorAddress) -> Result<Box<dyn ClientIo>, ConnectFailure> {

@@ -25,7 +25,8 @@ impl MonitoredProcess for FakeMonitored {
 async fn open(health: HealthStatus) -> (SocketAddr, Arc<FakeMonitored>) {
     let server = MetricsServer::open("127.0.0.1:0").await.unwrap();
     let (address, monitored) = (server.address(), Arc::new(FakeMonitored(Mutex::new(health))));
-    tokio::spawn(server.serve(Arc::clone(&monitored)));
+    let served = Arc::clone(&monitored);
+    tokio::spawn(async move { server.serve(served).await });
     (address, monitored)
 }
 

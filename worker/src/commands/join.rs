@@ -296,8 +296,8 @@ async fn join(
     }
     if let Some(metrics) = metrics {
         print_message(&metrics.to_string());
-        let serving = metrics.serve(Arc::clone(&slots));
-        tasks.spawn(async { match serving.await {} });
+        let slots = Arc::clone(&slots);
+        tasks.spawn(async move { match metrics.serve(slots).await {} });
     }
     tasks.spawn(slots.run(grants));
     tasks.spawn(leaving::on_signal(Arc::clone(&link), signals, stop_timeout));

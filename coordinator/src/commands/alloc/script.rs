@@ -110,13 +110,12 @@ impl SlurmArgs {
         }
         if access.is_none() || self.at.coordinator.is_some() {
             let given = self.at.coordinator.clone();
-            let address = given.map_or_else(|| DEFAULT_ADDRESS.parse(), Ok)?;
-            let address = match address {
-                CoordinatorAddress::Unix(path) => CoordinatorAddress::Unix(absolute(&path)?),
-                address @ (CoordinatorAddress::Http(_) | CoordinatorAddress::Https(_)) => address,
-            };
-            flag("--coordinator", &address.to_string());
-            addresses = vec![address];
+            let mut list = given.map_or_else(|| DEFAULT_ADDRESS.parse(), Ok)?;
+            if let [CoordinatorAddress::Unix(path)] = &mut list.0[..] {
+                *path = absolute(path)?;
+            }
+            flag("--coordinator", &list.to_string());
+            addresses = list.0;
         }
         if let Some(path) = &self.at.tls_ca {
             flag("--tls-ca", &text(&absolute(path)?)?);

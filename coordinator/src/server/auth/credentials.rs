@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use subtle::{Choice, ConditionallySelectable, ConstantTimeEq};
 
 use super::SecurityError;
-use super::security_dir::{damaged, read_if_exists, write_private};
+use super::security_dir::{damaged, read_if_exists};
 
 /// The version of the file format.
 const VERSION: u32 = 1;
@@ -86,17 +86,18 @@ impl CredentialList {
         Ok(credentials)
     }
 
-    /// Writes the file. The data is durable when this returns.
-    ///
-    /// # Errors
-    /// Fails on a disk error.
-    pub fn write(&self, path: &Path) -> Result<(), SecurityError> {
+    /// Returns the contents of the file.
+    pub(super) fn to_text(&self) -> String {
         let file = CredentialsFile {
             roundhouse_credentials: VERSION,
             credentials: self.0.clone(),
         };
-        let text = serde_json::to_string_pretty(&file).expect("texts and numbers are JSON");
-        write_private(path, &(text + "\n"))
+        serde_json::to_string_pretty(&file).expect("texts and numbers are JSON") + "\n"
+    }
+
+    #[cfg(test)]
+    pub(super) fn write(&self, path: &Path) -> Result<(), SecurityError> {
+        super::security_dir::write_private(path, &self.to_text())
     }
 
     /// Returns all credentials.

@@ -18,6 +18,7 @@ use super::certificates::{TlsFiles, authority, server_files};
 use super::credentials::{CredentialEntry, CredentialList};
 use super::host::{HostAddresses, host_name, unique};
 use super::security_dir::{SecurityDir, damaged, io, read_if_exists, write_private};
+use super::shared::{CredentialSource, CredentialsLock};
 use super::tls::ReloadableTlsAcceptor;
 
 const HEADING: &str = "Security";
@@ -145,6 +146,8 @@ impl ServerSecurity {
     pub fn set_up(args: &SecurityArgs, data_dir: &Path, bound: SocketAddr) -> Result<Self, SecurityError> {
         let data_dir = std::path::absolute(data_dir).unwrap_or_else(|_| data_dir.to_owned());
         let dir = SecurityDir::of(&data_dir);
+        let source = CredentialSource::of(&data_dir)?;
+        source.update()?;
         let is_local = bound.ip().to_canonical().is_loopback();
         let before = ConnectionInfo::read(&dir)?;
         // Addresses are stored only by a coordinator that requires credentials.
@@ -153,7 +156,7 @@ impl ServerSecurity {
         if mode == SecurityMode::Open {
             return Ok(Self::default());
         }
-        let _lock = dir.lock()?;
+        let lock = source.lock()?;
         let host = HostAddresses::detect(bound);
         let earlier = before.iter().flat_map(|info| info.names.iter().cloned());
         let names = unique(args.names.iter().cloned().chain(earlier));
@@ -173,7 +176,10 @@ impl ServerSecurity {
                 )
             }
             (SecurityMode::Secure, _, _) => {
+                // The first check keeps a standby from creating a CA of its own. The second one stores a new CA.
+                lock.check_authority()?;
                 let certificate = server_files(&dir, &host.names(&names), SystemTime::now())?;
+                lock.check_authority()?;
                 let files = TlsFiles {
                     key: certificate.clone(),
                     certificate,
@@ -221,8 +227,10 @@ impl ServerSecurity {
             }
         }
         if CredentialList::read(&credentials)?.is_none() {
-            create_credentials(&dir, &credentials, &info)?;
+            create_credentials((&dir, &lock), &credentials, &info)?;
         }
+        drop(lock);
+        source.follow();
         if tls.is_none() {
             messages.push(
                 "warning: connections are not encrypted: anyone who can read the network traffic can steal a \
@@ -282,15 +290,23 @@ pub fn credentials_file(given: Option<&Path>, dir: &SecurityDir) -> Result<PathB
 
 /// Creates a credential and an access file for each role. The access files are written before the credentials file, so
 /// that if this is interrupted, the next startup recreates everything.
-fn create_credentials(dir: &SecurityDir, path: &Path, info: &ConnectionInfo) -> Result<(), SecurityError> {
+fn create_credentials(
+    (dir, lock): (&SecurityDir, &CredentialsLock<'_>),
+    path: &Path,
+    info: &ConnectionInfo,
+) -> Result<(), SecurityError> {
     let mut credentials = CredentialList::default();
-    for &role in CredentialRole::VARIANTS {
-        let name = role.as_ref();
-        let file = new_credential(&mut credentials, role, name, None, info)?;
-        let access_file = dir.access_dir().join(format!("{name}.access"));
-        write_private(&access_file, &file.to_text())?;
+    let access_file = |role: &CredentialRole| dir.access_dir().join(format!("{role}.access"));
+    for role in CredentialRole::VARIANTS {
+        let file = new_credential(&mut credentials, *role, role.as_ref(), None, info)?;
+        write_private(&access_file(role), &file.to_text())?;
     }
-    credentials.write(path)
+    match lock.save(&credentials, path) {
+        // A coordinator that started at the same time was first, so these access files are worthless.
+        Err(SecurityError::Changed) => (CredentialRole::VARIANTS.iter().map(access_file))
+            .try_for_each(|file| std::fs::remove_file(&file).map_err(io("remove", &file))),
+        saved => saved,
+    }
 }
 
 /// Creates a credential and returns its access file. The caller must write the access file before it saves

@@ -297,7 +297,7 @@ pub(super) fn refuse(error: &BlobError) -> Status {
         {
             Status::resource_exhausted(text)
         }
-        BlobError::Io(_) => Status::unavailable(text),
+        BlobError::Io(_) | BlobError::Store(_) => Status::unavailable(text),
     }
 }
 

@@ -130,6 +130,15 @@ impl BlobStore {
         Ok(swept)
     }
 
+    /// Lists the blobs that have a file of their own, with their paths.
+    pub(crate) fn files(&self) -> io::Result<Vec<(Digest, PathBuf)>> {
+        Ok(self
+            .all()?
+            .into_iter()
+            .map(|found| (found.digest, found.path))
+            .collect())
+    }
+
     /// Lists all blobs, sorted by digest.
     fn all(&self) -> io::Result<Vec<BlobFile>> {
         let mut all = Vec::new();

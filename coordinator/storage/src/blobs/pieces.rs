@@ -183,11 +183,8 @@ impl BlobWriter {
         let blobs = &self.blobs;
         let failed = || cannot("write to", &blobs.0.tmp);
         if !blobs.is_stored(&digest, expected).map_err(failed())? {
-            self.file.sync().map_err(failed())?;
-            blobs
-                .name(self.file, &digest)
-                .and_then(|()| blobs.make_names_durable(&digest))
-                .map_err(cannot("name", &blobs.path(&digest)))?;
+            let stored = blobs.persist_all(vec![(digest, self.file)]);
+            stored.map_err(cannot("store", &blobs.path(&digest)))?;
         }
         Ok(digest)
     }

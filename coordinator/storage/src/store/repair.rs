@@ -16,6 +16,7 @@ use roundhouse_proto::RunId;
 use super::journal::{self, JournalLine, LastCommit};
 use super::layout::{self, COMMIT_KEY, SCHEMA_FIRST, SCHEMA_KEY};
 use super::lock::DataDirLock;
+use super::postgres::StoreAddress;
 use super::replace::{OldDatabase, damaged_name, db_dir, replace};
 use super::texts::EncodedWrites;
 use super::{SledStore, StoreError};
@@ -66,6 +67,7 @@ pub enum RepairError {
 /// # Errors
 /// See [`RepairError`]. Nothing is changed on failure.
 pub fn repair(data_dir: &Path) -> Result<RepairOutcome, RepairError> {
+    StoreAddress::refuse_shared(data_dir)?;
     if !data_dir.join("events.jsonl").exists() {
         let dir = data_dir.to_owned();
         return Err(RepairError::NoJournal { dir });

@@ -20,6 +20,7 @@ use tracing::warn;
 use super::journal::EventJournal;
 use super::layout::{self, COMMIT_KEY, SCHEMA, SCHEMA_FIRST, SCHEMA_KEY};
 use super::lock::{DataDirLock, LOCK_PAUSE};
+use super::postgres::StoreAddress;
 use super::replace::{self, OldDatabase, bytes_of};
 use super::texts::EncodedWrites;
 use super::{RecordStore, StoreError, decode};
@@ -65,8 +66,14 @@ impl SledStore {
     /// Fails if the directory is in use or not writable. Also fails if the store is damaged, is behind its journal, or
     /// was written by a newer release.
     pub fn open(data_dir: &Path) -> Result<Self, StoreError> {
+        StoreAddress::refuse_shared(data_dir)?;
         // Acquire the data directory's lock first, because the directory is cleaned up before sled takes its own lock.
         Self::open_locked(data_dir, DataDirLock::take(data_dir)?).map_err(|(error, _)| error)
+    }
+
+    /// Returns the data directory.
+    pub fn data_dir(&self) -> &Path {
+        &self.data_dir
     }
 
     /// Reopens the store after an error. Unlike [`Self::open`], this never creates a new store.

@@ -3,3 +3,4 @@
 pub(super) mod conformance;
 mod crash;
 mod repairing;
+mod shared;

@@ -274,6 +274,7 @@ pub(super) fn registry_error_status(error: &RegistryError) -> Status {
         RegistryError::Io(error) if error.source.kind() == std::io::ErrorKind::StorageFull => {
             Status::resource_exhausted(text)
         }
+        RegistryError::Store(_) => Status::unavailable(text),
         RegistryError::Io(_) | RegistryError::Damaged { .. } | RegistryError::Newer { .. } => {
             Status::internal(text)
         }

@@ -14,6 +14,7 @@ use roundhouse_proto::{
     Digest, Failure, FailureClass, GenerationOutcome, JobId, JobKind, LeaseId, Payload, RunId, SessionEvent,
     StopReason, WorkerId,
 };
+use roundhouse_tests::postgres::PostgresServer;
 use uuid::Uuid;
 
 use crate::store::journal::{self, JournalLine};
@@ -292,6 +293,14 @@ fn sled_store_meets_the_store_contract() {
 }
 
 #[test]
+fn postgres_store_meets_the_store_contract() {
+    let Some(server) = PostgresServer::start() else {
+        return;
+    };
+    conforms(|| super::shared::take_over(&server));
+}
+
+#[test]
 fn memory_store_must_be_reopened_after_failure() {
     let mut store = MemoryStore::new();
     store.fail_after(1, CommitFault::Lost);
@@ -443,6 +452,7 @@ fn raised_version_survives_repair() {
     };
     let mut store = SledStore::open(dir.path()).unwrap();
     assert_eq!(version(&store), [0, 0, 0, 1]);
+    store.commit(&[StoreWrite::Epoch(1)]).unwrap();
     store.commit(&[StoreWrite::Schema(2)]).unwrap();
     drop(store);
     fs::remove_dir_all(dir.path().join("db")).unwrap();

@@ -1,7 +1,7 @@
 //! Kills a committing process at random times, and checks that every acknowledged commit survives.
 //!
 //! The child process is this same test binary. It is started with the name of one test as an argument, and with the
-//! data directory in an environment variable.
+//! place of the store in an environment variable.
 
 #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
@@ -10,9 +10,12 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use roundhouse_core::record::{PendingFile, StoreWrite};
+use roundhouse_core::record::{PendingFile, StoreWrite, StoredRecords};
+use roundhouse_tests::postgres::PostgresServer;
 
 use super::conformance::{job, run, session};
+use super::shared;
+use crate::store::postgres::{SharedDataDir, StoreAddress};
 use crate::store::{MemoryStore, RecordStore, SledStore, journal};
 
 const DIR: &str = "ROUNDHOUSE_TEST_COMMIT_IN";
@@ -49,7 +52,13 @@ fn writes(n: u64) -> Vec<StoreWrite> {
 #[ignore = "`commit_and_kill` runs it as a child process"]
 fn child_commits_until_it_is_killed() {
     let dir = std::env::var_os(DIR).expect("the parent passes a directory");
-    let mut store = SledStore::open(Path::new(&dir)).unwrap();
+    match StoreAddress::of(Path::new(&dir)).unwrap() {
+        Some(address) => commit_forever(shared::lease_at(&address)),
+        None => commit_forever(SledStore::open(Path::new(&dir)).unwrap()),
+    }
+}
+
+fn commit_forever(mut store: impl RecordStore) {
     let mut n = u64::from(store.load().unwrap().epoch);
     let mut out = std::io::stdout();
     loop {
@@ -88,8 +97,49 @@ fn commit_and_kill(dir: &Path, acks: u64, delay: Duration) -> u64 {
 }
 
 #[test]
-fn acknowledged_commits_survive_kill() {
+fn sled_keeps_acknowledged_commits_after_kill() {
     let dir = tempfile::tempdir().unwrap();
+    survives_kills(dir.path(), || {
+        let stored = SledStore::open(dir.path()).unwrap().load().unwrap();
+        let mut lines = Vec::new();
+        for path in journal::journal_files(dir.path()).unwrap() {
+            lines.extend(journal::lines(&path).unwrap().map(Result::unwrap));
+        }
+        lines.sort_by_key(|line| line.commit);
+        let mut replayed = MemoryStore::new();
+        replayed
+            .commit(&lines.into_iter().map(|line| line.write).collect::<Vec<_>>())
+            .unwrap();
+        assert_eq!(replayed.load().unwrap(), stored, "the journal matches the store");
+        stored
+    });
+}
+
+#[test]
+fn postgres_keeps_acknowledged_commits_after_kill() {
+    let Some(mut server) = PostgresServer::start() else {
+        return;
+    };
+    let dir = tempfile::tempdir().unwrap();
+    SharedDataDir::lock(dir.path())
+        .unwrap()
+        .link_to(&shared::address_of(&server))
+        .unwrap();
+    let mut kills_n = 0;
+    survives_kills(dir.path(), || {
+        kills_n += 1;
+        if kills_n % 10 == 0 {
+            server.kill();
+            server.restart(&["synchronous_commit=off"]);
+        }
+        let stored = shared::take_over(&server).load().unwrap();
+        server.sql(shared::EXPIRE);
+        stored
+    });
+}
+
+/// Kills a child that commits to the store of `dir` again and again. `load` reads that store.
+fn survives_kills(dir: &Path, mut load: impl FnMut() -> StoredRecords) {
     let seed = std::env::var("ROUNDHOUSE_SEED")
         .ok()
         .and_then(|seed| seed.parse().ok());
@@ -102,18 +152,13 @@ fn acknowledged_commits_survive_kill() {
         random ^= random << 13;
         random ^= random >> 7;
         random ^= random << 17;
-        let acknowledged = commit_and_kill(
-            dir.path(),
-            1 + random % 25,
-            Duration::from_micros(random >> 32 & 4095),
-        );
+        let acknowledged = commit_and_kill(dir, 1 + random % 25, Duration::from_micros(random >> 32 & 4095));
         assert!(
             acknowledged > before,
             "the child resumed where the previous one was killed"
         );
 
-        let mut store = SledStore::open(dir.path()).unwrap();
-        let stored = store.load().unwrap();
+        let stored = load();
         let n = u64::from(stored.epoch);
         assert!(
             n >= acknowledged,
@@ -126,17 +171,6 @@ fn acknowledged_commits_survive_kill() {
             model.commit(&writes(n)).unwrap();
         }
         assert_eq!(stored, model.load().unwrap());
-
-        let mut lines = Vec::new();
-        for path in journal::journal_files(dir.path()).unwrap() {
-            lines.extend(journal::lines(&path).unwrap().map(Result::unwrap));
-        }
-        lines.sort_by_key(|line| line.commit);
-        let mut replayed = MemoryStore::new();
-        replayed
-            .commit(&lines.into_iter().map(|line| line.write).collect::<Vec<_>>())
-            .unwrap();
-        assert_eq!(replayed.load().unwrap(), stored, "the journal matches the store");
         before = n;
     }
 }

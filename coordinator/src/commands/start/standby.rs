@@ -1,0 +1,237 @@
+//! A coordinator with a shared store: it waits as a standby until it gets the lease, and starts over if it loses it.
+//!
+//! Starting over replaces the process. That stops every thread at once, including the one that writes run directories,
+//! and the next takeover is an ordinary start after a crash.
+
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::Args;
+use roundhouse_proto::monitoring::MetricsServer;
+use roundhouse_storage::store::postgres::{LeaseAttempt, SharedDataDir, StoreAddress, StoreLease};
+use roundhouse_storage::store::{PostgresStore, StoreError};
+use tokio::net::TcpListener;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use super::{SCREEN, address};
+use crate::console::exit_code;
+use crate::console::signals::ShutdownSignals;
+use crate::server::PersistentState;
+use crate::server::metrics::StandbyMetrics;
+
+/// The pause between attempts to reach the store or to take its lease.
+pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+/// The flags that select a store in PostgreSQL.
+#[derive(Clone, Debug, Args)]
+pub struct StoreArgs {
+    /// Keep the state in PostgreSQL: `postgres://USER@HOST/DATABASE`
+    ///
+    /// A second coordinator with the same store waits as a standby. The data directory remembers the store. Connections
+    /// need TLS, except on loopback; `?sslrootcert=FILE` names the CA of the server's certificate.
+    #[arg(
+        long,
+        value_name = "URL",
+        env = "ROUNDHOUSE_STORE",
+        hide_env_values = true,
+        help_heading = "Store"
+    )]
+    store: Option<String>,
+    /// File with the password for `--store` [default: the variable PGPASSWORD]
+    #[arg(
+        long,
+        value_name = "FILE",
+        env = "ROUNDHOUSE_STORE_PASSWORD_FILE",
+        help_heading = "Store"
+    )]
+    store_password_file: Option<PathBuf>,
+}
+
+impl StoreArgs {
+    /// Returns the store that the flags name, or else the one that `data_dir` belongs to.
+    ///
+    /// # Errors
+    /// Fails if the address is invalid.
+    pub fn find(&self, data_dir: &Path) -> anyhow::Result<Option<(PostgresStore, StoreAddress)>> {
+        let mut address = match self.store.clone().filter(|url| !url.is_empty()) {
+            Some(url) => StoreAddress {
+                url,
+                password_file: None,
+            },
+            None => match StoreAddress::of(data_dir)? {
+                Some(address) => address,
+                None => return Ok(None),
+            },
+        };
+        if let Some(file) = &self.store_password_file {
+            address.password_file = Some(std::path::absolute(file)?);
+        }
+        let store = PostgresStore::at(&address).map_err(|error| exit_code::usage(error.to_string()))?;
+        Ok(Some((store, address)))
+    }
+}
+
+/// A coordinator that has reached its shared store, and is not active yet.
+pub(super) struct Standby {
+    store: PostgresStore,
+    data_dir: SharedDataDir,
+}
+
+/// What a standby needs while it waits.
+pub(super) struct WaitContext<'a> {
+    pub(super) metrics: Option<&'a MetricsServer>,
+    pub(super) interrupts: &'a mut ShutdownSignals,
+}
+
+/// The status of being the active coordinator. Dropping it hands over to a standby.
+pub(super) struct ActiveTerm {
+    /// While this is set, losing the lease restarts the process.
+    watching: Option<DropGuard>,
+    _lease: StoreLease,
+    _data_dir: SharedDataDir,
+}
+
+impl ActiveTerm {
+    /// Lets the process end instead of starting over, even if it loses the lease now.
+    pub(super) fn begin_shutdown(&mut self) {
+        self.watching = None;
+    }
+}
+
+impl Standby {
+    /// Waits until the store answers. Returns `None` if a signal arrives first.
+    ///
+    /// # Errors
+    /// Fails if the data directory is unusable, or if the store refuses this coordinator.
+    pub(super) async fn connect(
+        (store, address): (PostgresStore, StoreAddress),
+        data_dir: &Path,
+        wait: WaitContext<'_>,
+    ) -> anyhow::Result<Option<Self>> {
+        let data_dir = SharedDataDir::lock(data_dir)?;
+        if wait
+            .until(&store, |store| store.prepare().map(Ok))
+            .await?
+            .is_none()
+        {
+            return Ok(None);
+        }
+        data_dir.link_to(&address)?;
+        Ok(Some(Self { store, data_dir }))
+    }
+
+    /// Waits for the lease and loads the state. Returns `None` if a signal arrives first. The port is closed in the
+    /// meantime, so that workers and clients go on to their next address at once.
+    ///
+    /// # Errors
+    /// Fails if the store refuses this coordinator, or if its state cannot be loaded.
+    pub(super) async fn take_over(
+        self,
+        listener: TcpListener,
+        wait: WaitContext<'_>,
+    ) -> anyhow::Result<Option<(PersistentState<PostgresStore>, TcpListener, ActiveTerm)>> {
+        let bound = listener.local_addr()?;
+        let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
+        let name = format!("process {} on {host}", std::process::id());
+        // The first attempt usually succeeds, and then the port stays open.
+        let listener = Arc::new(parking_lot::Mutex::new(Some(listener)));
+        let open = Arc::clone(&listener);
+        let attempt = move |store: &PostgresStore| {
+            let attempt = store.try_lease(&name);
+            if !matches!(attempt, Ok(LeaseAttempt::Taken(_))) {
+                open.lock().take();
+            }
+            attempt.map(|attempt| match attempt {
+                LeaseAttempt::Taken(lease) => Ok(lease),
+                LeaseAttempt::HeldBy(holder) => Err(format!(
+                    "waiting as a standby: {holder} is the active coordinator"
+                )),
+            })
+        };
+        let Some(lease) = wait.until(&self.store, attempt).await? else {
+            return Ok(None);
+        };
+        let (store, stop) = (self.store.clone(), CancellationToken::new());
+        let watching = Some(stop.clone().drop_guard());
+        tokio::spawn(async move {
+            if let Some(reason) = stop.run_until_cancelled(store.lease_lost()).await {
+                start_over(&format!("this coordinator stops serving: {reason}"));
+            }
+        });
+        let state = PersistentState::open_shared(self.store, &self.data_dir)?;
+        let listener = listener.lock().take();
+        let listener = match listener {
+            Some(listener) => listener,
+            None => address::listen(&bound.to_string()).await?.0,
+        };
+        let term = ActiveTerm {
+            watching,
+            _lease: lease,
+            _data_dir: self.data_dir,
+        };
+        Ok(Some((state, listener, term)))
+    }
+}
+
+impl WaitContext<'_> {
+    /// Repeats `attempt` until it yields a value, and prints each new reason for waiting. Returns `None` if a signal
+    /// arrives first.
+    async fn until<T: Send + 'static>(
+        self,
+        store: &PostgresStore,
+        attempt: impl Fn(&PostgresStore) -> Result<Result<T, String>, StoreError> + Clone + Send + 'static,
+    ) -> anyhow::Result<Option<T>> {
+        let trying = async {
+            let mut printed = String::new();
+            loop {
+                let (store, attempt) = (store.clone(), attempt.clone());
+                let reason = match tokio::task::spawn_blocking(move || attempt(&store)).await? {
+                    Ok(Ok(value)) => return Ok(Some(value)),
+                    Ok(Err(reason)) => reason,
+                    Err(error) if error.is_transient() => format!("warning: {error}; retrying"),
+                    Err(error) => return Err(error.into()),
+                };
+                if reason != printed {
+                    SCREEN.print_message(&reason);
+                    printed = reason;
+                }
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
+        };
+        let serving = async {
+            match self.metrics {
+                Some(metrics) => metrics.serve(Arc::new(StandbyMetrics)).await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            result = trying => result,
+            () = self.interrupts.next() => Ok(None),
+            never = serving => match never {},
+        }
+    }
+}
+
+/// Prints `reason`, and runs the same command again in this process.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "a coordinator without the lease must stop, and has nothing to save"
+)]
+pub(super) fn start_over(reason: &str) -> ! {
+    SCREEN.print_message(format!("warning: {reason}; starting again as a standby"));
+    SCREEN.flush();
+    // If the program's file has been replaced, only `/proc` still has the one that is running.
+    let program = std::env::current_exe().ok().filter(|path| path.exists());
+    let mut command = Command::new(program.unwrap_or_else(|| "/proc/self/exe".into()));
+    let mut arguments = std::env::args_os();
+    let error = command
+        .arg0(arguments.next().unwrap_or_default())
+        .args(arguments)
+        .exec();
+    SCREEN.print_message(format!("error: cannot start again: {error}"));
+    SCREEN.flush();
+    std::process::exit(1)
+}

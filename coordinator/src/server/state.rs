@@ -1,0 +1,144 @@
+//! A coordinator's stored state: its records and its blobs, in an embedded store or in PostgreSQL.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::Context;
+use roundhouse_core::record::StoredRecords;
+use roundhouse_core::run::RunSpec;
+use roundhouse_proto::{Digest, RunId};
+use roundhouse_storage::blobs::BlobStore;
+use roundhouse_storage::store::postgres::SharedDataDir;
+use roundhouse_storage::store::{PostgresStore, RecordStore, SledStore, StoreError};
+
+/// The state of a coordinator, opened for exclusive use by this process.
+pub struct PersistentState<S = SledStore> {
+    /// The data directory. For a shared store, this is its cache.
+    pub data_dir: PathBuf,
+    /// The blob store, for large values.
+    pub blobs: BlobStore,
+    /// The records that were loaded when the state was opened.
+    pub stored: StoredRecords,
+    pub(super) store: S,
+}
+
+impl PersistentState {
+    /// Opens the state in a directory, creating it if necessary.
+    ///
+    /// # Errors
+    /// Fails if the state is in use, was written by a newer version, or cannot be read or written.
+    pub fn open(data_dir: &Path) -> anyhow::Result<Self> {
+        let store = SledStore::open(data_dir)?;
+        Self::load(store, data_dir, BlobStore::open(data_dir))
+    }
+
+    /// Returns the size of the database in bytes.
+    ///
+    /// # Errors
+    /// Fails if the directory cannot be read.
+    pub fn store_bytes(&self) -> std::io::Result<u64> {
+        self.store.bytes()
+    }
+
+    /// Consumes the state and returns the open store.
+    pub fn into_store(self) -> SledStore {
+        self.store
+    }
+}
+
+impl PersistentState<PostgresStore> {
+    /// Opens the state in a shared store. The caller must hold the store's lease.
+    ///
+    /// # Errors
+    /// Fails if the store cannot be read, or the data directory cannot be written.
+    pub fn open_shared(store: PostgresStore, data_dir: &SharedDataDir) -> anyhow::Result<Self> {
+        let cache = data_dir.fill_cache(&store)?;
+        let blobs = BlobStore::open_cache(&cache, store.clone());
+        Self::load(store, &cache, blobs)
+    }
+}
+
+impl<S: RecordStore> PersistentState<S> {
+    fn load(mut store: S, data_dir: &Path, blobs: std::io::Result<BlobStore>) -> anyhow::Result<Self> {
+        Ok(Self {
+            data_dir: data_dir.to_owned(),
+            stored: store.load()?,
+            blobs: blobs.with_context(|| format!("open the blobs in `{}`", data_dir.display()))?,
+            store,
+        })
+    }
+
+    /// Loads the specifications of the stored runs.
+    ///
+    /// # Errors
+    /// Fails if a specification is missing or damaged.
+    pub fn specs(&self) -> anyhow::Result<BTreeMap<RunId, Arc<RunSpec>>> {
+        let records = self.stored.runs.iter();
+        let specs = records.map(|record| Ok((record.run, Arc::new(self.spec(&record.spec)?))));
+        specs.collect()
+    }
+
+    /// Loads the specification of a run.
+    ///
+    /// # Errors
+    /// Fails if the specification is missing or damaged.
+    pub fn spec(&self, blob: &Digest) -> anyhow::Result<RunSpec> {
+        let text = self.blobs.read(blob).context("read the settings of the run")?;
+        serde_json::from_slice(&text).context("read the settings of the run")
+    }
+}
+
+/// A store that a server can run on.
+pub trait ServerStore: RecordStore + Sized + 'static {
+    /// Records the server's address, for the error message of a process that finds the store in use.
+    fn announce(&self, _address: &str) {}
+    /// Returns a function that opens the store again after a failure.
+    fn reopener(&self) -> impl FnMut() -> Result<Self, StoreError> + Send + 'static;
+    /// Returns the store if other coordinators can use it too.
+    fn shared(&self) -> Option<PostgresStore>;
+}
+
+impl ServerStore for SledStore {
+    fn announce(&self, address: &str) {
+        self.announce(address);
+    }
+
+    fn reopener(&self) -> impl FnMut() -> Result<Self, StoreError> + Send + 'static {
+        let data_dir = self.data_dir().to_owned();
+        move || Self::reopen(&data_dir)
+    }
+
+    fn shared(&self) -> Option<PostgresStore> {
+        None
+    }
+}
+
+impl ServerStore for PostgresStore {
+    fn reopener(&self) -> impl FnMut() -> Result<Self, StoreError> + Send + 'static {
+        // The store reconnects by itself.
+        let store = self.clone();
+        move || Ok(store.clone())
+    }
+
+    fn shared(&self) -> Option<PostgresStore> {
+        Some(self.clone())
+    }
+}
+
+/// Whether an error means that the shared store is unavailable for now, or that its lease is lost.
+pub fn is_store_outage(error: &anyhow::Error) -> bool {
+    let mut causes = error
+        .chain()
+        .filter_map(|cause| cause.downcast_ref::<StoreError>());
+    causes.any(|cause| {
+        matches!(
+            cause,
+            StoreError::Fenced
+                | StoreError::Postgres {
+                    is_transient: true,
+                    ..
+                }
+        )
+    })
+}

@@ -1,0 +1,247 @@
+//! The store in PostgreSQL, which an active coordinator shares with its standbys.
+//!
+//! It holds the records, the blobs, and the few small files that a successor needs. A coordinator's data directory is
+//! then only a cache. The holder of the [`StoreLease`] is the active coordinator. Safety does not depend on clocks:
+//! every commit checks, in the statement that writes it, that no other process has taken the lease.
+//!
+//! Every change is a single statement, so no transaction stays open while the server waits for a coordinator.
+
+mod address;
+mod blobs;
+mod connection;
+mod files;
+mod lease;
+mod transfer;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard};
+use roundhouse_core::record::{StoreWrite, StoredRecords};
+use tokio::sync::watch;
+use uuid::Uuid;
+
+pub use self::address::StoreAddress;
+use self::connection::{PostgresServer, SqlConnection};
+pub use self::files::{AUTHORITY_FILE, CREDENTIALS_FILE};
+use self::lease::LeaseState;
+pub use self::lease::{LeaseAttempt, StoreLease};
+pub use self::transfer::SharedDataDir;
+use super::layout::{self, SCHEMA, SCHEMA_KEY};
+use super::texts::EncodedWrites;
+use super::{RecordStore, StoreError, decode};
+
+/// The version of the tables. The records in them have the same version as in any other store.
+const TABLES_VERSION: i32 = 1;
+/// The time limit of an ordinary statement. It is shorter than the lease.
+const STATEMENT_TIMEOUT: Duration = Duration::from_secs(8);
+/// The time limit of a commit with more than [`LARGE_COMMIT`] changes. A successor cancels such a commit.
+const LARGE_COMMIT_TIMEOUT: Duration = Duration::from_secs(600);
+const LARGE_COMMIT: usize = 10_000;
+/// The number of rows that one statement reads.
+const PAGE_ROWS: i64 = 5_000;
+/// The number of connections for blobs and files. Each is opened when it is first needed.
+const POOL_CONNECTIONS: usize = 8;
+
+/// Creates the tables. The lock makes coordinators that start at the same time take turns.
+const CREATE_TABLES: &str = "
+    SELECT pg_advisory_xact_lock(7717);
+    CREATE TABLE IF NOT EXISTS roundhouse_store (version integer NOT NULL, holder bytea UNIQUE, last_commit bigint NOT NULL);
+    CREATE TABLE IF NOT EXISTS roundhouse_lease (holder bytea, name text NOT NULL, until timestamptz NOT NULL);
+    CREATE TABLE IF NOT EXISTS roundhouse_records (key bytea PRIMARY KEY, value bytea NOT NULL) WITH (fillfactor = 70);
+    CREATE TABLE IF NOT EXISTS roundhouse_files (name text PRIMARY KEY, content bytea NOT NULL);
+    CREATE TABLE IF NOT EXISTS roundhouse_blobs (
+        digest bytea, piece integer, length bigint NOT NULL, content bytea NOT NULL, PRIMARY KEY (digest, piece));
+    INSERT INTO roundhouse_store SELECT 1, NULL, 0 WHERE NOT EXISTS (SELECT FROM roundhouse_store);
+    INSERT INTO roundhouse_lease SELECT NULL, '', '-infinity' WHERE NOT EXISTS (SELECT FROM roundhouse_lease)";
+
+/// Applies commit `$2` if `$1` still holds the lease. It also checks the previous number, so that an attempt that timed
+/// out and reaches the server late cannot overwrite later commits.
+const COMMIT: &str = "
+    WITH fence AS (
+        UPDATE roundhouse_store SET last_commit = $2 WHERE holder = $1 AND last_commit = $2::bigint - 1 RETURNING 1),
+    stored AS (
+        INSERT INTO roundhouse_records SELECT * FROM unnest($3::bytea[], $4::bytea[]) WHERE EXISTS (SELECT FROM fence)
+        ON CONFLICT (key) DO UPDATE SET value = excluded.value),
+    removed AS (DELETE FROM roundhouse_records WHERE key = ANY($5) AND EXISTS (SELECT FROM fence))
+    SELECT FROM fence";
+
+/// A store in PostgreSQL. Clones share the connections and the lease. Every call blocks, and a call from an
+/// asynchronous task needs a multi-threaded runtime.
+#[derive(Clone)]
+pub struct PostgresStore(Arc<StoreHandle>);
+
+struct StoreHandle {
+    server: Arc<PostgresServer>,
+    /// The random id under which this process holds the lease.
+    holder: Uuid,
+    lease: watch::Sender<LeaseState>,
+    lease_connection: Mutex<SqlConnection>,
+    /// The connection for records, and the number of the last commit.
+    commits: Mutex<(SqlConnection, i64)>,
+    pool: [Mutex<SqlConnection>; POOL_CONNECTIONS],
+}
+
+/// Shows the server's address, which never has a password.
+impl fmt::Display for PostgresStore {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0.server.shown)
+    }
+}
+
+impl fmt::Debug for PostgresStore {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "PostgresStore({self})")
+    }
+}
+
+impl PostgresStore {
+    /// Prepares to use the store at `address`, without connecting yet.
+    ///
+    /// # Errors
+    /// Fails if the address is invalid or a file that it names cannot be read.
+    pub fn at(address: &StoreAddress) -> Result<Self, StoreError> {
+        let server = Arc::new(address.server()?);
+        let connection = |timeout| SqlConnection::new(Arc::clone(&server), timeout);
+        Ok(Self(Arc::new(StoreHandle {
+            holder: Uuid::new_v4(),
+            lease: watch::Sender::new(LeaseState::NotHeld),
+            lease_connection: Mutex::new(connection(lease::STATEMENT_TIMEOUT)),
+            commits: Mutex::new((connection(STATEMENT_TIMEOUT), 0)),
+            pool: std::array::from_fn(|_| Mutex::new(connection(STATEMENT_TIMEOUT))),
+            server,
+        })))
+    }
+
+    /// Connects, and creates the tables if they are missing.
+    ///
+    /// # Errors
+    /// Fails if the server is unreachable or refuses, or if a newer release has written the store.
+    pub fn prepare(&self) -> Result<(), StoreError> {
+        let mut connection = self.pooled();
+        if connection
+            .query("SELECT WHERE to_regclass('roundhouse_lease') IS NOT NULL", &[])?
+            .is_empty()
+        {
+            connection.script(CREATE_TABLES)?;
+        }
+        self.check_versions(&mut connection)
+    }
+
+    fn check_versions(&self, connection: &mut SqlConnection) -> Result<(), StoreError> {
+        let sql =
+            "SELECT version, (SELECT value FROM roundhouse_records WHERE key = $1) FROM roundhouse_store";
+        let row = connection.query_one(sql, &[&SCHEMA_KEY])?;
+        let is_newer = |schema: &[u8]| schema > &SCHEMA.to_be_bytes()[..];
+        if row.get::<_, i32>(0) > TABLES_VERSION || row.get::<_, Option<&[u8]>>(1).is_some_and(is_newer) {
+            return Err(self
+                .0
+                .server
+                .refusal("a newer release has written this store; use that release"));
+        }
+        Ok(())
+    }
+
+    /// Returns an idle connection of the pool, or waits for a random one.
+    fn pooled(&self) -> MutexGuard<'_, SqlConnection> {
+        let pool = &self.0.pool;
+        let idle = pool.iter().find_map(Mutex::try_lock);
+        idle.unwrap_or_else(|| pool[usize::from(Uuid::new_v4().as_bytes()[0]) % POOL_CONNECTIONS].lock())
+    }
+
+    fn holder(&self) -> &[u8] {
+        self.0.holder.as_bytes()
+    }
+
+    /// Returns the number of the store's last commit, after a commit that followed `acknowledged` was refused.
+    fn last_commit(&self, connection: &mut SqlConnection, acknowledged: i64) -> Result<i64, StoreError> {
+        let rows = connection.query(
+            "SELECT last_commit FROM roundhouse_store WHERE holder = $1",
+            &[&self.holder()],
+        )?;
+        match rows.first().map(|row| row.get::<_, i64>(0)) {
+            None => Err(self.fenced()),
+            Some(found) if found < acknowledged => {
+                let [acknowledged, found] = [acknowledged, found].map(i64::cast_unsigned);
+                self.lose(&StoreError::WentBack { acknowledged, found }.to_string());
+                Err(StoreError::Fenced)
+            }
+            Some(found) => Ok(found),
+        }
+    }
+
+    fn damaged(&self, detail: &str) -> StoreError {
+        self.0.server.refusal(&format!("the store is damaged: {detail}"))
+    }
+}
+
+impl RecordStore for PostgresStore {
+    fn load(&mut self) -> Result<StoredRecords, StoreError> {
+        let connection = &mut self.0.commits.lock().0;
+        self.check_versions(connection)?;
+        decode::read(entries(connection), |detail| self.damaged(&detail))
+    }
+
+    fn commit(&mut self, writes: &[StoreWrite]) -> Result<u64, StoreError> {
+        let changes = layout::changes(&EncodedWrites::of(writes)?, |prefix| {
+            keys(&mut self.pooled(), prefix)
+        })?;
+        // A statement may change a row only once, so keep the last change to each key.
+        let changes = BTreeMap::from_iter(
+            changes
+                .iter()
+                .map(|change| (&*change.key, change.value.as_deref())),
+        );
+        let (keys, values): (Vec<_>, Vec<_>) = changes
+            .iter()
+            .filter_map(|(key, value)| Some((*key, (*value)?)))
+            .unzip();
+        let removed = Vec::from_iter(
+            changes
+                .iter()
+                .filter(|(_, value)| value.is_none())
+                .map(|(key, _)| *key),
+        );
+
+        let (usual, last) = &mut *self.0.commits.lock();
+        let mut patient = (changes.len() > LARGE_COMMIT)
+            .then(|| SqlConnection::new(Arc::clone(&self.0.server), LARGE_COMMIT_TIMEOUT));
+        let connection = patient.as_mut().unwrap_or(usual);
+        // The second attempt is needed if an earlier commit was stored although its reply was lost.
+        for _ in 0..2 {
+            let commit = *last + 1;
+            if !connection
+                .query(COMMIT, &[&self.holder(), &commit, &keys, &values, &removed])?
+                .is_empty()
+            {
+                *last = commit;
+                return Ok(commit.cast_unsigned());
+            }
+            *last = self.last_commit(connection, *last)?;
+        }
+        Err(StoreError::Closed)
+    }
+}
+
+/// A key and its value.
+type RecordEntry = (Vec<u8>, Vec<u8>);
+
+/// Reads all records in key order.
+fn entries(connection: &mut SqlConnection) -> impl Iterator<Item = Result<RecordEntry, StoreError>> {
+    let sql = "SELECT key, value FROM roundhouse_records WHERE key > $1 ORDER BY key LIMIT $2";
+    connection
+        .pages(sql, Vec::new())
+        .map(|row| row.map(|row| (row.get(0), row.get(1))))
+}
+
+/// Returns the keys that start with `prefix` and are longer than it, and `prefix` itself, which may be a key too.
+fn keys(connection: &mut SqlConnection, prefix: &[u8]) -> Result<Vec<Vec<u8>>, StoreError> {
+    let sql = "SELECT key FROM roundhouse_records WHERE key > $1 ORDER BY key LIMIT $2";
+    let later = connection
+        .pages(sql, prefix.to_vec())
+        .map(|row| row.map(|row| row.get::<_, Vec<u8>>(0)));
+    let longer = later.take_while(|key| key.as_ref().map_or(true, |key| key.starts_with(prefix)));
+    longer.chain([Ok(prefix.to_vec())]).collect()
+}

@@ -1,0 +1,218 @@
+//! A blocking connection to PostgreSQL. Every call has a time limit, and the call after a failure reconnects.
+//!
+//! The crate `postgres` is not used, because it cannot limit how long a call waits for a server that has gone silent.
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::error::Error as _;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
+use tokio::runtime::Runtime;
+use tokio_postgres::types::ToSql;
+use tokio_postgres::{Client, Config, Row, Statement};
+use tokio_postgres_rustls::MakeRustlsConnect;
+
+use super::PAGE_ROWS;
+use super::address::password;
+use crate::store::{StoreError, format_error_chain};
+
+/// The time limit for opening a socket to one host, unless the address sets another.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The time limit for a whole connection attempt, over all hosts.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(8);
+/// How much longer than the server's own time limit a call waits for its reply.
+const REPLY_MARGIN: Duration = Duration::from_secs(1);
+/// The SQLSTATE classes after which a retry may succeed: connection, transaction state (such as read-only), rollback,
+/// resources, locks, operator intervention (which includes timeouts), and system errors.
+const TRANSIENT_CLASSES: [&str; 7] = ["08", "25", "40", "53", "55", "57", "58"];
+
+/// How to connect to a server.
+pub(super) struct PostgresServer {
+    pub(super) config: Config,
+    pub(super) tls: MakeRustlsConnect,
+    pub(super) password_file: Option<PathBuf>,
+    /// The address, for messages.
+    pub(super) shown: String,
+}
+
+impl PostgresServer {
+    /// Returns an error that retrying cannot fix.
+    pub(super) fn refusal(&self, detail: &str) -> StoreError {
+        self.error(detail, false)
+    }
+
+    fn error(&self, detail: &str, is_transient: bool) -> StoreError {
+        StoreError::Postgres {
+            server: self.shown.clone(),
+            detail: one_line(detail, MESSAGE_CHARS_MAX),
+            is_transient,
+        }
+    }
+
+    fn classify(&self, error: &tokio_postgres::Error) -> StoreError {
+        if let Some(error) = error.as_db_error() {
+            let is_transient = TRANSIENT_CLASSES
+                .iter()
+                .any(|class| error.code().code().starts_with(class));
+            return self.error(error.message(), is_transient);
+        }
+        // rustls reports a certificate that is not trusted as invalid data.
+        let cause = error.source().and_then(|cause| cause.downcast_ref::<io::Error>());
+        let is_transient =
+            error.is_closed() || cause.is_some_and(|cause| cause.kind() != io::ErrorKind::InvalidData);
+        self.error(&format_error_chain(error), is_transient)
+    }
+
+    /// Runs `work` on `runtime` for at most `limit`.
+    fn wait<T>(
+        &self,
+        runtime: &Runtime,
+        limit: Duration,
+        work: impl Future<Output = Result<T, tokio_postgres::Error>>,
+    ) -> Result<T, StoreError> {
+        let bounded = async { tokio::time::timeout(limit, work).await };
+        match tokio::task::block_in_place(|| runtime.block_on(bounded)) {
+            Ok(result) => result.map_err(|error| self.classify(&error)),
+            Err(_) => Err(self.error(&format!("no answer within {} s", limit.as_secs()), true)),
+        }
+    }
+}
+
+/// A connection that is opened when it is needed.
+pub(super) struct SqlConnection {
+    server: Arc<PostgresServer>,
+    /// The time limit of a statement.
+    timeout: Duration,
+    open: Option<(SqlSession, SessionRuntime)>,
+}
+
+struct SqlSession {
+    client: Client,
+    statements: HashMap<&'static str, Statement>,
+}
+
+/// The runtime that drives one socket, on the calling thread. Dropping it closes the socket.
+struct SessionRuntime(Option<Runtime>);
+
+impl SessionRuntime {
+    fn get(&self) -> &Runtime {
+        self.0.as_ref().expect("only `drop` takes the runtime")
+    }
+}
+
+impl Drop for SessionRuntime {
+    fn drop(&mut self) {
+        // An ordinary drop would wait for a name lookup that hangs.
+        if let Some(runtime) = self.0.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
+
+impl SqlConnection {
+    pub(super) fn new(server: Arc<PostgresServer>, timeout: Duration) -> Self {
+        Self {
+            server,
+            timeout,
+            open: None,
+        }
+    }
+
+    /// Runs a statement and returns its rows.
+    pub(super) fn query(
+        &mut self,
+        sql: &'static str,
+        values: &[&(dyn ToSql + Sync)],
+    ) -> Result<Vec<Row>, StoreError> {
+        self.run(async |session| {
+            let statement = match session.statements.entry(sql) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(new) => new.insert(session.client.prepare(sql).await?),
+            };
+            session.client.query(&*statement, values).await
+        })
+    }
+
+    /// Runs a statement that reads one of the tables with a single row.
+    pub(super) fn query_one(
+        &mut self,
+        sql: &'static str,
+        values: &[&(dyn ToSql + Sync)],
+    ) -> Result<Row, StoreError> {
+        let row = self.query(sql, values)?.pop();
+        row.ok_or_else(|| {
+            self.server
+                .refusal("the store is damaged: a table has lost its only row")
+        })
+    }
+
+    /// Runs several statements without parameters.
+    pub(super) fn script(&mut self, sql: &str) -> Result<(), StoreError> {
+        self.run(async |session| session.client.batch_execute(sql).await)
+    }
+
+    /// Reads a table in pages. `sql` selects at most `$2` rows whose first column is greater than `$1`, in the order of
+    /// that column. The first page begins after `key`.
+    pub(super) fn pages(
+        &mut self,
+        sql: &'static str,
+        key: Vec<u8>,
+    ) -> impl Iterator<Item = Result<Row, StoreError>> {
+        let mut next = Some(key);
+        let page = move || {
+            let rows = match self.query(sql, &[&next.take()?, &PAGE_ROWS]) {
+                Ok(rows) => rows,
+                Err(error) => return Some(vec![Err(error)]),
+            };
+            next = rows.last().map(|row| row.get(0));
+            Some(rows.into_iter().map(Ok).collect())
+        };
+        std::iter::from_fn(page).flatten()
+    }
+
+    fn run<T>(
+        &mut self,
+        work: impl AsyncFnOnce(&mut SqlSession) -> Result<T, tokio_postgres::Error>,
+    ) -> Result<T, StoreError> {
+        let (mut session, runtime) = self.open.take().map_or_else(|| self.connect(), Ok)?;
+        // After any error, the session may be in an unknown state, so it is dropped.
+        let value = self
+            .server
+            .wait(runtime.get(), self.timeout + REPLY_MARGIN, work(&mut session))?;
+        self.open = Some((session, runtime));
+        Ok(value)
+    }
+
+    fn connect(&self) -> Result<(SqlSession, SessionRuntime), StoreError> {
+        let server = &self.server;
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let runtime = SessionRuntime(Some(
+            runtime.map_err(|error| server.error(&error.to_string(), true))?,
+        ));
+        let mut config = server.config.clone();
+        config.connect_timeout(*server.config.get_connect_timeout().unwrap_or(&CONNECT_TIMEOUT));
+        if let Some(password) = password(server.password_file.as_deref())? {
+            config.password(password);
+        }
+        // A prepared statement keeps its plan, which must not assume that a new table stays small. A commit must be
+        // durable even if the server's default says otherwise.
+        let ms = self.timeout.as_millis();
+        let settings = format!(
+            "SET statement_timeout = {ms}; SET idle_in_transaction_session_timeout = {ms}; SET lock_timeout = {};
+             SET enable_seqscan = off; SET jit = off; SET default_transaction_isolation = 'read committed';
+             SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') = 'off'",
+            ms / 3
+        );
+        let client = server.wait(runtime.get(), LOGIN_TIMEOUT, async {
+            let (client, socket) = config.connect(server.tls.clone()).await?;
+            tokio::spawn(socket);
+            client.batch_execute(&settings).await.map(|()| client)
+        })?;
+        let statements = HashMap::new();
+        Ok((SqlSession { client, statements }, runtime))
+    }
+}
