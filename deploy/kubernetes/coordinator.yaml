@@ -9,7 +9,7 @@ spec:
   ports:
     - {name: coordinator, port: 7717, targetPort: 7717}
 ---
-# There is one coordinator and no standby. Kubernetes restarts it with the same volume, and runs continue.
+# Kubernetes restarts the coordinator with the same volume, and runs continue. ../kubernetes-postgres adds a standby.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

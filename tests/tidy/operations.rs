@@ -46,6 +46,7 @@ fn deploy_files_use_existing_metrics() {
         ("deploy/prometheus", 10),
         ("deploy/grafana", 20),
         ("deploy/kubernetes", 0),
+        ("deploy/kubernetes-postgres", 0),
     ] {
         let mut found = 0;
         for path in files(&workspace().join(dir)) {
