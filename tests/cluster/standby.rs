@@ -223,6 +223,7 @@ fn credentials_and_revocations_reach_the_successor() {
     terminate(first.coordinator_pid().unwrap());
     assert!(first.wait_for_coordinator().success());
     second.wait_for_output(ACTIVE, 1);
+    second.wait_for_output("these access files are not on this host", 1);
     assert_code(&command(&second.place, &anna), 0);
     wait_until("the revoked credential is refused", || {
         command(&second.place, &client).stderr.contains("it was revoked")

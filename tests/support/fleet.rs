@@ -152,8 +152,8 @@ impl Fleet {
         });
         let output = process.output();
         let url = output
-            .split_whitespace()
-            .find(|word| word.starts_with("http"))
+            .split_once("listens on ")
+            .and_then(|(_, rest)| rest.split_whitespace().next())
             .expect("the process has exited");
         // In JSON logs, the URL is followed by a closing quotation mark and further fields.
         self.url = url.split('"').next().unwrap_or(url).to_owned();

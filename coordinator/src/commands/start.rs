@@ -331,6 +331,16 @@ fn banner(url: &CoordinatorUrl, data_dir: &Path, output_dir: &Path, is_guarded: 
             url.flags(CredentialRole::Admin)
         ));
     }
+    if url
+        .args(CredentialRole::Worker)
+        .access
+        .is_some_and(|file| !file.exists())
+    {
+        lines.push(
+            "note: these access files are not on this host; `coordinator credential new` creates more"
+                .to_owned(),
+        );
+    }
     lines
 }
 

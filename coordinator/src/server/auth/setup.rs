@@ -217,13 +217,18 @@ impl ServerSecurity {
                     ..before
                 } != info
             };
+            // The operator's names come first. They stay valid in a new container, and on a standby's host.
+            let keeps_names = before.as_ref().is_some_and(|before| {
+                !info.names.is_empty()
+                    && (before.addresses.first(), &before.ca) == (info.addresses.first(), &info.ca)
+            });
             if before.is_some_and(has_other_address) {
                 update_access_files(&dir, &info)?;
-                messages.push(
+                messages.extend((!keeps_names).then(|| {
                     "note: the address of this coordinator has changed; access files that were copied to \
                      other hosts may not work any more, those in its data directory are up to date"
-                        .to_owned(),
-                );
+                        .to_owned()
+                }));
             }
         }
         if CredentialList::read(&credentials)?.is_none() {
