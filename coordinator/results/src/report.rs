@@ -137,6 +137,14 @@ pub(crate) fn content(
     }
 }
 
+/// Returns `None` for a blob that is lost. Any other error stays one, so that the report is written again later.
+pub(crate) fn unless_lost<T>(read: Result<T, ReportError>) -> Result<Option<T>, ReportError> {
+    match read {
+        Err(error) if error.is_loss() => Ok(None),
+        read => read.map(Some),
+    }
+}
+
 /// Decodes bytes as UTF-8, replacing invalid sequences with U+FFFD.
 pub(crate) fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()

@@ -77,7 +77,7 @@ impl<'a> ReportBuilder<'a> {
             judging.add(spec, report_of(spec, problem, blobs)?.as_ref());
         }
         let mut file = SummaryFile::<()> {
-            summary: summary(run, run_dir, judging, blobs),
+            summary: summary(run, run_dir, judging, HarnessIdioms::of(run, blobs)?),
             results: Vec::new(),
         };
         let summary = JsonList::begin(SUMMARY_FILE, &file, "results")?;
@@ -279,7 +279,7 @@ fn summary(
     run: &RunSummary,
     run_dir: &str,
     judging: EvaluationTotals,
-    blobs: &dyn BlobReader,
+    harness_idioms: Option<HarnessIdioms>,
 ) -> SummaryDocument {
     let spec = &*run.spec;
     let figures = RunStatistics::of(run);
@@ -342,7 +342,7 @@ fn summary(
         }),
         tiers: judging.tiers,
         suites: judging.suites.finish(figures.total),
-        harness_idioms: HarnessIdioms::of(run, blobs),
+        harness_idioms,
         busy_s: Some(BusyTimes {
             generation: run.times.generation_busy_ms as f64 / 1_000.0,
             evaluation: run.times.evaluation_busy_ms as f64 / 1_000.0,

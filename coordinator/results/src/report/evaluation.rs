@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::session::NamedFile;
-use super::{BlobReader, ReportError, content, json, push_json_line, text};
+use super::{BlobReader, ReportError, content, json, push_json_line, text, unless_lost};
 
 /// The name of the file that lists every test.
 pub const EVALUATION_FILE: &str = "evaluation.json";
@@ -18,7 +18,7 @@ pub const FAILED_TEST_FILE: &str = "failed_test.jsonl";
 /// Returns the files that describe the evaluation of `program`.
 ///
 /// # Errors
-/// Fails if a value cannot be serialised as JSON.
+/// Fails if a value cannot be serialised as JSON, or if a blob cannot be read for now.
 pub fn evaluation_files(
     run: &RunSpec,
     problem: &ProblemSpec,
@@ -37,13 +37,13 @@ pub fn evaluation_files(
         // file, because the test would behave differently without the harness.
         let harness = problem.task.harness();
         let harness = harness.map(|digest| content(&Payload::Blob(*digest), &problem.name, "harness", blobs));
-        let Ok(harness) = harness.transpose() else {
+        let Some(harness) = unless_lost(harness.transpose())? else {
             return Ok(files);
         };
         let harness = harness.as_deref().map(text);
         let text = comparator.checker();
-        let text =
-            text.and_then(|digest| content(&Payload::Blob(digest), &problem.name, "checker", blobs).ok());
+        let text = text.map(|digest| content(&Payload::Blob(digest), &problem.name, "checker", blobs));
+        let text = unless_lost(text.transpose())?.flatten();
         let parts = text.as_deref().and_then(|text| checker::parts(comparator, text));
         let mut rules = Vec::new();
         for (part, source) in parts.into_iter().flatten() {

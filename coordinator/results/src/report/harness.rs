@@ -12,7 +12,7 @@ use roundhouse_core::views::summary::RunSummary;
 use roundhouse_proto::language::{Lexer, is_word, words};
 use serde::{Deserialize, Serialize};
 
-use super::{BlobReader, content, text};
+use super::{BlobReader, ReportError, content, text, unless_lost};
 use roundhouse_text::number::percent;
 
 /// An idiom's key in summary.json, and a predicate that detects it in a program.
@@ -82,10 +82,13 @@ pub struct HarnessIdioms {
 
 impl HarnessIdioms {
     /// Counts the idioms in a run's passing programs. Returns `None` unless the programs are in Python and the
-    /// benchmark opts in. An unreadable program counts as having no idioms.
-    pub fn of(run: &RunSummary, blobs: &dyn BlobReader) -> Option<Self> {
+    /// benchmark opts in. A lost program counts as having no idioms.
+    ///
+    /// # Errors
+    /// Fails if a program cannot be read for now.
+    pub fn of(run: &RunSummary, blobs: &dyn BlobReader) -> Result<Option<Self>, ReportError> {
         if !run.spec.data_set.rules().counts_harness_idioms || !run.spec.session.language.is_python() {
-            return None;
+            return Ok(None);
         }
         let mut count = Self::default();
         let problems = run.spec.problems.iter().zip(&run.problems);
@@ -94,9 +97,11 @@ impl HarnessIdioms {
                 .generation
                 .as_ref()
                 .and_then(|generation| generation.program.as_ref());
-            let idioms = program
+            let code = program
                 .filter(|_| spec.task.is_stdio())
-                .and_then(|program| content(program, &spec.name, "final program", blobs).ok())
+                .map(|program| content(program, &spec.name, "final program", blobs));
+            let idioms = unless_lost(code.transpose())?
+                .flatten()
                 .map_or_else(Vec::new, |code| idioms_of(&text(&code)));
             match idioms.is_empty() {
                 true => count.passed_without += 1,
@@ -107,7 +112,7 @@ impl HarnessIdioms {
             }
         }
         count.rate_without = percent(count.passed_without as f64, run.problems.len() as f64);
-        Some(count)
+        Ok(Some(count))
     }
 
     /// Formats the counts by idiom, such as `global: 1, readlines: 2`.
@@ -293,7 +298,7 @@ mod tests {
         }
         let bytes = collect(&fixture.run, "d", &fixture.reader()).unwrap().summary;
         let read = RunFigures::from_summary(&bytes).unwrap().figures.harness_idioms;
-        assert_eq!(read, HarnessIdioms::of(&fixture.run, &fixture.reader()));
+        assert_eq!(read, HarnessIdioms::of(&fixture.run, &fixture.reader()).unwrap());
         let summary: Value = serde_json::from_slice(&bytes).unwrap();
         (
             summary["summary"]["harness_idioms"].clone(),
@@ -316,6 +321,23 @@ mod tests {
                 [1, 1]
             );
         }
+    }
+
+    #[test]
+    fn program_that_cannot_be_read_for_now_is_an_error() {
+        let mut run = Fixture::mixed().run;
+        let spec = Arc::make_mut(&mut run.spec);
+        spec.data_set.format = "livecodebench jsonl".to_owned();
+        spec.problems[0].task = roundhouse_proto::TaskType::of(None, None);
+        for generation in run
+            .problems
+            .iter_mut()
+            .flat_map(|problem| &mut problem.generation)
+        {
+            generation.program = Some(Payload::Blob(roundhouse_proto::Digest::of(b"")));
+        }
+        let unreachable = |_: &roundhouse_proto::Digest| Err(std::io::Error::other("no answer"));
+        assert!(HarnessIdioms::of(&run, &unreachable).is_err());
     }
 
     #[test]
