@@ -37,6 +37,9 @@ impl StoreAddress {
     /// # Errors
     /// Fails if the file with the address cannot be read.
     pub fn of(data_dir: &Path) -> Result<Option<Self>, StoreError> {
+        if !data_dir.is_dir() {
+            return Ok(None);
+        }
         let path = data_dir.join(ADDRESS_FILE);
         let read = std::fs::read(&path).and_then(|text| Ok(serde_json::from_slice(&text)?));
         Ok(if_found(read).map_err(cannot("read", &path))?)
