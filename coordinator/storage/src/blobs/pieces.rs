@@ -31,6 +31,7 @@ impl BlobStore {
         let check = (offset == 0).then(|| DigestCheck {
             digest: *digest,
             path,
+            is_cached: self.0.origin.is_some(),
             hash: Sha256::new(),
             read: 0,
         });
@@ -71,6 +72,8 @@ pub struct BlobReader {
 struct DigestCheck {
     digest: Digest,
     path: PathBuf,
+    /// Whether the file is only a copy, which the next read would download again.
+    is_cached: bool,
     hash: Sha256,
     read: u64,
 }
@@ -84,6 +87,9 @@ impl DigestCheck {
         }
         match Digest(self.hash.clone().finalize().into()) {
             found if found == self.digest => Ok(()),
+            _ if self.is_cached && std::fs::remove_file(&self.path).is_ok() => {
+                Err(io::Error::other("the cached copy of the blob was damaged"))
+            }
             found => {
                 let path = self.path.clone();
                 let damaged = BlobError::Damaged { path, found };

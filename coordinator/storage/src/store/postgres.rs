@@ -16,11 +16,13 @@ mod transfer;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
 use roundhouse_core::record::{StoreWrite, StoredRecords};
 use tokio::sync::watch;
+use tokio_postgres::Row;
+use tokio_postgres::types::ToSql;
 use uuid::Uuid;
 
 pub use self::address::StoreAddress;
@@ -40,6 +42,8 @@ const STATEMENT_TIMEOUT: Duration = Duration::from_secs(8);
 /// The time limit of a commit with more than [`LARGE_COMMIT`] changes. A successor cancels such a commit.
 const LARGE_COMMIT_TIMEOUT: Duration = Duration::from_secs(600);
 const LARGE_COMMIT: usize = 10_000;
+/// The pause before a failed statement is repeated.
+const REPEAT_PAUSE: Duration = Duration::from_millis(100);
 /// The number of rows that one statement reads.
 const PAGE_ROWS: i64 = 5_000;
 /// The number of connections for blobs and files. Each is opened when it is first needed.
@@ -149,6 +153,20 @@ impl PostgresStore {
         let pool = &self.0.pool;
         let idle = pool.iter().find_map(Mutex::try_lock);
         idle.unwrap_or_else(|| pool[usize::from(Uuid::new_v4().as_bytes()[0]) % POOL_CONNECTIONS].lock())
+    }
+
+    /// Runs a statement that is safe to repeat. The holder of the lease repeats it during a short outage, so that a lost
+    /// reply or a dead connection does not fail a request. A longer outage ends the lease.
+    fn patiently(&self, sql: &'static str, values: &[&(dyn ToSql + Sync)]) -> Result<Vec<Row>, StoreError> {
+        let give_up_at = Instant::now() + lease::LEASE;
+        loop {
+            let rows = self.pooled().query(sql, values);
+            let may_repeat = self.holds_lease() && Instant::now() < give_up_at;
+            match rows {
+                Err(error) if error.is_transient() && may_repeat => std::thread::park_timeout(REPEAT_PAUSE),
+                rows => return rows,
+            }
+        }
     }
 
     fn holder(&self) -> &[u8] {

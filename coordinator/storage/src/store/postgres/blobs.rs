@@ -64,7 +64,7 @@ impl PostgresStore {
 
     fn put_pieces(&self, batch: &PieceBatch) -> Result<(), StoreError> {
         if !batch.numbers.is_empty() {
-            self.pooled().query(
+            self.patiently(
                 PUT_PIECES,
                 &[&batch.digests, &batch.numbers, &batch.lengths, &batch.contents],
             )?;
@@ -75,14 +75,14 @@ impl PostgresStore {
     /// Returns the length of a blob in bytes, if the blob exists.
     pub(crate) fn blob_length(&self, digest: &Digest) -> Result<Option<u64>, StoreError> {
         let sql = "SELECT length FROM roundhouse_blobs WHERE digest = $1 AND piece = 0";
-        let rows = self.pooled().query(sql, &[&&digest.0[..]])?;
+        let rows = self.patiently(sql, &[&&digest.0[..]])?;
         Ok(rows.first().map(|row| row.get::<_, i64>(0).cast_unsigned()))
     }
 
     /// Returns a piece of a blob and the length of the whole blob, if the piece exists.
     pub(crate) fn piece(&self, digest: &Digest, number: i32) -> Result<Option<(Vec<u8>, u64)>, StoreError> {
         let sql = "SELECT content, length FROM roundhouse_blobs WHERE digest = $1 AND piece = $2";
-        let rows = self.pooled().query(sql, &[&&digest.0[..], &number])?;
+        let rows = self.patiently(sql, &[&&digest.0[..], &number])?;
         Ok(rows
             .first()
             .map(|row| (row.get(0), row.get::<_, i64>(1).cast_unsigned())))

@@ -53,8 +53,7 @@ impl PostgresStore {
     /// Writes a file as the active coordinator, or removes it if `content` is `None`.
     pub(crate) fn write_file(&self, name: &str, content: Option<&[u8]>) -> Result<(), StoreError> {
         match self
-            .pooled()
-            .query(WRITE_FENCED, &[&self.holder(), &name, &content])?
+            .patiently(WRITE_FENCED, &[&self.holder(), &name, &content])?
             .is_empty()
         {
             true => Err(self.fenced()),

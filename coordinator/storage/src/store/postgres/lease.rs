@@ -13,7 +13,7 @@ use super::PostgresStore;
 use crate::store::StoreError;
 
 /// How long the lease lasts after each renewal.
-const LEASE: Duration = Duration::from_secs(10);
+pub(super) const LEASE: Duration = Duration::from_secs(10);
 /// How long before the end of the lease its holder considers it lost.
 const MARGIN: Duration = Duration::from_secs(1);
 /// The pause between renewals.
@@ -122,6 +122,10 @@ impl PostgresStore {
                 }
             }
         }
+    }
+
+    pub(super) fn holds_lease(&self) -> bool {
+        matches!(*self.0.lease.borrow(), LeaseState::HeldUntil(end) if Instant::now() < end)
     }
 
     fn renew(&self) {

@@ -163,6 +163,25 @@ fn commit_that_arrives_late_is_counted_once() {
 }
 
 #[test]
+fn dead_connections_fail_no_read_or_write() {
+    let Some(server) = PostgresServer::start() else {
+        return;
+    };
+    let leased = take_over(&server);
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let cache = |n: usize| BlobStore::open_cache(dirs[n].path(), leased.store.clone()).unwrap();
+    let end_sessions = || {
+        server.sql("SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity WHERE application_name = 'roundhouse'")
+    };
+    end_sessions();
+    let digest = cache(0).put(b"a program").unwrap();
+    end_sessions();
+    assert_eq!(&*cache(1).read(&digest).unwrap(), b"a program");
+    end_sessions();
+    leased.store.write_file("runs/a.json", Some(b"{}")).unwrap();
+}
+
+#[test]
 fn store_that_went_back_accepts_no_commit() {
     let Some(server) = PostgresServer::start() else {
         return;
