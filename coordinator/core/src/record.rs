@@ -250,9 +250,10 @@ impl PendingFile {
     }
 }
 
-/// The oldest version of the store in which a ready-made program has no job record until it is assigned to a worker.
-/// Older releases would try to generate such a program.
-pub const GIVEN_PROGRAMS_SCHEMA: u32 = 2;
+/// The oldest version of the store in which a ready-made program has no job record until it is assigned to a worker, and
+/// in which a run may have only the files of its summary. Older releases would try to generate such a program, and
+/// would leave such a run with some of its files.
+pub const MANY_SAMPLES_SCHEMA: u32 = 2;
 
 /// One change to the store.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -318,7 +319,10 @@ impl StoredRecords {
     /// Workers may still hold leases from starts that the backup does not know, and those ids must not be used again.
     /// Starts are rarer than seconds, so `now_s`, the seconds since 1970, is greater than all of their epochs.
     pub fn writes_after_restore(self, now_s: u32) -> Vec<StoreWrite> {
-        let unfinished = self.runs.into_iter().filter(|run| run.finished.is_none());
+        let unfinished = self
+            .runs
+            .into_iter()
+            .filter(|run| run.finished.is_none() && run.cancelled.is_none());
         let marked = unfinished.map(|run| {
             StoreWrite::Run(RunRecord {
                 is_restored: true,

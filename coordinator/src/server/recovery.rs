@@ -9,14 +9,14 @@ use roundhouse_core::record::{RunRecord, StoredRecords};
 use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::status::RunView;
 use roundhouse_core::{Coordinator, CoordinatorTimeouts, Effects, Event};
-use roundhouse_proto::{Digest, RunId};
+use roundhouse_proto::{Digest, RunId, is_default};
 
-use super::{PersistentState, is_store_outage};
+use super::PersistentState;
 use crate::server::driver::CoreClock;
 use crate::spec::build;
 use roundhouse_results::report::summary::SUMMARY_FILE;
 use roundhouse_storage::registry::RunRegistry;
-use roundhouse_storage::store::RecordStore;
+use roundhouse_storage::store::{RecordStore, StoreError};
 
 /// The runs found in the stored state.
 pub(super) struct StoredRuns {
@@ -95,7 +95,7 @@ fn read_spec(
 ) -> anyhow::Result<Option<Arc<RunSpec>>> {
     match state.spec(blob) {
         Ok(spec) => Ok(Some(Arc::new(spec))),
-        Err(error) if is_store_outage(&error) => Err(error),
+        Err(error) if error.chain().any(<dyn std::error::Error>::is::<StoreError>) => Err(error),
         Err(error) => {
             registry.mark_unreadable(run, format!("{error:#}"));
             Ok(None)
@@ -104,7 +104,8 @@ fn read_spec(
 }
 
 /// Returns the runs whose directories on this host may lack files that another coordinator has written on its own host.
-/// Only a directory whose summary is newer than the end of its run is known to be complete.
+/// Only a directory whose summary is newer than the end of its run is known to be complete, unless the run has answers
+/// that arrived late, perhaps after its end.
 pub(super) fn possibly_outdated(stored: &StoredRecords, registry: &RunRegistry) -> Vec<RunId> {
     let is_complete = |record: &RunRecord| {
         let written = registry
@@ -120,7 +121,11 @@ pub(super) fn possibly_outdated(stored: &StoredRecords, registry: &RunRegistry) 
         .runs
         .iter()
         .filter(|record| is_complete(record) != Some(true));
-    outdated.map(|record| record.run).collect()
+    let late = stored.jobs.iter().filter(|job| !is_default(&job.history.lost));
+    outdated
+        .map(|record| record.run)
+        .chain(late.map(|job| job.job.run))
+        .collect()
 }
 
 /// Returns the status of every run, newest first, by reading the state of a coordinator that is not running. Moves the

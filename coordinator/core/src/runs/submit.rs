@@ -7,7 +7,8 @@ use roundhouse_proto::{Digest, JobKind, RunId};
 use crate::clock::EventTime;
 use crate::coordinator::Coordinator;
 use crate::effects::{Command, Effects, ProgressEvent};
-use crate::record::{GIVEN_PROGRAMS_SCHEMA, PendingFile, RunRecord, StoreWrite};
+use crate::record::{MANY_SAMPLES_SCHEMA, PendingFile, RunRecord, StoreWrite};
+use crate::run::RunFileSet;
 use crate::run::{PRIORITY_MAX, RunSpec};
 use crate::runs::pipeline::{Run, RunMode};
 
@@ -45,8 +46,8 @@ impl Coordinator {
         // an existing run's `order`.
         let last = self.runs.values().map(|run| run.order).max();
         let order = last.map_or(0, |last| last.saturating_add(1));
-        if spec.problems.iter().any(|problem| problem.given.is_some()) {
-            effects.write(StoreWrite::Schema(GIVEN_PROGRAMS_SCHEMA));
+        if spec.files == RunFileSet::Summary || spec.problems.iter().any(|problem| problem.given.is_some()) {
+            effects.write(StoreWrite::Schema(MANY_SAMPLES_SCHEMA));
         }
         effects.write(StoreWrite::Run(record.clone()));
         self.queue.set_priority(order, record.priority);
@@ -103,9 +104,10 @@ impl Coordinator {
         self.request_files(pending.run(), effects);
     }
 
-    /// Requests every file that a run's directory should contain at this point.
+    /// Requests every file that a run's directory should contain at this point. Clients wait for its reports again.
     pub(crate) fn write_all_files(&mut self, id: RunId, effects: &mut Effects) {
-        let Some(run) = self.runs.get(&id) else { return };
+        let Some(run) = self.runs.get_mut(&id) else { return };
+        run.reports_written = false;
         for pending in run.existing_files() {
             effects.write(StoreWrite::Pending(pending));
             self.pending_files.add(pending);

@@ -164,6 +164,19 @@ fn cancellation_and_pending_reports_survive_restart() {
 }
 
 #[test]
+fn missing_directory_makes_clients_wait_for_its_reports() {
+    let (spec, mut bench) = under_way();
+    bench.on(cancel_run("too dear"));
+    let done = [notify(ProgressEvent::Done(Box::new(bench.summary())))];
+    bench.expect_reports_written(&done);
+    let mut bench = bench.restart(&spec, 7);
+    bench.on(Event::FilesMissing { run: spec.run });
+    assert!(!bench.view().reports_written);
+    bench.expect_reports_written(&done);
+    assert!(bench.view().reports_written);
+}
+
+#[test]
 fn cancellation_stops_the_run_clock() {
     let (spec, mut bench) = under_way();
     bench.on(cancel_run("too dear"));

@@ -241,9 +241,16 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
     fn record(&self, summary: Option<&RunSummary>) -> Result<(), RecordingError> {
         // Until a run has reports, its archive holds no transcripts.
         let has_transcripts = summary.is_some() || self.spec.files == RunFileSet::All;
-        if let Some(file) = self.args.record.as_ref().filter(|_| has_transcripts) {
-            let plan = recording::RecordingPlan::of_run(&self.spec, summary);
-            recorded(plan.write(self.run_dir.path(), file)?, file);
+        match &self.args.record {
+            Some(file) if has_transcripts => {
+                let plan = recording::RecordingPlan::of_run(&self.spec, summary);
+                recorded(plan.write(self.run_dir.path(), file)?, file);
+            }
+            Some(file) => note!(
+                "`{}` was not written, because a run with `--files summary` has no transcripts until it ends",
+                file.display()
+            ),
+            None => {}
         }
         Ok(())
     }
@@ -413,7 +420,7 @@ fn figures(summary: &RunSummary, blobs: &BlobStore) -> RunStatistics {
     let read = |digest: &Digest| blobs.read(digest).map_err(std::io::Error::other);
     RunStatistics {
         suites: suites::of(summary, &read),
-        harness_idioms: HarnessIdioms::of(summary, &read),
+        harness_idioms: HarnessIdioms::of(summary, &read).ok().flatten(),
         ..RunStatistics::of(summary)
     }
 }
