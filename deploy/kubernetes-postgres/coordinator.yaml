@@ -44,9 +44,10 @@ spec:
             - {name: ROUNDHOUSE_COORDINATOR, value: "https://$(COORDINATOR_SERVICE_HOST):7717"}
           # A standby may wait for any length of time.
           startupProbe: null
+          # Only the active coordinator has its port open. It stays reachable while a full disk makes it unhealthy.
           readinessProbe:
             exec: null
-            httpGet: {path: /health, port: metrics}
+            tcpSocket: {port: coordinator}
             periodSeconds: 1
             timeoutSeconds: 2
           volumeMounts:

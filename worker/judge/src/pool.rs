@@ -654,7 +654,7 @@ fn out_of_memory(task: &ProgramContext) -> SandboxFailure {
     let of_worker = of_worker.map(|bytes| format!(", which may use {} MiB,", bytes >> 20));
     SandboxFailure(format!(
         "the worker{} ran out of memory before the program reached its limit of {limit} MiB; give the worker \
-         three times that limit",
+         three times that limit, and at least 4 GiB",
         of_worker.unwrap_or_default()
     ))
 }
