@@ -44,10 +44,10 @@ spec:
             - {name: ROUNDHOUSE_COORDINATOR, value: "https://$(COORDINATOR_SERVICE_HOST):7717"}
           # A standby may wait for any length of time.
           startupProbe: null
-          # Only the active coordinator has its port open. It stays reachable while a full disk makes it unhealthy.
+          # A probe of the port alone would not do, because a frozen coordinator still accepts connections.
           readinessProbe:
             exec: null
-            tcpSocket: {port: coordinator}
+            httpGet: {path: /health, port: metrics}
             periodSeconds: 1
             timeoutSeconds: 2
           volumeMounts:
