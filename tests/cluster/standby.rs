@@ -85,7 +85,10 @@ impl Drill {
         first.url = format!("{},{}", first.url, second.url);
         join(&mut first, &model);
         let mut submit = first.spawn_client("submit", &[&SUBMIT[..], &["--problems", &bundled()]].concat());
-        wait_until("calls are in flight", || model.calls_n() as u64 >= third + 2);
+        // With a free slot, an assignment could be lost on its way, and the successor would count a possible call for it.
+        wait_until("all four slots wait for the model", || {
+            model.calls_n() as u64 >= third + 4
+        });
 
         let mut drill = Self {
             first,

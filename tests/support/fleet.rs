@@ -5,7 +5,9 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus};
 
-use crate::processes::{is_alive, kill_9};
+use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
+
+use crate::processes::kill_9;
 use crate::{ProcessOutput, TestDir, coordinator, wait_until, worker};
 
 /// A coordinator with its workers. Dropping it kills them all.
@@ -52,6 +54,18 @@ impl LoggedProcess {
         std::fs::read_to_string(&self.log).unwrap_or_default()
     }
 
+    /// Returns how the process has ended, if it has. `/proc` would also show a zombie for a moment when a thread other than
+    /// the main one calls `exec`.
+    fn end(&self) -> Option<String> {
+        let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+        let status = waitid(WaitId::Pid(Pid::from_child(&self.child)), options).expect("a child process")?;
+        Some(format!(
+            "exit code {:?}, signal {:?}",
+            status.exit_status(),
+            status.terminating_signal()
+        ))
+    }
+
     fn kill(mut self) {
         kill_9(self.child.id());
         let _ = self.child.wait();
@@ -96,12 +110,10 @@ impl Fleet {
     /// Waits until the coordinator has printed `text` at least `n` times.
     pub fn wait_for_output(&self, text: &str, n: usize) {
         wait_until(&format!("the coordinator prints `{text}`"), || {
-            let (is_running, output) = (
-                self.coordinator_pid().is_some_and(is_alive),
-                self.coordinator_output(),
-            );
+            let end = self.coordinator.as_ref().expect("a coordinator").end();
+            let output = self.coordinator_output();
             let is_printed = output.matches(text).count() >= n;
-            assert!(is_printed || is_running, "{output}");
+            assert!(is_printed || end.is_none(), "{end:?}\n{output}");
             is_printed
         });
     }
