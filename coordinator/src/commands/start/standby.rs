@@ -3,9 +3,9 @@
 //! Starting over replaces the process. That stops every thread at once, including the one that writes run directories,
 //! and the next takeover is an ordinary start after a crash.
 
-use std::os::unix::process::CommandExt as _;
+use std::ffi::{CString, OsString};
+use std::os::unix::ffi::OsStringExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -225,12 +225,11 @@ pub(super) fn start_over(reason: &str) -> ! {
     SCREEN.flush();
     // If the program's file has been replaced, only `/proc` still has the one that is running.
     let program = std::env::current_exe().ok().filter(|path| path.exists());
-    let mut command = Command::new(program.unwrap_or_else(|| "/proc/self/exe".into()));
-    let mut arguments = std::env::args_os();
-    let error = command
-        .arg0(arguments.next().unwrap_or_default())
-        .args(arguments)
-        .exec();
+    let c_string =
+        |text: OsString| CString::new(text.into_vec()).expect("the kernel passed it as a C string");
+    let program = c_string(program.map_or_else(|| "/proc/self/exe".into(), PathBuf::into_os_string));
+    // `Command::exec` would first stop ignoring SIGPIPE, while other threads still write to closed connections.
+    let Err(error) = nix::unistd::execv(&program, &Vec::from_iter(std::env::args_os().map(c_string)));
     SCREEN.print_message(format!("error: cannot start again: {error}"));
     SCREEN.flush();
     std::process::exit(1)
