@@ -15,6 +15,7 @@ mod tables;
 #[cfg(feature = "rpc")]
 mod blobs;
 mod bounds;
+mod case_stream;
 mod completion;
 mod evaluation;
 mod fields;

@@ -46,6 +46,7 @@ use std::io;
 
 use bytes::Bytes;
 use roundhouse_proto::{Digest, Payload, WireError, is_default};
+use roundhouse_storage::blobs::BlobStore;
 use serde::Serialize;
 
 pub use figures::RunStatistics;
@@ -61,6 +62,24 @@ pub trait BlobReader {
     /// # Errors
     /// Fails if the blob is missing or cannot be read.
     fn read_blob(&self, digest: &Digest) -> io::Result<Bytes>;
+
+    /// Opens a blob that may be too large for memory.
+    ///
+    /// # Errors
+    /// Fails like [`Self::read_blob`]. Damage may show only when the end is read.
+    fn stream_blob(&self, digest: &Digest) -> io::Result<Box<dyn io::Read>> {
+        Ok(Box::new(io::Cursor::new(self.read_blob(digest)?)))
+    }
+}
+
+impl BlobReader for BlobStore {
+    fn read_blob(&self, digest: &Digest) -> io::Result<Bytes> {
+        Ok(self.read(digest)?)
+    }
+
+    fn stream_blob(&self, digest: &Digest) -> io::Result<Box<dyn io::Read>> {
+        Ok(Box::new(self.reader(digest, 0)?))
+    }
 }
 
 impl<F: Fn(&Digest) -> io::Result<Bytes>> BlobReader for F {

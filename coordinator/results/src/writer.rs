@@ -17,7 +17,7 @@ use std::time::Instant;
 use roundhouse_core::run::{ProblemSpec, RunSpec};
 use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary};
 use roundhouse_core::{Event, RunFiles};
-use roundhouse_proto::{Digest, RunId};
+use roundhouse_proto::RunId;
 use tokio::sync::{mpsc, watch};
 
 use self::backlog::{RETRY_PAUSE_MIN, RunBacklog, WriteBacklog};
@@ -242,11 +242,10 @@ fn write(
     blobs: &BlobStore,
     copy: Option<&ResultsCopy>,
 ) -> Result<(), RunDirError> {
-    let blobs = |digest: &Digest| blobs.read(digest).map_err(io::Error::from);
     let mut batch = run_dir.begin();
     for files in files {
         match &**files {
-            RunFiles::Statements { spec } => batch.add_statements(spec, &blobs)?,
+            RunFiles::Statements { spec } => batch.add_statements(spec, blobs)?,
             RunFiles::Round {
                 spec,
                 problem,
@@ -263,7 +262,7 @@ fn write(
                     problem,
                     *round,
                     [code, report, tests_raw],
-                    &blobs,
+                    blobs,
                 )?;
             }
             RunFiles::Session {
@@ -284,12 +283,12 @@ fn write(
                     generation: outcome.clone().ok(),
                     ..ProblemSummary::default()
                 };
-                batch.add_session(&spec.session, problem, &summary, &blobs)?;
+                batch.add_session(&spec.session, problem, &summary, blobs)?;
             }
             RunFiles::Reports { summary } => {
                 // The reports describe the files that precede them in the batch, so finish writing those files first.
                 std::mem::replace(&mut batch, run_dir.begin()).finish()?;
-                run_dir.write_reports(summary, &blobs)?;
+                run_dir.write_reports(summary, blobs)?;
                 if let Some(copy) = copy {
                     copy.write_from(run_dir.path());
                 }

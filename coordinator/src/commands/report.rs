@@ -7,7 +7,6 @@ use anyhow::{Context, anyhow};
 use clap::Args;
 use roundhouse_core::run::RunFileSet;
 use roundhouse_core::{Coordinator, CoordinatorTimeouts, Effects};
-use roundhouse_proto::Digest;
 use roundhouse_proto::amounts::counted;
 
 use super::problem_files;
@@ -162,11 +161,10 @@ fn from_state(run_dir: &RunDir, state: PersistentState) -> anyhow::Result<String
         &mut effects,
     );
     let summary = core.summary(run).with_context(no_run)?;
-    let read = |digest: &Digest| state.blobs.read(digest).map_err(std::io::Error::from);
     if summary.spec.files == RunFileSet::All {
-        run_dir.write_problems(&summary, &read)?;
+        run_dir.write_problems(&summary, &state.blobs)?;
     }
-    Ok(run_dir.write_reports(&summary, &read)?)
+    Ok(run_dir.write_reports(&summary, &state.blobs)?)
 }
 
 #[cfg(test)]

@@ -6,8 +6,6 @@ use roundhouse_proto::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::run::{ProblemSpec, RunSpec};
-
 /// The maximum number of characters shown for a differing output line, or for a value in a function call.
 const LINE_CHARS_MAX: usize = 200;
 /// The tolerance for comparing numbers when searching two outputs for their first difference.
@@ -87,18 +85,21 @@ pub struct OutputDifference {
 }
 
 impl EvaluationView {
-    /// Builds the result from a problem's evaluation report.
-    pub fn of(run: &RunSpec, problem: &ProblemSpec, report: &EvaluationReport, tests: &TestSet) -> Self {
-        Self::of_task(&problem.task, run.comparator_of(problem), report, tests)
-    }
-
-    /// Builds the result from an evaluation report that does not belong to a run.
+    /// Builds the result from an evaluation report and its test set.
     pub fn of_task(
         task: &TaskType,
         comparator: Comparator,
         report: &EvaluationReport,
         tests: &TestSet,
     ) -> Self {
+        let outcome = |result: &CaseResult| {
+            TestOutcome::of(task, comparator, result, tests.cases.get(result.case as usize))
+        };
+        Self::of(report, report.cases.iter().map(outcome).collect())
+    }
+
+    /// Builds the result from an evaluation report and the outcomes of its tests.
+    pub fn of(report: &EvaluationReport, tests: Vec<TestOutcome>) -> Self {
         let results = &report.cases;
         let first_failed = results.iter().find(|result| result.verdict != Verdict::Accepted);
         Self {
@@ -108,18 +109,14 @@ impl EvaluationView {
             passed: report.passed(),
             total: u32::try_from(results.len()).unwrap_or(u32::MAX),
             first_failed: first_failed.map(|result| result.case + 1),
-            tests: results
-                .iter()
-                .map(|result| {
-                    TestOutcome::of(task, comparator, result, tests.cases.get(result.case as usize))
-                })
-                .collect(),
+            tests,
         }
     }
 }
 
 impl TestOutcome {
-    fn of(task: &TaskType, comparator: Comparator, result: &CaseResult, case: Option<&Case>) -> Self {
+    /// Describes the result of a test. `case` is the test itself, if it is known.
+    pub fn of(task: &TaskType, comparator: Comparator, result: &CaseResult, case: Option<&Case>) -> Self {
         let is_function = task.is_function();
         // The output that a program sends to an interactor is not retained.
         let has_output = task.is_stdio() && !comparator.is_interactive();

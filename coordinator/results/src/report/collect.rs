@@ -14,7 +14,7 @@ use super::evaluation::evaluation_files;
 use super::figures::{RunStatistics, TokenTotals, USD_PER_MILLION_TOKENS};
 use super::harness::HarnessIdioms;
 use super::json_list::JsonList;
-use super::judged::{JudgedProblem, report_of};
+use super::judged::{JudgedProblem, TestEntry, report_of};
 use super::provenance::Provenance;
 use super::readable::ReadableReport;
 use super::rounds::{RoundResult, RoundStatistics};
@@ -105,26 +105,28 @@ impl<'a> ReportBuilder<'a> {
         spec: &ProblemSpec,
         problem: &ProblemSummary,
     ) -> Result<Vec<NamedFile>, ReportError> {
-        let judged = JudgedProblem::read(spec, problem, self.blobs)?;
+        let mut judged = JudgedProblem::read(&self.run.spec, spec, problem, self.blobs)?;
+        let entries = judged.as_mut().map(|judged| std::mem::take(&mut judged.entries));
         let result = ProblemResult {
             quarantined: self.quarantine.get(&spec.position).map(ToString::to_string),
-            ..result(self.run, self.run_dir, spec, problem, &judged, self.blobs)?
+            ..result(
+                self.run,
+                self.run_dir,
+                spec,
+                problem,
+                entries.unwrap_or_default(),
+                self.blobs,
+            )?
         };
         let text = json(SUMMARY_FILE, &result)?;
         self.summary.push(&text);
         self.checkpoint.push(&checkpoint::entry(&result)?);
         self.readable.add(&read_back(&text)?);
         self.overview.add(read_back(&text)?);
-        let Some(report) = &judged.report else {
+        let Some(judged) = &judged else {
             return Ok(Vec::new());
         };
-        evaluation_files(
-            &self.run.spec,
-            spec,
-            result.code.as_bytes(),
-            (report, &judged.tests),
-            self.blobs,
-        )
+        evaluation_files(&self.run.spec, spec, result.code.as_bytes(), judged, self.blobs)
     }
 
     /// Ends the reports.
@@ -202,7 +204,7 @@ fn result(
     run_dir: &str,
     spec: &ProblemSpec,
     problem: &ProblemSummary,
-    judged: &JudgedProblem,
+    test_results: Vec<TestEntry>,
     blobs: &dyn BlobReader,
 ) -> Result<ProblemResult, ReportError> {
     let is_pass = problem.outcome.is_pass();
@@ -239,7 +241,7 @@ fn result(
         accuracy: ratio(f64::from(passed_tests), f64::from(test_count)),
         passed: is_pass,
         tokens_used: TokenTotals::of(problem).total().unwrap_or(0),
-        test_results: judged.entries(),
+        test_results,
         session_history: history(&spec.name, &problem.events, blobs)?,
         source_id: spec.source_id.clone(),
         entry_point: spec.task.entry_point().map(str::to_owned),

@@ -3,10 +3,11 @@
 
 use roundhouse_core::run::{ProblemSpec, RunSpec, limits_of};
 pub use roundhouse_core::views::evaluation::{EvaluationView, OutputDifference, TestOutcome};
-use roundhouse_proto::{Case, Comparator, EvaluationReport, Language, Payload, TestSet, checker};
+use roundhouse_proto::{Case, Comparator, EvaluationReport, Language, Payload, checker};
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::judged::JudgedProblem;
 use super::session::NamedFile;
 use super::{BlobReader, ReportError, content, json, push_json_line, text, unless_lost};
 
@@ -15,24 +16,34 @@ pub const EVALUATION_FILE: &str = "evaluation.json";
 /// The name of the file that holds the first failed test. It exists only if a test failed.
 pub const FAILED_TEST_FILE: &str = "failed_test.jsonl";
 
+/// Returns the content of a problem's [`EVALUATION_FILE`].
+///
+/// # Errors
+/// Fails if the problem's test set is missing or malformed.
+pub fn evaluation_view(
+    run: &RunSpec,
+    problem: &ProblemSpec,
+    report: &EvaluationReport,
+    blobs: &dyn BlobReader,
+) -> Result<EvaluationView, ReportError> {
+    Ok(JudgedProblem::of(run, problem, report, blobs)?.evaluation)
+}
+
 /// Returns the files that describe the evaluation of `program`.
 ///
 /// # Errors
 /// Fails if a value cannot be serialised as JSON, or if a blob cannot be read for now.
-pub fn evaluation_files(
+pub(super) fn evaluation_files(
     run: &RunSpec,
     problem: &ProblemSpec,
     program: &[u8],
-    (report, tests): (&EvaluationReport, &TestSet),
+    judged: &JudgedProblem,
     blobs: &dyn BlobReader,
 ) -> Result<Vec<NamedFile>, ReportError> {
-    let evaluation = EvaluationView::of(run, problem, report, tests);
+    let evaluation = &judged.evaluation;
     let comparator = run.comparator_of(problem);
-    let mut files = vec![(EVALUATION_FILE.to_owned(), json(EVALUATION_FILE, &evaluation)?)];
-    let failed = evaluation
-        .first_failed
-        .and_then(|number| tests.cases.get(number as usize - 1));
-    if let Some((case, number)) = failed.zip(evaluation.first_failed) {
+    let mut files = vec![(EVALUATION_FILE.to_owned(), json(EVALUATION_FILE, evaluation)?)];
+    if let Some((case, number)) = judged.failed.as_ref().zip(evaluation.first_failed) {
         // A lost harness or checker must not make the whole report fail. If the harness is lost, omit the failed test's
         // file, because the test would behave differently without the harness.
         let harness = problem.task.harness();
@@ -127,7 +138,7 @@ mod tests {
     use roundhouse_tests::run_fixture::Fixture;
 
     use super::*;
-    use crate::report::judged::JudgedProblem;
+    use crate::report::judged::report_of;
 
     #[test]
     fn failed_test_files_record_call_and_separation() {
@@ -135,9 +146,7 @@ mod tests {
         let (run, blobs) = (&fixture.run, fixture.reader());
         let mut problem = run.spec.problems[0].clone();
         problem.task = TaskType::function("f").with_separation(TestSeparation::Separate);
-        let JudgedProblem { report, tests } =
-            JudgedProblem::read(&problem, &run.problems[0], &blobs).unwrap();
-        let mut report = report.unwrap();
+        let mut report = report_of(&problem, &run.problems[0], &blobs).unwrap().unwrap();
         let calls = [
             (Verdict::WrongAnswer, "1, 2", "3"),
             (Verdict::RuntimeError, &*"x".repeat(300), ""),
@@ -153,7 +162,8 @@ mod tests {
                 expected: expected.to_owned(),
             }));
         }
-        let files = evaluation_files(&run.spec, &problem, b"", (&report, &tests), &blobs).unwrap();
+        let judged = JudgedProblem::of(&run.spec, &problem, &report, &blobs).unwrap();
+        let files = evaluation_files(&run.spec, &problem, b"", &judged, &blobs).unwrap();
         let [evaluation, rerun]: [Value; 2] = [0, 1].map(|i| serde_json::from_slice(&files[i].1).unwrap());
         let shown = |test: usize| {
             json!(["arguments", "expected", "returned"].map(|key| &evaluation["tests"][test][key]))

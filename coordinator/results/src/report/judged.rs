@@ -1,8 +1,9 @@
 //! Reads a program's evaluation report from the store, and converts its tests to entries for summary.json.
 
-use roundhouse_core::run::ProblemSpec;
+use roundhouse_core::run::{ProblemSpec, RunSpec};
+use roundhouse_core::views::evaluation::{EvaluationView, TestOutcome};
 use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary};
-use roundhouse_proto::{Clip, EvaluationReport, Payload, TestSet, WireError};
+use roundhouse_proto::{Case, CaseResult, Clip, EvaluationReport, TestSet, Verdict, WireError};
 use serde::{Deserialize, Serialize};
 
 use super::{BlobReader, ReportError, content, is_default};
@@ -10,47 +11,81 @@ use super::{BlobReader, ReportError, content, is_default};
 /// The maximum length, in characters, of an input or output in `test_results`.
 const TEST_TEXT_CHARS_MAX: usize = 100;
 
-/// A problem's evaluation report and test cases.
+/// What the reports show of a program's tests.
 pub(super) struct JudgedProblem {
-    pub(super) report: Option<EvaluationReport>,
-    pub(super) tests: TestSet,
+    pub(super) evaluation: EvaluationView,
+    /// One entry for each test, in the order of the evaluation report.
+    pub(super) entries: Vec<TestEntry>,
+    /// The first test that failed.
+    pub(super) failed: Option<Case>,
 }
 
 impl JudgedProblem {
+    /// Returns `None` for a problem without an evaluation report.
+    ///
     /// # Errors
     /// Fails if a blob is missing or malformed.
     pub(super) fn read(
+        run: &RunSpec,
         spec: &ProblemSpec,
         problem: &ProblemSummary,
         blobs: &dyn BlobReader,
-    ) -> Result<Self, ReportError> {
+    ) -> Result<Option<Self>, ReportError> {
         let report = report_of(spec, problem, blobs)?;
-        let tests = match spec.tests.filter(|_| report.is_some()) {
-            Some(digest) => {
-                TestSet::from_bytes(content(&Payload::Blob(digest), &spec.name, "test set", blobs)?)
-                    .map_err(|err| decode(spec, "test set", err))?
-            }
-            None => TestSet::default(),
-        };
-        Ok(Self { report, tests })
+        report
+            .map(|report| Self::of(run, spec, &report, blobs))
+            .transpose()
     }
 
-    /// Returns one entry per test, in the order of the evaluation report.
-    pub(super) fn entries(&self) -> Vec<TestEntry> {
-        let cases = self.report.iter().flat_map(|report| &report.cases);
-        cases
-            .map(|case| {
-                let asked = self.tests.cases.get(case.case as usize);
-                TestEntry {
-                    status: case.verdict.to_string(),
-                    time_cost: case.wall_ms as f64 / 1_000.0,
-                    stdin: asked.map(|asked| cut_bytes(&asked.input)).unwrap_or_default(),
-                    stdout: cut_clip(&case.stdout),
-                    expected: asked.map(|asked| cut_bytes(&asked.expected)).unwrap_or_default(),
-                    not_run: case.not_run,
-                }
-            })
-            .collect()
+    /// Matches the results with the problem's tests. Only the first failed test stays in memory.
+    ///
+    /// # Errors
+    /// Fails if the test set is missing or malformed.
+    pub(super) fn of(
+        run: &RunSpec,
+        spec: &ProblemSpec,
+        report: &EvaluationReport,
+        blobs: &dyn BlobReader,
+    ) -> Result<Self, ReportError> {
+        let (results, comparator) = (&report.cases, run.comparator_of(spec));
+        let describe = |result: &CaseResult, case: Option<&Case>| {
+            (
+                TestOutcome::of(&spec.task, comparator, result, case),
+                TestEntry::of(result, case),
+            )
+        };
+        let first_failed = results.iter().find(|result| result.verdict != Verdict::Accepted);
+        let mut by_case = Vec::from_iter(results.iter().enumerate());
+        by_case.sort_by_key(|(_, result)| result.case);
+        let mut by_case = by_case.into_iter().peekable();
+        let (mut described, mut failed) = (Vec::with_capacity(results.len()), None);
+        let visit = |number, case| {
+            while let Some((at, result)) = by_case.next_if(|(_, result)| result.case == number) {
+                described.push((at, describe(result, Some(&case))));
+            }
+            if first_failed.is_some_and(|result| result.case == number) {
+                failed = Some(case);
+            }
+        };
+        if let Some(digest) = &spec.tests {
+            let read = blobs
+                .stream_blob(digest)
+                .and_then(|blob| TestSet::read_cases(blob, visit));
+            let read = read.map_err(|source| ReportError::Blob {
+                problem: spec.name.clone(),
+                what: "test set",
+                source,
+            });
+            read?.map_err(|err| decode(spec, "test set", err))?;
+        }
+        described.extend(by_case.map(|(at, result)| (at, describe(result, None))));
+        described.sort_by_key(|(at, _)| *at);
+        let (tests, entries) = described.into_iter().map(|(_, both)| both).unzip();
+        Ok(Self {
+            evaluation: EvaluationView::of(report, tests),
+            entries,
+            failed,
+        })
     }
 }
 
@@ -99,6 +134,19 @@ pub(crate) struct TestEntry {
     expected: String,
     #[serde(default, skip_serializing_if = "is_default")]
     not_run: bool,
+}
+
+impl TestEntry {
+    fn of(result: &CaseResult, case: Option<&Case>) -> Self {
+        Self {
+            status: result.verdict.to_string(),
+            time_cost: result.wall_ms as f64 / 1_000.0,
+            stdin: case.map(|case| cut_bytes(&case.input)).unwrap_or_default(),
+            stdout: cut_clip(&result.stdout),
+            expected: case.map(|case| cut_bytes(&case.expected)).unwrap_or_default(),
+            not_run: result.not_run,
+        }
+    }
 }
 
 /// Decodes and truncates `bytes`, reading no more bytes than the truncated text could need.

@@ -40,7 +40,7 @@ pub(crate) fn content_or_note(
 pub(crate) fn with_losses(run: &RunSummary, blobs: &dyn BlobReader) -> Result<RunSummary, ReportError> {
     let mut run = run.clone();
     for (spec, problem) in run.spec.problems.iter().zip(&mut run.problems) {
-        match JudgedProblem::read(spec, problem, blobs) {
+        match JudgedProblem::read(&run.spec, spec, problem, blobs) {
             Err(error) if error.is_loss() => {
                 let message = format_error_chain(&error);
                 tracing::error!(problem = spec.name, message, "a verdict is lost");
@@ -62,8 +62,10 @@ mod tests {
     #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
     use roundhouse_proto::Digest;
+    use roundhouse_storage::blobs::BlobStore;
 
     use super::*;
+    use crate::report::judged::report_of;
     use crate::run_dir::RunDir;
     use roundhouse_tests::run_fixture::Fixture;
 
@@ -111,6 +113,34 @@ mod tests {
         );
         assert_eq!(summary["summary"]["passed"], others);
         assert!(temp.path().join("REPORT.txt").exists());
+    }
+
+    #[test]
+    fn damaged_test_set_is_a_loss_wherever_the_damage_is() {
+        let fixture = Fixture::sample();
+        let (run, fixture_blobs) = (&fixture.run, fixture.reader());
+        let (spec, temp) = (&run.spec.problems[0], tempfile::tempdir().unwrap());
+        let report = report_of(spec, &run.problems[0], &fixture_blobs)
+            .unwrap()
+            .unwrap();
+        let tests = fixture_blobs.read_blob(&spec.tests.unwrap()).unwrap();
+        let blobs = BlobStore::open(temp.path()).unwrap();
+        let digest = blobs.put(&tests).unwrap();
+        let judge = |blobs: &dyn BlobReader| JudgedProblem::of(&run.spec, spec, &report, blobs);
+        assert_eq!(
+            judge(&blobs).unwrap().evaluation,
+            judge(&fixture_blobs).unwrap().evaluation
+        );
+        for at in 0..tests.len() {
+            let mut damaged = tests.to_vec();
+            damaged[at] ^= 0x81;
+            std::fs::write(digest.path_in(&temp.path().join("blobs")), damaged).unwrap();
+            let error = judge(&blobs).err().unwrap();
+            assert!(
+                error.is_loss() && matches!(error, ReportError::Blob { .. }),
+                "{error}"
+            );
+        }
     }
 
     #[test]

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use roundhouse_core::record::PendingFile;
 use roundhouse_core::run::RunSpec;
+use roundhouse_proto::Digest;
 use uuid::Uuid;
 
 use super::*;

@@ -13,7 +13,7 @@ use roundhouse_core::views::summary::{ProblemOutcome, RunSummary};
 use roundhouse_core::{Event, ProgressEvent};
 use roundhouse_judge::isolation::IsolationFlags;
 use roundhouse_proto::amounts::counted;
-use roundhouse_proto::{Digest, JobKind, Language, RunId};
+use roundhouse_proto::{JobKind, Language, RunId};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -417,10 +417,9 @@ impl<W: Write> ServerObserver for ForegroundRun<'_, W> {
 
 /// Computes a run's statistics, including those that require reading its programs and evaluation reports.
 fn figures(summary: &RunSummary, blobs: &BlobStore) -> RunStatistics {
-    let read = |digest: &Digest| blobs.read(digest).map_err(std::io::Error::other);
     RunStatistics {
-        suites: suites::of(summary, &read),
-        harness_idioms: HarnessIdioms::of(summary, &read).ok().flatten(),
+        suites: suites::of(summary, blobs),
+        harness_idioms: HarnessIdioms::of(summary, blobs).ok().flatten(),
         ..RunStatistics::of(summary)
     }
 }

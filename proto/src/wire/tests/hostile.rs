@@ -50,6 +50,12 @@ fn read_as_everything(bytes: &Bytes) -> u32 {
         };
     }
     blob!(TestSet);
+    let mut cases = Vec::new();
+    let streamed = TestSet::read_cases(&bytes[..], |_, case| cases.push(case)).expect("a slice is readable");
+    assert_eq!(
+        streamed.ok().map(|()| TestSet { cases }),
+        TestSet::from_bytes(bytes.clone()).ok()
+    );
     blob!(ReferenceMaterial);
     blob!(EvaluationReport);
     blob!(PromptSet);

@@ -12,8 +12,8 @@ use roundhouse_core::run::ProblemSpec;
 use roundhouse_core::views::details::{CallTotals, InterimProblem, InterimResults, RunDetails};
 use roundhouse_core::views::summary::ProblemOutcome;
 use roundhouse_proto::wire::{FieldReader, REASON_MAX_BYTES, v1};
-use roundhouse_proto::{Digest, EvaluationReport, Payload, TestSet, Verdict};
-use roundhouse_results::report::evaluation::EvaluationView;
+use roundhouse_proto::{Digest, EvaluationReport, Payload, Verdict};
+use roundhouse_results::report::evaluation::evaluation_view;
 use roundhouse_results::report::summary::NOT_JUDGEABLE;
 use roundhouse_storage::blobs::BlobStore;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
@@ -160,8 +160,8 @@ impl ReportReader {
         let ProblemOutcome::Judged { report, .. } = &problem.outcome else {
             return None;
         };
-        let tests = TestSet::from_bytes(self.blobs.read(&spec.tests?).ok()?).ok()?;
-        let evaluation = EvaluationView::of(&results.spec, spec, &self.read(report.as_ref()?)?, &tests);
+        let evaluation =
+            evaluation_view(&results.spec, spec, &self.read(report.as_ref()?)?, &self.blobs).ok()?;
         serde_json::to_vec(&evaluation).ok().map(Bytes::from)
     }
 
