@@ -27,8 +27,9 @@ use super::{RecordStore, StoreError, decode};
 use crate::disk::{DiskError, cannot, if_found, sync_dir};
 use crate::failpoint;
 
-/// The size of sled's page cache, in bytes. It can be small, because the store is read only on startup.
-const CACHE_BYTES: u64 = 32 * 1024 * 1024;
+/// The size of sled's page cache, in bytes. It can be small, because the store is read only on startup. sled
+/// takes several times this much memory.
+const CACHE_BYTES: u64 = 8 * 1024 * 1024;
 /// How often sled's background thread syncs and collects garbage, in milliseconds. Commits do not wait for that thread.
 const FLUSH_EVERY_MS: u64 = 500;
 
