@@ -17,7 +17,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::path::Path;
 
-use roundhouse_core::run::RunSpec;
+use roundhouse_core::run::{RunFileSet, RunSpec};
 use roundhouse_core::views::status::RunState;
 use roundhouse_core::views::summary::RunTimes;
 use roundhouse_proto::{Failure, GenerationMethod, SessionSettings};
@@ -25,6 +25,7 @@ use roundhouse_proto::{Failure, GenerationMethod, SessionSettings};
 pub use progress::{ProgressCounts, ProgressDisplay};
 use roundhouse_results::report::figures::{RoundedTimes, RunStatistics};
 use roundhouse_results::report::summary::SUMMARY_FILE;
+use roundhouse_results::run_dir::ARCHIVE_FILE;
 use roundhouse_results::sentences::{Texts, fill, rule};
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, NAME_CHARS_MAX, one_line};
 use roundhouse_text::number::{percent, seconds, seconds_per, thousands};
@@ -263,13 +264,17 @@ impl<W: Write> RunConsole<W> {
 
     /// Prints step 5, which lists where the output was saved. It shows the run directory as the user specified it, and
     /// the path of summary.json. If that file was copied, the copy's path is shown instead.
-    pub fn saved(&mut self, run_dir: &str, copy: Option<&str>) {
+    pub fn saved(&mut self, run_dir: &str, copy: Option<&str>, files: RunFileSet) {
         let summary = copy.map_or_else(|| format!("{run_dir}/{SUMMARY_FILE}"), str::to_owned);
         let run_dir = one_line(run_dir, NAME_CHARS_MAX);
         self.heading(self.texts.saving);
         self.fill(self.texts.saved_details, &[&run_dir]);
         self.fill(self.texts.saved_summary, &[&one_line(&summary, NAME_CHARS_MAX)]);
-        self.fill(self.texts.saved_logs, &[&run_dir]);
+        let logs = match files {
+            RunFileSet::All => "<problem_id>/",
+            RunFileSet::Summary => ARCHIVE_FILE,
+        };
+        self.fill(self.texts.saved_logs, &[&run_dir, &logs]);
         self.fill(self.texts.saved_report, &[&run_dir]);
     }
 

@@ -44,6 +44,7 @@ fn archive_holds_the_usual_files() {
             format!("run --model reference --ids 1,2 --samples 2 --record calls.jsonl --files {files}");
         let ran = place.coordinator(&Vec::from_iter(command.split(' ')));
         assert_eq!(ran.code, Some(0), "{}", ran.stderr);
+        assert_eq!(ran.stdout.contains(ARCHIVE), files == "summary", "{}", ran.stdout);
         place
     };
     let (all, summary) = (run("all"), run("summary"));

@@ -24,6 +24,7 @@ use rustix::io::Errno;
 
 use crate::pages::report::HTML_REPORT_FILE;
 use crate::report::ReportError;
+pub use archive::ARCHIVE_FILE;
 pub use batch::FileBatch;
 pub use copy::{RESULTS_FILE, ResultsCopy};
 use directory::DirectoryHandle;

@@ -150,7 +150,7 @@ words! {
         saving "[步骤 5/5] 保存结果..." "[Step 5/5] Saving the results...",
         saved_details "✅ 详细结果已保存到: {}" "✅ Detailed results saved to: {}",
         saved_summary "✅ 摘要已保存到: {}" "✅ Summary saved to: {}",
-        saved_logs "✅ 每个问题的详细日志: {}/<problem_id>/" "✅ Log of each problem: {}/<problem_id>/",
+        saved_logs "✅ 每个问题的详细日志: {}/{}" "✅ Log of each problem: {}/{}",
         saved_report "✅ 可读报告已保存到: {}/REPORT.txt" "✅ Readable report saved to: {}/REPORT.txt",
         finished "🎉 所有任务完成！" "🎉 All tasks finished!",
         unfinished "⚠️  运行未完成，以上结果不是最终结果" "⚠️  The run is unfinished, and these results are not final",

@@ -191,7 +191,7 @@ impl<W: Write> RunPrinter<W> {
             0 => self.results(times, figures),
             _ => self.console.results(figures),
         }
-        self.console.saved(run_dir, copy);
+        self.console.saved(run_dir, copy, self.spec.files);
         self.console.close(state);
         if figures.open == 0 {
             note!("{}", tail_note(self.spec.lang, times));

@@ -38,7 +38,7 @@ fn print_results(console: &mut RunConsole<impl Write>, run: &RunSummary) {
     console.evaluation_heading(run.evaluation_slots);
     console.evaluation_done(&run.times, problems);
     console.results(&RunStatistics::of(run));
-    console.saved(RUN_DIR, Some("baseline_results.json"));
+    console.saved(RUN_DIR, Some("baseline_results.json"), RunFileSet::All);
     console.close(&RunState::Complete);
 }
 

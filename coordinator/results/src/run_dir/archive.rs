@@ -19,7 +19,7 @@ use super::directory::StagedFile;
 use crate::report::session::NamedFile;
 
 /// The file name of the archive.
-pub(super) const ARCHIVE_FILE: &str = "problem_files.tar.zst";
+pub const ARCHIVE_FILE: &str = "problem_files.tar.zst";
 /// A frame ends with the sample that brings it to this many bytes before compression.
 const FRAME_BYTES: usize = 1 << 20;
 /// The most that a frame may hold when it is read, in bytes before compression.
