@@ -136,8 +136,64 @@ pub fn id_of(spec: &RunSpec, name: &str) -> anyhow::Result<RunId> {
 mod tests {
     #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
-    use super::*;
+    use roundhouse_proto::{Comparator, CompletionPrompt, TaskType};
     use roundhouse_tests::run_fixture::Fixture;
+    use serde_json::json;
+
+    use super::*;
+
+    /// A repeated `submit` or experiment finds its run by this id. If an id changes, users pay for their runs again.
+    #[test]
+    fn ids_match_those_of_earlier_releases() {
+        let plain = RunSpec::clone(&Fixture::sample().run.spec);
+        let digest = Digest::of(b"blob");
+        let mut unusual = serde_json::to_value(&plain).unwrap();
+        for (path, value) in [
+            (
+                "evaluation/limits_rule/time",
+                json!({"problem": {"factor_per_mille": 2500}}),
+            ),
+            (
+                "evaluation/limits_rule/memory",
+                json!({"problem": {"floor_bytes": 1024}}),
+            ),
+            ("evaluation/ignore_exit_status", json!(true)),
+            (
+                "data_set/benchmark",
+                json!({"name": "b", "scores": {"base": ["public"]}}),
+            ),
+            (
+                "quarantine",
+                json!({"sha256": digest, "problems": [{"position": 1, "reason": "wrong-data"}]}),
+            ),
+            ("session/extraction", json!("tagged")),
+            ("session/preamble", json!("import math")),
+            ("session/repeat_rules", json!("fixed_limit")),
+        ] {
+            *path.split('/').fold(&mut unusual, |object, key| &mut object[key]) = value;
+        }
+        let mut unusual: RunSpec = serde_json::from_value(unusual).unwrap();
+        let problem = &mut unusual.problems[0];
+        problem.sample = 1;
+        problem.task = TaskType::function("f");
+        problem.comparator = Some(Comparator::UnorderedLines);
+        problem.given =
+            serde_json::from_value(json!({"program": digest, "patched": ["import sys"]})).unwrap();
+        problem.completion = Some(CompletionPrompt {
+            prefix: None,
+            prompt: digest,
+            stop: vec!["\n".to_owned()],
+        });
+        let ids = [(&plain, ""), (&plain, "named"), (&unusual, "")];
+        assert_eq!(
+            ids.map(|(spec, name)| id_of(spec, name).unwrap().to_string()),
+            [
+                "50fea0b9-f383-84e5-980b-121427331056",
+                "f2a13f1e-4866-873a-8d09-c5f6b6b2f0d0",
+                "f9ec96fd-45b9-8f75-9a8f-f78bb335ef01"
+            ]
+        );
+    }
 
     #[test]
     fn id_ignores_irrelevant_settings() {
