@@ -1,5 +1,7 @@
 //! An evaluation worker's report on one program.
 
+pub mod view;
+
 use serde::{Deserialize, Serialize};
 use strum::{Display, IntoStaticStr};
 

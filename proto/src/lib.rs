@@ -34,6 +34,7 @@ pub mod names;
 pub mod open_files;
 pub mod problem;
 pub mod recording;
+pub mod run;
 pub mod session;
 pub mod task;
 pub mod text;
@@ -57,6 +58,9 @@ pub use language::Language;
 pub use limits::Limits;
 pub use problem::{Case, Problem, Program, ReferenceMaterial, TestSet, Tier};
 pub use recording::{RecordedCall, Recording};
+pub use run::judging::{EvaluationSettings, LimitsRule, MemoryRule, TimeRule};
+pub use run::quarantine::{Quarantine, QuarantineReason, QuarantinedProblem};
+pub use run::{GivenProgram, ProblemSpec};
 pub use session::{
     FinalChoice, FinishReason, GenerationMethod, GenerationOutcome, ProgramRules, REASONING_MAX_TOKENS,
     RepeatRules, Sampling, SessionEvent, SessionSettings, Speaker, StopReason, TesterMode, Usage,

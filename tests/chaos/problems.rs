@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 /// Writes `copies` copies of each problem to `path`.
 pub(crate) fn write(path: &Path, copies: usize) {
-    let bundled = workspace().join("coordinator/dataset/bundled/problems.jsonl");
+    let bundled = workspace().join("proto/dataset/bundled/problems.jsonl");
     let text = fs::read_to_string(bundled).unwrap();
     let rows: Vec<Value> = text
         .lines()

@@ -17,7 +17,7 @@ pub(super) const SUBMIT: [&str; 4] = ["submit", "--model", "m", "--wait"];
 /// Returns the path of the bundled problems. The path must be passed explicitly, because only the offline model uses
 /// these problems by default.
 pub(super) fn bundled() -> String {
-    let path: PathBuf = roundhouse_tests::workspace().join("coordinator/dataset/bundled/problems.jsonl");
+    let path: PathBuf = roundhouse_tests::workspace().join("proto/dataset/bundled/problems.jsonl");
     path.to_str().unwrap().to_owned()
 }
 

@@ -54,8 +54,7 @@ fn assert_belongs_to(dir: &Path, user: u32) {
 
 #[test]
 fn compose_cluster_completes_run_with_isolation() {
-    let Some(stack) = ComposeStack::up(&workspace().join("coordinator/dataset/bundled/problems.jsonl"))
-    else {
+    let Some(stack) = ComposeStack::up(&workspace().join("proto/dataset/bundled/problems.jsonl")) else {
         return;
     };
     stack.submit();

@@ -247,7 +247,7 @@ fn serving(server: &ModelServer) -> (Fleet, [usize; 2]) {
 }
 
 fn submit_bundled(fleet: &Fleet) -> std::process::Child {
-    let problems = roundhouse_tests::workspace().join("coordinator/dataset/bundled/problems.jsonl");
+    let problems = roundhouse_tests::workspace().join("proto/dataset/bundled/problems.jsonl");
     let problems = problems.to_str().unwrap();
     let words = ["submit", "--model", "m", "--wait", "--problems", problems];
     fleet.spawn_client("submit", &words)

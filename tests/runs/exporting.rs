@@ -46,7 +46,7 @@ fn exported_samples_get_same_verdicts() {
     let (place, run_dir) = run();
     let exported = place.coordinator(&["export", run_dir.to_str().unwrap(), "--to", "samples"]);
     std::fs::write(place.path().join("samples.jsonl"), exported.stdout).unwrap();
-    let problems = roundhouse_tests::workspace().join("coordinator/dataset/bundled/problems.jsonl");
+    let problems = roundhouse_tests::workspace().join("proto/dataset/bundled/problems.jsonl");
     let judged = place.coordinator(&[
         "evaluate",
         "--problems",

@@ -19,7 +19,7 @@ fn run(place: &TestDir, flags: &[&str]) -> ProcessOutput {
         "--limit",
         "3",
     ];
-    let problems = roundhouse_tests::workspace().join("coordinator/dataset/bundled/problems.jsonl");
+    let problems = roundhouse_tests::workspace().join("proto/dataset/bundled/problems.jsonl");
     let problems = ["--problems", problems.to_str().unwrap()];
     place.coordinator(&[&usual[..], &problems, flags].concat())
 }

@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use roundhouse_core::WallTimestamp;
-use roundhouse_core::run::{DataSet, EvaluationSettings, ModelAt, ProblemSpec, ReportLanguage, RunSpec};
-use roundhouse_proto::{Comparator, Digest, RunId, SessionSettings, TaskType, Tier, WorkerId};
+use roundhouse_core::run::{DataSet, ModelAt, ReportLanguage, RunSpec};
+use roundhouse_proto::{
+    Comparator, Digest, EvaluationSettings, ProblemSpec, RunId, SessionSettings, TaskType, Tier, WorkerId,
+};
 
 /// Number of test cases in every test set.
 pub(crate) const CASES: u32 = 4;

@@ -6,14 +6,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use roundhouse_core::clock::WallTimestamp;
-use roundhouse_core::run::{DataSet, EvaluationSettings, ModelAt, ProblemSpec, RunSpec};
+use roundhouse_core::run::{DataSet, ModelAt, RunSpec};
 use roundhouse_core::views::status::RunState;
 use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary, RunSummary, RunTimes};
 use roundhouse_proto::problem::problem_name;
 use roundhouse_proto::{
-    Case, CaseResult, Clip, Digest, EvaluationReport, Failure, FailureClass, FinishReason, GenerationOutcome,
-    Isolation, Payload, RunId, SessionEvent, SessionSettings, Speaker, StopReason, TaskType, TestSet, Tier,
-    Usage, Verdict,
+    Case, CaseResult, Clip, Digest, EvaluationReport, EvaluationSettings, Failure, FailureClass,
+    FinishReason, GenerationOutcome, Isolation, Payload, ProblemSpec, RunId, SessionEvent, SessionSettings,
+    Speaker, StopReason, TaskType, TestSet, Tier, Usage, Verdict,
 };
 
 use uuid::Uuid;

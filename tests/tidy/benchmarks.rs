@@ -27,12 +27,10 @@ const NAMES: &str = "bigcodebench codecontests cruxeval evalplus humaneval livec
 const WORDS: &str = "apps lcb taco";
 /// Path prefixes of the files that may mention benchmarks. In other files, a benchmark's name may appear only as a
 /// `Comparator` variant.
-const EXCEPTIONS: [&str; 4] = [
+const EXCEPTIONS: [&str; 3] = [
     // Two comparators are named after the benchmarks that define them.
     "proto/src/comparator.rs",
     "worker/judge/src/output/comparator",
-    // This file converts tests stored by older releases.
-    "worker/judge/src/pool/older_tests.rs",
     // Summaries stored by the earliest releases do not name their data set, because those releases supported only one.
     "coordinator/results/src/report/readable.rs",
 ];
@@ -62,7 +60,7 @@ fn generic_crates_mention_no_benchmark() {
     let faults: Vec<String> = faults.collect();
     assert!(
         faults.is_empty(),
-        "this belongs in `coordinator/dataset/benchmarks`:\n{}",
+        "this belongs in `proto/dataset/benchmarks`:\n{}",
         faults.join("\n")
     );
 }

@@ -1,13 +1,29 @@
-//! Checks the layering of the top-level modules in the coordinator, the worker and the judge. A layer may import only
-//! from the layers below it.
+//! Checks the layering of the crates, and of the top-level modules in the coordinator, the worker and the judge. A layer
+//! may import only from the layers below it.
 //!
-//! The check scans Rust tokens, so comments and strings are ignored. Test code may import from any layer.
+//! The check of the modules scans Rust tokens, so comments and strings are ignored. Test code may import from any layer.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 use roundhouse_tests::workspace;
+
+/// The crates' directories, from the highest layer to the lowest.
+const CRATES: [&str; 10] = [
+    "coordinator",
+    "coordinator/results",
+    "coordinator/storage",
+    "coordinator/core",
+    "worker",
+    "worker/judge",
+    "worker/sandbox",
+    "proto/dataset",
+    "proto/text",
+    "proto",
+];
+/// Dependencies that point down, but that are still not allowed. Reports are built from stored records alone.
+const FORBIDDEN: [(&str, &str); 1] = [("coordinator/results", "proto/dataset")];
 
 /// Each crate's top-level modules, from the highest layer to the lowest.
 const LAYERS: [(&str, &[&str]); 3] = [
@@ -153,6 +169,38 @@ fn read(root: &Path, module: &[String]) -> References {
     let path = file_of(root, module);
     let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     References::of(&text, module)
+}
+
+#[test]
+fn crates_depend_only_on_those_below() {
+    // The workspace's manifest gives each crate's directory, and the crates' manifests refer to it by name.
+    let roundhouse_lines = |directory: &str| {
+        let manifest = std::fs::read_to_string(workspace().join(directory).join("Cargo.toml")).unwrap();
+        let lines = manifest
+            .lines()
+            .filter_map(|line| line.strip_prefix("roundhouse-"));
+        Vec::from_iter(lines.filter(|line| !line.starts_with("tests")).map(str::to_owned))
+    };
+    let declared = roundhouse_lines(".");
+    let directories = declared.iter().map(|line| line.split('"').nth(1).unwrap());
+    assert_eq!(
+        BTreeSet::from_iter(directories),
+        BTreeSet::from(CRATES),
+        "every crate needs a place in CRATES"
+    );
+    let mut faults = Vec::new();
+    for (own, upper) in CRATES.into_iter().enumerate() {
+        for line in roundhouse_lines(upper) {
+            let name = line.split(['.', ' ']).next().unwrap();
+            let lower = CRATES[own + 1..]
+                .iter()
+                .find(|lower| lower.rsplit('/').next() == Some(name));
+            if lower.is_none_or(|lower| FORBIDDEN.contains(&(upper, lower))) {
+                faults.push(format!("`{upper}` depends on `roundhouse-{name}`"));
+            }
+        }
+    }
+    assert_eq!(faults, [""; 0]);
 }
 
 #[test]

@@ -33,7 +33,7 @@ import copy, json, math, random, re
 setrecursionlimit(50000)
 ";
 /// A harness that records the results of a reference solution.
-const EVALPLUS: &str = include_str!("../../coordinator/dataset/benchmarks/shared/evalplus.py");
+const EVALPLUS: &str = include_str!("../../proto/dataset/benchmarks/shared/evalplus.py");
 
 fn pool() -> SandboxPool {
     let interpreter = Interpreter::resolve(None).unwrap();

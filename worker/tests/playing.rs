@@ -72,7 +72,7 @@ impl SessionPort for MemoryPort {
 
 /// Returns the statement and correct program of every bundled problem.
 fn problems() -> Vec<(String, Option<String>)> {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../coordinator/dataset/bundled/problems.jsonl");
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../proto/dataset/bundled/problems.jsonl");
     let text = std::fs::read_to_string(file).unwrap();
     let rows = text.lines().map(|line| {
         let row: serde_json::Value = serde_json::from_str(line).unwrap();

@@ -6,10 +6,10 @@ use roundhouse_core::WallTimestamp;
 use roundhouse_core::record::{
     EvaluationSubject, JobOutcome, JobRecord, LeaseHistory, RunRecord, SessionRecord, StoreWrite, StoredState,
 };
-use roundhouse_core::run::{DataSet, ProblemSpec, RunSpec};
+use roundhouse_core::run::{DataSet, RunSpec};
 use roundhouse_proto::{
-    Digest, FinishReason, GenerationOutcome, JobId, JobKind, Payload, RunId, SessionEvent, SessionSettings,
-    Speaker, StopReason, TaskType, Tier,
+    Digest, FinishReason, GenerationOutcome, JobId, JobKind, Payload, ProblemSpec, RunId, SessionEvent,
+    SessionSettings, Speaker, StopReason, TaskType, Tier,
 };
 
 use roundhouse_storage::blobs::BlobStore;

@@ -2,7 +2,6 @@
 
 pub(crate) mod current;
 pub mod details;
-pub mod evaluation;
 pub(crate) mod explain;
 pub mod explanation;
 pub mod figures;

@@ -14,8 +14,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use roundhouse_core::run::benchmark::DateWindow;
 use roundhouse_proto::amounts::{counted, plural};
+use roundhouse_proto::run::benchmark::DateWindow;
 use roundhouse_proto::{StopReason, Usage};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};

@@ -5,6 +5,7 @@
 //! file back. [`pages`] renders HTML from the files.
 
 pub mod export;
+pub mod moment;
 pub mod pages;
 pub mod recording;
 pub mod report;

@@ -34,7 +34,7 @@ use crate::report::session::TRANSCRIPT_FILE;
 use crate::report::summary::{self, SUMMARY_FILE, SummaryError, SummaryFile};
 use crate::run_dir::name::check_sample;
 use crate::run_dir::{ProblemReader, RunDirError};
-use roundhouse_dataset::new_file::NewFile;
+use roundhouse_storage::new_file::NewFile;
 use roundhouse_text::or_none::OrNone;
 
 /// The newest format version. A recording is written with the oldest version that can represent its settings.

@@ -22,6 +22,7 @@ use roundhouse_core::clock::WallTimestamp;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
 
+use crate::moment;
 use crate::pages::report::HTML_REPORT_FILE;
 use crate::report::ReportError;
 pub use archive::ARCHIVE_FILE;
@@ -29,7 +30,6 @@ pub use batch::FileBatch;
 pub use copy::{RESULTS_FILE, ResultsCopy};
 use directory::DirectoryHandle;
 pub use problem_reader::ProblemReader;
-use roundhouse_text::moment;
 
 /// The maximum number of names tried for a run directory. It limits how many runs can start in the same second.
 const NAMES_MAX: u32 = 1_000;

@@ -15,7 +15,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roundhouse_core::run::benchmark::{DateWindow, ProtocolDeparture};
+use roundhouse_proto::run::benchmark::{DateWindow, ProtocolDeparture};
 use serde::Serialize;
 use serde_json::Value;
 

@@ -29,9 +29,9 @@ pub mod scores;
 
 use std::fmt::Display;
 
-use roundhouse_core::run::benchmark::{DateWindow, ProtocolDeparture};
 use roundhouse_core::run::{DataSet, ReportLanguage};
 use roundhouse_proto::amounts::plural;
+use roundhouse_proto::run::benchmark::{DateWindow, ProtocolDeparture};
 
 use self::pages::PageTexts;
 use self::scores::ScoreTexts;

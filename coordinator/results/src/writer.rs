@@ -14,10 +14,10 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
 use std::time::Instant;
 
-use roundhouse_core::run::{ProblemSpec, RunSpec};
+use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary};
 use roundhouse_core::{Event, RunFiles};
-use roundhouse_proto::RunId;
+use roundhouse_proto::{ProblemSpec, RunId};
 use tokio::sync::{mpsc, watch};
 
 use self::backlog::{RETRY_PAUSE_MIN, RunBacklog, WriteBacklog};

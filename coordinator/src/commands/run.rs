@@ -15,13 +15,13 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use roundhouse_core::record::{JobOutcome, JobRecord, RunRecord};
-use roundhouse_core::run::benchmark::LocalEnvironment;
 use roundhouse_core::run::{ModelAt, RunSpec};
 use roundhouse_core::workers::interpreter::minor;
 use roundhouse_core::{Event, WallTimestamp};
 use roundhouse_judge::isolation::IsolationFlags;
 use roundhouse_judge::language::{PythonInstallation, Toolchain};
 use roundhouse_proto::endpoint::{ApiFormat, BASE_URL_ENDPOINT};
+use roundhouse_proto::run::benchmark::LocalEnvironment;
 use roundhouse_proto::{Digest, ExternalMethod, JobKind, Language};
 
 use crate::client::block_on;

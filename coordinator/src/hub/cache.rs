@@ -15,9 +15,9 @@ use std::path::{Component, Path, PathBuf};
 
 use ring::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, SHA256};
 use roundhouse_dataset::benchmark::download::{expand, is_pattern};
-use roundhouse_dataset::new_file::NewFile;
 use roundhouse_proto::Digest;
 use roundhouse_proto::digest::hex;
+use roundhouse_storage::new_file::NewFile;
 
 use super::error::{DownloadError, disk};
 

@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use anyhow::{Context as _, anyhow, bail};
-use roundhouse_core::run::benchmark::BenchmarkRules;
 use roundhouse_dataset::benchmark::download::{BenchmarkVariant, VariantSource, is_pattern, matches};
 use roundhouse_dataset::benchmark::protocol::BenchmarkProtocol;
 use roundhouse_dataset::{Benchmark, LoadedDataset};
+use roundhouse_proto::run::benchmark::BenchmarkRules;
 use roundhouse_text::line::one_line;
 use roundhouse_text::number::bytes;
 use roundhouse_text::quote::quoted;

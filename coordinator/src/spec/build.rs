@@ -6,14 +6,12 @@ use std::path::Path;
 
 use anyhow::Context;
 use roundhouse_core::WallTimestamp;
-use roundhouse_core::run::benchmark::{BenchmarkRules, LocalEnvironment};
-use roundhouse_core::run::{
-    CallSettings, DataSet, EvaluationSettings, GivenProgram, ModelAt, ProblemSpec, Quarantine,
-    QuarantinedProblem, RunSpec,
-};
+use roundhouse_core::run::{CallSettings, DataSet, ModelAt, RunSpec};
+use roundhouse_proto::run::benchmark::{BenchmarkRules, LocalEnvironment};
 use roundhouse_proto::{
-    Case, CompletionPrompt, Digest, ExtractionRule, Language, Problem, PromptSet, ReferenceMaterial, RunId,
-    SessionSettings, TestSet, Tier,
+    Case, CompletionPrompt, Digest, EvaluationSettings, ExtractionRule, GivenProgram, Language, Problem,
+    ProblemSpec, PromptSet, Quarantine, QuarantinedProblem, ReferenceMaterial, RunId, SessionSettings,
+    TestSet, Tier,
 };
 
 use uuid::Uuid;

@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use roundhouse_core::run::benchmark::BenchmarkRules;
 use roundhouse_core::run::{ModelAt, RunSpec};
 use roundhouse_proto::SessionSettings;
+use roundhouse_proto::run::benchmark::BenchmarkRules;
 
 use crate::console::exit_code::usage;
 use crate::console::messages::{self, note, warning};

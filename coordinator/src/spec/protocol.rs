@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 
 use anyhow::Context as _;
 use roundhouse_core::run::RunSpec;
-use roundhouse_core::run::benchmark::ProtocolDeparture;
 use roundhouse_dataset::benchmark::protocol::{BenchmarkProtocol, CODER};
 use roundhouse_dataset::judging::JudgingChoices;
 use roundhouse_dataset::{Benchmark, LoadedDataset, ProblemSelection};
+use roundhouse_proto::run::benchmark::ProtocolDeparture;
 use roundhouse_proto::{ExtractionRule, GenerationMethod, Language, PromptSet, Tier};
 use roundhouse_text::escapes::escape;
 use roundhouse_text::limits::{MemoryLimit, TimeLimit};
@@ -230,7 +230,24 @@ impl DepartureList {
 
 #[cfg(test)]
 mod tests {
+    #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
+
     use super::*;
+
+    #[test]
+    fn rules_of_older_runs_are_derived_from_format() {
+        let names =
+            "apps code_contests code_contests+ humaneval humaneval+ livecodebench mbpp mbpp+".split(' ');
+        for layout in names.flat_map(|name| Benchmark::named(name).unwrap().layouts()) {
+            let format = format!("{} jsonl", layout.format);
+            let stored = serde_json::json!({"name": layout.title, "path": "p", "sha256": "0".repeat(64), "format": format, "rows": 1});
+            let stored: roundhouse_core::run::DataSet = serde_json::from_value(stored).unwrap();
+            // Do not compare the scores, because an older run's scores also depend on its tests.
+            let [older, newer] = [stored.rules().into_owned(), layout.rules(Tier::VARIANTS)]
+                .map(|rules| (rules.id_prefix, rules.has_checkers, rules.counts_harness_idioms));
+            assert_eq!(older, newer, "{format}");
+        }
+    }
 
     #[test]
     fn prompts_of_built_in_protocols_compile() {

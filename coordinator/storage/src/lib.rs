@@ -10,6 +10,7 @@ pub mod data_dir;
 pub mod disk;
 pub mod failpoint;
 pub mod identity;
+pub mod new_file;
 pub mod parallel;
 pub mod private_file;
 pub mod registry;

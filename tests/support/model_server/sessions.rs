@@ -42,7 +42,7 @@ pub struct Sessions {
 impl Sessions {
     /// Loads the bundled problems.
     pub fn bundled() -> Self {
-        Self::of_jsonl(&workspace().join("coordinator/dataset/bundled/problems.jsonl"))
+        Self::of_jsonl(&workspace().join("proto/dataset/bundled/problems.jsonl"))
     }
 
     /// Loads the problems from a JSON Lines file of CodeContests rows.

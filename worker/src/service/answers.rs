@@ -12,15 +12,14 @@ mod request;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use roundhouse_core::run::ProblemSpec;
-use roundhouse_core::run::benchmark::ScoreTiers;
 use roundhouse_dataset::judging::{self, ProblemRule};
 use roundhouse_dataset::sent::{self, SentRow};
 use roundhouse_dataset::{RowError, RowLayout, UnpackedProblem};
 use roundhouse_judge::LoadedEvaluation;
 use roundhouse_judge::language::Interpreter;
 use roundhouse_proto::checker::{self, TESTLIB};
-use roundhouse_proto::{Comparator, Digest, FinishReason, Limits, Payload};
+use roundhouse_proto::run::benchmark::ScoreTiers;
+use roundhouse_proto::{Comparator, Digest, FinishReason, Limits, Payload, ProblemSpec};
 
 use self::packages::PackageCache;
 use self::request::JudgeRequest;

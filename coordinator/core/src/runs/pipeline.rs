@@ -18,7 +18,8 @@ mod work;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use roundhouse_proto::{JobId, JobKind, LeaseId, Role, SessionEvent, WorkerFeature, WorkerId};
+use roundhouse_proto::run::judging::limits_of;
+use roundhouse_proto::{JobId, JobKind, LeaseId, ProblemSpec, Role, SessionEvent, WorkerFeature, WorkerId};
 
 use self::calls::RunCallTotals;
 use self::lengths::DurationEstimates;
@@ -32,7 +33,7 @@ use crate::job::{Job, JobState};
 use crate::leases::table::PoisonSuspicion;
 use crate::limits::pricing::{BudgetUnit, RunBudget, Spending};
 use crate::record::{AnswerOrigin, JobOutcome, JobRecord, LostCalls, RunRecord, SessionRecord};
-use crate::run::{ModelAt, ProblemSpec, RunSpec, limits_of};
+use crate::run::{ModelAt, RunSpec};
 use crate::workers::fleet::FleetCapacity;
 use crate::workers::needs::{JudgeNeeds, session_feature};
 

@@ -2,9 +2,9 @@
 
 use std::borrow::Cow;
 
-use roundhouse_proto::{Comparator, Digest, Language, PromptSet, TaskType, WorkerFeature};
+use roundhouse_proto::{Comparator, Digest, Language, ProblemSpec, PromptSet, TaskType, WorkerFeature};
 
-use crate::run::{ProblemSpec, RunSpec};
+use crate::run::RunSpec;
 
 /// The requirements of one job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,9 +2,10 @@
 
 use roundhouse_core::Effects;
 use roundhouse_core::record::{PendingFile, StoreWrite};
-use roundhouse_core::run::{GivenProgram, LimitsRule, MemoryRule, TimeRule};
 use roundhouse_proto::link::JobResult;
-use roundhouse_proto::{Audit, Digest, Limits, Payload, StopReason, Work};
+use roundhouse_proto::{
+    Audit, Digest, GivenProgram, Limits, LimitsRule, MemoryRule, Payload, StopReason, TimeRule, Work,
+};
 
 use crate::expected::*;
 use crate::spec::*;

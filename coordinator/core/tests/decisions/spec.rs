@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use roundhouse_core::run::{DataSet, EvaluationSettings, ModelAt, ProblemSpec, RunSpec};
+use roundhouse_core::run::{DataSet, ModelAt, RunSpec};
 use roundhouse_core::{Event, EventTime, LinkId, WallTimestamp};
 use roundhouse_proto::link::{EndpointOffer, Hello, JobResult, RunningLease, WorkerMsg};
 use roundhouse_proto::{
-    Comparator, Digest, Failure, FailureClass, FinishReason, GenerationOutcome, Isolation, JobId, JobKind,
-    Language, LeaseId, Limits, Payload, Role, RunId, SessionEvent, SessionSettings, Speaker, StopReason,
-    TaskType, Tier, Usage, WorkerId,
+    Comparator, Digest, EvaluationSettings, Failure, FailureClass, FinishReason, GenerationOutcome,
+    Isolation, JobId, JobKind, Language, LeaseId, Limits, Payload, ProblemSpec, Role, RunId, SessionEvent,
+    SessionSettings, Speaker, StopReason, TaskType, Tier, Usage, WorkerId,
 };
 
 /// The number of cases in every test set.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use minijinja::context;
 use minijinja::value::Value;
 use roundhouse_core::run::ReportLanguage;
-use roundhouse_core::run::benchmark::{DateWindow, ProtocolDeparture};
+use roundhouse_proto::run::benchmark::{DateWindow, ProtocolDeparture};
 use roundhouse_text::number::ratio;
 use serde::Deserialize as _;
 

@@ -7,9 +7,9 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
-use roundhouse_core::run::{ProblemSpec, RunSpec};
+use roundhouse_core::run::RunSpec;
 use roundhouse_proto::wire::{CALLS_MAX, TEXT_MAX_BYTES};
-use roundhouse_proto::{Digest, RecordedCall, Recording, Speaker, StopReason};
+use roundhouse_proto::{Digest, ProblemSpec, RecordedCall, Recording, Speaker, StopReason};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 

@@ -4,10 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use roundhouse_core::run::{EvaluationSettings, LimitsRule, ProblemLimits, ProblemSpec, QuarantineReason};
 use roundhouse_core::views::status::{PauseCause, RunState};
 use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary, RunSummary};
-use roundhouse_proto::{EvaluationReport, FinishReason, Isolation, SessionEvent, Speaker, Tier, Verdict};
+use roundhouse_proto::run::judging::ProblemLimits;
+use roundhouse_proto::{
+    EvaluationReport, EvaluationSettings, FinishReason, Isolation, LimitsRule, ProblemSpec, QuarantineReason,
+    SessionEvent, Speaker, Tier, Verdict,
+};
 use serde::de::DeserializeOwned;
 
 use super::evaluation::evaluation_files;
@@ -26,8 +29,8 @@ use super::summary::{
     TokenUsage,
 };
 use super::{BlobReader, ReportError, SCHEMA_VERSION, checkpoint, json, ledger, text};
+use crate::moment;
 use crate::pages::run_data::{RunData, RunDataBuilder};
-use roundhouse_text::moment;
 use roundhouse_text::number::{ratio, seconds_value};
 
 /// Builds the reports of a run, one problem at a time.

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use roundhouse_core::run::benchmark::ProtocolDeparture;
 use roundhouse_core::views::summary::RunSummary;
+use roundhouse_proto::run::benchmark::ProtocolDeparture;
 use roundhouse_proto::{FinishReason, SessionEvent};
 use roundhouse_text::or_none::OrNone;
 use serde_json::{Map, Value};

@@ -1,9 +1,10 @@
 //! Generates an evaluation's detail files. `evaluation.json` lists every test, and `failed_test.jsonl` lets `worker
 //! judge --cases` rerun the first failure.
 
-use roundhouse_core::run::{ProblemSpec, RunSpec, limits_of};
-pub use roundhouse_core::views::evaluation::{EvaluationView, OutputDifference, TestOutcome};
-use roundhouse_proto::{Case, Comparator, EvaluationReport, Language, Payload, checker};
+use roundhouse_core::run::RunSpec;
+pub use roundhouse_proto::evaluation::view::{EvaluationView, OutputDifference, TestOutcome};
+use roundhouse_proto::run::judging::limits_of;
+use roundhouse_proto::{Case, Comparator, EvaluationReport, Language, Payload, ProblemSpec, checker};
 use serde::Serialize;
 use serde_json::{Value, json};
 

@@ -1,9 +1,9 @@
 //! Reads a program's evaluation report from the store, and converts its tests to entries for summary.json.
 
-use roundhouse_core::run::{ProblemSpec, RunSpec};
-use roundhouse_core::views::evaluation::{EvaluationView, TestOutcome};
+use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary};
-use roundhouse_proto::{Case, CaseResult, Clip, EvaluationReport, TestSet, Verdict, WireError};
+use roundhouse_proto::evaluation::view::{EvaluationView, TestOutcome};
+use roundhouse_proto::{Case, CaseResult, Clip, EvaluationReport, ProblemSpec, TestSet, Verdict, WireError};
 use serde::{Deserialize, Serialize};
 
 use super::{BlobReader, ReportError, content, is_default};

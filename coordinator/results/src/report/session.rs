@@ -3,10 +3,9 @@
 use std::num::NonZeroU32;
 
 use bytes::Bytes;
-use roundhouse_core::run::ProblemSpec;
 use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary};
 use roundhouse_proto::{
-    FinishReason, Language, Payload, SessionEvent, SessionSettings, Speaker, StopReason, Usage,
+    FinishReason, Language, Payload, ProblemSpec, SessionEvent, SessionSettings, Speaker, StopReason, Usage,
 };
 use serde::{Serialize, Serializer};
 use serde_json::{Map, Value};

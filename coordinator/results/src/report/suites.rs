@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use roundhouse_core::run::benchmark::ScoreTiers;
-use roundhouse_core::run::{ProblemSpec, RunSpec};
+use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::summary::RunSummary;
-use roundhouse_proto::CaseResult;
+use roundhouse_proto::run::benchmark::ScoreTiers;
+use roundhouse_proto::{CaseResult, ProblemSpec};
 use serde::{Deserialize, Serialize};
 
 use super::BlobReader;

@@ -8,9 +8,10 @@
 use std::collections::BTreeMap;
 
 use roundhouse_core::record::LostCalls;
-use roundhouse_core::run::benchmark::ProtocolDeparture;
-use roundhouse_core::run::{LimitFrom, ReportLanguage};
+use roundhouse_core::run::ReportLanguage;
 use roundhouse_core::views::summary::RunTimes;
+use roundhouse_proto::run::benchmark::ProtocolDeparture;
+use roundhouse_proto::run::judging::LimitFrom;
 use roundhouse_proto::{Audit, Failure, Speaker, Tier, Usage};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};

@@ -11,9 +11,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use roundhouse_core::run::{GivenProgram, ProblemSpec, RunSpec};
+use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::summary::ProblemSummary;
-use roundhouse_proto::{Language, Payload, SessionSettings};
+use roundhouse_proto::{GivenProgram, Language, Payload, ProblemSpec, SessionSettings};
 
 use super::directory::{DirectoryHandle, StagedFile};
 use super::{RunDirError, name};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use roundhouse_core::run::DataSet;
-use roundhouse_core::run::benchmark::BenchmarkRules;
 use roundhouse_proto::Digest;
+use roundhouse_proto::run::benchmark::BenchmarkRules;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use roundhouse_core::run::ReportLanguage;
-use roundhouse_core::run::benchmark::DateWindow;
 use roundhouse_proto::amounts::usd;
+use roundhouse_proto::run::benchmark::DateWindow;
 use serde::{Deserialize as _, Serialize};
 
 use super::{ComparedRun, ComparedSample};

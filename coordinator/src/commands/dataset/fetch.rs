@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use clap::Args;
-use roundhouse_dataset::new_file::NewFile;
+use roundhouse_storage::new_file::NewFile;
 
 use crate::client::table::print;
 use crate::console::exit_code::usage;

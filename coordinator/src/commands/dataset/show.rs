@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use anyhow::Context as _;
 use clap::Args;
-use roundhouse_core::run::benchmark::DateWindow;
 use roundhouse_proto::amounts::counted;
+use roundhouse_proto::run::benchmark::DateWindow;
 use roundhouse_proto::{Language, Problem, Tier};
 use serde::Serialize;
 

@@ -16,14 +16,14 @@ use anyhow::Context;
 use bytes::Bytes;
 use clap::Args;
 use futures_util::{StreamExt, TryStreamExt};
-use roundhouse_core::run::{EvaluationSettings, ProblemSpec, QuarantineReason};
 use roundhouse_judge::isolation;
 use roundhouse_judge::isolation::{IsolationDecision, IsolationFlags};
 use roundhouse_judge::language::{PythonInstallation, Toolchain};
 use roundhouse_judge::{LoadedEvaluation, SandboxPool};
 use roundhouse_proto::amounts::{counted, plural};
 use roundhouse_proto::{
-    CaseResult, Digest, ExtractionRule, Language, Payload, Problem, Program, TestSet, Verdict,
+    CaseResult, Digest, EvaluationSettings, ExtractionRule, Language, Payload, Problem, ProblemSpec, Program,
+    QuarantineReason, TestSet, Verdict,
 };
 use roundhouse_worker::generate::tagged;
 use serde::Serialize;
@@ -44,9 +44,9 @@ use crate::spec::test_packages;
 use roundhouse_dataset::RowLayout;
 use roundhouse_dataset::benchmark::environment::PythonEnvironment;
 use roundhouse_dataset::judging::{self, JudgingChoices, ProblemRule};
-use roundhouse_dataset::new_file::NewFile;
 use roundhouse_dataset::quarantine::QuarantineReport;
 use roundhouse_dataset::{DatasetError, ProblemSelection, UnpackedProblem};
+use roundhouse_storage::new_file::NewFile;
 use roundhouse_text::limits::TimeLimit;
 use roundhouse_text::quote::plain;
 
@@ -276,7 +276,7 @@ pub fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
     let programs = block_on(judge_all(&rule, unpacked, progress, &pool))?;
     let verified = summarise(problems.len(), programs);
     print(&verified, args.json).context("write to standard output")?;
-    if let Some((file, path)) = target.zip(args.write_quarantine.as_deref()) {
+    if let Some((mut file, path)) = target.zip(args.write_quarantine.as_deref()) {
         let suspects = quarantine::suspects(&verified.programs);
         let heads = problems
             .iter()
@@ -291,7 +291,8 @@ pub fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
         let limits = rule.settings(Language::Python3).limits;
         let report = QuarantineReport::of(&loaded.info, comparator, limits, &interpreter.name, entries);
         note!("{}", quarantined(&report.counts(), verified.problems));
-        report.write(file).with_context(|| writing(path))?;
+        let written = report.write(&mut file).and_then(|()| file.finish());
+        written.with_context(|| writing(path))?;
     }
     let agree = verified.programs.iter().all(JudgedProgram::agrees);
     Ok(if agree {

@@ -9,10 +9,10 @@ use std::process::ExitCode;
 use anyhow::Context;
 use roundhouse_core::WallTimestamp;
 use roundhouse_core::run::RunSpec;
-use roundhouse_core::run::benchmark::ProtocolDeparture;
 use roundhouse_dataset::BlobSpool;
 use roundhouse_proto::RunId;
 use roundhouse_proto::amounts::counted;
+use roundhouse_proto::run::benchmark::ProtocolDeparture;
 use roundhouse_proto::wire::{FieldReader, v1};
 use serde::Serialize;
 
@@ -148,8 +148,7 @@ mod tests {
     use std::sync::Arc;
 
     use clap::Parser;
-    use roundhouse_core::run::{Quarantine, QuarantineReason, QuarantinedProblem};
-    use roundhouse_proto::Digest;
+    use roundhouse_proto::{Digest, Quarantine, QuarantineReason, QuarantinedProblem};
 
     use super::*;
     use crate::client::fake::{Fake, status};

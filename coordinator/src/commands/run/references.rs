@@ -10,13 +10,12 @@ use std::sync::Arc;
 use anyhow::{Context as _, bail};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _};
-use roundhouse_core::run::EvaluationSettings;
 use roundhouse_dataset::{DatasetError, UnpackedProblem, judging};
 use roundhouse_judge::isolation::{IsolationDecision, IsolationFlags};
 use roundhouse_judge::language::PythonInstallation;
 use roundhouse_judge::{LoadedEvaluation, SandboxPool, cache_directory};
 use roundhouse_proto::amounts::counted;
-use roundhouse_proto::{Digest, Execution, Language, Payload, Verdict};
+use roundhouse_proto::{Digest, EvaluationSettings, Execution, Language, Payload, Verdict};
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 use roundhouse_text::quote::quoted;
 

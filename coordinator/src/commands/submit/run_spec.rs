@@ -5,8 +5,8 @@ use std::path::Path;
 
 use anyhow::Context;
 use roundhouse_core::WallTimestamp;
-use roundhouse_core::run::benchmark::BenchmarkRules;
 use roundhouse_core::run::{CallSettings, DataSet, ReportLanguage, RunFileSet, RunSpec};
+use roundhouse_proto::run::benchmark::BenchmarkRules;
 use roundhouse_proto::{Digest, PromptSet, RepeatRules, RunId, Sampling};
 use uuid::Uuid;
 

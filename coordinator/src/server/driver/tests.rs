@@ -6,10 +6,10 @@ use roundhouse_core::CoordinatorTimeouts;
 use roundhouse_core::record::{
     JobOutcome, JobRecord, LeaseHistory, PendingFile, RunRecord, StoredRecords, StoredState,
 };
-use roundhouse_core::run::{ProblemSpec, RunSpec};
+use roundhouse_core::run::RunSpec;
 use roundhouse_core::runs::pending_files::FILE_REQUESTS_MAX;
 use roundhouse_proto::link::{Hello, WorkerMsg};
-use roundhouse_proto::{Digest, Failure, FailureClass, JobId, JobKind, Role, WorkerId};
+use roundhouse_proto::{Digest, Failure, FailureClass, JobId, JobKind, ProblemSpec, Role, WorkerId};
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 

@@ -107,9 +107,8 @@ mod tests {
     #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
     use clap::Parser;
-    use roundhouse_core::run::{LimitsRule, MemoryRule, TimeRule};
     use roundhouse_dataset::Benchmark;
-    use roundhouse_proto::Limits;
+    use roundhouse_proto::{Limits, LimitsRule, MemoryRule, TimeRule};
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! Formats an answer's results as the `/judge` reply. This module has no side effects.
 
-use roundhouse_core::views::evaluation::EvaluationView;
+use roundhouse_proto::evaluation::view::EvaluationView;
 use roundhouse_proto::{EvaluationReport, FinishReason, TestSeparation, Tier};
 use serde_json::{Value, json};
 use strum::VariantArray;

@@ -1,10 +1,9 @@
 //! One problem of a run: its session, round tests, evaluations, and overall outcome.
 
-use roundhouse_proto::{Failure, GenerationOutcome, JobId, JobKind, RunId, SessionEvent};
+use roundhouse_proto::{Failure, GenerationOutcome, JobId, JobKind, ProblemSpec, RunId, SessionEvent};
 
 use crate::job::Job;
 use crate::record::{AnswerOrigin, JobOutcome};
-use crate::run::ProblemSpec;
 use crate::views::summary::ProblemOutcome;
 
 /// One problem of a run.

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use roundhouse_proto::amounts::counted;
-use roundhouse_proto::{Audit, SessionEvent};
+use roundhouse_proto::{Audit, ProblemSpec, SessionEvent};
 
 use super::IdleReason;
 use super::Run;
@@ -16,7 +16,7 @@ use crate::job::Job;
 use crate::leases::history::LostCalls;
 use crate::limits::pricing::{Money, Spending, cost_of};
 use crate::record::{JobOutcome, PendingFile, UserPause};
-use crate::run::{ProblemSpec, RunFileSet};
+use crate::run::RunFileSet;
 use crate::views::status::{PauseCause, ProblemState, ProblemView, RunState, RunView, StallReason};
 use crate::views::summary::{ProblemOutcome, ProblemSummary, RunSummary, RunTimes};
 

@@ -6,13 +6,12 @@
 
 use std::collections::BTreeSet;
 
-use roundhouse_proto::{Digest, JobId, JobKind, Payload, SessionEvent};
+use roundhouse_proto::{Digest, JobId, JobKind, Payload, ProblemSpec, SessionEvent};
 
 use super::Run;
 use super::problem::ProblemState;
 use crate::job::Job;
 use crate::record::{EvaluationSubject, JobOutcome, JobRecord};
-use crate::run::ProblemSpec;
 use crate::views::summary::{RoundOutcome, RoundSummary};
 
 /// A finished round.

@@ -1,9 +1,9 @@
 //! Tests for how reports describe judging: limits, audits, and problems that cannot be judged.
 
-use roundhouse_core::run::{
-    LimitsRule, MemoryRule, Quarantine, QuarantineReason, QuarantinedProblem, TimeRule,
+use roundhouse_proto::{
+    Audit, Comparator, Digest, Execution, LimitsRule, MemoryRule, Quarantine, QuarantineReason,
+    QuarantinedProblem, StartMode, TaskType, TestSeparation, TimeRule,
 };
-use roundhouse_proto::{Audit, Comparator, Digest, Execution, StartMode, TaskType, TestSeparation};
 
 use super::*;
 use crate::report::summary::RunFigures;

@@ -60,8 +60,7 @@ pub(super) fn entry(problem: &Problem, programs: &[&JudgedProgram]) -> Quarantin
 
 #[cfg(test)]
 mod tests {
-    use roundhouse_core::run::QuarantineReason;
-    use roundhouse_proto::{Case, CaseResult, Clip, Language, Program, TestSet, Tier};
+    use roundhouse_proto::{Case, CaseResult, Clip, Language, Program, QuarantineReason, TestSet, Tier};
 
     use super::*;
 

@@ -1,10 +1,9 @@
 //! Lists the problems of a run, and explains the state of their jobs.
 
-use roundhouse_core::run::ProblemSpec;
 use roundhouse_core::views::explanation::JobDiagnosis;
 use roundhouse_core::views::status::{ProblemState, ProblemView};
-use roundhouse_proto::JobKind;
 use roundhouse_proto::wire::{FieldReader, NAME_MAX_BYTES, v1};
+use roundhouse_proto::{JobKind, ProblemSpec};
 use tonic::Status;
 
 use super::status::cut;

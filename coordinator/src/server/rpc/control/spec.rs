@@ -12,16 +12,15 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::ops::RangeInclusive;
 
-use roundhouse_core::run::benchmark::{DEPARTURES_MAX, SCORES_MAX};
-use roundhouse_core::run::category::TAGS_MAX;
-use roundhouse_core::run::{
-    EvaluationSettings, MemoryRule, ModelAt, PRIORITY_MAX, ProblemSpec, Quarantine, RunSpec, TimeRule,
-};
+use roundhouse_core::run::{ModelAt, PRIORITY_MAX, RunSpec};
+use roundhouse_proto::run::benchmark::{DEPARTURES_MAX, SCORES_MAX};
+use roundhouse_proto::run::category::TAGS_MAX;
 use roundhouse_proto::wire::{
     CASES_MAX, FieldReader, NAME_MAX_BYTES, REASON_MAX_BYTES, TEMPLATES_MAX, WireError, v1,
 };
 use roundhouse_proto::{
-    Comparator, CompletionPrompt, Digest, ExternalMethod, Limits, RunId, SessionSettings, Tier,
+    Comparator, CompletionPrompt, Digest, EvaluationSettings, ExternalMethod, Limits, MemoryRule,
+    ProblemSpec, Quarantine, RunId, SessionSettings, Tier, TimeRule,
 };
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
@@ -400,10 +399,10 @@ mod tests {
 
     use std::sync::Arc;
 
-    use roundhouse_core::run::{LimitsRule, QuarantineReason, QuarantinedProblem};
     use tonic::Code;
 
     use super::*;
+    use roundhouse_proto::{LimitsRule, QuarantineReason, QuarantinedProblem};
     use roundhouse_tests::run_fixture::Fixture;
 
     fn good() -> RunSpec {

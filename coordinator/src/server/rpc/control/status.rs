@@ -8,9 +8,9 @@ use roundhouse_proto::wire::{REASON_MAX_BYTES, split_languages, v1};
 use roundhouse_proto::{Language, Role};
 
 use crate::server::CoordinatorUrl;
+use roundhouse_results::moment;
 use roundhouse_storage::registry::UnreadableRun;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
-use roundhouse_text::moment;
 
 /// Converts a run's status to its wire form. If `url` gives the address of a running coordinator, the result includes
 /// warnings, with hints that suggest commands to run against that coordinator.

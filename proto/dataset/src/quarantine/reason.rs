@@ -5,8 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use QuarantineReason::{Environment, Interactive, Limit, SeveralRightAnswers, Unknown, WrongData};
-use roundhouse_core::run::QuarantineReason;
-use roundhouse_proto::{CaseResult, Clip, TestSet, Verdict};
+use roundhouse_proto::{CaseResult, Clip, QuarantineReason, TestSet, Verdict};
 
 use roundhouse_text::quote::plain;
 

@@ -1,13 +1,12 @@
 //! User-facing text formatting.
 //!
-//! This crate formats names, messages, numbers, timestamps and limits as text that is safe to print on one line of a
+//! This crate formats names, messages, numbers and limits as text that is safe to print on one line of a
 //! terminal or report. It never reads files or clocks, and never modifies the underlying data.
 
 pub mod csv;
 pub mod escapes;
 pub mod limits;
 pub mod line;
-pub mod moment;
 pub mod number;
 pub mod or_none;
 pub mod quote;

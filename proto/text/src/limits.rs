@@ -3,9 +3,9 @@
 use std::fmt;
 use std::str::FromStr;
 
-use roundhouse_core::run::{CPU_MS_MAX, EvaluationSettings, MEMORY_BYTES_MAX, MemoryRule, TimeRule};
 use roundhouse_proto::amounts::{SIZES, amount};
-use roundhouse_proto::{Language, Limits};
+use roundhouse_proto::run::judging::{CPU_MS_MAX, MEMORY_BYTES_MAX};
+use roundhouse_proto::{EvaluationSettings, Language, Limits, MemoryRule, TimeRule};
 
 /// Error for an invalid audit rate.
 const AUDIT_RATE_EXPECTED: &str =

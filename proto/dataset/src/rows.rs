@@ -16,9 +16,9 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use jiff::civil::Date;
-use roundhouse_core::run::category::ProblemCategory;
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::language::LANGUAGE_FILE_VARIABLE;
+use roundhouse_proto::run::category::ProblemCategory;
 use roundhouse_proto::{Language, Problem, TestSeparation, TestSet};
 use roundhouse_text::quote::quoted;
 

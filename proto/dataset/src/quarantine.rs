@@ -19,16 +19,14 @@ pub mod reason;
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Read as _, Write};
 use std::path::{Path, PathBuf};
 
-use roundhouse_core::run::{Quarantine, QuarantineReason, QuarantinedProblem};
-use roundhouse_proto::{Digest, Limits, Verdict};
+use roundhouse_proto::{Digest, Limits, Quarantine, QuarantineReason, QuarantinedProblem, Verdict};
 use serde::{Deserialize as _, Serialize};
 use serde_json::Value;
 use strum::VariantArray;
 
-use crate::new_file::NewFile;
 use crate::{DatasetInfo, ProblemHead};
 use roundhouse_text::quote::{plain, quoted};
 
@@ -126,11 +124,10 @@ impl<'a> QuarantineReport<'a> {
     }
 
     /// # Errors
-    /// Fails on an I/O error, in which case the old file is left intact.
-    pub fn write(&self, mut file: NewFile) -> io::Result<()> {
+    /// Fails on an I/O error.
+    pub fn write(&self, mut file: impl Write) -> io::Result<()> {
         file.write_all(&serde_json::to_vec_pretty(self)?)?;
-        file.write_all(b"\n")?;
-        file.finish()
+        file.write_all(b"\n")
     }
 }
 
@@ -355,8 +352,7 @@ mod tests {
             entries,
         );
         assert_eq!(report.counts(), BTreeMap::from([(QuarantineReason::Limit, 2)]));
-        report.write(NewFile::create(&path).unwrap()).unwrap();
-        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
+        report.write(std::fs::File::create(&path).unwrap()).unwrap();
 
         let read = QuarantineFile::read(&path, &loaded.info, &loaded.problems).unwrap();
         assert_eq!(read.rule.as_deref(), Some("tokens"));
@@ -470,6 +466,5 @@ mod tests {
         let path = Path::new("/nowhere/q.json");
         let missing = QuarantineFile::read(path, &loaded.info, &loaded.problems).unwrap_err();
         assert!(matches!(missing, QuarantineError::Read { .. }) && missing.hint().is_none());
-        assert_eq!(NewFile::create(path).unwrap_err().kind(), io::ErrorKind::NotFound);
     }
 }

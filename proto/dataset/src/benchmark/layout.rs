@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use roundhouse_core::run::benchmark::{BenchmarkRules, SCORES_MAX, is_label};
+use roundhouse_proto::run::benchmark::{BenchmarkRules, SCORES_MAX, is_label};
 use roundhouse_proto::wire::REASON_MAX_BYTES;
 use roundhouse_proto::{Comparator, Digest, Language, Limits, TaskType, TestSeparation, Tier};
 use roundhouse_text::limits::{MemoryLimit, TimeLimit};

@@ -63,3 +63,24 @@ fn parent(path: &Path) -> &Path {
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     parent.unwrap_or(Path::new("."))
 }
+
+#[cfg(test)]
+mod tests {
+    #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
+
+    use super::*;
+
+    #[test]
+    fn file_appears_only_when_finished() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("new");
+        let mut file = NewFile::create(&path).unwrap();
+        file.write_all(b"text").unwrap();
+        assert!(!path.exists());
+        file.finish().unwrap();
+        assert_eq!(fs::read(&path).unwrap(), b"text");
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
+        let without_parent = NewFile::create(&dir.path().join("missing/new"));
+        assert_eq!(without_parent.unwrap_err().kind(), io::ErrorKind::NotFound);
+    }
+}

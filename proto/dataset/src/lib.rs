@@ -22,7 +22,6 @@ mod error;
 mod fields;
 mod files;
 mod listing;
-pub mod new_file;
 pub mod packages;
 mod parse;
 mod rows;

@@ -1,10 +1,9 @@
 //! The per-test results of judging a program, as they appear in `evaluation.json` and in the judging service's
 //! responses.
 
-use roundhouse_proto::{
-    Case, CaseResult, Clip, Comparator, EvaluationReport, FailedCall, TaskType, TestSet, Verdict,
-};
 use serde::{Deserialize, Serialize};
+
+use crate::{Case, CaseResult, Clip, Comparator, EvaluationReport, FailedCall, TaskType, TestSet, Verdict};
 
 /// The maximum number of characters shown for a differing output line, or for a value in a function call.
 const LINE_CHARS_MAX: usize = 200;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use roundhouse_core::run::category::{LABEL_CHARS_MAX, ProblemCategory, TAGS_MAX};
+use roundhouse_proto::run::category::{LABEL_CHARS_MAX, ProblemCategory, TAGS_MAX};
 use roundhouse_text::line::one_line;
 
 /// Builds a category with a limited number of short, printable labels.

@@ -328,18 +328,3 @@ fn score_requires_all_its_tiers() {
     assert_eq!(names(Tier::VARIANTS), ["base", "plus"]);
     assert_eq!(names(&[Tier::Public]), ["base"]);
 }
-
-#[test]
-fn rules_of_older_runs_are_derived_from_format() {
-    let names = "apps code_contests code_contests+ humaneval humaneval+ livecodebench mbpp mbpp+".split(' ');
-    for layout in names.flat_map(|name| Benchmark::named(name).unwrap().layouts()) {
-        let format = format!("{} jsonl", layout.format);
-        let stored =
-            json!({"name": layout.title, "path": "p", "sha256": "0".repeat(64), "format": format, "rows": 1});
-        let stored: roundhouse_core::run::DataSet = serde_json::from_value(stored).unwrap();
-        // Do not compare the scores, because an older run's scores also depend on its tests.
-        let [older, newer] = [stored.rules().into_owned(), layout.rules(Tier::VARIANTS)]
-            .map(|rules| (rules.id_prefix, rules.has_checkers, rules.counts_harness_idioms));
-        assert_eq!(older, newer, "{format}");
-    }
-}

@@ -3,8 +3,10 @@
 //! This module is shared by runs, `coordinator dataset verify` and the judging service, so all give the same verdicts.
 
 use bytes::Bytes;
-use roundhouse_core::run::{EvaluationSettings, LimitsRule, MemoryRule, ProblemSpec, TimeRule};
-use roundhouse_proto::{Comparator, Digest, Language, Problem, TestSet, Tier};
+use roundhouse_proto::{
+    Comparator, Digest, EvaluationSettings, Language, LimitsRule, MemoryRule, Problem, ProblemSpec, TestSet,
+    Tier, TimeRule,
+};
 use roundhouse_text::limits::{MemoryLimit, TimeLimit};
 use strum::VariantArray;
 

@@ -4,8 +4,8 @@ use std::collections::{HashMap, HashSet};
 use std::ops::RangeInclusive;
 
 use jiff::civil::Date;
-use roundhouse_core::run::benchmark::DateWindow;
 use roundhouse_proto::amounts::counted;
+use roundhouse_proto::run::benchmark::DateWindow;
 
 use super::error::joined;
 use super::{LoadedDataset, ProblemHead};

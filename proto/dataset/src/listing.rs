@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use jiff::civil::Date;
-use roundhouse_core::run::category::ProblemCategory;
 use roundhouse_proto::problem::problem_name;
+use roundhouse_proto::run::category::ProblemCategory;
 use roundhouse_proto::{Digest, Language, Problem};
 
 use crate::benchmark::{Benchmark, RowLayout, layout_of};

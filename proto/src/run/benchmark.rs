@@ -1,0 +1,125 @@
+//! The benchmark details that a run keeps for reports and exports. The judging rules are kept in the run's settings
+//! instead.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::Tier;
+
+/// The maximum number of named scores in a benchmark.
+pub const SCORES_MAX: usize = 16;
+/// The maximum number of ways in which a run can deviate from its benchmark's protocol (at most one per setting).
+pub const DEPARTURES_MAX: usize = 64;
+/// The maximum length in bytes of a title, an id prefix, or a score name.
+const LABEL_BYTES_MAX: usize = 100;
+
+/// Maps each score's name to the test tiers that a program must pass to earn it.
+pub type ScoreTiers = BTreeMap<String, Vec<Tier>>;
+
+/// How the results of a benchmark are reported.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BenchmarkRules {
+    /// The value of `--benchmark`, including the variant's name if the data matches a variant. None if the benchmark
+    /// was detected from the rows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// The variant whose rules were applied. Only set if the files have a different number of problems than the
+    /// variant, in which case `name` omits the variant.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rules_of_variant: Option<String>,
+    /// The date range of the contests that the problems were selected from, if the rows have dates.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub window: Option<DateWindow>,
+    /// The settings in which the run differs from the benchmark's official protocol, or None if there is no protocol.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub departures: Option<Vec<ProtocolDeparture>>,
+    /// Whether the run uses the variant's own files, so that `name` is enough to find them.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_own_files: bool,
+    /// A caveat for anyone who reads this variant's scores.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
+    /// The scores that are reported in addition to Pass@1.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub scores: ScoreTiers,
+    /// The prefix that the benchmark's own tools add to numeric ids.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub id_prefix: Option<String>,
+    /// Whether the benchmark or its rows include checkers or interactors.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_checkers: bool,
+    /// Whether the report counts the programs that might fail if a harness wrapped them in a function.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub counts_harness_idioms: bool,
+    /// The environment in which a single-machine run judged its programs, if the benchmark or the flags require a
+    /// specific one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub environment: Option<LocalEnvironment>,
+}
+
+/// The environment in which a single-machine run judges programs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LocalEnvironment {
+    /// Identifies the Python version and packages that the benchmark requires, if it lists any.
+    pub id: Option<String>,
+    /// Whether programs can use a loopback network interface.
+    pub loopback: bool,
+    /// The ids of the problems whose reference solution fails, or None if the references were not checked.
+    pub failing_references: Option<Vec<String>>,
+}
+
+/// An inclusive range of days, each in the form `2024-08-01`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DateWindow {
+    /// The first day.
+    pub since: String,
+    /// The last day.
+    pub until: String,
+    /// The number of the data set's problems in this date range, including any that the run does not use.
+    pub problems: usize,
+}
+
+/// A setting in which a run differs from its benchmark's official protocol.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProtocolDeparture {
+    /// The setting's name, which is usually the name of its flag.
+    pub setting: String,
+    /// The value that the run uses.
+    pub run: String,
+    /// The value that the protocol prescribes.
+    pub protocol: String,
+}
+
+impl ProtocolDeparture {
+    /// The setting name used when the number of problems differs from the protocol's.
+    pub const PROBLEMS: &'static str = "problems";
+    /// The setting name used when the prompt has the same structure as the benchmark's but different wording.
+    pub const WORDING: &'static str = "wording";
+    /// The setting name used when the user has replaced templates.
+    pub const PROMPTS: &'static str = "prompts";
+    /// The setting name used to report how many samples had their last answer cut off by the token limit.
+    pub const CUT_OFF: &'static str = "cut-off";
+    /// The maximum length of a value, in characters.
+    const VALUE_CHARS_MAX: usize = 200;
+
+    /// Records a difference from the protocol. Each value is reduced to a single line of bounded length.
+    pub fn new(setting: &str, run: &dyn ToString, protocol: &dyn ToString) -> Self {
+        let line = |value: &dyn ToString| {
+            let text = value.to_string().replace(char::is_control, " ");
+            text.chars().take(Self::VALUE_CHARS_MAX).collect()
+        };
+        Self {
+            setting: setting.to_owned(),
+            run: line(run),
+            protocol: line(protocol),
+        }
+    }
+}
+
+/// Whether `text` is valid as a title, an id prefix, or a score name.
+pub fn is_label(text: &str) -> bool {
+    !text.trim().is_empty() && text.len() <= LABEL_BYTES_MAX && !text.contains(char::is_control)
+}
