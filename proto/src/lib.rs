@@ -8,6 +8,7 @@ pub mod access;
 #[cfg(feature = "rpc")]
 pub mod address;
 pub mod amounts;
+pub mod api_format;
 #[cfg(feature = "rpc")]
 pub mod backoff;
 pub mod checker;
@@ -46,6 +47,7 @@ pub mod work;
 pub use access::CoordinatorAccess;
 #[cfg(feature = "rpc")]
 pub use address::CoordinatorAddress;
+pub use api_format::ApiFormat;
 pub use comparator::Comparator;
 pub use completion::{Completion, CompletionPrompt};
 pub use digest::{Digest, Payload};

@@ -3,8 +3,7 @@
 //! Stalls are checked on every tick. The reasons depend on the queued jobs and the connected workers. A run that is
 //! only waiting for a free slot is not stalled.
 
-use roundhouse_proto::endpoint::ApiFormat;
-use roundhouse_proto::{ExternalMethod, JobId, Language, Role, RunId};
+use roundhouse_proto::{ApiFormat, ExternalMethod, JobId, Language, Role, RunId};
 
 use crate::clock::EventTime;
 use crate::coordinator::Coordinator;

@@ -4,10 +4,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use roundhouse_proto::endpoint::ApiFormat;
 use roundhouse_proto::link::EndpointOffer;
 use roundhouse_proto::{
-    Digest, Failure, Isolation, Language, MethodId, Role, RunId, Usage, WorkerFeature, WorkerId,
+    ApiFormat, Digest, Failure, Isolation, Language, MethodId, Role, RunId, Usage, WorkerFeature, WorkerId,
 };
 use strum::IntoStaticStr;
 
