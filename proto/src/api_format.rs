@@ -38,20 +38,6 @@ pub enum ApiFormat {
     Messages,
 }
 
-impl ApiFormat {
-    /// Formats the reason for pausing a run when the model requires this API. `message` is the server's error message
-    /// that shows this.
-    pub fn needed_because(self, message: &str) -> String {
-        format!("it needs `--api {self}`: {message}")
-    }
-
-    /// Extracts the API from a reason that was formatted by [`Self::needed_because`].
-    pub fn needed_by(reason: &str) -> Option<Self> {
-        let mut all = Self::VARIANTS.iter().copied();
-        all.find(|api| reason.starts_with(&api.needed_because("")))
-    }
-}
-
 fn unknown_api(text: &str) -> UnknownName {
     UnknownName::new::<ApiFormat>("API", text)
 }

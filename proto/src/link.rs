@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::api_format::ApiFormat;
 use crate::completion::CompletionPrompt;
 use crate::digest::{Digest, Payload};
 use crate::evaluation::{Audit, Isolation};
@@ -273,6 +274,8 @@ pub enum WorkerMsg {
         unaccounted: u32,
         /// Whether the session's endpoint is unavailable, in which case other sessions on that endpoint would fail too.
         is_outage: bool,
+        /// For an outage, the API that the model needs instead of the one that was called. Older workers never set it.
+        needed_api: Option<ApiFormat>,
     },
     /// The worker has stopped the job that it held under this lease, and has discarded all of the job's data. Sent in
     /// reply to [`CoordMsg::Cancel`] and [`CoordMsg::Forget`], even if the lease is unknown.

@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use roundhouse_proto::link::{EndpointOffer, Hello, JobGrant, WorkerMsg};
-use roundhouse_proto::{Failure, LeaseId, Payload, Role};
+use roundhouse_proto::{ApiFormat, Failure, LeaseId, Payload, Role};
 use tokio::sync::watch;
 
 use crate::outbox::{Outbox, OutboxMessage, PendingMessages};
@@ -68,6 +68,8 @@ pub struct JobReturn {
     pub unaccounted: u32,
     /// Whether the model endpoint that the session used is unreachable.
     pub is_outage: bool,
+    /// For an outage, the API that the model needs instead of the one that was called.
+    pub needed_api: Option<ApiFormat>,
 }
 
 impl JobReturn {
@@ -77,6 +79,7 @@ impl JobReturn {
             reason,
             unaccounted,
             is_outage: false,
+            needed_api: None,
         }
     }
 
@@ -87,6 +90,7 @@ impl JobReturn {
             reason: self.reason,
             unaccounted: self.unaccounted,
             is_outage: self.is_outage,
+            needed_api: self.needed_api,
         }
     }
 }

@@ -7,7 +7,7 @@
 use std::future::Future;
 
 use roundhouse_proto::link::CallEnd;
-use roundhouse_proto::{Failure, FinishReason, Sampling, Speaker, Usage};
+use roundhouse_proto::{ApiFormat, Failure, FinishReason, Sampling, Speaker, Usage};
 use serde::{Deserialize, Serialize};
 use strum::{AsRefStr, Display};
 
@@ -285,6 +285,8 @@ pub enum SessionInterruption {
     Outage {
         /// The error message from the server or the operating system.
         reason: String,
+        /// The API that the model needs instead of the one that was called, if the server's error shows that.
+        needed_api: Option<ApiFormat>,
         /// The number of tries that may have been charged.
         unaccounted: u32,
     },

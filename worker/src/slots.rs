@@ -83,10 +83,15 @@ impl From<SessionInterruption> for JobStop {
             SessionInterruption::KeyRefused { reason, unaccounted } => {
                 Self::KeyRefused(JobReturn::of(reason, unaccounted))
             }
-            SessionInterruption::Outage { reason, unaccounted } => Self::Returned(JobReturn {
+            SessionInterruption::Outage {
+                reason,
+                needed_api,
+                unaccounted,
+            } => Self::Returned(JobReturn {
                 reason,
                 unaccounted,
                 is_outage: true,
+                needed_api,
             }),
             SessionInterruption::Withheld { unaccounted } => {
                 Self::Returned(JobReturn::of(interruption.to_string(), unaccounted))

@@ -276,6 +276,7 @@ async fn endpoint_is_disabled_before_job_is_returned() {
             reason: reason.to_owned(),
             unaccounted: 0,
             is_outage: false,
+            needed_api: None,
         })
     };
     assert_eq!(side.receive().await, nack(1, &reason));
@@ -360,6 +361,7 @@ async fn interrupted_worker_finishes_call_and_returns_jobs() {
         reason: "the worker leaves and takes nothing new".to_owned(),
         unaccounted: 0,
         is_outage: false,
+        needed_api: None,
     };
     assert_eq!(side.receive().await, Some(nack));
     drop(gate_in);
@@ -371,6 +373,7 @@ async fn interrupted_worker_finishes_call_and_returns_jobs() {
         reason: "its worker stops".to_owned(),
         unaccounted: 0,
         is_outage: false,
+        needed_api: None,
     };
     assert_eq!(next, Some(returned));
     assert!(side.receives_goodbye().await);
@@ -517,6 +520,7 @@ async fn child_worker_ignores_sigint_and_exits_with_parent() {
         reason: "this worker has no endpoint called `nowhere`".to_owned(),
         unaccounted: 0,
         is_outage: false,
+        needed_api: None,
     };
     assert_eq!(side.receive().await, Some(nack));
     assert_eq!(side.receive().await, credit(1));

@@ -330,13 +330,14 @@ impl Coordinator {
                 reason,
                 unaccounted,
                 is_outage,
+                needed_api,
             } => {
                 let Some(id) = self.job_under(link, lease) else {
                     effects.send(link, CoordMsg::Forget { lease });
                     return;
                 };
                 if is_outage {
-                    self.note_outage(now, &id, &reason);
+                    self.note_outage(now, &id, &reason, needed_api);
                 }
                 // A restarted worker reports one call, because it does not know how many were in flight.
                 let in_flight_n = self.runs.get(&id.run).map(|run| run.calls_in_flight_max(&id));

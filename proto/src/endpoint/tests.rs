@@ -2,8 +2,6 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
-use strum::VariantArray;
-
 use super::*;
 
 #[test]
@@ -54,14 +52,6 @@ fn appending_path_does_not_repeat_version_prefix() {
         let url: BaseUrl = base.parse().unwrap();
         assert_eq!(url.join("/v1/messages").as_str(), joined);
     }
-}
-
-#[test]
-fn pause_reason_identifies_required_api() {
-    for &api in ApiFormat::VARIANTS {
-        assert_eq!(ApiFormat::needed_by(&api.needed_because("404")), Some(api));
-    }
-    assert_eq!(ApiFormat::needed_by("404: it needs `--api chat`: no"), None);
 }
 
 #[test]

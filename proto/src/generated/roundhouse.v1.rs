@@ -1666,6 +1666,10 @@ pub struct Nack {
     /// model.
     #[prost(bool, tag = "4")]
     pub outage: bool,
+    /// For an outage, the API that the model needs instead of the one that was called, as a value of `--api`. Unset if
+    /// there is none, and from an older worker. Readers ignore a value that they do not know.
+    #[prost(string, optional, tag = "5")]
+    pub needed_api: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// The reply to Cancel and Forget: the worker has stopped all work under a lease, and its spool holds nothing for it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

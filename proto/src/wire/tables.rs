@@ -100,6 +100,9 @@ macro_rules! read_field {
     ($fields:ident, $field:ident, $wire:expr, unchecked) => {
         $wire.into()
     };
+    ($fields:ident, $field:ident, $wire:expr, known_name) => {
+        $wire.and_then(|name| name.parse().ok())
+    };
     ($fields:ident, $field:ident, $wire:expr, optional($($form:tt)+)) => {
         match $wire {
             Some(present) => Some(read_field!($fields, $field, present, $($form)+)),
@@ -124,6 +127,7 @@ macro_rules! write_field {
     ($value:ident each($n_max:expr)) => { $value.into_iter().map(Into::into).collect() };
     ($value:ident map($n_max:expr)) => { $value.into_iter().map(Into::into).collect() };
     ($value:ident choice($choice:ident)) => { $crate::wire::fields::number_of::<_, v1::$choice>($value) };
+    ($value:ident known_name) => { $value.map(|named| named.to_string()) };
     ($value:ident reason) => { $crate::wire::fields::cut($value) };
     ($value:ident notes) => { $value.into_iter().map($crate::wire::fields::cut).collect() };
     ($value:ident parameters) => { $crate::wire::session::whole_or_empty($value) };

@@ -191,6 +191,7 @@ impl World {
                 reason,
                 unaccounted,
                 is_outage: false,
+                needed_api: None,
             },
         });
         self.release_job(i, lease);

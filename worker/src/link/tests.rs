@@ -459,6 +459,7 @@ fn nack(seq: u64) -> WorkerMsg {
         reason: "401".to_owned(),
         unaccounted: 2,
         is_outage: false,
+        needed_api: None,
     }
 }
 

@@ -160,6 +160,7 @@ impl PendingMessages {
                 // A model call may have been in flight, and may have been billed.
                 unaccounted: 1,
                 is_outage: false,
+                needed_api: None,
             });
             lease_messages.file = Some(StoredFile {
                 name: lease,

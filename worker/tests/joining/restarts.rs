@@ -116,6 +116,7 @@ async fn unacknowledged_reply_survives_when_worker_is_killed() {
         reason: "its worker was restarted".to_owned(),
         unaccounted: 1,
         is_outage: false,
+        needed_api: None,
     };
     assert_eq!(side.receive().await, Some(nack));
 

@@ -18,7 +18,8 @@ use crate::leases::table::AnswerState;
 use crate::limits::limiter::{CallRequest, ModelAddress, WindowReduction};
 use crate::record::{ROOMS_MAX, StoreWrite, WindowDecrease};
 use crate::run::CallLimits;
-use crate::runs::pipeline::{OutageKind, Run, RunMode};
+use crate::runs::pipeline::{Run, RunMode};
+use crate::views::status::StallReason;
 
 impl Coordinator {
     /// Handles a worker's request to make a call, or its report of a call that began on an earlier link.
@@ -130,7 +131,7 @@ impl Coordinator {
     fn makes_no_call(&self, run: &Run) -> bool {
         run.budget_reached().is_some()
             || run.mode != RunMode::Running
-            || matches!(self.outage(run), Some((OutageKind::NoAnswer, _)))
+            || matches!(self.outage(run), Some(StallReason::NoAnswer { .. }))
     }
 
     /// Returns the number of billed answers that a run is waiting for. This includes calls in flight and answers that

@@ -4,12 +4,13 @@
 //! session's prompts.
 
 use roundhouse_proto::link::endpoint_of;
-use roundhouse_proto::{JobId, JobKind, WorkerId};
+use roundhouse_proto::{ApiFormat, JobId, JobKind, WorkerId};
 
 use crate::clock::EventTime;
 use crate::coordinator::Coordinator;
 use crate::limits::limiter::ModelAddress;
-use crate::runs::pipeline::{OutageKind, Run};
+use crate::runs::pipeline::Run;
+use crate::views::status::StallReason;
 
 impl Run {
     /// Whether the run calls this endpoint or one of its replicas.
@@ -25,13 +26,18 @@ impl Run {
 }
 
 impl Coordinator {
-    /// Records that a session called a server and found the model unavailable there.
-    pub(crate) fn note_outage(&mut self, now: EventTime, id: &JobId, reason: &str) {
+    /// Records that a session called a server and found the model unavailable there. `api` is the API that the
+    /// model needs, if the worker reported one.
+    pub(crate) fn note_outage(&mut self, now: EventTime, id: &JobId, reason: &str, api: Option<ApiFormat>) {
         if let Some(run) = self.runs.get_mut(&id.run)
             && let Some(server) = run.server_of(id)
         {
-            run.outages
-                .note(&server, OutageKind::NoAnswer, reason, now.monotonic_ms);
+            let stall = StallReason::NoAnswer {
+                endpoint: endpoint_of(&server).to_owned(),
+                reason: reason.to_owned(),
+                needed_api: api.or_else(|| api_in_reason_of_older_worker(reason)),
+            };
+            run.outages.note(&server, stall, now.monotonic_ms);
         }
     }
 
@@ -47,7 +53,7 @@ impl Coordinator {
 
     /// Returns why a run cannot use any of the reachable servers. Returns None if the run can use one, or if no server
     /// is reachable.
-    pub(crate) fn outage<'a>(&'a self, run: &'a Run) -> Option<(OutageKind, &'a str)> {
+    pub(crate) fn outage<'a>(&'a self, run: &'a Run) -> Option<&'a StallReason> {
         if run.outages.is_empty() {
             return None;
         }
@@ -122,4 +128,10 @@ impl Coordinator {
             model: model.to_owned(),
         })
     }
+}
+
+/// Returns the API that a model needs, which an older worker mentions only in the reason for the outage.
+fn api_in_reason_of_older_worker(reason: &str) -> Option<ApiFormat> {
+    let (api, _) = reason.strip_prefix("it needs `--api ")?.split_once("`: ")?;
+    api.parse().ok()
 }

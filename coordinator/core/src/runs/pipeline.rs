@@ -23,7 +23,6 @@ use roundhouse_proto::{JobId, JobKind, LeaseId, ProblemSpec, Role, SessionEvent,
 
 use self::calls::RunCallTotals;
 use self::lengths::DurationEstimates;
-pub(crate) use self::outages::OutageKind;
 use self::outages::OutageTracker;
 use self::problem::ProblemState;
 use self::run_clock::RunClock;

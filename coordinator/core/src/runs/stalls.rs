@@ -3,14 +3,14 @@
 //! Stalls are checked on every tick. The reasons depend on the queued jobs and the connected workers. A run that is
 //! only waiting for a free slot is not stalled.
 
-use roundhouse_proto::{ApiFormat, ExternalMethod, JobId, Language, Role, RunId};
+use roundhouse_proto::{ExternalMethod, JobId, Language, Role, RunId};
 
 use crate::clock::EventTime;
 use crate::coordinator::Coordinator;
 use crate::effects::{Effects, ProgressEvent};
 use crate::queue::role_of;
 use crate::record::PendingFile;
-use crate::runs::pipeline::{IdleReason, OutageKind, Run};
+use crate::runs::pipeline::{IdleReason, Run};
 use crate::views::status::StallReason;
 use crate::workers::needs::JobRequirements;
 
@@ -19,7 +19,7 @@ impl Coordinator {
     pub(crate) fn stuck(&self, now: EventTime, run: &Run) -> Vec<StallReason> {
         let mut reasons = Vec::new();
         if !run.generation_is_over() {
-            reasons.extend(self.outage_of(run));
+            reasons.extend(self.outage(run).cloned());
         }
         for role in [Role::Gen, Role::Eval] {
             if self.has_ready(run, role) {
@@ -27,21 +27,6 @@ impl Coordinator {
             }
         }
         reasons
-    }
-
-    /// Returns why a run cannot use any of its servers.
-    pub(crate) fn outage_of(&self, run: &Run) -> Option<StallReason> {
-        let (kind, reason) = self.outage(run)?;
-        let reason = reason.to_owned();
-        Some(match kind {
-            OutageKind::NoAnswer => StallReason::NoAnswer {
-                endpoint: run.record.endpoint.clone().unwrap_or_default(),
-                // A worker only mentions the required API in the reason text, so parse it from there.
-                needed_api: ApiFormat::needed_by(&reason),
-                reason,
-            },
-            OutageKind::RepeatedFailure => StallReason::RepeatedFailure { reason },
-        })
     }
 
     /// Returns why no connected worker can accept a run's queued jobs of the given role.

@@ -65,7 +65,7 @@ impl Coordinator {
     /// Returns why a queued job has not been assigned yet.
     fn waiting(&self, now: EventTime, run: &Run, id: &JobId) -> JobStatus {
         if id.kind == JobKind::Generate
-            && let Some(stuck) = self.outage_of(run)
+            && let Some(stuck) = self.outage(run).cloned()
         {
             return JobStatus::Stuck(stuck);
         }

@@ -7,7 +7,7 @@ use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::status::{PauseCause, RunState, StallReason};
 use roundhouse_core::{Command, Event, LinkId, ProgressEvent};
 use roundhouse_proto::link::{CallEnd, WorkerMsg};
-use roundhouse_proto::{LeaseId, Role};
+use roundhouse_proto::{ApiFormat, LeaseId, Role};
 
 use crate::expected::*;
 use crate::spec::*;
@@ -23,13 +23,18 @@ fn asking(n: u8) -> Arc<RunSpec> {
 
 /// Builds the event for a session that gave up because its model is unavailable.
 fn outage(of: LeaseId) -> Event {
+    outage_because(of, REASON, None)
+}
+
+fn outage_because(of: LeaseId, reason: &str, needed_api: Option<ApiFormat>) -> Event {
     Event::Received {
         link: LinkId(1),
         msg: WorkerMsg::Nack {
             lease: of,
-            reason: REASON.to_owned(),
+            reason: reason.to_owned(),
             unaccounted: 0,
             is_outage: true,
+            needed_api,
         },
     }
 }
@@ -93,6 +98,42 @@ fn outage_temporarily_suspends_only_affected_run() {
     bench.on(Event::Ticked);
     assert_eq!(sessions_of(&bench.on(credit(1, Role::Gen, 1))), 1);
     assert_eq!(state(&bench, 1), RunState::Active);
+}
+
+/// Returns the API that a run's status names after an outage with this reason and this field.
+fn needed_api_after(reason: &str, field: Option<ApiFormat>) -> Option<ApiFormat> {
+    let mut bench = TestBench::asking(&asking(1), 1);
+    bench.on(outage_because(lease(1), reason, field));
+    let view = bench.coordinator.run_view(at(bench.now_ms), run_numbered(1));
+    let stuck = view.expect("the run was submitted").stuck;
+    let [StallReason::NoAnswer { needed_api, .. }] = stuck[..] else {
+        panic!("the outage is the only reason: {stuck:?}");
+    };
+    needed_api
+}
+
+#[test]
+fn needed_api_does_not_depend_on_wording() {
+    let api = Some(ApiFormat::Responses);
+    for reason in ["try something else", "it needs `--api chat`: 404"] {
+        assert_eq!(needed_api_after(reason, api), api);
+    }
+}
+
+#[test]
+fn older_worker_names_needed_api_in_reason() {
+    for (reason, api) in [
+        (
+            "it needs `--api chat`: it has no Messages API: 404",
+            Some(ApiFormat::Chat),
+        ),
+        ("it needs `--api completions`: 404", Some(ApiFormat::Completions)),
+        ("it needs `--api responses`: 404", Some(ApiFormat::Responses)),
+        ("it needs `--api messages`: 404", Some(ApiFormat::Messages)),
+        ("404: it needs `--api chat`: no", None),
+    ] {
+        assert_eq!(needed_api_after(reason, None), api);
+    }
 }
 
 #[test]

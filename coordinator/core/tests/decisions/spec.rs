@@ -346,6 +346,7 @@ pub(crate) fn given_back(link: u64, lease: LeaseId, reason: &str) -> Event {
             reason,
             unaccounted,
             is_outage: false,
+            needed_api: None,
         },
     }
 }

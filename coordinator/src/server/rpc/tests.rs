@@ -245,6 +245,7 @@ async fn worker_messages_fit_in_records() {
             reason: hostile,
             unaccounted: 0,
             is_outage: false,
+            needed_api: None,
         },
     ] {
         let kept = match bench.kept(msg).await.unwrap() {

@@ -56,7 +56,8 @@ oneof! {
         reason: reason,
         unaccounted: number,
         outage,
-    }) => { WorkerMsg::Nack { lease, reason, unaccounted, is_outage: outage } },
+        needed_api: known_name,
+    }) => { WorkerMsg::Nack { lease, reason, unaccounted, is_outage: outage, needed_api } },
     Dropped(Dropped { lease: required }),
     Goodbye(Goodbye { reason: reason }),
 }

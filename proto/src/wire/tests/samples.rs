@@ -499,6 +499,7 @@ pub(super) fn worker_msgs() -> Vec<WorkerMsg> {
             reason: reason.clone(),
             unaccounted: 5,
             is_outage: true,
+            needed_api: Some(crate::ApiFormat::Responses),
         },
         WorkerMsg::Dropped { lease },
         WorkerMsg::CallWanted {

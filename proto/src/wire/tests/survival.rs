@@ -45,6 +45,20 @@ fn worker_messages_survive_a_round_trip() {
 }
 
 #[test]
+fn needed_api_of_newer_worker_is_ignored() {
+    let nack = v1::worker_msg::Msg::Nack(v1::Nack {
+        lease: Some(crate::LeaseId { epoch: 1, seq: 1 }.into()),
+        needed_api: Some("telepathy".to_owned()),
+        ..v1::Nack::default()
+    });
+    let read = WorkerMsg::try_from(nack);
+    assert!(
+        matches!(read, Ok(WorkerMsg::Nack { needed_api: None, .. })),
+        "{read:?}"
+    );
+}
+
+#[test]
 fn coordinator_messages_survive_a_round_trip() {
     for msg in samples::coord_msgs() {
         assert_round_trips::<CoordMsg, v1::CoordMsg>(&msg);

@@ -224,8 +224,12 @@ impl<'a> ActiveCall<'a> {
         let CallOptions { retries, roll, .. } = &model.options;
         if let Some(outage) = fault.outage() {
             if self.outage_since.get_or_insert(sent).elapsed() >= model.outage_max(outage) {
-                let reason = outage_reason(&self.request, fault.meaning(), message);
-                return Err(SessionInterruption::Outage { reason, unaccounted }.into());
+                let (reason, needed_api) = explain_outage(&self.request, fault.meaning(), message);
+                return Err(CallError::Interrupted(SessionInterruption::Outage {
+                    reason,
+                    needed_api,
+                    unaccounted,
+                }));
             }
             self.tries.n += 1;
             self.wait(retries.outage_wait.mul_f64(0.5 + roll() / 2.0), &message)
@@ -297,20 +301,26 @@ fn call_end(call: &ModelCall, exchanged: &Result<ServerAnswer, RequestFailure>) 
     }
 }
 
-/// Explains why a model is unavailable, based on the server's message.
-fn outage_reason(request: &ModelRequest<'_>, meaning: Option<RefusalKind>, message: String) -> String {
-    let api = request.api();
+/// Explains why a model is unavailable, based on the server's message. Also returns the API that the model needs, if
+/// that is the cause.
+fn explain_outage(
+    request: &ModelRequest<'_>,
+    meaning: Option<RefusalKind>,
+    message: String,
+) -> (String, Option<ApiFormat>) {
+    let (api, model) = (request.api(), &request.call.model);
+    let missing = check::missing(api);
+    // Older coordinators read the API from the beginning of this text.
+    let needs = |other, why| (format!("it needs `--api {other}`: {why}"), Some(other));
     match meaning {
-        Some(RefusalKind::UnknownModel) => format!("it does not have `{}`: {message}", request.call.model),
-        Some(RefusalKind::OtherApi(other)) if other != api => other.needed_because(&message),
+        Some(RefusalKind::UnknownModel) => (format!("it does not have `{model}`: {message}"), None),
+        Some(RefusalKind::OtherApi(other)) if other != api => needs(other, message),
         // A server that lacks the requested API usually supports chat completions.
         Some(RefusalKind::WrongAddress) if api != ApiFormat::Chat => {
-            ApiFormat::Chat.needed_because(&format!("it has {}: {message}", check::missing(api)))
+            needs(ApiFormat::Chat, format!("it has {missing}: {message}"))
         }
-        Some(RefusalKind::WrongAddress) => {
-            format!("there are {} at its address: {message}", check::missing(api))
-        }
-        Some(_) | None => message,
+        Some(RefusalKind::WrongAddress) => (format!("there are {missing} at its address: {message}"), None),
+        Some(_) | None => (message, None),
     }
 }
 

@@ -541,7 +541,10 @@ async fn call_fails_if_omitted_parameter_is_still_refused() {
 async fn unreachable_server_is_an_outage_without_charge() {
     let (_reserved, url) = closed_port();
     let result = model(&url, call_options()).call(&ask()).await;
-    let Err(CallError::Interrupted(SessionInterruption::Outage { reason, unaccounted })) = result else {
+    let Err(CallError::Interrupted(SessionInterruption::Outage {
+        reason, unaccounted, ..
+    })) = result
+    else {
         panic!("nothing should be listening there: {result:?}");
     };
     assert!(reason.starts_with("it cannot be reached: "), "{reason}");

@@ -6,6 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::views::status::StallReason;
+
 /// The backoff after a server's first outage. It doubles with each further outage.
 const PAUSE_MS: u64 = 60_000;
 /// The maximum backoff after an outage.
@@ -27,20 +29,10 @@ pub(crate) struct OutageTracker {
     retried: BTreeSet<u32>,
 }
 
-/// The cause of a server's outage.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum OutageKind {
-    /// The server does not respond, or does not have the model.
-    NoAnswer,
-    /// Sessions keep failing on the server. Running sessions continue, and the first success ends the outage.
-    RepeatedFailure,
-}
-
 #[derive(Debug)]
 struct ServerOutage {
-    kind: OutageKind,
-    /// The reason reported by the session that triggered the latest outage.
-    reason: String,
+    /// The reason for the latest outage: `NoAnswer` or `RepeatedFailure`.
+    reason: StallReason,
     /// The number of consecutive outages.
     n: u32,
     /// When the backoff ends, on the monotonic clock. None if the backoff is over.
@@ -57,10 +49,9 @@ struct FailureStreak {
 
 impl OutageTracker {
     /// Records that a session gave up on a server.
-    pub(crate) fn note(&mut self, server: &str, kind: OutageKind, reason: &str, now_ms: u64) {
+    pub(crate) fn note(&mut self, server: &str, reason: StallReason, now_ms: u64) {
         let outage = self.by_server.entry(server.to_owned()).or_insert(ServerOutage {
-            kind,
-            reason: String::new(),
+            reason: reason.clone(),
             n: 0,
             until_ms: None,
         });
@@ -69,15 +60,14 @@ impl OutageTracker {
             let doubled = PAUSE_MS.saturating_mul(1 << outage.n.min(10));
             outage.until_ms = Some(now_ms + doubled.min(PAUSE_MS_MAX));
             outage.n += 1;
-            outage.kind = kind;
-            reason.clone_into(&mut outage.reason);
+            outage.reason = reason;
         }
     }
 
     /// Records that a server responded to a call. This does not end an outage caused by repeated failures, because the
     /// sessions might be failing on a later call.
     pub(crate) fn answered(&mut self, server: &str) {
-        self.end(server, OutageKind::NoAnswer);
+        self.end_if(server, |reason| matches!(reason, StallReason::NoAnswer { .. }));
     }
 
     /// Records that the session for the problem at `position` ended with an error that a retry would not fix.
@@ -92,27 +82,27 @@ impl OutageTracker {
             true => LATER_FAILURES_MAX,
         };
         if streak.failed_n >= failures_max {
-            self.note(server, OutageKind::RepeatedFailure, reason, now_ms);
+            let reason = reason.to_owned();
+            self.note(server, StallReason::RepeatedFailure { reason }, now_ms);
         }
     }
 
-    /// Records that a session completed successfully.
+    /// Records that a session completed successfully, which ends an outage caused by repeated failures.
     pub(crate) fn session_succeeded(&mut self, server: &str) {
         let streak = FailureStreak {
             failed_n: 0,
             has_succeeded: true,
         };
         self.streaks.insert(server.to_owned(), streak);
-        self.end(server, OutageKind::RepeatedFailure);
+        self.end_if(server, |reason| {
+            matches!(reason, StallReason::RepeatedFailure { .. })
+        });
     }
 
-    /// Ends a server's outage if the outage is of the given kind.
-    fn end(&mut self, server: &str, kind: OutageKind) {
-        if self
-            .by_server
-            .get(server)
-            .is_some_and(|outage| outage.kind == kind)
-        {
+    /// Ends a server's outage if its reason no longer holds.
+    fn end_if(&mut self, server: &str, is_over: fn(&StallReason) -> bool) {
+        let outage = self.by_server.get(server);
+        if outage.is_some_and(|outage| is_over(&outage.reason)) {
             self.by_server.remove(server);
         }
     }
@@ -137,9 +127,9 @@ impl OutageTracker {
     }
 
     /// Returns why a server must not be called at the moment, or None if it may be called.
-    pub(crate) fn reason(&self, server: &str) -> Option<(OutageKind, &str)> {
+    pub(crate) fn reason(&self, server: &str) -> Option<&StallReason> {
         let outage = self.by_server.get(server)?;
-        outage.until_ms.map(|_| (outage.kind, outage.reason.as_str()))
+        outage.until_ms.map(|_| &outage.reason)
     }
 }
 
@@ -147,28 +137,32 @@ impl OutageTracker {
 mod tests {
     use super::*;
 
+    fn no_answer(reason: &str) -> StallReason {
+        StallReason::NoAnswer {
+            endpoint: "a".to_owned(),
+            reason: reason.to_owned(),
+            needed_api: None,
+        }
+    }
+
     #[test]
     fn backoff_doubles_until_the_server_responds() {
         let mut outages = OutageTracker::default();
         let mut now_ms = 0;
         for minutes in [1, 2, 4, 8, 15, 15] {
-            outages.note("a", OutageKind::NoAnswer, "refused", now_ms);
-            outages.note("a", OutageKind::NoAnswer, "refused too", now_ms + 5);
+            outages.note("a", no_answer("refused"), now_ms);
+            outages.note("a", no_answer("refused too"), now_ms + 5);
             now_ms += minutes * 60_000;
             outages.expire(now_ms - 1);
-            assert_eq!(
-                outages.reason("a"),
-                Some((OutageKind::NoAnswer, "refused")),
-                "{minutes}"
-            );
+            assert_eq!(outages.reason("a"), Some(&no_answer("refused")), "{minutes}");
             outages.expire(now_ms);
             assert_eq!(outages.reason("a"), None);
         }
         outages.answered("a");
-        outages.note("a", OutageKind::NoAnswer, "refused", now_ms);
+        outages.note("a", no_answer("refused"), now_ms);
         outages.expire(now_ms + 60_000);
         assert_eq!(outages.reason("a"), None);
-        outages.note("b", OutageKind::NoAnswer, "gone", now_ms);
+        outages.note("b", no_answer("gone"), now_ms);
         outages.forget([]);
         assert_eq!(outages.reason("b"), None);
     }

@@ -102,3 +102,18 @@ async fn payment_error_with_delay_is_retried() {
     );
     assert_eq!(outcome(402, body, &[]).await, ("key refused", 1, false));
 }
+
+#[tokio::test]
+async fn outage_names_needed_api_for_new_and_older_coordinators() {
+    let refusal = "This model is only supported in v1/responses and not in v1/chat/completions.";
+    let server = ModelServer::in_sequence([ScriptedResponse::refusal(404, "", refusal)]);
+    let result = model(&server.url(), call_options()).call(&ask()).await;
+    let Err(CallError::Interrupted(SessionInterruption::Outage {
+        reason, needed_api, ..
+    })) = result
+    else {
+        panic!("the wrong API is an outage: {result:?}");
+    };
+    assert_eq!(needed_api, Some(ApiFormat::Responses));
+    assert!(reason.starts_with("it needs `--api responses`: "), "{reason}");
+}
