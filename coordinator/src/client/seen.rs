@@ -214,17 +214,19 @@ impl TryFrom<v1::RunStatus> for SeenRun {
     }
 }
 
-/// Returns a run's state, or `None` if the message has no known state. The protocol has no field for the cause of a
-/// pause, so this function infers the cause from the reason text. No other code does so.
+/// Returns a run's state, or `None` if the message has no known state.
 fn state_of(status: &v1::RunStatus) -> Option<RunState> {
     let reason = reason(&status.reason);
     Some(match status.state() {
         v1::RunState::Unspecified => return None,
         v1::RunState::Active => RunState::Active,
         v1::RunState::Paused => {
-            let cause = match status.pause {
-                Some(_) => PauseCause::User,
-                None => BudgetUnit::named_in(&reason).map_or(PauseCause::NoModel, PauseCause::Budget),
+            let cause = match status.pause_cause() {
+                v1::PauseCause::User => PauseCause::User,
+                v1::PauseCause::NoModel => PauseCause::NoModel,
+                v1::PauseCause::BudgetDollars => PauseCause::Budget(BudgetUnit::Dollars),
+                v1::PauseCause::BudgetTokens => PauseCause::Budget(BudgetUnit::Tokens),
+                v1::PauseCause::Unspecified => pause_cause_of_older_coordinator(status),
             };
             RunState::Paused { cause, reason }
         }
@@ -232,6 +234,16 @@ fn state_of(status: &v1::RunStatus) -> Option<RunState> {
         v1::RunState::Incomplete => RunState::Incomplete { reason },
         v1::RunState::Cancelled => RunState::Cancelled { reason },
     })
+}
+
+/// Infers what paused a run, which an older coordinator mentions only in the reason.
+fn pause_cause_of_older_coordinator(status: &v1::RunStatus) -> PauseCause {
+    match status.reason.strip_prefix("budget: ") {
+        _ if status.pause.is_some() => PauseCause::User,
+        Some(used) if used.ends_with(" tokens used") => PauseCause::Budget(BudgetUnit::Tokens),
+        Some(_) => PauseCause::Budget(BudgetUnit::Dollars),
+        None => PauseCause::NoModel,
+    }
 }
 
 /// The state of a worker.
@@ -449,4 +461,69 @@ fn name(text: &str) -> String {
 
 fn reason(text: &str) -> String {
     one_line(text, REASON_CHARS_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::fake::status;
+
+    fn cause_of(field: v1::PauseCause, reason: &str, pause: Option<v1::Pause>) -> PauseCause {
+        let paused = v1::RunStatus {
+            state: v1::RunState::Paused.into(),
+            pause_cause: field.into(),
+            reason: reason.to_owned(),
+            pause,
+            ..status(1)
+        };
+        let Some(RunState::Paused { cause, .. }) = state_of(&paused) else {
+            panic!("the run is paused");
+        };
+        cause
+    }
+
+    #[test]
+    fn pause_cause_does_not_depend_on_wording() {
+        for (field, cause) in [
+            (v1::PauseCause::User, PauseCause::User),
+            (v1::PauseCause::NoModel, PauseCause::NoModel),
+            (
+                v1::PauseCause::BudgetDollars,
+                PauseCause::Budget(BudgetUnit::Dollars),
+            ),
+            (
+                v1::PauseCause::BudgetTokens,
+                PauseCause::Budget(BudgetUnit::Tokens),
+            ),
+        ] {
+            for reason in ["other words", "budget: 149 of 100 tokens used"] {
+                assert_eq!(cause_of(field, reason, None), cause);
+            }
+        }
+    }
+
+    #[test]
+    fn older_coordinator_names_pause_cause_in_reason() {
+        let absent = v1::PauseCause::Unspecified;
+        for (reason, cause) in [
+            (
+                "budget: $5.00 of $5.00 used",
+                PauseCause::Budget(BudgetUnit::Dollars),
+            ),
+            (
+                "budget: 149 of 100 tokens used",
+                PauseCause::Budget(BudgetUnit::Tokens),
+            ),
+            (
+                "several problems in a row failed: budget: $1",
+                PauseCause::NoModel,
+            ),
+        ] {
+            assert_eq!(cause_of(absent, reason, None), cause);
+        }
+        assert_eq!(
+            cause_of(absent, "by anna", Some(v1::Pause::default())),
+            PauseCause::User
+        );
+    }
 }

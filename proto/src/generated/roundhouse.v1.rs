@@ -2087,6 +2087,9 @@ pub struct RunStatus {
     /// Whether the run was restored from a backup, so that its calls and its cost omit what was spent after that backup.
     #[prost(bool, tag = "50")]
     pub cost_may_be_incomplete: bool,
+    /// What paused the run, if its state is paused.
+    #[prost(enumeration = "PauseCause", tag = "51")]
+    pub pause_cause: i32,
 }
 /// Asks for the details of a run.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2666,6 +2669,47 @@ impl RunState {
             "RUN_STATE_COMPLETE" => Some(Self::Complete),
             "RUN_STATE_INCOMPLETE" => Some(Self::Incomplete),
             "RUN_STATE_CANCELLED" => Some(Self::Cancelled),
+            _ => None,
+        }
+    }
+}
+/// What paused a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum PauseCause {
+    /// The run is not paused, or the coordinator is of an older release.
+    Unspecified = 0,
+    /// An operator paused the run.
+    User = 1,
+    /// The run's model is unavailable.
+    NoModel = 2,
+    /// The run's cost budget is exhausted.
+    BudgetDollars = 3,
+    /// The run's token budget is exhausted.
+    BudgetTokens = 4,
+}
+impl PauseCause {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "PAUSE_CAUSE_UNSPECIFIED",
+            Self::User => "PAUSE_CAUSE_USER",
+            Self::NoModel => "PAUSE_CAUSE_NO_MODEL",
+            Self::BudgetDollars => "PAUSE_CAUSE_BUDGET_DOLLARS",
+            Self::BudgetTokens => "PAUSE_CAUSE_BUDGET_TOKENS",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "PAUSE_CAUSE_UNSPECIFIED" => Some(Self::Unspecified),
+            "PAUSE_CAUSE_USER" => Some(Self::User),
+            "PAUSE_CAUSE_NO_MODEL" => Some(Self::NoModel),
+            "PAUSE_CAUSE_BUDGET_DOLLARS" => Some(Self::BudgetDollars),
+            "PAUSE_CAUSE_BUDGET_TOKENS" => Some(Self::BudgetTokens),
             _ => None,
         }
     }

@@ -79,9 +79,6 @@ impl PriceWindow {
     }
 }
 
-/// The prefix of the suspension reason for a run that has exhausted its budget.
-const BUDGET_REACHED: &str = "budget: ";
-
 /// An amount of money, in picodollars (10^-12 dollars).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Money(u128);
@@ -185,17 +182,6 @@ pub enum BudgetUnit {
 }
 
 impl BudgetUnit {
-    /// Returns the unit named in a message from [`RunBudget::is_reached`], or None for any other text. Only clients need
-    /// this, because they receive just the text.
-    pub fn named_in(reason: &str) -> Option<Self> {
-        let used = reason.strip_prefix(BUDGET_REACHED)?;
-        Some(if used.ends_with(" tokens used") {
-            Self::Tokens
-        } else {
-            Self::Dollars
-        })
-    }
-
     /// The flag that sets a budget in this unit.
     pub fn flag(self) -> &'static str {
         match self {
@@ -226,16 +212,17 @@ impl RunBudget {
         }
     }
 
-    /// Returns a message if the budget is exhausted, or None if some of it remains.
+    /// Returns a message if the budget is exhausted, or None if some of it remains. Older clients read the unit from
+    /// the first and the last words of the message.
     pub fn is_reached(self, Spending { tokens, cost }: Spending) -> Option<(BudgetUnit, String)> {
         let by_money = self.micros.map(Money::of_micros).filter(|budget| cost >= *budget);
         let by_tokens = self.tokens.filter(|budget| tokens >= *budget);
         if let Some(budget) = by_money {
             let (cost, budget) = (usd(cost.dollars()), usd(budget.dollars()));
-            let reason = format!("{BUDGET_REACHED}{cost} of {budget} used");
+            let reason = format!("budget: {cost} of {budget} used");
             return Some((BudgetUnit::Dollars, reason));
         }
-        let reason = |budget| format!("{BUDGET_REACHED}{tokens} of {budget} tokens used");
+        let reason = |budget| format!("budget: {tokens} of {budget} tokens used");
         by_tokens.map(|budget| (BudgetUnit::Tokens, reason(budget)))
     }
 }
@@ -352,14 +339,8 @@ mod tests {
             reached(0, 5 * MICROS),
             Some((BudgetUnit::Dollars, money.to_owned()))
         );
-        assert_eq!(BudgetUnit::named_in(money), Some(BudgetUnit::Dollars));
         let tokens = "budget: 1000 of 1000 tokens used";
         assert_eq!(reached(1_000, 0), Some((BudgetUnit::Tokens, tokens.to_owned())));
-        assert_eq!(BudgetUnit::named_in(tokens), Some(BudgetUnit::Tokens));
-        assert_eq!(
-            BudgetUnit::named_in("several problems in a row failed: budget: $1"),
-            None
-        );
         let most = Spending {
             tokens: u64::MAX,
             cost: Money(u128::MAX),

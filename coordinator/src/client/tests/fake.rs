@@ -58,6 +58,7 @@ pub(crate) fn status(id: u128) -> v1::RunStatus {
         warnings: Vec::new(),
         priority: 0,
         pause: None,
+        pause_cause: v1::PauseCause::Unspecified.into(),
         spec: Bytes::copy_from_slice(&Digest::of(b"spec").0),
         started_unix_s: 1_770_651_045,
         unwritten: String::new(),

@@ -1,7 +1,7 @@
 //! Converts run and worker status to wire form, and builds hints for blocked runs.
 
-use roundhouse_core::limits::pricing::Money;
-use roundhouse_core::views::status::{RunState, RunView, StallReason, WorkerView};
+use roundhouse_core::limits::pricing::{BudgetUnit, Money};
+use roundhouse_core::views::status::{PauseCause, RunState, RunView, StallReason, WorkerView};
 use roundhouse_proto::access::CredentialRole;
 use roundhouse_proto::endpoint::ApiFormat;
 use roundhouse_proto::wire::{REASON_MAX_BYTES, split_languages, v1};
@@ -28,6 +28,7 @@ pub(crate) fn of_run(view: &RunView, dir: &str, url: Option<&CoordinatorUrl>) ->
         dir: dir.to_owned(),
         state: state.into(),
         reason: cut(view.state.reason().to_owned()),
+        pause_cause: pause_cause(&view.state).into(),
         problems_n: view.spec.problems.len() as u64,
         passed_n: view.passed_n.into(),
         failed_n: view.failed_n.into(),
@@ -58,6 +59,18 @@ pub(crate) fn of_run(view: &RunView, dir: &str, url: Option<&CoordinatorUrl>) ->
         unwritten: String::new(),
         cost_micros: view.cost.map(Money::micros),
         evaluation_jobs_ready_n: Some(view.evaluations_ready_n.into()),
+    }
+}
+
+fn pause_cause(state: &RunState) -> v1::PauseCause {
+    let RunState::Paused { cause, .. } = state else {
+        return v1::PauseCause::Unspecified;
+    };
+    match cause {
+        PauseCause::User => v1::PauseCause::User,
+        PauseCause::NoModel => v1::PauseCause::NoModel,
+        PauseCause::Budget(BudgetUnit::Dollars) => v1::PauseCause::BudgetDollars,
+        PauseCause::Budget(BudgetUnit::Tokens) => v1::PauseCause::BudgetTokens,
     }
 }
 

@@ -46,6 +46,7 @@ async fn pause_and_priority_survive_restart() {
     let status = bench.get(spec(1).run).await.unwrap();
     assert_eq!((status.state(), status.priority), (v1::RunState::Paused, -7));
     assert_eq!(status.reason, "by an [2Jna: too dear");
+    assert_eq!(status.pause_cause(), v1::PauseCause::User);
     join_idle_worker(&bench.channel).await;
     let resumed = bench
         .control
