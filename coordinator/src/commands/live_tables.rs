@@ -67,8 +67,9 @@ pub(super) fn waits(words: &PageTexts, details: &v1::RunDetails) -> Vec<String> 
             "awaits-all-sessions" => words.awaits_generation,
             "one-at-a-time" => words.one_at_a_time,
             _ => first
-                .text
-                .trim_start_matches(&format!("{} is waiting: ", first.job)),
+                .details
+                .as_deref()
+                .unwrap_or_else(|| details_of_older_coordinator(first)),
         };
         let role = if jobs.role() == v1::Role::Gen {
             words.generation
@@ -81,6 +82,11 @@ pub(super) fn waits(words: &PageTexts, details: &v1::RunDetails) -> Vec<String> 
         ))
     };
     details.waiting.iter().filter_map(line).collect()
+}
+
+/// Returns why a job is waiting, which an older coordinator sends only as a part of the whole explanation.
+fn details_of_older_coordinator(job: &v1::JobExplanation) -> &str {
+    job.text.trim_start_matches(&format!("{} is waiting: ", job.job))
 }
 
 /// Explains why a run's details are unavailable.
@@ -144,4 +150,47 @@ fn limits(words: &PageTexts, limits: &[v1::RateLimit]) -> DisplayTable {
 
 fn listed(items: impl Iterator<Item: Into<String>>) -> String {
     items.map(Into::into).collect::<Vec<String>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use roundhouse_core::run::ReportLanguage;
+    use roundhouse_results::sentences::Texts;
+
+    use super::*;
+
+    const LINE: &str = "Generation (7 waiting): no generation worker is connected.";
+
+    fn lines_of(text: &str, details: Option<&str>) -> Vec<String> {
+        let first = v1::JobExplanation {
+            job: "generate:001".to_owned(),
+            state: "no-worker".to_owned(),
+            text: text.to_owned(),
+            details: details.map(str::to_owned),
+            ..Default::default()
+        };
+        let details = v1::RunDetails {
+            waiting: vec![v1::WaitingJobs {
+                role: v1::Role::Gen.into(),
+                jobs_n: 7,
+                first: Some(first),
+            }],
+            ..Default::default()
+        };
+        waits(&Texts::of(ReportLanguage::En).pages, &details)
+    }
+
+    #[test]
+    fn reason_for_waiting_does_not_depend_on_wording() {
+        assert_eq!(
+            lines_of("other words", Some("no generation worker is connected.")),
+            [LINE]
+        );
+    }
+
+    #[test]
+    fn older_coordinator_gives_reason_for_waiting_in_text() {
+        let text = "generate:001 is waiting: no generation worker is connected.";
+        assert_eq!(lines_of(text, None), [LINE]);
+    }
 }

@@ -2469,6 +2469,9 @@ pub struct JobExplanation {
     /// The number of jobs currently ahead of this job in the queue.
     #[prost(uint64, tag = "9")]
     pub before_n: u64,
+    /// The explanation without the name and the state of the job, at most 4 KiB; unset from an older coordinator.
+    #[prost(string, optional, tag = "10")]
+    pub details: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// Drains a worker, or cancels the drain.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

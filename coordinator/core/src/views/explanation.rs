@@ -130,55 +130,66 @@ impl JobStatus {
 /// Formats the explanation as plain sentences on a single line.
 impl fmt::Display for JobDiagnosis {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let state = match self.status {
+            JobStatus::Cancelled { .. } | JobStatus::NothingToJudge | JobStatus::Abandoned => "will not run",
+            JobStatus::Paused(_)
+            | JobStatus::Stopping
+            | JobStatus::AwaitsSession
+            | JobStatus::AwaitsSessions { .. }
+            | JobStatus::OneAtATime
+            | JobStatus::OverBudget { .. }
+            | JobStatus::Stuck(_)
+            | JobStatus::Queued { .. } => "is waiting",
+            JobStatus::Running(_) => "is running",
+            JobStatus::Suspect { .. } => "is waiting for its worker, which is disconnected",
+            JobStatus::Generated { .. } | JobStatus::Judged { .. } => "is finished",
+            JobStatus::Error(_) => "ended with an infrastructure error, without a verdict",
+        };
+        write!(f, "{} {state}: {}", self.job, self.details())
+    }
+}
+
+impl JobDiagnosis {
+    /// Returns the explanation without the name and the state of the job.
+    pub fn details(&self) -> String {
         let attempt = self.attempts;
-        let waiting = |why: &str| format!("is waiting: {why}");
-        let state = match &self.status {
-            JobStatus::Cancelled { reason } => format!("will not run: the run was cancelled: {reason}"),
-            JobStatus::Paused(pause) => format!("is waiting: the run is paused {pause}"),
-            JobStatus::Stopping => waiting("the run is stopping and starts no new jobs"),
-            JobStatus::AwaitsSession => waiting("generation for this problem has not finished"),
-            JobStatus::NothingToJudge => {
-                "will not run: there is no program, or no test to judge it with".to_owned()
-            }
+        let why = match &self.status {
+            JobStatus::Cancelled { reason } => format!("the run was cancelled: {reason}"),
+            JobStatus::Paused(pause) => format!("the run is paused {pause}"),
+            JobStatus::Stopping => "the run is stopping and starts no new jobs".to_owned(),
+            JobStatus::AwaitsSession => "generation for this problem has not finished".to_owned(),
+            JobStatus::NothingToJudge => "there is no program, or no test to judge it with".to_owned(),
             JobStatus::AwaitsSessions { open_n } => format!(
-                "is waiting: evaluation starts after all generation has finished, and {open_n} {} not",
+                "evaluation starts after all generation has finished, and {open_n} {} not",
                 plural(open_n, "has", "have")
             ),
             JobStatus::OneAtATime => {
-                waiting("the run generates one sample at a time, and another one is in progress")
+                "the run generates one sample at a time, and another one is in progress".to_owned()
             }
-            JobStatus::OverBudget { reason } => waiting(&format!("the run has reached its {reason}")),
-            JobStatus::Abandoned => "will not run: generation for this problem is over".to_owned(),
-            JobStatus::Stuck(stuck) => format!("is waiting: {stuck}"),
+            JobStatus::OverBudget { reason } => format!("the run has reached its {reason}"),
+            JobStatus::Abandoned => "generation for this problem is over".to_owned(),
+            JobStatus::Stuck(stuck) => stuck.to_string(),
             JobStatus::Queued { before_n } => {
                 let what = activity(role_of(&self.job));
                 let before = match before_n {
                     0 => "no jobs are".to_owned(),
                     n => format!("{n} {}", plural(n, "job is", "jobs are")),
                 };
-                format!("is waiting: all suitable {what} slots are busy, and {before} before it in the queue")
+                format!("all suitable {what} slots are busy, and {before} before it in the queue")
             }
-            JobStatus::Running(holder) => format!("is running: {holder}, as attempt {attempt}"),
+            JobStatus::Running(holder) => format!("{holder}, as attempt {attempt}"),
             JobStatus::Suspect { holder, grace_ms } => format!(
-                "is waiting for its worker, which is disconnected: {holder}, as attempt {attempt}; if it does \
-                 not come back within {} s, another worker gets the job",
+                "{holder}, as attempt {attempt}; if it does not come back within {} s, another worker gets the job",
                 grace_ms.div_ceil(1_000)
             ),
-            JobStatus::Generated { has_program } => {
-                let with = if *has_program { "with" } else { "without" };
-                format!("is finished: generation ended {with} a program")
-            }
-            JobStatus::Judged { passed, total } => format!("is finished: {passed} of {total} tests passed"),
-            JobStatus::Error(failure) => {
-                format!("ended with an infrastructure error, without a verdict: {failure}")
-            }
+            JobStatus::Generated { has_program: true } => "generation ended with a program".to_owned(),
+            JobStatus::Generated { has_program: false } => "generation ended without a program".to_owned(),
+            JobStatus::Judged { passed, total } => format!("{passed} of {total} tests passed"),
+            JobStatus::Error(failure) => failure.to_string(),
         };
-        write!(f, "{} {state}.", self.job)?;
-        self.history(f)
+        format!("{why}.{}", fmt::from_fn(|f| self.history(f)))
     }
-}
 
-impl JobDiagnosis {
     /// Writes a description of the job's earlier attempts.
     fn history(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.attempts > 0 && self.status.holder().is_none() {
