@@ -24,7 +24,6 @@ mod sandboxes;
 mod tests;
 mod user_cache;
 
-pub use plan::NOT_JUDGED;
 pub use pool::cancellation::CancellationHandle;
 pub use pool::evaluation::LoadedEvaluation;
 pub use pool::{PoolError, SandboxPool, cpu_limits, sandboxes_for};

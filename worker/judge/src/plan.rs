@@ -44,8 +44,6 @@ const LOG_TARGET: &str = "roundhouse_worker::evaluate::test_plan";
 const INTERNAL_ERRORS_MAX: u32 = 3;
 /// How many test cases may run in advance, beyond the first test case that has no result yet.
 const AHEAD_MAX: u32 = 64;
-/// The prefix of the message that is stored as a test case's stderr after an infrastructure error.
-pub const NOT_JUDGED: &str = "not judged: ";
 
 /// The settings of a test plan.
 #[derive(Clone, Copy, Debug)]
@@ -615,7 +613,7 @@ pub(crate) fn not_run(case: u32, verdict: Verdict) -> CaseResult {
 fn internal_error(case: u32, failure: &SandboxFailure) -> CaseResult {
     CaseResult {
         not_run: false,
-        stderr_tail: format!("{NOT_JUDGED}{failure}"),
+        stderr_tail: format!("not judged: {failure}"),
         ..not_run(case, Verdict::InternalError)
     }
 }

@@ -10,9 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use roundhouse_judge::{
-    CancellationHandle, LoadedEvaluation, NOT_JUDGED, SandboxPool, record_checker_warnings,
-};
+use roundhouse_judge::{CancellationHandle, LoadedEvaluation, SandboxPool, record_checker_warnings};
 use roundhouse_proto::link::{Hello, JobResult};
 use roundhouse_proto::monitoring::MetricsSnapshot;
 use roundhouse_proto::wire::DIGESTS_MAX;
@@ -159,12 +157,8 @@ impl JudgingResources {
             .iter()
             .find(|case| case.verdict == Verdict::InternalError);
         let internal_error = unjudged.map(|case| {
-            let why = case
-                .stderr_tail
-                .strip_prefix(NOT_JUDGED)
-                .unwrap_or(&case.stderr_tail);
-            let why: String = why.chars().take(MESSAGE_CHARS_MAX).collect();
-            format!("case {} could not be judged: {why}", case.case)
+            let why: String = case.stderr_tail.chars().take(MESSAGE_CHARS_MAX).collect();
+            format!("case {}: {why}", case.case)
         });
         let (passed, busy_ms, audit) = (report.passed(), report.busy_ms, report.audit);
         let mut report_blobs = Vec::new();
