@@ -6,6 +6,7 @@
 
 use std::sync::LazyLock;
 
+use serde::Serialize;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::fmt::format::Writer;
@@ -36,23 +37,60 @@ fn format(named: Option<&str>) -> Result<LogFormat, FormatError> {
     }
 }
 
+/// A user-facing message. Plain text converts to a message with the level `Info`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Message {
+    /// The level that the message has in a JSON log.
+    pub level: Level,
+    /// The whole text, including a label such as `warning: `.
+    pub text: String,
+}
+
+/// The severity of a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "UPPERCASE")]
+#[expect(missing_docs, reason = "these are the usual levels of a log")]
+pub enum Level {
+    Info,
+    Warn,
+    Error,
+}
+
+impl Message {
+    /// Creates a message from a text that has its label already, or needs none.
+    pub fn new(level: Level, text: String) -> Self {
+        Self { level, text }
+    }
+
+    /// Creates a warning, and adds the label `warning: ` to its text.
+    pub fn warning(text: impl AsRef<str>) -> Self {
+        Self::new(Level::Warn, format!("warning: {}", text.as_ref()))
+    }
+
+    /// Creates an error message, and adds the label `error: ` to its text.
+    pub fn error(text: impl AsRef<str>) -> Self {
+        Self::new(Level::Error, format!("error: {}", text.as_ref()))
+    }
+}
+
+impl<T: Into<String>> From<T> for Message {
+    fn from(text: T) -> Self {
+        Self::new(Level::Info, text.into())
+    }
+}
+
 /// Formats a user-facing message. Returns a JSON object if the log format is JSON, and the unchanged text otherwise.
-pub fn message(text: &str) -> String {
+pub fn message(message: impl Into<Message>) -> String {
     static IS_JSON: LazyLock<bool> =
         LazyLock::new(|| std::env::var_os(FORMAT).is_some_and(|named| named == "json"));
     match *IS_JSON {
-        true => json_of(text),
-        false => text.to_owned(),
+        true => json_of(&message.into()),
+        false => message.into().text,
     }
 }
 
 /// Formats a message as a JSON object with the same fields as a log event.
-fn json_of(text: &str) -> String {
-    let level = match text {
-        text if text.starts_with("error: ") => "ERROR",
-        text if text.starts_with("warning: ") => "WARN",
-        _ => "INFO",
-    };
+fn json_of(Message { level, text }: &Message) -> String {
     let mut timestamp = String::new();
     // Writing to a String cannot fail.
     let _ = SystemTime.format_time(&mut Writer::new(&mut timestamp));
@@ -92,7 +130,7 @@ mod tests {
     #[test]
     fn message_becomes_single_line_json_event() {
         let event: serde_json::Value =
-            serde_json::from_str(&json_of("warning: a \"b\"\nhint: c")).expect("an object");
+            serde_json::from_str(&json_of(&Message::warning("a \"b\"\nhint: c"))).expect("an object");
         assert_eq!(
             (&event["level"], &event["message"]),
             (&"WARN".into(), &"warning: a \"b\"\nhint: c".into())
@@ -101,7 +139,20 @@ mod tests {
             event["timestamp"].as_str().is_some_and(|at| at.ends_with('Z')),
             "{event}"
         );
-        assert!(!json_of("a\nb").contains('\n'));
+        assert!(!json_of(&"a\nb".into()).contains('\n'));
+    }
+
+    #[test]
+    fn level_does_not_depend_on_wording() {
+        let banner = Message::new(Level::Warn, "==== take care".to_owned());
+        for (message, level) in [
+            (banner, "WARN"),
+            (Message::error("it failed"), "ERROR"),
+            ("error: quoted from elsewhere".into(), "INFO"),
+        ] {
+            let event: serde_json::Value = serde_json::from_str(&json_of(&message)).expect("an object");
+            assert_eq!(event["level"], level);
+        }
     }
 
     #[test]

@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use clap::{CommandFactory, Parser, Subcommand};
+use roundhouse_proto::log::Message;
 
 use crate::commands::completions::{self, CompletionsArgs};
 use crate::commands::health::HealthArgs;
@@ -78,7 +79,7 @@ pub fn main() -> ExitCode {
 /// Initializes logging, which shows warnings and errors by default, and runs a command.
 pub fn start(command: WorkerCommand) -> ExitCode {
     if let Err(error) = roundhouse_proto::log::start("warn", || crate::log::LogWriter) {
-        crate::log::print_message(&format!("error: {error}"));
+        crate::log::print_message(Message::error(error.to_string()));
         crate::log::flush();
         return ExitCode::from(EXIT_USAGE);
     }
@@ -98,7 +99,7 @@ pub fn run(command: WorkerCommand) -> ExitCode {
         WorkerCommand::Completions(args) => completions::run(&args, WorkerCli::command()),
     };
     let code = result.unwrap_or_else(|error| {
-        crate::log::print_message(&format!("error: {error:#}"));
+        crate::log::print_message(Message::error(format!("{error:#}")));
         #[cfg(feature = "judge")]
         if let Some(error) = error.downcast_ref::<roundhouse_judge::PoolError>() {
             return error.exit_code().into();

@@ -17,20 +17,23 @@ fn is_admitted(
     flags: roundhouse_judge::isolation::IsolationFlags,
 ) -> bool {
     use roundhouse_judge::isolation::IsolationDecision;
+    use roundhouse_proto::log::{Level, Message};
 
-    let admission = pool.admission(flags);
-    if let IsolationDecision::Granted(Some(text)) | IsolationDecision::Refused(text) = &admission {
-        crate::log::print_message(text);
-    }
-    matches!(admission, IsolationDecision::Granted(_))
+    let (is_granted, level, text) = match pool.admission(flags) {
+        IsolationDecision::Granted(None) => return true,
+        IsolationDecision::Granted(Some(text)) => (true, Level::Warn, text),
+        IsolationDecision::Refused(text) => (false, Level::Error, text),
+    };
+    crate::log::print_message(Message::new(level, text));
+    is_granted
 }
 
 /// Tells the user that `what` is not part of this build, and returns the exit code.
 #[cfg(not(feature = "judge"))]
 pub(crate) fn refuse_without_judge(what: &str) -> std::process::ExitCode {
-    crate::log::print_message(&format!(
-        "error: `{what}` runs programs, but this worker was built without the judge\n\
+    crate::log::print_message(roundhouse_proto::log::Message::error(format!(
+        "`{what}` runs programs, but this worker was built without the judge\n\
          hint: use `worker join --role gen`, or build the worker without `--no-default-features`"
-    ));
+    )));
     EXIT_USAGE.into()
 }

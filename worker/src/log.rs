@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 use roundhouse_proto::amounts::counted;
-use roundhouse_proto::log;
+use roundhouse_proto::log::{self, Message};
 
 /// The maximum number of queued messages. Further messages are dropped and counted.
 const WAITING_MAX: usize = 1_024;
@@ -28,8 +28,8 @@ fn skipped_note(skipped: u64) -> String {
 }
 
 /// Prints a user-facing line to stderr, deferring it if stderr is blocked. A closed stderr is not an error.
-pub fn print_message(text: &str) {
-    STDERR.print_message(text);
+pub fn print_message(message: impl Into<Message>) {
+    STDERR.print_message(message);
 }
 
 /// Waits briefly for all queued messages to be printed. Called before the process exits.
@@ -103,8 +103,8 @@ impl LogPrinter {
     }
 
     /// Prints a user-facing line in the log's format. Never blocks.
-    pub fn print_message(&'static self, text: impl AsRef<str>) {
-        self.take(format!("{}\n", log::message(text.as_ref())).into_bytes());
+    pub fn print_message(&'static self, message: impl Into<Message>) {
+        self.take(format!("{}\n", log::message(message)).into_bytes());
     }
 
     /// Waits up to one second for all queued messages to be printed.

@@ -26,6 +26,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use roundhouse_proto::link::WorkerMsg;
+use roundhouse_proto::log::Message;
 use roundhouse_proto::{JobId, LeaseId};
 use tokio::sync::watch;
 
@@ -242,12 +243,12 @@ impl OutboxInner {
             let is_full = messages.is_full();
             drop(messages);
             if is_full && !was_full {
-                print_message(&format!(
-                    "warning: the spool at `{}` takes no more (limit {}); no new jobs are taken until the coordinator \
+                print_message(Message::warning(format!(
+                    "the spool at `{}` takes no more (limit {}); no new jobs are taken until the coordinator \
                      has acknowledged what is there, and nothing is lost while this worker runs",
                     self.dir.display(),
                     size_text(self.limits.bytes_max)
-                ));
+                )));
             }
             self.notify();
             messages = self.messages.lock();

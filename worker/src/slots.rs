@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use roundhouse_proto::link::{JobGrant, JobResult, WorkerMsg};
+use roundhouse_proto::log::Message;
 use roundhouse_proto::wire::{EVENTS_MAX, WIRE_INLINE_MAX};
 use roundhouse_proto::{
     Digest, EvaluationReport, Failure, FailureClass, GenerateWork, JobId, LeaseId, MethodId, Payload,
@@ -349,9 +350,9 @@ impl JobResources {
             let is_first = model.disable(reason);
             if is_first {
                 let name = model.name();
-                print_message(&format!(
-                    "warning: endpoint `{name}` refuses the key and is not used any more: {reason}"
-                ));
+                print_message(Message::warning(format!(
+                    "endpoint `{name}` refuses the key and is not used any more: {reason}"
+                )));
             }
         }
     }

@@ -25,26 +25,9 @@ use crate::run_dir::{ResultsCopy, RunDir, RunDirError};
 use roundhouse_storage::blobs::BlobStore;
 use roundhouse_storage::registry::RunRegistry;
 use roundhouse_storage::store::format_error_chain;
-use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
 /// The runs whose files currently cannot be written, each with its latest error.
 pub type WriteErrors = BTreeMap<RunId, String>;
-
-/// Returns a message for each run whose writes started to fail, or recovered, between `before` and `now`. `name`
-/// returns a run's name.
-pub fn changes(before: &WriteErrors, now: &WriteErrors, name: impl Fn(RunId) -> String) -> Vec<String> {
-    let mut lines = Vec::new();
-    for (run, reason) in now.iter().filter(|(run, _)| !before.contains_key(run)) {
-        let (name, reason) = (name(*run), one_line(reason, MESSAGE_CHARS_MAX));
-        lines.push(format!(
-            "warning: {name}: cannot write to its directory: {reason}; no results are lost, retrying"
-        ));
-    }
-    for run in before.keys().filter(|run| !now.contains_key(run)) {
-        lines.push(format!("note: {}: its directory is writable again", name(*run)));
-    }
-    lines
-}
 
 /// The thread's nice value, which gives it a lower priority than the other threads. 19 is the lowest priority.
 const NICENESS: i32 = 10;

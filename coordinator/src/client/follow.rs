@@ -12,6 +12,7 @@ use anyhow::Context;
 use bytes::Bytes;
 use roundhouse_core::ProgressEvent;
 use roundhouse_core::views::status::RunState;
+use roundhouse_proto::log::Message;
 use roundhouse_proto::wire::v1;
 use tonic::Streaming;
 
@@ -76,13 +77,13 @@ impl<W: Write> RunFollower<W> {
     }
 
     /// Applies an update and returns any new lines for stderr.
-    pub fn apply_update(&mut self, update: SeenUpdate, now: Instant) -> Vec<String> {
+    pub fn apply_update(&mut self, update: SeenUpdate, now: Instant) -> Vec<Message> {
         match update {
             SeenUpdate::Status(run) => return self.update(*run, now),
             SeenUpdate::Progress(ProgressEvent::Notice(notice)) => {
                 let line = format!("note: {notice}");
                 if self.notices.len() < NOTICES_MAX && self.notices.insert(notice) {
-                    return vec![line];
+                    return vec![line.into()];
                 }
             }
             SeenUpdate::Progress(progress) => {
@@ -99,7 +100,7 @@ impl<W: Write> RunFollower<W> {
         Vec::new()
     }
 
-    fn update(&mut self, run: SeenRun, now: Instant) -> Vec<String> {
+    fn update(&mut self, run: SeenRun, now: Instant) -> Vec<Message> {
         report(&mut self.printer, &run);
         if run.generation_slots > 0 {
             self.printer.begin();
@@ -109,8 +110,8 @@ impl<W: Write> RunFollower<W> {
         let mut lines = self.blocked(&run, now);
         let is_unwritten = !run.unwritten.is_empty();
         match (self.is_unwritten, is_unwritten) {
-            (false, true) => lines.push(format!("warning: {}", unwritten_text(&run.unwritten))),
-            (true, false) => lines.push("note: the run directory is writable again".to_owned()),
+            (false, true) => lines.push(Message::warning(unwritten_text(&run.unwritten))),
+            (true, false) => lines.push("note: the run directory is writable again".into()),
             (false, false) | (true, true) => {}
         }
         self.is_unwritten = is_unwritten;
@@ -119,19 +120,19 @@ impl<W: Write> RunFollower<W> {
     }
 
     /// Returns messages for any change in the reasons why the run is blocked.
-    fn blocked(&mut self, run: &SeenRun, now: Instant) -> Vec<String> {
+    fn blocked(&mut self, run: &SeenRun, now: Instant) -> Vec<Message> {
         let mut lines = Vec::new();
         let was_printed = self.blocked.values().any(|(_, is_printed)| *is_printed);
         self.blocked.retain(|why, _| run.warnings.contains(why));
         if was_printed && self.blocked.is_empty() && run.state == RunState::Active {
-            lines.push("note: the run is no longer blocked".to_owned());
+            lines.push("note: the run is no longer blocked".into());
         }
         for why in &run.warnings {
             let (since, is_printed) = self.blocked.entry(why.clone()).or_insert((now, false));
             // Warn immediately if the run is paused or has ended, since there may be no further update.
             let is_due = now.saturating_duration_since(*since) >= BLOCKED_FOR || run.state.is_at_rest();
             if is_due && !std::mem::replace(is_printed, true) {
-                lines.push(format!("warning: the run is blocked: {why}"));
+                lines.push(Message::warning(format!("the run is blocked: {why}")));
             }
         }
         lines
@@ -224,7 +225,7 @@ impl<W: Write> ClientWatcher<'_, W> {
     fn apply_update(&mut self, update: SeenUpdate) {
         let now = Instant::now();
         for line in self.follower.apply_update(update, now) {
-            self.follower.printer.print_line(&line);
+            self.follower.printer.print_line(line);
         }
         let is_at_rest = self.follower.run.state.is_at_rest();
         self.at_rest_since = is_at_rest.then(|| self.at_rest_since.unwrap_or(now));
@@ -262,7 +263,7 @@ impl<W: Write> ClientWatcher<'_, W> {
         if std::mem::replace(&mut self.is_lost, true) {
             return;
         }
-        self.follower.printer.print_line(&match error {
+        self.follower.printer.print_line(match error {
             ClientError::NotNow { message } => format!("note: {message}"),
             ClientError::OutOfReach { .. }
             | ClientError::Refused { .. }

@@ -8,14 +8,16 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use roundhouse_core::ProgressEvent;
 use roundhouse_proto::RunId;
+use roundhouse_proto::log::Message;
 use tokio::task::{JoinError, JoinHandle};
 use tokio::time::{Instant, sleep_until};
 
 use crate::console::signals::ShutdownSignals;
 use crate::server::CoordinatorServer;
 use crate::server::driver::DriverHandle;
-use roundhouse_results::writer::{self, WriteErrors};
+use roundhouse_results::writer::WriteErrors;
 use roundhouse_storage::store::StoreHealth;
+use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
 /// A task that runs alongside the server. If it fails, the event loop ends. Any message that it returns is printed.
 pub(super) type SideTask = JoinHandle<anyhow::Result<Option<String>>>;
@@ -39,7 +41,7 @@ pub(super) trait ServerObserver {
     /// Returns the name to use for a run in messages.
     fn subject(&self, run: RunId) -> String;
     /// Prints a line to stderr.
-    fn print(&self, line: String);
+    fn print(&self, line: impl Into<Message>);
 }
 
 /// Forwards the server's updates to `observer` until the observer ends the loop. `side_task` is set to `None` when that
@@ -68,7 +70,7 @@ pub(super) async fn follow<O: ServerObserver>(
             }
             Ok(()) = server.unwritten.changed() => {
                 let now = server.unwritten.borrow_and_update().clone();
-                let lines = writer::changes(&unwritten, &now, |run| observer.subject(run));
+                let lines = write_messages(&unwritten, &now, |run| observer.subject(run));
                 lines.into_iter().for_each(|line| observer.print(line));
                 unwritten = now;
             }
@@ -92,17 +94,33 @@ pub(super) async fn follow<O: ServerObserver>(
 }
 
 /// Returns the message for a change in the store's health, or an error if the store has failed permanently.
-fn health_message(health: StoreHealth) -> anyhow::Result<String> {
+fn health_message(health: StoreHealth) -> anyhow::Result<Message> {
     match health {
-        StoreHealth::Well => Ok("note: the state can be saved again".to_owned()),
+        StoreHealth::Well => Ok("note: the state can be saved again".into()),
         StoreHealth::Failing {
             message,
             is_transient: true,
-        } => Ok(format!(
-            "warning: cannot save the state: {message}; no results are lost, retrying"
-        )),
+        } => Ok(Message::warning(format!(
+            "cannot save the state: {message}; no results are lost, retrying"
+        ))),
         StoreHealth::Failing { message, .. } => bail!("cannot save the state: {message}"),
     }
+}
+
+/// Returns a message for each run whose writes started to fail, or recovered, between `before` and `now`. `name`
+/// returns a run's name.
+fn write_messages(before: &WriteErrors, now: &WriteErrors, name: impl Fn(RunId) -> String) -> Vec<Message> {
+    let mut lines = Vec::new();
+    for (run, reason) in now.iter().filter(|(run, _)| !before.contains_key(run)) {
+        let (name, reason) = (name(*run), one_line(reason, MESSAGE_CHARS_MAX));
+        lines.push(Message::warning(format!(
+            "{name}: cannot write to its directory: {reason}; no results are lost, retrying"
+        )));
+    }
+    for run in before.keys().filter(|run| !now.contains_key(run)) {
+        lines.push(format!("note: {}: its directory is writable again", name(*run)).into());
+    }
+    lines
 }
 
 /// Waits for the task and clears it, so that its result is returned only once. Never resolves if `task` is `None`.
@@ -113,4 +131,28 @@ async fn finished<T>(task: &mut Option<JoinHandle<T>>) -> Result<T, JoinError> {
     let result = running.await;
     *task = None;
     result
+}
+
+#[cfg(test)]
+mod tests {
+    use uuid::Uuid;
+
+    use super::*;
+
+    #[test]
+    fn write_failure_and_recovery_are_reported_once() {
+        let messages =
+            |before: &WriteErrors, now: &WriteErrors| write_messages(before, now, |_| "run a".to_owned());
+        let run = RunId(Uuid::from_u128(1));
+        let well = WriteErrors::new();
+        let soon = WriteErrors::from([(run, "no room".to_owned())]);
+        let still = WriteErrors::from([(run, "no room either".to_owned())]);
+        let warning = "run a: cannot write to its directory: no room; no results are lost, retrying";
+        assert_eq!(messages(&well, &soon), [Message::warning(warning)]);
+        assert!(messages(&soon, &still).is_empty());
+        assert_eq!(
+            messages(&still, &well),
+            [Message::from("note: run a: its directory is writable again")]
+        );
+    }
 }

@@ -22,6 +22,7 @@ use roundhouse_core::CoordinatorTimeouts;
 use roundhouse_proto::access::CredentialRole;
 use roundhouse_proto::amounts::plural;
 use roundhouse_proto::log;
+use roundhouse_proto::log::Message;
 use roundhouse_proto::monitoring::MonitoringArgs;
 use roundhouse_worker::log::LogPrinter;
 
@@ -47,7 +48,7 @@ use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 /// them.
 static SCREEN: LogPrinter = LogPrinter::new(|skipped| {
     let lines_were = plural(skipped, "line was", "lines were");
-    log::message(&format!(
+    log::message(format!(
         "note: {skipped} {lines_were} skipped because the output was blocked"
     ))
 });
@@ -268,16 +269,16 @@ async fn serve(args: &StartArgs) -> anyhow::Result<ExitCode> {
         .into_iter()
         .for_each(|line| SCREEN.print_message(line));
     if is_open && !bound.ip().to_canonical().is_loopback() {
-        SCREEN.print_message(
-            "warning: no encryption and no credentials: anyone who can reach this port can run programs, use \
+        SCREEN.print_message(Message::warning(
+            "no encryption and no credentials: anyone who can reach this port can run programs, use \
              the workers' API keys, and read all results",
-        );
+        ));
     }
     for aside in server.registry.set_aside() {
         let (run, why) = (brief(aside.run), one_line(&aside.reason, MESSAGE_CHARS_MAX));
-        SCREEN.print_message(format!(
-            "warning: skipping run {run}, which cannot be read: {why}"
-        ));
+        SCREEN.print_message(Message::warning(format!(
+            "skipping run {run}, which cannot be read: {why}"
+        )));
         SCREEN.print_message(format!(
             "hint: stop the coordinator and repair its data with `coordinator repair {}`, or delete the run \
              with `coordinator runs delete {run}`",
@@ -360,7 +361,9 @@ async fn finish(
         () = interrupts.next() => false,
     };
     if !is_stored {
-        SCREEN.print_message("warning: results that could not be saved in time will be computed again");
+        SCREEN.print_message(Message::warning(
+            "results that could not be saved in time will be computed again",
+        ));
     }
     let resumes_later = || {
         let open = match open_n {

@@ -9,7 +9,8 @@ use roundhouse_core::views::status::{RunState, StallReason};
 use roundhouse_core::views::summary::{ProblemOutcome, RunSummary};
 use roundhouse_proto::amounts::{counted, plural};
 use roundhouse_proto::endpoint::ApiFormat;
-use roundhouse_proto::{Audit, Language, Role, StopReason, log};
+use roundhouse_proto::log::{self, Message};
+use roundhouse_proto::{Audit, Language, Role, StopReason};
 
 use roundhouse_dataset::quarantine::QuarantineError;
 use roundhouse_dataset::samples::SamplesError;
@@ -36,7 +37,7 @@ macro_rules! note {
 
 /// Prints a non-fatal warning. Accepts the same arguments as [`format!`].
 macro_rules! warning {
-    ($($text:tt)*) => { $crate::console::messages::line(format_args!("warning: {}", format_args!($($text)*))) };
+    ($($text:tt)*) => { $crate::console::messages::print(roundhouse_proto::log::Message::warning(format!($($text)*))) };
 }
 
 /// Prints a hint on what the user can do next. Accepts the same arguments as [`format!`].
@@ -48,12 +49,17 @@ pub(crate) use {hint, note, warning};
 
 /// Prints a line without a prefix.
 pub fn line(text: std::fmt::Arguments<'_>) {
-    let _ = writeln!(std::io::stderr(), "{}", log::message(&text.to_string()));
+    print(text.to_string().into());
+}
+
+/// Prints a message in the log's format.
+pub fn print(message: Message) {
+    let _ = writeln!(std::io::stderr(), "{}", log::message(message));
 }
 
 /// Prints a fatal error, with its causes and a hint.
 pub fn error(error: &anyhow::Error) {
-    line(format_args!("error: {error:#}"));
+    print(Message::error(format!("{error:#}")));
     let next = hint_of(error, DatasetError::hint)
         .or_else(|| hint_of(error, SelectionError::hint))
         .or_else(|| hint_of(error, PlaybackError::hint))

@@ -11,7 +11,7 @@ use roundhouse_core::limits::pricing::Money;
 use roundhouse_core::run::ReportLanguage;
 use roundhouse_core::views::summary::RunTimes;
 use roundhouse_proto::amounts::{counted, usd};
-use roundhouse_proto::log;
+use roundhouse_proto::log::{self, Message};
 
 use super::terminal::TerminalProperties;
 use roundhouse_results::sentences::Texts;
@@ -173,7 +173,7 @@ impl ProgressDisplay {
                     counts.results(),
                     problems = lines.pace.problems,
                 );
-                lines.out.write_all((log::message(&text) + "\n").as_bytes()).ok();
+                lines.out.write_all((log::message(text) + "\n").as_bytes()).ok();
             }
         }
     }
@@ -187,7 +187,7 @@ impl ProgressDisplay {
     }
 
     /// Prints a line to stderr, above the bars.
-    pub fn print_line(&self, line: &str) {
+    pub fn print_line(&self, line: impl Into<Message>) {
         let line = log::message(line) + "\n";
         let print = |out: &mut dyn Write| out.write_all(line.as_bytes()).ok();
         match &self.0 {

@@ -13,6 +13,7 @@ use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::status::RunState;
 use roundhouse_core::views::summary::RunTimes;
 use roundhouse_proto::Failure;
+use roundhouse_proto::log::Message;
 
 use super::messages::{audited, note, repeated};
 use super::progress::tail_note;
@@ -73,7 +74,7 @@ impl<W: Write> RunPrinter<W> {
     }
 
     /// Prints a line to stderr.
-    pub fn print_line(&self, line: &str) {
+    pub fn print_line(&self, line: impl Into<Message>) {
         self.bars.print_line(line);
     }
 

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::Args;
+use roundhouse_proto::log::Message;
 use roundhouse_proto::monitoring::condition_at;
 
 use super::EXIT_USAGE;
@@ -32,11 +33,11 @@ pub struct HealthArgs {
 pub fn run(args: &HealthArgs) -> anyhow::Result<ExitCode> {
     let address = args.metrics.as_str();
     if address.is_empty() {
-        print_message(
-            "error: no worker given\n\
+        print_message(Message::error(
+            "no worker given\n\
              hint: start the worker with `--metrics HOST:PORT` and give the same address here, or set \
              `ROUNDHOUSE_METRICS` for both",
-        );
+        ));
         return Ok(ExitCode::from(EXIT_USAGE));
     }
     let runtime = tokio::runtime::Builder::new_current_thread()

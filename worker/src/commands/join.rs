@@ -12,6 +12,7 @@ use roundhouse_proto::access::{CoordinatorAccess, CoordinatorArgs};
 use roundhouse_proto::amounts::plural;
 use roundhouse_proto::endpoint::gather;
 use roundhouse_proto::link::{CpuLimits, EndpointOffer, Hello, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
+use roundhouse_proto::log::Message;
 use roundhouse_proto::monitoring::MonitoringArgs;
 use roundhouse_proto::wire::TRAITS_MAX;
 use roundhouse_proto::{CoordinatorId, Language, ProcessId, Role, amounts};
@@ -180,10 +181,10 @@ pub fn run(args: &JoinArgs) -> anyhow::Result<ExitCode> {
                 && (args.data_dir.is_none() || mismatch.is_replaced())
                 && mismatch.id.is_some_and(|id| known.replace(id) != Some(id))
             {
-                print_message(&format!(
-                    "warning: {}\nnote: the results stay there, and this worker continues with another directory",
+                print_message(Message::warning(format!(
+                    "{}\nnote: the results stay there, and this worker continues with another directory",
                     mismatch.cause()
-                ));
+                )));
                 continue;
             }
             return joined;
@@ -209,7 +210,7 @@ async fn join(
     };
     let (access, warnings) = CoordinatorAccess::of(&args.at)?;
     for warning in warnings {
-        print_message(&format!("warning: {warning}"));
+        print_message(Message::warning(warning));
     }
     let cores = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
     let slots = slots(args, cores);
@@ -295,7 +296,7 @@ async fn join(
         tasks.spawn(async move { judging.follow_share(share).await });
     }
     if let Some(metrics) = metrics {
-        print_message(&metrics.to_string());
+        print_message(metrics.to_string());
         let slots = Arc::clone(&slots);
         tasks.spawn(async move { match metrics.serve(slots).await {} });
     }
@@ -394,11 +395,11 @@ async fn flush_outbox(outbox: &Outbox, data_dir: &DataDir, console: StderrSharin
     let (n, bytes) = outbox.size();
     let messages = plural(n, "message was", "messages were");
     let dir = data_dir.path.display();
-    print_message(&format!(
-        "warning: {n} {messages} not acknowledged ({} in `{dir}`)\n\
+    print_message(Message::warning(format!(
+        "{n} {messages} not acknowledged ({} in `{dir}`)\n\
          hint: to deliver the rest, run the same `worker join` again with `--data-dir {dir}`",
         size_text(bytes)
-    ));
+    )));
     ExitCode::from(EXIT_UNDELIVERED)
 }
 
@@ -419,7 +420,7 @@ fn models(args: &JoinArgs, console: StderrSharing) -> anyhow::Result<ModelClient
     let servers = gather(&flags.endpoints, &flags.key_files, &flags.apis, variable)?;
     let (endpoints, warnings) = with_keys(&servers, variable)?;
     for warning in warnings {
-        print_message(&warning);
+        print_message(Message::warning(warning));
     }
     if endpoints.is_empty() && console == StderrSharing::Own {
         print_message(

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use roundhouse_proto::log::Message;
 use roundhouse_proto::text::last_chars;
 use roundhouse_proto::{
     ExternalMethod, Failure, FailureClass, FinishReason, GenerationOutcome, Payload, SessionEvent, Speaker,
@@ -223,7 +224,7 @@ impl MethodAttempt<'_> {
         if !HAS_PRINTED.swap(true, Ordering::Relaxed) {
             let lines = last_chars(stderr, PRINTED_CHARS).lines();
             let lines = lines.map(|line| format!("\n  | {}", line.replace(char::is_control, " ")));
-            print_message(&format!("warning: {summary}{}", String::from_iter(lines)));
+            print_message(Message::warning(format!("{summary}{}", String::from_iter(lines))));
         }
         let message = format!(
             "{summary}; its standard error ends with: {}",

@@ -65,7 +65,7 @@ pub(crate) async fn on_signal(link: Arc<Link>, mut signals: StopSignals, limit: 
         signals.next().await;
         match link.finish() {
             0 => {}
-            n => print_message(&format!(
+            n => print_message(format!(
                 "finishing {} for at most {} s; press Ctrl-C again to return them to the coordinator",
                 counted(n, "job"),
                 limit.as_secs()
@@ -82,7 +82,7 @@ pub(crate) async fn when_idle(link: Arc<Link>, limit: Duration) {
     let mut held_n = link.held_n();
     while held_n.wait_for(|n| *n == 0).await.is_ok() {
         if tokio::time::timeout(limit, held_n.changed()).await.is_err() {
-            print_message(&format!("no job for {} s, exiting", limit.as_secs()));
+            print_message(format!("no job for {} s, exiting", limit.as_secs()));
             link.finish();
             return;
         }
@@ -95,10 +95,7 @@ pub(crate) async fn at_time_limit(link: Arc<Link>, end: Instant) {
     tokio::time::sleep_until(before(LAST_JOB_BEFORE_END)).await;
     match link.finish() {
         0 => print_message("the time limit is near, exiting"),
-        n => print_message(&format!(
-            "the time limit is near, finishing {}",
-            counted(n, "job")
-        )),
+        n => print_message(format!("the time limit is near, finishing {}", counted(n, "job"))),
     }
     tokio::time::sleep_until(before(RETURN_BEFORE_END)).await;
     report_returned(&link);
@@ -113,7 +110,7 @@ pub(crate) async fn when_unreachable(link: Arc<Link>, limit: Duration) {
     let is_up = |state: &LinkState| *state == LinkState::Up;
     while state.wait_for(|state| !is_up(state)).await.is_ok() {
         if tokio::time::timeout(limit, state.wait_for(is_up)).await.is_err() {
-            print_message(&format!(
+            print_message(format!(
                 "no connection to the coordinator for {} s, exiting",
                 limit.as_secs()
             ));
@@ -126,7 +123,7 @@ pub(crate) async fn when_unreachable(link: Arc<Link>, limit: Duration) {
 fn report_returned(link: &Link) {
     match *link.held_n().borrow() {
         0 => {}
-        n => print_message(&format!("returning {} to the coordinator", counted(n, "job"))),
+        n => print_message(format!("returning {} to the coordinator", counted(n, "job"))),
     }
 }
 

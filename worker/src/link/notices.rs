@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use roundhouse_proto::amounts::counted;
+use roundhouse_proto::log::Message;
 
 use crate::log::print_message;
 use crate::outbox::size_text;
@@ -81,21 +82,21 @@ impl ConnectionNotices {
 
     /// Prints a message about an event if the user needs to know about it.
     pub(crate) fn report(&mut self, event: LinkEvent<'_>) {
-        if let Some(line) = self.line(Instant::now(), event) {
-            print_message(&line);
+        if let Some(message) = self.message(Instant::now(), event) {
+            print_message(message);
         }
     }
 
-    fn hint_if_gone(&self) -> String {
+    fn hint_if_gone(&self) -> Message {
         let (coordinator, minutes) = (&self.coordinator, GONE_AFTER.as_secs() / 60);
-        format!(
-            "warning: no connection to the coordinator at {coordinator} for {minutes} minutes, still retrying\n\
+        Message::warning(format!(
+            "no connection to the coordinator at {coordinator} for {minutes} minutes, still retrying\n\
              hint: if it has moved, stop this worker, which keeps its results, and run the same `worker join` with the \
              new address; if the coordinator no longer exists, just stop this worker"
-        )
+        ))
     }
 
-    fn line(&mut self, now: Instant, event: LinkEvent<'_>) -> Option<String> {
+    fn message(&mut self, now: Instant, event: LinkEvent<'_>) -> Option<Message> {
         let (is_own, coordinator) = (self.console == StderrSharing::Own, &self.coordinator);
         let retrying = match event {
             LinkEvent::Joined(resent) => {
@@ -110,7 +111,8 @@ impl ConnectionNotices {
                     _ => format!(" after {away_s} s"),
                 };
                 let (worker, resent) = (&self.worker, resent_text(resent));
-                return is_own.then(|| format!("joined {coordinator}{again} as {worker}{after}{resent}"));
+                return is_own
+                    .then(|| format!("joined {coordinator}{again} as {worker}{after}{resent}").into());
             }
             LinkEvent::Lost => {
                 self.reported = ReportedState::Down {
@@ -120,23 +122,23 @@ impl ConnectionNotices {
                     is_hinted: false,
                 };
                 let lost = format!("lost the connection to the coordinator at {coordinator}");
-                return is_own.then(|| format!("{lost}; jobs keep running, reconnecting"));
+                return is_own.then(|| format!("{lost}; jobs keep running, reconnecting").into());
             }
             LinkEvent::Refused(why) => {
                 let is_new =
                     std::mem::replace(&mut self.reported, ReportedState::Refused) != ReportedState::Refused;
-                return is_new.then_some(format!(
-                    "warning: {coordinator} no longer accepts this worker, retrying: {why}\n\
+                return is_new.then_some(Message::warning(format!(
+                    "{coordinator} no longer accepts this worker, retrying: {why}\n\
                      note: its results are kept; a new access file or credential in the place of the old one is picked \
                      up automatically"
-));
+                )));
             }
-            LinkEvent::Unreachable(why) => {
-                format!("warning: cannot reach the coordinator at {coordinator}, retrying: {why}")
-            }
-            LinkEvent::NotYetAccepted(why) => {
-                format!("warning: {coordinator} does not accept this worker yet, retrying: {why}")
-            }
+            LinkEvent::Unreachable(why) => Message::warning(format!(
+                "cannot reach the coordinator at {coordinator}, retrying: {why}"
+            )),
+            LinkEvent::NotYetAccepted(why) => Message::warning(format!(
+                "{coordinator} does not accept this worker yet, retrying: {why}"
+            )),
         };
         let ReportedState::Down {
             since,
@@ -183,6 +185,12 @@ pub(crate) fn cause(status: &tonic::Status) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    impl ConnectionNotices {
+        fn line(&mut self, now: Instant, event: LinkEvent<'_>) -> Option<String> {
+            self.message(now, event).map(|message| message.text)
+        }
+    }
 
     fn notices(console: StderrSharing, now: Instant) -> ConnectionNotices {
         ConnectionNotices::new(console, "http://h:1".to_owned(), "host-1 (gen 8)".to_owned(), now)

@@ -196,7 +196,7 @@ pub fn with_keys(
                 if let Some(mode) = file.open_to_others {
                     let path = path.display();
                     let warning = format!(
-                        "warning: other users can read the key in `{path}` (mode {mode:03o})\n\
+                        "other users can read the key in `{path}` (mode {mode:03o})\n\
                          hint: `chmod 600 {path}`"
                     );
                     // Replicas can share a key file, so deduplicate the warning.
@@ -209,7 +209,7 @@ pub fn with_keys(
         };
         if key.is_some() && url.is_open_to_eavesdroppers() {
             warnings.push(format!(
-                "warning: the key of endpoint `{name}` is sent unencrypted, because its URL starts with \
+                "the key of endpoint `{name}` is sent unencrypted, because its URL starts with \
                  `http://`"
             ));
         }
@@ -320,8 +320,8 @@ mod tests {
         assert_eq!(
             load_endpoints(&[far], &[]).unwrap().1,
             [
-                format!("warning: other users can read the key in `{path}` (mode 644)\nhint: `chmod 600 {path}`"),
-                "warning: the key of endpoint `far` is sent unencrypted, because its URL starts with `http://`"
+                format!("other users can read the key in `{path}` (mode 644)\nhint: `chmod 600 {path}`"),
+                "the key of endpoint `far` is sent unencrypted, because its URL starts with `http://`"
                     .to_owned(),
             ]
         );

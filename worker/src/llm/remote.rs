@@ -16,6 +16,7 @@ use reqwest::Client;
 use roundhouse_proto::Usage;
 use roundhouse_proto::endpoint::BaseUrl;
 use roundhouse_proto::link::endpoint_of;
+use roundhouse_proto::log::Message;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -186,9 +187,9 @@ impl RemoteModel {
         if warned.is_none_or(|warned| warned.elapsed() >= WARNED_EVERY) {
             *warned = Some(Instant::now());
             tracing::info!(endpoint, model, tries, reason, "calls fail and are retried");
-            print_message(&format!(
-                "warning: calls to `{model}` at the endpoint `{endpoint}` fail and are retried: {reason}"
-            ));
+            print_message(Message::warning(format!(
+                "calls to `{model}` at the endpoint `{endpoint}` fail and are retried: {reason}"
+            )));
         }
     }
 

@@ -176,20 +176,3 @@ async fn run_reopened_during_deletion_still_gets_its_files() {
     bench.registry.add(RegistryEntry::clone(&entry)).unwrap();
     assert_eq!(bench.next_written_run().await, run(1));
 }
-
-#[test]
-fn write_failure_and_recovery_are_reported_once() {
-    let messages = |before: &WriteErrors, now: &WriteErrors| changes(before, now, |_| "run a".to_owned());
-    let well = WriteErrors::new();
-    let soon = WriteErrors::from([(run(1), "no room".to_owned())]);
-    let still = WriteErrors::from([(run(1), "no room either".to_owned())]);
-    assert_eq!(
-        messages(&well, &soon),
-        ["warning: run a: cannot write to its directory: no room; no results are lost, retrying"]
-    );
-    assert!(messages(&soon, &still).is_empty());
-    assert_eq!(
-        messages(&still, &well),
-        ["note: run a: its directory is writable again"]
-    );
-}

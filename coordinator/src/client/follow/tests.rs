@@ -140,7 +140,8 @@ fn followed_over_time(
     let mut stderr_lines = Vec::new();
     for (after, what) in updates {
         let update = v1::RunUpdate { what: Some(what) };
-        stderr_lines.extend(follower.apply_update(update.try_into().unwrap(), begun + after));
+        let messages = follower.apply_update(update.try_into().unwrap(), begun + after);
+        stderr_lines.extend(messages.into_iter().map(|message| message.text));
     }
     drop(follower);
     (String::from_utf8(out).unwrap(), stderr_lines)

@@ -21,6 +21,7 @@ use roundhouse_judge::isolation::{IsolationDecision, IsolationFlags};
 use roundhouse_judge::language::{PythonInstallation, Toolchain};
 use roundhouse_judge::{LoadedEvaluation, SandboxPool};
 use roundhouse_proto::amounts::{counted, plural};
+use roundhouse_proto::log::{Level, Message};
 use roundhouse_proto::{
     CaseResult, Digest, EvaluationSettings, ExtractionRule, Language, Payload, Problem, ProblemSpec, Program,
     QuarantineReason, TestSet, Verdict,
@@ -265,9 +266,9 @@ pub fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
     let (pool, admission) = sandboxes::start(&interpreter, toolchains, cores, args.isolation)?;
     match admission {
         IsolationDecision::Granted(None) => {}
-        IsolationDecision::Granted(Some(warning)) => messages::line(format_args!("{warning}")),
-        IsolationDecision::Refused(why) => {
-            messages::line(format_args!("{why}"));
+        IsolationDecision::Granted(Some(text)) => messages::print(Message::new(Level::Warn, text)),
+        IsolationDecision::Refused(text) => {
+            messages::print(Message::new(Level::Error, text));
             return Ok(isolation::EXIT_REFUSED.into());
         }
     }

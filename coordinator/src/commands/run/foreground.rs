@@ -13,6 +13,7 @@ use roundhouse_core::views::summary::{ProblemOutcome, RunSummary};
 use roundhouse_core::{Event, ProgressEvent};
 use roundhouse_judge::isolation::IsolationFlags;
 use roundhouse_proto::amounts::counted;
+use roundhouse_proto::log::Message;
 use roundhouse_proto::{JobKind, Language, RunId};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -225,16 +226,17 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
             // If no programs are left to judge, the run is about to end, and the reason will be printed then.
             let counts = self.printer.counts();
             if counts.generated > counts.settled {
-                self.printer
-                    .print_line(&format!("warning: {why}; finished programs are still judged"));
+                self.printer.print_line(Message::warning(format!(
+                    "{why}; finished programs are still judged"
+                )));
             }
             self.no_model = Some(reason);
             return;
         }
         self.printer
-            .print_line(&format!("warning: the run is blocked: {why}"));
+            .print_line(Message::warning(format!("the run is blocked: {why}")));
         self.printer
-            .print_line(&format!("hint: {}", stuck_hint(&reason, &self.resume)));
+            .print_line(format!("hint: {}", stuck_hint(&reason, &self.resume)));
     }
 
     /// Writes the recording requested by `--record`.
@@ -356,7 +358,7 @@ impl<W: Write> ServerObserver for ForegroundRun<'_, W> {
         }
         if std::mem::replace(&mut self.stopping, InterruptState::Announced) == InterruptState::Requested {
             let answers = counted(n, "answer");
-            self.printer.print_line(&format!(
+            self.printer.print_line(format!(
                 "stopping: waiting for {answers} from the model; press Ctrl-C again to stop now \
                  and pay for them again later"
             ));
@@ -380,7 +382,7 @@ impl<W: Write> ServerObserver for ForegroundRun<'_, W> {
             }
             ProgressEvent::Retried { index, job, reason } => {
                 let (name, reason) = (printer.name(index), one_line(&reason, MESSAGE_CHARS_MAX));
-                printer.print_line(&format!(
+                printer.print_line(format!(
                     "note: retrying {job} of {}: {reason}",
                     name.unwrap_or_default()
                 ));
@@ -390,7 +392,7 @@ impl<W: Write> ServerObserver for ForegroundRun<'_, W> {
             }
             ProgressEvent::Stuck(reasons) => reasons.into_iter().for_each(|reason| self.blocked(reason)),
             ProgressEvent::Notice(notice) => {
-                printer.print_line(&format!("note: {}", one_line(&notice, MESSAGE_CHARS_MAX)));
+                printer.print_line(format!("note: {}", one_line(&notice, MESSAGE_CHARS_MAX)));
             }
             ProgressEvent::Started { .. } => {}
             ProgressEvent::Paused(summary) => return Some(RunEnd::Paused(summary)),
@@ -410,8 +412,8 @@ impl<W: Write> ServerObserver for ForegroundRun<'_, W> {
         "the run".to_owned()
     }
 
-    fn print(&self, line: String) {
-        self.printer.print_line(&line);
+    fn print(&self, line: impl Into<Message>) {
+        self.printer.print_line(line);
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use roundhouse_core::views::status::WorkerView;
 use roundhouse_proto::WorkerId;
 use roundhouse_proto::amounts::counted;
+use roundhouse_proto::log::Message;
 
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
@@ -17,30 +18,30 @@ pub(super) struct KnownWorkers(BTreeMap<WorkerId, WorkerView>);
 
 impl KnownWorkers {
     /// Updates the known workers and returns one line per change.
-    pub(super) fn changes(&mut self, views: &[WorkerView]) -> Vec<String> {
+    pub(super) fn changes(&mut self, views: &[WorkerView]) -> Vec<Message> {
         let mut lines = Vec::new();
         for view in views {
             let before = self.0.remove(&view.worker);
             let name = one_line(&view.name, NAME_CHARS_MAX);
             match (before.as_ref().map(|seen| seen.is_lost), view.is_lost) {
-                (None, false) => lines.push(format!("worker {name} joined: {}", offer_of(view))),
+                (None, false) => lines.push(format!("worker {name} joined: {}", offer_of(view)).into()),
                 (Some(false), true) => {
-                    lines.push(format!(
-                        "worker {name} disconnected; its jobs wait for it to come back"
-                    ));
+                    lines.push(
+                        format!("worker {name} disconnected; its jobs wait for it to come back").into(),
+                    );
                 }
-                (Some(true), false) => lines.push(format!("worker {name} reconnected")),
+                (Some(true), false) => lines.push(format!("worker {name} reconnected").into()),
                 (None, true) | (Some(false), false) | (Some(true), true) => {}
             }
             for offer in &view.endpoints {
                 let Some(reason) = &offer.unusable else { continue };
                 let mut earlier = before.iter().flat_map(|seen| &seen.endpoints);
                 if !earlier.any(|seen| seen.name == offer.name && seen.unusable.is_some()) {
-                    lines.push(format!(
-                        "warning: worker {name} is not accepted by the endpoint {}: {}",
+                    lines.push(Message::warning(format!(
+                        "worker {name} is not accepted by the endpoint {}: {}",
                         one_line(&offer.name, NAME_CHARS_MAX),
                         one_line(reason, MESSAGE_CHARS_MAX)
-                    ));
+                    )));
                 }
             }
         }
@@ -48,9 +49,9 @@ impl KnownWorkers {
         for gone in std::mem::replace(&mut self.0, now).into_values() {
             let name = one_line(&gone.name, NAME_CHARS_MAX);
             lines.push(if gone.is_lost {
-                format!("worker {name} did not come back; its jobs go to other workers")
+                format!("worker {name} did not come back; its jobs go to other workers").into()
             } else {
-                format!("worker {name} left")
+                format!("worker {name} left").into()
             });
         }
         lines
@@ -102,6 +103,10 @@ mod tests {
         }
     }
 
+    fn texts(messages: Vec<Message>) -> Vec<String> {
+        messages.into_iter().map(|message| message.text).collect()
+    }
+
     #[test]
     fn worker_changes_are_reported_once() {
         let mut fleet = KnownWorkers::default();
@@ -132,10 +137,10 @@ mod tests {
             (&[], &[]),
         ];
         for (views, lines) in steps {
-            assert_eq!(fleet.changes(views), lines);
+            assert_eq!(texts(fleet.changes(views)), lines);
         }
         fleet.changes(&[view(1), view(2)]);
-        assert_eq!(fleet.changes(&[view(2)]), ["worker w1 [2J left"]);
+        assert_eq!(texts(fleet.changes(&[view(2)])), ["worker w1 [2J left"]);
     }
 
     #[test]
@@ -147,8 +152,10 @@ mod tests {
         let lines = fleet.changes(&[unusable.clone()]);
         assert_eq!(
             lines,
-            ["warning: worker w1 [2J is not accepted by the endpoint main: 401 no"]
+            [Message::warning(
+                "worker w1 [2J is not accepted by the endpoint main: 401 no"
+            )]
         );
-        assert_eq!(fleet.changes(&[unusable]), Vec::<String>::new());
+        assert_eq!(fleet.changes(&[unusable]), Vec::<Message>::new());
     }
 }

@@ -10,6 +10,7 @@ use roundhouse_core::views::status::{PauseCause, RunState};
 use roundhouse_core::views::summary::RunSummary;
 use roundhouse_proto::RunId;
 use roundhouse_proto::access::CredentialRole;
+use roundhouse_proto::log::Message;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -115,7 +116,7 @@ impl ServerObserver for CoordinatorMonitor {
             ProgressEvent::Stuck(reasons) => {
                 for reason in &reasons {
                     let why = warning(reason, &self.url);
-                    SCREEN.print_message(format!("warning: run {name} is blocked: {why}"));
+                    SCREEN.print_message(Message::warning(format!("run {name} is blocked: {why}")));
                 }
             }
             ProgressEvent::AllJudged(summary) => {
@@ -133,11 +134,11 @@ impl ServerObserver for CoordinatorMonitor {
                     RunState::Paused { cause: PauseCause::User, .. } => format!(
                         "run {name} is paused {why}; {written}\nhint: resume it with `coordinator resume {run} {}`",
                         self.url.flags(CredentialRole::Admin)
-                    ),
-                    _ => format!(
-                        "warning: run {name} is paused: {why}; {written}, and it resumes automatically when \
+                    ).into(),
+                    _ => Message::warning(format!(
+                        "run {name} is paused: {why}; {written}, and it resumes automatically when \
                          this is fixed"
-                    ),
+                    )),
                 });
             }
             ProgressEvent::Done(summary) => {
@@ -159,7 +160,7 @@ impl ServerObserver for CoordinatorMonitor {
         format!("run {}", self.name(run))
     }
 
-    fn print(&self, line: String) {
+    fn print(&self, line: impl Into<Message>) {
         SCREEN.print_message(line);
     }
 }
@@ -284,10 +285,10 @@ impl CoordinatorMonitor {
         for (run, reason) in self.unwritten.borrow().iter() {
             self.reminded = Some(now);
             let (name, why) = (self.name(*run), one_line(reason, MESSAGE_CHARS_MAX));
-            SCREEN.print_message(format!(
-                "warning: all runs are finished, but files of run {name} cannot be written: {why}; the \
+            SCREEN.print_message(Message::warning(format!(
+                "all runs are finished, but files of run {name} cannot be written: {why}; the \
                  coordinator exits once they are written"
-            ));
+            )));
         }
     }
 }

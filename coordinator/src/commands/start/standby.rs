@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
+use roundhouse_proto::log::Message;
 use roundhouse_proto::monitoring::MetricsServer;
 use roundhouse_storage::store::postgres::{LeaseAttempt, SharedDataDir, StoreAddress, StoreLease};
 use roundhouse_storage::store::{PostgresStore, StoreError};
@@ -185,18 +186,18 @@ impl WaitContext<'_> {
         attempt: impl Fn(&PostgresStore) -> Result<Result<T, String>, StoreError> + Clone + Send + 'static,
     ) -> anyhow::Result<Option<T>> {
         let trying = async {
-            let mut printed = String::new();
+            let mut printed = None;
             loop {
                 let (store, attempt) = (store.clone(), attempt.clone());
-                let reason = match tokio::task::spawn_blocking(move || attempt(&store)).await? {
+                let reason: Message = match tokio::task::spawn_blocking(move || attempt(&store)).await? {
                     Ok(Ok(value)) => return Ok(Some(value)),
-                    Ok(Err(reason)) => reason,
-                    Err(error) if error.is_transient() => format!("warning: {error}; retrying"),
+                    Ok(Err(reason)) => reason.into(),
+                    Err(error) if error.is_transient() => Message::warning(format!("{error}; retrying")),
                     Err(error) => return Err(error.into()),
                 };
-                if reason != printed {
-                    SCREEN.print_message(&reason);
-                    printed = reason;
+                if printed.as_ref() != Some(&reason) {
+                    SCREEN.print_message(reason.clone());
+                    printed = Some(reason);
                 }
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
@@ -221,7 +222,7 @@ impl WaitContext<'_> {
     reason = "a coordinator without the lease must stop, and has nothing to save"
 )]
 pub(super) fn start_over(reason: &str) -> ! {
-    SCREEN.print_message(format!("warning: {reason}; starting again as a standby"));
+    SCREEN.print_message(Message::warning(format!("{reason}; starting again as a standby")));
     SCREEN.flush();
     // If the program's file has been replaced, only `/proc` still has the one that is running.
     let program = std::env::current_exe().ok().filter(|path| path.exists());
@@ -230,7 +231,7 @@ pub(super) fn start_over(reason: &str) -> ! {
     let program = c_string(program.map_or_else(|| "/proc/self/exe".into(), PathBuf::into_os_string));
     // `Command::exec` would first stop ignoring SIGPIPE, while other threads still write to closed connections.
     let Err(error) = nix::unistd::execv(&program, &Vec::from_iter(std::env::args_os().map(c_string)));
-    SCREEN.print_message(format!("error: cannot start again: {error}"));
+    SCREEN.print_message(Message::error(format!("cannot start again: {error}")));
     SCREEN.flush();
     std::process::exit(1)
 }

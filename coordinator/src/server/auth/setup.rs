@@ -9,6 +9,7 @@ use clap::Args;
 use jiff::Timestamp;
 use roundhouse_proto::CoordinatorAddress;
 use roundhouse_proto::access::{AccessFile, Credential, CredentialRole, SECRET_BYTES};
+use roundhouse_proto::log::Message;
 use serde::{Deserialize, Serialize};
 use strum::VariantArray;
 
@@ -109,7 +110,7 @@ pub struct ServerSecurity {
     /// The coordinator's address, and the directory that holds its access files. `None` if no credential is required.
     pub reached: Option<(CoordinatorAddress, PathBuf)>,
     /// Messages for the operator.
-    pub messages: Vec<String>,
+    pub messages: Vec<Message>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -227,7 +228,7 @@ impl ServerSecurity {
                 messages.extend((!keeps_names).then(|| {
                     "note: the address of this coordinator has changed; access files that were copied to \
                      other hosts may not work any more, those in its data directory are up to date"
-                        .to_owned()
+                        .into()
                 }));
             }
         }
@@ -237,11 +238,10 @@ impl ServerSecurity {
         drop(lock);
         source.follow();
         if tls.is_none() {
-            messages.push(
-                "warning: connections are not encrypted: anyone who can read the network traffic can steal a \
-                 credential"
-                    .to_owned(),
-            );
+            messages.push(Message::warning(
+                "connections are not encrypted: anyone who can read the network traffic can steal a \
+                 credential",
+            ));
         }
         let address = info.addresses().into_iter().next();
         let address = address.expect("the coordinator has at least the address on which it listens");

@@ -13,6 +13,7 @@ use anyhow::Context;
 use roundhouse_judge::isolation::EXIT_REFUSED;
 use roundhouse_judge::sandboxes_for;
 use roundhouse_proto::access::Credential;
+use roundhouse_proto::log::Message;
 use roundhouse_proto::{Language, amounts};
 
 use super::JudgeArgs;
@@ -80,7 +81,7 @@ pub(super) fn run(address: SocketAddr, judge: &JudgeArgs) -> anyhow::Result<Exit
     match check_exposure(address, credential.as_ref()) {
         Ok(warning) => warning.into_iter().for_each(print_message),
         Err(error) => {
-            print_message(&error);
+            print_message(error);
             return Ok(EXIT_USAGE.into());
         }
     }
@@ -116,7 +117,7 @@ pub(super) fn run(address: SocketAddr, judge: &JudgeArgs) -> anyhow::Result<Exit
     runtime.context("start the runtime")?.block_on(async {
         let signals = StopSignals::watch(false)?;
         let listener = HttpJudgeService::listen(address).with_context(|| format!("listen on `{address}`"))?;
-        print_message(&format!("listening on http://{}", listener.local_addr()?));
+        print_message(format!("listening on http://{}", listener.local_addr()?));
         tokio::select! {
             () = Arc::clone(&service).serve(listener) => {}
             () = stop(&service, signals, args.stop_timeout) => {}
@@ -130,7 +131,7 @@ pub(super) fn run(address: SocketAddr, judge: &JudgeArgs) -> anyhow::Result<Exit
 async fn stop(service: &HttpJudgeService, mut signals: StopSignals, limit: Duration) {
     signals.next().await;
     service.enter(ShutdownPhase::Draining);
-    print_message(&format!(
+    print_message(format!(
         "finishing the accepted requests for at most {} s; press Ctrl-C again to stop now",
         limit.as_secs()
     ));
@@ -154,20 +155,17 @@ async fn parent_ended(parent: Option<u32>) {
 
 /// Checks whether the service may listen on `address`. If it may, returns an optional warning. Otherwise returns an
 /// error message.
-fn check_exposure(
-    address: SocketAddr,
-    credential: Option<&Credential>,
-) -> Result<Option<&'static str>, String> {
+fn check_exposure(address: SocketAddr, credential: Option<&Credential>) -> Result<Option<Message>, Message> {
     match credential {
         _ if address.ip().is_loopback() => Ok(None),
-        Some(_) => Ok(Some(
-            "warning: requests and their credential are not encrypted\n\
+        Some(_) => Ok(Some(Message::warning(
+            "requests and their credential are not encrypted\n\
              hint: outside a network that you trust, listen on loopback behind a proxy with TLS",
-        )),
-        None => Err(format!(
-            "error: anyone who reaches `{address}` could run programs here\n\
+        ))),
+        None => Err(Message::error(format!(
+            "anyone who reaches `{address}` could run programs here\n\
              hint: add `--credential-file FILE`; `openssl rand -hex 32` prints a secret for it"
-        )),
+        ))),
     }
 }
 
