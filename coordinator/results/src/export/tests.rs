@@ -166,6 +166,29 @@ fn only_parameters_sent_to_model_are_exported() {
 }
 
 #[test]
+fn exported_parameters_do_not_depend_on_wording() {
+    let config = |second: Value, remark: &str| {
+        let first = json!({"temperature": 0.0, "top_p": 0.95, "max_tokens": 4096});
+        let log = changed(ExportFormat::Inspect, |file| {
+            let provenance = &mut file["summary"]["provenance"];
+            provenance["requests"] =
+                json!([{"parameters": first, "calls": 2}, {"parameters": second, "calls": 1}]);
+            provenance["remarks"] = json!([remark]);
+        });
+        values(&log.main)[0]["plan"]["config"].take()
+    };
+    let adapted = json!({"top_p": 0.95, "max_tokens": 2048});
+    assert_eq!(config(adapted, "other words"), json!({"top_p": 0.95}));
+    for key in ["max_tokens", "max_completion_tokens", "max_output_tokens"] {
+        let longer = json!({"temperature": 0.0, "top_p": 0.95, key: 8192});
+        assert_eq!(
+            config(longer, "`top_p` is left out: the endpoint does not support it"),
+            json!({"temperature": 0.0, "top_p": 0.95, "max_tokens": 4096})
+        );
+    }
+}
+
+#[test]
 fn tables_list_samples_and_escape_formulas() {
     let csv = String::from_utf8(exported(ExportFormat::Csv).main.to_vec()).unwrap();
     assert!(

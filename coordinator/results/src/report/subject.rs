@@ -67,18 +67,40 @@ pub fn benchmark_name(data_set: &DataSet) -> String {
 /// Returns the sampling parameters that reached the model unchanged. Omits any that the run left unset or that the
 /// server rejected or lowered. The result is empty if no model was called, or if an external method chose them.
 pub(crate) fn sampling(provenance: &Value) -> Map<String, Value> {
-    let remarks = provenance["remarks"].as_array().into_iter().flatten();
-    let was_changed = |name: &str| {
-        let beginnings = [format!("`{name}` is left out"), format!("`{name}` is lowered")];
-        let mut remarks = remarks.clone().filter_map(Value::as_str);
-        remarks.any(|remark| beginnings.iter().any(|words| remark.starts_with(words)))
+    if provenance["offline"] == true || !provenance["external_method"].is_null() {
+        return Map::new();
+    }
+    let requests = provenance["requests"].as_array();
+    let requests = requests.filter(|_| provenance["calls_left_out"].is_null());
+    let is_unchanged = |name: &str, value: &Value| match requests {
+        Some(requests) => requests
+            .iter()
+            .all(|request| sends(&request["parameters"], name, value)),
+        None => !remark_mentions_change(provenance, name),
     };
     let names = ["temperature", "top_p", "max_tokens"].into_iter();
     names
-        .filter(|name| {
-            provenance["offline"] != true && provenance["external_method"].is_null() && !was_changed(name)
-        })
         .filter_map(|name| Some((name.to_owned(), provenance["sampling"].get(name)?.clone())))
-        .filter(|(_, value)| !value.is_null())
+        .filter(|(name, value)| !value.is_null() && is_unchanged(name, value))
         .collect()
+}
+
+/// Whether a request has a sampling parameter. The token limit has another name in some APIs, and may be higher than
+/// `value` in a repeated call.
+fn sends(parameters: &Value, name: &str, value: &Value) -> bool {
+    match name {
+        "max_tokens" => ["max_tokens", "max_completion_tokens", "max_output_tokens"]
+            .iter()
+            .any(|key| parameters[key].as_u64() >= value.as_u64()),
+        _ => parameters.get(name).is_some(),
+    }
+}
+
+/// Whether a remark says that a parameter was left out or lowered. Older releases do not list their requests, and a
+/// run with very many different requests lists only some.
+fn remark_mentions_change(provenance: &Value, name: &str) -> bool {
+    let beginnings = [format!("`{name}` is left out"), format!("`{name}` is lowered")];
+    let remarks = provenance["remarks"].as_array().into_iter().flatten();
+    let mut remarks = remarks.filter_map(Value::as_str);
+    remarks.any(|remark| beginnings.iter().any(|words| remark.starts_with(words)))
 }
