@@ -81,6 +81,7 @@ struct SummaryHeader {
     run_id: String,
     #[serde(default)]
     status: String,
+    state: Option<String>,
     started: Option<String>,
     timestamp: String,
     #[serde(default)]

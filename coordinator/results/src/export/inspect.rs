@@ -84,12 +84,21 @@ fn header(run: &ExportedRun) -> Value {
     });
     // Omit the score, as Inspect does in its own logs of unfinished runs.
     if let Some(message) = run.unfinished() {
-        let is_cancelled = head.status.starts_with("cancelled");
+        let is_cancelled = head
+            .state
+            .as_deref()
+            .unwrap_or_else(|| state_in_older_status(&head.status))
+            == "cancelled";
         header["status"] = if is_cancelled { "cancelled" } else { "error" }.into();
         header["error"] = error(&message);
         header["results"]["scores"] = json!([]);
     }
     header
+}
+
+/// Returns a run's state, which older releases wrote only as the first word of `status`.
+fn state_in_older_status(status: &str) -> &str {
+    status.split(' ').next().unwrap_or_default()
 }
 
 fn error(message: &str) -> Value {

@@ -235,6 +235,28 @@ fn inspect_log_has_scores_messages_and_errors() {
     );
 }
 
+fn inspect_status(state: Option<&str>, status: &str) -> Value {
+    let log = changed(ExportFormat::Inspect, |file| {
+        file["summary"]["status"] = status.into();
+        if let Some(state) = state {
+            file["summary"]["state"] = state.into();
+        }
+    });
+    values(&log.main)[0]["status"].take()
+}
+
+#[test]
+fn inspect_status_does_not_depend_on_wording() {
+    assert_eq!(inspect_status(Some("cancelled"), "other words"), "cancelled");
+    assert_eq!(inspect_status(Some("paused"), "cancelled (as asked)"), "error");
+}
+
+#[test]
+fn older_summary_names_cancellation_in_status() {
+    assert_eq!(inspect_status(None, "cancelled (as asked)"), "cancelled");
+    assert_eq!(inspect_status(None, "incomplete (1 error)"), "error");
+}
+
 #[test]
 fn record_has_path_and_hash_of_samples_file() {
     let exported = exported(ExportFormat::EveryEvalEver);

@@ -331,6 +331,7 @@ fn summary(
         schema_version: SCHEMA_VERSION,
         run_id: spec.run.to_string(),
         status: status(&run.status),
+        state: Some(<&str>::from(&run.status).to_owned()),
         errors: figures.errors,
         open: figures.open,
         problems: Some(figures.problems),

@@ -119,6 +119,8 @@ pub(crate) struct SummaryDocument {
     pub(crate) run_id: String,
     #[serde(default)]
     pub(crate) status: String,
+    /// The name of the run's state, as in `status --json`. `None` in files of older releases.
+    pub(crate) state: Option<String>,
     #[serde(default)]
     pub(crate) errors: usize,
     #[serde(default)]
