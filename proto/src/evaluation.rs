@@ -194,6 +194,28 @@ pub struct EvaluationReport {
 }
 
 impl EvaluationReport {
+    /// Returns the program's verdict. It is [`Verdict::InternalError`] if there is no test, since nothing is known then.
+    pub fn verdict(&self) -> Verdict {
+        match self.deciding_failure() {
+            Some(failure) => failure.verdict,
+            None if self.cases.is_empty() => Verdict::InternalError,
+            None => Verdict::Accepted,
+        }
+    }
+
+    /// Returns the test that decides the program's verdict, unless all passed. An infrastructure error takes precedence
+    /// over the first failure, because the sandbox may have caused that failure too.
+    pub fn deciding_failure(&self) -> Option<&CaseResult> {
+        let failures = self.cases.iter().filter(|case| case.verdict != Verdict::Accepted);
+        failures.min_by_key(|case| case.verdict != Verdict::InternalError)
+    }
+
+    /// Returns the first test that an infrastructure error left without a verdict.
+    pub fn unjudged(&self) -> Option<&CaseResult> {
+        self.deciding_failure()
+            .filter(|case| case.verdict == Verdict::InternalError)
+    }
+
     /// Returns the number of cases that passed.
     pub fn passed(&self) -> u32 {
         self.cases

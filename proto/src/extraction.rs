@@ -3,7 +3,21 @@
 use serde::{Deserialize, Serialize};
 use strum::{Display, EnumString, VariantArray};
 
+use crate::Language;
 use crate::names::expected_names;
+
+/// The rules for turning answers into programs. They apply to every problem in a run.
+#[derive(Clone, Copy, Debug)]
+pub struct AssemblyRules<'a> {
+    /// The language of the code.
+    pub language: Language,
+    /// Which part of an answer is judged.
+    pub extraction: ExtractionRule,
+    /// The code that the benchmark prepends to a program that reads stdin. Empty if there is none.
+    pub preamble: &'a str,
+    /// Whether to add missing imports and a missing call to the entry point. Applies only if there is no preamble.
+    pub adds_missing: bool,
+}
 
 /// Selects which part of a model's response is judged. Benchmarks use different rules, and the rule affects their
 /// scores.

@@ -34,8 +34,8 @@ const LAYERS: [(&str, &[&str]); 3] = [
     (
         "worker/src",
         &[
-            "cli", "commands", "service", "metrics", "slots", "external", "link", "outbox", "generate",
-            "llm", "log",
+            "cli", "commands", "service", "prepare", "metrics", "slots", "external", "link", "outbox",
+            "generate", "llm", "log",
         ],
     ),
     (

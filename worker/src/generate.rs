@@ -22,7 +22,7 @@ pub mod report_text;
 pub mod review;
 pub mod session;
 pub mod signature;
-pub mod tagged;
+mod tagged;
 mod top_level;
 
 pub use driver::{SessionPort, run_session};

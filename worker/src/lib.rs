@@ -1,7 +1,7 @@
 //! A worker: generates programs with a model, or judges programs against tests.
 //!
-//! Each module imports only from the modules after it in this list: `cli`, `commands`, `service`, `metrics`, `slots`,
-//! `external`, `link`, `outbox`, `generate`, `llm`, `log`.
+//! Each module imports only from the modules after it in this list: `cli`, `commands`, `service`, `prepare`, `metrics`,
+//! `slots`, `external`, `link`, `outbox`, `generate`, `llm`, `log`.
 //!
 //! Without the `judge` feature, a worker only generates programs.
 
@@ -14,6 +14,8 @@ pub mod llm;
 pub mod log;
 mod metrics;
 pub mod outbox;
+#[cfg(feature = "judge")]
+pub mod prepare;
 #[cfg(feature = "judge")]
 mod service;
 mod slots;

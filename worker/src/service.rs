@@ -88,7 +88,7 @@ impl BatchItem for SubmittedProgram {
         let report = service
             .evaluate(self.evaluation(service.offer.start), turn)
             .await?;
-        reply::of(&self, &report.cases)
+        reply::of(&self, &report)
     }
 
     fn not_judged(error: NotJudged) -> Value {

@@ -59,6 +59,7 @@ async fn judged(pool: &SandboxPool, program: &str, checker: &str, cases: &[(&str
         priority: Priority::NORMAL,
         run_priority: 0,
         cancellation: CancellationHandle::default(),
+        run_variables: &[],
     };
     pool.evaluate(evaluation).await.unwrap().cases
 }

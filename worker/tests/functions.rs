@@ -83,6 +83,7 @@ fn evaluation(program: &str, entry_point: &str, cases: &[&str]) -> LoadedEvaluat
         priority: Priority::NORMAL,
         run_priority: 0,
         cancellation: CancellationHandle::default(),
+        run_variables: &[],
     }
 }
 

@@ -177,8 +177,6 @@ pub fn run(args: &EvaluateArgs) -> anyhow::Result<ExitCode> {
         anyhow::Ok(Some(GivenSamples {
             samples,
             is_partial: args.partial,
-            extraction: protocol.map(|protocol| protocol.extraction).unwrap_or_default(),
-            adds_missing: !no_patch,
         }))
     };
     let args = args.clone();

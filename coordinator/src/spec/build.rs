@@ -9,7 +9,7 @@ use roundhouse_core::WallTimestamp;
 use roundhouse_core::run::{CallSettings, DataSet, ModelAt, RunSpec};
 use roundhouse_proto::run::benchmark::{BenchmarkRules, LocalEnvironment};
 use roundhouse_proto::{
-    Case, CompletionPrompt, Digest, EvaluationSettings, ExtractionRule, GivenProgram, Language, Problem,
+    AssemblyRules, Case, CompletionPrompt, Digest, EvaluationSettings, GivenProgram, Language, Problem,
     ProblemSpec, PromptSet, Quarantine, QuarantinedProblem, ReferenceMaterial, RunId, SessionSettings,
     TestSet, Tier,
 };
@@ -34,7 +34,7 @@ use roundhouse_results::recording::REFERENCE_MODEL;
 use roundhouse_results::recording::playback::LoadedRecording;
 use roundhouse_results::run_dir::name::{SAMPLE_PREFIX, safe_names};
 use roundhouse_storage::blobs::BlobStore;
-use roundhouse_worker::generate::assembly::{AssemblyRules, CodeAssembler};
+use roundhouse_worker::generate::assembly::CodeAssembler;
 
 /// The file that holds the specification's digest, used until the store has a record of the run.
 const SUBMITTED_FILE: &str = "submitted";
@@ -50,10 +50,6 @@ pub struct GivenSamples {
     pub samples: SampleSet,
     /// Whether to skip problems that have no sample, instead of reporting an error.
     pub is_partial: bool,
-    /// Which part of a sample is judged.
-    pub extraction: ExtractionRule,
-    /// Whether to add missing imports and a call to `main()`.
-    pub adds_missing: bool,
 }
 
 /// Everything that defines a run whose directory has not been created yet.
@@ -119,6 +115,7 @@ fn choices_of(args: &SpecArgs, language: Language) -> JudgingChoices {
         tiers: args.tests.0.clone(),
         timeouts_max: args.timeouts_max,
         stop_on_first_failure: args.stop_on_first_failure,
+        no_patch: args.no_patch,
         ..args.judging.choices(language)
     }
 }
@@ -307,6 +304,16 @@ impl<'a> RunPlan<'a> {
             .unwrap_or(Language::Python3)
     }
 
+    /// Returns the rules that turn code in `language` into a program.
+    pub fn assembly(&self, language: Language) -> AssemblyRules<'a> {
+        let mut rules =
+            choices_of(self.args, language).assembly(&self.loaded.info.layout, self.source.protocol);
+        if self.given.is_none() {
+            (rules.extraction, rules.adds_missing) = (self.choices.extraction, self.choices.patch);
+        }
+        rules
+    }
+
     /// Returns the number of samples per problem.
     pub fn samples(&self) -> u32 {
         let recorded = self.playback.map(LoadedRecording::samples);
@@ -385,14 +392,8 @@ impl<'a> RunPlan<'a> {
         unpacked: &UnpackedProblem,
         given: &GivenSamples,
     ) -> anyhow::Result<Vec<GivenProgram>> {
-        let layout = &self.loaded.info.layout;
-        let samples = given.samples.of(unpacked, layout)?;
-        let rules = AssemblyRules {
-            language: given.samples.language(),
-            extraction: given.extraction,
-            preamble: &layout.preamble,
-            adds_missing: given.adds_missing,
-        };
+        let samples = given.samples.of(unpacked, &self.loaded.info.layout)?;
+        let rules = self.assembly(self.language());
         let assembly = CodeAssembler::new(rules, &unpacked.problem.task, &unpacked.problem.statement);
         let program = |mut sample: ProgramSample| {
             if !sample.is_final && sample.added.is_empty() {

@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 use anyhow::Context as _;
 use roundhouse_core::run::RunSpec;
 use roundhouse_dataset::benchmark::protocol::{BenchmarkProtocol, CODER};
-use roundhouse_dataset::judging::JudgingChoices;
-use roundhouse_dataset::{Benchmark, LoadedDataset, ProblemSelection};
+use roundhouse_dataset::judging::{self, JudgingChoices};
+use roundhouse_dataset::{LoadedDataset, ProblemSelection};
 use roundhouse_proto::run::benchmark::ProtocolDeparture;
-use roundhouse_proto::{ExtractionRule, GenerationMethod, Language, PromptSet, Tier};
+use roundhouse_proto::{GenerationMethod, Language, PromptSet, Tier};
 use roundhouse_text::escapes::escape;
 use roundhouse_text::limits::{MemoryLimit, TimeLimit};
 use roundhouse_text::or_none::OrNone;
@@ -48,10 +48,8 @@ pub fn prompts(protocol: Option<&BenchmarkProtocol>, method: GenerationMethod) -
 
 /// Returns a fallback protocol if the problems have no protocol of their own and the default method cannot handle them.
 pub fn fallback(loaded: &LoadedDataset) -> Option<BenchmarkProtocol> {
-    let mut built_in = Benchmark::built_in().iter();
-    let owner = built_in.find(|benchmark| benchmark.layouts().contains(&loaded.info.layout));
-    let extraction = owner.and_then(|benchmark| Some(benchmark.protocol(None)?.extraction));
-    if let Some(extraction @ ExtractionRule::Tagged) = extraction {
+    let extraction = judging::extraction_of_rows(&loaded.info.layout);
+    if !extraction.is_usual() {
         return Some(BenchmarkProtocol {
             extraction,
             ..BenchmarkProtocol::default()
@@ -231,6 +229,8 @@ impl DepartureList {
 #[cfg(test)]
 mod tests {
     #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
+
+    use roundhouse_dataset::Benchmark;
 
     use super::*;
 

@@ -4,14 +4,15 @@
 
 use bytes::Bytes;
 use roundhouse_proto::{
-    Comparator, Digest, EvaluationSettings, Language, LimitsRule, MemoryRule, Problem, ProblemSpec, TestSet,
-    Tier, TimeRule,
+    AssemblyRules, Comparator, Digest, EvaluationSettings, ExtractionRule, Language, LimitsRule, MemoryRule,
+    Problem, ProblemSpec, TestSet, Tier, TimeRule,
 };
 use roundhouse_text::limits::{MemoryLimit, TimeLimit};
 use strum::VariantArray;
 
+use crate::benchmark::protocol::BenchmarkProtocol;
 use crate::quarantine::reason::is_interactive;
-use crate::{RowLayout, UnpackedProblem};
+use crate::{Benchmark, RowLayout, UnpackedProblem};
 
 /// The user's judging options. Fields that are `None` fall back to the benchmark's rules.
 #[derive(Clone, Debug, PartialEq)]
@@ -30,6 +31,8 @@ pub struct JudgingChoices {
     pub timeouts_max: Option<u32>,
     /// Whether the first failed test ends the evaluation.
     pub stop_on_first_failure: bool,
+    /// Whether to judge programs without adding missing imports or a call to `main()`.
+    pub no_patch: bool,
 }
 
 /// How the outputs of one problem are compared.
@@ -56,6 +59,22 @@ impl JudgingChoices {
             memory_limit: None,
             timeouts_max: None,
             stop_on_first_failure: false,
+            no_patch: false,
+        }
+    }
+
+    /// Returns the rules that turn an answer to a problem of `layout` into a program. `protocol` is that of the
+    /// benchmark, if the user named one.
+    pub fn assembly<'l>(
+        &self,
+        layout: &'l RowLayout,
+        protocol: Option<&BenchmarkProtocol>,
+    ) -> AssemblyRules<'l> {
+        AssemblyRules {
+            language: self.language,
+            extraction: protocol.map_or_else(|| extraction_of_rows(layout), |protocol| protocol.extraction),
+            preamble: &layout.preamble,
+            adds_missing: !self.no_patch && protocol.is_none_or(|protocol| protocol.patch),
         }
     }
 
@@ -142,6 +161,20 @@ impl ProblemRule {
                 && !comparator.is_interactive()
                 && is_interactive(&problem.statement),
         }
+    }
+}
+
+/// Returns the extraction rule for rows whose benchmark the user did not name. A built-in benchmark that asks for tagged
+/// answers keeps its rule, since its tests cannot judge anything else.
+pub fn extraction_of_rows(layout: &RowLayout) -> ExtractionRule {
+    let is_tagged = |benchmark: &&Benchmark| {
+        let protocol = benchmark.protocol(None);
+        protocol.is_some_and(|protocol| protocol.extraction == ExtractionRule::Tagged)
+    };
+    let tagged = Benchmark::built_in().iter().filter(is_tagged);
+    match tagged.flat_map(Benchmark::layouts).any(|own| **own == *layout) {
+        true => ExtractionRule::Tagged,
+        false => ExtractionRule::Usual,
     }
 }
 

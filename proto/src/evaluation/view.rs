@@ -99,15 +99,11 @@ impl EvaluationView {
 
     /// Builds the result from an evaluation report and the outcomes of its tests.
     pub fn of(report: &EvaluationReport, tests: Vec<TestOutcome>) -> Self {
-        let results = &report.cases;
-        let first_failed = results.iter().find(|result| result.verdict != Verdict::Accepted);
         Self {
-            verdict: first_failed
-                .map_or(Verdict::Accepted, |result| result.verdict)
-                .to_string(),
+            verdict: report.verdict().to_string(),
             passed: report.passed(),
-            total: u32::try_from(results.len()).unwrap_or(u32::MAX),
-            first_failed: first_failed.map(|result| result.case + 1),
+            total: u32::try_from(report.cases.len()).unwrap_or(u32::MAX),
+            first_failed: report.deciding_failure().map(|result| result.case + 1),
             tests,
         }
     }

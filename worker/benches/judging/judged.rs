@@ -82,6 +82,7 @@ pub(crate) fn evaluation(program: &str, tests: &Arc<TestSet>, start: StartMode) 
         priority: Priority::NORMAL,
         run_priority: 0,
         cancellation: CancellationHandle::default(),
+        run_variables: &[],
     }
 }
 

@@ -339,7 +339,7 @@ impl SandboxPool {
                 .name_of(evaluation.work.language)
                 .unwrap_or_default();
             let key = ReportKey::new(&evaluation.work, program, name, isolation);
-            let reuse = evaluation.work.execution.reuse;
+            let reuse = evaluation.work.execution.reuse && evaluation.run_variables.is_empty();
             if reuse && let Some(report) = shared.reports.find(key) {
                 return Ok(report);
             }
@@ -605,6 +605,7 @@ impl PoolState {
         let (evaluation, cancellation) = (&task.evaluation, &task.evaluation.cancellation);
         let judge = JudgeTask {
             work: &evaluation.work,
+            run_variables: evaluation.run_variables,
             program: ProgramText {
                 digest: task.program,
                 bytes: &evaluation.program,

@@ -146,6 +146,7 @@ pub(crate) enum StepInterruption {
 pub(crate) struct JudgeTask<'a> {
     /// The judging settings. `work.program` is ignored.
     pub(crate) work: &'a EvaluateWork,
+    pub(crate) run_variables: &'a [(&'a str, &'a str)],
     /// The program's source.
     pub(crate) program: ProgramText<'a>,
     /// The test set that `work.tests` refers to.
@@ -242,7 +243,7 @@ impl JudgeTask<'_> {
                     digest: *digest,
                     bytes,
                 };
-                let argv = workshop.toolchain.run_argv(&self.work.limits);
+                let argv = workshop.toolchain.run_argv(&self.work.limits, self.run_variables);
                 self.run_case(sandboxes, Some(workshop), (program, &argv), step)?
             }
             BuildOutcome::Refused(end) => {

@@ -84,10 +84,7 @@ impl JudgeArgs {
     ) -> anyhow::Result<Option<SandboxPool>> {
         let interpreter =
             Interpreter::resolve(self.python.as_deref())?.with_network(self.isolation.network());
-        let mut toolchains = Toolchain::find_all(languages);
-        if self.listen.is_some() {
-            toolchains.iter_mut().for_each(Toolchain::enable_assertions);
-        }
+        let toolchains = Toolchain::find_all(languages);
         let pool = SandboxPool::start(THIS_EXECUTABLE.into(), interpreter, toolchains, sandboxes)?;
         Ok(super::is_admitted(&pool, self.isolation).then_some(pool))
     }

@@ -1,29 +1,15 @@
-//! Turns an answer into the program that is judged. Shared by `coordinator run`, `coordinator evaluate` and the judging
-//! service.
+//! Turns an answer into the program that is judged. Every command and route that judges a benchmark's problem uses it.
 //!
 //! A resumed session compares its programs with the stored ones, so any change to this module's output requires a new
 //! [`roundhouse_proto::ProgramRules`] value.
 
-use roundhouse_proto::{ExtractionRule, FinishReason, Language, TaskType};
+use roundhouse_proto::{AssemblyRules, ExtractionRule, FinishReason, TaskType};
 
 use crate::generate::extraction::{self, definitions};
 use crate::generate::joined::JoinedTask;
 use crate::generate::patch::{self, PatchedProgram};
 use crate::generate::signature::{ProvidedSignature, RequestedFunction};
 use crate::generate::tagged;
-
-/// The rules for turning answers into programs. They apply to every problem in a run.
-#[derive(Clone, Copy, Debug)]
-pub struct AssemblyRules<'a> {
-    /// The language of the code.
-    pub language: Language,
-    /// Which part of an answer is judged.
-    pub extraction: ExtractionRule,
-    /// The code that the benchmark prepends to a program that reads stdin. Empty if there is none.
-    pub preamble: &'a str,
-    /// Whether to add missing imports and a missing call to the entry point. Applies only if there is no preamble.
-    pub adds_missing: bool,
-}
 
 /// The rules for extracting code from the answers to one problem, and for completing that code.
 #[derive(Debug)]
@@ -128,6 +114,8 @@ impl<'a> CodeAssembler<'a> {
 
 #[cfg(test)]
 mod tests {
+    use roundhouse_proto::Language;
+
     use super::*;
 
     const RULES: AssemblyRules<'_> = AssemblyRules {

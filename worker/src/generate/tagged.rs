@@ -29,7 +29,7 @@ pub(crate) fn reply(text: &str) -> String {
 }
 
 /// Builds the program that is judged for an answer. A JSON string is a valid Python literal for the same text.
-pub fn program(text: &str) -> String {
+pub(crate) fn program(text: &str) -> String {
     format!("{ASSIGNMENT}{}\n", serde_json::Value::from(text))
 }
 

@@ -2,14 +2,12 @@
 //! benchmark run would give.
 //!
 //! This module defines no rules of its own: [`roundhouse_dataset::judging`] has the judging rules, and
-//! [`crate::generate`] extracts and assembles the program. A request is refused if a setting cannot be honored, since
+//! [`crate::prepare`] applies them to the answer. A request is refused if a setting cannot be honored, since
 //! silently lowering or ignoring the setting would change the score.
 
 mod packages;
 mod reply;
 mod request;
-
-use std::sync::Arc;
 
 use bytes::Bytes;
 use roundhouse_dataset::judging::{self, ProblemRule};
@@ -19,14 +17,15 @@ use roundhouse_judge::LoadedEvaluation;
 use roundhouse_judge::language::Interpreter;
 use roundhouse_proto::checker::{self, TESTLIB};
 use roundhouse_proto::run::benchmark::ScoreTiers;
-use roundhouse_proto::{Comparator, Digest, FinishReason, Limits, Payload, ProblemSpec};
+use roundhouse_proto::run::judging::limits_of;
+use roundhouse_proto::{Comparator, FinishReason, Limits, ProblemSpec};
 
 use self::packages::PackageCache;
 use self::request::JudgeRequest;
 use super::field::RequestField;
 use super::refusal::ServiceRefusal;
 use super::request::{RequestItems, ServiceCapabilities, TESTS_MAX, TIMEOUT_MAX};
-use crate::generate::assembly::{AssemblyRules, CodeAssembler};
+use crate::prepare::{PreparedProblem, PreparedProgram, ProgramInput};
 
 /// The request field that contains the benchmark row.
 const ROW: &str = "row";
@@ -46,12 +45,7 @@ pub(super) struct AnswerParser {
 /// An answer that is ready to be judged.
 #[derive(Debug)]
 pub(super) struct PreparedAnswer {
-    /// The evaluation, which holds the fully assembled program. The program is empty if the answer contains none.
-    evaluation: LoadedEvaluation,
-    /// The program as the model wrote it.
-    extracted: Option<String>,
-    /// The lines that patching added to the program.
-    patched: Vec<String>,
+    program: PreparedProgram,
     finish: FinishReason,
     /// The title of the benchmark.
     benchmark: String,
@@ -109,15 +103,13 @@ impl AnswerParser {
         let rule = self
             .rule(&layout, &unpacked, choices.comparator)
             .map_err(refuse)?;
-        let tests = judging::tests_of(problem, &choices.tiers);
-        let spec = judging::spec_of(problem, &rule, &tests);
-        check_problem(&request, &layout, &unpacked, &spec).map_err(refuse)?;
+        let prepared = PreparedProblem::new(problem, rule, &choices.tiers);
+        check_problem(&request, &layout, &unpacked, &prepared.spec).map_err(refuse)?;
 
         let mut settings = choices.settings(&layout);
         settings.execution.start = self.offer.start;
-        let digest = Digest::of(&tests.to_bytes());
-        let work = settings.work(&spec, choices.language, Payload::Inline(Bytes::new()), digest);
-        self.check_limits(work.limits).map_err(refuse)?;
+        self.check_limits(limits_of(&settings, &prepared.spec))
+            .map_err(refuse)?;
         let needed = roundhouse_dataset::packages::of_tests([problem]);
         if let Some(why) = self.packages.describe_missing(&needed)? {
             return Err(refuse(format!("{why}, which its tests need")));
@@ -126,30 +118,14 @@ impl AnswerParser {
             .packages
             .describe_missing(layout.usual_packages(choices.language))?;
         let warning = lack.map(|why| format!("{why}, which programs can use in the benchmark's own harness"));
-        let interactive = spec.lacks_interactor.then(|| NO_INTERACTOR.to_owned());
+        let interactive = prepared.spec.lacks_interactor.then(|| NO_INTERACTOR.to_owned());
 
-        let rules = AssemblyRules {
-            language: choices.language,
-            extraction: request.extraction,
-            preamble: &layout.preamble,
-            adds_missing: !request.no_patch,
-        };
-        let assembly = CodeAssembler::new(rules, &problem.task, &problem.statement);
-        let extracted = assembly.extract(&request.answer, request.finish);
-        let assembled = extracted.as_deref().map(|code| assembly.assemble(code));
-        let (program, patched) = assembled.map_or_else(Default::default, |done| (done.program, done.added));
-        let evaluation = LoadedEvaluation {
-            checker: rule.text,
-            harness: problem.task.harness().cloned(),
-            ..LoadedEvaluation::new(work, program.into(), Arc::new(tests))
-        };
+        let reply = ProgramInput::Reply(&request.answer, request.finish);
         Ok(PreparedAnswer {
-            evaluation: evaluation.with_cheapest_start(),
-            extracted,
-            patched,
+            program: prepared.prepare(reply, choices.assembly(&layout, request.protocol), &settings),
             finish: request.finish,
             benchmark: layout.title.clone(),
-            problem: spec,
+            problem: prepared.spec,
             scores: layout.rules(&choices.tiers).scores,
             warnings: warning.into_iter().chain(interactive).collect(),
         })
@@ -202,7 +178,7 @@ impl AnswerParser {
 fn check_problem(
     request: &JudgeRequest,
     layout: &RowLayout,
-    unpacked: &roundhouse_dataset::UnpackedProblem,
+    unpacked: &UnpackedProblem,
     spec: &ProblemSpec,
 ) -> Result<(), String> {
     let problem = &unpacked.problem;
@@ -227,13 +203,23 @@ fn check_problem(
 impl PreparedAnswer {
     /// Returns the evaluation to submit to the pool, or `None` if the answer contains no program.
     pub(super) fn evaluation(&self) -> Option<LoadedEvaluation> {
-        self.extracted.as_ref().map(|_| self.evaluation.clone())
+        let PreparedProgram {
+            evaluation,
+            extracted,
+            ..
+        } = &self.program;
+        extracted.as_ref().map(|_| evaluation.clone())
     }
 
     /// Returns the answer's approximate size in memory.
     fn bytes(&self) -> usize {
-        let (program, checker) = (&self.evaluation.program, &self.evaluation.checker);
-        let cases = self.evaluation.tests.cases.iter();
+        let LoadedEvaluation {
+            program,
+            checker,
+            tests,
+            ..
+        } = &self.program.evaluation;
+        let cases = tests.cases.iter();
         let of_cases = cases.map(|case| size_of_val(case) + case.input.len() + case.expected.len());
         2 * program.len() + checker.as_ref().map_or(0, Bytes::len) + of_cases.sum::<usize>()
     }

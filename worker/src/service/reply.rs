@@ -1,6 +1,6 @@
 //! Formats a program's results as SandboxFusion replies. This module has no side effects.
 
-use roundhouse_proto::{Case, CaseResult, Clip, Verdict};
+use roundhouse_proto::{Case, CaseResult, Clip, EvaluationReport, Verdict};
 use serde_json::{Value, json};
 
 use super::request::{ProgramKind, SubmittedProgram};
@@ -21,10 +21,10 @@ pub(super) struct NotJudged(pub(super) String);
 
 impl NotJudged {
     /// Fails if any test has no verdict.
-    pub(super) fn check(results: &[CaseResult]) -> Result<(), Self> {
-        let mut results = results.iter();
-        let failed = results.find(|result| result.verdict == Verdict::InternalError);
-        failed.map_or(Ok(()), |failed| Err(Self(failed.stderr_tail.clone())))
+    pub(super) fn check(report: &EvaluationReport) -> Result<(), Self> {
+        report
+            .unjudged()
+            .map_or(Ok(()), |case| Err(Self(case.stderr_tail.clone())))
     }
 
     /// Formats the error as a `/run_code` reply, or as a batch item for any of the SandboxFusion routes.
@@ -33,9 +33,10 @@ impl NotJudged {
     }
 }
 
-/// Builds the reply for a program, given one result per test.
-pub(super) fn of(program: &SubmittedProgram, results: &[CaseResult]) -> Result<Value, NotJudged> {
-    NotJudged::check(results)?;
+/// Builds the reply for a program, given its report.
+pub(super) fn of(program: &SubmittedProgram, report: &EvaluationReport) -> Result<Value, NotJudged> {
+    NotJudged::check(report)?;
+    let results = &report.cases;
     let first = results.first().expect("a program has at least one test");
     let test = |passed: bool, result, info: Value| json!({"passed": passed, "exec_info": run(program, result), "test_info": info});
     Ok(match &program.kind {

@@ -150,7 +150,10 @@ impl SubmittedProgram {
             },
         };
         let program = Bytes::copy_from_slice(self.code.as_bytes());
-        LoadedEvaluation::new(work, program, Arc::clone(&self.tests)).with_cheapest_start()
+        let mut evaluation = LoadedEvaluation::new(work, program, Arc::clone(&self.tests));
+        // SandboxFusion enables Java's `assert`, and the tests that its clients send rely on that.
+        evaluation.run_variables = &[("ASSERTIONS", "-ea")];
+        evaluation.with_cheapest_start()
     }
 }
 

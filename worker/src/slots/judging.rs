@@ -132,14 +132,12 @@ impl JudgingResources {
         };
         let total = u32::try_from(tests.cases.len()).unwrap_or(u32::MAX);
         let evaluation = LoadedEvaluation {
-            work,
-            program,
-            tests,
             checker,
             harness,
             priority,
             run_priority,
             cancellation: sandboxes.clone(),
+            ..LoadedEvaluation::new(work, program, tests)
         };
         let mut report = self.pool.evaluate(evaluation.with_cheapest_start()).await?;
         self.judged.count(&report);
@@ -152,11 +150,7 @@ impl JudgingResources {
         {
             case.stdout = std::mem::take(&mut case.stdout).within(RIGHT_OUTPUT_CHARS);
         }
-        let unjudged = report
-            .cases
-            .iter()
-            .find(|case| case.verdict == Verdict::InternalError);
-        let internal_error = unjudged.map(|case| {
+        let internal_error = report.unjudged().map(|case| {
             let why: String = case.stderr_tail.chars().take(MESSAGE_CHARS_MAX).collect();
             format!("case {}: {why}", case.case)
         });

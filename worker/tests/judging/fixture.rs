@@ -96,6 +96,7 @@ pub(crate) fn evaluation(program: &str, tests: &Arc<TestSet>, work: EvaluateWork
         priority: Priority::NORMAL,
         run_priority: 0,
         cancellation: CancellationHandle::default(),
+        run_variables: &[],
     }
 }
 

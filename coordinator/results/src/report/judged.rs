@@ -3,7 +3,7 @@
 use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary};
 use roundhouse_proto::evaluation::view::{EvaluationView, TestOutcome};
-use roundhouse_proto::{Case, CaseResult, Clip, EvaluationReport, ProblemSpec, TestSet, Verdict, WireError};
+use roundhouse_proto::{Case, CaseResult, Clip, EvaluationReport, ProblemSpec, TestSet, WireError};
 use serde::{Deserialize, Serialize};
 
 use super::{BlobReader, ReportError, content, is_default};
@@ -54,7 +54,7 @@ impl JudgedProblem {
                 TestEntry::of(result, case),
             )
         };
-        let first_failed = results.iter().find(|result| result.verdict != Verdict::Accepted);
+        let first_failed = report.deciding_failure();
         let mut by_case = Vec::from_iter(results.iter().enumerate());
         by_case.sort_by_key(|(_, result)| result.case);
         let mut by_case = by_case.into_iter().peekable();

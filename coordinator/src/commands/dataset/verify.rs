@@ -10,25 +10,20 @@ use std::iter::repeat;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::sync::Arc;
 
 use anyhow::Context;
-use bytes::Bytes;
 use clap::Args;
 use futures_util::{StreamExt, TryStreamExt};
+use roundhouse_judge::SandboxPool;
 use roundhouse_judge::isolation;
 use roundhouse_judge::isolation::{IsolationDecision, IsolationFlags};
 use roundhouse_judge::language::{PythonInstallation, Toolchain};
-use roundhouse_judge::{LoadedEvaluation, SandboxPool};
 use roundhouse_proto::amounts::{counted, plural};
 use roundhouse_proto::log::{Level, Message};
-use roundhouse_proto::{
-    CaseResult, Digest, EvaluationSettings, ExtractionRule, Language, Payload, Problem, ProblemSpec, Program,
-    QuarantineReason, TestSet, Verdict,
-};
-use roundhouse_worker::generate::tagged;
+use roundhouse_proto::{CaseResult, Language, Problem, Program, QuarantineReason, Tier, Verdict};
+use roundhouse_worker::prepare::{PreparedProblem, ProgramInput};
 use serde::Serialize;
-use strum::Display;
+use strum::{Display, VariantArray};
 
 use self::progress::VerifyProgress;
 use crate::client::block_on;
@@ -44,15 +39,14 @@ use crate::spec::survey::ProblemSurvey;
 use crate::spec::test_packages;
 use roundhouse_dataset::RowLayout;
 use roundhouse_dataset::benchmark::environment::PythonEnvironment;
-use roundhouse_dataset::judging::{self, JudgingChoices, ProblemRule};
+use roundhouse_dataset::benchmark::protocol::BenchmarkProtocol;
+use roundhouse_dataset::judging::JudgingChoices;
 use roundhouse_dataset::quarantine::QuarantineReport;
 use roundhouse_dataset::{DatasetError, ProblemSelection, UnpackedProblem};
 use roundhouse_storage::new_file::NewFile;
 use roundhouse_text::limits::TimeLimit;
 use roundhouse_text::quote::plain;
 
-/// The number of output characters to keep by default.
-const OUTPUT_CHARS: u32 = 0;
 /// The number of output characters to keep when diagnosing a mismatch.
 const OUTPUT_CHARS_TO_COMPARE: u32 = 20_000;
 
@@ -113,6 +107,9 @@ pub struct VerifyArgs {
     /// `problem` uses each problem's own limit, multiplied by 5 for Python; `problem*3` multiplies it by 3.
     #[arg(long, value_name = "LIMIT")]
     time_limit: Option<TimeLimit>,
+    /// Judge solutions exactly as written, without adding missing imports or a call to `main()`
+    #[arg(long)]
+    no_patch: bool,
     /// Python 3 interpreter that runs the programs [default: `python3` on the PATH]
     #[arg(long, value_name = "PATH", env = "ROUNDHOUSE_PYTHON")]
     python: Option<PathBuf>,
@@ -130,28 +127,24 @@ enum SolutionKind {
 }
 
 /// The settings for judging programs.
-struct JudgingRules {
+struct JudgingRules<'a> {
+    args: &'a VerifyArgs,
     comparators: ComparatorRules,
-    /// The maximum number of output characters to keep.
-    output_chars: u32,
-    layout: Arc<RowLayout>,
-    /// Whether each solution is a response with tags, from which the program must first be extracted.
-    is_tagged: bool,
-    /// The value of `--time-limit`.
-    time_limit: Option<TimeLimit>,
+    layout: &'a RowLayout,
+    protocol: Option<&'a BenchmarkProtocol>,
 }
 
-impl JudgingRules {
-    /// Returns the evaluation settings for programs in `language`.
-    fn settings(&self, language: Language) -> EvaluationSettings {
-        let choices = JudgingChoices {
+impl JudgingRules<'_> {
+    /// Returns the judging options for programs in `language`.
+    fn choices(&self, language: Language) -> JudgingChoices {
+        JudgingChoices {
             comparator: Some(self.comparators.comparator),
-            time_limit: self.time_limit,
+            time_limit: self.args.time_limit,
             timeouts_max: Some(1),
             stop_on_first_failure: true,
+            no_patch: self.args.no_patch,
             ..JudgingChoices::usual(language)
-        };
-        choices.settings(&self.layout)
+        }
     }
 }
 
@@ -236,16 +229,11 @@ pub fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
         survey.check_joined_tests(toolchain)?;
     }
     survey.warn("", &loaded.info.layout);
-    let protocol = choice.as_ref().and_then(BenchmarkChoice::protocol);
     let rule = JudgingRules {
+        args,
         comparators,
-        output_chars: match args.write_quarantine {
-            Some(_) => OUTPUT_CHARS_TO_COMPARE,
-            None => OUTPUT_CHARS,
-        },
-        layout: Arc::clone(&loaded.info.layout),
-        is_tagged: protocol.is_some_and(|protocol| protocol.extraction == ExtractionRule::Tagged),
-        time_limit: args.time_limit,
+        layout: &loaded.info.layout,
+        protocol: origin.protocol,
     };
     let needed = rule.layout.environment.as_ref();
     let python = environment::python(
@@ -289,7 +277,7 @@ pub fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
             entries.push(quarantine::entry(&problem, &suspects[&*problem.source_id]));
         }
         let comparator = rule.comparators.comparator.to_string();
-        let limits = rule.settings(Language::Python3).limits;
+        let limits = rule.choices(Language::Python3).settings(rule.layout).limits;
         let report = QuarantineReport::of(&loaded.info, comparator, limits, &interpreter.name, entries);
         note!("{}", quarantined(&report.counts(), verified.problems));
         let written = report.write(&mut file).and_then(|()| file.finish());
@@ -333,18 +321,16 @@ fn select_languages(present: &mut BTreeMap<Language, usize>, checker: Option<Lan
 /// Judges the programs of all problems. A problem is held in memory only while its programs are running or about to
 /// run.
 async fn judge_all(
-    rule: &JudgingRules,
+    rule: &JudgingRules<'_>,
     problems: impl Iterator<Item = Result<UnpackedProblem, DatasetError>>,
     mut progress: VerifyProgress,
     pool: &SandboxPool,
 ) -> anyhow::Result<Vec<JudgedProgram>> {
     let judgements = |unpacked: Result<UnpackedProblem, DatasetError>| {
         let unpacked = unpacked?;
-        let (problem, own) = (&unpacked.problem, rule.comparators.of(&unpacked)?);
-        let tests = Arc::new(problem.tests.clone());
-        let digest = Digest::of(&tests.to_bytes());
-        let spec = judging::spec_of(problem, &own, &tests);
-        let judge = |solution| judge(rule, pool, (problem, &spec, &own), (&tests, digest), solution);
+        let problem = &unpacked.problem;
+        let prepared = PreparedProblem::new(problem, rule.comparators.of(&unpacked)?, Tier::VARIANTS);
+        let judge = |solution| judge(rule, pool, &prepared, solution);
         anyhow::Ok(Vec::from_iter(programs_of(problem).map(judge)))
     };
     let waiting = problems.map(judgements).flat_map(|judgements| match judgements {
@@ -383,53 +369,44 @@ fn summarise(problems: usize, programs: Vec<JudgedProgram>) -> VerificationRepor
 }
 
 fn judge(
-    rule: &JudgingRules,
+    rule: &JudgingRules<'_>,
     pool: &SandboxPool,
-    (problem, spec, own): (&Problem, &ProblemSpec, &ProblemRule),
-    (tests, digest): (&Arc<TestSet>, Digest),
+    problem: &PreparedProblem<'_>,
     (kind, program): (SolutionKind, &Program),
 ) -> impl Future<Output = anyhow::Result<JudgedProgram>> + use<> {
-    let text = Bytes::from(match rule.is_tagged {
-        true => tagged::program(&program.source),
-        false => program.source.clone(),
-    });
-    let has_tests = !tests.cases.is_empty();
-    let settings = rule.settings(program.language);
-    let mut work = settings.work(spec, program.language, Payload::Inline(text.clone()), digest);
-    work.output_chars = rule.output_chars;
-    let limits = work.limits;
-    let report = pool.evaluate(LoadedEvaluation {
-        checker: own.text.clone(),
-        harness: problem.task.harness().cloned(),
-        ..LoadedEvaluation::new(work, text, Arc::clone(tests))
-    });
-    let (source_id, index, language) = (problem.source_id.clone(), program.index, program.language);
+    let choices = rule.choices(program.language);
+    let (rules, settings) = (
+        choices.assembly(rule.layout, rule.protocol),
+        choices.settings(rule.layout),
+    );
+    let mut evaluation = problem
+        .prepare(ProgramInput::Code(&program.source), rules, &settings)
+        .evaluation;
+    evaluation.work.output_chars = rule
+        .args
+        .write_quarantine
+        .as_ref()
+        .map_or(0, |_| OUTPUT_CHARS_TO_COMPARE);
+    let limits = evaluation.work.limits;
+    let report = pool.evaluate(evaluation);
+    let (source_id, index, language) = (problem.spec.source_id.clone(), program.index, program.language);
     async move {
         let report = report
             .await
             .with_context(|| format!("judge program {index} of `{source_id}`"))?;
-        let cpu_ms = report
-            .cases
-            .iter()
-            .map(|case| case.cpu_ms.min(limits.cpu_ms))
-            .sum();
-        let mut cases = report.cases.into_iter();
-        let failing = cases.find(|case| case.verdict != Verdict::Accepted);
-        let verdict = match &failing {
-            Some(case) => case.verdict,
-            None if has_tests => Verdict::Accepted,
-            // If the problem has no tests, the verdict is unknown.
-            None => Verdict::InternalError,
-        };
-        let first_failing_case = failing.as_ref().map(|case| case.case);
+        let failing = report.deciding_failure().cloned();
         Ok(JudgedProgram {
             problem: source_id,
             kind,
             index,
             language: language.to_string(),
-            verdict,
-            first_failing_case,
-            cpu_ms,
+            verdict: report.verdict(),
+            first_failing_case: failing.as_ref().map(|case| case.case),
+            cpu_ms: report
+                .cases
+                .iter()
+                .map(|case| case.cpu_ms.min(limits.cpu_ms))
+                .sum(),
             failing,
         })
     }

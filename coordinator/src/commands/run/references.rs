@@ -5,19 +5,18 @@
 use std::fs;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
-use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _};
-use roundhouse_dataset::{DatasetError, UnpackedProblem, judging};
+use roundhouse_dataset::{DatasetError, UnpackedProblem};
 use roundhouse_judge::isolation::{IsolationDecision, IsolationFlags};
 use roundhouse_judge::language::PythonInstallation;
 use roundhouse_judge::{LoadedEvaluation, SandboxPool, cache_directory};
 use roundhouse_proto::amounts::counted;
-use roundhouse_proto::{Digest, EvaluationSettings, Execution, Language, Payload, Verdict};
+use roundhouse_proto::{Digest, EvaluationSettings, Language, Verdict};
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 use roundhouse_text::quote::quoted;
+use roundhouse_worker::prepare::{PreparedProblem, ProgramInput};
 
 use crate::commands::sandboxes;
 use crate::console::messages::{hint, note, warning};
@@ -47,7 +46,8 @@ pub(super) async fn failing(
     interpreter: &PythonInstallation,
     flags: IsolationFlags,
 ) -> anyhow::Result<Option<Vec<String>>> {
-    let settings = plan.spec(stamp()).evaluation;
+    let mut settings = plan.spec(stamp()).evaluation;
+    let reuses_results = std::mem::take(&mut settings.execution).reuse;
     // The environment file's modification time changes with every installation, even one that only adds data.
     let installed = interpreter
         .environment_file()
@@ -65,7 +65,7 @@ pub(super) async fn failing(
     let (mut failing, mut unknown) = (Vec::new(), Vec::new());
     for reference in references() {
         let reference = reference?;
-        let file = reference.file.filter(|_| settings.execution.reuse);
+        let file = reference.file.filter(|_| reuses_results);
         match file.and_then(|file| fs::read_to_string(file).ok()).as_deref() {
             Some(PASSED) => {}
             Some(FAILED) => failing.push(reference.id),
@@ -118,22 +118,16 @@ impl ReferenceSolution {
         let Some(solution) = problem.solutions.first() else {
             return Ok(None);
         };
-        let rule = plan.rules.of(unpacked)?;
-        let tests = judging::tests_of(problem, &settings.tiers);
-        let spec = judging::spec_of(problem, &rule, &tests);
-        let program = Bytes::from(solution.source.clone());
-        let payload = Payload::Inline(program.clone());
-        let mut work = settings.work(&spec, Language::Python3, payload, Digest::of(&tests.to_bytes()));
-        work.execution = Execution::default();
-        let key = Digest::of(format!("{conditions} {work:?}").as_bytes());
+        let prepared = PreparedProblem::new(problem, plan.rules.of(unpacked)?, &settings.tiers);
+        let rules = plan.assembly(solution.language);
+        let evaluation = prepared
+            .prepare(ProgramInput::Code(&solution.source), rules, settings)
+            .evaluation;
+        let key = Digest::of(format!("{conditions} {:?}", evaluation.work).as_bytes());
         Ok(Some(Self {
             id: problem.source_id.clone(),
             file: cache_directory().map(|cache| cache.join("checked").join(key.to_string())),
-            evaluation: LoadedEvaluation {
-                checker: rule.text,
-                harness: problem.task.harness().cloned(),
-                ..LoadedEvaluation::new(work, program, Arc::new(tests))
-            },
+            evaluation,
         }))
     }
 
@@ -141,12 +135,11 @@ impl ReferenceSolution {
     async fn judge(self, pool: &SandboxPool) -> anyhow::Result<Option<String>> {
         let doing = format!("judge the reference solution of {}", quoted(&self.id));
         let report = pool.evaluate(self.evaluation).await.context(doing.clone())?;
-        let mut cases = report.cases.iter();
-        if let Some(case) = cases.clone().find(|case| case.verdict == Verdict::InternalError) {
+        if let Some(case) = report.unjudged() {
             let reason = one_line(&case.stderr_tail, MESSAGE_CHARS_MAX);
             bail!("{doing}: {reason}\nhint: to start the run anyway, use `--skip-references`");
         }
-        let has_passed = cases.all(|case| case.verdict == Verdict::Accepted);
+        let has_passed = report.verdict() == Verdict::Accepted;
         if let Some(file) = &self.file {
             // Ignore errors: a missing cache entry only slows down the next run.
             let _ = file.parent().map(fs::create_dir_all);

@@ -129,14 +129,6 @@ impl Toolchain {
         }
     }
 
-    /// Enables Java's `assert`. Contests leave assertions off, but tests that share the program's source file rely on
-    /// them.
-    pub fn enable_assertions(&mut self) {
-        if self.language == Language::Java {
-            self.variables.extend([owned(("ASSERTIONS", "-ea"))]);
-        }
-    }
-
     /// Returns the toolchain's language.
     pub fn language(&self) -> Language {
         self.language
@@ -198,16 +190,24 @@ impl Toolchain {
         self.sandbox_contents(paths.chain(prepared.map(Path::to_owned)), variables)
     }
 
-    /// Returns the command that runs the loaded program.
-    pub(crate) fn run_argv(&self, limits: &Limits) -> Vec<String> {
+    /// Returns the command that runs the loaded program. `overrides` replace variables of the toolchain.
+    pub(crate) fn run_argv(&self, limits: &Limits, overrides: &[(&str, &str)]) -> Vec<String> {
         // Leave a quarter of the memory for the language runtime itself.
         let heap_mib = ((limits.memory_bytes >> 20) * 3 / 4).to_string();
         let expand = |word: &String| {
             let word = word.replace("${HEAP_MIB}", &heap_mib);
             let word = word.replace("${PREPARED}", &self.prepared_for_runs().to_string_lossy());
-            self.variables.iter().fold(word, |word, (name, value)| {
-                word.replace(&format!("${{{name}}}"), value)
-            })
+            let own = self
+                .variables
+                .iter()
+                .map(|(name, value)| (name.as_str(), value.as_str()));
+            overrides
+                .iter()
+                .copied()
+                .chain(own)
+                .fold(word, |word, (name, value)| {
+                    word.replace(&format!("${{{name}}}"), value)
+                })
         };
         self.run_words().iter().map(expand).collect()
     }

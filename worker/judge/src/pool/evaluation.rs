@@ -26,6 +26,8 @@ pub struct LoadedEvaluation {
     pub checker: Option<Bytes>,
     /// The harness that `work.task` refers to.
     pub harness: Option<Harness>,
+    /// Replaces variables in the command that runs a compiled program.
+    pub run_variables: &'static [(&'static str, &'static str)],
     /// The program's priority within its benchmark run.
     pub priority: Priority,
     /// The priority of the program's benchmark run. Higher values are scheduled first.
@@ -43,6 +45,7 @@ impl LoadedEvaluation {
             tests,
             checker: None,
             harness: None,
+            run_variables: &[],
             priority: Priority::NORMAL,
             run_priority: 0,
             cancellation: CancellationHandle::default(),

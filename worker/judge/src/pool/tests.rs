@@ -41,6 +41,7 @@ fn evaluation(program: &'static str, inputs: &[&str], priority: Priority) -> Loa
         priority,
         run_priority: 0,
         cancellation: CancellationHandle::default(),
+        run_variables: &[],
     }
 }
 

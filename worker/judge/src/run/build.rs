@@ -138,7 +138,7 @@ pub(crate) fn verify_toolchain(
     let end = match build(sandboxes, workshop, example, is_stopped)? {
         BuildOutcome::Refused(end) => end,
         BuildOutcome::Program { bytes, .. } => {
-            let argv = toolchain.run_argv(&Limits::default());
+            let argv = toolchain.run_argv(&Limits::default(), &[]);
 
             sandboxes
                 .programs(workshop)

@@ -93,7 +93,7 @@ impl<'a> Checker<'a> {
         let build = resources
             .builds
             .get(sandboxes, workshop, BuildSource::Whole(text), judge.is_stopped)?;
-        let mut argv = workshop.toolchain.run_argv(&Limits::default());
+        let mut argv = workshop.toolchain.run_argv(&Limits::default(), &[]);
         argv.extend(FILES.map(str::to_owned));
         Ok(Self {
             workshop: Some(workshop),

@@ -75,6 +75,7 @@ fn judge(
     let mut slot = ThreadSandboxes::start(Arc::new(sandboxes.clone()), None).unwrap();
     let judge = JudgeTask {
         work,
+        run_variables: &[],
         program: text(PROGRAM),
         tests: &echo_cases(inputs),
         checker: None,
@@ -276,6 +277,7 @@ fn timeout_during_overlap_is_rerun_in_isolation() {
     let mut slot = ThreadSandboxes::start(Arc::new(sandboxes), None).unwrap();
     let judge = JudgeTask {
         work: &work(),
+        run_variables: &[],
         program: text(PROGRAM),
         tests: &echo_cases(&["a"]),
         checker: None,
@@ -327,6 +329,7 @@ fn cancellation_prevents_further_cases() {
     let mut slot = ThreadSandboxes::start(Arc::new(sandboxes.clone()), None).unwrap();
     let judge = JudgeTask {
         work: &work(),
+        run_variables: &[],
         program: text(PROGRAM),
         tests: &echo_cases(&["a", "b"]),
         checker: None,
@@ -353,6 +356,7 @@ fn program_is_reloaded_after_another_program_ran() {
     let (tests, other_tests) = (echo_cases(&["a", "b"]), echo_cases(&["x"]));
     let first = JudgeTask {
         work: &work,
+        run_variables: &[],
         program: text(PROGRAM),
         tests: &tests,
         checker: None,
@@ -485,6 +489,7 @@ fn identical_program_is_loaded_once() {
     for _ in 0..2 {
         let judge = JudgeTask {
             work: &work(),
+            run_variables: &[],
             program: text(PROGRAM),
             tests: &echo_cases(&["1"]),
             checker: None,

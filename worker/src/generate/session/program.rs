@@ -1,9 +1,9 @@
 //! Extracts and patches programs using the rules that were in effect when the run started.
 
-use roundhouse_proto::{ExtractionRule, FinishReason, ProgramRules};
+use roundhouse_proto::{AssemblyRules, ExtractionRule, FinishReason, ProgramRules};
 
 use super::{GenerationSession, SessionTask};
-use crate::generate::assembly::{AssemblyRules, CodeAssembler};
+use crate::generate::assembly::CodeAssembler;
 use crate::generate::extraction::{self, SplitReply, earlier};
 use crate::generate::first_rules;
 use crate::generate::patch::PatchedProgram;

@@ -1,9 +1,8 @@
 //! Formats an answer's results as the `/judge` reply. This module has no side effects.
 
 use roundhouse_proto::evaluation::view::EvaluationView;
-use roundhouse_proto::{EvaluationReport, FinishReason, TestSeparation, Tier};
+use roundhouse_proto::{EvaluationReport, FinishReason, TestSeparation, Verdict};
 use serde_json::{Value, json};
-use strum::VariantArray;
 
 use super::PreparedAnswer;
 use crate::service::reply::NotJudged;
@@ -11,29 +10,28 @@ use crate::service::reply::NotJudged;
 impl PreparedAnswer {
     /// Builds the reply for this answer. `report` is `None` if the answer contains no program.
     pub(in crate::service) fn reply(&self, report: Option<&EvaluationReport>) -> Result<Value, NotJudged> {
+        report.map_or(Ok(()), NotJudged::check)?;
         let results = report.map_or(&[][..], |report| &report.cases);
-        NotJudged::check(results)?;
-        let (work, tests) = (&self.evaluation.work, &self.evaluation.tests);
+        let (work, tests) = (&self.program.evaluation.work, &self.program.evaluation.tests);
         let judged = report.map(|report| EvaluationView::of_task(&work.task, work.comparator, report, tests));
         let verdict = match (&judged, self.finish) {
             (Some(judged), _) => &judged.verdict,
             (None, FinishReason::Length) => "TRUNCATED",
             (None, FinishReason::Stop | FinishReason::ContentFilter) => "NO_CODE",
         };
-        let passes = |tiers: &[Tier]| self.problem.passes(tiers, results);
         let scores = self
             .scores
             .iter()
-            .map(|(name, tiers)| (name.clone(), passes(tiers).into()));
+            .map(|(name, tiers)| (name.clone(), self.problem.passes(tiers, results).into()));
         Ok(json!({
-            "passed": passes(Tier::VARIANTS),
+            "passed": report.is_some_and(|report| report.verdict() == Verdict::Accepted),
             "verdict": verdict,
             "scores": serde_json::Map::from_iter(scores),
             "benchmark": self.benchmark,
             "source_id": self.problem.source_id,
             "joined": work.task.separation() == Some(TestSeparation::Joined),
-            "program": self.extracted,
-            "patched": self.patched,
+            "program": self.program.extracted,
+            "patched": self.program.patched,
             "warnings": self.warnings,
             "passed_tests": judged.as_ref().map_or(0, |judged| judged.passed),
             "total": tests.cases.len(),

@@ -4,7 +4,7 @@
 use roundhouse_dataset::Benchmark;
 use roundhouse_dataset::benchmark::protocol::BenchmarkProtocol;
 use roundhouse_dataset::judging::JudgingChoices;
-use roundhouse_proto::{Comparator, ExtractionRule, FinishReason, Language, Tier};
+use roundhouse_proto::{Comparator, FinishReason, Language, Tier};
 use roundhouse_text::quote::quoted;
 use serde_json::Value;
 use strum::VariantArray;
@@ -38,12 +38,10 @@ pub(super) struct JudgeRequest {
     /// The `row` field. Only its path within the request is kept, for use in error messages.
     row: RequestField,
     pub(super) benchmark: Option<&'static Benchmark>,
-    /// The extraction rule from the benchmark's protocol.
-    pub(super) extraction: ExtractionRule,
+    pub(super) protocol: Option<&'static BenchmarkProtocol>,
     /// The language specified in the request.
     language: Option<Language>,
     pub(super) choices: JudgingChoices,
-    pub(super) no_patch: bool,
 }
 
 impl JudgeRequest {
@@ -75,11 +73,10 @@ impl JudgeRequest {
             stop_on_first_failure: request
                 .optional("stop_on_first_failure", switch)?
                 .unwrap_or_default(),
+            no_patch: request.optional("no_patch", switch)?.unwrap_or_default(),
             ..usual
         };
         let (benchmark, protocol) = request.optional("benchmark", benchmark)?.unzip();
-        let protocol = protocol.flatten();
-        let no_patch = request.optional("no_patch", switch)?.unwrap_or_default();
         Ok(Self {
             answer,
             finish: request
@@ -87,10 +84,9 @@ impl JudgeRequest {
                 .unwrap_or(FinishReason::Stop),
             row,
             benchmark,
-            extraction: protocol.map(|protocol| protocol.extraction).unwrap_or_default(),
+            protocol: protocol.flatten(),
             language,
             choices,
-            no_patch: no_patch || protocol.is_some_and(|protocol| !protocol.patch),
         })
     }
 

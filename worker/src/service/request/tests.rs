@@ -5,7 +5,7 @@ use proptest::array::uniform;
 use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
-use roundhouse_proto::{CaseResult, Clip, Verdict};
+use roundhouse_proto::{Audit, CaseResult, Clip, EvaluationReport, Isolation, Verdict};
 use roundhouse_tests::fuzz::{Corruption, corruptions, fuzz};
 use serde_json::json;
 
@@ -63,6 +63,17 @@ fn asserts() -> Sample {
 fn with((route, mut request): Sample, pointer: &str, value: Value) -> Result<SubmittedProgram, String> {
     *request.pointer_mut(pointer).unwrap() = value;
     Ok(parse(route, request.to_string().as_bytes())?.remove(0))
+}
+
+fn report(verdicts: &[Verdict]) -> EvaluationReport {
+    EvaluationReport {
+        cases: verdicts.iter().copied().map(result).collect(),
+        isolation: Isolation::Full,
+        interpreter: String::new(),
+        busy_ms: 0,
+        audit: Audit::default(),
+        reused: false,
+    }
 }
 
 fn result(verdict: Verdict) -> CaseResult {
@@ -194,11 +205,7 @@ fn refusal_identifies_the_invalid_field() {
 #[test]
 fn any_infrastructure_error_prevents_a_result() {
     let program = with(outputs(), "/id", json!(2)).unwrap();
-    let error = reply::of(
-        &program,
-        &[Verdict::WrongAnswer, Verdict::InternalError].map(result),
-    )
-    .unwrap_err();
+    let error = reply::of(&program, &report(&[Verdict::WrongAnswer, Verdict::InternalError])).unwrap_err();
     assert_eq!(error, NotJudged("why".to_owned()));
     let expected = json!({
         "status": "SandboxError", "message": "why", "compile_result": null, "run_result": null,
@@ -216,7 +223,7 @@ fn each_failure_has_the_expected_return_code() {
         ("cpp", Verdict::OutputLimit, json!([0, -9])),
     ] {
         let program = with(run(), "/language", json!(language)).unwrap();
-        let reply = reply::of(&program, &[result(verdict)]).unwrap();
+        let reply = reply::of(&program, &report(&[verdict])).unwrap();
         assert_eq!(reply["status"], "Failed");
         assert_eq!(
             json!(["compile_result", "run_result"].map(|key| &reply[key]["return_code"])),
@@ -304,7 +311,7 @@ fn fuzzed_requests_never_exceed_limits() {
             );
             reply::of(
                 &program,
-                &vec![result(Verdict::Accepted); program.tests.cases.len()],
+                &report(&vec![Verdict::Accepted; program.tests.cases.len()]),
             )
             .unwrap();
         }

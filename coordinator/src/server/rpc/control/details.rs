@@ -133,10 +133,7 @@ impl ReportReader {
     /// Returns the verdict of the first failed test. `reading` accumulates the time that this request has spent reading
     /// from disk.
     fn verdict(&self, report: &Payload, reading: &mut Duration) -> Option<Verdict> {
-        let read = || {
-            let mut verdicts = self.read(report)?.cases.into_iter().map(|case| case.verdict);
-            verdicts.find(|verdict| *verdict != Verdict::Accepted)
-        };
+        let read = || Some(self.read(report)?.deciding_failure()?.verdict);
         let Payload::Blob(digest) = report else {
             return read();
         };

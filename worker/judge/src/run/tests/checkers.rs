@@ -19,6 +19,7 @@ fn judge_checked(
     let mut slot = ThreadSandboxes::start(Arc::new(sandboxes.clone()), None).unwrap();
     let judge = JudgeTask {
         work: &work,
+        run_variables: &[],
         program: text(PROGRAM),
         tests: &echo_cases(inputs),
         checker: Some(b"c"),

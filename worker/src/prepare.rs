@@ -1,0 +1,95 @@
+//! Prepares programs for the judge in this process: for `/judge`, `dataset verify` and the check of reference solutions.
+//!
+//! A run calls the same functions on different hosts: [`CodeAssembler`] where the program is generated or submitted,
+//! and [`EvaluationSettings::work`] in the coordinator.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use roundhouse_dataset::judging::{self, ProblemRule};
+use roundhouse_judge::LoadedEvaluation;
+use roundhouse_proto::{
+    AssemblyRules, Digest, EvaluationSettings, FinishReason, Payload, Problem, ProblemSpec, TestSet, Tier,
+};
+
+use crate::generate::assembly::CodeAssembler;
+
+/// A problem with the tests that its programs must pass.
+#[derive(Debug)]
+pub struct PreparedProblem<'a> {
+    /// The problem's specification, without the digests of its test sets.
+    pub spec: ProblemSpec,
+    problem: &'a Problem,
+    tests: Arc<TestSet>,
+    tests_digest: Digest,
+    checker: Option<Bytes>,
+}
+
+/// The text from which a program is made.
+#[derive(Clone, Copy, Debug)]
+pub enum ProgramInput<'a> {
+    /// A chat model's reply, and why it ended.
+    Reply(&'a str, FinishReason),
+    /// Code, such as a solution that comes with the data set. It is treated like a sample of `coordinator evaluate`.
+    Code(&'a str),
+}
+
+/// A program that is ready for the judge.
+#[derive(Debug)]
+pub struct PreparedProgram {
+    /// The evaluation. Its program is empty if a reply contains none.
+    pub evaluation: LoadedEvaluation,
+    /// The code that was found in a reply.
+    pub extracted: Option<String>,
+    /// The lines that patching added to the program.
+    pub patched: Vec<String>,
+}
+
+impl<'a> PreparedProblem<'a> {
+    /// Selects the problem's tests in `tiers`.
+    pub fn new(problem: &'a Problem, rule: ProblemRule, tiers: &[Tier]) -> Self {
+        let tests = judging::tests_of(problem, tiers);
+        Self {
+            spec: judging::spec_of(problem, &rule, &tests),
+            problem,
+            tests_digest: Digest::of(&tests.to_bytes()),
+            tests: Arc::new(tests),
+            checker: rule.text,
+        }
+    }
+
+    /// Assembles the program, and joins it with the problem's tests, limits, checker and harness.
+    pub fn prepare(
+        &self,
+        input: ProgramInput<'_>,
+        rules: AssemblyRules<'_>,
+        settings: &EvaluationSettings,
+    ) -> PreparedProgram {
+        let assembler = CodeAssembler::new(rules, &self.problem.task, &self.problem.statement);
+        let (assembled, extracted) = match input {
+            ProgramInput::Reply(reply, finish) => {
+                let code = assembler.extract(reply, finish);
+                (code.as_deref().map(|code| assembler.assemble(code)), code)
+            }
+            ProgramInput::Code(code) => (Some(assembler.of_sample(code)), None),
+        };
+        let (program, patched) =
+            assembled.map_or_else(Default::default, |done| (Bytes::from(done.program), done.added));
+        let work = settings.work(
+            &self.spec,
+            rules.language,
+            Payload::Inline(program.clone()),
+            self.tests_digest,
+        );
+        let evaluation = LoadedEvaluation {
+            checker: self.checker.clone(),
+            harness: self.problem.task.harness().cloned(),
+            ..LoadedEvaluation::new(work, program, Arc::clone(&self.tests))
+        };
+        PreparedProgram {
+            evaluation: evaluation.with_cheapest_start(),
+            extracted,
+            patched,
+        }
+    }
+}
