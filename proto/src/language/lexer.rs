@@ -1,5 +1,5 @@
-//! A line-based lexer that tracks unclosed strings, comments and brackets. The quote and comment delimiters come from
-//! the language definition.
+//! A lexer that finds strings, comments and brackets, line by line or in a whole program. The quote and comment
+//! delimiters come from the language definition.
 
 use super::{Language, LanguageSpec};
 
@@ -84,8 +84,15 @@ impl Lexer {
     /// Reads the next line and returns a masked copy. Each character of a comment becomes a space, and each character
     /// of a string, including its quotes, becomes `"`.
     pub fn read(&mut self, line: &str) -> String {
-        let mut masked = String::with_capacity(line.len());
-        let mut rest = line;
+        self.mask(line, |_| Some('"'))
+    }
+
+    /// Returns a masked copy of `code`, which may have several lines. Each character of a comment becomes a space.
+    /// Each character of a string becomes what `string_mask` returns for the code before that string, and `None` keeps
+    /// the string. Newlines are never masked.
+    pub fn mask(&mut self, code: &str, string_mask: impl Fn(&str) -> Option<char>) -> String {
+        let mut masked = String::with_capacity(code.len());
+        let mut rest = code;
         self.is_continued = false;
         while let Some(sign) = rest.chars().next() {
             let continued = self.span.take().map(|span| (0, span));
@@ -108,8 +115,14 @@ impl Lexer {
                 self.span = Some(span);
             }
             let (text, after) = rest.split_at(length.map_or(rest.len(), |length| opening + length));
-            let is_comment = matches!(span.kind, SpanKind::LineComment | SpanKind::BlockComment);
-            masked.push_str(&if is_comment { " " } else { "\"" }.repeat(text.chars().count()));
+            let mask = match span.kind {
+                SpanKind::LineComment | SpanKind::BlockComment => Some(' '),
+                _ => string_mask(&code[..code.len() - rest.len()]),
+            };
+            match mask {
+                Some(mask) => masked.extend(text.chars().map(|sign| if sign == '\n' { sign } else { mask })),
+                None => masked.push_str(text),
+            }
             rest = after;
         }
         masked
@@ -138,7 +151,7 @@ impl Lexer {
     }
 
     /// If `text` starts with a string or comment, returns the length of its opening delimiter and a `LexerSpan` that
-    /// describes it. `before` is the part of the line that precedes `text`.
+    /// describes it. `before` is the masked code that precedes `text`.
     fn span_at(&self, text: &str, before: &str) -> Option<(usize, LexerSpan)> {
         let language = self.language;
         let opened = |kind, start: &str, end: &'static str| {
@@ -149,7 +162,9 @@ impl Lexer {
         };
         let quotes =
             |kind, quotes: &'static [String]| quotes.iter().find_map(|quote| opened(kind, quote, quote));
-        let is_pattern = |rest: &str| rest.contains('/') && before.trim_end().ends_with(BEFORE_PATTERN);
+        let is_pattern = |rest: &str| {
+            rest.matches(['/', '\n']).next() == Some("/") && before.trim_end().ends_with(BEFORE_PATTERN)
+        };
         let is_division = || text.strip_prefix('/').is_some_and(|rest| !is_pattern(rest));
         pairs(SpanKind::BlockComment, &language.block_comments)
             .or_else(|| opened(SpanKind::LineComment, &language.comment, ""))
@@ -162,10 +177,10 @@ impl Lexer {
 
 impl LexerSpan {
     /// Returns how much of `text` the string or comment covers, including the closing delimiter, or `None` if it
-    /// continues past `text`.
+    /// continues past `text`. An unterminated single-line string ends before the first newline that is not escaped.
     fn length(self, text: &str) -> Option<usize> {
         if self.kind == SpanKind::LineComment {
-            return None;
+            return text.find('\n');
         }
         let has_escapes = matches!(self.kind, SpanKind::LineString | SpanKind::LongString);
         let first = self.end.chars().next();
@@ -173,12 +188,26 @@ impl LexerSpan {
         while let Some((at, sign)) = signs.next() {
             if has_escapes && sign == '\\' {
                 signs.next();
+            } else if sign == '\n' && self.kind == SpanKind::LineString {
+                return Some(at);
             } else if first.is_none_or(|first| first == sign) && text[at..].starts_with(self.end) {
                 return Some(at + self.end.len());
             }
         }
         None
     }
+}
+
+/// Splits masked code into words and single characters, dropping whitespace. `is_part` tells which characters form
+/// words. Each token is returned with the code that follows it.
+pub fn tokens(mut code: &str, is_part: impl Fn(char) -> bool) -> impl Iterator<Item = (&str, &str)> {
+    std::iter::from_fn(move || {
+        let rest = code.trim_start();
+        let word = rest.find(|sign| !is_part(sign)).unwrap_or(rest.len());
+        let (token, after) = rest.split_at(word.max(rest.chars().next()?.len_utf8()));
+        code = after;
+        Some((token, after))
+    })
 }
 
 /// Returns the identifiers, keywords and numbers in `text`.
@@ -219,6 +248,23 @@ mod tests {
         assert!(lexer.is_open() && !lexer.is_in_text());
         lexer.read("'never closed");
         assert!(!lexer.is_open());
+    }
+
+    #[test]
+    fn masking_keeps_lines_and_chosen_strings() {
+        let code = "a = 'b\\\nc' # é\nd = 'open\ne = f'#' + '''\n'''";
+        assert_eq!(
+            Lexer::python().mask(code, |before| (!before.ends_with('f')).then_some(' ')),
+            "a =    \n      \nd =      \ne = f'#' +    \n   "
+        );
+    }
+
+    #[test]
+    fn tokens_are_words_and_single_characters() {
+        assert_eq!(
+            Vec::from_iter(tokens(" é_1 +…b ", is_word)),
+            [("é_1", " +…b "), ("+", "…b "), ("…", "b "), ("b", " ")]
+        );
     }
 
     #[test]

@@ -5,6 +5,8 @@
 //! kept, and the results list every addition. Patching looks only at the source text, and adds something only if the
 //! program cannot pass without it.
 
+use roundhouse_proto::language::is_word;
+
 use crate::generate::python;
 use crate::generate::signature::defined;
 use crate::generate::top_level;
@@ -196,7 +198,7 @@ fn is_called_otherwise(program: &str, name: &str) -> bool {
     let call = format!("{name}(");
     let calls = |line: &str| {
         line.match_indices(&call)
-            .any(|(at, _)| !line[..at].ends_with(python::is_word))
+            .any(|(at, _)| !line[..at].ends_with(is_word))
     };
     let mut before = "";
     code.lines().any(|line| {

@@ -3,63 +3,24 @@
 
 pub(crate) mod line;
 
+use roundhouse_proto::language::{Lexer, is_word, tokens};
+
 /// Replaces each character of every comment and string with a space.
 ///
 /// f-strings are kept, because they can reference names.
 pub(crate) fn without_text(program: &str) -> String {
-    blanked(program, |before| !is_formatted(before))
+    Lexer::python().mask(program, |before| (!is_formatted(before)).then_some(' '))
 }
 
 /// Replaces each character of every comment with a space.
 pub(crate) fn without_comments(program: &str) -> String {
-    blanked(program, |_| false)
-}
-
-/// Blanks out all comments, and each string for which `blanks_string` returns true. The predicate receives the text
-/// before the string.
-fn blanked(program: &str, blanks_string: impl Fn(&[char]) -> bool) -> String {
-    let chars: Vec<char> = program.chars().collect();
-    let mut shown = String::with_capacity(program.len());
-    let mut at = 0;
-    while at < chars.len() {
-        let (end, is_blanked) = match chars[at] {
-            '#' => {
-                let length = chars[at..].iter().position(|letter| *letter == '\n');
-                (length.map_or(chars.len(), |length| at + length), true)
-            }
-            '"' | '\'' => (string_end(&chars, at), blanks_string(&chars[..at])),
-            _ => (at + 1, false),
-        };
-        let letters = chars[at..end].iter();
-        shown.extend(letters.map(|&letter| if is_blanked && letter != '\n' { ' ' } else { letter }));
-        at = end;
-    }
-    shown
+    Lexer::python().mask(program, |_| None)
 }
 
 /// Whether the string that starts after `before` has an `f` in its prefix.
-fn is_formatted(before: &[char]) -> bool {
-    let prefix = || before.iter().rev().take_while(|letter| letter.is_alphanumeric());
+fn is_formatted(before: &str) -> bool {
+    let prefix = || before.chars().rev().take_while(|letter| letter.is_alphanumeric());
     prefix().count() <= 2 && prefix().any(|letter| matches!(letter, 'f' | 'F'))
-}
-
-/// Returns the position just past the closing quote of the string that starts at `start`. An unterminated string ends
-/// at the end of its line. An unterminated triple-quoted string ends at the end of the text.
-fn string_end(chars: &[char], start: usize) -> usize {
-    let quote = chars[start];
-    let triple = chars[start..].starts_with(&[quote; 3]);
-    let mut at = start + if triple { 3 } else { 1 };
-    while at < chars.len() {
-        match chars[at] {
-            '\\' => at += 1,
-            '\n' if !triple => return at,
-            found if found == quote && !triple => return at + 1,
-            found if found == quote && chars[at..].starts_with(&[quote; 3]) => return at + 3,
-            _ => {}
-        }
-        at += 1;
-    }
-    chars.len()
 }
 
 /// Returns the offsets at which `name` occurs as a whole word.
@@ -99,10 +60,6 @@ pub(crate) fn is_listed(list: &str, text: &str) -> bool {
     list.split(", ").any(|item| item == text)
 }
 
-pub(crate) fn is_word(letter: char) -> bool {
-    letter.is_alphanumeric() || letter == '_'
-}
-
 /// Whether `word` is an identifier.
 pub(crate) fn is_name(word: &str) -> bool {
     word.starts_with(|first: char| first.is_alphabetic() || first == '_') && word.chars().all(is_word)
@@ -110,25 +67,17 @@ pub(crate) fn is_name(word: &str) -> bool {
 
 /// Returns every name that the code uses, excluding attributes and keyword argument names.
 pub(crate) fn names_used(code: &str) -> Vec<String> {
-    let letters: Vec<char> = code.chars().collect();
-    let shown: Vec<char> = without_text(code).chars().collect();
-    let mut names = Vec::new();
-    let mut at = 0;
-    while at < shown.len() {
-        let end = at + shown[at..].iter().take_while(|letter| is_word(**letter)).count();
-        if end == at {
-            at += 1;
-            continue;
+    let shown = without_text(code);
+    let quoted = Lexer::python().mask(code, |before| (!is_formatted(before)).then_some('"'));
+    let (mut names, mut before) = (Vec::new(), "");
+    for (token, after) in tokens(&shown, is_word) {
+        let mut following = after.chars().filter(|letter| !letter.is_whitespace());
+        let is_argument = following.next() == Some('=') && following.next() != Some('=');
+        let is_prefix = quoted[shown.len() - after.len()..].starts_with(['"', '\'']);
+        if is_name(token) && before != "." && !is_argument && !is_prefix {
+            names.push(token.to_owned());
         }
-        let name: String = shown[at..end].iter().collect();
-        let before = shown[..at].iter().rev().find(|letter| !letter.is_whitespace());
-        let mut after = shown[end..].iter().filter(|letter| !letter.is_whitespace());
-        let is_argument = after.next() == Some(&'=') && after.next() != Some(&'=');
-        let is_prefix = matches!(letters.get(end), Some('"' | '\''));
-        if is_name(&name) && before != Some(&'.') && !is_argument && !is_prefix {
-            names.push(name);
-        }
-        at = end;
+        before = token;
     }
     names
 }

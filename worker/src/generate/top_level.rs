@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use roundhouse_proto::language::Lexer;
+use roundhouse_proto::language::{Lexer, words};
 
 use crate::generate::python::{self, is_name};
 use crate::generate::signature::defined;
@@ -33,7 +33,7 @@ pub(crate) fn may_write(program: &str) -> bool {
     }
     let mut lines = top_level_lines;
     while let Some(line) = lines.pop() {
-        for word in line.split(|letter| !python::is_word(letter)) {
+        for word in words(line) {
             if python::is_listed(WRITERS, word) {
                 return true;
             }

@@ -10,11 +10,13 @@
 
 use std::collections::BTreeSet;
 
+use roundhouse_proto::language::is_word;
+
 use super::blocks::{AnswerParts, BlockKind};
 use super::statements::{self, TopLevelStatement, first_word};
 use super::syntax::ExtractionSyntax;
 use super::{function, unfenced};
-use crate::generate::python::{self, is_listed, is_word};
+use crate::generate::python::{self, is_listed};
 use crate::generate::signature::{self, RequestedFunction};
 
 /// Maximum number of prose lines before unfenced code. Code that appears later may be a draft within the model's

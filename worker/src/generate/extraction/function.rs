@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use roundhouse_proto::language::Lexer;
+use roundhouse_proto::language::{Lexer, is_word};
 
 use crate::generate::patch::{defines, is_bound, joined_imports};
 use crate::generate::python;
@@ -116,7 +116,7 @@ pub(super) fn body(code: &str, function: RequestedFunction<'_>) -> Option<String
     }
     let returns = |text: &str| {
         text.strip_prefix("return")
-            .is_some_and(|rest| !rest.starts_with(python::is_word))
+            .is_some_and(|rest| !rest.starts_with(is_word))
     };
     let is_body = statements
         .iter()

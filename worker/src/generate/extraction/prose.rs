@@ -1,9 +1,11 @@
 //! Uses a line's appearance to distinguish prose from code, in languages whose grammar this crate does not know.
 //! Ambiguous lines count as code.
 
+use roundhouse_proto::language::is_word;
+
 use super::syntax::ExtractionSyntax;
+use crate::generate::python::is_listed;
 use crate::generate::python::line::is_list_item;
-use crate::generate::python::{is_listed, is_word};
 
 /// Line prefixes that indicate Markdown, or the closing tags that some models put after their code.
 const MARKUP: [&str; 7] = ["**", "##", "---", "===", "> ", "[/", "</"];

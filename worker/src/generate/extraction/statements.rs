@@ -2,8 +2,10 @@
 
 use std::ops::Range;
 
+use roundhouse_proto::language::is_word;
+
 use super::syntax::ExtractionSyntax;
-use crate::generate::python::{self, is_listed, is_name, is_word};
+use crate::generate::python::{self, is_listed, is_name};
 use crate::generate::signature;
 
 /// Keywords that continue the previous statement even though their line is not indented.

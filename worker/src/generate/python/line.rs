@@ -1,6 +1,8 @@
 //! Uses Python's grammar to decide whether a line is certainly prose.
 
-use super::{is_name, is_word};
+use roundhouse_proto::language::{is_word, tokens};
+
+use super::is_name;
 
 /// Keywords that can be followed by an operand. This includes `print`, `exec`, `match`, `case` and `type`, which can
 /// start a statement. `print` and `exec` are listed so that Python 2 programs are extracted and then fail when they
@@ -89,47 +91,26 @@ fn begins_like_a_sentence(line: &str, first_word: &str) -> bool {
 
 fn has_two_operands(line: &str) -> bool {
     let mut before = PreviousToken::Other;
-    let mut rest = line;
-    while let Some(first) = rest.chars().next() {
-        let length = match first {
-            '"' => rest.len() - rest.trim_start_matches('"').len(),
-            _ if is_word(first) => word_length(rest),
-            _ => first.len_utf8(),
-        };
-        let (token, after) = rest.split_at(length);
-        let is_prefix = after.starts_with('"') && token.len() <= 2;
-        let next = match first {
-            '"' => PreviousToken::Text,
-            ')' | ']' | '}' => PreviousToken::Operand,
-            _ if first.is_whitespace() => before,
-            _ if !is_word(first) || OPERATORS.contains(&token) => PreviousToken::Other,
-            _ if is_prefix => PreviousToken::Text,
+    for (token, after) in tokens(line, is_word) {
+        let next = match token {
+            "\"" => PreviousToken::Text,
+            ")" | "]" | "}" => PreviousToken::Operand,
+            _ if !token.starts_with(is_word) || OPERATORS.contains(&token) => PreviousToken::Other,
+            // The word is a string's prefix.
+            _ if after.starts_with('"') && token.len() <= 2 => PreviousToken::Text,
             _ => PreviousToken::Operand,
         };
-        let is_operand = is_word(first) && next == PreviousToken::Operand;
+        let is_operand = token.starts_with(is_word) && next == PreviousToken::Operand;
         if is_operand && before != PreviousToken::Other
             || next == PreviousToken::Text && before == PreviousToken::Operand
         {
             return true;
         }
-        before = next;
-        rest = after;
+        // An operator may follow a number without a space, as in `1if`.
+        let is_operator = OPERATORS.contains(&token.trim_start_matches(|digit: char| digit.is_ascii_digit()));
+        before = if is_operator { PreviousToken::Other } else { next };
     }
     false
-}
-
-/// Returns the length of the first word in `text`. `1if` counts as two words, a number and an operator.
-fn word_length(text: &str) -> usize {
-    let length = text.find(|letter| !is_word(letter)).unwrap_or(text.len());
-    let digits = length
-        - text[..length]
-            .trim_start_matches(|digit: char| digit.is_ascii_digit())
-            .len();
-    if digits > 0 && OPERATORS.contains(&&text[digits..length]) {
-        digits
-    } else {
-        length
-    }
 }
 
 #[cfg(test)]

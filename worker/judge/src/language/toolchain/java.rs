@@ -2,6 +2,8 @@
 
 use std::collections::HashMap;
 
+use roundhouse_proto::language::{Language, Lexer, is_word, tokens};
+
 /// Maximum nesting depth for types. Deeper types are ignored, which bounds the length of class names.
 const NESTING_MAX: usize = 4;
 /// The keywords that declare a type.
@@ -36,8 +38,8 @@ enum MainMethod {
 /// Returns the required source file name (the public class's name) and the fully qualified name of the class with the
 /// `main` method. Both default to `Main` if the source has no class.
 pub(super) fn file_and_main_class(source: &str) -> [String; 2] {
-    let code = without_comments(source);
-    let words: Vec<&str> = words(&code).collect();
+    let code = without_text(source);
+    let words = Vec::from_iter(tokens(&code, is_part_of_name).map(|(word, _)| word));
     let classes = classes(&words);
     let by_name: HashMap<&str, &JavaClass<'_>> = classes.iter().map(|class| (&*class.name, class)).collect();
     let public = classes.iter().find(|class| class.depth == 1 && class.is_public);
@@ -60,8 +62,8 @@ pub(super) fn file_and_main_class(source: &str) -> [String; 2] {
 /// Like `file_and_main_class`, but for a source file that holds both a program and its test. The last `main` method
 /// belongs to the test.
 pub(super) fn file_and_test_class(source: &str) -> [String; 2] {
-    let code = without_comments(source);
-    let words: Vec<&str> = words(&code).collect();
+    let code = without_text(source);
+    let words = Vec::from_iter(tokens(&code, is_part_of_name).map(|(word, _)| word));
     let classes = classes(&words);
     let public = classes.iter().find(|class| class.depth == 1 && class.is_public);
     names(&words, public, classes.iter().max_by_key(|class| class.main_at))
@@ -151,55 +153,14 @@ fn main_method(head: &[&str]) -> Option<MainMethod> {
     })
 }
 
-/// Splits code into identifiers and single characters, dropping whitespace.
-fn words(code: &str) -> impl Iterator<Item = &str> {
-    // Each piece is an identifier plus the character that follows it.
-    let pieces = code.split_inclusive(|c: char| !is_part_of_name(c));
-    let parts = pieces.flat_map(|piece| {
-        let name = piece.trim_end_matches(|c: char| !is_part_of_name(c));
-        [name, piece[name.len()..].trim()]
-    });
-    parts.filter(|part| !part.is_empty())
-}
-
 fn is_part_of_name(c: char) -> bool {
-    c.is_alphanumeric() || c == '_' || c == '$'
+    is_word(c) || c == '$'
 }
 
-/// Strips comments and string literals from the source.
-fn without_comments(source: &str) -> String {
-    let mut code = String::with_capacity(source.len());
-    let mut rest = source;
-    while let Some(at) = rest.find(['/', '"', '\'']) {
-        code.push_str(&rest[..at]);
-        rest = &rest[at..];
-        let length = match rest.as_bytes() {
-            [b'/', b'/', ..] => rest.find(['\n', '\r']),
-            [b'/', b'*', ..] => rest[2..].find("*/").map(|end| end + 4),
-            [b'/', ..] => Some(1),
-            [b'"', b'"', b'"', ..] => end_of_string(rest, &rest[..3]),
-            [_, ..] => end_of_string(rest, &rest[..1]),
-            [] => None,
-        };
-        code.push(' ');
-        rest = &rest[length.unwrap_or(rest.len())..];
-    }
-    code.push_str(rest);
-    code
-}
-
-/// Returns the length of the string literal at the start of `text`.
-fn end_of_string(text: &str, quotes: &str) -> Option<usize> {
-    let mut is_escaped = false;
-    for (at, c) in text.char_indices().skip(quotes.len()) {
-        match c {
-            _ if is_escaped => is_escaped = false,
-            '\\' => is_escaped = true,
-            _ if text[at..].starts_with(quotes) => return Some(at + quotes.len()),
-            _ => {}
-        }
-    }
-    None
+/// Replaces comments and string literals with spaces.
+fn without_text(source: &str) -> String {
+    // In Java, a carriage return ends a line even if no newline follows it.
+    Lexer::new(Language::Java.definition()).mask(&source.replace('\r', "\n"), |_| Some(' '))
 }
 
 #[cfg(test)]
@@ -261,6 +222,7 @@ mod tests {
                 "class A { String s = \"\"\"\n\" { \\\"\"\" \"\"\"; } class B { M }",
                 ["B", "B"],
             ),
+            ("// public class X {\rclass A { M }", ["A", "A"]),
             ("/*/ public class X { */ class A { M }", ["A", "A"]),
         ] {
             let source = source.replace("M }", "static public void main(final String... a) {} }");
