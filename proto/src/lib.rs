@@ -21,6 +21,8 @@ pub mod evaluation;
 pub mod external_method;
 pub mod extraction;
 pub mod feature;
+#[cfg(feature = "rpc")]
+pub mod http_server;
 pub mod ids;
 pub mod language;
 pub mod limits;

@@ -9,34 +9,28 @@ mod process;
 
 use std::convert::Infallible;
 use std::fmt;
-use std::future::Future;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::Full;
-use hyper::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper::{Method, Request, Response, StatusCode};
-use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
+use hyper::body::Incoming;
+use hyper::header::{ALLOW, CACHE_CONTROL, HeaderValue};
+use hyper::{Method, Request, StatusCode};
+use tokio::net::TcpListener;
 
 pub use self::figures::{MetricLabels, MetricsSnapshot};
 pub use self::health_check::{HealthCheckError, condition_at};
+use crate::http_server::{HttpReply, HttpServer, HttpSettings, http_reply};
 
-/// The maximum number of concurrent connections. Additional connections wait.
-const CONNECTIONS_MAX: usize = 16;
-/// Time limit for receiving a request.
-const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
-/// Size limit of a request, in bytes.
-const HEAD_BYTES_MAX: usize = 16 << 10;
-/// The time limit for a whole connection, which carries one request and its response.
-const CONNECTION_TIMEOUT: Duration = Duration::from_secs(15);
-/// The delay after `accept` fails, for example because the process has run out of file descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const SETTINGS: HttpSettings = HttpSettings {
+    connections_max: 16,
+    head_timeout: Duration::from_secs(5),
+    head_bytes_max: Some(16 << 10),
+    connection_timeout: Some(Duration::from_secs(15)),
+    on_accept_error: drop,
+};
 
 /// The command-line flag that enables the metrics and the health check.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -123,7 +117,7 @@ impl HealthStatus {
 /// A server for metrics and health checks that is bound to its address but not yet serving.
 #[derive(Debug)]
 pub struct MetricsServer {
-    listener: TcpListener,
+    server: HttpServer,
     address: SocketAddr,
 }
 
@@ -147,9 +141,10 @@ impl MetricsServer {
         let open = async {
             let listener = TcpListener::bind(address).await?;
             let address = listener.local_addr()?;
-            Ok(Self { listener, address })
+            let server = HttpServer::new(listener, SETTINGS);
+            Ok(Self { server, address })
         };
-        open.await.map_err(|error: std::io::Error| MetricsServerError {
+        open.await.map_err(|error: io::Error| MetricsServerError {
             address: address.to_owned(),
             why: error.to_string(),
         })
@@ -160,44 +155,18 @@ impl MetricsServer {
         self.address
     }
 
-    /// Serves requests until the future is dropped.
-    pub async fn serve(&self, monitoring: Arc<impl MonitoredProcess>) -> Infallible {
-        let semaphore = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-        loop {
-            // The semaphore is never closed.
-            let permit = Arc::clone(&semaphore).acquire_owned().await;
-            let Ok((stream, _)) = self.listener.accept().await else {
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-                continue;
-            };
-            let monitoring = Arc::clone(&monitoring);
-            tokio::spawn(async move {
-                // If a client is slow or sends an invalid request, just close the connection.
-                let _ = tokio::time::timeout(CONNECTION_TIMEOUT, serve_one(stream, monitoring)).await;
-                drop(permit);
-            });
-        }
+    /// Accepts connections until the future is dropped.
+    pub async fn serve(&mut self, monitoring: Arc<impl MonitoredProcess>) -> Infallible {
+        self.server.serve(monitoring, respond).await
     }
 }
 
-/// Serves the single request on a connection.
-async fn serve_one(stream: TcpStream, monitoring: Arc<impl MonitoredProcess>) -> Result<(), hyper::Error> {
-    let service = service_fn(move |request: Request<hyper::body::Incoming>| {
-        let monitoring = Arc::clone(&monitoring);
-        async move { Ok::<_, Infallible>(respond(&*monitoring, request.method(), request.uri().path()).await) }
-    });
-    http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(HEAD_TIMEOUT)
-        .max_buf_size(HEAD_BYTES_MAX)
-        .keep_alive(false)
-        .serve_connection(TokioIo::new(stream), service)
-        .await
-}
-
-async fn respond(monitoring: &impl MonitoredProcess, method: &Method, path: &str) -> Response<Full<Bytes>> {
-    match path {
-        "/metrics" | "/health" if !matches!(*method, Method::GET | Method::HEAD) => {
+async fn respond(
+    monitoring: Arc<impl MonitoredProcess>,
+    request: Request<Incoming>,
+) -> io::Result<HttpReply> {
+    Ok(match request.uri().path() {
+        "/metrics" | "/health" if !matches!(*request.method(), Method::GET | Method::HEAD) => {
             let mut refusal = page(StatusCode::METHOD_NOT_ALLOWED, TEXT, "only GET is answered\n");
             let allowed = HeaderValue::from_static("GET, HEAD");
             refusal.headers_mut().insert(ALLOW, allowed);
@@ -222,17 +191,15 @@ async fn respond(monitoring: &impl MonitoredProcess, method: &Method, path: &str
             TEXT,
             "there are `/metrics` and `/health`\n",
         ),
-    }
+    })
 }
 
 const TEXT: &str = "text/plain; charset=utf-8";
 
-fn page(status: StatusCode, kind: &'static str, text: impl Into<Bytes>) -> Response<Full<Bytes>> {
-    let mut page = Response::new(Full::new(text.into()));
-    *page.status_mut() = status;
-    let headers = page.headers_mut();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
-    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+fn page(status: StatusCode, kind: &'static str, text: impl Into<Bytes>) -> HttpReply {
+    let mut page = http_reply(status, kind, text);
+    let no_store = HeaderValue::from_static("no-store");
+    page.headers_mut().insert(CACHE_CONTROL, no_store);
     page
 }
 

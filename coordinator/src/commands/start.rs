@@ -177,14 +177,14 @@ async fn serve(args: &StartArgs) -> anyhow::Result<ExitCode> {
     let own_run = OwnRun::of(args)?;
     let mut interrupts = ShutdownSignals::listen().context("listen for signals")?;
     let output_dir = output_dir(&args.output_dir)?;
-    let metrics = args.monitoring.open().await?;
+    let mut metrics = args.monitoring.open().await?;
     if let Some(metrics) = metrics.as_ref().filter(|_| shared.is_some()) {
         SCREEN.print_message(metrics.to_string());
     }
     let mut standby = None;
     if let Some(shared) = shared {
         let wait = WaitContext {
-            metrics: metrics.as_ref(),
+            metrics: metrics.as_mut(),
             interrupts: &mut interrupts,
         };
         standby = Standby::connect(shared, &args.data_dir, wait).await?;
@@ -235,7 +235,7 @@ async fn serve(args: &StartArgs) -> anyhow::Result<ExitCode> {
         ),
         StartingState::Shared(standby) => {
             let wait = WaitContext {
-                metrics: metrics.as_ref(),
+                metrics: metrics.as_mut(),
                 interrupts: &mut interrupts,
             };
             let Some((state, listener, term)) = standby.take_over(listener, wait).await? else {
@@ -253,7 +253,7 @@ async fn serve(args: &StartArgs) -> anyhow::Result<ExitCode> {
     for line in banner(&url, &data_dir, &output_dir, !is_open) {
         SCREEN.print_message(line);
     }
-    if let Some(metrics) = metrics {
+    if let Some(mut metrics) = metrics {
         // A standby has printed the address already.
         if term.is_none() {
             SCREEN.print_message(metrics.to_string());

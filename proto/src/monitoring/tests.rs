@@ -4,6 +4,7 @@
 use std::sync::Mutex;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 
 use super::*;
 
@@ -23,7 +24,7 @@ impl MonitoredProcess for FakeMonitored {
 }
 
 async fn open(health: HealthStatus) -> (SocketAddr, Arc<FakeMonitored>) {
-    let server = MetricsServer::open("127.0.0.1:0").await.unwrap();
+    let mut server = MetricsServer::open("127.0.0.1:0").await.unwrap();
     let (address, monitored) = (server.address(), Arc::new(FakeMonitored(Mutex::new(health))));
     let served = Arc::clone(&monitored);
     tokio::spawn(async move { server.serve(served).await });
@@ -81,7 +82,10 @@ async fn http_status_reflects_process_health() {
 #[tokio::test]
 async fn unsupported_requests_are_rejected() {
     let (address, _) = open(HealthStatus::WELL).await;
-    let endless = format!("GET /{} HTTP/1.1\r\n\r\n", "a".repeat(4 * HEAD_BYTES_MAX));
+    let endless = format!(
+        "GET /{} HTTP/1.1\r\n\r\n",
+        "a".repeat(4 * SETTINGS.head_bytes_max.unwrap())
+    );
     for (request, status) in [
         ("GET / HTTP/1.1\r\nhost: a\r\n\r\n", "HTTP/1.1 404 Not Found"),
         (
@@ -104,7 +108,7 @@ async fn unsupported_requests_are_rejected() {
 async fn idle_connections_time_out() {
     let (address, _) = open(HealthStatus::WELL).await;
     let mut silent = Vec::new();
-    for _ in 0..CONNECTIONS_MAX {
+    for _ in 0..SETTINGS.connections_max {
         silent.push(TcpStream::connect(address).await.unwrap());
     }
     let (status, _) = send_request(address, "GET /health HTTP/1.0\r\n\r\n").await;

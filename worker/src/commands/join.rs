@@ -295,7 +295,7 @@ async fn join(
         let share = link.share();
         tasks.spawn(async move { judging.follow_share(share).await });
     }
-    if let Some(metrics) = metrics {
+    if let Some(mut metrics) = metrics {
         print_message(metrics.to_string());
         let slots = Arc::clone(&slots);
         tasks.spawn(async move { match metrics.serve(slots).await {} });

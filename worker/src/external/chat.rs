@@ -1,6 +1,7 @@
 //! The route `/v1/chat/completions`: turns a method's request into model calls, and their answers into a reply.
 
 use hyper::StatusCode;
+use roundhouse_proto::http_server::{HttpReply, http_reply};
 use roundhouse_proto::{
     Digest, ExternalMethod, FinishReason, REASONING_MAX_TOKENS, RepeatRules, Sampling, SessionSettings,
     Speaker, Usage,
@@ -9,7 +10,7 @@ use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
-use super::server::{HttpReply, RequestRefusal, json_reply, reply_of};
+use super::server::{RequestRefusal, json_reply};
 use crate::llm::relayed::{RawFields, RelayedChat, content_of, raw, split_instructions};
 use crate::llm::{CallKind, ConversationMessage, ModelCall, ModelReply, options_for_sample};
 
@@ -166,7 +167,7 @@ impl ChatRequest {
             chunks.push(last);
         }
         let events: String = chunks.iter().map(|chunk| format!("data: {chunk}\n\n")).collect();
-        reply_of("text/event-stream", events + "data: [DONE]\n\n")
+        http_reply(StatusCode::OK, "text/event-stream", events + "data: [DONE]\n\n")
     }
 }
 

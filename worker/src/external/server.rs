@@ -6,31 +6,29 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
-use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper::{Request, Response, StatusCode};
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper::header::AUTHORIZATION;
+use hyper::{Request, StatusCode};
 use roundhouse_proto::Digest;
+use roundhouse_proto::http_server::{HttpReply, HttpServer, HttpSettings, http_reply};
 use roundhouse_proto::wire::TEXT_MAX_BYTES;
 use serde_json::{Value, json};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
-/// The maximum number of open connections. Further ones wait in the listen backlog.
-const CONNECTIONS_MAX: usize = 256;
-/// How long a connection may be idle. This exceeds the time for which common clients keep idle connections.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+const SETTINGS: HttpSettings = HttpSettings {
+    connections_max: 256,
+    // This exceeds the time for which common clients keep idle connections.
+    head_timeout: Duration::from_secs(30),
+    head_bytes_max: None,
+    connection_timeout: None,
+    on_accept_error: drop,
+};
 /// How long the rest of a refused request is read, so that the client gets the error instead of a broken pipe.
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
-/// The delay after a failed `accept`.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-
-pub(super) type HttpReply = Response<Full<Bytes>>;
 
 /// The endpoint. Dropping it closes the port and all connections.
 pub(super) struct MethodServer {
@@ -89,14 +87,7 @@ impl RequestRefusal {
 }
 
 pub(super) fn json_reply(body: &Value) -> HttpReply {
-    reply_of("application/json", body.to_string())
-}
-
-pub(super) fn reply_of(content_type: &'static str, body: String) -> HttpReply {
-    let mut reply = Response::new(Full::from(body));
-    let content_type = HeaderValue::from_static(content_type);
-    reply.headers_mut().insert(CONTENT_TYPE, content_type);
-    reply
+    http_reply(StatusCode::OK, "application/json", body.to_string())
 }
 
 impl MethodServer {
@@ -111,7 +102,8 @@ impl MethodServer {
             session,
         };
         let mut task = JoinSet::new();
-        task.spawn(handler.serve(listener));
+        let mut server = HttpServer::new(listener, SETTINGS);
+        task.spawn(async move { server.serve(handler, RequestHandler::answer).await });
         Ok(Self {
             url,
             token,
@@ -129,32 +121,8 @@ struct RequestHandler {
 }
 
 impl RequestHandler {
-    async fn serve(self, listener: TcpListener) -> Infallible {
-        let mut connections = JoinSet::new();
-        loop {
-            tokio::select! {
-                Some(_) = connections.join_next() => {}
-                accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
-                    Ok((stream, _)) => drop(connections.spawn(self.clone().serve_connection(stream))),
-                    Err(_) => tokio::time::sleep(ACCEPT_PAUSE).await,
-                },
-            }
-        }
-    }
-
-    async fn serve_connection(self, stream: TcpStream) {
-        let _ = stream.set_nodelay(true);
-        let connection = http1::Builder::new()
-            .timer(TokioTimer::new())
-            .header_read_timeout(IDLE_TIMEOUT)
-            .serve_connection(TokioIo::new(stream), service_fn(|request| self.answer(request)));
-        if let Err(error) = connection.await {
-            tracing::debug!(%error, "a connection of a method ended");
-        }
-    }
-
     /// Handles a request. If the session has ended, the connection is closed without a reply.
-    async fn answer(&self, request: Request<Incoming>) -> io::Result<HttpReply> {
+    async fn answer(self, request: Request<Incoming>) -> io::Result<HttpReply> {
         let (head, mut body) = request.into_parts();
         let (route, bytes) = match self.read(&head, &mut body).await {
             Ok(request) => request,

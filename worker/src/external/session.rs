@@ -8,6 +8,7 @@ use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use hyper::StatusCode;
+use roundhouse_proto::http_server::HttpReply;
 use roundhouse_proto::{
     Digest, EvaluationReport, ExternalMethod, Failure, FailureClass, FinishReason, Payload, SessionEvent,
     Verdict,
@@ -17,7 +18,7 @@ use tokio::time::Instant;
 
 use super::call_table::{CallId, CallTable, StepClaim};
 use super::chat::{ChatRequest, model_list};
-use super::server::{HttpReply, MethodRequest, MethodRoute, RequestRefusal};
+use super::server::{MethodRequest, MethodRoute, RequestRefusal};
 use super::stored::{MethodExchange, StoredSteps, StoredTestRun};
 use super::testing::{TestRun, TestRunKey};
 use crate::generate::{RoundTests, SessionPort, SessionTask};

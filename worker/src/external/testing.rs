@@ -1,6 +1,7 @@
 //! The route `/v1/run_tests`, and the JSON form of tests.
 
 use bytes::Bytes;
+use roundhouse_proto::http_server::HttpReply;
 use roundhouse_proto::wire::CASES_MAX;
 use roundhouse_proto::{
     Case, Clip, Digest, EvaluationReport, ExtractionRule, FinishReason, TestSet, Tier, Verdict,
@@ -8,7 +9,7 @@ use roundhouse_proto::{
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::server::{HttpReply, RequestRefusal, json_reply};
+use super::server::{RequestRefusal, json_reply};
 use crate::generate::SessionTask;
 
 /// The maximum number of tests that a method may supply in one request.

@@ -1,11 +1,9 @@
 //! The reasons for refusing a request, and their HTTP responses.
 
 use bytes::Bytes;
-use http_body_util::Full;
-use hyper::header::{
-    ALLOW, CONNECTION, CONTENT_TYPE, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS,
-};
-use hyper::{Response, StatusCode};
+use hyper::StatusCode;
+use hyper::header::{ALLOW, CONNECTION, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS};
+use roundhouse_proto::http_server::{HttpReply, http_reply};
 
 /// Why a request gets no result. None of these reasons is a verdict on a program.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -44,7 +42,7 @@ pub(super) enum ServiceRefusal {
 
 impl ServiceRefusal {
     /// Builds the HTTP response, with the message in `detail`.
-    pub(super) fn response(&self) -> Response<Full<Bytes>> {
+    pub(super) fn response(&self) -> HttpReply {
         let (status, header) = match self {
             Self::Credential => (StatusCode::UNAUTHORIZED, Some((WWW_AUTHENTICATE, "Bearer"))),
             Self::Host => (StatusCode::MISDIRECTED_REQUEST, None),
@@ -74,10 +72,9 @@ impl ServiceRefusal {
 }
 
 /// Builds a response with a JSON body.
-pub(super) fn json_response(status: StatusCode, json: Bytes) -> Response<Full<Bytes>> {
-    let response = Response::builder()
-        .status(status)
-        .header(CONTENT_TYPE, "application/json")
-        .header(X_CONTENT_TYPE_OPTIONS, "nosniff");
-    response.body(Full::new(json)).expect("the headers are valid")
+pub(super) fn json_response(status: StatusCode, json: Bytes) -> HttpReply {
+    let mut response = http_reply(status, "application/json", json);
+    let nosniff = HeaderValue::from_static("nosniff");
+    response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, nosniff);
+    response
 }

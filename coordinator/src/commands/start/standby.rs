@@ -83,7 +83,7 @@ pub(super) struct Standby {
 
 /// What a standby needs while it waits.
 pub(super) struct WaitContext<'a> {
-    pub(super) metrics: Option<&'a MetricsServer>,
+    pub(super) metrics: Option<&'a mut MetricsServer>,
     pub(super) interrupts: &'a mut ShutdownSignals,
 }
 
