@@ -342,8 +342,8 @@ pub(crate) fn next_step(client: &CoordinatorConnection, run: &SeenRun) -> Option
             cause: PauseCause::Budget(unit),
             ..
         } => {
-            let resume = client.command(&format!("resume {} {}", brief(run.run), unit.flag()));
-            Some(format!("to continue, raise the budget: `{resume} MORE`"))
+            let resume = client.command(&format!("resume {} {} MORE", brief(run.run), unit.flag()));
+            Some(format!("to continue, raise the budget: `{resume}`"))
         }
         // The warnings already explain what is wrong with the model or its key.
         RunState::Paused { .. } => Some(format!(
