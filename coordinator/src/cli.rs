@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use roundhouse_core::run::ReportLanguage;
 use roundhouse_worker::cli::ShortHelp as _;
 use roundhouse_worker::commands::completions::{self, CompletionsArgs};
 
@@ -34,6 +35,9 @@ pub struct CoordinatorCli {
     /// The subcommand.
     #[command(subcommand)]
     pub command: CoordinatorCommand,
+    /// Language of the output, where it is translated
+    #[arg(long, global = true, value_name = "zh|en")]
+    pub lang: Option<ReportLanguage>,
 }
 
 /// The subcommands.
@@ -167,9 +171,8 @@ fn parse() -> CoordinatorCli {
         matches = command.get_matches_mut();
     }
     if let Some(("run", given)) = matches.subcommand()
-        && let Some(flag) = args::flag_against_resume(given)
         && let Some(run) = command.find_subcommand("run")
-        && let Some(flag) = run.get_arguments().find(|arg| arg.get_id() == flag)
+        && let Some(flag) = args::flag_against_resume(run, given)
     {
         let text = format!("the argument '--resume <RUN_DIR>' cannot be used with '{flag}'");
         run.clone()

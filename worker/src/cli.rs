@@ -18,6 +18,9 @@ pub struct WorkerCli {
     /// The subcommand.
     #[command(subcommand)]
     pub command: WorkerCommand,
+    /// Accepted as in `coordinator`; a worker's messages are in English
+    #[arg(long, global = true, hide = true, value_parser = ["zh", "en"])]
+    pub lang: Option<String>,
 }
 
 /// A subcommand with its arguments.

@@ -6,7 +6,7 @@
 
 mod every_eval_ever;
 mod inspect;
-mod samples;
+pub mod samples;
 mod table;
 
 use std::fs;
@@ -14,16 +14,15 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use roundhouse_proto::Usage;
 use roundhouse_proto::amounts::{counted, plural};
-use roundhouse_proto::run::benchmark::DateWindow;
-use roundhouse_proto::{StopReason, Usage};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::report::pass_at::PassAt;
+use crate::report::provenance::Provenance;
 use crate::report::session::{STATEMENT_FILE, TRANSCRIPT_FILE};
-use crate::report::subject::{self, RunSubject};
-use crate::report::summary::{self, SUMMARY_FILE, SummaryError};
+use crate::report::subject::RunSubject;
+use crate::report::summary::{ProblemResult, SUMMARY_FILE, SummaryDocument, SummaryError, SummaryFile};
 use crate::run_dir::{ProblemReader, RunDirError};
 
 /// An export format.
@@ -65,66 +64,11 @@ pub enum ExportError {
     Parquet(#[from] parquet::errors::ParquetError),
 }
 
-/// The parts of a run that the export formats need.
-#[derive(Deserialize)]
+/// A run that is being exported.
 struct ExportedRun {
-    summary: SummaryHeader,
-    results: Vec<ExportedSample>,
-    #[serde(skip)]
+    summary: SummaryDocument,
+    results: Vec<ProblemResult>,
     files: ProblemReader,
-}
-
-#[derive(Deserialize)]
-struct SummaryHeader {
-    pass_at_1: f64,
-    #[serde(default)]
-    run_id: String,
-    #[serde(default)]
-    status: String,
-    state: Option<String>,
-    started: Option<String>,
-    timestamp: String,
-    #[serde(default)]
-    model: String,
-    #[serde(default)]
-    pass_at_k: Vec<PassAt>,
-    token_usage: Value,
-    #[serde(default)]
-    provenance: Value,
-}
-
-/// One sample (attempt at solving a problem) and its result.
-#[derive(Deserialize)]
-struct ExportedSample {
-    instance_id: String,
-    #[serde(default)]
-    source_id: String,
-    #[serde(default)]
-    sample: u32,
-    code: String,
-    accuracy: f64,
-    passed: bool,
-    #[serde(default)]
-    outcome: String,
-    #[serde(default)]
-    test_results: Vec<TestStatus>,
-    #[serde(default)]
-    test_count: u32,
-    #[serde(default)]
-    passed_tests: u32,
-    #[serde(default)]
-    rounds: u32,
-    #[serde(default)]
-    tokens_used: u64,
-    stop_reason: Option<String>,
-    #[serde(default)]
-    patched: Vec<String>,
-    error: Option<Value>,
-}
-
-#[derive(Deserialize)]
-struct TestStatus {
-    status: String,
 }
 
 /// A call in a transcript.
@@ -167,8 +111,13 @@ pub struct ExportRequest<'a> {
 pub fn export(run_dir: &Path, request: ExportRequest<'_>) -> Result<ExportOutput, ExportError> {
     let path = run_dir.join(SUMMARY_FILE);
     let bytes = fs::read(&path).map_err(|source| ExportError::Read { path, source })?;
-    let mut run: ExportedRun = summary::parse(&bytes)?;
-    run.files = ProblemReader::open(run_dir)?;
+    let SummaryFile { summary, results } = SummaryFile::parse(&bytes)?;
+    let files = ProblemReader::open(run_dir)?;
+    let run = ExportedRun {
+        summary,
+        results,
+        files,
+    };
     let mut exported = match request.format {
         ExportFormat::Samples => samples::export(&run),
         ExportFormat::Csv => ExportOutput::file("results.csv", table::csv(&run)),
@@ -208,18 +157,18 @@ impl ExportedRun {
     }
 
     fn data_set(&self) -> &str {
-        let name = &self.summary.provenance["data_set"]["name"];
-        name.as_str().unwrap_or("roundhouse")
+        self.summary
+            .data_set()
+            .map_or("roundhouse", |data_set| &data_set.name)
     }
 
     /// Returns the task name, which consists of the data set, its variant and its date range. Scores are comparable if
     /// they have the same task name.
     fn task(&self) -> String {
-        let benchmark = &self.summary.provenance["data_set"]["benchmark"];
-        let variant = benchmark["name"].as_str().and_then(|name| name.rsplit_once(':'));
+        let rules = self.summary.rules();
+        let variant = rules.name.as_ref().and_then(|name| name.rsplit_once(':'));
         let variant = variant.map(|(_, variant)| format!(" {variant}"));
-        let window = DateWindow::deserialize(&benchmark["window"]).ok();
-        let window = window.map(|window| {
+        let window = rules.window.as_ref().map(|window| {
             let problems = counted(window.problems, "problem");
             format!(" ({} to {}, {problems})", window.since, window.until)
         });
@@ -229,22 +178,29 @@ impl ExportedRun {
 
     /// Returns the method that generated the programs, or `None` if the run only judged them.
     fn method(&self) -> Option<&str> {
-        let is_given =
-            |sample: &ExportedSample| sample.stop_reason.as_deref() == Some(StopReason::Given.as_ref());
-        let method = self.summary.provenance["method"].as_str();
-        method.filter(|_| !self.results.iter().any(is_given))
+        let method = &self.summary.provenance.as_ref()?.method;
+        (!self.results.iter().any(ProblemResult::is_given)).then_some(method)
+    }
+
+    /// Returns a text from the provenance, or an empty one if the run has no provenance.
+    fn recorded(&self, text: fn(&Provenance) -> &str) -> &str {
+        self.summary.provenance.as_ref().map_or("", text)
     }
 
     fn sampling(&self) -> Map<String, Value> {
-        subject::sampling(&self.summary.provenance)
+        self.summary
+            .provenance
+            .as_ref()
+            .map(Provenance::sent_sampling)
+            .unwrap_or_default()
     }
 
     fn subject(&self) -> RunSubject {
-        RunSubject::of_model(&self.summary.model, &self.summary.provenance)
+        RunSubject::of(Some(&self.summary))
     }
 }
 
-impl ExportedSample {
+impl ProblemResult {
     /// Returns the problem's id in the data set. Falls back to the problem's name for files written by the earliest
     /// versions.
     fn task(&self) -> &str {
@@ -255,19 +211,19 @@ impl ExportedSample {
     }
 
     fn has_verdict(&self) -> bool {
-        !matches!(self.outcome.as_str(), "error" | "open")
+        self.outcome().has_verdict()
     }
 
     /// Returns why the sample has no verdict, or `None` if it has one.
     fn failure(&self) -> Option<&str> {
-        let message = self.error.as_ref().and_then(|error| error["message"].as_str());
+        let message = self.error.as_ref().map(|error| error.message.as_str());
         (!self.has_verdict()).then(|| message.unwrap_or("the run has not judged this sample"))
     }
 
     /// Returns the verdict of the first failed test, `AC` if all tests passed, or an empty string if there are no
     /// tests.
     fn verdict(&self) -> &str {
-        let failed = self.test_results.iter().find(|test| test.status != "AC");
+        let failed = self.first_failed().map(|(_, test)| test);
         failed
             .or(self.test_results.first())
             .map_or("", |test| &test.status)

@@ -10,6 +10,8 @@ pub mod pages;
 pub mod recording;
 pub mod report;
 pub mod run_dir;
+pub mod run_pair;
 pub mod score_table;
 pub mod sentences;
+pub mod settings;
 pub mod writer;

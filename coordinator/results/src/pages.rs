@@ -34,7 +34,6 @@ use roundhouse_text::number;
 use serde::Serialize;
 use url::form_urlencoded::Serializer;
 
-use crate::report::figures::ScoreRange;
 use crate::sentences::{LANGUAGES, Texts, fill};
 
 /// The style sheet.
@@ -172,7 +171,7 @@ fn environment() -> Environment<'static> {
         true => Ok(()),
         false => escape_formatter(out, state, value),
     });
-    // Show non-numeric values as a dash, so that one malformed file does not prevent other files from being shown.
+    // Show unknown numbers as a dash.
     environment.add_filter("thousands", |number: Value| {
         u64::try_from(number).map_or_else(|_| NOTHING.to_owned(), number::thousands)
     });
@@ -194,10 +193,6 @@ fn environment() -> Environment<'static> {
         Ok::<_, minijinja::Error>(Value::from_safe_string(html))
     });
     environment.add_function("link", link);
-    environment.add_function("score_range", |summary: Value| {
-        let summary = serde_json::to_value(summary).unwrap_or_default();
-        of(&ScoreRange::of_summary(&summary))
-    });
     for (name, source) in TEMPLATES {
         environment
             .add_template(name, source)

@@ -31,11 +31,10 @@ use serde_json::{Value, json};
 
 use crate::report::SCHEMA_VERSION;
 use crate::report::session::TRANSCRIPT_FILE;
-use crate::report::summary::{self, SUMMARY_FILE, SummaryError, SummaryFile};
+use crate::report::summary::{SUMMARY_FILE, SummaryError, SummaryFile};
 use crate::run_dir::name::check_sample;
 use crate::run_dir::{ProblemReader, RunDirError};
 use roundhouse_storage::new_file::NewFile;
-use roundhouse_text::or_none::OrNone;
 
 /// The newest format version. A recording is written with the oldest version that can represent its settings.
 pub const FORMAT_VERSION: u64 = 2;
@@ -125,35 +124,6 @@ impl RecordedSettings {
             (None, Some(_), Some(_)) if self.extraction.is_usual() => 1,
             _ => 2,
         }
-    }
-
-    /// Returns each command-line flag whose value differs between `self` and `other`, with both values.
-    pub fn differences(&self, other: &Self) -> Vec<(&'static str, String, String)> {
-        let patch = |patch: bool| if patch { "patched" } else { "as written" }.to_owned();
-        let both = |flag, a: &dyn ToString, b: &dyn ToString| (flag, a.to_string(), b.to_string());
-        let stop = |settings: &Self| {
-            let stop = settings.completion.iter().flat_map(|completion| &completion.stop);
-            Vec::from_iter(stop.map(|text| text.escape_debug().to_string())).join("`, `")
-        };
-        let (here, there) = (self.sampling, other.sampling);
-        let all = [
-            both("--method", &self.method, &other.method),
-            both("--max-rounds", &self.max_rounds, &other.max_rounds),
-            both("--tester", &self.tester, &other.tester),
-            both("--final", &self.final_program, &other.final_program),
-            both(
-                "--temperature",
-                &OrNone(here.temperature),
-                &OrNone(there.temperature),
-            ),
-            both("--top-p", &OrNone(here.top_p), &OrNone(there.top_p)),
-            both("--max-tokens", &here.max_tokens, &there.max_tokens),
-            ("--stop", stop(self), stop(other)),
-            both("--extraction", &self.extraction, &other.extraction),
-            ("--no-patch", patch(self.patch), patch(other.patch)),
-            both("--comparator", &self.comparator, &other.comparator),
-        ];
-        all.into_iter().filter(|(_, a, b)| a != b).collect()
     }
 }
 
@@ -298,7 +268,7 @@ impl RecordingPlan {
     fn of_summary(path: &Path, text: &[u8]) -> Result<Self, RecordingError> {
         let path = || path.to_owned();
         let shape = |source| RecordingError::Summary { path: path(), source };
-        let file: SummaryFile = summary::parse(text).map_err(|error| match error {
+        let file: SummaryFile = SummaryFile::parse(text).map_err(|error| match error {
             SummaryError::Shape(source) => shape(source),
             SummaryError::Newer { found } => RecordingError::Newer { path: path(), found },
         })?;

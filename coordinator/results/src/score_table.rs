@@ -17,13 +17,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use roundhouse_proto::run::benchmark::{DateWindow, ProtocolDeparture};
 use serde::Serialize;
-use serde_json::Value;
 
 pub use self::formats::markdown as escape_markdown;
 pub use self::scored_run::ScoredRun;
-use self::settings::{RunSetting, SettingScope, distinguishing};
+use self::settings::{RunSetting, distinguishing};
 use crate::report::figures::ScoreRange;
 use crate::report::pass_at::PassAt;
+use crate::report::suites::SuiteScores;
+use crate::settings::SettingScope;
 
 /// The table. Its fields are the keys of `compare --table --format json`.
 #[derive(Debug, Default, Serialize)]
@@ -78,9 +79,9 @@ struct ScoreCell {
     departures: Option<Vec<ProtocolDeparture>>,
     /// Whether the run called no model.
     offline: bool,
-    /// As in summary.json. Null for an unfinished run.
-    pass_at_k: Value,
-    suites: Value,
+    /// As in summary.json. `None` for an unfinished run.
+    pass_at_k: Option<Vec<PassAt>>,
+    suites: Option<SuiteScores>,
 }
 
 /// How a score compares with the best one of its column.

@@ -6,23 +6,26 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use clap::{Args, Parser};
-use roundhouse_core::run::{ReportLanguage, RunFileSet};
 use roundhouse_dataset::LoadedDataset;
 use roundhouse_dataset::samples::SampleSet;
 use roundhouse_proto::address::AddressList;
 use roundhouse_proto::{GenerationMethod, Language};
+use roundhouse_results::export::samples::rows_of_summary;
 
 use crate::client::block_on;
 use crate::commands::submit;
 use crate::commands::submit::SubmitArgs;
 use crate::console::messages::warning;
-use crate::spec::args::judging::{JudgingArgs, RuleChoice};
+use crate::spec::args::judging::{HostArgs, JudgingArgs};
 use crate::spec::args::method::MethodChoice;
 use crate::spec::args::selection::SelectionArgs;
-use crate::spec::args::{RunArgs, TierList, parse_tiers, percent};
+use crate::spec::args::{OutputArgs, RunArgs, percent};
 use crate::spec::benchmark::BenchmarkChoice;
 use crate::spec::build::GivenSamples;
 use crate::spec::inputs::RunInputs;
+
+/// The flags that cannot apply to a coordinator's workers.
+const LOCAL_FLAGS: [&str; 3] = ["allow_weak_isolation", "i_know_this_is_unsafe", "allow_loopback"];
 
 /// Arguments of `coordinator evaluate`.
 #[derive(Clone, Debug, Args)]
@@ -76,21 +79,15 @@ pub struct EvaluateArgs {
         help_heading = "Output"
     )]
     output_dir: PathBuf,
-    /// Which files to write, as in `coordinator run`; `summary` suits runs with many samples
-    #[arg(
-        long,
-        value_name = "all|summary",
-        default_value = "all",
-        help_heading = "Output"
-    )]
-    files: RunFileSet,
+    #[command(flatten)]
+    output: OutputArgs,
     /// Judge on this coordinator's workers instead of on this machine
     ///
     /// The run directory is then created on the coordinator's host.
     #[arg(
         long,
         value_name = "ADDRESS",
-        conflicts_with = "allow_weak_isolation",
+        conflicts_with_all = LOCAL_FLAGS,
         help_heading = "Connection"
     )]
     coordinator: Option<AddressList>,
@@ -98,7 +95,7 @@ pub struct EvaluateArgs {
     #[arg(
         long,
         value_name = "FILE",
-        conflicts_with = "allow_weak_isolation",
+        conflicts_with_all = LOCAL_FLAGS,
         help_heading = "Connection"
     )]
     access: Option<PathBuf>,
@@ -108,53 +105,13 @@ pub struct EvaluateArgs {
     /// `bash`, or a language that you define.
     #[arg(long, value_name = "LANGUAGE", help_heading = "Problems and samples")]
     language: Option<Language>,
-    /// Language of the console output and REPORT.txt
-    #[arg(
-        long,
-        value_name = "zh|en",
-        env = "ROUNDHOUSE_LANG",
-        default_value = "zh",
-        help_heading = "Output"
-    )]
-    lang: ReportLanguage,
     /// Exit with code 100 if Pass@1 is below this percentage
     #[arg(long, value_name = "PERCENT", value_parser = percent(), help_heading = "Output")]
     fail_under: Option<f64>,
-
-    /// Which tests to run: `all`, or any of `public,private,generated`
-    #[arg(long, value_name = "TIERS", default_value = "all", value_parser = parse_tiers, help_heading = "Judging")]
-    tests: TierList,
-    /// How to compare outputs, as in `coordinator run` [default: the data set's rule]
-    #[arg(long, value_name = "RULE", help_heading = "Judging")]
-    comparator: Option<RuleChoice>,
-    /// Judge programs exactly as written, without adding missing imports or a call to `main()`
-    #[arg(long, help_heading = "Judging")]
-    no_patch: bool,
-    /// Stop testing a program after its first failed test
-    #[arg(long, help_heading = "Judging")]
-    stop_on_first_failure: bool,
-    /// How processes start, and their limits.
     #[command(flatten)]
     judging: JudgingArgs,
-    /// Python 3 interpreter that runs the programs [default: `python3` on the PATH]
-    #[arg(
-        long,
-        value_name = "PATH",
-        env = "ROUNDHOUSE_PYTHON",
-        help_heading = "Judging"
-    )]
-    python: Option<PathBuf>,
-    /// Run programs even if this host supports only a weaker sandbox (isolation `partial`)
-    #[arg(long, help_heading = "Judging")]
-    allow_weak_isolation: bool,
-    /// Give Python programs and their tests a private loopback device
-    ///
-    /// They can then open sockets, but cannot reach this host or any network.
-    #[arg(long, help_heading = "Judging", conflicts_with_all = ["coordinator", "access"])]
-    allow_loopback: bool,
-    /// Skip the check of the reference solutions that some benchmarks run first
-    #[arg(long, help_heading = "Judging")]
-    skip_references: bool,
+    #[command(flatten)]
+    host: HostArgs,
 }
 
 /// A parser for another command's flags, used to obtain their default values.
@@ -168,9 +125,9 @@ struct DefaultFlags<T: Args> {
 pub fn run(args: &EvaluateArgs) -> anyhow::Result<ExitCode> {
     let benchmark = BenchmarkChoice::of_flag(args.benchmark.as_deref())?;
     let protocol = benchmark.as_ref().and_then(BenchmarkChoice::protocol);
-    let no_patch = args.no_patch || protocol.is_some_and(|protocol| !protocol.patch);
     let given = |loaded: &LoadedDataset| {
-        let samples = SampleSet::read(&args.samples, loaded, args.language.or(loaded.info.language))?;
+        let language = args.language.or(loaded.info.language);
+        let samples = SampleSet::read(&args.samples, loaded, language, |text| Ok(rows_of_summary(text)?))?;
         for text in samples.warnings() {
             warning!("{text}");
         }
@@ -195,20 +152,13 @@ pub fn run(args: &EvaluateArgs) -> anyhow::Result<ExitCode> {
     let mut run = DefaultFlags::<RunArgs>::parse_from(["evaluate"]).flags;
     run.output_dir = args.output_dir;
     run.fail_under = args.fail_under;
-    run.python = args.python;
-    run.allow_weak_isolation = args.allow_weak_isolation;
-    run.allow_loopback = args.allow_loopback;
-    run.skip_references = args.skip_references;
+    run.host = args.host;
     run.data_dir = None;
     run.spec.method.choice = Some(MethodChoice::BuiltIn(GenerationMethod::Direct));
     run.spec.selection = args.selection;
-    run.spec.lang = args.lang;
-    run.spec.files = args.files;
-    run.spec.tests = args.tests;
-    run.spec.comparator = args.comparator;
-    run.spec.no_patch = no_patch;
-    run.spec.stop_on_first_failure = args.stop_on_first_failure;
+    run.spec.output = args.output;
     run.spec.judging = args.judging;
+    run.spec.judging.no_patch |= protocol.is_some_and(|protocol| !protocol.patch);
     if args.coordinator.is_some() || args.access.is_some() {
         let mut submit = DefaultFlags::<SubmitArgs>::parse_from(["evaluate", "--wait"]).flags;
         submit.spec = run.spec;

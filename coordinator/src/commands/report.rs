@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow};
 use clap::Args;
-use roundhouse_core::run::RunFileSet;
+use roundhouse_core::run::{ReportLanguage, RunFileSet};
 use roundhouse_core::{Coordinator, CoordinatorTimeouts, Effects};
 use roundhouse_proto::amounts::counted;
 
@@ -17,7 +17,7 @@ use crate::server::driver::CoreClock;
 use roundhouse_results::pages::report as html;
 use roundhouse_results::pages::run_data::RunData;
 use roundhouse_results::report::ledger::LEDGER_FILE;
-use roundhouse_results::report::readable::REPORT_FILE;
+use roundhouse_results::report::readable::{REPORT_FILE, report_of_bytes};
 use roundhouse_results::report::summary::SUMMARY_FILE;
 use roundhouse_results::run_dir::{ProblemReader, RunDir};
 use roundhouse_storage::data_dir::{STATE_DIR, state_dir_of};
@@ -36,37 +36,51 @@ pub struct ReportArgs {
     /// Also write the directory of each sample, for a run that was started with `--files summary`
     #[arg(long, value_name = "all", value_parser = ["all"], hide_possible_values = true)]
     pub files: Option<String>,
+    /// Language of the printed report and of REPORT.html [default: the run's language]
+    #[arg(long, value_name = "zh|en")]
+    pub lang: Option<ReportLanguage>,
 }
 
 /// Writes the reports and prints REPORT.txt.
 pub fn run(args: &ReportArgs) -> anyhow::Result<()> {
-    let report = rebuild(&args.run_dir)?;
+    let mut report = rebuild(&args.run_dir)?;
+    if args.lang.is_some() {
+        report = report_of_bytes(&read_summary(&args.run_dir)?, args.lang)?;
+    }
     if args.files.is_some()
         && let Some(n) = RunDir::open(&args.run_dir)?.unpack_problems()?
     {
         note!("wrote the directories of {}", counted(n, "sample"));
     }
     if args.html {
-        write_html(&args.run_dir)?;
+        write_html(&args.run_dir, args.lang)?;
     }
     print(&report)
 }
 
-/// Writes REPORT.html in the run's report language.
-fn write_html(path: &Path) -> anyhow::Result<()> {
+fn read_summary(run_dir: &Path) -> anyhow::Result<Vec<u8>> {
+    let file = run_dir.join(SUMMARY_FILE);
+    std::fs::read(&file).with_context(|| format!("read `{}`", file.display()))
+}
+
+/// Writes REPORT.html.
+fn write_html(path: &Path, lang: Option<ReportLanguage>) -> anyhow::Result<()> {
     let run_dir = RunDir::open(path)?;
     // Runs from older releases have no cost ledger, so their page omits the cost per role.
     let ledger = std::fs::read(path.join(LEDGER_FILE)).unwrap_or_default();
-    let file = path.join(SUMMARY_FILE);
-    let summary = std::fs::read(&file).with_context(|| format!("read `{}`", file.display()))?;
-    let run = RunData::parse(&summary, &ledger)?;
+    let run = RunData::parse(&read_summary(path)?, &ledger)?;
     let files = ProblemReader::open(path)?;
     let details: anyhow::Result<Vec<_>> = html::wanted(&run)
         .filter(|id| files.has(id))
         .map(|id| Ok((id.to_owned(), problem_files::read(&files, id)?)))
         .collect();
     let statement = |name: &str| problem_files::statement_beginning(&files, name);
-    run_dir.write_html(html::html(run.lang(), &run, &details?, &statement)?)?;
+    run_dir.write_html(html::html(
+        lang.unwrap_or(run.lang()),
+        &run,
+        &details?,
+        &statement,
+    )?)?;
     note!("wrote `{}`", path.join(html::HTML_REPORT_FILE).display());
     Ok(())
 }

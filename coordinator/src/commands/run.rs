@@ -2,6 +2,7 @@
 
 mod experiment;
 pub mod foreground;
+mod interpreter;
 pub mod local_workers;
 mod method_file;
 pub mod model_check;
@@ -14,9 +15,8 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use anyhow::Context;
-use roundhouse_core::record::{JobOutcome, JobRecord, RunRecord};
+use roundhouse_core::record::{JobOutcome, JobRecord};
 use roundhouse_core::run::{ModelAt, RunSpec};
-use roundhouse_core::workers::interpreter::minor;
 use roundhouse_core::{Event, WallTimestamp};
 use roundhouse_judge::isolation::IsolationFlags;
 use roundhouse_judge::language::{PythonInstallation, Toolchain};
@@ -85,7 +85,7 @@ pub(super) fn judge_given(
 /// Finds the Python 3 interpreter: the one specified by `--python`, or else the one on the PATH.
 fn find_interpreter(args: &RunArgs) -> anyhow::Result<PythonInstallation> {
     // Check this before creating anything, because no program can be judged without an interpreter.
-    let interpreter = PythonInstallation::find(args.python.as_deref())?;
+    let interpreter = PythonInstallation::find(args.host.python.as_deref())?;
     tracing::info!(
         interpreter = interpreter.name,
         "using this interpreter for programs"
@@ -100,22 +100,22 @@ fn resolve_environment(
     args: &RunArgs,
     usual: &PythonInstallation,
 ) -> anyhow::Result<(RunArgs, PythonInstallation)> {
-    let python = environment::python(args.python.as_deref(), id);
-    let interpreter = match python == args.python {
+    let python = environment::python(args.host.python.as_deref(), id);
+    let interpreter = match python == args.host.python {
         true => usual.clone(),
         false => PythonInstallation::find(python.as_deref())?,
     };
     let mut args = args.clone();
-    args.python = python;
+    args.host.python = python;
     Ok((args, interpreter))
 }
 
 /// Extracts the sandbox isolation flags from the arguments.
 fn isolation_of(args: &RunArgs) -> IsolationFlags {
     IsolationFlags {
-        allow_weak_isolation: args.allow_weak_isolation,
-        i_know_this_is_unsafe: args.i_know_this_is_unsafe,
-        allow_loopback: args.allow_loopback,
+        allow_weak_isolation: args.host.allow_weak_isolation,
+        i_know_this_is_unsafe: args.host.i_know_this_is_unsafe,
+        allow_loopback: args.host.allow_loopback,
         programs_are_ours: false,
     }
 }
@@ -187,7 +187,7 @@ async fn begin(
     let (args, interpreter) = &resolve_environment(id.as_deref(), args, interpreter)?;
     check_environment(args, interpreter, &loaded, &mut source)?;
     let given = given(&loaded)?;
-    let mut console = RunConsole::new(std::io::stdout(), Texts::of(spec.lang));
+    let mut console = RunConsole::new(std::io::stdout(), Texts::of(spec.output.lang));
     if !args.dry_run {
         let session = given.is_none().then(|| inputs.choices(spec, (&loaded, &source)));
         console.header(&loaded.info.layout.title, session.as_ref());
@@ -205,10 +205,10 @@ async fn begin(
     let elsewhere = args.data_dir.as_deref().map(open_new_state).transpose()?;
     let mut local = LocalEnvironment {
         id,
-        loopback: args.allow_loopback,
+        loopback: args.host.allow_loopback,
         failing_references: None,
     };
-    if loaded.info.layout.checks_references && !args.skip_references {
+    if loaded.info.layout.checks_references && !args.host.skip_references {
         local.failing_references = references::failing(&plan, interpreter, isolation_of(args)).await?;
         started = stamp();
     }
@@ -216,7 +216,7 @@ async fn begin(
     let name = args.experiment.as_ref().map(|part| part.dir_name.clone());
     let name = name.unwrap_or_else(|| RunDir::name_at(started));
     let (run_dir, (spec, spec_blob)) = RunDir::create_named(&args.output_dir, &name, |dir| {
-        let stored = store_run(plan, &servers, dir, elsewhere.as_ref(), started)?;
+        let stored = store_run(plan, &servers, interpreter, dir, elsewhere.as_ref(), started)?;
         experiment::check_planned(args, &stored.0).map(|()| stored)
     })?;
     drop((loaded, given));
@@ -290,6 +290,7 @@ fn toolchain(language: Language) -> anyhow::Result<Option<Toolchain>> {
 fn store_run(
     plan: RunPlan<'_>,
     servers: &ModelServers,
+    python: &PythonInstallation,
     dir: &Path,
     elsewhere: Option<&PersistentState>,
     started: WallTimestamp,
@@ -306,6 +307,7 @@ fn store_run(
         }
     };
     servers.store(data_dir)?;
+    interpreter::store(&python.executable, data_dir)?;
     if let Some(method) = plan.args.method.file() {
         method_file::store(method, data_dir)?;
     }
@@ -379,7 +381,7 @@ async fn resume(args: &RunArgs, path: &Path, interpreter: &PythonInstallation) -
         ));
     }
     let local = spec.data_set.rules().environment.clone().unwrap_or_default();
-    if local.loopback != args.allow_loopback {
+    if local.loopback != args.host.allow_loopback {
         let (how, remedy) = match local.loopback {
             true => ("with", "add"),
             false => ("without", "leave out"),
@@ -391,8 +393,18 @@ async fn resume(args: &RunArgs, path: &Path, interpreter: &PythonInstallation) -
     let (mut args, interpreter) = resolve_environment(local.id.as_deref(), args, interpreter)?;
     let toolchain = toolchain(spec.session.language)?;
     let version = toolchain.as_ref().map_or(&*interpreter.name, Toolchain::name);
-    check_interpreter(&spec, record, version)?;
-    let mut console = RunConsole::new(std::io::stdout(), Texts::of(spec.lang));
+    interpreter::check_version(&spec, record, version)?;
+    if spec.session.language == Language::Python3 || spec.comparators().any(|rule| rule.checker().is_some()) {
+        let resume = foreground::resume_command(&args, path, &servers);
+        interpreter::check_path(&args, &spec, &interpreter.executable, &data_dir, &resume)?;
+    }
+    // The reports keep the run's language.
+    let lang = args
+        .config
+        .given
+        .get("lang")
+        .map_or(spec.lang, |_| args.spec.output.lang);
+    let mut console = RunConsole::new(std::io::stdout(), Texts::of(lang));
     console.header(
         &spec.data_set.name,
         (!spec.only_judges()).then_some(&spec.session),
@@ -453,24 +465,6 @@ fn confirm_cost(estimate: &str) -> anyhow::Result<bool> {
     })
 }
 
-/// Checks that the interpreter or compiler version matches the version that judged the run's first programs.
-fn check_interpreter(spec: &RunSpec, record: Option<&RunRecord>, interpreter: &str) -> anyhow::Result<()> {
-    let bound = record.and_then(|record| record.interpreter.as_deref());
-    match bound {
-        Some(bound) if !spec.evaluation.mixed_versions && bound != minor(interpreter) => {
-            Err(exit_code::usage(format!(
-                "the programs of this run are judged by {bound}, but the interpreter here is {interpreter}\n\
-                 hint: {}; only runs that were started with `--mixed-versions` accept others",
-                match spec.session.language {
-                    Language::Python3 => format!("choose a {bound} interpreter with `--python PATH`"),
-                    _ => format!("put {bound} on the PATH"),
-                }
-            )))
-        }
-        Some(_) | None => Ok(()),
-    }
-}
-
 /// Returns the model servers for a resumed run: the stored servers, unless flags override them.
 fn servers_of_resumed(args: &RunArgs, spec: &RunSpec, data_dir: &Path) -> anyhow::Result<ModelServers> {
     let name = match &spec.model_at {
@@ -507,54 +501,4 @@ fn open_new_state(data_dir: &Path) -> anyhow::Result<PersistentState> {
         )));
     }
     Ok(state)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use roundhouse_tests::run_fixture::Fixture;
-
-    fn record(spec: &RunSpec, interpreter: Option<&str>) -> RunRecord {
-        RunRecord {
-            limits: None,
-            rooms: Vec::new(),
-            is_restored: false,
-            run: spec.run,
-            spec: roundhouse_proto::Digest::of(b"spec"),
-            first_grant_ms: None,
-            generation_slots: 0,
-            evaluation_slots: 0,
-            cores: 0,
-            finished: None,
-            cancelled: None,
-            endpoint: None,
-            interpreter: interpreter.map(str::to_owned),
-            priority: 0,
-            pause: None,
-            budget: None,
-        }
-    }
-
-    #[test]
-    fn resume_requires_same_python_version() {
-        let mut spec = Arc::unwrap_or_clone(Fixture::empty().run.spec);
-        let check = |spec: &RunSpec, bound: Option<&str>| {
-            let checked = check_interpreter(spec, Some(&record(spec, bound)), "CPython 3.12.1");
-            checked.map_err(|error| error.to_string())
-        };
-        assert_eq!(check(&spec, None), Ok(()));
-        assert_eq!(check(&spec, Some("CPython 3.12")), Ok(()));
-        assert_eq!(
-            check(&spec, Some("CPython 3.11")),
-            Err(
-                "the programs of this run are judged by CPython 3.11, but the interpreter here is CPython \
-                 3.12.1\n\
-                 hint: choose a CPython 3.11 interpreter with `--python PATH`; only runs that were started \
-                 with `--mixed-versions` accept others"
-                    .to_owned()
-            )
-        );
-        spec.evaluation.mixed_versions = true;
-        assert_eq!(check(&spec, Some("CPython 3.11")), Ok(()));
-    }
 }

@@ -6,13 +6,12 @@ use std::io::{BufReader, Read};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use serde_json::Value;
 
 use roundhouse_results::pages::overview::{self, OVERVIEW_FILE};
-use roundhouse_results::pages::run_data::{self, RunData};
+use roundhouse_results::pages::run_data::RunData;
 use roundhouse_results::report::ledger::LEDGER_FILE;
 use roundhouse_results::report::session::STATEMENT_FILE;
-use roundhouse_results::report::summary::SUMMARY_FILE;
+use roundhouse_results::report::summary::{SUMMARY_FILE, SummaryDocument};
 use roundhouse_results::run_dir::ProblemReader;
 use roundhouse_results::score_table::{LeftOutReason, LeftOutRun, ScoredRun};
 use roundhouse_storage::data_dir::STATE_DIR;
@@ -77,13 +76,13 @@ fn collect(dir: &Path, levels: u32, found: &mut Vec<RunPath>) {
 
 impl RunPath {
     /// Reads the `summary` object of summary.json, without the results.
-    pub(super) fn figures(&self) -> anyhow::Result<Value> {
-        if let Some(Ok(figures)) = self.overview().map(run_data::figures) {
+    pub(super) fn figures(&self) -> anyhow::Result<SummaryDocument> {
+        if let Some(Ok(figures)) = self.overview().map(SummaryDocument::read) {
             return Ok(figures);
         }
         let path = self.path.join(SUMMARY_FILE);
         let file = File::open(&path).with_context(|| format!("read `{}`", path.display()))?;
-        Ok(run_data::figures(BufReader::new(file))?)
+        Ok(SummaryDocument::read(BufReader::new(file))?)
     }
 
     /// Reads the run and its problems. Without a summary.json, only the problem names are available.

@@ -7,51 +7,39 @@ pub mod method;
 pub mod request;
 pub mod selection;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::str::FromStr;
 
 use clap::parser::ValueSource;
-use clap::{ArgMatches, Args, ValueEnum};
+use clap::{Arg, ArgMatches, Args, Command, ValueEnum};
 use roundhouse_core::run::{ReportLanguage, RunFileSet};
 use roundhouse_proto::endpoint::ApiFormat;
-use roundhouse_proto::{ExtractionRule, FinalChoice, Language, RunId, Speaker, TesterMode, Tier};
+use roundhouse_proto::{ExtractionRule, FinalChoice, Language, RunId, Speaker, TesterMode};
 use serde_json::{Map, Value};
-use strum::VariantArray;
 
 use crate::spec::args::calls::CallArgs;
 use crate::spec::args::config::ConfigArgs;
-use crate::spec::args::judging::{JudgingArgs, RuleChoice};
+use crate::spec::args::judging::{HostArgs, JudgingArgs};
 use crate::spec::args::method::MethodArgs;
 use crate::spec::args::selection::SelectionArgs;
 use crate::spec::endpoints::EndpointArgs;
 use crate::spec::model_servers::ModelServers;
 use crate::spec::presets::Preset;
 use roundhouse_dataset::samples::SAMPLES_MAX;
+use roundhouse_results::settings::{ResumeRule, resume_rule};
 use roundhouse_text::or_none::OrNone;
-
-/// Flags that apply only to new runs. They conflict with `--resume` only when given on the command line, because a
-/// value in an environment variable is assumed to be meant for other runs.
-const NEW_RUN_FLAGS: [&str; 7] = [
-    "lang",
-    "benchmark",
-    "problems",
-    "model",
-    "output_dir",
-    "data_dir",
-    "prices",
-];
 
 /// If there are fewer concurrent sessions than this, the machine spends most of its time waiting for the model.
 const FEW_SESSIONS: u32 = 8;
 
-/// Returns the first command-line flag of `coordinator run` that conflicts with `--resume`.
-pub fn flag_against_resume(run: &ArgMatches) -> Option<&'static str> {
-    let is_given = |id: &str| run.value_source(id) == Some(ValueSource::CommandLine);
-    if !is_given("resume") {
-        return None;
-    }
-    NEW_RUN_FLAGS.into_iter().find(|id| is_given(id))
+/// Returns the first flag of `coordinator run` that conflicts with `--resume`. Only the command line counts, because a
+/// value in an environment variable is assumed to be meant for other runs.
+pub fn flag_against_resume<'c>(run: &'c Command, matches: &ArgMatches) -> Option<&'c Arg> {
+    let is_given = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
+    let is_kept = |flag: &&Arg| flag.get_long().and_then(resume_rule) == Some(ResumeRule::Kept);
+    let mut kept = run.get_arguments().filter(|_| is_given("resume")).filter(is_kept);
+    kept.find(|flag| is_given(flag.get_id().as_str()))
 }
 
 /// Whether a command was given `--benchmark`, and its `--problems` value comes only from an environment variable. In
@@ -75,18 +63,7 @@ pub struct RunArgs {
     #[command(flatten)]
     pub spec: SpecArgs,
     /// Resume an interrupted run, or retry a finished run's errors
-    #[arg(
-        long,
-        value_name = "RUN_DIR",
-        conflicts_with_all = [
-            "limit", "ids", "filter", "split", "since", "until", "samples", "sequential", "parallel", "staged", "problem_names", "files", "preset", "max_rounds",
-            "temperature", "top_p", "max_tokens", "tester", "final_choice", "prompts", "tests", "comparator",
-            "timeouts_max", "stop_on_first_failure", "ignore_exit_status", "no_patch", "attempts_max", "model_for",
-            "method_timeout", "method_calls", "extraction", "language", "reasoning_effort", "seed", "stop", "trim_prompt", "model_option", "mixed_versions", "evaluate_rounds", "zygote", "audit_rate", "no_cache", "time_limit",
-            "memory_limit", "checkers", "quarantine", "price", "dry_run", "confirm_cost", "config",
-        ],
-        help_heading = "Failure handling"
-    )]
+    #[arg(long, value_name = "RUN_DIR", help_heading = "Failure handling")]
     pub resume: Option<PathBuf>,
     /// The model endpoint.
     #[command(flatten)]
@@ -134,29 +111,9 @@ pub struct RunArgs {
     #[arg(long, value_name = "FILE", conflicts_with = "config", help_heading = "Output")]
     pub record: Option<PathBuf>,
 
-    /// Python 3 interpreter that runs the programs [default: `python3` on the PATH]
-    #[arg(
-        long,
-        value_name = "PATH",
-        env = "ROUNDHOUSE_PYTHON",
-        help_heading = "Judging"
-    )]
-    pub python: Option<PathBuf>,
-    /// Run programs even if this host supports only a weaker sandbox (isolation `partial`)
-    #[arg(long, help_heading = "Judging")]
-    pub allow_weak_isolation: bool,
-    /// Run programs with resource limits but no sandbox (isolation `none`) if this host supports nothing better; not
-    /// allowed as root
-    #[arg(long, help_heading = "Judging")]
-    pub i_know_this_is_unsafe: bool,
-    /// Give Python programs and their tests a private loopback device
-    ///
-    /// They can then open sockets, but cannot reach this host or any network.
-    #[arg(long, help_heading = "Judging")]
-    pub allow_loopback: bool,
-    /// Skip the check of the reference solutions that some benchmarks run first
-    #[arg(long, help_heading = "Judging")]
-    pub skip_references: bool,
+    /// The interpreter and the sandbox.
+    #[command(flatten)]
+    pub host: HostArgs,
 
     /// Estimate calls, tokens, time and cost without starting the run
     ///
@@ -272,15 +229,9 @@ pub struct SpecArgs {
     /// `pypy3`, or a language that you define.
     #[arg(long, value_name = "LANGUAGE", help_heading = "Generation")]
     pub language: Option<Language>,
-    /// Language of the console output and REPORT.txt
-    #[arg(
-        long,
-        value_name = "zh|en",
-        env = "ROUNDHOUSE_LANG",
-        default_value = "zh",
-        help_heading = "Output"
-    )]
-    pub lang: ReportLanguage,
+    /// The language of the output, and the set of files.
+    #[command(flatten)]
+    pub output: OutputArgs,
     /// Which problems to take.
     #[command(flatten)]
     pub selection: SelectionArgs,
@@ -317,17 +268,6 @@ pub struct SpecArgs {
         help_heading = "Output"
     )]
     pub problem_names: ProblemNames,
-    /// Which files to write: `all`, or `summary` for no directory for each sample
-    ///
-    /// With `summary`, one archive holds the samples' files. `show`, `view` and `export` read it, and `coordinator
-    /// report RUN_DIR --files all` unpacks it.
-    #[arg(
-        long,
-        value_name = "all|summary",
-        default_value = "all",
-        help_heading = "Output"
-    )]
-    pub files: RunFileSet,
     /// Use the settings of a known experiment; other flags override them
     ///
     /// `paper` is 4 rounds with `--tester review` (Dong et al., arXiv 2304.07590). `seed` is 2 rounds with `--tester
@@ -378,11 +318,6 @@ pub struct SpecArgs {
     /// To get a starting point, run `coordinator prompts export DIR`.
     #[arg(long, value_name = "DIR", help_heading = "Generation")]
     pub prompts: Option<PathBuf>,
-    /// Judge programs exactly as written, without adding missing imports or a call to `main()`
-    ///
-    /// Function tasks are always judged the way their benchmark judges them.
-    #[arg(long, help_heading = "Generation")]
-    pub no_patch: bool,
     /// Also judge the program of every round
     ///
     /// These jobs have the lowest priority, and the model never sees their results. This adds Pass@1 per round and the
@@ -390,24 +325,9 @@ pub struct SpecArgs {
     #[arg(long, help_heading = "Generation")]
     pub evaluate_rounds: bool,
 
-    /// Which tests to run: `all`, or any of `public,private,generated`
-    #[arg(long, value_name = "TIERS", default_value = "all", value_parser = parse_tiers, help_heading = "Judging")]
-    pub tests: TierList,
-    /// How to compare outputs [default: code-contests; livecodebench for LiveCodeBench]
-    ///
-    /// The built-in rules are code-contests, tokens, lines, exact, float, float:abs=1e-6,rel=1e-6, unordered-lines and
-    /// livecodebench.
-    ///
-    /// You can also supply a program in Python, or in C++ with testlib: checker:FILE checks the output, interactor:FILE
-    /// talks to the judged program, and interactor:FILE,checker:FILE does both.
-    #[arg(long, value_name = "RULE", help_heading = "Judging")]
-    pub comparator: Option<RuleChoice>,
     /// After N timeouts, count a program's remaining tests as timed out; 0 runs every test [default: 3]
     #[arg(long, value_name = "N", help_heading = "Judging")]
     pub timeouts_max: Option<u32>,
-    /// Stop testing a program after its first failed test
-    #[arg(long, help_heading = "Judging")]
-    pub stop_on_first_failure: bool,
     /// Accept correct output even if the program exits with a nonzero code
     #[arg(long, help_heading = "Judging")]
     pub ignore_exit_status: bool,
@@ -416,7 +336,7 @@ pub struct SpecArgs {
     /// By default, every program is judged with the same minor version as the first.
     #[arg(long, help_heading = "Judging")]
     pub mixed_versions: bool,
-    /// How processes start, and their limits.
+    /// The tests and their limits.
     #[command(flatten)]
     pub judging: JudgingArgs,
     /// Limits and prices of calls.
@@ -425,6 +345,21 @@ pub struct SpecArgs {
     /// Maximum attempts at a job whose worker is lost, before the problem is reported as an error
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100), help_heading = "Failure handling")]
     pub attempts_max: u32,
+}
+
+/// The flags that control what a run writes, shared by `run`, `submit` and `evaluate`.
+#[derive(Clone, Debug, Args)]
+#[command(next_help_heading = "Output")]
+pub struct OutputArgs {
+    /// Language of the console output and REPORT.txt
+    #[arg(long, value_name = "zh|en", env = "ROUNDHOUSE_LANG", default_value = "zh")]
+    pub lang: ReportLanguage,
+    /// Which files to write: `all`, or `summary` for no directory for each sample
+    ///
+    /// With `summary`, one archive holds the samples' files. `show`, `view` and `export` read it, and `coordinator
+    /// report RUN_DIR --files all` unpacks it.
+    #[arg(long, value_name = "all|summary", default_value = "all")]
+    pub files: RunFileSet,
 }
 
 /// A model override for one speaker (analyst, coder or tester).
@@ -455,23 +390,6 @@ pub enum ProblemNames {
     Position,
     /// By id in the data set.
     Source,
-}
-
-/// A deduplicated list of test tiers, in the order public, private, generated.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TierList(pub Vec<Tier>);
-
-pub(crate) fn parse_tiers(text: &str) -> Result<TierList, String> {
-    if text == "all" {
-        return Ok(TierList(Tier::VARIANTS.to_vec()));
-    }
-    let parse = |word: &str| {
-        word.parse().map_err(|_| {
-            format!("unknown group of tests `{word}`; expected `all`, or some of `public,private,generated`")
-        })
-    };
-    let named: BTreeSet<Tier> = text.split(',').map(parse).collect::<Result<_, _>>()?;
-    Ok(TierList(Vec::from_iter(named)))
 }
 
 /// Returns the argument parser for a percentage.
@@ -537,36 +455,50 @@ impl RunArgs {
 mod tests {
     use super::*;
 
-    fn matches(words: &[&str]) -> Result<ArgMatches, clap::Error> {
-        let command = RunArgs::augment_args(clap::Command::new("run"));
-        command.try_get_matches_from([&["run"], words].concat())
+    fn command() -> Command {
+        RunArgs::augment_args(Command::new("run"))
+    }
+
+    /// Returns the flag that conflicts with `--resume`.
+    fn against(command: &Command, words: &[&str]) -> Option<String> {
+        let matches = command.clone().get_matches_from([&["run"], words].concat());
+        flag_against_resume(command, &matches)?
+            .get_long()
+            .map(str::to_owned)
+    }
+
+    #[test]
+    fn every_flag_of_run_is_classified() {
+        let command = command();
+        let flags = command.get_arguments().filter_map(Arg::get_long);
+        let unclassified = Vec::from_iter(flags.filter(|flag| resume_rule(flag).is_none()));
+        assert_eq!(
+            unclassified, [""; 0],
+            "add these flags to coordinator/results/src/settings.toml"
+        );
     }
 
     #[test]
     fn new_run_flags_conflict_with_resume() {
-        let against = |words: &[&str]| matches(words).map(|run| flag_against_resume(&run)).ok();
-        assert_eq!(against(&["--resume", "d"]), Some(None));
-        assert_eq!(against(&["--resume", "d", "--workers", "2"]), Some(None));
-        assert_eq!(against(&["--model", "m", "--output-dir", "o"]), Some(None));
-        let both = ["--resume", "d", "--model", "m"];
-        assert_eq!(against(&both), Some(Some("model")));
+        let against = |words: &[&str]| against(&command(), words);
+        assert_eq!(against(&["--resume", "d"]), None);
         assert_eq!(
-            against(&["--resume", "d", "--data-dir", "o"]),
-            Some(Some("data_dir"))
+            against(&["--resume", "d", "--workers", "2", "--lang", "en"]),
+            None
         );
-        // Clap itself handles conflicts for flags that have no environment variable.
-        assert_eq!(against(&["--resume", "d", "--limit", "1"]), None);
+        assert_eq!(against(&["--model", "m", "--output-dir", "o"]), None);
+        for flag in ["model", "data-dir", "limit", "seed"] {
+            assert_eq!(
+                against(&["--resume", "d", &format!("--{flag}"), "1"]).as_deref(),
+                Some(flag)
+            );
+        }
     }
 
     #[test]
     fn environment_variables_never_conflict_with_resume() {
-        let command = RunArgs::augment_args(clap::Command::new("run"));
-        let resume = command.get_arguments().find(|arg| arg.get_id() == "resume");
-        let conflicts = command.get_arg_conflicts_with(resume.expect("`--resume` exists"));
-        let from_environment = conflicts.iter().filter(|arg| arg.get_env().is_some()).count();
-        assert_eq!((from_environment, conflicts.is_empty()), (0, false));
-        let is_known = |id: &&str| command.get_arguments().any(|arg| arg.get_id() == id);
-        assert!(NEW_RUN_FLAGS.iter().all(is_known));
+        let command = command().mut_arg("model", |flag| flag.env("PATH"));
+        assert_eq!(against(&command, &["--resume", "d"]), None);
     }
 
     #[test]
@@ -579,18 +511,6 @@ mod tests {
         for text in ["", "tester", "tester=", "=m", "judge=m"] {
             assert!(text.parse::<SpeakerModel>().is_err(), "{text}");
         }
-    }
-
-    #[test]
-    fn tiers_are_sorted_and_validated() {
-        assert_eq!(parse_tiers("all"), Ok(TierList(Tier::VARIANTS.to_vec())));
-        assert_eq!(
-            parse_tiers("private,public,private"),
-            Ok(TierList(vec![Tier::Public, Tier::Private]))
-        );
-        let error = "unknown group of tests `hidden`; expected `all`, or some of `public,private,generated`";
-        assert_eq!(parse_tiers("public,hidden"), Err(error.to_owned()));
-        assert!(parse_tiers("").is_err());
     }
 
     #[test]

@@ -108,14 +108,10 @@ pub(super) fn calls_of(args: &SpecArgs, inputs: &RunInputs) -> anyhow::Result<Ca
     args.calls.settings(others.chain([inputs.model.as_str()]))
 }
 
-/// Returns the judging options that the flags specify for `language`. The comparator is excluded, because it may have
-/// to be read from a file.
+/// Returns the judging options that the flags specify for `language`, apart from the comparator.
 fn choices_of(args: &SpecArgs, language: Language) -> JudgingChoices {
     JudgingChoices {
-        tiers: args.tests.0.clone(),
         timeouts_max: args.timeouts_max,
-        stop_on_first_failure: args.stop_on_first_failure,
-        no_patch: args.no_patch,
         ..args.judging.choices(language)
     }
 }
@@ -156,8 +152,11 @@ impl<'a> RunPlan<'a> {
         };
         templates.templates.extend(own_templates.templates);
         let calls = calls_of(args, inputs)?;
-        let rules =
-            ComparatorRules::read(args.comparator.as_ref(), args.judging.checkers.as_deref(), loaded)?;
+        let rules = ComparatorRules::read(
+            args.judging.comparator.as_ref(),
+            args.judging.checkers.as_deref(),
+            loaded,
+        )?;
         let quarantine = args.judging.quarantine.as_deref();
         let quarantine = quarantine.map(|path| read_quarantine(path, rules.comparator, loaded));
         let mut plan = Self {
@@ -416,7 +415,7 @@ impl<'a> RunPlan<'a> {
         rule: &ProblemRule,
         base: Option<BasePrompt>,
     ) -> io::Result<ProblemSpec> {
-        let judged = judging::tests_of(problem, &self.args.tests.0);
+        let judged = judging::tests_of(problem, &self.args.judging.tests.0);
         let spec = judging::spec_of(problem, rule, &judged);
         let is_reference = self.model == REFERENCE_MODEL;
         let reference = is_reference.then(|| reference_material(problem, self.language(), base.as_ref()));
@@ -491,7 +490,7 @@ impl<'a> RunPlan<'a> {
                 environment: self.environment.clone(),
                 rules_of_variant: named.rules_of_variant.clone(),
                 window: roundhouse_dataset::window(self.loaded, &self.selection),
-                ..layout.rules(&args.tests.0)
+                ..layout.rules(&args.judging.tests.0)
             }),
         };
         let categories = self.problems.iter().filter_map(|problem| {
@@ -500,8 +499,8 @@ impl<'a> RunPlan<'a> {
         });
         let mut spec = RunSpec {
             model_at: self.model_at.clone(),
-            lang: args.lang,
-            files: args.files,
+            lang: args.output.lang,
+            files: args.output.files,
             prompts: match session.external {
                 Some(_) => BTreeMap::new(),
                 None => roundhouse_worker::generate::prompts::hashes(&self.templates.templates),

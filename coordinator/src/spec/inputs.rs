@@ -194,7 +194,7 @@ impl RunInputs {
                 .with_context(|| format!("read `{}`", path.display()))?;
         }
         checker::check_flags(
-            args.comparator.as_ref(),
+            args.judging.comparator.as_ref(),
             args.judging.checkers.as_deref(),
             choice.benchmark,
         )?;

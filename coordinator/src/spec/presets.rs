@@ -70,7 +70,8 @@ fn of_recording(recorded: &RecordedSettings) -> SessionSettings {
     }
 }
 
-fn of_protocol(protocol: &BenchmarkProtocol) -> SessionSettings {
+/// Returns the session settings that a protocol prescribes for its own method.
+pub(super) fn of_protocol(protocol: &BenchmarkProtocol) -> SessionSettings {
     SessionSettings {
         method: protocol.method,
         sampling: protocol.sampling,
@@ -123,7 +124,7 @@ pub fn session(
         extraction: args.extraction.unwrap_or(base.extraction),
         method,
         final_choice: args.final_choice.unwrap_or(base.final_choice),
-        patch: base.patch && !args.no_patch,
+        patch: base.patch && !args.judging.no_patch,
         max_rounds: args.max_rounds.unwrap_or(base.max_rounds),
         tester: method.only_tester().or(args.tester).unwrap_or(base.tester),
         sampling: Sampling {

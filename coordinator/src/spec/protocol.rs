@@ -9,15 +9,14 @@ use roundhouse_dataset::benchmark::protocol::{BenchmarkProtocol, CODER};
 use roundhouse_dataset::judging::{self, JudgingChoices};
 use roundhouse_dataset::{LoadedDataset, ProblemSelection};
 use roundhouse_proto::run::benchmark::ProtocolDeparture;
-use roundhouse_proto::{GenerationMethod, Language, PromptSet, Tier};
+use roundhouse_proto::{Completion, GenerationMethod, Language, PromptSet};
+use roundhouse_results::settings::{ProgramOrigin, RunSettings};
 use roundhouse_text::escapes::escape;
-use roundhouse_text::limits::{MemoryLimit, TimeLimit};
-use roundhouse_text::or_none::OrNone;
 use roundhouse_worker::generate::prompts::PromptTemplates;
-use strum::VariantArray;
 
 use crate::spec::benchmark::BenchmarkChoice;
 use crate::spec::build::RunPlan;
+use crate::spec::presets;
 
 /// The value shown for an unused setting.
 const NONE: &str = "none";
@@ -80,11 +79,54 @@ pub(super) fn departures(
         None => plan.samples().to_string(),
     };
     list.compare("samples", &samples, &protocol.samples);
+    let origin = plan.given.map_or(ProgramOrigin::Model, |_| ProgramOrigin::Given);
     if plan.given.is_none() {
-        list.add_generation(plan, protocol, spec);
+        list.add_prompts(plan, protocol, spec);
     }
-    list.add_judging(plan, protocol, spec);
+    let mut usual = prescribed(plan, protocol, spec);
+    if plan.survey.has_stdio() {
+        if plan.args.judging.comparator.is_some() && spec.data_set.rules().has_checkers {
+            list.add("comparator", &spec.evaluation.comparator, &"checker");
+            usual.evaluation.comparator = spec.evaluation.comparator;
+        }
+        list.compare("checkers", &plan.args.judging.checkers.is_some(), &false);
+    }
+    let [run, usual] = [spec, &usual].map(|spec| RunSettings::of_spec(spec, origin));
+    for (setting, run, usual) in run.differences(&usual).filter(|(setting, ..)| setting.protocol) {
+        list.add(&setting.name, &run, &usual);
+    }
     list.0
+}
+
+/// Returns the run that the protocol prescribes. It has the values of `spec` for the settings that cannot matter.
+fn prescribed(plan: &RunPlan<'_>, protocol: &BenchmarkProtocol, spec: &RunSpec) -> RunSpec {
+    let (layout, run) = (&plan.loaded.info.layout, &spec.session);
+    let mut session = presets::of_protocol(protocol);
+    let mut evaluation = JudgingChoices::usual(run.language).settings(layout);
+    session.completion = run.completion.as_ref().map(|_| Completion::default());
+    if run.completion.is_some() || run.external.is_some() {
+        session.method = run.method;
+        session.external.clone_from(&run.external);
+    }
+    let base_max_tokens = protocol.base_max_tokens.filter(|_| run.completion.is_some());
+    session.sampling.max_tokens = base_max_tokens.unwrap_or(run.sampling.max_tokens);
+    // Top-p has no effect on greedy decoding.
+    if run.sampling.temperature == Some(0.0) {
+        session.sampling.top_p = run.sampling.top_p;
+    }
+    let is_patchable = plan.survey.has_stdio() && run.language.is_python() && layout.preamble.is_empty();
+    session.patch = if is_patchable { protocol.patch } else { run.patch };
+    session.language = plan.loaded.info.language.unwrap_or(Language::Python3);
+    // Unless programs read standard input, the tests determine the language and do their own comparisons.
+    if !plan.survey.has_stdio() {
+        session.language = run.language;
+        evaluation.comparator = spec.evaluation.comparator;
+        evaluation.ignore_exit_status = spec.evaluation.ignore_exit_status;
+    }
+    RunSpec {
+        evaluation,
+        ..RunSpec::new(spec.run, spec.started, session, spec.data_set.clone())
+    }
 }
 
 #[derive(Default)]
@@ -131,7 +173,8 @@ impl DepartureList {
         }
     }
 
-    fn add_generation(&mut self, plan: &RunPlan<'_>, protocol: &BenchmarkProtocol, spec: &RunSpec) {
+    /// Adds the departures in what the model is sent, which a comparison of the settings would not describe well.
+    fn add_prompts(&mut self, plan: &RunPlan<'_>, protocol: &BenchmarkProtocol, spec: &RunSpec) {
         let session = &spec.session;
         if let Some(completion) = &session.completion {
             if protocol.base_has_own_wording {
@@ -140,14 +183,9 @@ impl DepartureList {
             let usual = plan.loaded.info.layout.stop_sequences(session.language);
             let added = completion.stop.iter().filter(|stop| !usual.contains(stop));
             self.add_unless_empty("stop", added.map(|stop| format!("+{}", escape(stop))));
-            self.compare("trim-prompt", &completion.trim_prompt, &false);
-            if let Some(most) = protocol.base_max_tokens {
-                self.compare("max-tokens", &session.sampling.max_tokens, &most);
-            }
         } else if session.external.is_some() {
             self.add("method", &session.method_name(), &protocol.method);
         } else {
-            self.compare("method", &session.method, &protocol.method);
             let usual = prompts(Some(protocol), session.method).templates;
             let usual = roundhouse_worker::generate::prompts::hashes(&usual);
             let replaced = spec
@@ -164,48 +202,10 @@ impl DepartureList {
                 replaced.into_iter().map(str::to_owned),
             );
         }
-        let (run, usual) = (session.sampling, protocol.sampling);
-        self.compare(
-            "temperature",
-            &OrNone(run.temperature),
-            &OrNone(usual.temperature),
-        );
-        // Top-p has no effect on greedy decoding.
-        if run.temperature != Some(0.0) {
-            self.compare("top-p", &OrNone(run.top_p), &OrNone(usual.top_p));
-        }
         // Every protocol lets the user choose the seed and the reasoning effort, so neither is a departure.
         let options = plan.args.model_option.iter().map(|(key, _)| key.clone());
         let is_free = |key: &String| matches!(key.as_str(), "seed" | "reasoning_effort");
         self.add_unless_empty("model-option", options.filter(|key| !is_free(key)));
-        self.compare("extraction", &session.extraction, &protocol.extraction);
-    }
-
-    fn add_judging(&mut self, plan: &RunPlan<'_>, protocol: &BenchmarkProtocol, spec: &RunSpec) {
-        let (layout, language) = (&plan.loaded.info.layout, spec.session.language);
-        let run = &spec.evaluation;
-        let usual = &JudgingChoices::usual(language).settings(layout);
-        // These settings matter only for stdin/stdout tasks. For other tasks, the tests determine the language and do
-        // their own comparisons.
-        if plan.survey.has_stdio() {
-            let of_data_set = plan.loaded.info.language.unwrap_or(Language::Python3);
-            self.compare("language", &language, &of_data_set);
-            if language.is_python() && layout.preamble.is_empty() {
-                self.compare("patch", &spec.session.patch, &protocol.patch);
-            }
-            match plan.args.comparator.is_some() && spec.data_set.rules().has_checkers {
-                true => self.add("comparator", &run.comparator, &"checker"),
-                false => self.compare("comparator", &run.comparator, &usual.comparator),
-            }
-            self.compare("checkers", &plan.args.judging.checkers.is_some(), &false);
-            self.compare("ignore-exit-status", &run.ignore_exit_status, &false);
-        }
-        self.compare("time-limit", &TimeLimit::of(run), &TimeLimit::of(usual));
-        self.compare("memory-limit", &MemoryLimit::of(run), &MemoryLimit::of(usual));
-        if run.tiers != Tier::VARIANTS {
-            let tiers = Vec::from_iter(run.tiers.iter().map(Tier::as_ref));
-            self.add("tests", &tiers.join(","), &"all");
-        }
     }
 
     fn compare(&mut self, setting: &str, run: &dyn ToString, protocol: &dyn ToString) {
@@ -231,6 +231,8 @@ mod tests {
     #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
     use roundhouse_dataset::Benchmark;
+    use roundhouse_proto::Tier;
+    use strum::VariantArray;
 
     use super::*;
 

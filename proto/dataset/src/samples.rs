@@ -10,6 +10,7 @@ mod run_dir;
 mod source;
 
 use std::collections::BTreeMap;
+use std::error::Error;
 use std::path::{Path, PathBuf};
 
 use roundhouse_proto::Language;
@@ -28,6 +29,9 @@ pub const SAMPLES_MAX: usize = 1_000;
 /// The maximum number of unknown ids listed in a message. Further ids are only counted.
 const NAMED_IDS_MAX: usize = 30;
 
+/// Converts the contents of a run's summary.json to one JSON object for each sample, with the program in `code`.
+pub type SummaryReader = fn(&[u8]) -> Result<Vec<serde_json::Value>, Box<dyn Error + Send + Sync>>;
+
 /// Why samples cannot be used.
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say what the fields are")]
@@ -35,6 +39,12 @@ pub enum SamplesError {
     /// The file cannot be read.
     #[error(transparent)]
     File(#[from] DatasetError),
+    /// A run's summary.json cannot be read.
+    #[error("read samples from `{}`", path.display())]
+    Summary {
+        path: PathBuf,
+        source: Box<dyn Error + Send + Sync>,
+    },
     /// A directory has no samples.
     #[error(
         "read samples from `{}`: the directory has neither the files of a run nor programs such as \
@@ -154,7 +164,7 @@ impl SamplesError {
             Self::Languages { .. } => {
                 "judge the programs of each language by themselves, from a file of their own"
             }
-            Self::Row { .. } | Self::TooMany { .. } => return None,
+            Self::Summary { .. } | Self::Row { .. } | Self::TooMany { .. } => return None,
         };
         Some(hint.to_owned())
     }
@@ -170,9 +180,10 @@ impl SampleSet {
         path: &Path,
         loaded: &LoadedDataset,
         language: Option<Language>,
+        read_summary: SummaryReader,
     ) -> Result<Self, SamplesError> {
         let usual = language.unwrap_or(Language::Python3);
-        let (path, rows) = source::rows(path, usual, loaded)?;
+        let (path, rows) = source::rows(path, usual, loaded, read_summary)?;
         let wrong = |row: &SampleRow, why: String| SamplesError::Row {
             path: path.clone(),
             place: row.place.clone(),

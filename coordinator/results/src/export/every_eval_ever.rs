@@ -115,7 +115,7 @@ fn record(run: &ExportedRun, model: &ModelIdentity, now_s: u64) -> Value {
             "source_organization_name": "unknown",
             "evaluator_relationship": "other",
         },
-        "eval_library": {"name": "roundhouse", "version": head.provenance["version"].as_str().unwrap_or_default()},
+        "eval_library": {"name": "roundhouse", "version": run.recorded(|run| &run.version)},
         "model_info": {
             "name": head.model,
             "id": model.id,
@@ -153,8 +153,8 @@ fn results(run: &ExportedRun) -> Vec<Value> {
 }
 
 fn result(run: &ExportedRun, k: u32, description: &str, score: &Value) -> Value {
-    let provenance = &run.summary.provenance;
-    let mut details = json!({"comparator": provenance["comparator"].as_str().unwrap_or_default()});
+    let sha256 = run.summary.data_set().map(|data_set| data_set.sha256.to_string());
+    let mut details = json!({"comparator": run.recorded(|run| &run.comparator)});
     if let Some(method) = run.method() {
         details["method"] = method.into();
     }
@@ -163,7 +163,7 @@ fn result(run: &ExportedRun, k: u32, description: &str, score: &Value) -> Value 
         "source_data": {
             "dataset_name": run.data_set(),
             "source_type": "other",
-            "additional_details": {"sha256": provenance["data_set"]["sha256"].as_str().unwrap_or_default()},
+            "additional_details": {"sha256": sha256.unwrap_or_default()},
         },
         "metric_config": {
             "evaluation_description": description,
@@ -217,7 +217,7 @@ fn samples(run: &ExportedRun, model: &ModelIdentity, now_s: u64) -> Result<Bytes
             },
             "token_usage": usage,
             "error": result.failure(),
-            "metadata": {"sample": result.sample.to_string(), "verdict": result.verdict(), "outcome": result.outcome},
+            "metadata": {"sample": result.sample.to_string(), "verdict": result.verdict(), "outcome": result.outcome()},
         }))
     });
     Ok(json_lines(

@@ -3,7 +3,7 @@
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::{ExportError, ExportOutput, ExportedRun, ExportedSample, document};
+use super::{ExportError, ExportOutput, ExportedRun, ProblemResult, document};
 use crate::run_dir::name::safe_name;
 
 /// Version of the log format.
@@ -30,37 +30,39 @@ pub(super) fn export(run: &ExportedRun) -> Result<ExportOutput, ExportError> {
         samples: samples.collect::<Result<_, _>>()?,
     };
     // `inspect view` lists a JSON file only if its name begins with a timestamp.
-    let time: String = started(run).replace(':', "-").chars().take(TIME_CHARS).collect();
+    let time: String = run
+        .summary
+        .started()
+        .replace(':', "-")
+        .chars()
+        .take(TIME_CHARS)
+        .collect();
     let name = safe_name(&format!("{time}_{}_{}", run.data_set(), run.summary.run_id));
     Ok(ExportOutput::file(format!("{name}.json"), document(&log)))
-}
-
-fn started(run: &ExportedRun) -> &str {
-    run.summary.started.as_ref().unwrap_or(&run.summary.timestamp)
 }
 
 fn header(run: &ExportedRun) -> Value {
     let head = &run.summary;
     let epochs = run.results.iter().map(|result| result.sample + 1).max();
     let problems = run.results.iter().filter(|result| result.sample == 0);
-    let ids: Vec<&str> = problems.map(ExportedSample::task).collect();
-    let usage = &head.token_usage;
-    let usage = json!({
-        "input_tokens": usage["input"], "output_tokens": usage["output"], "total_tokens": usage["total"],
-    });
-    let is_known = usage["total_tokens"].is_u64() && usage["input_tokens"].is_u64();
-    let data_set = &head.provenance["data_set"];
-    let mut metadata = head.provenance.as_object().cloned().unwrap_or_default();
-    metadata.insert("sampling".to_owned(), run.sampling().into());
+    let ids: Vec<&str> = problems.map(ProblemResult::task).collect();
+    let usage = head.token_usage.usage.zip(head.token_usage.total.known());
+    let usage = usage.map(|(usage, total)| json!({"input_tokens": usage.input, "output_tokens": usage.output, "total_tokens": total}));
+    let (name, path) = head
+        .data_set()
+        .map(|data_set| (&data_set.name, &data_set.path))
+        .unzip();
+    let mut metadata = json!(head.provenance);
+    metadata["sampling"] = run.sampling().into();
     let steps = run.method().map(|method| json!({"solver": method, "params": {}}));
     let mut header = json!({
         "status": "success",
         "eval": {
             "run_id": head.run_id,
-            "created": started(run),
+            "created": run.summary.started(),
             "task": run.task(),
             "dataset": {
-                "name": data_set["name"], "location": data_set["path"], "samples": ids.len(), "sample_ids": ids,
+                "name": name, "location": path, "samples": ids.len(), "sample_ids": ids,
             },
             "model": head.model,
             "config": {"epochs": epochs},
@@ -77,9 +79,9 @@ fn header(run: &ExportedRun) -> Value {
             }],
         },
         "stats": {
-            "started_at": started(run),
+            "started_at": run.summary.started(),
             "completed_at": head.timestamp,
-            "model_usage": if is_known { json!({&head.model: usage}) } else { json!({}) },
+            "model_usage": usage.map_or_else(|| json!({}), |usage| json!({&head.model: usage})),
         },
     });
     // Omit the score, as Inspect does in its own logs of unfinished runs.
@@ -105,7 +107,7 @@ fn error(message: &str) -> Value {
     json!({"message": message, "traceback": message, "traceback_ansi": message})
 }
 
-fn sample(run: &ExportedRun, result: &ExportedSample) -> Result<Value, ExportError> {
+fn sample(run: &ExportedRun, result: &ProblemResult) -> Result<Value, ExportError> {
     let messages: Vec<Value> = result
         .calls(run)?
         .into_iter()
@@ -131,7 +133,7 @@ fn sample(run: &ExportedRun, result: &ExportedSample) -> Result<Value, ExportErr
             }],
         },
         "metadata": {
-            "outcome": result.outcome, "verdict": result.verdict(), "rounds": result.rounds,
+            "outcome": result.outcome(), "verdict": result.verdict(), "rounds": result.rounds,
             "stop_reason": result.stop_reason,
         },
     });

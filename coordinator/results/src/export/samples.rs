@@ -4,18 +4,13 @@
 //! reject such a row. If the program were empty, they would count it as wrong. If the row were missing, they would
 //! compute a score from fewer samples.
 
-use roundhouse_core::run::DataSet;
 use roundhouse_proto::amounts::plural;
-use serde::Deserialize as _;
 use serde_json::{Value, json};
 
-use super::{ExportOutput, ExportedRun, ExportedSample, json_lines};
+use super::{ExportOutput, ExportedRun, ProblemResult, SummaryError, SummaryFile, json_lines};
 
 pub(super) fn export(run: &ExportedRun) -> ExportOutput {
-    let data_set = DataSet::deserialize(&run.summary.provenance["data_set"]).ok();
-    let id_prefix = data_set
-        .and_then(|data_set| data_set.rules().id_prefix.clone())
-        .unwrap_or_default();
+    let id_prefix = run.summary.rules().id_prefix.clone().unwrap_or_default();
     let subject = run.subject();
     let rows = run.results.iter().map(|sample| {
         let mut row = row(run, sample, &id_prefix);
@@ -23,7 +18,11 @@ pub(super) fn export(run: &ExportedRun) -> ExportOutput {
         row
     });
     let mut exported = ExportOutput::file("samples.jsonl", json_lines(rows));
-    let missing = run.results.iter().filter(|sample| !is_generated(sample)).count();
+    let missing = run
+        .results
+        .iter()
+        .filter(|sample| sample.program().is_none())
+        .count();
     if missing > 0 {
         exported.warnings.push(format!(
             "{missing} {} no program, so the tools that read the file refuse it; finish the run first",
@@ -33,25 +32,38 @@ pub(super) fn export(run: &ExportedRun) -> ExportOutput {
     exported
 }
 
-/// Whether generation has ended. If generation failed, the program is just a comment, which fails every test.
-fn is_generated(sample: &ExportedSample) -> bool {
-    sample.has_verdict() || sample.stop_reason.is_some()
+/// Returns the samples in a summary.json as the rows that `coordinator evaluate` judges again. A sample that has not been
+/// generated has no `code`.
+///
+/// # Errors
+/// Fails if the input is not a valid summary.json or was written by a newer release.
+pub fn rows_of_summary(bytes: &[u8]) -> Result<Vec<Value>, SummaryError> {
+    let SummaryFile { summary, results } = SummaryFile::<ProblemResult>::parse(bytes)?;
+    let known = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
+    let language = summary.provenance.and_then(|run| known(&run.language));
+    let row = |result: ProblemResult| {
+        json!({
+            "instance_id": result.instance_id, "source_id": known(&result.source_id), "code": result.program(),
+            "outcome": result.outcome(), "patched": result.patched, "language": language,
+        })
+    };
+    Ok(results.into_iter().map(row).collect())
 }
 
-fn row(run: &ExportedRun, sample: &ExportedSample, id_prefix: &str) -> Value {
+fn row(run: &ExportedRun, sample: &ProblemResult, id_prefix: &str) -> Value {
     let mut row = json!({"task_id": task_id(sample, id_prefix)});
-    if is_generated(sample) {
-        row["solution"] = sample.code.as_str().into();
-        row["completion"] = completion(&sample.code).into();
+    if let Some(program) = sample.program() {
+        row["solution"] = program.into();
+        row["completion"] = completion(program).into();
     }
     if !sample.has_verdict() {
-        row["outcome"] = sample.outcome.as_str().into();
+        row["outcome"] = json!(sample.outcome());
     }
     if !sample.patched.is_empty() {
         row["patched"] = sample.patched.as_slice().into();
     }
-    let language = run.summary.provenance["language"].as_str();
-    if let Some(language) = language.filter(|language| !matches!(*language, "" | "python3")) {
+    let language = run.recorded(|run| &run.language);
+    if !matches!(language, "" | "python3") {
         row["language"] = language.into();
     }
     row
@@ -59,7 +71,7 @@ fn row(run: &ExportedRun, sample: &ExportedSample, id_prefix: &str) -> Value {
 
 /// Returns the id that the benchmark's own tools use. For example, `11` in MBPP or in the Hugging Face copy of MBPP+
 /// becomes `Mbpp/11`.
-fn task_id(sample: &ExportedSample, prefix: &str) -> String {
+fn task_id(sample: &ProblemResult, prefix: &str) -> String {
     match sample.task().parse::<u32>() {
         Ok(number) if !prefix.is_empty() => format!("{prefix}{number}"),
         _ => sample.task().to_owned(),

@@ -10,7 +10,7 @@ use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::types::Type;
 use roundhouse_text::csv::row;
 
-use super::{ExportError, ExportedRun, ExportedSample};
+use super::{ExportError, ExportedRun, ProblemResult};
 
 /// The values of a column, in the order of the samples.
 enum ExportColumn {
@@ -21,29 +21,32 @@ enum ExportColumn {
 }
 
 fn columns(run: &ExportedRun) -> Vec<(&'static str, ExportColumn)> {
-    let text = |of: fn(&ExportedSample) -> &str| {
+    let text = |of: fn(&ProblemResult) -> &str| {
         ExportColumn::Text(run.results.iter().map(|sample| of(sample).to_owned()).collect())
     };
-    let count = |of: fn(&ExportedSample) -> i64| ExportColumn::Count(run.results.iter().map(of).collect());
+    let count = |of: fn(&ProblemResult) -> i64| ExportColumn::Count(run.results.iter().map(of).collect());
     let same = |name: String| ExportColumn::Text(vec![name; run.results.len()]);
     let subject = run.subject();
     vec![
         ("problem", text(|sample| &sample.instance_id)),
-        ("id", text(ExportedSample::task)),
+        ("id", text(ProblemResult::task)),
         ("sample", count(|sample| sample.sample.into())),
-        ("outcome", text(|sample| &sample.outcome)),
+        ("outcome", text(|sample| sample.outcome().into())),
         (
             "passed",
             ExportColumn::Flag(run.results.iter().map(|sample| sample.passed).collect()),
         ),
-        ("verdict", text(ExportedSample::verdict)),
+        ("verdict", text(ProblemResult::verdict)),
         (
             "accuracy",
             ExportColumn::Share(run.results.iter().map(|sample| sample.accuracy).collect()),
         ),
         ("tests", count(|sample| sample.test_count.into())),
         ("passed_tests", count(|sample| sample.passed_tests.into())),
-        ("rounds", count(|sample| sample.rounds.into())),
+        (
+            "rounds",
+            count(|sample| i64::try_from(sample.rounds).unwrap_or(i64::MAX)),
+        ),
         (
             "stop_reason",
             text(|sample| sample.stop_reason.as_deref().unwrap_or_default()),
@@ -52,7 +55,10 @@ fn columns(run: &ExportedRun) -> Vec<(&'static str, ExportColumn)> {
             "tokens",
             count(|sample| i64::try_from(sample.tokens_used).unwrap_or(i64::MAX)),
         ),
-        ("program", text(|sample| &sample.code)),
+        (
+            "program",
+            text(|sample| sample.code.as_deref().unwrap_or_default()),
+        ),
         (
             "run_finished",
             ExportColumn::Flag(vec![run.without_verdict() == 0; run.results.len()]),

@@ -26,14 +26,16 @@ fn run_dir() -> TempDir {
     let mut lost = result("problem_003", "c", "", "IE");
     lost["outcome"] = "error".into();
     lost["stop_reason"] = Value::Null;
-    lost["error"] = json!({"message": "three workers were lost"});
+    lost["error"] = json!({"class": "infra_fatal", "message": "three workers were lost"});
     let summary = json!({
         "summary": {
-            "pass_at_1": 33.3, "run_id": "r", "started": "2026-02-09T15:30:45", "timestamp": "2026-02-09T15:48:11",
+            "pass_at_1": 33.3, "passed": 1, "total": 3,
+            "run_id": "r", "started": "2026-02-09T15:30:45", "timestamp": "2026-02-09T15:48:11",
             "model": "m", "pass_at_k": [{"k": 1, "rate": 33.3, "low": 6.1, "high": 79.2}],
-            "token_usage": {"total": 21, "input": 14, "output": 7},
+            "token_usage": {"total": 21, "input": 14, "cached_input": 0, "output": 7, "reasoning": 0},
             "provenance": {
-                "version": "0.1.0", "data_set": {"name": "Mine", "path": "mine.jsonl", "sha256": "0".repeat(64), "rows": 3,
+                "version": "0.1.0", "model": "m",
+                "data_set": {"name": "Mine", "path": "mine.jsonl", "sha256": "0".repeat(64), "rows": 3,
                     "format": "apps jsonl"},
                 "sampling": {"temperature": 0.0, "top_p": 0.95, "max_tokens": 4096},
             },
@@ -167,25 +169,39 @@ fn only_parameters_sent_to_model_are_exported() {
 
 #[test]
 fn exported_parameters_do_not_depend_on_wording() {
-    let config = |second: Value, remark: &str| {
-        let first = json!({"temperature": 0.0, "top_p": 0.95, "max_tokens": 4096});
+    let config = |changed_keys: Value, remark: &str| {
         let log = changed(ExportFormat::Inspect, |file| {
             let provenance = &mut file["summary"]["provenance"];
-            provenance["requests"] =
-                json!([{"parameters": first, "calls": 2}, {"parameters": second, "calls": 1}]);
+            provenance["sampling_changed"] = changed_keys;
             provenance["remarks"] = json!([remark]);
         });
         values(&log.main)[0]["plan"]["config"].take()
     };
-    let adapted = json!({"top_p": 0.95, "max_tokens": 2048});
-    assert_eq!(config(adapted, "other words"), json!({"top_p": 0.95}));
-    for key in ["max_tokens", "max_completion_tokens", "max_output_tokens"] {
-        let longer = json!({"temperature": 0.0, "top_p": 0.95, key: 8192});
-        assert_eq!(
-            config(longer, "`top_p` is left out: the endpoint does not support it"),
-            json!({"temperature": 0.0, "top_p": 0.95, "max_tokens": 4096})
-        );
-    }
+    assert_eq!(
+        config(json!(["max_tokens", "temperature"]), "other words"),
+        json!({"top_p": 0.95})
+    );
+    assert_eq!(
+        config(json!([]), "`top_p` is left out: the endpoint does not support it"),
+        json!({"temperature": 0.0, "top_p": 0.95, "max_tokens": 4096})
+    );
+}
+
+#[test]
+fn summary_gives_rows_only_with_generated_programs() {
+    let file = json!({"summary": {"passed": 1, "total": 4, "provenance": {"language": "cpp"}}, "results": [
+        {"instance_id": "problem_001", "passed": true, "code": "a", "session_history": {"plan": "p"}},
+        {"instance_id": "p2", "source_id": "8", "passed": false, "code": "b", "outcome": "error", "stop_reason": "passed"},
+        {"instance_id": "p3", "source_id": "9", "passed": false, "code": "// Generation failed", "outcome": "open"},
+    ]});
+    let rows = samples::rows_of_summary(file.to_string().as_bytes()).unwrap();
+    let brief = |row: &Value| json!([row["source_id"], row["code"], row["language"]]);
+    assert_eq!(
+        Value::from_iter(rows.iter().map(brief)),
+        json!([[null, "a", "cpp"], ["8", "b", "cpp"], ["9", null, "cpp"]])
+    );
+    let newer = samples::rows_of_summary(br#"{"summary": {"schema_version": 2}, "results": []}"#);
+    assert!(matches!(newer, Err(SummaryError::Newer { found: 2 })));
 }
 
 #[test]

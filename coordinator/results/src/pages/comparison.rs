@@ -4,13 +4,12 @@ use std::collections::{HashMap, HashSet};
 
 use minijinja::context;
 use minijinja::value::Value;
-use serde_json::Value as Json;
 
 use super::problem::{self, ProblemFiles};
 use super::problem_rows::{ProblemSamples, sample};
 use super::run_data::{RunData, SampleOutcome};
 use super::{PageContext, PageError, address, of, render};
-use crate::report::subject::RunSubject;
+use crate::run_pair::RunPair;
 use crate::sentences::Texts;
 
 /// The maximum number of problems in each list.
@@ -19,7 +18,7 @@ const IDS_MAX: usize = 500;
 /// A run and the key that identifies it in URLs.
 pub type KeyedRun<'r> = (&'r str, &'r RunData);
 
-/// Renders the page that compares two runs. `pair` is the output of `coordinator compare --format json` for them.
+/// Renders the page that compares two runs.
 ///
 /// The page shows the two programs for the problem in the parameter `problem`, or else for the first one in its lists.
 /// `files` reads a sample's directory in the run with the given index.
@@ -29,16 +28,19 @@ pub type KeyedRun<'r> = (&'r str, &'r RunData);
 pub fn page(
     frame: &PageContext,
     runs: [KeyedRun<'_>; 2],
-    pair: &Json,
+    pair: &RunPair,
     files: &dyn Fn(usize, &str) -> Option<ProblemFiles>,
 ) -> Result<String, PageError> {
     let texts = Texts::of(frame.lang);
     let problems = runs.map(|(_, run)| ProblemSamples::of(run));
     let by_id = problems.each_ref().map(|all| by_id(all));
-    let [only_a, only_b] = ["only_a", "only_b"].map(|key| {
-        let ids = pair["paired"][key].as_array().into_iter().flatten();
-        Vec::from_iter(ids.filter_map(Json::as_str))
-    });
+    let only = pair
+        .paired
+        .as_ref()
+        .map(|paired| [&paired.only_a[..], &paired.only_b[..]]);
+    let [only_a, only_b] = only
+        .unwrap_or_default()
+        .map(|ids| Vec::from_iter(ids.iter().map(String::as_str)));
     let listed: HashSet<&str> = only_a.iter().chain(&only_b).copied().collect();
     let others = problems[0].iter().map(|problem| problem.all[0].problem_id());
     let others = Vec::from_iter(others.filter(|id| !listed.contains(id) && by_id[1].contains_key(id)));
@@ -75,7 +77,8 @@ pub fn page(
             nothing_in_common => texts.pair.nothing_in_common,
             left_out => texts.pair.left_out,
         },
-        runs => runs.map(|(key, run)| context! { key, s => of(&run.summary), subject => of(&RunSubject::of(&run.summary)) }),
+        runs => runs.map(|(key, run)| context! { key, s => of(&run.summary), subject => of(&run.subject()),
+            range => of(&run.summary.as_ref().and_then(|summary| summary.score_range())) }),
         existing_programs => texts.existing_programs,
         lists => [links(&only_a), links(&only_b), links(&others)],
         chosen,

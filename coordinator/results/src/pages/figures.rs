@@ -5,17 +5,16 @@ use std::collections::BTreeMap;
 use minijinja::context;
 use minijinja::value::Value;
 use roundhouse_core::run::ReportLanguage;
-use roundhouse_proto::run::benchmark::{DateWindow, ProtocolDeparture};
 use roundhouse_text::number::ratio;
-use serde::Deserialize as _;
 
 use super::categories;
 use super::plots::{PlotBar, bars};
 use super::run_data::{RunData, SampleOutcome, SampleTableRow};
 use super::{PageError, duration, of, render};
-use crate::report::pass_at::{PassAt, shown, so_far};
-use crate::report::subject::{RunSubject, sampling};
-use crate::report::suites::SuiteScores;
+use crate::report::pass_at::{shown, so_far};
+use crate::report::provenance::Provenance;
+use crate::report::subject::RunSubject;
+use crate::report::summary::SummaryDocument;
 use crate::sentences::{Texts, fill};
 
 /// The number of bins in the histogram of time per problem.
@@ -43,30 +42,22 @@ pub(super) fn section(lang: ReportLanguage, run: &RunData) -> Result<String, Pag
         spending => of(&run.spending),
         plots,
     };
-    let totals = match run.summary.is_null() {
-        true => String::new(),
-        false => totals(lang, &run.summary)?,
-    };
-    Ok(totals + &render("plots.html", lang, values)?)
+    let totals = run.summary.as_ref().map(|summary| totals(lang, summary));
+    Ok(totals.transpose()?.unwrap_or_default() + &render("plots.html", lang, values)?)
 }
 
-fn totals(lang: ReportLanguage, summary: &serde_json::Value) -> Result<String, PageError> {
+fn totals(lang: ReportLanguage, summary: &SummaryDocument) -> Result<String, PageError> {
     let texts = Texts::of(lang);
-    let window = DateWindow::deserialize(&summary["provenance"]["data_set"]["benchmark"]["window"]);
-    let departures = Vec::<ProtocolDeparture>::deserialize(&summary["departures"]);
-    let mut pass_at = Vec::<PassAt>::deserialize(&summary["pass_at_k"]).unwrap_or_default();
-    pass_at.retain(|pass| pass.k > 1);
-    let count = |key: &str| summary[key].as_f64();
     let values = context! {
         s => of(summary),
-        window => window.ok().map(|window| texts.window(&window)),
-        departures => of(&departures.ok().map(|all| texts.departures(&all))),
-        pass_at => of(&Vec::from_iter(shown(&pass_at))),
-        suites => of(&SuiteScores::deserialize(&summary["suites"]).unwrap_or_default()),
-        subject => of(&RunSubject::of(summary)),
+        range => of(&summary.score_range()),
+        window => summary.rules().window.as_ref().map(|window| texts.window(window)),
+        departures => of(&summary.departures.as_ref().map(|all| texts.departures(all))),
+        pass_at => of(&Vec::from_iter(shown(&summary.pass_at_k).filter(|pass| pass.k > 1))),
+        subject => of(&RunSubject::of(Some(summary))),
         existing_programs => texts.existing_programs,
-        sampling => of(&sampling(&summary["provenance"])),
-        samples => count("total").zip(count("problems")).map(|(total, problems)| ratio(total, problems)),
+        sampling => of(&summary.provenance.as_ref().map(Provenance::sent_sampling).unwrap_or_default()),
+        samples => summary.problems.map(|problems| ratio(summary.total as f64, problems as f64)),
     };
     render("figures.html", lang, values)
 }
@@ -117,8 +108,8 @@ fn verdicts(lang: ReportLanguage, run: &RunData) -> Option<(&'static str, String
 
 fn by_round(lang: ReportLanguage, run: &RunData) -> Option<(&'static str, String)> {
     let words = &Texts::of(lang).pages;
-    let rates = run.summary["pass_by_round"].as_array()?;
-    let total = run.summary["total"].as_u64()?;
+    let summary = run.summary.as_ref()?;
+    let (rates, total) = (&summary.rounds.as_ref()?.pass_by_round, summary.total as u64);
     let bar = |(round, rate): (usize, f64)| {
         let passed = (rate / 100.0 * total as f64).round() as u64;
         PlotBar {
@@ -129,8 +120,7 @@ fn by_round(lang: ReportLanguage, run: &RunData) -> Option<(&'static str, String
             interval: so_far(passed, total).map(|pass| (pass.low, pass.high)),
         }
     };
-    let rates = rates.iter().filter_map(serde_json::Value::as_f64);
-    let all: Vec<PlotBar> = rates.enumerate().map(bar).collect();
+    let all: Vec<PlotBar> = rates.iter().copied().enumerate().map(bar).collect();
     (!all.is_empty()).then(|| (words.by_round, bars(words.by_round, &all, Some(100.0))))
 }
 

@@ -13,7 +13,6 @@ use roundhouse_proto::Digest;
 use super::problem_rows::{self, ProblemSamples, StatementReader};
 use super::run_data::{RunData, SampleOutcome, SampleTableRow};
 use super::{PageError, STYLE, code, figures, of, problem, render};
-use crate::report::subject::RunSubject;
 
 /// The file name of the HTML report.
 pub const HTML_REPORT_FILE: &str = "REPORT.html";
@@ -48,7 +47,7 @@ pub fn html(
         style => Value::from_safe_string(STYLE.to_owned()),
         s => of(&run.summary),
         figures => Value::from_safe_string(figures::section(lang, run)?),
-        heading => RunSubject::of(&run.summary).heading(),
+        heading => run.subject().heading(),
         table => problem_rows::table(lang, run, (&ProblemSamples::of(run), usize::MAX), statement, &link)?,
         failures => failures?,
     };

@@ -101,7 +101,7 @@ pub fn page(
         method: None,
         benchmark: progress.data_set.clone(),
     };
-    let subject = progress.map_or_else(|| RunSubject::of(&run.summary), of_progress);
+    let subject = progress.map_or_else(|| run.subject(), of_progress);
     let values = context! {
         key, error, is_live,
         heading => subject.heading(),

@@ -4,25 +4,28 @@
 mod changes;
 mod interim;
 
-use std::collections::{BTreeMap, HashMap};
-use std::io::Read;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
 
 use roundhouse_core::run::ReportLanguage;
-use roundhouse_proto::Usage;
-use serde::de::{self, IgnoredAny, MapAccess, SeqAccess, Visitor};
-use serde::{Deserialize, Deserializer, Serialize};
-use serde_json::Value;
+use roundhouse_proto::{Digest, Usage, Verdict};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 pub use self::changes::ProgramChange;
-use self::changes::{ProgramHistoryChange, RoundResult};
-use crate::report::SCHEMA_VERSION;
-use crate::report::summary::{SummaryError, is_joined};
+use crate::report::paired::SolveCounts;
+use crate::report::provenance::Provenance;
+use crate::report::subject::RunSubject;
+pub use crate::report::summary::SampleOutcome;
+use crate::report::summary::{ProblemResult, SummaryDocument, SummaryError, SummaryFile};
+use crate::run_dir::name::SAMPLE_PREFIX;
+use crate::settings::{ProgramOrigin, RunSettings};
 
 /// The data that the pages show for one run.
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct RunData {
-    /// The `summary` object from summary.json, without the per-problem token list. Null if the file does not exist.
-    pub summary: Value,
+    /// The statistics from summary.json, or `None` if the file does not exist.
+    pub summary: Option<Arc<SummaryDocument>>,
     /// One row per sample, in problem order.
     pub rows: Vec<SampleTableRow>,
     /// Call totals by speaker (analyst, coder or tester) and round.
@@ -73,8 +76,12 @@ pub struct SampleTableRow {
 
 impl SampleTableRow {
     /// Returns the problem name, which all samples of a problem share.
-    pub(super) fn problem(&self) -> &str {
-        self.id.split('/').next().unwrap_or_default()
+    pub(crate) fn problem(&self) -> &str {
+        let sample = self
+            .id
+            .rsplit_once('/')
+            .filter(|(_, name)| name.starts_with(SAMPLE_PREFIX));
+        sample.map_or(&self.id, |(problem, _)| problem)
     }
 
     /// Returns the problem's id in the data set, or its name if the run has no such ids.
@@ -84,35 +91,6 @@ impl SampleTableRow {
             id => id,
         }
     }
-}
-
-/// The result of a sample.
-#[derive(
-    Clone,
-    Copy,
-    Debug,
-    Default,
-    PartialEq,
-    Eq,
-    PartialOrd,
-    Ord,
-    Serialize,
-    Deserialize
-)]
-#[serde(rename_all = "snake_case")]
-pub enum SampleOutcome {
-    /// All tests passed.
-    Passed,
-    /// A test failed, or there is no program.
-    Failed,
-    /// The problem is interactive and has no interactor.
-    NotJudgeable,
-    /// An infrastructure error.
-    Error,
-    /// Not finished.
-    #[default]
-    #[serde(other)]
-    Open,
 }
 
 /// Call totals for one speaker (analyst, coder or tester) in one round.
@@ -132,81 +110,32 @@ pub struct SpeakerSpending {
     pub seconds: f64,
 }
 
-/// Reads a run's statistics from summary.json, without reading the rest of the file.
-///
-/// # Errors
-/// Fails if the file is not a valid summary.json or was written by a newer release.
-pub fn figures(summary: impl Read) -> Result<Value, SummaryError> {
-    let mut found = None;
-    let mut file = serde_json::Deserializer::from_reader(summary);
-    let read = file.deserialize_map(FiguresVisitor(&mut found));
-    match (found, read) {
-        (Some(figures), _) => checked(figures),
-        (None, Err(error)) => Err(SummaryError::Shape(error)),
-        (None, Ok(())) => Err(SummaryError::Shape(de::Error::missing_field("summary"))),
-    }
-}
-
-/// Captures the value of the `summary` key, then aborts parsing by returning an error.
-struct FiguresVisitor<'f>(&'f mut Option<Value>);
-
-impl<'de> Visitor<'de> for FiguresVisitor<'_> {
-    type Value = ();
-
-    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.write_str("an object")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut keys: A) -> Result<(), A::Error> {
-        while let Some(key) = keys.next_key::<String>()? {
-            if key == "summary" {
-                *self.0 = Some(keys.next_value()?);
-                return Err(de::Error::custom("the rest is not read"));
-            }
-            keys.next_value::<IgnoredAny>()?;
-        }
-        Ok(())
-    }
-}
-
-/// Rejects statistics written by a newer release, and removes the per-problem token list.
-fn checked(mut figures: Value) -> Result<Value, SummaryError> {
-    let found = figures["schema_version"].as_u64().unwrap_or(0);
-    if found > SCHEMA_VERSION {
-        return Err(SummaryError::Newer { found });
-    }
-    if let Some(tokens) = figures.get_mut("token_usage").and_then(Value::as_object_mut) {
-        tokens.remove("per_problem_details");
-    }
-    Ok(figures)
-}
-
 impl RunData {
     /// Parses a run from the contents of summary.json and ledger.jsonl.
     ///
     /// # Errors
     /// Fails if `summary` is not a valid summary.json or was written by a newer release.
     pub fn parse(summary: &[u8], ledger: &[u8]) -> Result<Self, SummaryError> {
+        /// Converts each result as it is parsed, so that the programs never are in memory together.
         #[derive(Deserialize)]
-        struct File {
-            summary: Value,
-            results: Vec<ResultEntry>,
+        #[serde(from = "ProblemResult")]
+        struct BriefResult(SampleTableRow);
+        impl From<ProblemResult> for BriefResult {
+            fn from(result: ProblemResult) -> Self {
+                Self(result.into())
+            }
         }
-        // A newer file may have a different structure, so check its version before reporting a parse error.
-        let file: File = match serde_json::from_slice(summary) {
-            Ok(file) => file,
-            Err(error) => return Err(figures(summary).err().unwrap_or(SummaryError::Shape(error))),
-        };
-        let mut data = RunDataBuilder::new(file.summary, ledger)?;
-        for entry in file.results {
-            data.add(entry);
+        let SummaryFile { summary, results } = SummaryFile::parse(summary)?;
+        let mut data = RunDataBuilder::new(Arc::new(summary), ledger);
+        for BriefResult(row) in results {
+            data.add(row);
         }
         Ok(data.finish())
     }
 
     /// Whether the rows contain results rather than just problem names.
     pub(super) fn has_results(&self) -> bool {
-        self.is_interim || !self.summary.is_null()
+        self.is_interim || self.summary.is_some()
     }
 
     /// Whether a problem has several samples.
@@ -216,8 +145,49 @@ impl RunData {
 
     /// Returns the language of the run's reports.
     pub fn lang(&self) -> ReportLanguage {
-        // Older files have no `lang` field.
-        ReportLanguage::deserialize(&self.summary["lang"]).unwrap_or_default()
+        self.summary
+            .as_ref()
+            .map(|summary| summary.lang)
+            .unwrap_or_default()
+    }
+
+    /// Returns what the run measured.
+    pub(crate) fn subject(&self) -> RunSubject {
+        RunSubject::of(self.summary.as_deref())
+    }
+
+    /// Counts the judged and the passed samples of each problem. `id` returns the name of a sample's problem.
+    pub(crate) fn solved(&self, id: fn(&SampleTableRow) -> &str) -> BTreeMap<String, SolveCounts> {
+        let mut solved = BTreeMap::<String, SolveCounts>::new();
+        for row in &self.rows {
+            let counts = solved.entry(id(row).to_owned()).or_default();
+            counts.judged += u32::from(row.result.has_verdict());
+            counts.passed += u32::from(row.result == SampleOutcome::Passed);
+        }
+        solved
+    }
+
+    /// Returns the run's value for each setting that affects a score.
+    pub(crate) fn settings(&self) -> RunSettings {
+        let provenance = self
+            .summary
+            .as_ref()
+            .and_then(|summary| summary.provenance.as_ref());
+        let ids = BTreeSet::from_iter(self.rows.iter().map(SampleTableRow::problem_id));
+        let joined = self.rows.iter().filter(|row| row.is_joined);
+        let joined = BTreeSet::from_iter(joined.map(SampleTableRow::problem_id));
+        let digest = |ids| json!(Digest::of(json!(ids).to_string().as_bytes()));
+        let results = json!({
+            "ids": digest(&ids),
+            "problems": ids.len(),
+            "samples": self.rows.len() as f64 / ids.len() as f64,
+            "joined": if joined.is_empty() || joined == ids { json!(joined == ids) } else { digest(&joined) },
+        });
+        RunSettings::of(
+            &provenance,
+            provenance.map_or(ProgramOrigin::Model, Provenance::origin),
+            results,
+        )
     }
 
     /// Creates the data for a run that has no summary.json, from the names of its problem directories.
@@ -240,8 +210,8 @@ pub(crate) struct RunDataBuilder {
 }
 
 impl RunDataBuilder {
-    /// Begins with the `summary` object and the contents of ledger.jsonl.
-    pub(crate) fn new(summary: Value, ledger: &[u8]) -> Result<Self, SummaryError> {
+    /// Begins with the statistics and the contents of ledger.jsonl.
+    pub(crate) fn new(summary: Arc<SummaryDocument>, ledger: &[u8]) -> Self {
         let mut calls = CallSpending::default();
         for line in ledger.split(|byte| *byte == b'\n') {
             // A crash can leave a partial line.
@@ -250,15 +220,20 @@ impl RunDataBuilder {
             }
         }
         let data = RunData {
-            summary: checked(summary)?,
+            summary: Some(summary),
             spending: calls.spending(),
             ..RunData::default()
         };
-        Ok(Self { data, calls })
+        Self { data, calls }
     }
 
-    pub(crate) fn add(&mut self, entry: ResultEntry) {
-        self.data.rows.push(entry.row(&self.calls));
+    /// Adds a sample, with the cost and the time of its calls.
+    pub(crate) fn add(&mut self, mut row: SampleTableRow) {
+        if let Some(calls) = self.calls.by_problem.get(&row.id) {
+            row.usd = calls.usd;
+            row.seconds += calls.seconds;
+        }
+        self.data.rows.push(row);
     }
 
     pub(crate) fn finish(self) -> RunData {
@@ -266,123 +241,37 @@ impl RunDataBuilder {
     }
 }
 
-/// A result in summary.json.
-#[derive(Deserialize)]
-pub(crate) struct ResultEntry {
-    instance_id: String,
-    #[serde(default)]
-    source_id: Option<String>,
-    passed: bool,
-    outcome: Option<SampleOutcome>,
-    #[serde(default)]
-    tokens_used: u64,
-    #[serde(default)]
-    test_results: TestResultSummary,
-    #[serde(default)]
-    test_count: u32,
-    #[serde(default)]
-    passed_tests: u32,
-    stop_reason: Option<String>,
-    #[serde(default)]
-    rounds: u32,
-    error: Option<FailureMessage>,
-    entry_point: Option<String>,
-    joined: Option<bool>,
-    #[serde(default)]
-    difficulty: String,
-    #[serde(default)]
-    tags: Vec<String>,
-    #[serde(default)]
-    session_history: ProgramHistoryChange,
-    #[serde(default)]
-    round_results: Vec<RoundResult>,
-}
-
-#[derive(Deserialize)]
-struct FailureMessage {
-    message: String,
-}
-
-impl ResultEntry {
-    fn row(self, calls: &CallSpending) -> SampleTableRow {
-        let result = match self.outcome {
-            Some(outcome) => outcome,
-            None if self.passed => SampleOutcome::Passed,
-            None => SampleOutcome::Failed,
+impl From<ProblemResult> for SampleTableRow {
+    fn from(result: ProblemResult) -> Self {
+        let verdict = match (result.outcome(), result.first_failed()) {
+            (SampleOutcome::Passed, _) => Verdict::Accepted.to_string(),
+            (SampleOutcome::Failed, Some((_, test))) => test.status.clone(),
+            _ => String::new(),
         };
-        let verdict = match (result, self.test_results.first_failed) {
-            (SampleOutcome::Passed, _) => "AC".to_owned(),
-            (SampleOutcome::Failed, Some(verdict)) => verdict,
-            (
-                SampleOutcome::Failed
-                | SampleOutcome::NotJudgeable
-                | SampleOutcome::Error
-                | SampleOutcome::Open,
-                _,
-            ) => String::new(),
-        };
-        let of_calls = calls.by_problem.get(&self.instance_id);
-        SampleTableRow {
-            reason: match self.error {
+        Self {
+            result: result.outcome(),
+            is_joined: result.is_joined(),
+            changes: changes::of(&result),
+            seconds: result
+                .test_results
+                .iter()
+                .fold(0.0, |sum, test| sum + test.time_cost),
+            reason: match result.error {
                 Some(failure) => failure.message,
-                None if verdict.is_empty() => self.stop_reason.unwrap_or_default(),
+                None if verdict.is_empty() => result.stop_reason.unwrap_or_default(),
                 None => String::new(),
             },
-            id: self.instance_id,
-            difficulty: self.difficulty,
-            tags: self.tags,
-            is_joined: is_joined(self.joined, self.entry_point.as_deref()),
-            changes: changes::of(&self.session_history, &self.round_results, result),
-            source_id: self.source_id.unwrap_or_default(),
-            result,
+            id: result.instance_id,
+            difficulty: result.difficulty,
+            tags: result.tags,
+            source_id: result.source_id,
             verdict,
-            passed_tests: self.passed_tests,
-            tests: self.test_count,
-            rounds: self.rounds,
-            tokens: self.tokens_used,
-            usd: of_calls.and_then(|sum| sum.usd),
-            seconds: self.test_results.seconds + of_calls.map_or(0.0, |sum| sum.seconds),
+            passed_tests: result.passed_tests,
+            tests: result.test_count,
+            rounds: u32::try_from(result.rounds).unwrap_or(u32::MAX),
+            tokens: result.tokens_used,
+            usd: None,
         }
-    }
-}
-
-/// The parts of a program's test results that the pages need.
-#[derive(Default)]
-struct TestResultSummary {
-    first_failed: Option<String>,
-    seconds: f64,
-}
-
-impl<'de> Deserialize<'de> for TestResultSummary {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_seq(TestsVisitor)
-    }
-}
-
-struct TestsVisitor;
-
-impl<'de> Visitor<'de> for TestsVisitor {
-    type Value = TestResultSummary;
-
-    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.write_str("a list of tests")
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut tests: A) -> Result<TestResultSummary, A::Error> {
-        #[derive(Deserialize)]
-        struct Test {
-            status: String,
-            #[serde(default)]
-            time_cost: f64,
-        }
-        let mut all = TestResultSummary::default();
-        while let Some(test) = tests.next_element::<Test>()? {
-            all.seconds += test.time_cost;
-            if test.status != "AC" && all.first_failed.is_none() {
-                all.first_failed = Some(test.status);
-            }
-        }
-        Ok(all)
     }
 }
 

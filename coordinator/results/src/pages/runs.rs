@@ -1,16 +1,17 @@
 //! The list of runs.
 
+use std::sync::Arc;
+
 use minijinja::context;
 use minijinja::value::Value;
 use roundhouse_proto::amounts::usd;
 use serde::Serialize;
-use serde_json::Value as Json;
 
 use super::plots::{PlotPoint, scatter, short_count};
 use super::run::LiveProgress;
 use super::{PageContext, PageError, of, render};
-use crate::report::figures::ScoreRange;
 use crate::report::subject::RunSubject;
+use crate::report::summary::SummaryDocument;
 use crate::score_table::ScoreTable;
 use crate::sentences::Texts;
 
@@ -19,8 +20,8 @@ use crate::sentences::Texts;
 pub struct ListedRun {
     /// Identifies the run in URLs.
     pub key: String,
-    /// The statistics from the run's summary.json, or null if the file does not exist yet.
-    pub summary: Json,
+    /// The statistics from the run's summary.json, or `None` if the file does not exist yet.
+    pub summary: Option<Arc<SummaryDocument>>,
     /// The run's progress, while it is running.
     pub progress: Option<LiveProgress>,
     /// Why the run's files cannot be read.
@@ -43,7 +44,8 @@ pub fn page(frame: &PageContext, runs: &[ListedRun], scores: &ScoreTable) -> Res
     let (plot, plotted) = plot(runs, frame);
     let values = context! {
         runs => of(&runs),
-        subjects => Vec::from_iter(runs.iter().map(|run| of(&RunSubject::of(&run.summary)))),
+        subjects => Vec::from_iter(runs.iter().map(|run| of(&RunSubject::of(run.summary.as_deref())))),
+        ranges => Vec::from_iter(runs.iter().map(|run| of(&run.summary.as_ref().and_then(|summary| summary.score_range())))),
         existing_programs => Texts::of(frame.lang).existing_programs,
         scores => of(&scores.worded(frame.lang)),
         is_live,
@@ -58,31 +60,32 @@ pub fn page(frame: &PageContext, runs: &[ListedRun], scores: &ScoreTable) -> Res
 /// and the names of its points. There is no plot if fewer than two runs have finished.
 fn plot(runs: &[ListedRun], frame: &PageContext) -> (Option<(&'static str, String)>, Vec<String>) {
     let words = &Texts::of(frame.lang).pages;
-    let points = |path: &str| -> Vec<PlotPoint> {
+    let points = |x: fn(&SummaryDocument) -> Option<f64>| -> Vec<PlotPoint> {
         let point = |run: &ListedRun| {
-            let pass_at = &run.summary["pass_at_k"][0];
+            let summary = run
+                .summary
+                .as_ref()
+                .filter(|summary| summary.score_range().is_none())?;
+            let pass_at = summary.pass_at_k.first()?;
             Some(PlotPoint {
                 name: run.key.clone(),
-                x: run.summary.pointer(path)?.as_f64().filter(|x| *x > 0.0)?,
-                y: pass_at["rate"].as_f64()?,
-                interval: (pass_at["low"].as_f64()?, pass_at["high"].as_f64()?),
+                x: x(summary).filter(|x| *x > 0.0)?,
+                y: pass_at.rate,
+                interval: (pass_at.low, pass_at.high),
             })
         };
-        let finished = runs
-            .iter()
-            .filter(|run| ScoreRange::of_summary(&run.summary).is_none());
-        finished.filter_map(point).take(POINTS_MAX).collect()
+        runs.iter().filter_map(point).take(POINTS_MAX).collect()
     };
+    let tokens = |summary: &SummaryDocument| Some(summary.token_usage.total.known()? as f64);
     let plots = [
         (
-            "/cost/exact_usd",
+            points(SummaryDocument::exact_usd),
             words.cost_against_pass,
             usd as fn(f64) -> String,
         ),
-        ("/token_usage/total", words.tokens_against_pass, short_count),
+        (points(tokens), words.tokens_against_pass, short_count),
     ];
-    for (path, title, label) in plots {
-        let points = points(path);
+    for (points, title, label) in plots {
         if points.len() > 1 {
             let names = points.iter().map(|point| point.name.clone()).collect();
             return (Some((title, scatter(title, &points, label))), names);

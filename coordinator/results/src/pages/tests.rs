@@ -2,14 +2,18 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
+use std::sync::Arc;
+
 use serde_json::{Value as Json, json};
 
 use super::problem::{ProblemFiles, RoundFiles};
 use super::run::LiveProgress;
-use super::run_data::{RunData, SampleOutcome, figures};
+use super::run_data::{RunData, SampleOutcome};
 use super::runs::ListedRun;
 use super::*;
 use crate::report::evaluation::{EvaluationView, OutputDifference, TestOutcome};
+use crate::report::summary::SummaryDocument;
+use crate::run_pair::RunPair;
 use crate::score_table::{ScoreTable, ScoredRun};
 
 /// Text that tries to break out of an attribute, an element, a script and a comment.
@@ -33,9 +37,11 @@ fn summary(results: &[Json]) -> Vec<u8> {
         "pass_at_1": 50.0, "passed": 1, "total": 2, "timestamp": HOSTILE, "status": HOSTILE, "model": HOSTILE,
         "time_cost": {"total": 10.0, "generation": 8.0, "evaluation": 2.0},
         "token_usage": {"total": 1_234, "per_problem_details": [{"instance_id": "x"}]},
-        "cost": {"exact_usd": 0.25}, "pass_by_round": [0.0, 50.0],
+        "cost": {"exact_usd": 0.25}, "pass_by_round": [0.0, 50.0], "round_errors": 0,
+        "tester": {"agreed": 1, "false_alarms": 0, "missed": 0},
         "pass_at_k": [{"k": 1, "rate": 50.0, "low": 9.5, "high": 90.5}],
-        "provenance": {"method": HOSTILE, "data_set": {"name": HOSTILE}, "output": HOSTILE},
+        "provenance": {"method": HOSTILE, "output": HOSTILE,
+            "data_set": {"name": HOSTILE, "path": HOSTILE, "sha256": "0".repeat(64), "format": HOSTILE, "rows": 4}},
     });
     serde_json::to_vec(&json!({"summary": summary, "results": results})).unwrap()
 }
@@ -46,7 +52,8 @@ fn hostile_run() -> RunData {
             "difficulty": HOSTILE, "tags": [HOSTILE]}),
         json!({"instance_id": HOSTILE, "source_id": "b", "passed": false, "outcome": "failed",
             "test_results": [{"status": "AC", "time_cost": 0.5}, {"status": HOSTILE, "time_cost": 1.0}]}),
-        json!({"instance_id": "problem_003", "passed": false, "outcome": "error", "error": {"message": HOSTILE}}),
+        json!({"instance_id": "problem_003", "passed": false, "outcome": "error", 
+            "error": {"class": "job", "message": HOSTILE}}),
         json!({"instance_id": "problem_004", "passed": false, "outcome": "failed", "stop_reason": HOSTILE}),
     ];
     let ledger = json!({"problem": HOSTILE, "speaker": HOSTILE, "round": 0, "calls": 1, "usd": 0.25, "duration_ms": 2_000,
@@ -194,7 +201,7 @@ fn every_page_escapes_hostile_text() {
     let listed = |progress: Option<LiveProgress>, error: Option<&str>| ListedRun {
         key: HOSTILE.to_owned(),
         summary: if error.is_some() {
-            Json::Null
+            None
         } else {
             run.summary.clone()
         },
@@ -208,9 +215,9 @@ fn every_page_escapes_hostile_text() {
         listed(None, Some(HOSTILE)),
     ];
     let scores = ScoreTable::of(&[ScoredRun::of(HOSTILE, &run)]);
-    let pair = json!({"differing": [HOSTILE], "tokens": [1, null], "cost_usd": [0.5, null], "paired": {
-        "both": 1, "only_a": [HOSTILE], "only_b": ["b"], "neither": 0, "left_out": 1,
-        "difference": 1.5, "low": -1.0, "high": 2.0, "p_value": 0.5}});
+    let mut other = hostile_run();
+    (other.rows[0].result, other.rows[1].result) = (SampleOutcome::Failed, SampleOutcome::Passed);
+    let pair = RunPair::of((HOSTILE, &run), (HOSTILE, &other)).unwrap();
     for lang in [ReportLanguage::Zh, ReportLanguage::En] {
         let frame = frame(lang);
         let named = (HOSTILE, &run);
@@ -246,7 +253,7 @@ fn every_page_escapes_hostile_text() {
 #[test]
 fn rows_include_verdict_time_and_cost() {
     let run = hostile_run();
-    assert!(run.summary["token_usage"]["per_problem_details"].is_null());
+    assert!(run.summary.unwrap().token_usage.per_problem_details.is_empty());
     let results: Vec<SampleOutcome> = run.rows.iter().map(|row| row.result).collect();
     assert_eq!(
         results,
@@ -285,43 +292,32 @@ fn earliest_summary_format_still_renders() {
 fn malformed_summary_does_not_hide_other_runs() {
     let odd = json!({"pass_at_1": "a", "passed": [], "total": {}, "timestamp": 7, "time_cost": 1, "token_usage": [],
         "cost": "x", "pass_at_k": "abc", "provenance": false, "model": {"a": 1}});
-    let run = |key: &str, summary| ListedRun {
+    let error = RunData::parse(json!({"summary": odd}).to_string().as_bytes(), b"").unwrap_err();
+    let run = |key: &str, summary, error| ListedRun {
         key: key.to_owned(),
         summary,
         progress: None,
-        error: None,
+        error,
         is_here: true,
     };
-    let runs = [run("odd", odd.clone()), run("good", hostile_run().summary)];
+    let runs = [
+        run("odd", None, Some(error.to_string())),
+        run("good", hostile_run().summary, None),
+    ];
     let page = super::runs::page(&frame(ReportLanguage::En), &runs, &ScoreTable::default()).unwrap();
-    assert!(page.contains("odd") && page.contains("50.0%"), "{page}");
-    let run = RunData {
-        summary: odd,
-        ..RunData::default()
-    };
-    assert!(
-        super::run::page(
-            &frame(ReportLanguage::En),
-            "odd",
-            &run,
-            None,
-            None,
-            &hostile_statement
-        )
-        .is_ok()
-    );
+    for part in ["odd", "read summary.json", "50.0%"] {
+        assert!(page.contains(part), "{part} in {page}");
+    }
 }
 
 #[test]
 fn statistics_reader_skips_results_and_checks_version() {
-    let read = |text: &str| figures(text.as_bytes());
-    assert_eq!(
-        read("{\"a\": [1], \"summary\": {\"total\": 1}, \"results\": [").unwrap(),
-        json!({"total": 1})
-    );
+    let read = |text: &str| SummaryDocument::read(text.as_bytes());
+    let found = read("{\"a\": [1], \"summary\": {\"passed\": 1, \"total\": 4}, \"results\": [").unwrap();
+    assert_eq!((found.passed, found.total, found.pass_at_1), (1, 4, 25.0));
     let newer = read("{\"summary\": {\"schema_version\": 99}}").unwrap_err();
     assert!(newer.to_string().contains("schema version 99"));
-    for other in ["", "[]", "{}", "{\"summary\": "] {
+    for other in ["", "[]", "{}", "{\"summary\": ", "{\"summary\": {\"total\": 1}}"] {
         assert!(read(other).is_err(), "{other}");
     }
 }
@@ -383,7 +379,7 @@ fn run_with_categories() -> RunData {
     ];
     let results = results.map(|(n, outcome, difficulty, tags, second, first_passed)| {
         json!({"instance_id": format!("problem_{n}"), "passed": outcome == "passed", "outcome": outcome,
-            "difficulty": difficulty, "tags": tags.split(' ').collect::<Vec<_>>(), "round_results": [{"passed": first_passed}],
+            "difficulty": difficulty, "tags": tags.split(' ').collect::<Vec<_>>(), "round_results": [{"round": 0, "passed": first_passed}],
             "session_history": {"plan": "p", "Round_0": {"code": "a"}, "Round_1": {"code": second}}})
     });
     RunData::parse(&summary(&results), b"").unwrap()
@@ -434,12 +430,13 @@ fn pages_say_what_was_measured() {
     });
     let mut run = RunData::parse(&summary(&results), b"").unwrap();
     let pass_at = |k: u32| json!({"k": k, "rate": 25 * k, "low": 1, "high": 99});
-    run.summary = json!({
+    let statistics = json!({
         "model": "m", "total": 4, "problems": 2, "pass_at_k": [pass_at(1), pass_at(2)],
         "suites": {"plus": {"passed": 1, "total": 4, "rate": 25.0}},
-        "provenance": {"method": "direct", "sampling": {"temperature": 0.8}, "data_set": {"name": "B",
+        "provenance": {"method": "direct", "sampling": {"temperature": 0.8, "max_tokens": 9}, "data_set": {"name": "B",
             "path": "data/b.jsonl", "sha256": "0".repeat(64), "format": "f", "rows": 2}},
     });
+    run.summary = Some(Arc::new(serde_json::from_value(statistics).unwrap()));
     let frame = PageContext {
         params: Vec::new(),
         ..frame(ReportLanguage::En)

@@ -14,6 +14,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use super::{FORMAT_VERSION, RECORDED_PREFIX, RecordedSettings, RecordingHeader, unanswered};
+use crate::settings::{FlagForm, ProgramOrigin, RunSettings};
 use roundhouse_text::line::one_line;
 
 /// The maximum size of a line. It is large enough for the longest reply and reasoning, even after escaping.
@@ -288,7 +289,16 @@ impl LoadedRecording {
                 self.head.data_set.sha256
             ));
         }
-        for (flag, here, recorded) in RecordedSettings::of(&spec.session).differences(&self.head.settings) {
+        let [here, recorded] = [&RecordedSettings::of(&spec.session), &self.head.settings]
+            .map(|settings| RunSettings::of(settings, ProgramOrigin::Model, Value::Null));
+        for (setting, here, recorded) in here.differences(&recorded) {
+            // The value of a switch such as `--no-patch` would read as its opposite.
+            let flag = if setting.reproduce == FlagForm::Switch {
+                setting.name.clone()
+            } else {
+                setting.flag()
+            };
+            let recorded = one_line(recorded, FOUND_CHARS_MAX);
             warnings.push(format!(
                 "`{flag}` is `{here}`, but was `{recorded}` in the recording, so the result can differ"
             ));

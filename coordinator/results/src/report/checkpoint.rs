@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::Serialize;
 
 use super::json_list::JsonList;
-use super::summary::{ProblemResult, SummaryDocument};
+use super::summary::{ProblemResult, SampleOutcome, SummaryDocument};
 use super::{ReportError, json};
 
 /// The file name of the checkpoint.
@@ -27,7 +27,7 @@ struct CheckpointEntry<'a> {
     passed_tests: u32,
     test_statuses: Vec<&'a str>,
     // Older files do not have this field.
-    outcome: &'a str,
+    outcome: SampleOutcome,
 }
 
 /// Begins eval_checkpoint.json.
@@ -51,7 +51,7 @@ pub(super) fn entry(result: &ProblemResult) -> Result<Bytes, ReportError> {
         test_count: result.test_count,
         passed_tests: result.passed_tests,
         test_statuses: statuses.collect(),
-        outcome: &result.outcome,
+        outcome: result.outcome(),
     };
     json(CHECKPOINT_FILE, &entry)
 }

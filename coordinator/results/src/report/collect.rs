@@ -2,6 +2,7 @@
 //! from it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use roundhouse_core::views::status::{PauseCause, RunState};
@@ -20,13 +21,14 @@ use super::json_list::JsonList;
 use super::judged::{JudgedProblem, TestEntry, report_of};
 use super::provenance::Provenance;
 use super::readable::ReadableReport;
+use super::requests::RequestSummary;
 use super::rounds::{RoundResult, RoundStatistics};
 use super::session::{NamedFile, final_solution, history};
 use super::suites::SuitesCount;
 use super::summary::{
-    BusyTimes, ConcurrencyConfig, JudgeSummary, ModelWindow, NOT_JUDGEABLE, ProblemResult, ProblemTokens,
-    RunCost, SUMMARY_FILE, SummaryDocument, SummaryError, SummaryFile, TestLimits, TierFigures, TimeCost,
-    TokenUsage,
+    BusyTimes, ConcurrencyConfig, JudgeSummary, ModelWindow, ProblemResult, ProblemTokens, RunCost,
+    SUMMARY_FILE, SampleOutcome, SummaryDocument, SummaryError, SummaryFile, TestLimits, TierFigures,
+    TimeCost, TokenUsage,
 };
 use super::{BlobReader, ReportError, SCHEMA_VERSION, checkpoint, json, ledger, text};
 use crate::moment;
@@ -85,7 +87,8 @@ impl<'a> ReportBuilder<'a> {
         };
         let summary = JsonList::begin(SUMMARY_FILE, &file, "results")?;
         file.summary.token_usage.per_problem_details = Vec::new();
-        let (figures, ledger) = (json(SUMMARY_FILE, &file.summary)?, ledger::ledger(run)?);
+        let figures = Arc::new(read_back(&json(SUMMARY_FILE, &file.summary)?)?);
+        let ledger = ledger::ledger(run)?;
         Ok(Self {
             run,
             run_dir,
@@ -93,8 +96,8 @@ impl<'a> ReportBuilder<'a> {
             quarantine: run.spec.not_judgeable(),
             summary,
             checkpoint: checkpoint::begin(&file.summary)?,
-            readable: ReadableReport::new(read_back(&figures)?),
-            overview: RunDataBuilder::new(read_back(&figures)?, &ledger)?,
+            readable: ReadableReport::new(Arc::clone(&figures)),
+            overview: RunDataBuilder::new(figures, &ledger),
             ledger,
         })
     }
@@ -124,12 +127,19 @@ impl<'a> ReportBuilder<'a> {
         let text = json(SUMMARY_FILE, &result)?;
         self.summary.push(&text);
         self.checkpoint.push(&checkpoint::entry(&result)?);
-        self.readable.add(&read_back(&text)?);
-        self.overview.add(read_back(&text)?);
+        let written = read_back(&text)?;
+        self.readable.add(&written);
+        self.overview.add(written.into());
         let Some(judged) = &judged else {
             return Ok(Vec::new());
         };
-        evaluation_files(&self.run.spec, spec, result.code.as_bytes(), judged, self.blobs)
+        evaluation_files(
+            &self.run.spec,
+            spec,
+            result.code.unwrap_or_default().as_bytes(),
+            judged,
+            self.blobs,
+        )
     }
 
     /// Ends the reports.
@@ -212,14 +222,14 @@ fn result(
 ) -> Result<ProblemResult, ReportError> {
     let is_pass = problem.outcome.is_pass();
     let (outcome, passed_tests, test_count) = match &problem.outcome {
-        ProblemOutcome::Open => ("open", 0, spec.cases_n()),
-        ProblemOutcome::Judged { passed, total, .. } if is_pass => ("passed", *passed, *total),
+        ProblemOutcome::Open => (SampleOutcome::Open, 0, spec.cases_n()),
+        ProblemOutcome::Judged { passed, total, .. } if is_pass => (SampleOutcome::Passed, *passed, *total),
         ProblemOutcome::Judged { passed, total, .. } if spec.lacks_interactor => {
-            (NOT_JUDGEABLE, *passed, *total)
+            (SampleOutcome::NotJudgeable, *passed, *total)
         }
-        ProblemOutcome::Judged { passed, total, .. } => ("failed", *passed, *total),
-        ProblemOutcome::NoProgram(_) => ("failed", 0, spec.cases_n()),
-        ProblemOutcome::Error(_) => ("error", 0, spec.cases_n()),
+        ProblemOutcome::Judged { passed, total, .. } => (SampleOutcome::Failed, *passed, *total),
+        ProblemOutcome::NoProgram(_) => (SampleOutcome::Failed, 0, spec.cases_n()),
+        ProblemOutcome::Error(_) => (SampleOutcome::Error, 0, spec.cases_n()),
     };
     let error = match &problem.outcome {
         ProblemOutcome::Error(failure) => Some(failure.clone()),
@@ -240,7 +250,7 @@ fn result(
     Ok(ProblemResult {
         instance_id: spec.name.clone(),
         problem_dir: format!("{run_dir}/{}", spec.name),
-        code: text(&code),
+        code: Some(text(&code)),
         accuracy: ratio(f64::from(passed_tests), f64::from(test_count)),
         passed: is_pass,
         tokens_used: TokenTotals::of(problem).total().unwrap_or(0),
@@ -252,7 +262,7 @@ fn result(
         name: spec.name.clone(),
         position: run.spec.data_set.row_of(spec),
         sample: spec.sample,
-        outcome: outcome.to_owned(),
+        outcome: Some(outcome),
         test_count,
         passed_tests,
         stop_reason: stop_reason.map(|reason| reason.to_string()),
@@ -288,7 +298,7 @@ fn summary(
 ) -> SummaryDocument {
     let spec = &*run.spec;
     let figures = RunStatistics::of(run);
-    let tokens = figures.tokens;
+    let (tokens, requests) = (figures.tokens, RequestSummary::of(run));
     // An unfinished run has no end time, so add its active time so far to its start time.
     let timestamp = run
         .finished
@@ -353,7 +363,7 @@ fn summary(
             generation: run.times.generation_busy_ms as f64 / 1_000.0,
             evaluation: run.times.evaluation_busy_ms as f64 / 1_000.0,
         }),
-        departures: super::departures::of(run),
+        departures: super::departures::of(run, &requests),
         rounds: RoundStatistics::of(run),
         judge: JudgeSummary {
             audit: figures.audit,
@@ -373,6 +383,7 @@ fn summary(
         provenance: Some(Provenance::of(
             run,
             run_dir,
+            requests,
             judging.isolation,
             judging.interpreters,
         )),

@@ -182,21 +182,6 @@ impl ScoreRange {
             high: percent(passed.saturating_add(without_verdict) as f64, total as f64),
         })
     }
-
-    /// Computes the range from the `summary` object of a run's summary.json.
-    pub fn of_summary(summary: &serde_json::Value) -> Option<Self> {
-        let count = |key: &str| {
-            summary[key]
-                .as_u64()
-                .and_then(|n| usize::try_from(n).ok())
-                .unwrap_or(0)
-        };
-        Self::of(
-            count("passed"),
-            count("errors").saturating_add(count("open")),
-            count("total"),
-        )
-    }
 }
 
 /// Counts for the problems that can be judged.

@@ -302,7 +302,7 @@ mod tests {
         let summary: Value = serde_json::from_slice(&bytes).unwrap();
         (
             summary["summary"]["harness_idioms"].clone(),
-            report_of_bytes(&bytes).unwrap(),
+            report_of_bytes(&bytes, None).unwrap(),
         )
     }
 

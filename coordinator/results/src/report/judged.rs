@@ -122,10 +122,10 @@ fn decode(spec: &ProblemSpec, what: &'static str, source: WireError) -> ReportEr
 /// One test result. Its strings are truncated to [`TEST_TEXT_CHARS_MAX`] characters.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct TestEntry {
-    pub(super) status: String,
+    pub(crate) status: String,
     /// Wall-clock time in seconds.
     #[serde(default)]
-    time_cost: f64,
+    pub(crate) time_cost: f64,
     #[serde(skip_deserializing)]
     stdin: String,
     #[serde(skip_deserializing)]

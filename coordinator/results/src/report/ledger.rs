@@ -131,7 +131,7 @@ fn late<'a>(spec: &'a RunSpec, problem: &ProblemSummary) -> LedgerEntry<'a> {
 }
 
 /// The call totals of one speaker (analyst, coder or tester).
-#[derive(Default, Serialize)]
+#[derive(Debug, Default, PartialEq, Serialize)]
 pub(crate) struct SpeakerTotals {
     calls: u64,
     #[serde(flatten)]

@@ -3,103 +3,106 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roundhouse_core::run::{DataSet, ModelAt};
+use roundhouse_core::run::{DataSet, ModelAt, RunSpec};
 use roundhouse_core::views::summary::RunSummary;
 use roundhouse_proto::{
     Completion, Digest, ExternalMethod, ExtractionRule, Isolation, Limits, RepeatRules, RunId, Sampling,
 };
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
 
 use super::is_default;
 use super::requests::{RequestGroup, RequestSummary};
+use crate::recording::{RECORDED_PREFIX, REFERENCE_MODEL};
+use crate::settings::ProgramOrigin;
 use roundhouse_text::limits::{MemoryLimit, TimeLimit};
 
 /// The maximum number of remarks (notes about model calls) to list. The rest are only counted, because an endpoint can
 /// send a new remark with every response.
 const REMARKS_MAX: usize = 100;
 
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Provenance {
-    pub(super) version: String,
+    pub(crate) version: String,
     output: String,
     /// The run whose failed problems this run retries.
     #[serde(skip_serializing_if = "is_default")]
-    parent: Option<RunId>,
+    pub(crate) parent: Option<RunId>,
     pub(crate) data_set: Option<DataSet>,
-    pub(super) method: String,
+    pub(crate) method: String,
     /// The hash and the limits of an external method.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) external_method: Option<ExternalMethod>,
-    pub(super) prompts: BTreeMap<String, Digest>,
+    pub(crate) prompts: BTreeMap<String, Digest>,
     /// For a base model, a hash of the concatenated digests of all prompts, in problem order.
     #[serde(skip_serializing_if = "is_default")]
     base_prompts: Option<Digest>,
     #[serde(skip_serializing_if = "is_default")]
-    pub(super) extraction: ExtractionRule,
-    pub(super) model: String,
+    pub(crate) extraction: ExtractionRule,
+    pub(crate) model: String,
     /// The model overrides, keyed by speaker (analyst, coder or tester).
     #[serde(skip_serializing_if = "is_default")]
-    pub(super) model_for: BTreeMap<String, String>,
+    pub(crate) model_for: BTreeMap<String, String>,
     /// The endpoint's name. `None` for offline models, or if the coordinator has not chosen an endpoint yet.
     endpoint: Option<String>,
     /// A comma-separated list of the APIs used to call the model.
     #[serde(skip_serializing_if = "is_default")]
-    pub(super) api: String,
+    pub(crate) api: String,
     /// The completion settings, present only for a base model.
     #[serde(skip_serializing_if = "is_default")]
-    pub(super) completion: Option<Completion>,
+    pub(crate) completion: Option<Completion>,
     /// Whether the responses came from stored blobs instead of a model. If so, the run does not measure a model.
-    pub(super) offline: bool,
+    pub(crate) offline: bool,
     measured: bool,
     /// Deduplicated notes about unusual events during model calls, ordered by problem and then by position in the
     /// session.
     remarks: Vec<String>,
     #[serde(skip_serializing_if = "is_default")]
     remarks_left_out: usize,
-    pub(super) sampling: Sampling,
+    pub(crate) sampling: Sampling,
+    /// The keys of `sampling` that some call left out or lowered. `None` if the parameters of some call are unknown.
     #[serde(skip_serializing_if = "is_default")]
-    pub(super) repeat_rules: RepeatRules,
+    sampling_changed: Option<BTreeSet<String>>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) repeat_rules: RepeatRules,
     /// Extra fields added to each request.
     #[serde(skip_serializing_if = "is_default")]
-    pub(super) model_options: String,
-    #[serde(skip_deserializing, skip_serializing_if = "is_default")]
+    pub(crate) model_options: String,
+    #[serde(skip_serializing_if = "is_default")]
     requests: Vec<RequestGroup>,
     /// The number of calls omitted from `requests` because of that list's length limit.
     #[serde(skip_serializing_if = "is_default")]
     calls_left_out: u64,
-    pub(super) max_rounds: u32,
-    pub(super) tester: String,
-    pub(super) final_program: String,
-    pub(super) language: String,
-    pub(super) patch: bool,
-    #[serde(skip_deserializing)]
+    pub(crate) max_rounds: u32,
+    pub(crate) tester: String,
+    pub(crate) final_program: String,
+    pub(crate) language: String,
+    pub(crate) patch: bool,
     round_tests: RoundTests,
-    pub(super) comparator: String,
+    pub(crate) comparator: String,
     /// The checkers and interactors that override `comparator`, keyed by problem id.
     #[serde(skip_serializing_if = "is_default")]
-    pub(super) checkers: BTreeMap<String, String>,
-    pub(super) tests: Vec<String>,
-    #[serde(skip_deserializing)]
+    pub(crate) checkers: BTreeMap<String, String>,
+    pub(crate) tests: Vec<String>,
     limits: Limits,
     /// The time limit, as written on the command line. If it is `problem`, each result lists its own limit.
-    pub(super) time_limit: String,
-    pub(super) memory_limit: String,
+    pub(crate) time_limit: String,
+    pub(crate) memory_limit: String,
     zygote: String,
     /// The percentage of tests that are audited.
     audit_rate: f64,
     cache: bool,
-    pub(super) ignore_exit_status: bool,
-    pub(super) timeouts_max: u32,
-    pub(super) stop_on_first_failure: bool,
-    pub(super) mixed_versions: bool,
-    staged: bool,
+    pub(crate) ignore_exit_status: bool,
+    pub(crate) timeouts_max: u32,
+    pub(crate) stop_on_first_failure: bool,
+    pub(crate) mixed_versions: bool,
+    pub(crate) staged: bool,
     workers: u32,
     eval_workers: u32,
     evaluate_rounds: bool,
     attempts_max: u32,
     cores: u32,
-    #[serde(skip_deserializing)]
     isolation: Option<Isolation>,
     interpreters: BTreeSet<String>,
     /// The file that lists the problems that cannot be judged.
@@ -107,14 +110,14 @@ pub(crate) struct Provenance {
     quarantine: Option<QuarantineFile>,
 }
 
-#[derive(PartialEq, Serialize, Deserialize)]
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct QuarantineFile {
     sha256: Digest,
     /// The number of quarantined problems in this run.
     problems: usize,
 }
 
-#[derive(Default, Serialize)]
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 struct RoundTests {
     comparator: String,
     limits: Limits,
@@ -125,14 +128,32 @@ impl Provenance {
     pub(super) fn of(
         run: &RunSummary,
         run_dir: &str,
+        requests: RequestSummary,
         isolation: Option<Isolation>,
         interpreters: BTreeSet<String>,
     ) -> Self {
-        let spec = &*run.spec;
+        let (remarks, remarks_left_out) = remarks(run);
+        Self {
+            output: run_dir.to_owned(),
+            endpoint: run.endpoint.clone(),
+            api: requests.api,
+            sampling_changed: Some(requests.changed)
+                .filter(|_| !requests.has_unknown && !requests.listed.is_empty()),
+            requests: requests.listed,
+            calls_left_out: requests.calls_left_out,
+            remarks,
+            remarks_left_out,
+            cores: run.cores,
+            isolation,
+            interpreters,
+            ..Self::of_spec(&run.spec)
+        }
+    }
+
+    /// Builds the part of the provenance that is known before the run begins.
+    pub(crate) fn of_spec(spec: &RunSpec) -> Self {
         let (session, evaluation) = (&spec.session, &spec.evaluation);
         let is_offline = spec.model_at == ModelAt::Offline;
-        let (remarks, remarks_left_out) = remarks(run);
-        let requests = RequestSummary::of(run);
         let model_for = session.model_for.iter();
         let mut data_set = spec.data_set.clone();
         if let Some(benchmark) = &mut data_set.benchmark {
@@ -144,7 +165,6 @@ impl Provenance {
         let base_prompts = Vec::from_iter(base_prompts.flatten());
         Self {
             version: spec.version.clone(),
-            output: run_dir.to_owned(),
             parent: spec.parent,
             data_set: Some(data_set),
             method: session.method_name().to_owned(),
@@ -156,15 +176,9 @@ impl Provenance {
             model_for: model_for
                 .map(|(speaker, model)| (speaker.to_string(), model.clone()))
                 .collect(),
-            endpoint: run.endpoint.clone(),
-            api: requests.api,
             completion: session.completion.clone(),
-            requests: requests.listed,
-            calls_left_out: requests.calls_left_out,
             offline: is_offline,
             measured: !is_offline,
-            remarks,
-            remarks_left_out,
             model_options: session.options.clone(),
             sampling: session.sampling,
             repeat_rules: session.repeat_rules,
@@ -178,7 +192,7 @@ impl Provenance {
                 limits: session.limits,
             },
             comparator: evaluation.comparator.to_string(),
-            checkers: (run.spec.problems.iter())
+            checkers: (spec.problems.iter())
                 .filter_map(|problem| Some((problem.source_id.clone(), problem.comparator?.to_string())))
                 .collect(),
             tests: evaluation.tiers.iter().map(ToString::to_string).collect(),
@@ -197,14 +211,43 @@ impl Provenance {
             eval_workers: spec.eval_workers,
             evaluate_rounds: spec.evaluate_rounds,
             attempts_max: spec.attempts_max,
-            cores: run.cores,
-            isolation,
-            interpreters,
             quarantine: spec.quarantine.as_ref().map(|quarantine| QuarantineFile {
                 sha256: quarantine.sha256,
                 problems: quarantine.problems.len(),
             }),
+            ..Self::default()
         }
+    }
+
+    /// Returns where the programs came from.
+    pub(crate) fn origin(&self) -> ProgramOrigin {
+        match self.offline {
+            false => ProgramOrigin::Model,
+            true if self.model == REFERENCE_MODEL || self.model.starts_with(RECORDED_PREFIX) => {
+                ProgramOrigin::Offline
+            }
+            true => ProgramOrigin::Given,
+        }
+    }
+
+    /// Returns the sampling parameters that reached the model unchanged. Omits any that the run left unset or that the
+    /// server rejected or lowered. The result is empty if no model was called, or if an external method chose them.
+    pub(crate) fn sent_sampling(&self) -> Map<String, Value> {
+        let mut sampling = json!(self.sampling).as_object().cloned().unwrap_or_default();
+        let is_changed = |name: &String| match &self.sampling_changed {
+            Some(changed) => changed.contains(name),
+            None => self.older_remarks_mention_change(name),
+        };
+        let is_ours = !self.offline && self.external_method.is_none();
+        sampling.retain(|name, value| is_ours && !value.is_null() && !is_changed(name));
+        sampling
+    }
+
+    /// Whether a parameter was left out or lowered, which older releases and their workers say only in a remark.
+    fn older_remarks_mention_change(&self, name: &str) -> bool {
+        let beginnings = [format!("`{name}` is left out"), format!("`{name}` is lowered")];
+        let mut remarks = self.remarks.iter();
+        remarks.any(|remark| beginnings.iter().any(|words| remark.starts_with(words)))
     }
 }
 

@@ -1,10 +1,13 @@
 //! Generates REPORT.txt, the human-readable results of a run. It is built solely from summary.json.
 
 use std::fmt::Display;
+use std::sync::Arc;
 
-use super::figures::{JudgeableCounts, ScoreRange};
+use roundhouse_core::run::ReportLanguage;
+
+use super::figures::JudgeableCounts;
 use super::pass_at::shown;
-use super::summary::{NOT_JUDGEABLE, ProblemResult, SummaryDocument, SummaryError, SummaryFile, parse};
+use super::summary::{ProblemResult, SampleOutcome, SummaryDocument, SummaryError, SummaryFile};
 use crate::sentences::{ReportTexts, Texts, fill, report_line, rule};
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, NAME_CHARS_MAX};
 use roundhouse_text::number::{PassStatus, accuracy, seconds, thousands};
@@ -15,14 +18,14 @@ pub const REPORT_FILE: &str = "REPORT.txt";
 /// The maximum length, in characters, of a verdict or a session's stop reason.
 const STATUS_CHARS_MAX: usize = 40;
 
-/// Generates REPORT.txt from the contents of summary.json. Also accepts files from releases that predate schema
-/// versions.
+/// Generates REPORT.txt from the contents of summary.json, in `lang` or else in the run's language.
 ///
 /// # Errors
 /// Fails if the input is not a valid summary.json or was written by a newer release.
-pub fn report_of_bytes(summary: &[u8]) -> Result<String, SummaryError> {
-    let SummaryFile { summary, results } = parse::<SummaryFile>(summary)?;
-    let mut report = ReadableReport::new(summary);
+pub fn report_of_bytes(summary: &[u8], lang: Option<ReportLanguage>) -> Result<String, SummaryError> {
+    let SummaryFile { mut summary, results } = SummaryFile::parse(summary)?;
+    summary.lang = lang.unwrap_or(summary.lang);
+    let mut report = ReadableReport::new(Arc::new(summary));
     for result in &results {
         report.add(result);
     }
@@ -31,7 +34,7 @@ pub fn report_of_bytes(summary: &[u8]) -> Result<String, SummaryError> {
 
 /// Builds REPORT.txt from the parts of summary.json.
 pub(super) struct ReadableReport {
-    summary: SummaryDocument,
+    summary: Arc<SummaryDocument>,
     /// The lines about individual problems.
     details: ReportText,
     errors_n: u64,
@@ -39,7 +42,7 @@ pub(super) struct ReadableReport {
 }
 
 impl ReadableReport {
-    pub(super) fn new(summary: SummaryDocument) -> Self {
+    pub(super) fn new(summary: Arc<SummaryDocument>) -> Self {
         Self {
             summary,
             details: ReportText::default(),
@@ -49,8 +52,8 @@ impl ReadableReport {
     }
 
     pub(super) fn add(&mut self, result: &ProblemResult) {
-        self.errors_n += u64::from(result.outcome == "error");
-        self.open_n += u64::from(result.outcome == "open");
+        self.errors_n += u64::from(result.outcome() == SampleOutcome::Error);
+        self.open_n += u64::from(result.outcome() == SampleOutcome::Open);
         self.details
             .add_result(result, &Texts::of(self.summary.lang).report);
     }
@@ -77,17 +80,16 @@ fn settings_of(summary: &SummaryDocument) -> ReportText {
     let texts = Texts::of(summary.lang);
     let words = &texts.report;
     let mut page = ReportText::default();
-    let provenance = summary.provenance.as_ref();
-    let data_set = provenance.and_then(|provenance| provenance.data_set.as_ref());
-    let benchmark = data_set.map(|data_set| data_set.rules()).unwrap_or_default();
-    let data_set = data_set.map_or("CodeContests", |data_set| &data_set.name);
+    let benchmark = summary.rules();
+    let data_set = summary
+        .data_set()
+        .map_or("CodeContests", |data_set| &data_set.name);
     let data_set = report_line(data_set, NAME_CHARS_MAX);
     page.line(&rule());
     page.fill(words.title, &[&data_set]);
     page.line(&rule());
     page.line("");
-    let started = summary.started.as_ref().unwrap_or(&summary.timestamp);
-    page.fill(words.started, &[&to_the_second(started)]);
+    page.fill(words.started, &[&to_the_second(summary.started())]);
     page.fill(words.data_set, &[&data_set]);
     for (line, text) in [
         (words.benchmark, &benchmark.name),
@@ -119,10 +121,14 @@ fn settings_of(summary: &SummaryDocument) -> ReportText {
     page.fill(words.parallel_mode, &[&parallel]);
     page.fill(words.workers, &[&summary.config.workers]);
     page.fill(words.eval_workers, &[&summary.config.eval_workers]);
-    if provenance.is_some_and(|run| run.completion.is_some()) {
+    if summary
+        .provenance
+        .as_ref()
+        .is_some_and(|run| run.completion.is_some())
+    {
         page.line(words.base_model);
     }
-    if let Some(data_set) = provenance.and_then(|run| run.data_set.as_ref()) {
+    if let Some(data_set) = summary.data_set() {
         for line in texts.subject(&summary.model, data_set) {
             page.line(&line);
         }
@@ -148,8 +154,7 @@ impl ReportText {
         let words = &texts.report;
         let pass_at_1 = format!("{:.2}", summary.pass_at_1);
         self.fill(words.pass_at_1, &[&pass_at_1, &summary.passed, &summary.total]);
-        let without_verdict = summary.errors.saturating_add(summary.open);
-        if let Some(range) = ScoreRange::of(summary.passed, without_verdict, summary.total) {
+        if let Some(range) = summary.score_range() {
             self.line(&texts.score_range(&range, summary.problems.unwrap_or(summary.total)));
         }
         for pass_at in shown(&summary.pass_at_k) {
@@ -185,7 +190,7 @@ impl ReportText {
                 self.fill(template, &[&thousands(calls.total), &calls.calls]);
             }
         }
-        if let Some(cost) = summary.cost.as_ref().and_then(|cost| cost.exact_usd) {
+        if let Some(cost) = summary.exact_usd() {
             self.fill(words.cost, &[&format!("{cost:.4}")]);
         }
         if summary.cost.as_ref().is_some_and(|cost| cost.may_be_incomplete) {
@@ -204,17 +209,17 @@ impl ReportText {
 
     fn add_result(&mut self, result: &ProblemResult, words: &ReportTexts) {
         let name = report_line(&result.instance_id, NAME_CHARS_MAX);
-        match result.outcome.as_str() {
-            "error" => {
+        match result.outcome() {
+            SampleOutcome::Error => {
                 let message = result.error.as_ref().map_or("", |failure| &failure.message);
                 self.fill(words.error, &[&name, &report_line(message, MESSAGE_CHARS_MAX)]);
             }
-            NOT_JUDGEABLE => self.fill(words.not_judgeable, &[&name]),
-            "open" => self.fill(words.unsettled, &[&name]),
-            _ if result.passed => {
+            SampleOutcome::NotJudgeable => self.fill(words.not_judgeable, &[&name]),
+            SampleOutcome::Open => self.fill(words.unsettled, &[&name]),
+            SampleOutcome::Passed => {
                 self.fill(words.pass, &[&name, &accuracy(result.accuracy, PassStatus::Yes)]);
             }
-            _ => {
+            SampleOutcome::Failed => {
                 let failed = fill(words.fail, &[&name, &accuracy(result.accuracy, PassStatus::No)]);
                 self.line(&format!("{failed}{}", reason(result, words)));
             }
@@ -241,8 +246,8 @@ impl ReportText {
 /// Summarises why a program failed, briefly enough for one line. Never includes the program's output.
 fn reason(result: &ProblemResult, words: &ReportTexts) -> String {
     let tests = &result.test_results;
-    if let Some(failed) = tests.iter().position(|test| test.status != "AC") {
-        let status = report_line(&tests[failed].status, STATUS_CHARS_MAX);
+    if let Some((failed, test)) = result.first_failed() {
+        let status = report_line(&test.status, STATUS_CHARS_MAX);
         return fill(words.failed_test, &[&status, &(failed + 1), &tests.len()]);
     }
     match &result.stop_reason {

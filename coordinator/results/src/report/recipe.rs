@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use roundhouse_core::run::DataSet;
 use roundhouse_proto::endpoint::ApiFormat;
-use roundhouse_proto::{Digest, RepeatRules, StopReason};
+use roundhouse_proto::{Digest, RepeatRules};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
 use super::provenance::Provenance;
-use super::summary::{ProblemResult, SummaryError, SummaryFile, is_joined, parse};
+use super::summary::{ProblemResult, SummaryError, SummaryFile};
+use crate::settings::{FlagForm, ProgramOrigin, RunSettings, Setting};
 use roundhouse_text::escapes::escape;
-use roundhouse_text::or_none::OrNone;
 
 /// The settings needed to reproduce a run's score.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -57,35 +57,53 @@ impl RunRecipe {
     /// # Errors
     /// Fails if the input is not a valid summary.json or was written by a newer release.
     pub fn from_summary(bytes: &[u8]) -> Result<Self, SummaryError> {
-        let SummaryFile { summary, results } = parse::<SummaryFile>(bytes)?;
+        let SummaryFile { summary, results } = SummaryFile::parse(bytes)?;
         let run = summary.provenance.unwrap_or_default();
-        let is_given = results
-            .iter()
-            .any(|result| result.stop_reason.as_deref() == Some(StopReason::Given.as_ref()));
+        let is_given = results.iter().any(ProblemResult::is_given);
         let source = match run.offline {
             _ if is_given => ProgramSource::Given(run.model.clone()),
             true => ProgramSource::Offline(run.model.clone()),
             false => ProgramSource::Model(run.model.clone()),
         };
         let mut flags = problem_flags(run.data_set.as_ref(), &results);
+        // A benchmark's protocol changes the defaults, so the flags that it can override are passed explicitly.
+        let has_protocol = summary.departures.is_some();
         if !is_given {
             let samples = results.iter().map(|result| result.sample + 1).max();
-            // A benchmark's protocol changes the defaults, so pass these flags explicitly.
-            let has_protocol = summary.departures.is_some();
             if let Some(samples) = samples.filter(|samples| *samples > 1 || has_protocol) {
                 flags.extend(["--samples".to_owned(), samples.to_string()]);
             }
-            if has_protocol || !run.extraction.is_usual() {
-                flags.extend(["--extraction".to_owned(), run.extraction.to_string()]);
-            }
-            flags.extend(session_flags(&run));
         }
-        flags.extend(judging_flags(&run, is_given));
+        // A replay gets the flags of the calls too, since they decide which recorded answers it uses.
+        let origin = if is_given {
+            ProgramOrigin::Given
+        } else {
+            ProgramOrigin::Model
+        };
+        for (setting, value) in RunSettings::of(&run, origin, Value::Null).0 {
+            let Some(value) = value.filter(|_| !would_change_run(setting, &run)) else {
+                continue;
+            };
+            let is_changed = setting.default.as_ref() != Some(&value);
+            match setting.reproduce {
+                FlagForm::Value => flags.extend([setting.flag(), value]),
+                FlagForm::Changed if is_changed || has_protocol && setting.protocol => {
+                    flags.extend([setting.flag(), value]);
+                }
+                FlagForm::Switch if is_changed => flags.push(setting.flag()),
+                FlagForm::Changed | FlagForm::Switch | FlagForm::Own | FlagForm::None => {}
+            }
+        }
+        flags.extend(
+            own_flags(&run)
+                .into_iter()
+                .flat_map(|(flag, value)| [flag.to_owned(), value]),
+        );
         Ok(Self {
             needs_checkers: !run.checkers.is_empty() && !has_checkers_of_data_set(&run),
-            has_joined: results.iter().any(|result| {
-                result.entry_point.is_some() && is_joined(result.joined, result.entry_point.as_deref())
-            }),
+            has_joined: results
+                .iter()
+                .any(|result| result.entry_point.is_some() && result.is_joined()),
             version: run.version,
             data_set: run.data_set,
             method: run.method,
@@ -122,51 +140,31 @@ fn problem_flags(data_set: Option<&DataSet>, results: &[ProblemResult]) -> Vec<S
     }
 }
 
-fn session_flags(run: &Provenance) -> Vec<String> {
-    let sampling = &run.sampling;
-    let mut options = vec![
-        ("--method", run.method.clone()),
-        ("--max-rounds", run.max_rounds.to_string()),
-        ("--tester", run.tester.clone()),
-        ("--final", run.final_program.clone()),
-        ("--temperature", OrNone(sampling.temperature).to_string()),
-        ("--top-p", OrNone(sampling.top_p).to_string()),
-        ("--max-tokens", sampling.max_tokens.to_string()),
-    ];
-    // Passing `--max-tokens` would prevent a call from being repeated with a higher limit to leave room for reasoning.
-    options.retain(|(flag, _)| *flag != "--max-tokens" || run.repeat_rules != RepeatRules::DefaultLimit);
-    // A base model has no rounds, so these flags would be rejected.
-    options.retain(|(flag, _)| run.completion.is_none() || !matches!(*flag, "--max-rounds" | "--tester"));
-    if let Some(method) = &run.external_method {
-        options.retain(|(flag, _)| !matches!(*flag, "--method" | "--max-rounds" | "--tester" | "--final"));
-        options.push((
-            "--method-timeout",
-            format!("{}s", method.timeout_ms.div_ceil(1_000)),
-        ));
-        options.push(("--method-calls", method.calls_max.to_string()));
+/// Whether passing a setting's flag would give another run, even with the recorded value.
+fn would_change_run(setting: &Setting, run: &Provenance) -> bool {
+    match setting.name.as_str() {
+        // Only the user knows where the file is.
+        "method" => run.external_method.is_some(),
+        // The flag prevents a call from being repeated with a higher limit to leave room for reasoning.
+        "max-tokens" => run.repeat_rules == RepeatRules::DefaultLimit,
+        // The flag disables the data set's checkers.
+        "comparator" => has_checkers_of_data_set(run),
+        _ => false,
     }
-    for (speaker, model) in &run.model_for {
-        options.push(("--model-for", format!("{speaker}={model}")));
-    }
-    options.extend(request_flags(run));
-    let mut flags = arguments(options);
-    let is_trimmed = run.completion.as_ref().is_some_and(|base| base.trim_prompt);
-    flags.extend(is_trimmed.then(|| "--trim-prompt".to_owned()));
-    flags
 }
 
-/// Flattens `options` into a list of arguments, with each flag followed by its value.
-fn arguments(options: Vec<(&str, String)>) -> Vec<String> {
-    let options = options.into_iter();
-    options
-        .flat_map(|(flag, value)| [flag.to_owned(), value])
-        .collect()
-}
-
-fn request_flags(run: &Provenance) -> Vec<(&'static str, String)> {
+/// Returns the flags whose values are not written as in summary.json.
+fn own_flags(run: &Provenance) -> Vec<(&'static str, String)> {
     // A run lists several APIs only if its workers used different ones. No flag can reproduce that.
     let api = run.api.parse::<ApiFormat>().ok();
     let mut flags = Vec::from_iter(api.map(|api| ("--api", api.to_string())));
+    let timeout_s = run
+        .external_method
+        .iter()
+        .map(|method| method.timeout_ms.div_ceil(1_000));
+    flags.extend(timeout_s.map(|seconds| ("--method-timeout", format!("{seconds}s"))));
+    let models = run.model_for.iter();
+    flags.extend(models.map(|(speaker, model)| ("--model-for", format!("{speaker}={model}"))));
     // The list includes the benchmark's own stop sequences. That is harmless, because a run removes duplicates.
     let stop = run.completion.iter().flat_map(|completion| &completion.stop);
     flags.extend(stop.map(|text| ("--stop", escape(text))));
@@ -188,32 +186,4 @@ fn request_flags(run: &Provenance) -> Vec<(&'static str, String)> {
 fn has_checkers_of_data_set(run: &Provenance) -> bool {
     let brings_them = |data_set: &DataSet| data_set.rules().has_checkers;
     !run.checkers.is_empty() && run.data_set.as_ref().is_some_and(brings_them)
-}
-
-fn judging_flags(run: &Provenance, is_given: bool) -> Vec<String> {
-    let mut options = vec![
-        ("--tests", run.tests.join(",")),
-        ("--comparator", run.comparator.clone()),
-        ("--time-limit", run.time_limit.clone()),
-        ("--memory-limit", run.memory_limit.clone()),
-    ];
-    // Passing `--comparator` would disable the data set's checkers.
-    options.retain(|(flag, _)| *flag != "--comparator" || !has_checkers_of_data_set(run));
-    let mut flags = arguments(options);
-    let switches = [
-        ("--no-patch", !run.patch),
-        ("--stop-on-first-failure", run.stop_on_first_failure),
-        ("--ignore-exit-status", run.ignore_exit_status && !is_given),
-        ("--mixed-versions", run.mixed_versions && !is_given),
-    ];
-    let switches = switches.into_iter().filter(|(_, is_on)| *is_on);
-    flags.extend(switches.map(|(flag, _)| flag.to_owned()));
-    if !is_given {
-        flags.extend(["--timeouts-max".to_owned(), run.timeouts_max.to_string()]);
-    }
-    // The earliest releases did not record the language.
-    if !matches!(run.language.as_str(), "" | "python3") {
-        flags.extend(["--language".to_owned(), run.language.clone()]);
-    }
-    flags
 }

@@ -3,16 +3,16 @@
 //! Per-round results are available only for runs that evaluate the program of every round.
 
 use roundhouse_core::views::summary::{ProblemSummary, RoundOutcome, RoundSummary, RunSummary};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use roundhouse_text::number::percent;
 
 /// A run's per-round statistics.
-#[derive(Debug, PartialEq, Serialize)]
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct RoundStatistics {
     /// For each round, starting at 0, the percentage of problems whose latest program as of that round passes every
     /// test.
-    pass_by_round: Vec<f64>,
+    pub(crate) pass_by_round: Vec<f64>,
     tester: TesterAccuracy,
     /// The number of rounds without a verdict because of an infrastructure error. They are excluded from all other
     /// counts.
@@ -20,7 +20,7 @@ pub(crate) struct RoundStatistics {
 }
 
 /// How the tester's tests or reviews compare with the actual verdicts.
-#[derive(Debug, Default, PartialEq, Serialize)]
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 struct TesterAccuracy {
     /// The tester agreed with the verdict.
     agreed: usize,
@@ -67,11 +67,11 @@ impl RoundStatistics {
 }
 
 /// The result of one round.
-#[derive(Debug, PartialEq, Serialize)]
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct RoundResult {
     round: u32,
     /// Whether the round's program passed. `None` if it has no verdict.
-    passed: Option<bool>,
+    pub(crate) passed: Option<bool>,
     passed_tests: Option<u32>,
     /// Whether the tester accepted the program. `None` if there was neither a test nor a review.
     tester: Option<bool>,

@@ -7,7 +7,7 @@ use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary};
 use roundhouse_proto::{
     FinishReason, Language, Payload, ProblemSpec, SessionEvent, SessionSettings, Speaker, StopReason, Usage,
 };
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Serialize, Serializer};
 use serde_json::{Map, Value};
 
 use super::losses::content_or_note;
@@ -121,8 +121,37 @@ pub fn round_files(
 }
 
 /// The plan and the rounds, in the legacy format of session_history.json.
-#[derive(Default, Serialize)]
+#[derive(Default, Serialize, Deserialize)]
+#[serde(from = "Value")]
 pub(crate) struct SessionHistory(#[serde(serialize_with = "as_map")] Vec<(String, HistoryEntry)>);
+
+/// Keeps only the programs, since no reader needs more, and other programs write other entries.
+impl From<Value> for SessionHistory {
+    fn from(history: Value) -> Self {
+        let round = |(key, round): (&String, &Value)| {
+            let code = round["code"].as_str()?.to_owned();
+            Some((key.clone(), HistoryEntry::Untested { code }))
+        };
+        Self(
+            history
+                .as_object()
+                .into_iter()
+                .flatten()
+                .filter_map(round)
+                .collect(),
+        )
+    }
+}
+
+impl SessionHistory {
+    /// Returns the program of each round.
+    pub(crate) fn programs(&self) -> impl Iterator<Item = &String> {
+        self.0.iter().filter_map(|(_, entry)| match entry {
+            HistoryEntry::Plan(_) => None,
+            HistoryEntry::Untested { code } | HistoryEntry::Tested { code, .. } => Some(code),
+        })
+    }
+}
 
 fn as_map<S: Serializer>(entries: &[(String, HistoryEntry)], serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_map(entries.iter().map(|(key, entry)| (key, entry)))

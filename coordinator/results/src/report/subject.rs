@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use roundhouse_core::run::DataSet;
-use serde::{Deserialize as _, Serialize};
-use serde_json::{Map, Value};
+use serde::Serialize;
 
-use crate::recording::{RECORDED_PREFIX, REFERENCE_MODEL};
+use super::summary::SummaryDocument;
+use crate::settings::ProgramOrigin;
 
 /// What a run measured. A name is empty if the run's summary.json does not have it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -20,23 +20,18 @@ pub struct RunSubject {
 }
 
 impl RunSubject {
-    /// Reads the names from the `summary` object of summary.json.
-    pub fn of(summary: &Value) -> Self {
-        Self::of_model(
-            summary["model"].as_str().unwrap_or_default(),
-            &summary["provenance"],
-        )
-    }
-
-    /// Like [`Self::of`], from the keys `model` and `provenance`.
-    pub fn of_model(model: &str, provenance: &Value) -> Self {
-        let only_judges =
-            provenance["offline"] == true && model != REFERENCE_MODEL && !model.starts_with(RECORDED_PREFIX);
-        let data_set = DataSet::deserialize(&provenance["data_set"]);
+    /// Reads the names from a run's statistics, if it has any yet.
+    pub(crate) fn of(summary: Option<&SummaryDocument>) -> Self {
+        let provenance = summary.and_then(|summary| summary.provenance.as_ref());
         Self {
-            model: model.to_owned(),
-            method: (!only_judges).then(|| provenance["method"].as_str().unwrap_or_default().to_owned()),
-            benchmark: data_set.as_ref().map(benchmark_name).unwrap_or_default(),
+            model: summary.map(|summary| summary.model.clone()).unwrap_or_default(),
+            method: provenance.map_or(Some(String::new()), |run| {
+                (run.origin() != ProgramOrigin::Given).then(|| run.method.clone())
+            }),
+            benchmark: summary
+                .and_then(SummaryDocument::data_set)
+                .map(benchmark_name)
+                .unwrap_or_default(),
         }
     }
 
@@ -62,45 +57,4 @@ pub fn benchmark_name(data_set: &DataSet) -> String {
         0 | 1 => format!("{name} ({file})"),
         files => format!("{name} ({file} +{})", files - 1),
     }
-}
-
-/// Returns the sampling parameters that reached the model unchanged. Omits any that the run left unset or that the
-/// server rejected or lowered. The result is empty if no model was called, or if an external method chose them.
-pub(crate) fn sampling(provenance: &Value) -> Map<String, Value> {
-    if provenance["offline"] == true || !provenance["external_method"].is_null() {
-        return Map::new();
-    }
-    let requests = provenance["requests"].as_array();
-    let requests = requests.filter(|_| provenance["calls_left_out"].is_null());
-    let is_unchanged = |name: &str, value: &Value| match requests {
-        Some(requests) => requests
-            .iter()
-            .all(|request| sends(&request["parameters"], name, value)),
-        None => !remark_mentions_change(provenance, name),
-    };
-    let names = ["temperature", "top_p", "max_tokens"].into_iter();
-    names
-        .filter_map(|name| Some((name.to_owned(), provenance["sampling"].get(name)?.clone())))
-        .filter(|(name, value)| !value.is_null() && is_unchanged(name, value))
-        .collect()
-}
-
-/// Whether a request has a sampling parameter. The token limit has another name in some APIs, and may be higher than
-/// `value` in a repeated call.
-fn sends(parameters: &Value, name: &str, value: &Value) -> bool {
-    match name {
-        "max_tokens" => ["max_tokens", "max_completion_tokens", "max_output_tokens"]
-            .iter()
-            .any(|key| parameters[key].as_u64() >= value.as_u64()),
-        _ => parameters.get(name).is_some(),
-    }
-}
-
-/// Whether a remark says that a parameter was left out or lowered. Older releases do not list their requests, and a
-/// run with very many different requests lists only some.
-fn remark_mentions_change(provenance: &Value, name: &str) -> bool {
-    let beginnings = [format!("`{name}` is left out"), format!("`{name}` is lowered")];
-    let remarks = provenance["remarks"].as_array().into_iter().flatten();
-    let mut remarks = remarks.filter_map(Value::as_str);
-    remarks.any(|remark| beginnings.iter().any(|words| remark.starts_with(words)))
 }

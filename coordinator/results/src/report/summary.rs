@@ -1,22 +1,27 @@
 //! summary.json, the machine-readable statistics of a run and the result of each problem.
 //!
-//! The same types are used to write and read the file. `collect` fills them from a run's records. The file is read by
-//! clients and by the code that builds REPORT.txt and recordings. Newer keys have defaults, because files from older
-//! releases lack them. No reader needs the fields marked `skip_deserializing`, so they are skipped regardless of their
-//! content.
+//! The same types are used to write and read the file. `collect` fills them from a run's records, and every reader
+//! parses the file here. Most keys have defaults, because files from older releases and from other programs lack them.
+//! No reader needs the fields marked `skip_deserializing`, so they are skipped regardless of their content.
+#![expect(missing_docs, reason = "a field without a doc is what its name says")]
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::io::Read;
 
 use roundhouse_core::record::LostCalls;
-use roundhouse_core::run::ReportLanguage;
+use roundhouse_core::run::{DataSet, ReportLanguage};
 use roundhouse_core::views::summary::RunTimes;
-use roundhouse_proto::run::benchmark::ProtocolDeparture;
+use roundhouse_proto::run::benchmark::{BenchmarkRules, ProtocolDeparture};
 use roundhouse_proto::run::judging::LimitFrom;
-use roundhouse_proto::{Audit, Failure, Speaker, Tier, Usage};
-use serde::de::{DeserializeOwned, IgnoredAny};
-use serde::{Deserialize, Serialize};
+use roundhouse_proto::{Audit, Failure, Speaker, StopReason, Tier, Usage, Verdict};
+use roundhouse_text::number::percent;
+use serde::de::{self, DeserializeOwned, IgnoredAny, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer as _, Serialize};
+use serde_json::Value;
+use strum::IntoStaticStr;
 
-use super::figures::{self, JudgeableCounts, RoundedTimes, RunStatistics, TokenTotals};
+use super::figures::{self, JudgeableCounts, RoundedTimes, RunStatistics, ScoreRange, TokenTotals};
 use super::harness::HarnessIdioms;
 use super::judged::TestEntry;
 use super::ledger::SpeakerTotals;
@@ -30,23 +35,23 @@ use super::{SCHEMA_VERSION, is_default};
 
 /// The file name of the summary.
 pub const SUMMARY_FILE: &str = "summary.json";
-/// The outcome recorded for an interactive problem that has no interactor.
+/// The name of the outcome of an interactive problem that has no interactor.
 pub const NOT_JUDGEABLE: &str = "not_judgeable";
 
-/// The complete file. Readers that do not need the results use [`IgnoredAny`] for `R`.
+/// The complete file. A reader that keeps less of each result converts it to its own `R`.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct SummaryFile<R = ProblemResult> {
-    pub(crate) summary: SummaryDocument,
+pub(crate) struct SummaryFile<R = ProblemResult, S = SummaryDocument> {
+    pub(crate) summary: S,
+    #[serde(default = "Vec::new")]
     pub(crate) results: Vec<R>,
 }
 
 /// Why summary.json cannot be read.
 #[derive(Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages say what the fields are")]
 pub enum SummaryError {
     /// The file does not have the expected structure.
     #[error("read summary.json")]
-    Shape(#[source] serde_json::Error),
+    Shape(#[from] serde_json::Error),
     /// The file was written by a newer release.
     #[error(
         "summary.json has schema version {found}, but this program knows versions up to {SCHEMA_VERSION}"
@@ -54,26 +59,108 @@ pub enum SummaryError {
     Newer { found: u64 },
 }
 
-/// Parses summary.json as `T`. Checks the schema version first, since a newer file may have a different structure.
-pub(crate) fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, SummaryError> {
-    #[derive(Deserialize)]
-    struct Versioned {
-        summary: Version,
+impl<R: DeserializeOwned> SummaryFile<R> {
+    /// Parses the whole file.
+    pub(crate) fn parse(bytes: &[u8]) -> Result<Self, SummaryError> {
+        match serde_json::from_slice(bytes) {
+            Ok(SummaryFile { summary, results }) => Ok(Self {
+                summary: SummaryDocument::of_json(summary)?,
+                results,
+            }),
+            // A newer file may have a different structure, so its version is the better explanation.
+            Err(error) => Err(SummaryDocument::read(bytes)
+                .err()
+                .unwrap_or(SummaryError::Shape(error))),
+        }
     }
-    #[derive(Deserialize)]
-    struct Version {
-        #[serde(default)]
-        schema_version: u64,
+}
+
+impl SummaryDocument {
+    /// Reads a run's statistics from summary.json, without reading the results that follow them.
+    ///
+    /// # Errors
+    /// Fails if the file is not a valid summary.json or was written by a newer release.
+    pub fn read(file: impl Read) -> Result<Self, SummaryError> {
+        let mut found = None;
+        let read = serde_json::Deserializer::from_reader(file).deserialize_map(StatisticsVisitor(&mut found));
+        let missing = || read.err().unwrap_or_else(|| de::Error::missing_field("summary"));
+        Self::of_json(found.ok_or_else(missing)?)
     }
-    let versioned: Versioned = serde_json::from_slice(bytes).map_err(SummaryError::Shape)?;
-    match versioned.summary.schema_version {
-        found if found > SCHEMA_VERSION => Err(SummaryError::Newer { found }),
-        _ => serde_json::from_slice(bytes).map_err(SummaryError::Shape),
+
+    fn of_json(summary: Value) -> Result<Self, SummaryError> {
+        if let Some(found) = summary["schema_version"]
+            .as_u64()
+            .filter(|found| *found > SCHEMA_VERSION)
+        {
+            return Err(SummaryError::Newer { found });
+        }
+        // A default for these keys would be a made-up score.
+        if let Some(key) = ["passed", "total"].into_iter().find(|key| summary[key].is_null()) {
+            return Err(SummaryError::Shape(de::Error::missing_field(key)));
+        }
+        let lacks_rate = summary["pass_at_1"].is_null();
+        let mut summary: Self = serde_json::from_value(summary)?;
+        if lacks_rate {
+            summary.pass_at_1 = percent(summary.passed as f64, summary.total as f64);
+        }
+        Ok(summary)
+    }
+
+    /// Returns the range of the final score, or `None` if every sample has a verdict.
+    pub fn score_range(&self) -> Option<ScoreRange> {
+        ScoreRange::of(self.passed, self.errors.saturating_add(self.open), self.total)
+    }
+
+    /// Returns when the run began. The earliest files have only the time of its end.
+    pub(crate) fn started(&self) -> &str {
+        self.started.as_ref().unwrap_or(&self.timestamp)
+    }
+
+    pub(crate) fn data_set(&self) -> Option<&DataSet> {
+        self.provenance.as_ref()?.data_set.as_ref()
+    }
+
+    /// Returns the rules of the run's benchmark, or the defaults if its data set is unknown.
+    pub(crate) fn rules(&self) -> Cow<'_, BenchmarkRules> {
+        self.data_set().map(DataSet::rules).unwrap_or_default()
+    }
+
+    pub(crate) fn exact_usd(&self) -> Option<f64> {
+        self.cost.as_ref()?.exact_usd
+    }
+
+    /// Whether evaluation ran as a separate stage, as it always does in other programs.
+    pub fn is_staged(&self) -> bool {
+        self.provenance
+            .as_ref()
+            .is_none_or(|provenance| provenance.staged)
+    }
+}
+
+/// Captures the value of the `summary` key, then aborts parsing by returning an error.
+struct StatisticsVisitor<'f>(&'f mut Option<Value>);
+
+impl<'de> Visitor<'de> for StatisticsVisitor<'_> {
+    type Value = ();
+
+    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut keys: A) -> Result<(), A::Error> {
+        while let Some(key) = keys.next_key::<String>()? {
+            if key == "summary" {
+                *self.0 = Some(keys.next_value()?);
+                return Err(de::Error::custom("the rest is not read"));
+            }
+            keys.next_value::<IgnoredAny>()?;
+        }
+        Ok(())
     }
 }
 
 /// A number, or `"N/A"` if it is unknown.
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub(crate) enum MaybeKnown<T> {
     Known(T),
@@ -102,40 +189,32 @@ impl<T: Copy> MaybeKnown<T> {
 }
 
 /// The run's statistics.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct SummaryDocument {
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SummaryDocument {
     /// The Pass@1 score as a percentage, like every rate in this file.
     pub(crate) pass_at_1: f64,
-    pub(crate) passed: usize,
-    pub(crate) total: usize,
-    pub(crate) time_cost: TimeCost,
+    pub passed: usize,
+    pub total: usize,
+    pub time_cost: TimeCost,
     pub(crate) token_usage: TokenUsage,
     pub(crate) config: ConcurrencyConfig,
     pub(crate) timestamp: String,
     // Files from the earliest releases have only the fields above.
-    #[serde(default)]
     pub(crate) schema_version: u64,
-    #[serde(default)]
-    pub(crate) run_id: String,
-    #[serde(default)]
+    pub run_id: String,
     pub(crate) status: String,
     /// The name of the run's state, as in `status --json`. `None` in files of older releases.
     pub(crate) state: Option<String>,
-    #[serde(default)]
     pub(crate) errors: usize,
-    #[serde(default)]
     pub(crate) open: usize,
     /// The number of distinct problems. `None` in files that have one sample per problem.
     pub(crate) problems: Option<usize>,
     /// The number of problems whose tests run in the program's process.
-    #[serde(default)]
     pub(crate) problems_joined: usize,
-    #[serde(default)]
     pub(crate) pass_at_k: Vec<PassAt>,
     pub(crate) started: Option<String>,
-    #[serde(default)]
-    pub(crate) lang: ReportLanguage,
-    #[serde(default)]
+    pub lang: ReportLanguage,
     pub(crate) model: String,
     /// The model used by each speaker (analyst, coder or tester) that responded. Present only if the models differ.
     #[serde(skip_deserializing, skip_serializing_if = "is_default")]
@@ -149,10 +228,9 @@ pub(crate) struct SummaryDocument {
     /// Counts of the programs that might fail under the benchmark's own harness. Present only if the benchmark opts in.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) harness_idioms: Option<HarnessIdioms>,
-    pub(crate) busy_s: Option<BusyTimes>,
-    #[serde(flatten, skip_deserializing)]
+    pub busy_s: Option<BusyTimes>,
+    #[serde(flatten)]
     pub(crate) rounds: Option<RoundStatistics>,
-    #[serde(default)]
     pub(crate) judge: JudgeSummary,
     /// Present only if the endpoint limited the number of concurrent calls.
     #[serde(skip_deserializing, skip_serializing_if = "is_default")]
@@ -161,12 +239,9 @@ pub(crate) struct SummaryDocument {
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) judgeable: Option<JudgeableCounts>,
     /// The number of judged programs that were patched by adding an import or a call.
-    #[serde(default)]
     pub(crate) programs_patched: usize,
     /// The number of responses that were truncated at the token limit, including those whose call was repeated.
-    #[serde(default)]
     pub(crate) answers_cut_off: usize,
-    #[serde(default)]
     pub(crate) calls_repeated: RepeatedCalls,
     /// How the run departs from the benchmark's protocol. Present only if the benchmark has a protocol.
     #[serde(skip_serializing_if = "is_default")]
@@ -175,14 +250,16 @@ pub(crate) struct SummaryDocument {
 }
 
 /// A run's durations, in seconds.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct TimeCost {
-    pub(crate) total: f64,
-    pub(crate) generation: f64,
-    pub(crate) evaluation: f64,
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TimeCost {
+    pub total: f64,
+    pub generation: f64,
+    pub evaluation: f64,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct TokenUsage {
     pub(crate) total: MaybeKnown<u64>,
     pub(crate) average_per_problem: MaybeKnown<f64>,
@@ -191,22 +268,20 @@ pub(crate) struct TokenUsage {
     /// The breakdown by token type. `None` in files that have only the total.
     #[serde(flatten)]
     pub(crate) usage: Option<Usage>,
-    #[serde(default)]
     pub(crate) calls: u64,
-    #[serde(default)]
     pub(crate) calls_unaccounted: u64,
     #[serde(skip_deserializing)]
     pub(crate) by_speaker: BTreeMap<Speaker, SpeakerTotals>,
     /// Responses that were reused instead of being paid for again. They are included in the other counts.
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) reused: CallTokens,
     /// Responses that arrived too late to be used. They are excluded from all other counts.
-    #[serde(default)]
     pub(crate) lost: CallTokens,
 }
 
 /// The token usage of a group of calls.
-#[derive(Default, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct CallTokens {
     #[serde(flatten)]
     pub(crate) usage: Usage,
@@ -221,14 +296,15 @@ impl From<LostCalls> for CallTokens {
     }
 }
 
-#[derive(Serialize)]
+#[derive(Debug, PartialEq, Serialize)]
 pub(crate) struct ProblemTokens {
     pub(crate) instance_id: String,
     pub(crate) tokens_used: u64,
     pub(crate) calls: u64,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct ConcurrencyConfig {
     pub(crate) parallel: bool,
     pub(crate) workers: u32,
@@ -236,30 +312,30 @@ pub(crate) struct ConcurrencyConfig {
 }
 
 /// A run's cost, in US dollars.
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct RunCost {
     /// The average price. Multiplying it by the total number of tokens, in millions, gives the estimated cost.
-    #[serde(default)]
     pub(crate) usd_per_million_tokens: f64,
     /// The estimated cost, which equals the exact cost when that is known.
-    #[serde(default)]
     pub(crate) estimate_usd: MaybeKnown<f64>,
     /// Present only if every model's price is known.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) exact_usd: Option<f64>,
     /// Present only if the run was restored from a backup.
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) may_be_incomplete: bool,
 }
 
 /// The total time that slots were busy, in seconds.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct BusyTimes {
-    pub(crate) generation: f64,
-    pub(crate) evaluation: f64,
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BusyTimes {
+    pub generation: f64,
+    pub evaluation: f64,
 }
 
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct JudgeSummary {
     #[serde(flatten)]
@@ -269,7 +345,7 @@ pub(crate) struct JudgeSummary {
 }
 
 /// The endpoint's limit on concurrent calls to a model, in effect from `at_s` onwards.
-#[derive(PartialEq, Serialize)]
+#[derive(Debug, PartialEq, Serialize)]
 pub(crate) struct ModelWindow {
     /// When the limit took effect, in seconds of run time.
     pub(crate) at_s: f64,
@@ -277,7 +353,7 @@ pub(crate) struct ModelWindow {
     pub(crate) calls: u32,
 }
 
-#[derive(Default, Serialize)]
+#[derive(Debug, Default, PartialEq, Serialize)]
 pub(crate) struct TierFigures {
     pub(crate) cases: u64,
     pub(crate) cases_passed: u64,
@@ -291,23 +367,23 @@ pub(crate) struct ProblemResult {
     pub(crate) instance_id: String,
     #[serde(skip_deserializing)]
     pub(crate) problem_dir: String,
-    #[serde(skip_deserializing)]
-    pub(crate) code: String,
+    pub(crate) code: Option<String>,
     /// The fraction of tests that passed, in 0.0..=1.0.
+    #[serde(default)]
     pub(crate) accuracy: f64,
     pub(crate) passed: bool,
     #[serde(default)]
     pub(crate) tokens_used: u64,
     #[serde(default)]
     pub(crate) test_results: Vec<TestEntry>,
-    #[serde(skip_deserializing)]
+    #[serde(default)]
     pub(crate) session_history: SessionHistory,
     // Files from the earliest releases have only the fields above.
     #[serde(default)]
     pub(crate) source_id: String,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) entry_point: Option<String>,
-    /// Whether the tests ran in the program's process. Present only for function tasks. See [`is_joined`].
+    /// Whether the tests ran in the program's process. Present only for function tasks.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) joined: Option<bool>,
     #[serde(default)]
@@ -316,9 +392,7 @@ pub(crate) struct ProblemResult {
     pub(crate) position: u32,
     #[serde(default)]
     pub(crate) sample: u32,
-    /// `passed`, `failed`, `error`, `open` or [`NOT_JUDGEABLE`].
-    #[serde(default)]
-    pub(crate) outcome: String,
+    pub(crate) outcome: Option<SampleOutcome>,
     /// The number of tests in the problem, whether or not they ran.
     #[serde(default)]
     pub(crate) test_count: u32,
@@ -331,7 +405,7 @@ pub(crate) struct ProblemResult {
     pub(crate) notes: Vec<String>,
     #[serde(default)]
     pub(crate) rounds: usize,
-    #[serde(skip_deserializing, skip_serializing_if = "is_default")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) round_results: Vec<RoundResult>,
     #[serde(default)]
     pub(crate) attempts: u32,
@@ -343,17 +417,83 @@ pub(crate) struct ProblemResult {
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) quarantined: Option<String>,
     /// Present only if the data set provides a difficulty.
-    #[serde(skip_deserializing, skip_serializing_if = "is_default")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) difficulty: String,
     /// Present only if the data set provides tags.
-    #[serde(skip_deserializing, skip_serializing_if = "is_default")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) tags: Vec<String>,
 }
 
-/// Whether a result's tests ran in the program's process. Older releases did not write `joined`, and always ran a
-/// function task's tests in that process.
-pub fn is_joined(joined: Option<bool>, entry_point: Option<&str>) -> bool {
-    joined.unwrap_or(entry_point.is_some())
+/// The result of a sample.
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Serialize,
+    Deserialize
+)]
+#[derive(IntoStaticStr)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum SampleOutcome {
+    /// All tests passed.
+    Passed,
+    /// A test failed, or there is no program.
+    Failed,
+    /// The problem is interactive and has no interactor.
+    NotJudgeable,
+    /// An infrastructure error.
+    Error,
+    /// Not finished.
+    #[default]
+    #[serde(other)]
+    Open,
+}
+
+impl SampleOutcome {
+    pub(crate) fn has_verdict(self) -> bool {
+        !matches!(self, Self::Error | Self::Open)
+    }
+}
+
+impl ProblemResult {
+    /// Returns the outcome. The earliest files say only whether the sample passed.
+    pub(crate) fn outcome(&self) -> SampleOutcome {
+        self.outcome.unwrap_or(match self.passed {
+            true => SampleOutcome::Passed,
+            false => SampleOutcome::Failed,
+        })
+    }
+
+    /// Returns the first test that failed, with its zero-based number.
+    pub(crate) fn first_failed(&self) -> Option<(usize, &TestEntry)> {
+        let mut tests = self.test_results.iter().enumerate();
+        tests.find(|(_, test)| test.status != <&str>::from(Verdict::Accepted))
+    }
+
+    /// Whether the tests ran in the program's process. Older releases did not write `joined`, and always ran a function
+    /// task's tests in that process.
+    pub(crate) fn is_joined(&self) -> bool {
+        self.joined.unwrap_or(self.entry_point.is_some())
+    }
+
+    /// Returns the program, or `None` if generation has not ended. If generation failed, the program is just a comment,
+    /// which fails every test.
+    pub(crate) fn program(&self) -> Option<&str> {
+        self.code
+            .as_deref()
+            .filter(|_| self.outcome().has_verdict() || self.stop_reason.is_some())
+    }
+
+    /// Whether the program was given to the run instead of being generated.
+    pub(crate) fn is_given(&self) -> bool {
+        self.stop_reason.as_deref() == Some(StopReason::Given.as_ref())
+    }
 }
 
 /// A problem's per-test limits and their source. The source is normally `problem`. It is `run` if the problem has no
@@ -382,8 +522,7 @@ impl RunFigures {
     /// # Errors
     /// Fails if the input is not a valid summary.json or was written by a newer release.
     pub fn from_summary(bytes: &[u8]) -> Result<Self, SummaryError> {
-        let file: SummaryFile<IgnoredAny> = parse(bytes)?;
-        Ok(file.summary.figures())
+        SummaryDocument::read(bytes).map(SummaryDocument::figures)
     }
 }
 

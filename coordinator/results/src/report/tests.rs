@@ -32,11 +32,11 @@ fn summary_json(fixture: &Fixture) -> Bytes {
 }
 
 fn readable(summary: &[u8]) -> String {
-    report_of_bytes(summary).unwrap()
+    report_of_bytes(summary, None).unwrap()
 }
 
 fn report_of(summary: &Value) -> Result<String, SummaryError> {
-    report_of_bytes(&serde_json::to_vec(summary).unwrap())
+    report_of_bytes(&serde_json::to_vec(summary).unwrap(), None)
 }
 
 /// Returns the lines that `grep "Pass@1\|总耗时"` would match.

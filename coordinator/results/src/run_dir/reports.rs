@@ -95,7 +95,7 @@ impl RunDir {
     /// # Errors
     /// Fails if the input is not a valid summary or a file cannot be written.
     pub fn write_report(&self, summary: &[u8]) -> Result<String, RunDirError> {
-        let readable = report_of_bytes(summary).map_err(ReportError::from)?;
+        let readable = report_of_bytes(summary, None).map_err(ReportError::from)?;
         // Runs from older releases have no cost ledger.
         let ledger = fs::read(self.path().join(LEDGER_FILE)).unwrap_or_default();
         let mut files = vec![(REPORT_FILE.to_owned(), readable.clone().into())];

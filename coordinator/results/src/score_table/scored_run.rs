@@ -1,20 +1,15 @@
 //! The little that the table of scores needs of one run.
 
-use std::collections::BTreeMap;
-
-use roundhouse_core::run::DataSet;
-use roundhouse_proto::Digest;
 use roundhouse_proto::run::benchmark::BenchmarkRules;
-use serde::Deserialize as _;
-use serde_json::{Value, json};
 
-use super::settings::{self, RunSetting, SettingScope};
+use super::settings::RunSetting;
 use super::{LeftOutReason, LeftOutRun, ScoreCell};
 use crate::pages::run_data::{RunData, SampleOutcome, SampleTableRow};
 use crate::report::figures::ScoreRange;
 use crate::report::paired::SolveCounts;
 use crate::report::pass_at::of_samples;
 use crate::report::subject::RunSubject;
+use crate::settings::{RunSettings, SettingScope};
 
 /// A run that has a place in the table.
 #[derive(Debug)]
@@ -28,8 +23,7 @@ pub struct ScoredRun {
     pub(super) solved: Vec<SolveCounts>,
     /// The run's cell, without its position and rank.
     pub(super) cell: ScoreCell,
-    /// Every run has the same names in the same order.
-    pub(super) settings: Vec<(SettingScope, RunSetting)>,
+    pub(super) settings: RunSettings,
 }
 
 impl ScoredRun {
@@ -38,52 +32,36 @@ impl ScoredRun {
     /// # Errors
     /// Fails if the run has no score that can be compared with others.
     pub fn of(key: &str, run: &RunData) -> Result<Self, LeftOutRun> {
-        let (summary, provenance) = (&run.summary, &run.summary["provenance"]);
         let left_out = |reason| LeftOutRun {
             run: key.to_owned(),
             reason,
         };
-        if summary.is_null() || run.rows.is_empty() {
-            return Err(left_out(LeftOutReason::NoResults));
-        }
-        if !provenance["parent"].is_null() {
+        let summary = run.summary.as_ref().filter(|_| !run.rows.is_empty());
+        let summary = summary.ok_or_else(|| left_out(LeftOutReason::NoResults))?;
+        let provenance = summary.provenance.as_ref();
+        if provenance.is_some_and(|run| run.parent.is_some()) {
             return Err(left_out(LeftOutReason::Retry));
         }
-        let is_passed = |row: &SampleTableRow| row.result == SampleOutcome::Passed;
-        let mut solved = BTreeMap::<&str, SolveCounts>::new();
-        for row in &run.rows {
-            let counts = solved.entry(row.problem_id()).or_default();
-            counts.judged += u32::from(!matches!(row.result, SampleOutcome::Error | SampleOutcome::Open));
-            counts.passed += u32::from(is_passed(row));
-        }
+        let solved = run.solved(SampleTableRow::problem_id);
         let sum = |count: fn(&SolveCounts) -> u32| solved.values().map(count).sum::<u32>() as usize;
         let samples = run.rows.len();
         let unfinished = ScoreRange::of(sum(|of| of.passed), samples - sum(|of| of.judged), samples);
-        let if_finished = |key: &str| unfinished.map_or_else(|| summary[key].clone(), |_| Value::Null);
-        let score = of_samples(run.rows.iter().map(|row| (row.problem_id(), is_passed(row))));
+        let rows = run.rows.iter();
+        let score = of_samples(rows.map(|row| (row.problem_id(), row.result == SampleOutcome::Passed)));
 
-        let mut subject = RunSubject::of(summary);
+        let mut subject = run.subject();
         if subject.model.is_empty() {
             // Runs of unknown models must not share a row.
             key.clone_into(&mut subject.model);
         }
-        let data_set = DataSet::deserialize(&provenance["data_set"]).ok();
-        let rules = data_set.as_ref().map(|data_set| data_set.rules().into_owned());
-        let rules = rules.unwrap_or_default();
-        let derived = json!({
-            "ids": Digest::of(json!(Vec::from_iter(solved.keys())).to_string().as_bytes()),
-            "problems": solved.len(),
-            "samples": samples as f64 / solved.len() as f64,
-            "joined": run.rows.iter().any(|row| row.is_joined),
-        });
-        let started = summary["started"].as_str().or(summary["timestamp"].as_str());
+        let rules = summary.rules().into_owned();
         Ok(Self {
             benchmark_id: (rules.name.clone())
-                .or(data_set.map(|data_set| data_set.name))
+                .or(summary.data_set().map(|data_set| data_set.name.clone()))
                 .unwrap_or_default(),
-            started: started.unwrap_or_default().to_owned(),
+            started: summary.started().to_owned(),
             solved: solved.into_values().collect(),
-            settings: settings::of(&subject, provenance, &derived),
+            settings: run.settings(),
             cell: ScoreCell {
                 row: 0,
                 column: 0,
@@ -93,10 +71,10 @@ impl ScoredRun {
                 unfinished,
                 rank: None,
                 p_value: None,
-                departures: Vec::deserialize(&summary["departures"]).ok(),
-                offline: provenance["offline"] == true,
-                pass_at_k: if_finished("pass_at_k"),
-                suites: if_finished("suites"),
+                departures: summary.departures.clone(),
+                offline: provenance.is_some_and(|run| run.offline),
+                pass_at_k: Some(summary.pass_at_k.clone()).filter(|_| unfinished.is_none()),
+                suites: summary.suites.clone().filter(|_| unfinished.is_none()),
             },
             subject,
             rules,
@@ -110,7 +88,17 @@ impl ScoredRun {
 
     /// Returns the settings of one scope.
     pub(super) fn settings_of(&self, scope: SettingScope) -> Vec<RunSetting> {
-        let of_scope = self.settings.iter().filter(|(of, _)| *of == scope);
-        of_scope.map(|(_, setting)| setting.clone()).collect()
+        let of_scope = self
+            .settings
+            .0
+            .iter()
+            .filter(|(setting, _)| setting.scope == scope);
+        let labelled = of_scope.map(|(setting, value)| RunSetting {
+            name: &setting.name,
+            value: value
+                .clone()
+                .filter(|_| !setting.quiet || *value != setting.default),
+        });
+        labelled.collect()
     }
 }

@@ -26,8 +26,8 @@ fn run(model: &str, outcomes: &str, changes: &[(&str, Value)]) -> FoundRun {
                 "outcome": outcome})
         }));
     }
-    let mut summary = json!({"model": model, "provenance": {
-        "method": "direct", "measured": true, "sampling": {"temperature": 0.0},
+    let mut summary = json!({"model": model, "passed": 0, "total": 0, "provenance": {
+        "model": model, "method": "direct", "measured": true, "sampling": {"temperature": 0.0, "max_tokens": 4096},
         "data_set": {"name": "B", "path": "b.jsonl", "sha256": Digest::of(b"b"), "format": "f", "rows": 9,
             "benchmark": {"name": "bench", "has_own_files": true}},
     }});
@@ -65,7 +65,11 @@ fn text_has_scores_marks_and_notes() {
         run("a", &first(19), &[("departures", departures)]),
         run("c", &first(2), &[]),
         run("a", "1 0 E E", &[other_benchmark()]),
-        run("a", "1", &[("provenance/parent", json!("id"))]),
+        run(
+            "a",
+            "1",
+            &[("provenance/parent", json!("00000000-0000-0000-0000-000000000001"))],
+        ),
     ]);
     let expected = "\
 Model  Method  bench                  other
@@ -164,8 +168,32 @@ fn temperature_splits_rows_only_within_a_benchmark() {
 }
 
 #[test]
+fn other_token_rules_are_no_repetition() {
+    let rules = |name: &str| [("provenance/repeat_rules", json!(name))];
+    let runs = [
+        run("a", "1", &rules("default_limit")),
+        run("a", "0", &rules("fixed_limit")),
+        run("a", "1", &[]),
+    ];
+    assert_eq!(
+        row_labels(&runs),
+        [
+            "repeat-rules=default_limit",
+            "repeat-rules=doubling",
+            "repeat-rules=fixed_limit"
+        ]
+    );
+}
+
+#[test]
 fn edited_method_is_another_row() {
-    let file = |text: &[u8]| ("provenance/external_method/id/sha256", json!(Digest::of(text)));
+    let file = |text: &[u8]| {
+        let id = json!({"name": "mine", "sha256": Digest::of(text)});
+        (
+            "provenance/external_method",
+            json!({"id": id, "timeout_ms": 1_000, "calls_max": 9}),
+        )
+    };
     let runs = [
         run("a", "1", &[file(b"b")]),
         run("a", "1", &[file(b"a"), other_benchmark()]),
@@ -188,7 +216,7 @@ fn other_problems_or_rules_are_other_columns() {
     assert_eq!(headings("0 1", &[]), "bench, 2 problems");
     assert_eq!(
         headings("0", &[("provenance/language", json!("cpp"))]),
-        "bench, 1 problem, language=cpp; bench, 2 problems"
+        "bench, 1 problem, language=cpp; bench, 2 problems, language=python3"
     );
     assert_eq!(headings("0", &[]), "bench, 1 problem; bench, 2 problems");
     assert_eq!(headings("- 0 1", &[]).matches("2 problems, subset=").count(), 2);
@@ -261,7 +289,7 @@ fn only_column_shows_unusual_judging_rules() {
 
 #[test]
 fn earliest_summaries_do_not_share_rows() {
-    let old = [("provenance", Value::Null), ("model", Value::Null)];
+    let old = [("provenance", Value::Null), ("model", json!(""))];
     let text = ScoreTable::of(&[run("", "1 0", &old), run("", "1 1", &old)]).text(En);
     assert!(text.contains("unknown data set") && text.contains("\nout/10 ") && text.contains("\nout/11 "));
 }

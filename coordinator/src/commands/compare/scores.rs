@@ -4,7 +4,6 @@ use std::path::PathBuf;
 
 use anyhow::bail;
 use roundhouse_core::run::ReportLanguage;
-use serde::Deserialize as _;
 
 use super::super::saved_runs::{self, RunPath};
 use super::{ComparisonFormat, shown};
@@ -42,7 +41,7 @@ pub(super) fn run(
         let dirs = Vec::from_iter(dirs.iter().map(|dir| shown(dir)));
         bail!("there is no run with results below `{}`", dirs.join("`, `"));
     }
-    let of_report = |run: &RunPath| ReportLanguage::deserialize(&run.figures().ok()?["lang"]).ok();
+    let of_report = |run: &RunPath| Some(run.figures().ok()?.lang);
     let lang = lang
         .or_else(|| runs.iter().find_map(of_report))
         .unwrap_or_default();

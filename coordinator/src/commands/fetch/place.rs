@@ -3,15 +3,15 @@
 
 use std::fs;
 use std::io;
+use std::io::BufReader;
 use std::path::{Path, PathBuf};
 
 use roundhouse_proto::RunId;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
-use serde::Deserialize;
 
 use crate::client::run_files::incoming::IncomingRunDir;
-use roundhouse_results::report::summary::SUMMARY_FILE;
+use roundhouse_results::report::summary::{SUMMARY_FILE, SummaryDocument};
 use roundhouse_results::run_dir::RunDirError;
 
 /// The marker file that records the run id in a downloaded directory.
@@ -86,17 +86,8 @@ fn placement(path: &Path, run: RunId) -> Option<PlacementOutcome> {
         let is_same = fs::read_to_string(&marker).is_ok_and(|text| text.trim_end() == run.to_string());
         return is_same.then_some(PlacementOutcome::Updated);
     }
-    #[derive(Deserialize)]
-    struct Summary {
-        summary: Head,
-    }
-    #[derive(Deserialize)]
-    struct Head {
-        run_id: RunId,
-    }
-    let summary = fs::read(path.join(SUMMARY_FILE)).unwrap_or_default();
-    let found: Summary = serde_json::from_slice(&summary).ok()?;
-    (found.summary.run_id == run).then_some(PlacementOutcome::Own)
+    let summary = BufReader::new(fs::File::open(path.join(SUMMARY_FILE)).ok()?);
+    (SummaryDocument::read(summary).ok()?.run_id == run.to_string()).then_some(PlacementOutcome::Own)
 }
 
 /// Moves every file into an existing directory, each one atomically. Problem files are moved first and the summary

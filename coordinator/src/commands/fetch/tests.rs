@@ -16,7 +16,8 @@ use crate::client::run_files::fetch_summary;
 use crate::client::transfer::FetchError;
 
 /// A fetched run's summary.
-const SUMMARY: &str = r#"{"summary": {"run_id": "00000000-0000-0000-0000-000000000005"}}"#;
+const SUMMARY: &str =
+    r#"{"summary": {"passed": 0, "total": 0, "run_id": "00000000-0000-0000-0000-000000000005"}}"#;
 
 /// Returns the contents of every file under `dir`, keyed by relative path.
 fn files(dir: &Path) -> BTreeMap<String, String> {

@@ -55,7 +55,7 @@ struct PlannedRun {
 /// Runs or continues the experiment in the file at `path`.
 pub(super) fn run(path: &Path, args: &RunArgs) -> anyhow::Result<ExitCode> {
     let Experiment { name, runs } = Experiment::<RunArgs>::read(path, &args.config)?;
-    let (dir, lang) = (runs[0].output_dir.join(name), runs[0].spec.lang);
+    let (dir, lang) = (runs[0].output_dir.join(name), runs[0].spec.output.lang);
     let budget = runs[0].spec.calls.budget().unwrap_or_default();
     // Plan every run first, so that a mistake in the last one shows before the first one has cost anything.
     let runs = plan_all(runs)?;

@@ -1,6 +1,7 @@
 //! Drives a run in the foreground: starts a server and local workers, prints progress, and returns the exit code.
 
 use std::io::Write;
+use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -81,6 +82,19 @@ pub(in crate::commands) enum RunEnd {
     Interrupted,
 }
 
+/// Returns the command that resumes a run, with the flags that the run does not keep, apart from `--python`.
+pub(super) fn resume_command(args: &RunArgs, run_dir: &Path, servers: &ModelServers) -> String {
+    if let Some(part) = &args.experiment {
+        return part.command.clone();
+    }
+    let loopback = args.host.allow_loopback.then_some(" --allow-loopback");
+    let flags = servers.flags() + &args.endpoints.unstored_flags() + loopback.unwrap_or_default();
+    format!(
+        "coordinator run --resume {}{flags}",
+        shell_word(&run_dir.to_string_lossy())
+    )
+}
+
 impl<'a, W: Write> ForegroundRun<'a, W> {
     /// Prepares a run from `state` without starting it. `servers` lists the model servers.
     pub fn new(
@@ -102,19 +116,13 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
             evaluation_slots: args.eval_workers.unwrap_or(spec.eval_workers),
             cores: cores(),
         };
-        let loopback = if args.allow_loopback {
-            " --allow-loopback"
-        } else {
-            ""
-        };
-        let flags = servers.flags() + &args.endpoints.unstored_flags() + loopback;
-        let dir = shell_word(&run_dir.path().display().to_string());
+        let mut resume = resume_command(args, run_dir.path(), &servers);
+        if let (Some(python), None) = (&args.host.python, &args.experiment) {
+            resume += &format!(" --python {}", shell_word(&python.to_string_lossy()));
+        }
         Self {
             args,
-            resume: match &args.experiment {
-                Some(part) => part.command.clone(),
-                None => format!("coordinator run --resume {dir}{flags}"),
-            },
+            resume,
             run_dir,
             spec,
             blobs: state.blobs.clone(),
@@ -152,7 +160,7 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
             generation_slots: self.printer.capacity.generation_slots,
             evaluation_slots: self.printer.capacity.evaluation_slots,
             languages: languages_of(&self.spec),
-            python: self.args.python.clone(),
+            python: self.args.host.python.clone(),
             isolation: IsolationFlags {
                 // True when running the bundled problems with their reference solutions.
                 programs_are_ours: self.spec.data_set.path == BUNDLED

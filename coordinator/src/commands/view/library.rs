@@ -8,12 +8,11 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use parking_lot::Mutex;
-use serde_json::Value;
 
-use super::super::compare;
 use super::super::saved_runs::{self, RunPath};
 use roundhouse_results::pages::run_data::RunData;
-use roundhouse_results::report::summary::SUMMARY_FILE;
+use roundhouse_results::report::summary::{SUMMARY_FILE, SummaryDocument};
+use roundhouse_results::run_pair::RunPair;
 use roundhouse_results::score_table::{LeftOutRun, ScoreTable, ScoredRun};
 use roundhouse_storage::data_dir::STATE_DIR;
 
@@ -87,9 +86,9 @@ type RunCacheKey = (PathBuf, Option<FileVersion>);
 /// The runs found under a set of directories.
 pub(super) struct RunLibrary {
     dirs: Vec<PathBuf>,
-    figures: BoundedCache<RunCacheKey, Arc<Value>>,
+    figures: BoundedCache<RunCacheKey, Arc<SummaryDocument>>,
     runs: BoundedCache<RunCacheKey, Arc<RunData>>,
-    pairs: BoundedCache<[RunCacheKey; 2], Arc<Option<Value>>>,
+    pairs: BoundedCache<[RunCacheKey; 2], Arc<Option<RunPair>>>,
     scored: BoundedCache<RunCacheKey, Arc<Result<ScoredRun, LeftOutRun>>>,
     table: BoundedCache<Vec<RunCacheKey>, Arc<ScoreTable>>,
 }
@@ -119,13 +118,14 @@ impl RunLibrary {
         runs.filter(|real| real.join(STATE_DIR).is_dir()).collect()
     }
 
-    /// Returns a run's statistics, or null if it has no summary.json yet.
-    pub(super) fn figures(&self, run: &RunPath) -> anyhow::Result<Arc<Value>> {
+    /// Returns a run's statistics, or `None` if it has no summary.json yet.
+    pub(super) fn figures(&self, run: &RunPath) -> anyhow::Result<Option<Arc<SummaryDocument>>> {
         let Some(version) = FileVersion::of(&run.path) else {
-            return Ok(Arc::new(Value::Null));
+            return Ok(None);
         };
         self.figures
             .value((run.path.clone(), Some(version)), || run.figures().map(Arc::new))
+            .map(Some)
     }
 
     /// Loads a run and its problems. Without a summary.json, only the problem names are available.
@@ -154,7 +154,7 @@ impl RunLibrary {
     }
 
     /// Compares two runs as `coordinator compare` does. Returns `None` if either run has no results.
-    pub(super) fn pair(&self, a: &RunPath, b: &RunPath) -> anyhow::Result<Arc<Option<Value>>> {
+    pub(super) fn pair(&self, a: &RunPath, b: &RunPath) -> anyhow::Result<Arc<Option<RunPair>>> {
         let key = [a, b].map(|run| (run.path.clone(), FileVersion::of(&run.path)));
         if key.iter().any(|(_, version)| version.is_none()) {
             return Ok(Arc::new(None));
@@ -165,7 +165,7 @@ impl RunLibrary {
                 scope.spawn(|| self.run(b));
                 anyhow::Ok((self.run(a)?, self.run(b)?))
             })?;
-            Ok(Arc::new(compare::pair((&a.key, &of_a), (&b.key, &of_b))?))
+            Ok(Arc::new(RunPair::of((&a.key, &of_a), (&b.key, &of_b))))
         })
     }
 }

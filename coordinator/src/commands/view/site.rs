@@ -102,7 +102,7 @@ impl SiteData {
         for run in live.iter().filter(is_elsewhere) {
             listed.push(ListedRun {
                 key: run.key(),
-                summary: serde_json::Value::Null,
+                summary: None,
                 progress: Some(run.progress.clone()),
                 error: None,
                 is_here: false,
@@ -114,7 +114,7 @@ impl SiteData {
                 key: run.key.clone(),
                 progress: in_progress(run, live).map(|live| live.progress.clone()),
                 error: figures.as_ref().err().map(|error| format!("{error:#}")),
-                summary: figures.map(|figures| (*figures).clone()).unwrap_or_default(),
+                summary: figures.unwrap_or_default(),
                 is_here: true,
             });
         }
@@ -221,7 +221,7 @@ impl SiteData {
         let page = match &*pair {
             Some(pair) => comparison::page(frame, [(&a.key, &of_a), (&b.key, &of_b)], pair, &files),
             None => {
-                let without = if of_a.summary.is_null() { a } else { b };
+                let without = if of_a.summary.is_none() { a } else { b };
                 comparison::without_results(frame, &without.key)
             }
         };

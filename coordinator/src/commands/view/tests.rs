@@ -227,6 +227,7 @@ fn html_report_marks_failing_line() {
     for (html, exists) in [(false, false), (true, true)] {
         let run_dir = run_dir.clone();
         report::run(&report::ReportArgs {
+            lang: None,
             run_dir,
             html,
             files: None,

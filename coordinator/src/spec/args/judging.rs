@@ -1,5 +1,6 @@
-//! The flags for judging, which control how test processes are started and what limits they have.
+//! The flags for judging, shared by `run`, `submit` and `evaluate`.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::str::FromStr;
 
@@ -7,14 +8,35 @@ use clap::Args;
 use roundhouse_dataset::judging::JudgingChoices;
 use roundhouse_proto::checker::CheckerFile;
 use roundhouse_proto::comparator::UnknownComparator;
-use roundhouse_proto::{Comparator, Execution, Language, StartMode};
+use roundhouse_proto::{Comparator, Execution, Language, StartMode, Tier};
+use strum::VariantArray;
 
 use roundhouse_text::limits::{AuditRate, MemoryLimit, TimeLimit};
 
-/// The flags that control how test processes are started and what limits they have.
+/// The flags that choose the tests, their limits, and how their processes start.
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Judging")]
 pub struct JudgingArgs {
+    /// Which tests to run: `all`, or any of `public,private,generated`
+    #[arg(long, value_name = "TIERS", default_value = "all", value_parser = parse_tiers)]
+    pub tests: TierList,
+    /// How to compare outputs [default: code-contests; livecodebench for LiveCodeBench]
+    ///
+    /// The built-in rules are code-contests, tokens, lines, exact, float, float:abs=1e-6,rel=1e-6, unordered-lines and
+    /// livecodebench.
+    ///
+    /// You can also supply a program in Python, or in C++ with testlib: checker:FILE checks the output, interactor:FILE
+    /// talks to the judged program, and interactor:FILE,checker:FILE does both.
+    #[arg(long, value_name = "RULE")]
+    pub comparator: Option<RuleChoice>,
+    /// Judge programs exactly as written, without adding missing imports or a call to `main()`
+    ///
+    /// Function tasks are always judged the way their benchmark judges them.
+    #[arg(long)]
+    pub no_patch: bool,
+    /// Stop testing a program after its first failed test
+    #[arg(long)]
+    pub stop_on_first_failure: bool,
     /// How to start the Python process for each test
     ///
     /// `fast` forks an interpreter that has already compiled the program, `natural` forks one that has not loaded it,
@@ -63,6 +85,47 @@ pub struct JudgingArgs {
     pub quarantine: Option<PathBuf>,
 }
 
+/// The flags that choose the interpreter and the sandbox of a run on this machine.
+#[derive(Clone, Debug, Args)]
+#[command(next_help_heading = "Judging")]
+pub struct HostArgs {
+    /// Python 3 interpreter that runs the programs [default: `python3` on the PATH]
+    #[arg(long, value_name = "PATH", env = "ROUNDHOUSE_PYTHON")]
+    pub python: Option<PathBuf>,
+    /// Run programs even if this host supports only a weaker sandbox (isolation `partial`)
+    #[arg(long)]
+    pub allow_weak_isolation: bool,
+    /// Run programs with resource limits but no sandbox (isolation `none`) if this host supports nothing better; not
+    /// allowed as root
+    #[arg(long)]
+    pub i_know_this_is_unsafe: bool,
+    /// Give Python programs and their tests a private loopback device
+    ///
+    /// They can then open sockets, but cannot reach this host or any network.
+    #[arg(long)]
+    pub allow_loopback: bool,
+    /// Skip the check of the reference solutions that some benchmarks run first
+    #[arg(long)]
+    pub skip_references: bool,
+}
+
+/// A deduplicated list of test tiers, in the order public, private, generated.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TierList(pub Vec<Tier>);
+
+fn parse_tiers(text: &str) -> Result<TierList, String> {
+    if text == "all" {
+        return Ok(TierList(Tier::VARIANTS.to_vec()));
+    }
+    let parse = |word: &str| {
+        word.parse().map_err(|_| {
+            format!("unknown group of tests `{word}`; expected `all`, or some of `public,private,generated`")
+        })
+    };
+    let named: BTreeSet<Tier> = text.split(',').map(parse).collect::<Result<_, _>>()?;
+    Ok(TierList(Vec::from_iter(named)))
+}
+
 impl JudgingArgs {
     /// Returns the settings for starting test processes.
     pub fn execution(&self) -> Execution {
@@ -73,9 +136,12 @@ impl JudgingArgs {
         }
     }
 
-    /// Returns the default judging options, with the limits from these flags applied.
+    /// Returns the judging options for `language`. The comparator is left out, because it may have to be read from a file.
     pub fn choices(&self, language: Language) -> JudgingChoices {
         JudgingChoices {
+            tiers: self.tests.0.clone(),
+            stop_on_first_failure: self.stop_on_first_failure,
+            no_patch: self.no_patch,
             time_limit: self.time_limit,
             memory_limit: self.memory_limit,
             ..JudgingChoices::usual(language)
@@ -166,6 +232,18 @@ mod tests {
             ..Limits::default()
         };
         assert_eq!(fixed, (limits, LimitsRule::default()));
+    }
+
+    #[test]
+    fn tiers_are_sorted_and_validated() {
+        assert_eq!(parse_tiers("all"), Ok(TierList(Tier::VARIANTS.to_vec())));
+        assert_eq!(
+            parse_tiers("private,public,private"),
+            Ok(TierList(vec![Tier::Public, Tier::Private]))
+        );
+        let error = "unknown group of tests `hidden`; expected `all`, or some of `public,private,generated`";
+        assert_eq!(parse_tiers("public,hidden"), Err(error.to_owned()));
+        assert!(parse_tiers("").is_err());
     }
 
     #[test]

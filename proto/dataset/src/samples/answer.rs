@@ -338,16 +338,10 @@ pub(super) fn count(row: &SampleRow) -> usize {
     }
 }
 
-/// Whether a row is a placeholder for a sample that a run has not generated. In summary.json, such a row's `code` is
-/// only a comment.
+/// Whether a row is a placeholder for a sample that a run has not generated.
 pub(super) fn is_not_generated(row: &SampleRow) -> bool {
     let fields = &row.fields;
-    let has_program = match row.origin {
-        RowOrigin::Summary => fields.text("stop_reason").is_some(),
-        RowOrigin::Samples | RowOrigin::ProblemDir => {
-            list_in(fields).is_some() || PROGRAM_FIELDS.iter().any(|name| fields.has(name))
-        }
-    };
+    let has_program = list_in(fields).is_some() || PROGRAM_FIELDS.iter().any(|name| fields.has(name));
     !has_program && matches!(fields.text("outcome"), Some("open" | "error"))
 }
 

@@ -10,7 +10,7 @@ use roundhouse_proto::Language;
 use roundhouse_text::quote::quoted;
 
 use super::answer::{COMPLETIONS_FIELD, LIST_FIELD};
-use super::{SamplesError, run_dir};
+use super::{SamplesError, SummaryReader, run_dir};
 use crate::container::DataFile;
 use crate::parse::parse;
 use crate::value::{FieldProjection, JsonObject, RowValue};
@@ -49,6 +49,13 @@ impl SampleRow {
         }
     }
 
+    fn of_summary(number: u32, fields: JsonObject) -> Self {
+        Self {
+            origin: RowOrigin::Summary,
+            ..Self::new(place(number, None), fields)
+        }
+    }
+
     /// Creates a row with a problem id and one other field.
     fn of(place: String, id: String, (name, value): (&str, RowValue)) -> Self {
         let fields = vec![
@@ -65,13 +72,17 @@ pub(super) fn rows(
     path: &Path,
     language: Language,
     loaded: &LoadedDataset,
+    read_summary: SummaryReader,
 ) -> Result<(PathBuf, Vec<SampleRow>), SamplesError> {
     let summary = path.join(SUMMARY_FILE);
     if !path.is_dir() {
-        return Ok((path.to_owned(), rows_in_file(path, &loaded.problems)?));
+        return Ok((
+            path.to_owned(),
+            rows_in_file(path, &loaded.problems, read_summary)?,
+        ));
     }
     if summary.exists() {
-        let mut rows = rows_in_file(&summary, &loaded.problems)?;
+        let mut rows = summary_rows(&summary, &read_text(&summary)?, read_summary)?;
         run_dir::complete(path, &mut rows, language)?;
         return Ok((summary, rows));
     }
@@ -82,9 +93,16 @@ pub(super) fn rows(
     Ok((path.to_owned(), rows))
 }
 
-fn rows_in_file(path: &Path, problems: &[ProblemHead]) -> Result<Vec<SampleRow>, SamplesError> {
+fn rows_in_file(
+    path: &Path,
+    problems: &[ProblemHead],
+    read_summary: SummaryReader,
+) -> Result<Vec<SampleRow>, SamplesError> {
     let file = DataFile::open(path, DataSetLimits::DEFAULT)?;
     let rows = match file_rows(&file) {
+        Ok(rows) if rows.iter().any(|row| row.origin == RowOrigin::Summary) => {
+            summary_rows(path, &file.text()?, read_summary)?
+        }
         Ok(rows) => rows,
         Err(DatasetError::Row { path, row, line, why }) => {
             let has_lists = row == 1 && why == RowError::NotObject { found: "a list" };
@@ -131,7 +149,7 @@ fn file_rows(file: &DataFile) -> Result<Vec<SampleRow>, DatasetError> {
     };
     let mut rows = Vec::new();
     loop {
-        let mut fields = match source.next() {
+        let fields = match source.next() {
             Ok(Some(fields)) => fields,
             Ok(None) => return Ok(rows),
             Err(error) if error.is_row_on_several_lines() => {
@@ -140,7 +158,7 @@ fn file_rows(file: &DataFile) -> Result<Vec<SampleRow>, DatasetError> {
             Err(error) => return Err(error),
         };
         if rows.is_empty()
-            && let Some(inner) = results(&mut fields).or_else(|| rows_by_id(&fields))
+            && let Some(inner) = summary_row(&fields).or_else(|| rows_by_id(&fields))
         {
             rows = inner;
             // The file should hold only one object that contains rows. Any further one is reported as a row without an
@@ -153,7 +171,7 @@ fn file_rows(file: &DataFile) -> Result<Vec<SampleRow>, DatasetError> {
 
 /// Extracts the rows from a file that consists of a single object.
 fn document_rows(file: &mut JsonObject) -> Option<Vec<SampleRow>> {
-    let inner = results(file).or_else(|| rows_by_id(file));
+    let inner = summary_row(file).or_else(|| rows_by_id(file));
     inner.or_else(|| Some(vec![completions_row(std::mem::take(file), place(1, None))?]))
 }
 
@@ -178,35 +196,22 @@ fn rows_by_id(file: &JsonObject) -> Option<Vec<SampleRow>> {
     rows.filter(|rows| !rows.is_empty())
 }
 
-/// Moves the results out of a run's summary.json and tags them with the run's language. Returns `None` for any other
-/// object.
-fn results(file: &mut JsonObject) -> Option<Vec<SampleRow>> {
-    let language = if let RowValue::Object(summary) = file.get("summary")?
-        && let Some(RowValue::Object(provenance)) = summary.get("provenance")
-    {
-        provenance.get("language").cloned()
-    } else {
-        None
+/// Returns a placeholder row if the object is a run's summary.json, which only a [`SummaryReader`] may interpret.
+fn summary_row(file: &JsonObject) -> Option<Vec<SampleRow>> {
+    (file.has("summary") && file.has("results"))
+        .then(|| vec![SampleRow::of_summary(0, JsonObject::default())])
+}
+
+fn summary_rows(path: &Path, text: &str, read: SummaryReader) -> Result<Vec<SampleRow>, SamplesError> {
+    let rows = read(text.as_bytes()).map_err(|source| SamplesError::Summary {
+        path: path.to_owned(),
+        source,
+    })?;
+    let row = |(number, row): (u32, serde_json::Value)| match parse(&row.to_string()) {
+        Ok(RowValue::Object(fields)) => SampleRow::of_summary(number, fields),
+        _ => unreachable!("the reader returns objects"),
     };
-    let RowValue::List(results) = file.take("results")? else {
-        return None;
-    };
-    let row = |(number, result)| {
-        let mut fields = match result {
-            RowValue::Object(fields) => fields,
-            // A result that is not an object is later reported as a row without an id.
-            _ => JsonObject::default(),
-        };
-        fields
-            .0
-            .extend(language.clone().map(|name| ("language".to_owned(), name)));
-        SampleRow {
-            place: place(number, None),
-            fields,
-            origin: RowOrigin::Summary,
-        }
-    };
-    Some((1..).zip(results).map(row).collect())
+    Ok((1..).zip(rows).map(row).collect())
 }
 
 /// Returns one row per `PROBLEM/N.EXTENSION` file, in numeric order. As in EvalPlus, other files are ignored. If there

@@ -48,7 +48,7 @@ fn load(problems: &[Value]) -> LoadedDataset {
 fn read(loaded: &LoadedDataset, text: &str, language: Option<Language>) -> Result<SampleSet, String> {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, text).unwrap();
-    SampleSet::read(file.path(), loaded, language).map_err(|error| error.to_string())
+    SampleSet::read(file.path(), loaded, language, results_as_rows).map_err(|error| error.to_string())
 }
 
 fn texts(samples: &SampleSet, loaded: &LoadedDataset) -> Vec<Vec<String>> {
@@ -63,6 +63,13 @@ fn texts(samples: &SampleSet, loaded: &LoadedDataset) -> Vec<Vec<String>> {
 fn programs(problems: &[Value], rows: &[Value]) -> Result<Vec<Vec<String>>, String> {
     let loaded = load(problems);
     Ok(texts(&read(&loaded, &lines(rows), None)?, &loaded))
+}
+
+/// Stands in for the reader of summary.json, which has its own tests.
+fn results_as_rows(summary: &[u8]) -> Result<Vec<Value>, Box<dyn std::error::Error + Send + Sync>> {
+    Ok(serde_json::from_value(
+        serde_json::from_slice::<Value>(summary)?["results"].take(),
+    )?)
 }
 
 #[test]
@@ -251,12 +258,12 @@ fn samples_must_share_one_language() {
 fn summary_yields_only_generated_programs() {
     let loaded = load(&[apps(7), apps(8), apps(9)]);
     let summary = json!({
-        "summary": {"provenance": {"language": "cpp"}},
+        "summary": {},
         "results": [
-            {"instance_id": "problem_001", "code": REFERENCE, "session_history": {"plan": "a\nb"}},
-            {"instance_id": "problem_001", "source_id": "8", "code": "b", "outcome": "error", "stop_reason": "passed"},
-            {"source_id": "8", "code": "// Generation failed", "outcome": "open", "stop_reason": null},
-            {"source_id": "9", "code": REFERENCE, "outcome": "passed", "stop_reason": "passed"},
+            {"instance_id": "problem_001", "source_id": null, "code": REFERENCE, "language": "cpp"},
+            {"instance_id": "problem_001", "source_id": "8", "code": "b", "outcome": "error", "language": "cpp"},
+            {"source_id": "8", "code": null, "outcome": "open", "language": "cpp"},
+            {"source_id": "9", "code": REFERENCE, "outcome": "passed", "language": "cpp"},
         ],
     });
     let samples = read(&loaded, &format!("{summary:#}"), None).unwrap();
@@ -289,7 +296,7 @@ fn evalplus_directory_layout_can_be_read() {
     ] {
         write(stray, "stray");
     }
-    let empty = SampleSet::read(dir.path(), &loaded, None);
+    let empty = SampleSet::read(dir.path(), &loaded, None, results_as_rows);
     assert!(matches!(empty, Err(SamplesError::Directory { .. })), "{empty:?}");
     for (name, text) in [
         ("Mbpp_11/10.py", "b"),
@@ -298,7 +305,7 @@ fn evalplus_directory_layout_can_be_read() {
     ] {
         write(name, text);
     }
-    let samples = SampleSet::read(dir.path(), &loaded, None).unwrap();
+    let samples = SampleSet::read(dir.path(), &loaded, None, results_as_rows).unwrap();
     assert_eq!(texts(&samples, &loaded), [vec!["a", "b"], vec![""]]);
 }
 
@@ -338,7 +345,7 @@ fn completions_are_read_from_per_problem_files() {
     ] {
         fs::write(dir.path().join(name), format!("{file:#}")).unwrap();
     }
-    let samples = SampleSet::read(dir.path(), &loaded, None).unwrap();
+    let samples = SampleSet::read(dir.path(), &loaded, None, results_as_rows).unwrap();
     assert_eq!(samples.language(), Language::Go);
     let expected = [
         vec!["own a".to_owned(), "own b".to_owned()],
@@ -420,7 +427,7 @@ fn run_without_summary_gives_its_finished_programs() {
             "# lost: the blob is missing\n",
         ),
     ]);
-    let samples = SampleSet::read(dir.path(), &loaded, None).unwrap();
+    let samples = SampleSet::read(dir.path(), &loaded, None, results_as_rows).unwrap();
     assert_eq!(
         texts(&samples, &loaded),
         [vec![ANSWER, no_code], vec![REFERENCE], vec![]]
@@ -439,7 +446,7 @@ fn run_without_summary_must_have_the_same_statements() {
     let read = |name: &str, problems: &[Value]| {
         let dir = run_dir(&[(&format!("{name}/final_solution.cpp"), "int f();")]);
         let loaded = load(problems);
-        let samples = SampleSet::read(dir.path(), &loaded, None)?;
+        let samples = SampleSet::read(dir.path(), &loaded, None, results_as_rows)?;
         let counts = Vec::from_iter(loaded.problems.iter().map(|problem| samples.count(problem)));
         Ok((counts, samples.language()))
     };
@@ -463,10 +470,10 @@ fn run_without_summary_must_have_the_same_statements() {
 #[test]
 fn outdated_summary_is_completed_from_problem_directories() {
     let loaded = load(&["A/0", "A/1"].map(human_eval));
-    let open = |name, id| json!({"instance_id": name, "source_id": id, "outcome": "open", "code": "# open"});
+    let open = |name, id| json!({"instance_id": name, "source_id": id, "outcome": "open", "code": null});
     let summary = json!({"summary": {}, "results": [open("problem_001", "A/0"), open("problem_002", "A/1")]});
     let dir = run_dir(&[("problem_002/final_solution.py", ANSWER)]);
     fs::write(dir.path().join("summary.json"), summary.to_string()).unwrap();
-    let samples = SampleSet::read(dir.path(), &loaded, None).unwrap();
+    let samples = SampleSet::read(dir.path(), &loaded, None, results_as_rows).unwrap();
     assert_eq!(texts(&samples, &loaded), [vec![], vec![ANSWER]]);
 }
