@@ -5,6 +5,7 @@ mod answers;
 mod apis;
 mod by_name;
 mod checkers;
+mod entries;
 mod environments;
 mod evaluating;
 mod experiments;
@@ -20,6 +21,7 @@ mod receiving;
 mod samples;
 mod scores;
 mod servers;
+mod settings;
 mod summary_files;
 
 use std::fs;

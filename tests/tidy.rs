@@ -82,10 +82,13 @@ fn judge_and_sandbox_are_optional_dependencies() {
 fn worker_never_depends_on_storage_crates() {
     let full = dependencies("roundhouse-worker", &[]);
     let reduced = dependencies("roundhouse-worker", &["--no-default-features"]);
-    for part in ["roundhouse-core", "roundhouse-dataset"] {
-        assert!(full.contains(part) && !reduced.contains(part), "{part}");
-    }
-    for banned in ["roundhouse-results", "roundhouse-storage", "sled"] {
+    assert!(full.contains("roundhouse-dataset") && !reduced.contains("roundhouse-dataset"));
+    for banned in [
+        "roundhouse-core",
+        "roundhouse-results",
+        "roundhouse-storage",
+        "sled",
+    ] {
         assert!(!full.contains(banned), "roundhouse-worker pulls in {banned}");
     }
 }

@@ -224,3 +224,52 @@ impl EvaluationReport {
             .sum()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Verdict::{Accepted, InternalError, TimeLimit, WrongAnswer};
+
+    fn decided(verdicts: &[Verdict]) -> (Verdict, Option<u32>) {
+        let result = |(case, verdict): (u32, &Verdict)| CaseResult {
+            case,
+            verdict: *verdict,
+            not_run: false,
+            cpu_ms: 0,
+            wall_ms: 0,
+            memory_bytes: 0,
+            exit_code: None,
+            signal: None,
+            stdout: Clip::default(),
+            stderr_tail: String::new(),
+            assessment: None,
+            call: None,
+        };
+        let report = EvaluationReport {
+            cases: (0..).zip(verdicts).map(result).collect(),
+            isolation: Isolation::Full,
+            interpreter: String::new(),
+            busy_ms: 0,
+            audit: Audit::default(),
+            reused: false,
+        };
+        (
+            report.verdict(),
+            report.deciding_failure().map(|failure| failure.case),
+        )
+    }
+
+    #[test]
+    fn first_failure_decides_unless_a_test_is_unjudged() {
+        assert_eq!(decided(&[Accepted, Accepted]), (Accepted, None));
+        assert_eq!(
+            decided(&[Accepted, WrongAnswer, TimeLimit]),
+            (WrongAnswer, Some(1))
+        );
+        assert_eq!(
+            decided(&[WrongAnswer, InternalError, InternalError]),
+            (InternalError, Some(1))
+        );
+        assert_eq!(decided(&[]), (InternalError, None));
+    }
+}

@@ -28,7 +28,7 @@ fn command_lines(help: &str) -> Vec<&str> {
 }
 
 #[test]
-fn short_help_fits_one_screen() {
+fn every_command_takes_lang_and_has_short_help() {
     let mut pending = vec![(coordinator(), Vec::new()), (worker(), Vec::new())];
     // Clap never wraps the usage line.
     let fits = |line: &str| line.starts_with("Usage:") || line.chars().count() <= 100;
@@ -37,6 +37,12 @@ fn short_help_fits_one_screen() {
         let text = help(&program, &command, "-h");
         assert!(text.lines().count() <= 60, "{command:?} is too long:\n{text}");
         assert!(text.lines().all(fits), "{command:?} is too wide:\n{text}");
+        let with_lang = [&command[..], &["--lang".to_owned(), "en".to_owned()]].concat();
+        assert_eq!(
+            help(&program, &with_lang, "-h"),
+            text,
+            "{command:?} takes `--lang`"
+        );
         for line in command_lines(&text) {
             assert!(!line.starts_with("   "), "a summary takes two lines:\n{text}");
             let (name, _summary) = line.trim().split_once("  ").unwrap();

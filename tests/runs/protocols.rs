@@ -182,10 +182,10 @@ fn every_report_lists_deviations_from_the_protocol() {
             "temperature 1 0.3",
             "top-p none 0.9",
             "extraction last-block usual",
+            "tests private all",
             "comparator exact code-contests",
             "time-limit 3s 10s",
             "memory-limit 2GiB 1GiB",
-            "tests private all",
             "cut-off 1 0",
         ]
     );

@@ -128,14 +128,17 @@ impl RunSettings {
         run["results"] = results;
         let generates = origin != ProgramOrigin::Given;
         let is_built_in = generates && run["external_method"].is_null();
+        let is_base = run["completion"].is_object();
         let value = |setting: &Setting| {
             let applies = match setting.applies.unwrap_or(RunKind::All) {
                 RunKind::All => true,
                 RunKind::Generation => generates,
                 RunKind::Calls => origin == ProgramOrigin::Model,
                 RunKind::BuiltIn => is_built_in,
-                RunKind::Rounds => is_built_in && run["method"] != <&str>::from(GenerationMethod::Direct),
-                RunKind::Base => run["completion"].is_object(),
+                RunKind::Rounds => {
+                    is_built_in && !is_base && run["method"] != <&str>::from(GenerationMethod::Direct)
+                }
+                RunKind::Base => is_base,
             };
             let default = || setting.default.clone().filter(|_| is_known);
             applies.then(|| setting.text_in(&run).or_else(default))?

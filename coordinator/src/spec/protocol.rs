@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use anyhow::Context as _;
 use roundhouse_core::run::RunSpec;
 use roundhouse_dataset::benchmark::protocol::{BenchmarkProtocol, CODER};
-use roundhouse_dataset::judging::{self, JudgingChoices};
+use roundhouse_dataset::judging::JudgingChoices;
 use roundhouse_dataset::{LoadedDataset, ProblemSelection};
 use roundhouse_proto::run::benchmark::ProtocolDeparture;
 use roundhouse_proto::{Completion, GenerationMethod, Language, PromptSet};
@@ -47,13 +47,6 @@ pub fn prompts(protocol: Option<&BenchmarkProtocol>, method: GenerationMethod) -
 
 /// Returns a fallback protocol if the problems have no protocol of their own and the default method cannot handle them.
 pub fn fallback(loaded: &LoadedDataset) -> Option<BenchmarkProtocol> {
-    let extraction = judging::extraction_of_rows(&loaded.info.layout);
-    if !extraction.is_usual() {
-        return Some(BenchmarkProtocol {
-            extraction,
-            ..BenchmarkProtocol::default()
-        });
-    }
     // Tests can run in the program's process only if the data set's rows specify a language.
     loaded.info.language?;
     // Ignore an unusable row here. It is reported later, when the selected problems are read.

@@ -4,15 +4,15 @@
 
 use bytes::Bytes;
 use roundhouse_proto::{
-    AssemblyRules, Comparator, Digest, EvaluationSettings, ExtractionRule, Language, LimitsRule, MemoryRule,
-    Problem, ProblemSpec, TestSet, Tier, TimeRule,
+    AssemblyRules, Comparator, Digest, EvaluationSettings, Language, LimitsRule, MemoryRule, Problem,
+    ProblemSpec, TestSet, Tier, TimeRule,
 };
 use roundhouse_text::limits::{MemoryLimit, TimeLimit};
 use strum::VariantArray;
 
 use crate::benchmark::protocol::BenchmarkProtocol;
 use crate::quarantine::reason::is_interactive;
-use crate::{Benchmark, RowLayout, UnpackedProblem};
+use crate::{RowLayout, UnpackedProblem};
 
 /// The user's judging options. Fields that are `None` fall back to the benchmark's rules.
 #[derive(Clone, Debug, PartialEq)]
@@ -72,7 +72,7 @@ impl JudgingChoices {
     ) -> AssemblyRules<'l> {
         AssemblyRules {
             language: self.language,
-            extraction: protocol.map_or_else(|| extraction_of_rows(layout), |protocol| protocol.extraction),
+            extraction: protocol.map(|protocol| protocol.extraction).unwrap_or_default(),
             preamble: &layout.preamble,
             adds_missing: !self.no_patch && protocol.is_none_or(|protocol| protocol.patch),
         }
@@ -161,20 +161,6 @@ impl ProblemRule {
                 && !comparator.is_interactive()
                 && is_interactive(&problem.statement),
         }
-    }
-}
-
-/// Returns the extraction rule for rows whose benchmark the user did not name. A built-in benchmark that asks for tagged
-/// answers keeps its rule, since its tests cannot judge anything else.
-pub fn extraction_of_rows(layout: &RowLayout) -> ExtractionRule {
-    let is_tagged = |benchmark: &&Benchmark| {
-        let protocol = benchmark.protocol(None);
-        protocol.is_some_and(|protocol| protocol.extraction == ExtractionRule::Tagged)
-    };
-    let tagged = Benchmark::built_in().iter().filter(is_tagged);
-    match tagged.flat_map(Benchmark::layouts).any(|own| **own == *layout) {
-        true => ExtractionRule::Tagged,
-        false => ExtractionRule::Usual,
     }
 }
 

@@ -10,7 +10,7 @@ use anyhow::{Context as _, bail};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use roundhouse_dataset::{DatasetError, UnpackedProblem};
 use roundhouse_judge::isolation::{IsolationDecision, IsolationFlags};
-use roundhouse_judge::language::PythonInstallation;
+use roundhouse_judge::language::{PythonInstallation, Toolchain};
 use roundhouse_judge::{LoadedEvaluation, SandboxPool, cache_directory};
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::{Digest, EvaluationSettings, Language, Verdict};
@@ -74,7 +74,8 @@ pub(super) async fn failing(
     }
     if !unknown.is_empty() {
         let slots = NonZeroUsize::new(plan.eval_workers as usize).unwrap_or(NonZeroUsize::MIN);
-        let (pool, admission) = sandboxes::start(interpreter, Vec::new(), slots, flags)?;
+        let toolchains = Toolchain::find_all(plan.survey.checker_language.as_slice());
+        let (pool, admission) = sandboxes::start(interpreter, toolchains, slots, flags)?;
         if let IsolationDecision::Refused(_) = admission {
             return Ok(None);
         }

@@ -90,7 +90,12 @@ pub struct JudgingArgs {
 #[command(next_help_heading = "Judging")]
 pub struct HostArgs {
     /// Python 3 interpreter that runs the programs [default: `python3` on the PATH]
-    #[arg(long, value_name = "PATH", env = "ROUNDHOUSE_PYTHON")]
+    #[arg(
+        long,
+        value_name = "PATH",
+        env = "ROUNDHOUSE_PYTHON",
+        overrides_with = "python"
+    )]
     pub python: Option<PathBuf>,
     /// Run programs even if this host supports only a weaker sandbox (isolation `partial`)
     #[arg(long)]

@@ -341,7 +341,8 @@ pub(super) fn count(row: &SampleRow) -> usize {
 /// Whether a row is a placeholder for a sample that a run has not generated.
 pub(super) fn is_not_generated(row: &SampleRow) -> bool {
     let fields = &row.fields;
-    let has_program = list_in(fields).is_some() || PROGRAM_FIELDS.iter().any(|name| fields.has(name));
+    let has_program =
+        list_in(fields).is_some() || PROGRAM_FIELDS.iter().any(|name| fields.text(name).is_some());
     !has_program && matches!(fields.text("outcome"), Some("open" | "error"))
 }
 

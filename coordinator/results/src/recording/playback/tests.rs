@@ -193,6 +193,7 @@ fn replay_warns_about_differences_from_recording() {
                 "the problems differ from those of the recording, whose data set has the SHA-256 {SHA256}"
             ),
             "`--max-rounds` is `2`, but was `4` in the recording, so the result can differ".to_owned(),
+            "`repeat-rules` is `default_limit`, but was `doubling` in the recording, so the result can differ".to_owned(),
             "`--tester` is `cases`, but was `public+cases` in the recording, so the result can differ"
                 .to_owned(),
             "`--final` is `last`, but was `public` in the recording, so the result can differ".to_owned(),

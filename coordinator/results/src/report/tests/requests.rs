@@ -59,8 +59,12 @@ fn recipe_includes_api_and_omitted_parameters() {
     session.options = r#"{"reasoning_effort":"high","seed":7,"top_k":5}"#.to_owned();
     let sampling = json!({"temperature": 0.0, "top_p": null, "max_tokens": 4096});
     assert_eq!(provenance(&fixture)["sampling"], sampling);
-    let expected = "--top-p none --api messages --reasoning-effort high --seed 7 --model-option top_k=5 ";
-    assert!(flags(&fixture).contains(expected), "{}", flags(&fixture));
+    let flags = flags(&fixture);
+    let expected = " --api messages --reasoning-effort high --seed 7 --model-option top_k=5";
+    assert!(
+        flags.contains(" --top-p none ") && flags.ends_with(expected),
+        "{flags}"
+    );
 }
 
 #[test]
@@ -86,7 +90,7 @@ fn base_model_appears_in_all_reports() {
     }
     let flags = flags(&fixture);
     assert!(
-        flags.contains(r"--api completions --stop \nclass --stop \\ --trim-prompt "),
+        flags.ends_with(r" --api completions --stop \nclass --stop \\") && flags.contains(" --trim-prompt "),
         "{flags}"
     );
     assert!(
