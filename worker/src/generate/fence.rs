@@ -3,7 +3,7 @@
 //! [`extraction`](crate::generate::extraction) has a more lenient parser for programs.
 
 /// Minimum number of backticks or tildes in a fence.
-const MARKS_MIN: usize = 3;
+pub(crate) const MARKS_MIN: usize = 3;
 
 /// The line that opens a block.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,10 +20,9 @@ impl OpeningFence {
     /// Returns the fence with which `line` opens a block, if any.
     pub(crate) fn opened_by(line: &str) -> Option<Self> {
         let text = line.trim_start();
-        let mark = text.chars().next().filter(|mark| matches!(mark, '`' | '~'))?;
-        let info = text.trim_start_matches(mark);
-        let marks = text.len() - info.len();
-        if marks < MARKS_MIN || info.contains('`') {
+        let (mark, marks) = leading_marks(text)?;
+        let info = &text[marks..];
+        if info.contains('`') {
             return None;
         }
         Some(Self {
@@ -57,13 +56,21 @@ impl OpeningFence {
 
     /// Strips the fence's indentation from a line of the block.
     pub(crate) fn dedent<'a>(&self, line: &'a str) -> &'a str {
-        let blanks = line
-            .char_indices()
-            .take(self.indent)
-            .take_while(|(_, blank)| blank.is_whitespace())
-            .last();
-        blanks.map_or(line, |(at, blank)| &line[at + blank.len_utf8()..])
+        dedent(line, self.indent, char::is_whitespace)
     }
+}
+
+/// If `text` starts with a fence, returns the fence character and the fence's length.
+pub(crate) fn leading_marks(text: &str) -> Option<(char, usize)> {
+    let mark = text.chars().next().filter(|mark| matches!(mark, '`' | '~'))?;
+    let marks = text.len() - text.trim_start_matches(mark).len();
+    (marks >= MARKS_MIN).then_some((mark, marks))
+}
+
+/// Strips up to `indent` leading characters for which `is_margin` holds.
+pub(crate) fn dedent(line: &str, indent: usize, is_margin: fn(char) -> bool) -> &str {
+    let margin = line.chars().take(indent).take_while(|sign| is_margin(*sign));
+    &line[margin.map(char::len_utf8).sum::<usize>()..]
 }
 
 /// A fenced block.

@@ -5,10 +5,9 @@
 //! one of the program's strings is ordinary text.
 
 use super::syntax::ExtractionSyntax;
+use crate::generate::fence::{dedent, leading_marks};
 use crate::generate::python::is_listed;
 
-/// Minimum number of backticks or tildes in a fence.
-pub(super) const MARKS_MIN: usize = 3;
 /// Fence tags that mark plain text rather than a program.
 const TEXT: &str = "\
     console, csv, input, log, markdown, md, none, output, plain, plaintext, pycon, shell, text, txt";
@@ -152,9 +151,9 @@ impl AnswerParts {
 impl ClassifiedFence {
     /// Returns the fence that `line` opens, if any, and the code that follows it on the same line.
     fn opened_by(line: &str, syntax: ExtractionSyntax) -> Option<(Self, &str)> {
-        let text = line.trim_start_matches(|sign: char| sign.is_whitespace() || sign == '>');
-        let (before, text, mark) = match marks(text) {
-            Some((mark, _)) => (&line[..line.len() - text.len()], text, mark),
+        let text = line.trim_start_matches(is_margin);
+        let (before, text) = match leading_marks(text) {
+            Some(_) => (&line[..line.len() - text.len()], text),
             // The fence may follow a list item's number, or prose such as "Here it is:".
             None => {
                 let at = line.find("```")?;
@@ -166,12 +165,12 @@ impl ClassifiedFence {
                 if !is_item && !is_named || line[..at].contains('`') {
                     return None;
                 }
-                (if is_item { &line[..at] } else { "" }, &line[at..], '`')
+                (if is_item { &line[..at] } else { "" }, &line[at..])
             }
         };
-        let info = text.trim_start_matches(mark);
-        let marks = text.len() - info.len();
-        if marks < MARKS_MIN || info.contains('`') {
+        let (mark, marks) = leading_marks(text)?;
+        let info = &text[marks..];
+        if info.contains('`') {
             return None;
         }
         let fence = |kind| Self {
@@ -190,10 +189,8 @@ impl ClassifiedFence {
     }
 
     fn read<'a>(&self, line: &'a str, syntax: ExtractionSyntax) -> BlockLine<'a> {
-        let text = line
-            .trim_start_matches(|sign: char| sign.is_whitespace() || sign == '>')
-            .trim_end();
-        if let Some((mark, marks)) = marks(text)
+        let text = line.trim_start_matches(is_margin).trim_end();
+        if let Some((mark, marks)) = leading_marks(text)
             && mark == self.mark
             && marks >= self.marks
         {
@@ -213,20 +210,13 @@ impl ClassifiedFence {
 
     /// Strips the fence's indentation from a line of the block.
     fn dedent<'a>(&self, line: &'a str) -> &'a str {
-        let blanks = line
-            .char_indices()
-            .take(self.indent)
-            .take_while(|(_, sign)| sign.is_whitespace() || *sign == '>')
-            .last();
-        blanks.map_or(line, |(at, blank)| &line[at + blank.len_utf8()..])
+        dedent(line, self.indent, is_margin)
     }
 }
 
-/// If `text` starts with a fence, returns the fence character and the fence's length.
-fn marks(text: &str) -> Option<(char, usize)> {
-    let mark = text.chars().next().filter(|mark| matches!(mark, '`' | '~'))?;
-    let marks = text.len() - text.trim_start_matches(mark).len();
-    (marks >= MARKS_MIN).then_some((mark, marks))
+/// Whether a character can indent a fence, which may be inside a Markdown quotation.
+fn is_margin(sign: char) -> bool {
+    sign.is_whitespace() || sign == '>'
 }
 
 /// Classifies a fence's info string, such as `python3.11`, `c++14`, `{.java .numberLines}` or `py:main.py`.

@@ -1,7 +1,8 @@
 //! Finds code in unfenced text. Code starts at a statement and ends before the first line that is certainly prose.
 
-use super::blocks::{MARKS_MIN, visible};
+use super::blocks::visible;
 use super::syntax::ExtractionSyntax;
+use crate::generate::fence::MARKS_MIN;
 
 /// Returns the code snippets in `text`, in order.
 pub(super) fn pieces(text: &str, syntax: ExtractionSyntax) -> Vec<String> {
