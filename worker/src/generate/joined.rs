@@ -11,11 +11,11 @@ mod outline;
 use std::ops::Range;
 
 use roundhouse_proto::Language;
-use roundhouse_proto::language::{is_word, words};
+use roundhouse_proto::language::words;
 
 use self::outline::{CodeDefinition, SourceOutline, change_of_depth};
 use crate::generate::patch::PatchedProgram;
-use crate::generate::python::{mentions, places_of};
+use crate::generate::python::{last_word, mentions, places_of};
 
 /// The name of the module that holds Rust tests.
 const TESTS_MODULE: &str = "tests";
@@ -340,7 +340,7 @@ fn is_among(import: &str, others: &[String]) -> bool {
 /// The names that a statement such as `use a::{B, c::D};` binds. A file may bind each of them only once.
 fn names_bound(import: &str) -> impl Iterator<Item = &str> {
     let items = import.strip_prefix("use ").unwrap_or("").split([',', '}', ';']);
-    let names = items.filter_map(|item| item.trim_end().rsplit(|sign| !is_word(sign)).next());
+    let names = items.map(|item| last_word(item.trim_end()));
     names.filter(|name| !name.is_empty() && *name != "self")
 }
 

@@ -23,6 +23,16 @@ fn is_formatted(before: &str) -> bool {
     prefix().count() <= 2 && prefix().any(|letter| matches!(letter, 'f' | 'F'))
 }
 
+/// Returns the word with which `text` starts. It is empty if `text` starts with another character.
+pub(crate) fn first_word(text: &str) -> &str {
+    text.split(|letter| !is_word(letter)).next().unwrap_or("")
+}
+
+/// Returns the word with which `text` ends. It is empty if `text` ends with another character.
+pub(crate) fn last_word(text: &str) -> &str {
+    text.rsplit(|letter| !is_word(letter)).next().unwrap_or("")
+}
+
 /// Returns the offsets at which `name` occurs as a whole word.
 pub(crate) fn places_of<'a>(text: &'a str, name: &'a str) -> impl Iterator<Item = usize> {
     let places = text.match_indices(name).map(|(at, _)| at);

@@ -10,13 +10,13 @@
 
 use std::collections::BTreeSet;
 
-use roundhouse_proto::language::is_word;
+use roundhouse_proto::language::words;
 
 use super::blocks::{AnswerParts, BlockKind};
-use super::statements::{self, TopLevelStatement, first_word};
+use super::statements::{self, TopLevelStatement};
 use super::syntax::ExtractionSyntax;
 use super::{function, unfenced};
-use crate::generate::python::{self, is_listed};
+use crate::generate::python::{self, first_word, is_listed, last_word};
 use crate::generate::signature::{self, RequestedFunction};
 
 /// Maximum number of prose lines before unfenced code. Code that appears later may be a draft within the model's
@@ -295,9 +295,9 @@ fn leads_to_output(shown: String, statements: &[TopLevelStatement], syntax: Extr
         if syntax.writes(&shown) {
             return true;
         }
-        let words: BTreeSet<&str> = shown.split(|letter| !is_word(letter)).collect();
+        let used: BTreeSet<&str> = words(&shown).collect();
         let is_used = |statement: &mut &TopLevelStatement| {
-            statement.name(syntax).is_some_and(|name| words.contains(name))
+            statement.name(syntax).is_some_and(|name| used.contains(name))
         };
         reached.extend(unused.extract_if(.., is_used).map(TopLevelStatement::shown));
     }
@@ -314,7 +314,7 @@ fn has_complete_last_line(statement: &TopLevelStatement, code: &str, syntax: Ext
         let shown = probe.lines().map(|line| lexer.read(line)).last();
         return shown.is_some_and(|shown| !shown.ends_with('"'));
     }
-    let word = text.rsplit(|letter| !is_word(letter)).next().unwrap_or("");
+    let word = last_word(text);
     let is_bare_name = statement.lines.len() == 1 && !text.contains([' ', '(']);
     // Check only unindented code. An indented function body lacks its signature, so some of the names that it can use
     // are unknown.
@@ -325,10 +325,9 @@ fn has_complete_last_line(statement: &TopLevelStatement, code: &str, syntax: Ext
 
 /// Whether `word` looks truncated: it occurs only once in `shown`, and is a prefix of another name there.
 fn is_truncated_name(word: &str, shown: &str) -> bool {
-    let mut names = shown.split(|letter| !is_word(letter));
     python::is_name(word)
         && python::mentions(shown, word) == 1
-        && names.any(|name| name != word && name.starts_with(word))
+        && words(shown).any(|name| name != word && name.starts_with(word))
 }
 
 /// Returns the headers of the blocks that enclose a statement's last line, outermost first.

@@ -4,8 +4,8 @@
 use roundhouse_proto::language::is_word;
 
 use super::syntax::ExtractionSyntax;
-use crate::generate::python::is_listed;
 use crate::generate::python::line::is_list_item;
+use crate::generate::python::{first_word, is_listed};
 
 /// Line prefixes that indicate Markdown, or the closing tags that some models put after their code.
 const MARKUP: [&str; 7] = ["**", "##", "---", "===", "> ", "[/", "</"];
@@ -78,7 +78,7 @@ fn is_markup(line: &str) -> bool {
 /// Whether the first word is capitalized like the start of a sentence, or is in a writing system that has no capitals.
 /// All-caps words such as `BEGIN` count as keywords.
 fn begins_with_capital(line: &str) -> bool {
-    let word = line.split(|letter| !is_word(letter)).next().unwrap_or("");
+    let word = first_word(line);
     let is_capitalised =
         word.starts_with(char::is_uppercase) && (word.len() == 1 || word.contains(char::is_lowercase));
     is_capitalised && !is_listed(KEYWORDS, word) || !word.is_ascii()

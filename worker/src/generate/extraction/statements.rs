@@ -2,10 +2,8 @@
 
 use std::ops::Range;
 
-use roundhouse_proto::language::is_word;
-
 use super::syntax::ExtractionSyntax;
-use crate::generate::python::{self, is_listed, is_name};
+use crate::generate::python::{self, first_word, is_listed, is_name, last_word};
 use crate::generate::signature;
 
 /// Keywords that continue the previous statement even though their line is not indented.
@@ -127,7 +125,7 @@ pub(super) fn lacks(code: &str, name: &str, syntax: ExtractionSyntax) -> bool {
     let is_defined_at = |at: usize| {
         let before = shown[..at].trim_end_matches(' ');
         let after = shown[at + name.len()..].trim_start();
-        let word = before.rsplit(|letter| !is_word(letter)).next().unwrap_or("");
+        let word = last_word(before);
         let follows_keyword = match syntax.is_python {
             true => {
                 let line = before.rsplit('\n').next().unwrap_or("");
@@ -138,8 +136,4 @@ pub(super) fn lacks(code: &str, name: &str, syntax: ExtractionSyntax) -> bool {
         follows_keyword || after.starts_with('=') && !after.starts_with("==")
     };
     python::uses(&shown, name) > 0 && !python::places_of(&shown, name).any(is_defined_at)
-}
-
-pub(super) fn first_word(text: &str) -> &str {
-    text.split(|letter| !is_word(letter)).next().unwrap_or("")
 }

@@ -2,7 +2,7 @@
 
 use roundhouse_proto::language::{is_word, tokens};
 
-use super::is_name;
+use super::{first_word, is_name};
 
 /// Keywords that can be followed by an operand. This includes `print`, `exec`, `match`, `case` and `type`, which can
 /// start a statement. `print` and `exec` are listed so that Python 2 programs are extracted and then fail when they
@@ -36,7 +36,7 @@ enum PreviousToken {
 /// happens in almost every sentence.
 pub(crate) fn is_prose(shown: &str) -> bool {
     let line = shown.trim();
-    let first_word = line.split(|letter| !is_word(letter)).next().unwrap_or("");
+    let first_word = first_word(line);
     let begins = |first: char| is_word(first) || "\"([{@*-+~.".contains(first);
     if line.is_empty() {
         return false;
