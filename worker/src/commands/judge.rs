@@ -28,6 +28,7 @@ use roundhouse_proto::{
 };
 use serde::Serialize;
 
+use crate::generate::report_text::first_chars;
 use lines::{ComparisonRule, InputLine};
 
 /// Maximum size of the input file.
@@ -266,9 +267,6 @@ fn evaluation(
 }
 
 fn judged<'a>(id: &'a serde_json::Value, result: &'a CaseResult, isolation: Isolation) -> ResultLine<'a> {
-    let half = OUTPUT_CHARS as usize / 2;
-    let stdout = result.stdout.head.as_str();
-    let end = stdout.char_indices().nth(half).map_or(stdout.len(), |(at, _)| at);
     ResultLine {
         id,
         verdict: result.verdict,
@@ -277,7 +275,7 @@ fn judged<'a>(id: &'a serde_json::Value, result: &'a CaseResult, isolation: Isol
         memory_bytes: result.memory_bytes,
         exit_code: result.exit_code,
         signal: result.signal,
-        stdout_head: &stdout[..end],
+        stdout_head: first_chars(&result.stdout.head, OUTPUT_CHARS as usize / 2),
         stderr_tail: &result.stderr_tail,
         checker_message: result
             .assessment

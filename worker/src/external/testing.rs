@@ -4,13 +4,14 @@ use bytes::Bytes;
 use roundhouse_proto::http_server::HttpReply;
 use roundhouse_proto::wire::CASES_MAX;
 use roundhouse_proto::{
-    Case, Clip, Digest, EvaluationReport, ExtractionRule, FinishReason, TestSet, Tier, Verdict,
+    Case, Digest, EvaluationReport, ExtractionRule, FinishReason, TestSet, Tier, Verdict,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::server::{RequestRefusal, json_reply};
 use crate::generate::SessionTask;
+use crate::generate::report_text::with_ellipsis;
 
 /// The maximum number of tests that a method may supply in one request.
 const OWN_TESTS_MAX: usize = 1_000;
@@ -94,7 +95,7 @@ impl TestRun {
         let tests = self.cases.cases.iter().zip(results).map(|(case, result)| {
             let mut test = json!(MethodTest::of(case, task));
             test["verdict"] = json!(result.verdict);
-            test["stdout"] = text_of(&result.stdout).into();
+            test["stdout"] = with_ellipsis(&result.stdout).into();
             test["stderr"] = result.stderr_tail.as_str().into();
             test
         });
@@ -153,11 +154,4 @@ fn invalid_test(n: usize, fields: &str) -> RequestRefusal {
     RequestRefusal::invalid(format!(
         "invalid `tests[{n}]`: expected an object with only {fields}"
     ))
-}
-
-fn text_of(clip: &Clip) -> String {
-    match clip.left_out {
-        0 => clip.head.clone(),
-        _ => format!("{}...{}", clip.head, clip.tail),
-    }
 }

@@ -3,6 +3,7 @@
 //!
 //! Cases with an infrastructure error are never shown.
 
+use roundhouse_proto::text::last_chars;
 use roundhouse_proto::{Case, CaseResult, Clip, Tier, Verdict, task};
 
 use crate::generate::asserts;
@@ -133,13 +134,9 @@ pub fn on_review(review: &ParsedReview) -> String {
     let findings = if chars <= FINDINGS_CHARS_MAX {
         review.findings.clone()
     } else {
-        let tail = FINDINGS_CHARS_MAX - FINDINGS_HEAD_CHARS;
-        format!(
-            "{}\n({} characters left out)\n{}",
-            first(&review.findings, FINDINGS_HEAD_CHARS),
-            chars - FINDINGS_CHARS_MAX,
-            last(&review.findings, tail)
-        )
+        let head = first_chars(&review.findings, FINDINGS_HEAD_CHARS);
+        let tail = last_chars(&review.findings, FINDINGS_CHARS_MAX - FINDINGS_HEAD_CHARS);
+        with_gap(head, (chars - FINDINGS_CHARS_MAX) as u64, tail)
     };
     format!("{text}\n\n{findings}")
 }
@@ -223,20 +220,28 @@ fn field(value: &Clip) -> String {
 }
 
 fn shortened(head: &str, tail: &str, left_out: u64) -> String {
-    format!(
-        "{}\n({left_out} characters left out)\n{}",
-        first(head, HEAD_CHARS),
-        last(tail, TAIL_CHARS)
+    with_gap(
+        first_chars(head, HEAD_CHARS),
+        left_out,
+        last_chars(tail, TAIL_CHARS),
     )
 }
 
-fn first(text: &str, chars: usize) -> &str {
-    text.char_indices().nth(chars).map_or(text, |(at, _)| &text[..at])
+fn with_gap(head: &str, left_out: u64, tail: &str) -> String {
+    format!("{head}\n({left_out} characters left out)\n{tail}")
 }
 
-fn last(text: &str, chars: usize) -> &str {
-    let skipped = text.chars().count().saturating_sub(chars);
-    text.char_indices().nth(skipped).map_or("", |(at, _)| &text[at..])
+/// Formats an output with `...` in place of its omitted middle, as the replies of the HTTP routes show it.
+pub(crate) fn with_ellipsis(clip: &Clip) -> String {
+    match clip.left_out {
+        0 => clip.head.clone(),
+        _ => format!("{}...{}", clip.head, clip.tail),
+    }
+}
+
+/// Returns the first `chars` characters of `text`, or all of it if it is shorter.
+pub(crate) fn first_chars(text: &str, chars: usize) -> &str {
+    text.char_indices().nth(chars).map_or(text, |(at, _)| &text[..at])
 }
 
 #[cfg(test)]

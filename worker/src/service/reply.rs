@@ -4,6 +4,7 @@ use roundhouse_proto::{Case, CaseResult, Clip, EvaluationReport, Verdict};
 use serde_json::{Value, json};
 
 use super::request::{ProgramKind, SubmittedProgram};
+use crate::generate::report_text::with_ellipsis;
 
 /// Languages whose build step only checks syntax. For these, a syntax error is reported as a failed run, as in
 /// SandboxFusion.
@@ -137,7 +138,7 @@ fn command(result: &CaseResult) -> Value {
         "execution_time": result.wall_ms as f64 / 1000.0,
         "cpu_time": result.cpu_ms as f64 / 1000.0,
         "return_code": code,
-        "stdout": text(result.stdout.clone()),
+        "stdout": with_ellipsis(&result.stdout),
         "stderr": result.stderr_tail,
     })
 }
@@ -147,8 +148,8 @@ fn echo(case: &Case, chars_max: usize) -> Value {
     let [input, expected] = [&case.input, &case.expected].map(|bytes| {
         let head = String::from_utf8_lossy(bytes).into_owned();
         match head.chars().count() > chars_max {
-            true => text(
-                Clip {
+            true => with_ellipsis(
+                &Clip {
                     head,
                     ..Clip::default()
                 }
@@ -158,11 +159,4 @@ fn echo(case: &Case, chars_max: usize) -> Value {
         }
     });
     json!({"input": {"stdin": input}, "output": {"stdout": expected}})
-}
-
-fn text(clip: Clip) -> String {
-    match clip.left_out {
-        0 => clip.head,
-        _ => clip.head + "..." + &clip.tail,
-    }
 }
