@@ -11,7 +11,6 @@ use hyper::StatusCode;
 use roundhouse_proto::http_server::HttpReply;
 use roundhouse_proto::{
     Digest, EvaluationReport, ExternalMethod, Failure, FailureClass, FinishReason, Payload, SessionEvent,
-    Verdict,
 };
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -405,11 +404,7 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
     }
 
     fn finish_test(&mut self, report: EvaluationReport) -> Result<(), SessionStop<P::Error>> {
-        if report
-            .cases
-            .iter()
-            .any(|case| case.verdict == Verdict::InternalError)
-        {
+        if report.unjudged().is_some() {
             let failure = Failure::new(
                 FailureClass::InfraRetry,
                 "a test of the method could not be judged",

@@ -90,8 +90,7 @@ impl TestRun {
     /// prompt that quotes it is the same in every run.
     pub(super) fn reply(&self, report: Option<&EvaluationReport>, task: &SessionTask) -> HttpReply {
         let results = report.map_or(&[][..], |report| &report.cases);
-        let mut verdicts = results.iter().map(|result| result.verdict);
-        let verdict = verdicts.find(|verdict| *verdict != Verdict::Accepted);
+        let failure = report.and_then(EvaluationReport::deciding_failure);
         let tests = self.cases.cases.iter().zip(results).map(|(case, result)| {
             let mut test = json!(MethodTest::of(case, task));
             test["verdict"] = json!(result.verdict);
@@ -100,10 +99,10 @@ impl TestRun {
             test
         });
         json_reply(&json!({
-            "passed": self.program.is_some() && verdict.is_none(),
+            "passed": self.program.is_some() && failure.is_none(),
             "verdict": match self.program {
                 Some(_) if self.cases.cases.is_empty() => "NO_TESTS",
-                Some(_) => verdict.unwrap_or(Verdict::Accepted).into(),
+                Some(_) => failure.map_or(Verdict::Accepted, |case| case.verdict).into(),
                 None => "NO_CODE",
             },
             "passed_tests": report.map_or(0, EvaluationReport::passed),
