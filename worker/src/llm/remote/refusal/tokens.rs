@@ -37,23 +37,18 @@ fn remaining_context(message: &str) -> Option<u64> {
     if message.contains("at least") {
         return None;
     }
-    let numbers = numbers(message);
-    let after = |text: &str| {
-        let at = message.find(text)?;
-        Some(numbers.iter().position(|(end, _)| *end > at)?..)
-    };
     // Anthropic: "exceed context limit: PROMPT + ANSWER > CONTEXT".
-    if let Some(from) = after("exceed context limit")
-        && let [(_, prompt), _, (_, context), ..] = &numbers[from]
+    if let Some(at) = message.find("exceed context limit")
+        && let [(_, prompt), _, (_, context), ..] = numbers(&message[at..])[..]
     {
-        return Some(context.saturating_sub(*prompt));
+        return Some(context.saturating_sub(prompt));
     }
-    let from = after("maximum context length").or_else(|| after("must be <="))?;
-    let (_, context) = numbers[from].first()?;
-    let (_, prompt) = numbers
-        .iter()
+    let context =
+        number_after(message, "maximum context length").or_else(|| number_after(message, "must be <="))?;
+    let (_, prompt) = numbers(message)
+        .into_iter()
         .find(|(end, _)| is_prompt_count(&message[*end..]))?;
-    Some(context.saturating_sub(*prompt))
+    Some(context.saturating_sub(prompt))
 }
 
 /// Whether a number is the prompt's token count, judging by the text that follows it. Recognizes the wording used by
@@ -73,14 +68,15 @@ fn is_prompt_count(after: &str) -> bool {
 /// Returns `sent` minus the amount by which the request exceeds the limit. The message must contain both the limit and
 /// the requested total, as the messages from OpenAI, Groq and Kimi do.
 fn without_excess(message: &str, sent: u32) -> Option<u64> {
-    let numbers = numbers(message);
-    let after = |text: &str| {
-        let at = message.find(text)?;
-        let (_, number) = numbers.iter().find(|(end, _)| *end > at)?;
-        Some(*number)
-    };
-    let (limit, requested) = (after("limit")?, after("requested")?);
+    let limit = number_after(message, "limit")?;
+    let requested = number_after(message, "requested")?;
     u64::from(sent).checked_sub(requested.checked_sub(limit)?)
+}
+
+/// Returns the first number that follows the first occurrence of `phrase`.
+fn number_after(message: &str, phrase: &str) -> Option<u64> {
+    let (_, rest) = message.split_once(phrase)?;
+    numbers(rest).first().map(|(_, number)| *number)
 }
 
 /// Returns each number in a text, with its end offset.
