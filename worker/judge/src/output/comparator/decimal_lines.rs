@@ -4,6 +4,8 @@
 //! Source: LiveCodeBench/LiveCodeBench, `lcb_runner/evaluation/testing_util.py`, `grade_stdio`, which compares numbers
 //! exactly, with Python's `Decimal`.
 
+use super::lines::{first_line, trim_end};
+use super::number::split_sign;
 use super::{is_space, step};
 
 /// A line's maximum length is four times the length of the remaining expected output, plus this many bytes. A correct
@@ -26,7 +28,7 @@ pub(crate) struct DecimalLines<'e> {
 
 impl<'e> DecimalLines<'e> {
     pub(super) fn new(expected: &'e [u8]) -> Self {
-        let expected = trim(expected);
+        let expected = trim_start(trim_end(expected));
         Self {
             rest: (!expected.is_empty()).then_some(expected),
             ..Self::default()
@@ -96,11 +98,9 @@ impl<'e> DecimalLines<'e> {
     }
 
     fn next_expected(&mut self) -> Option<&'e [u8]> {
-        let rest = self.rest?;
-        let end = rest.iter().position(|byte| *byte == b'\n');
-        step(end.unwrap_or(rest.len()));
-        self.rest = end.map(|end| &rest[end + 1..]);
-        Some(trim(&rest[..end.unwrap_or(rest.len())]))
+        let (line, rest) = first_line(self.rest?);
+        self.rest = rest;
+        Some(trim_start(line))
     }
 }
 
@@ -126,20 +126,10 @@ fn tokens(line: &[u8]) -> impl Iterator<Item = &[u8]> {
         .filter(|token| !token.is_empty())
 }
 
-fn trim(mut text: &[u8]) -> &[u8] {
-    let all = text.len();
-    while let [first, rest @ ..] = text
-        && is_space(*first)
-    {
-        text = rest;
-    }
-    while let [rest @ .., last] = text
-        && is_space(*last)
-    {
-        text = rest;
-    }
-    step(all - text.len());
-    text
+fn trim_start(text: &[u8]) -> &[u8] {
+    let blanks = text.iter().take_while(|byte| is_space(**byte)).count();
+    step(blanks);
+    &text[blanks..]
 }
 
 /// A number as Python's `Decimal` parses it, restricted to ASCII. NaN is excluded because it never compares equal.
@@ -160,10 +150,7 @@ enum PythonDecimal {
 impl PythonDecimal {
     fn read(token: &[u8]) -> Option<Self> {
         let token: Vec<u8> = token.iter().copied().filter(|byte| *byte != b'_').collect();
-        let (negative, number) = match &token[..] {
-            [b'-', number @ ..] => (true, number),
-            [b'+', number @ ..] | number => (false, number),
-        };
+        let (negative, number) = split_sign(&token);
         if [&b"inf"[..], b"infinity"]
             .iter()
             .any(|word| number.eq_ignore_ascii_case(word))

@@ -71,7 +71,7 @@ impl<'e> LineComparison<'e> {
 }
 
 /// Splits `text` into its first line, without trailing whitespace, and the text after the line feed.
-fn first_line(text: &[u8]) -> (&[u8], Option<&[u8]>) {
+pub(super) fn first_line(text: &[u8]) -> (&[u8], Option<&[u8]>) {
     let end = text.iter().position(|byte| *byte == b'\n');
     step(end.unwrap_or(text.len()));
     match end {
@@ -80,7 +80,7 @@ fn first_line(text: &[u8]) -> (&[u8], Option<&[u8]>) {
     }
 }
 
-fn trim_end(text: &[u8]) -> &[u8] {
+pub(super) fn trim_end(text: &[u8]) -> &[u8] {
     let kept = text
         .iter()
         .rposition(|byte| !is_space(*byte))

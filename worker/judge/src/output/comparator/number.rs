@@ -238,11 +238,7 @@ impl<'e> NumberParser<'e> {
 /// Parses a token as an integer.
 fn integer(token: &[u8]) -> Option<IntegerDigits<'_>> {
     let token = trim_form_feeds(token);
-    let (negative, digits) = match token {
-        [b'-', digits @ ..] => (true, digits),
-        [b'+', digits @ ..] => (false, digits),
-        digits => (false, digits),
-    };
+    let (negative, digits) = split_sign(token);
     step(token.len());
     if digits.is_empty() || !digits.iter().all(u8::is_ascii_digit) {
         return None;
@@ -253,6 +249,14 @@ fn integer(token: &[u8]) -> Option<IntegerDigits<'_>> {
         negative: negative && !digits.is_empty(),
         digits,
     })
+}
+
+/// Returns whether a token starts with a minus sign, and the token without its sign.
+pub(super) fn split_sign(token: &[u8]) -> (bool, &[u8]) {
+    match token {
+        [b'-', rest @ ..] => (true, rest),
+        [b'+', rest @ ..] | rest => (false, rest),
+    }
 }
 
 fn trim_form_feeds(mut token: &[u8]) -> &[u8] {
