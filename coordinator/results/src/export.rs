@@ -26,7 +26,8 @@ use crate::report::summary::{ProblemResult, SUMMARY_FILE, SummaryDocument, Summa
 use crate::run_dir::{ProblemReader, RunDirError};
 
 /// An export format.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumString, strum::VariantNames)]
+#[strum(serialize_all = "kebab-case")]
 pub enum ExportFormat {
     /// The `samples.jsonl` format used by human-eval and EvalPlus.
     Samples,

@@ -5,8 +5,10 @@ use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::Context;
-use clap::{Args, ValueEnum};
+use clap::Args;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use roundhouse_results::export::{ExportFormat, ExportRequest, export};
+use strum::VariantNames;
 
 use crate::client::table::print_bytes;
 use crate::console::exit_code::usage;
@@ -20,8 +22,8 @@ pub struct ExportArgs {
     run_dir: PathBuf,
     /// Output format: `samples` (for human-eval and EvalPlus), `csv` or `parquet` (one row per sample), `inspect` (for
     /// `inspect view`), or `every-eval-ever`
-    #[arg(long, value_name = "FORMAT", hide_possible_values = true)]
-    to: ExportTarget,
+    #[arg(long, value_name = "FORMAT", value_parser = export_format(), hide_possible_values = true)]
+    to: ExportFormat,
     /// Output file, or a directory in which to create it under the name that the target tool expects [default: standard
     /// output]
     #[arg(long, short, value_name = "FILE|DIR/")]
@@ -31,26 +33,10 @@ pub struct ExportArgs {
     developer: Option<String>,
 }
 
-/// The formats accepted by `--to`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum ExportTarget {
-    Samples,
-    Csv,
-    Parquet,
-    Inspect,
-    EveryEvalEver,
-}
-
-impl From<ExportTarget> for ExportFormat {
-    fn from(target: ExportTarget) -> Self {
-        match target {
-            ExportTarget::Samples => Self::Samples,
-            ExportTarget::Csv => Self::Csv,
-            ExportTarget::Parquet => Self::Parquet,
-            ExportTarget::Inspect => Self::Inspect,
-            ExportTarget::EveryEvalEver => Self::EveryEvalEver,
-        }
-    }
+/// Returns the argument parser for an export format.
+fn export_format() -> impl TypedValueParser<Value = ExportFormat> {
+    PossibleValuesParser::new(ExportFormat::VARIANTS)
+        .map(|name| name.parse().expect("it is the name of a format"))
 }
 
 /// Writes the exported file, plus a companion file if the format has one.
@@ -64,7 +50,7 @@ pub fn run(args: &ExportArgs) -> anyhow::Result<()> {
     }
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let request = ExportRequest {
-        format: args.to.into(),
+        format: args.to,
         now_s: now.as_secs(),
         developer: args.developer.as_deref(),
     };
