@@ -83,13 +83,14 @@ pub fn decide(
         (Ok(source), Some(problems)) => Ok((source, problems)),
         (Ok(_), None) => Err(no_problems()),
         (Err(missing), Some(_)) => {
-            let (error, hints) = explain(&missing);
+            let (error, mut hints) = explain(&missing);
+            if endpoints.names().is_empty() {
+                hints += &format!("\n{HINT_REFERENCE}");
+            }
             Err(exit_code::usage(format!("{error}\n{hints}")))
         }
         (Err(missing), None) => {
             let (error, hints) = explain(&missing);
-            // The hint about the reference model comes last, and only once.
-            let hints = hints.trim_end_matches(&format!("\n{HINT_REFERENCE}"));
             Err(exit_code::usage(format!(
                 "{error}; no problems given either, and none found in `./Datasets`\n\
                  {HINT_PROBLEMS}\n{hints}\n{HINT_REFERENCE}"
@@ -220,23 +221,22 @@ fn check_speakers(spec: &SpecArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns the error message and the hints for a missing model or endpoint.
+/// Returns the error message and the hints for a missing model or endpoint, apart from [`HINT_REFERENCE`].
 fn explain(missing: &EndpointChoiceError) -> (String, String) {
-    let usual = format!("{HINT_KEYS}\n{HINT_REFERENCE}");
     match missing {
         EndpointChoiceError::NoModel => (
             "no model given, and no API key in the environment".to_owned(),
-            usual,
+            HINT_KEYS.to_owned(),
         ),
         EndpointChoiceError::NoEndpoint { model } => (
             format!("cannot use the model `{model}`: neither an API key nor a base URL is set"),
-            usual,
+            HINT_KEYS.to_owned(),
         ),
         EndpointChoiceError::UnknownEndpoint { name, known } => {
             let error = format!("unknown endpoint `{name}`");
             let hint = format!("hint: give its address with `--endpoint {name}=URL`");
             match known.is_empty() {
-                true => (error, format!("{hint}\n{usual}")),
+                true => (error, format!("{hint}\n{HINT_KEYS}")),
                 false => (format!("{error}; known are only {}", in_backticks(known)), hint),
             }
         }
