@@ -140,6 +140,15 @@ impl Interpreter {
     }
 }
 
+/// Returns those `paths` that are absolute, exist, and are not inside another one.
+fn outermost_existing(paths: impl Iterator<Item = PathBuf>) -> Vec<PathBuf> {
+    let mut paths = Vec::from_iter(paths.filter(|path| path.is_absolute() && path.exists()));
+    // After sorting, a directory precedes its contents.
+    paths.sort();
+    paths.dedup_by(|path, kept| path.starts_with(&*kept));
+    paths
+}
+
 #[cfg(test)]
 impl Interpreter {
     /// An interpreter for fake sandboxes.

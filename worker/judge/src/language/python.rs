@@ -306,7 +306,7 @@ fn marked_environment_paths(answer: &InterpreterInfo) -> Vec<PathBuf> {
 /// installation prefix is never included in full, because it could be `/usr` or a home directory.
 fn runtime(answer: &InterpreterInfo) -> Vec<PathBuf> {
     let of_packages = answer.packages.iter().flat_map(|directory| entries(directory));
-    let mut paths: Vec<PathBuf> = SYSTEM_RUNTIME
+    let paths = SYSTEM_RUNTIME
         .into_iter()
         .map(PathBuf::from)
         .chain(answer.prefixes.iter().map(|prefix| prefix.join("pyvenv.cfg")))
@@ -314,13 +314,8 @@ fn runtime(answer: &InterpreterInfo) -> Vec<PathBuf> {
         .chain(of_packages.filter(|entry| is_offered(entry)))
         .chain(answer.executables.iter().cloned())
         .chain(libraries(&answer.mapped))
-        .chain(marked_environment_paths(answer))
-        .filter(|path| path.is_absolute() && path.exists())
-        .collect();
-    // After sorting, a directory precedes its contents.
-    paths.sort();
-    paths.dedup_by(|path, kept| path.starts_with(&*kept));
-    paths
+        .chain(marked_environment_paths(answer));
+    super::outermost_existing(paths)
 }
 
 /// Returns the standard library's paths, excluding installed packages and the `test` package. Many systems do not ship

@@ -272,10 +272,6 @@ impl Toolchain {
         paths: impl Iterator<Item = PathBuf>,
         variables: ShellVariables,
     ) -> SandboxContents {
-        let mut runtime: Vec<PathBuf> = paths.filter(|path| path.is_absolute() && path.exists()).collect();
-        // After sorting, a directory precedes its contents.
-        runtime.sort();
-        runtime.dedup_by(|path, kept| path.starts_with(&*kept));
         let mut environment = ShellVariables::from(
             [
                 ("PATH", COMMANDS),
@@ -288,7 +284,7 @@ impl Toolchain {
         environment.extend(self.language.definition().environment.clone());
         environment.extend(variables);
         SandboxContents {
-            runtime,
+            runtime: super::outermost_existing(paths),
             environment: environment.into_iter().collect(),
         }
     }
