@@ -22,7 +22,7 @@ use serde::Serialize;
 use tonic::Code;
 use uuid::Uuid;
 
-pub use self::run_spec::{build_run_spec, id_of, templates};
+pub use self::run_spec::{build_run_spec, id_of, load_run_spec, templates};
 use crate::client::find::brief;
 use crate::client::follow::{RunFollower, to_the_end};
 use crate::client::seen::SeenRun;

@@ -14,13 +14,12 @@ use roundhouse_proto::wire::v1;
 use super::StartArgs;
 use crate::client::find::brief;
 use crate::commands::observer::SideTask;
-use crate::commands::submit::{build_run_spec, id_of, templates};
+use crate::commands::submit::{id_of, load_run_spec};
 use crate::console::messages::retry_hint;
 use crate::server::rpc::RunSubmitter;
 use crate::server::{CoordinatorServer, CoordinatorUrl};
 use crate::spec::args::SpecArgs;
 use crate::spec::build::store_with_parts;
-use crate::spec::inputs::RunInputs;
 use roundhouse_dataset::BlobSpool;
 use roundhouse_storage::blobs::BlobStore;
 
@@ -47,11 +46,7 @@ impl OwnRun {
         if !args.describes_run {
             return Ok(None);
         }
-        let inputs = RunInputs::of_fleet(&args.spec, args.endpoint.as_deref())?;
-        let templates = templates(args.spec.prompts.as_deref())?;
-        inputs.check_before_download(&args.spec)?;
-        let (loaded, source) = inputs.load()?;
-        let (mut spec, parts) = build_run_spec(&args.spec, &inputs, templates, (&loaded, &source), None)?;
+        let (mut spec, parts) = load_run_spec(&args.spec, args.endpoint.as_deref())?;
         spec.run = id_of(&spec, "")?;
         Ok(Some(Self { spec, parts }))
     }

@@ -15,7 +15,7 @@ use roundhouse_proto::wire::v1;
 use roundhouse_results::report::summary::SUMMARY_FILE;
 use roundhouse_results::sentences::Texts;
 
-use super::{SubmitArgs, build_run_spec, follow, id_of, method, templates, upload_and_submit};
+use super::{SubmitArgs, follow, id_of, load_run_spec, method, upload_and_submit};
 use crate::client::find::brief;
 use crate::client::{ControlClient, CoordinatorConnection};
 use crate::commands::compare::print_table;
@@ -24,7 +24,6 @@ use crate::console::RunConsole;
 use crate::console::exit_code::{INTERRUPTED, usage};
 use crate::console::messages::{hint, warning};
 use crate::spec::experiment::Experiment;
-use crate::spec::inputs::RunInputs;
 
 /// Submits or continues the experiment in the file at `path`.
 pub(super) async fn submit(path: &Path, args: &SubmitArgs) -> anyhow::Result<ExitCode> {
@@ -85,11 +84,7 @@ pub(super) async fn submit(path: &Path, args: &SubmitArgs) -> anyhow::Result<Exi
 
 async fn plan(mut args: SubmitArgs, name: &str) -> anyhow::Result<(RunSpec, BlobSpool)> {
     method::resolve(&mut args.spec.method, &args.at).await?;
-    let inputs = RunInputs::of_fleet(&args.spec, args.endpoint.as_deref())?;
-    let templates = templates(args.spec.prompts.as_deref())?;
-    inputs.check_before_download(&args.spec)?;
-    let (loaded, source) = inputs.load()?;
-    let (mut spec, parts) = build_run_spec(&args.spec, &inputs, templates, (&loaded, &source), None)?;
+    let (mut spec, parts) = load_run_spec(&args.spec, args.endpoint.as_deref())?;
     spec.priority = args.priority.unwrap_or(0);
     spec.calls.budget_group = Some(name.to_owned());
     spec.run = id_of(&spec, name)?;

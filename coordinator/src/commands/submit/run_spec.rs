@@ -28,6 +28,18 @@ pub fn templates(dir: Option<&Path>) -> anyhow::Result<PromptSet> {
     dir.map_or_else(|| Ok(PromptSet::default()), crate::commands::prompts::load)
 }
 
+/// Loads the problems and templates that the flags name, and builds their run with [`build_run_spec`].
+///
+/// # Errors
+/// Fails if a flag is missing or the problems cannot be read.
+pub fn load_run_spec(args: &SpecArgs, endpoint: Option<&str>) -> anyhow::Result<(RunSpec, BlobSpool)> {
+    let inputs = RunInputs::of_fleet(args, endpoint)?;
+    let templates = templates(args.prompts.as_deref())?;
+    inputs.check_before_download(args)?;
+    let (loaded, source) = inputs.load()?;
+    build_run_spec(args, &inputs, templates, (&loaded, &source), None)
+}
+
 /// Builds the specification and blobs of the run that the flags describe, and prints any warnings about them. The run
 /// id is random.
 ///
