@@ -42,7 +42,7 @@ pub fn run(args: &CompactArgs) -> anyhow::Result<()> {
         Err(error) => warning!("no blobs removed, because it is not known which ones are in use: {error:#}"),
     }
     if args.dry_run {
-        let db = state.store_bytes().context("measure the database")?;
+        let db = state.into_store().bytes().context("measure the database")?;
         return print(&format!(
             "the database has {} and would be rewritten\n",
             bytes(db)

@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, anyhow};
 use clap::Args;
 use roundhouse_core::run::{ReportLanguage, RunFileSet};
-use roundhouse_core::{Coordinator, CoordinatorTimeouts, Effects};
 use roundhouse_proto::amounts::counted;
 
 use super::problem_files;
@@ -159,22 +158,11 @@ fn without_summary(run_dir: &Path, closed: StateUnavailable) -> anyhow::Error {
     }
 }
 
-fn from_state(run_dir: &RunDir, state: PersistentState) -> anyhow::Result<String> {
+fn from_state(run_dir: &RunDir, mut state: PersistentState) -> anyhow::Result<String> {
     run_dir.remove_leftovers()?;
-    let specs = state.specs()?;
-    let no_run = || format!("`{}` contains no run", state.data_dir.display());
-    let run = *specs.keys().next().with_context(no_run)?;
-    // Starting the core produces effects, which are discarded instead of being stored.
-    let mut effects = Effects::default();
-    let core = Coordinator::start(
-        // No worker will rejoin, so jobs in progress count as lost.
-        CoordinatorTimeouts::without_grace(),
-        state.stored,
-        &specs,
-        CoreClock::start().now(),
-        &mut effects,
-    );
-    let summary = core.summary(run).with_context(no_run)?;
+    let inspected = state.inspect(CoreClock::start().now())?;
+    let summary = inspected.and_then(|(core, run)| core.summary(run));
+    let summary = summary.with_context(|| format!("`{}` contains no run", state.data_dir.display()))?;
     if summary.spec.files == RunFileSet::All {
         run_dir.write_problems(&summary, &state.blobs)?;
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use anyhow::Context;
 use roundhouse_core::record::StoredRecords;
 use roundhouse_core::run::RunSpec;
+use roundhouse_core::{Coordinator, CoordinatorTimeouts, Effects, EventTime};
 use roundhouse_proto::{Digest, RunId};
 use roundhouse_storage::blobs::BlobStore;
 use roundhouse_storage::store::postgres::SharedDataDir;
@@ -33,12 +34,19 @@ impl PersistentState {
         Self::load(store, data_dir, BlobStore::open(data_dir))
     }
 
-    /// Returns the size of the database in bytes.
+    /// Moves the records into a core whose changes are never stored, and returns it with the id of the first run.
+    /// Returns `None` if there is no run.
     ///
     /// # Errors
-    /// Fails if the directory cannot be read.
-    pub fn store_bytes(&self) -> std::io::Result<u64> {
-        self.store.bytes()
+    /// Fails if a specification is missing or damaged.
+    pub fn inspect(&mut self, now: EventTime) -> anyhow::Result<Option<(Coordinator, RunId)>> {
+        let specs = self.specs()?;
+        // No worker will rejoin, so jobs in progress count as lost.
+        let timing = CoordinatorTimeouts::without_grace();
+        let stored = std::mem::take(&mut self.stored);
+        // Starting the core produces effects, which are discarded instead of being stored.
+        let core = Coordinator::start(timing, stored, &specs, now, &mut Effects::default());
+        Ok(specs.keys().next().map(|run| (core, *run)))
     }
 
     /// Consumes the state and returns the open store.

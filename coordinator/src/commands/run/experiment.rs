@@ -12,7 +12,6 @@ use anyhow::{Context, bail};
 use roundhouse_core::limits::pricing::{RunBudget, Spending};
 use roundhouse_core::run::{ModelAt, RunSpec};
 use roundhouse_core::views::status::RunState;
-use roundhouse_core::{Coordinator, CoordinatorTimeouts, Effects};
 use roundhouse_proto::RunId;
 use roundhouse_proto::amounts::counted;
 use roundhouse_results::report::summary::SUMMARY_FILE;
@@ -258,12 +257,10 @@ fn progress_of(run_dir: &Path) -> anyhow::Result<Option<(RunState, Spending)>> {
     if !data_dir.is_dir() {
         return Ok(None);
     }
-    let state = PersistentState::open(&data_dir)?;
-    let (specs, now) = (state.specs()?, CoreClock::start().now());
-    let timing = CoordinatorTimeouts::without_grace();
-    let core = Coordinator::start(timing, state.stored, &specs, now, &mut Effects::default());
-    let run = specs.keys().next();
-    Ok(run.and_then(|run| Some((core.run_view(now, *run)?.state, core.spent(*run)?))))
+    let mut state = PersistentState::open(&data_dir)?;
+    let now = CoreClock::start().now();
+    let inspected = state.inspect(now)?;
+    Ok(inspected.and_then(|(core, run)| Some((core.run_view(now, run)?.state, core.spent(run)?))))
 }
 
 /// Creates the experiment's directory, and keeps other processes from running the same experiment.
