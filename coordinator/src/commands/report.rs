@@ -9,13 +9,12 @@ use roundhouse_core::run::{ReportLanguage, RunFileSet};
 use roundhouse_proto::amounts::counted;
 
 use super::problem_files;
+use super::saved_runs::{read_results, read_summary};
 use crate::client::table::print;
 use crate::console::messages::{note, warning};
 use crate::server::PersistentState;
 use crate::server::driver::CoreClock;
 use roundhouse_results::pages::report as html;
-use roundhouse_results::pages::run_data::RunData;
-use roundhouse_results::report::ledger::LEDGER_FILE;
 use roundhouse_results::report::readable::{REPORT_FILE, report_of_bytes};
 use roundhouse_results::report::summary::SUMMARY_FILE;
 use roundhouse_results::run_dir::{ProblemReader, RunDir};
@@ -57,17 +56,10 @@ pub fn run(args: &ReportArgs) -> anyhow::Result<()> {
     print(&report)
 }
 
-fn read_summary(run_dir: &Path) -> anyhow::Result<Vec<u8>> {
-    let file = run_dir.join(SUMMARY_FILE);
-    std::fs::read(&file).with_context(|| format!("read `{}`", file.display()))
-}
-
 /// Writes REPORT.html.
 fn write_html(path: &Path, lang: Option<ReportLanguage>) -> anyhow::Result<()> {
     let run_dir = RunDir::open(path)?;
-    // Runs from older releases have no cost ledger, so their page omits the cost per role.
-    let ledger = std::fs::read(path.join(LEDGER_FILE)).unwrap_or_default();
-    let run = RunData::parse(&read_summary(path)?, &ledger)?;
+    let run = read_results(path)?;
     let files = ProblemReader::open(path)?;
     let details: anyhow::Result<Vec<_>> = html::wanted(&run)
         .filter(|id| files.has(id))

@@ -11,11 +11,11 @@ use roundhouse_dataset::bundled::{self, BUNDLED};
 use roundhouse_proto::Digest;
 use roundhouse_results::recording::REFERENCE_MODEL;
 use roundhouse_results::report::recipe::{ProgramSource, RunRecipe};
-use roundhouse_results::report::summary::SUMMARY_FILE;
 use roundhouse_text::quote::quoted;
 use roundhouse_worker::external::InstalledMethod;
 use roundhouse_worker::generate::prompts;
 
+use super::saved_runs::read_summary;
 use crate::client::table::print;
 use crate::console::exit_code::usage;
 use crate::console::messages::{note, warning};
@@ -61,9 +61,7 @@ pub struct ReproduceArgs {
 
 /// Prints the command, or runs it.
 pub fn run(args: &ReproduceArgs) -> anyhow::Result<()> {
-    let path = args.run_dir.join(SUMMARY_FILE);
-    let summary = std::fs::read(&path).with_context(|| format!("read `{}`", path.display()))?;
-    let recipe = RunRecipe::from_summary(&summary)?;
+    let recipe = RunRecipe::from_summary(&read_summary(&args.run_dir)?)?;
     let command_args = command_args(args, &recipe)?;
     if !args.run {
         let shown: Vec<String> = command_args.iter().map(|word| shell_word(word)).collect();

@@ -74,6 +74,19 @@ fn collect(dir: &Path, levels: u32, found: &mut Vec<RunPath>) {
     }
 }
 
+/// Reads the summary.json of a run directory.
+pub(super) fn read_summary(run_dir: &Path) -> anyhow::Result<Vec<u8>> {
+    let file = run_dir.join(SUMMARY_FILE);
+    fs::read(&file).with_context(|| format!("read `{}`", file.display()))
+}
+
+/// Reads a run and its problems from summary.json and the cost ledger.
+pub(super) fn read_results(run_dir: &Path) -> anyhow::Result<RunData> {
+    // Runs from older releases have no cost ledger, so their page omits the cost per role.
+    let ledger = fs::read(run_dir.join(LEDGER_FILE)).unwrap_or_default();
+    Ok(RunData::parse(&read_summary(run_dir)?, &ledger)?)
+}
+
 impl RunPath {
     /// Reads the `summary` object of summary.json, without the results.
     pub(super) fn figures(&self) -> anyhow::Result<SummaryDocument> {
@@ -87,8 +100,7 @@ impl RunPath {
 
     /// Reads the run and its problems. Without a summary.json, only the problem names are available.
     pub(super) fn read(&self) -> anyhow::Result<RunData> {
-        let path = self.path.join(SUMMARY_FILE);
-        if !path.exists() {
+        if !self.path.join(SUMMARY_FILE).exists() {
             return Ok(RunData::unfinished(self.problems()?));
         }
         let mut text = String::new();
@@ -98,10 +110,7 @@ impl RunPath {
         {
             return Ok(data);
         }
-        // Runs from older releases have no ledger.
-        let ledger = fs::read(self.path.join(LEDGER_FILE)).unwrap_or_default();
-        let summary = fs::read(&path).with_context(|| format!("read `{}`", path.display()))?;
-        Ok(RunData::parse(&summary, &ledger)?)
+        read_results(&self.path)
     }
 
     /// Opens the files of the run's problems.
