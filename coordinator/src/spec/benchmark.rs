@@ -302,7 +302,6 @@ impl BenchmarkChoice {
             .filter(|(name, variant)| self.has_count(name, variant, problems));
         BenchmarkRules {
             has_own_files: variant.is_some(),
-            rules_of_variant: self.named.clone().filter(|_| variant.is_none()),
             ..self.naming(variant)
         }
     }
@@ -319,10 +318,7 @@ impl BenchmarkChoice {
         let variant = self.named_or_default();
         let variant =
             variant.filter(|(name, variant)| self.has_count(name, variant, problems) && is_identifiable);
-        BenchmarkRules {
-            rules_of_variant: self.named.clone().filter(|_| variant.is_none()),
-            ..self.naming(variant.inspect(|(name, variant)| self.warn_of(name, variant)))
-        }
+        self.naming(variant.inspect(|(name, variant)| self.warn_of(name, variant)))
     }
 
     /// If the user's rows appear to belong to a different built-in benchmark, returns the benchmark name and rules to
@@ -340,7 +336,6 @@ impl BenchmarkChoice {
             warning!("{text}");
             BenchmarkRules {
                 warning: Some(text),
-                rules_of_variant: self.named.clone(),
                 ..self.naming(None)
             }
         })
@@ -350,6 +345,7 @@ impl BenchmarkChoice {
         let name = self.name();
         BenchmarkRules {
             warning: variant.and_then(|(_, variant)| warning_of(variant)),
+            rules_of_variant: self.named.clone().filter(|_| variant.is_none()),
             name: Some(variant.map_or(name.clone(), |(variant, _)| format!("{name}:{variant}"))),
             ..BenchmarkRules::default()
         }
