@@ -10,7 +10,7 @@ use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 /// The alias for the newest run.
 pub const LAST: &str = "last";
 /// The minimum length of an id prefix. A shorter prefix could easily become ambiguous as runs are added.
-const PREFIX_CHARS_MIN: usize = 4;
+pub const PREFIX_CHARS_MIN: usize = 4;
 /// The minimum number of characters printed for an id.
 const SHORT_CHARS_MIN: usize = 8;
 /// The length of a full id.

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 
+use crate::server::rpc::RUN_DIR_PREFIX;
 use roundhouse_results::pages::overview::{self, OVERVIEW_FILE};
 use roundhouse_results::pages::run_data::RunData;
 use roundhouse_results::report::ledger::LEDGER_FILE;
@@ -18,8 +19,6 @@ use roundhouse_storage::data_dir::STATE_DIR;
 
 /// How many levels of directories are searched.
 const LEVELS_MAX: u32 = 4;
-/// The name prefix that identifies a run directory that is still empty.
-const RUN_PREFIX: &str = "run_";
 
 /// A run directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,7 +49,7 @@ fn collect(dir: &Path, levels: u32, found: &mut Vec<RunPath>) {
     let (before, real) = (found.len(), dir.canonicalize().unwrap_or_default());
     let name = dir.file_name().unwrap_or_default().to_string_lossy();
     let has_summary = dir.join(SUMMARY_FILE).is_file();
-    let mut is_begun = name.starts_with(RUN_PREFIX) || dir.join(STATE_DIR).is_dir();
+    let mut is_begun = name.starts_with(RUN_DIR_PREFIX) || dir.join(STATE_DIR).is_dir();
     if !has_summary && levels > 0 {
         // Treat an unreadable directory as empty.
         let entries = fs::read_dir(dir).into_iter().flatten().flatten();

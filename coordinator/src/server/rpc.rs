@@ -25,7 +25,7 @@ use tracing::Instrument;
 use self::blobs::PartialUploads;
 pub use self::blobs::{BlobService, BlobTraffic};
 pub use self::control::{
-    ControlService, RUN_DIR_PREFIX, RequestTracker, RunSubmitter, finish_deletion, warning,
+    ControlService, RUN_DIR_PREFIX, RequestTracker, RunSubmitter, SPEC_BYTES_MAX, finish_deletion, warning,
 };
 pub(crate) use self::control::{blobs_of, of_damaged, of_run, remove_results};
 use crate::server::ConnectionGuard;

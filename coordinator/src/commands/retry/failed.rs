@@ -26,9 +26,7 @@ use crate::commands::{hint_status, print_json_or};
 use crate::console::exit_code::nothing_to_do;
 use crate::console::messages::note;
 use crate::server::driver::stamp;
-
-/// The maximum size of a specification, in bytes. Matches the coordinator's limit.
-const SPEC_BYTES_MAX: usize = 256 << 20;
+use crate::server::rpc::SPEC_BYTES_MAX;
 
 /// The label for a retry in a report's list of departures from the benchmark's protocol.
 const RETRY: &str = "retry";

@@ -8,13 +8,10 @@ use roundhouse_proto::RunId;
 use roundhouse_proto::amounts::amount;
 
 use super::DeleteArgs;
-use crate::client::find::{FindError, pick};
+use crate::client::find::{FindError, PREFIX_CHARS_MIN, pick};
 use crate::client::seen::{RunList, SeenDamaged, SeenRun};
 use crate::console::exit_code;
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
-
-/// The minimum length of an id prefix that selects a damaged run.
-const PREFIX_CHARS_MIN: usize = 4;
 
 /// An age such as `30d`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

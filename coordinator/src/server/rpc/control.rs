@@ -31,6 +31,7 @@ use tonic::{Request, Response, Status};
 
 use self::spec::in_range;
 use super::{OutgoingStream, REASON_CHARS_MAX};
+use crate::client::RUNS_MAX;
 use crate::server::auth::AuthenticatedCaller;
 use crate::server::driver::DriverHandle;
 use crate::server::metrics::ServerMetrics;
@@ -47,7 +48,7 @@ pub(crate) use self::deletion::remove_results;
 pub(crate) use self::spec::blobs_of;
 pub use self::status::warning;
 pub(crate) use self::status::{of_damaged, of_run};
-pub use self::submission::{RUN_DIR_PREFIX, RunSubmitter};
+pub use self::submission::{RUN_DIR_PREFIX, RunSubmitter, SPEC_BYTES_MAX};
 
 /// The timeout for the core's response. It is only exceeded while the store is failing.
 const CORE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -57,8 +58,6 @@ const REPORTS_WAIT_MAX: Duration = Duration::from_secs(10);
 const REPORTS_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The maximum number of concurrent watch and fetch streams combined.
 const STREAMS_MAX: usize = 256;
-/// The maximum number of runs in one reply.
-const RUNS_MAX: u64 = 1_024;
 
 /// The `Control` service.
 #[derive(Clone)]

@@ -27,7 +27,7 @@ use roundhouse_storage::registry::{RegistryEntry, RegistryError, RunRegistry};
 use roundhouse_storage::store::format_error_chain;
 
 /// The maximum size of a specification, in bytes. This is enough for 100,000 problems.
-const SPEC_BYTES_MAX: u64 = 256 << 20;
+pub const SPEC_BYTES_MAX: usize = 256 << 20;
 /// The name prefix of run directories. The name of a subdirectory that groups runs must not start with it.
 pub const RUN_DIR_PREFIX: &str = "run_";
 
@@ -208,7 +208,7 @@ impl RunSubmitter {
 /// Reads and validates a specification, and checks that its blobs are stored.
 fn read(blobs: &BlobStore, run: RunId, digest: &Digest) -> Result<SpecAvailability, Status> {
     match blobs.len(digest) {
-        Ok(bytes) if bytes > SPEC_BYTES_MAX => {
+        Ok(bytes) if bytes > SPEC_BYTES_MAX as u64 => {
             return Err(Status::invalid_argument(format!(
                 "the settings of the run have {bytes} bytes; the maximum is {SPEC_BYTES_MAX}"
             )));
