@@ -276,15 +276,16 @@ impl LinkService {
         }
         if let WorkerMsg::Ping { seq } = msg {
             // A ping must not wait for the disk, or the worker would appear unresponsive.
-            self.events
-                .send(Event::Received {
-                    link,
-                    msg: WorkerMsg::Ping { seq },
-                })
-                .await;
+            self.ping(link, seq).await;
             return Ok(None);
         }
         self.store_large_values_with_retry(link, msg).await.map(Some)
+    }
+
+    /// Passes a worker's ping to the driver. Returns `false` if the driver has stopped.
+    async fn ping(&self, link: LinkId, seq: u64) -> bool {
+        let msg = WorkerMsg::Ping { seq };
+        self.events.send(Event::Received { link, msg }).await
     }
 
     /// Stores a message's large values durably, retrying indefinitely. If the link were closed instead, each of the
@@ -307,14 +308,7 @@ impl LinkService {
             pause = (pause * 2).min(DISK_PAUSE_MAX);
             // Send a ping on the worker's behalf, because its real pings may be queued behind this message. Give up
             // once the driver has stopped.
-            if !self
-                .events
-                .send(Event::Received {
-                    link,
-                    msg: WorkerMsg::Ping { seq: 0 },
-                })
-                .await
-            {
+            if !self.ping(link, 0).await {
                 return Err(CutOff);
             }
         }
