@@ -44,7 +44,7 @@ use crate::output::{OutputReader, ReadResult};
 
 use crate::plan::step::{CaseRunOutcome, CompletedRun, FailureCause, RunPurpose, RunStep, StepResult};
 use crate::sandboxes::gate::{EntryMode, ExclusiveRunGate, RunOverlap};
-use crate::sandboxes::runner::{ProgramText, RunError, SandboxSlot, unjudged};
+use crate::sandboxes::runner::{ProgramText, RunError, SandboxSlot, flow, unjudged};
 use crate::sandboxes::{ThreadSandboxes, ToolchainSandboxes};
 
 const LOG_TARGET: &str = "roundhouse_worker::evaluate::judge";
@@ -338,11 +338,7 @@ impl JudgeTask<'_> {
             }
             let agreement = reading.feed(chunk);
             stopped_as_wrong = self.work.stop_on_first_failure && agreement == MatchStatus::Lost;
-            if stopped_as_wrong || (self.is_stopped)() {
-                RunContinuation::Stop
-            } else {
-                RunContinuation::Continue
-            }
+            flow(&|| stopped_as_wrong || (self.is_stopped)())
         };
         let mut end = slot.with_program(program, |sandbox| sandbox.run(&run, &mut consume))?;
         stopped_as_wrong &= !proof::discount_overtime(&mut end, &run.limits);

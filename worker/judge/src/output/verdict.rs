@@ -99,12 +99,18 @@ fn is_out_of_memory(end: &RunEnd, work: &EvaluateWork) -> bool {
 
 fn is_out_of_time(end: &RunEnd, work: &EvaluateWork) -> bool {
     // A program that has exceeded its CPU limit may exit on its own before it is killed.
+    has_crossed_time_limit(end)
+        || end.cpu_ms > work.limits.cpu_ms
+        || end.ended == ProcessTermination::Signal(CPU_LIMIT_SIGNAL)
+        || work.task.is_function() && TIMER_SIGNALS.map(ProcessTermination::Signal).contains(&end.ended)
+}
+
+/// Whether the sandbox saw the run exceed its CPU or wall-clock limit.
+pub(crate) fn has_crossed_time_limit(end: &RunEnd) -> bool {
     matches!(
         end.crossed,
         Some(CrossedLimit::Overtime | CrossedLimit::Cpu | CrossedLimit::Wall)
-    ) || end.cpu_ms > work.limits.cpu_ms
-        || end.ended == ProcessTermination::Signal(CPU_LIMIT_SIGNAL)
-        || work.task.is_function() && TIMER_SIGNALS.map(ProcessTermination::Signal).contains(&end.ended)
+    )
 }
 
 /// Whether the process failed. Being killed by a signal is a failure even if the exit status is ignored, because no

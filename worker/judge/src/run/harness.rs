@@ -6,6 +6,7 @@ use parking_lot::{Mutex, MutexGuard};
 use roundhouse_proto::{Digest, Harness, Limits};
 use roundhouse_sandbox::{CrossedLimit, ProcessTermination, RunEnd};
 
+use crate::output::verdict::has_crossed_time_limit;
 use crate::sandboxes::runner::SandboxFailure;
 
 /// How long a harness's tests fail immediately after the harness has timed out. Without this shortcut, every test in
@@ -51,7 +52,7 @@ impl SlowHarnesses {
         let name = &harness.digest().to_string()[..NAME_DIGITS];
         let failure = SandboxFailure(format!("the benchmark's harness (SHA-256 {name}) {what}"));
         let mut recent = self.recent();
-        if is_timeout(end) && recent.len() < REMEMBERED_MAX {
+        if has_crossed_time_limit(end) && recent.len() < REMEMBERED_MAX {
             recent.push(HarnessTimeout {
                 harness: harness.digest(),
                 limits: *limits,
@@ -73,18 +74,11 @@ impl SlowHarnesses {
 /// run reported, if any.
 pub(super) fn cause(end: &RunEnd, reason: &str) -> String {
     match (end.crossed, end.ended) {
-        _ if is_timeout(end) => "exceeded the time limit".to_owned(),
+        _ if has_crossed_time_limit(end) => "exceeded the time limit".to_owned(),
         (Some(CrossedLimit::Memory), _) => "exceeded the memory limit".to_owned(),
         (Some(CrossedLimit::Output), _) => "exceeded the output limit".to_owned(),
         _ if !reason.is_empty() => format!("failed: {reason}"),
         (_, ProcessTermination::Exit(status)) => format!("ended its process with exit status {status}"),
         (_, ProcessTermination::Signal(signal)) => format!("was ended by signal {signal}"),
     }
-}
-
-fn is_timeout(end: &RunEnd) -> bool {
-    matches!(
-        end.crossed,
-        Some(CrossedLimit::Cpu | CrossedLimit::Overtime | CrossedLimit::Wall)
-    )
 }
