@@ -4,7 +4,7 @@
 //! Cases with an infrastructure error are never shown.
 
 use roundhouse_proto::text::last_chars;
-use roundhouse_proto::{Case, CaseResult, Clip, Tier, Verdict, task};
+use roundhouse_proto::{Case, CaseResult, Clip, TaskType, Tier, Verdict, task};
 
 use crate::generate::asserts;
 use crate::generate::review::{ParsedReview, ReviewVerdict};
@@ -55,23 +55,16 @@ pub enum CaseLabels {
     Opinions,
 }
 
-/// Whether the cases test a whole program or a function.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EvaluationInput {
-    /// Each case is a program's input and expected output.
-    Program,
-    /// Each case is code that calls a function. When an assertion fails, the value of its left-hand side is reported as
-    /// the actual output.
-    Function,
-}
-
 /// Builds the report on a round's tests. `results` must be in the same order as `cases`. Returns `None` if no case was
 /// judged, which is an infrastructure error.
+///
+/// Unless the program reads stdin, each case is code that calls a function. When an assertion fails, the value of its
+/// left-hand side is reported as the actual output.
 pub fn on_tests(
     cases: &[Case],
     results: &[CaseResult],
     marks: CaseLabels,
-    form: EvaluationInput,
+    task_type: &TaskType,
 ) -> Option<RoundReport> {
     let is_judged = |result: &CaseResult| result.verdict != Verdict::InternalError;
     if !results.iter().any(is_judged) {
@@ -100,7 +93,7 @@ pub fn on_tests(
         if shown == FAILURES_MAX || (shown > 0 && is_repeated) {
             continue;
         }
-        let block = block((number, case, result), marks, form);
+        let block = block((number, case, result), marks, task_type);
         let separator = if shown == 0 { "" } else { "\n\n" };
         let added = separator.len() + block.chars().count();
         if chars + added > REPORT_CHARS_MAX {
@@ -144,15 +137,15 @@ pub fn on_review(review: &ParsedReview) -> String {
 fn block(
     (number, case, result): (usize, &Case, &CaseResult),
     marks: CaseLabels,
-    form: EvaluationInput,
+    task_type: &TaskType,
 ) -> String {
     let input = String::from_utf8_lossy(&case.input);
-    let (input, expected) = match form {
-        EvaluationInput::Program => (
+    let (input, expected) = match task_type.is_stdio() {
+        true => (
             &*input,
             Some(String::from_utf8_lossy(&case.expected).into_owned()),
         ),
-        EvaluationInput::Function => (task::code_of(&input), asserts::expected(&input)),
+        false => (task::code_of(&input), asserts::expected(&input)),
     };
     let expected = expected.map_or_else(|| NO_ERROR.to_owned(), |expected| field(&untruncated(&expected)));
     let input = field(&untruncated(input));
@@ -275,8 +268,8 @@ mod tests {
     }
 
     fn report(cases: &[Case], results: &[CaseResult]) -> String {
-        let report = on_tests(cases, results, CaseLabels::None, EvaluationInput::Program)
-            .expect("something was judged");
+        let report =
+            on_tests(cases, results, CaseLabels::None, &TaskType::Stdio).expect("something was judged");
         assert!(!report.passed);
         report.text
     }
@@ -292,7 +285,7 @@ mod tests {
                 &[case("5\n", "6\n"), case("6\n", "7\n")],
                 &results,
                 CaseLabels::None,
-                EvaluationInput::Program
+                &TaskType::Stdio
             ),
             Some(RoundReport {
                 passed: true,
@@ -345,7 +338,7 @@ mod tests {
             result(Verdict::WrongAnswer, "", trace),
             silent,
         ];
-        let report = on_tests(&cases, &results, CaseLabels::None, EvaluationInput::Function)
+        let report = on_tests(&cases, &results, CaseLabels::None, &TaskType::function("f"))
             .expect("something was judged");
         assert_eq!(
             report.text,
@@ -363,18 +356,10 @@ mod tests {
     fn report_needs_at_least_one_judged_case() {
         let results = vec![result(Verdict::InternalError, "", "")];
         assert_eq!(
-            on_tests(
-                &[case("1", "1")],
-                &results,
-                CaseLabels::None,
-                EvaluationInput::Program
-            ),
+            on_tests(&[case("1", "1")], &results, CaseLabels::None, &TaskType::Stdio),
             None
         );
-        assert_eq!(
-            on_tests(&[], &[], CaseLabels::None, EvaluationInput::Program),
-            None
-        );
+        assert_eq!(on_tests(&[], &[], CaseLabels::None, &TaskType::Stdio), None);
     }
 
     #[test]
@@ -469,12 +454,7 @@ mod tests {
                 text: failing(mark),
             };
             assert_eq!(
-                on_tests(
-                    &cases,
-                    &[right.clone(), wrong.clone()],
-                    marks,
-                    EvaluationInput::Program
-                ),
+                on_tests(&cases, &[right.clone(), wrong.clone()], marks, &TaskType::Stdio),
                 Some(report)
             );
         }
@@ -482,7 +462,7 @@ mod tests {
             &cases,
             &[wrong.clone(), wrong],
             CaseLabels::Opinions,
-            EvaluationInput::Program,
+            &TaskType::Stdio,
         )
         .expect("it was judged");
         assert!(!report.is_disputable, "a public example fails too");

@@ -31,7 +31,7 @@ use crate::generate::messages::{self, TurnHistory};
 use crate::generate::method;
 use crate::generate::patch::PatchedProgram;
 use crate::generate::prompts::PromptTemplates;
-use crate::generate::report_text::{self, CaseLabels, EvaluationInput};
+use crate::generate::report_text::{self, CaseLabels};
 use crate::llm::{CallKind, ModelCall, ModelReply};
 
 mod completion;
@@ -336,11 +336,7 @@ impl GenerationSession {
             TesterMode::PublicAndCases => CaseLabels::Opinions,
             TesterMode::Cases | TesterMode::Public | TesterMode::Review => CaseLabels::None,
         };
-        let form = match &self.task.task_type {
-            TaskType::Function { .. } | TaskType::Joined { .. } => EvaluationInput::Function,
-            TaskType::Stdio => EvaluationInput::Program,
-        };
-        let outcome = report_text::on_tests(cases, results, marks, form)
+        let outcome = report_text::on_tests(cases, results, marks, &self.task.task_type)
             .ok_or(SessionError::NothingJudged { round })?;
         let is_lost = |case: &&CaseResult| case.verdict == Verdict::InternalError;
         let lost = report.cases.iter().filter(is_lost).count();
@@ -359,9 +355,9 @@ impl GenerationSession {
                 return Ok(());
             }
         };
-        let tests_used = match form {
-            EvaluationInput::Function => asserts::listed(cases),
-            EvaluationInput::Program => cases::render(cases, 1),
+        let tests_used = match self.task.task_type.is_stdio() {
+            true => cases::render(cases, 1),
+            false => asserts::listed(cases),
         };
         let tests_used = Some(Payload::text(&tests_used));
         self.end_round(round, &outcome.text, &tests_raw, tests_used, Some(outcome.passed));
