@@ -54,16 +54,12 @@ pub(crate) fn gather(
     let mut gathered = GatheredCases::default();
     let dropped = &mut gathered.dropped;
     dropped.no_assertion = others;
-    for AssertStatement {
-        text,
-        is_complete: is_whole,
-    } in statements
-    {
+    for AssertStatement { text, is_complete } in statements {
         let input = match has_only_known_names(&text, function) {
             true => format!("{text}\n"),
             false => format!("{}\n", patch::with_imports(&text).program),
         };
-        if !is_whole {
+        if !is_complete {
             dropped.incomplete += 1;
         } else if has_placeholder(&text) {
             dropped.placeholder += 1;

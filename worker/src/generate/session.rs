@@ -175,8 +175,8 @@ impl GenerationSession {
             None => method::first_speaker(task.settings.method),
         };
         let cases = match task.settings.tester {
-            TesterMode::PublicAndCases => task.public_cases.cases.clone(),
-            TesterMode::Cases | TesterMode::Public | TesterMode::Review => Vec::new(),
+            TesterMode::Public | TesterMode::PublicAndCases => task.public_cases.cases.clone(),
+            TesterMode::Cases | TesterMode::Review => Vec::new(),
         };
         Ok(Self {
             extraction: ExtractionVersion::Current,
@@ -394,11 +394,11 @@ impl GenerationSession {
         self.reasoning_tokens = reasoning_tokens;
         match speaker {
             Speaker::Analyst => self.take_plan(text, finish, &attempt),
-            Speaker::Coder => self.take_program(round, text, finish, &attempt),
-            Speaker::Tester if finish == FinishReason::ContentFilter => {
-                self.note(Speaker::Tester, round, "refused or filtered");
-                self.stop(Speaker::Tester, round, StopReason::Refused, text);
+            Speaker::Coder | Speaker::Tester if finish == FinishReason::ContentFilter => {
+                self.note(speaker, round, "refused or filtered");
+                self.stop(speaker, round, StopReason::Refused, text);
             }
+            Speaker::Coder => self.take_program(round, text, finish, &attempt),
             Speaker::Tester if self.task.settings.tester == TesterMode::Review => {
                 self.take_review(round, text, finish, &attempt);
             }
@@ -412,16 +412,14 @@ impl GenerationSession {
     }
 
     /// Requests a test run of the round's program. The results are reported to the coder.
-    fn run_tests(&mut self, round: u32, cases: Vec<Case>, tests_raw: &str) {
-        let mode = self.task.settings.tester;
-        let (hidden, cases) = if self.final_is_chosen() && mode == TesterMode::Cases {
-            let public = &self.task.public_cases.cases;
-            (public.len(), [&public[..], &cases].concat())
-        } else {
-            (0, cases)
+    fn run_tests(&mut self, round: u32, tests_raw: &str) {
+        let hidden = match self.final_is_chosen() && self.task.settings.tester == TesterMode::Cases {
+            true => &self.task.public_cases.cases[..],
+            false => &[],
         };
+        let cases = [hidden, &self.cases].concat();
         let purpose = TestPurpose::Round {
-            hidden,
+            hidden: hidden.len(),
             tests_raw: tests_raw.to_owned(),
         };
         self.request_tests(round, TestSet { cases }, purpose);

@@ -42,11 +42,6 @@ impl GenerationSession {
         finish: FinishReason,
         attempt: &CallAttempt,
     ) {
-        if finish == FinishReason::ContentFilter {
-            self.note(Speaker::Coder, round, "refused or filtered");
-            self.finish(StopReason::Refused);
-            return;
-        }
         let Some(program) = self.program_in(text, finish) else {
             if let Some(second) = self.second_attempt(attempt, text, finish) {
                 self.repeat_call(Speaker::Coder, round, second, "no program");
@@ -89,17 +84,15 @@ impl GenerationSession {
     /// Begins the tests or the review of a round.
     fn test(&mut self, round: u32) {
         match self.task.settings.tester {
-            TesterMode::PublicAndCases if self.tester_is_done => {
-                self.run_tests(round, self.cases.clone(), "");
-            }
+            TesterMode::PublicAndCases if self.tester_is_done => self.run_tests(round, ""),
             TesterMode::Cases | TesterMode::PublicAndCases | TesterMode::Review => {
                 self.turn(Speaker::Tester, round);
             }
-            TesterMode::Public if self.task.public_cases.cases.is_empty() => {
+            TesterMode::Public if self.cases.is_empty() => {
                 self.note(Speaker::Tester, round, "the problem has no public examples");
                 self.stop(Speaker::Tester, round, StopReason::NoCases, "");
             }
-            TesterMode::Public => self.run_tests(round, self.task.public_cases.cases.clone(), ""),
+            TesterMode::Public => self.run_tests(round, ""),
         }
     }
 
@@ -124,7 +117,7 @@ impl GenerationSession {
         }
         self.cases.extend(new);
         self.history.tester_replies.push(text.to_owned());
-        self.run_tests(round, self.cases.clone(), text);
+        self.run_tests(round, text);
     }
 
     /// Continues without cases from the tester. Runs the public examples if the tester mode includes them.
@@ -132,7 +125,7 @@ impl GenerationSession {
         match self.task.settings.tester {
             TesterMode::PublicAndCases if !self.cases.is_empty() => {
                 self.tester_is_done = true;
-                self.run_tests(round, self.cases.clone(), tests_raw);
+                self.run_tests(round, tests_raw);
             }
             TesterMode::PublicAndCases | TesterMode::Cases | TesterMode::Public | TesterMode::Review => {
                 self.stop(Speaker::Tester, round, StopReason::NoCases, tests_raw);
