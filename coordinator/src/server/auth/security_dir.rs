@@ -9,6 +9,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use super::SecurityError;
+use roundhouse_storage::disk::if_found;
 use roundhouse_storage::private_file;
 
 /// The security directory of a coordinator.
@@ -82,11 +83,7 @@ pub fn write_private(path: &Path, text: &str) -> Result<(), SecurityError> {
 
 /// Reads a file as text, or returns `None` if it does not exist.
 pub(super) fn read_if_exists(path: &Path) -> Result<Option<String>, SecurityError> {
-    match fs::read_to_string(path) {
-        Ok(text) => Ok(Some(text)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(io("read", path)(error)),
-    }
+    if_found(fs::read_to_string(path)).map_err(io("read", path))
 }
 
 pub(super) fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> SecurityError {

@@ -1,10 +1,10 @@
 //! The Unix socket of `coordinator run`.
 
-use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use roundhouse_storage::disk::if_found;
 use tokio::net::UnixListener;
 
 use crate::client::local_runs::{SOCKET_DIR_PREFIX, SOCKET_FILE, SOCKET_PATH_MAX};
@@ -27,12 +27,9 @@ impl SocketFile {
         let path = data_dir.join(SOCKET_FILE);
         // The path must be UTF-8, because it is also passed to the workers as an argument.
         if path.as_os_str().len() <= SOCKET_PATH_MAX && path.to_str().is_some() {
-            match std::fs::remove_file(&path) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    return Err(error).with_context(|| format!("remove the old socket `{}`", path.display()));
-                }
-                Ok(()) | Err(_) => return Ok(Self { path, own_dir: None }),
-            }
+            if_found(std::fs::remove_file(&path))
+                .with_context(|| format!("remove the old socket `{}`", path.display()))?;
+            return Ok(Self { path, own_dir: None });
         }
         let own_dir = std::env::temp_dir().join(format!("{SOCKET_DIR_PREFIX}{}", uuid::Uuid::new_v4()));
         std::fs::DirBuilder::new()
