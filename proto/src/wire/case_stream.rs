@@ -5,7 +5,7 @@ use std::io::{self, BufRead, BufReader, Read};
 use bytes::Bytes;
 use prost::Message as _;
 
-use super::{WireError, v1};
+use super::{CASES_MAX, FieldReader, WireError, v1};
 use crate::problem::{Case, TestSet};
 
 const NAME: &str = "TestSet";
@@ -29,11 +29,12 @@ impl TestSet {
                 source,
             })?;
             for case in rest.cases.drain(..) {
-                let case = Case::try_from(case);
-                visit(
-                    number,
-                    case.map_err(|error| error.inside(NAME, &format!("cases[{number}]")))?,
-                );
+                // Cases beyond the limit are only counted, so that the error can state their number.
+                if (number as usize) < CASES_MAX {
+                    let case =
+                        Case::try_from(case).map_err(|error| error.inside(NAME, &format!("cases[{number}]")));
+                    visit(number, case?);
+                }
                 number = number.saturating_add(1);
             }
             Ok(())
@@ -45,7 +46,8 @@ impl TestSet {
                 return Ok(Err(error));
             }
         }
-        Ok(Self::try_from(rest).map(drop))
+        let counted = FieldReader::of(NAME).bounded("cases", number as usize, CASES_MAX, "entries");
+        Ok(Self::try_from(rest).and(counted))
     }
 }
 

@@ -112,6 +112,21 @@ fn invalid_test_sets_are_refused() {
 }
 
 #[test]
+fn streamed_test_set_has_the_same_case_limit() {
+    for cases_n in [CASES_MAX, CASES_MAX + 2] {
+        let cases = vec![samples::test_set().cases.remove(0); cases_n];
+        let bytes = TestSet { cases }.to_bytes();
+        let mut visited = 0;
+        let streamed = TestSet::read_cases(&bytes[..], |_, _| visited += 1).expect("a slice is readable");
+        assert_eq!(streamed.is_ok(), cases_n == CASES_MAX);
+        assert_eq!(
+            (streamed, visited),
+            (TestSet::from_bytes(bytes).map(drop), CASES_MAX)
+        );
+    }
+}
+
+#[test]
 fn invalid_report_field_is_named() {
     let verdicts = "Accepted, WrongAnswer, RuntimeError, OutputLimit, TimeLimit, MemoryLimit, CompileError, \
                     InternalError";
