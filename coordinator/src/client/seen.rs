@@ -183,7 +183,7 @@ impl TryFrom<v1::RunStatus> for SeenRun {
             jobs_ready_n: status.jobs_ready_n,
             evaluation_jobs_ready_n: status.evaluation_jobs_ready_n,
             jobs_leased_n: status.jobs_leased_n,
-            usage: status.usage.map(Usage::from).unwrap_or_default(),
+            usage: fields.optional("usage", status.usage)?.unwrap_or_default(),
             calls_n: status.calls_n,
             calls_unaccounted_n: status.calls_unaccounted_n,
             cost_may_be_incomplete: status.cost_may_be_incomplete,

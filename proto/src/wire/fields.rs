@@ -323,6 +323,22 @@ impl FieldReader {
         }
     }
 
+    /// Reads a number that must be at most `most`.
+    pub(super) fn at_most(self, field: &str, value: u64, most: u32) -> Result<u32, WireError> {
+        match self.number(field, value)? {
+            number if number <= most => Ok(number),
+            number => Err(self.refuse(field, format_args!("at most {most}"), number)),
+        }
+    }
+
+    /// Converts a number to a smaller type. `range` describes the valid values in the error.
+    pub(super) fn fitting<W, N>(self, field: &str, value: W, range: &str) -> Result<N, WireError>
+    where
+        W: TryInto<N> + Copy + fmt::Display,
+    {
+        value.try_into().map_err(|_| self.refuse(field, range, value))
+    }
+
     fn narrow(self, field: &str, value: u64, least: u32) -> Result<u32, WireError> {
         match u32::try_from(value) {
             Ok(number) if number >= least => Ok(number),

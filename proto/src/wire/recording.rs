@@ -17,7 +17,7 @@ message!(RecordedCall {
     reply: text,
     reasoning: optional(text),
     finish: choice(FinishReason),
-    usage: optional(unchecked),
+    usage: optional(part),
 });
 
 #[cfg(test)]

@@ -55,29 +55,13 @@ same_words!(StopReason {
     Answered,
 });
 
-impl From<Usage> for v1::Usage {
-    fn from(usage: Usage) -> Self {
-        Self {
-            input: usage.input,
-            cached_input: usage.cached_input,
-            output: usage.output,
-            reasoning: usage.reasoning,
-            cache_write: usage.cache_write,
-        }
-    }
-}
-
-impl From<v1::Usage> for Usage {
-    fn from(usage: v1::Usage) -> Self {
-        Self {
-            input: usage.input,
-            cached_input: usage.cached_input,
-            output: usage.output,
-            reasoning: usage.reasoning,
-            cache_write: usage.cache_write,
-        }
-    }
-}
+message!(Usage {
+    input,
+    cached_input,
+    cache_write,
+    output,
+    reasoning,
+});
 
 impl From<Sampling> for v1::Sampling {
     fn from(sampling: Sampling) -> Self {
@@ -199,7 +183,7 @@ oneof! {
         reply: required,
         reasoning: optional(part),
         finish: choice(FinishReason),
-        usage: optional(unchecked),
+        usage: optional(part),
         duration_ms,
         remarks: notes,
         unaccounted: number,

@@ -126,28 +126,8 @@ impl TryFrom<v1::EvaluateWork> for EvaluateWork {
     }
 }
 
-impl From<Execution> for v1::Execution {
-    fn from(execution: Execution) -> Self {
-        Self {
-            start: number_of::<_, v1::StartMode>(execution.start),
-            audit_per_mille: execution.audit_per_mille.into(),
-            reuse: execution.reuse,
-        }
-    }
-}
-
-impl TryFrom<v1::Execution> for Execution {
-    type Error = WireError;
-    fn try_from(execution: v1::Execution) -> Result<Self, WireError> {
-        let fields = FieldReader::of("Execution");
-        let audit_per_mille = fields.number("audit_per_mille", execution.audit_per_mille)?;
-        if audit_per_mille > 1000 {
-            return Err(fields.refuse("audit_per_mille", "at most 1000", audit_per_mille));
-        }
-        Ok(Self {
-            start: fields.choice::<v1::StartMode, _>("start", execution.start)?,
-            audit_per_mille,
-            reuse: execution.reuse,
-        })
-    }
-}
+message!(Execution {
+    audit_per_mille: at_most(1000),
+    start: choice(StartMode),
+    reuse,
+});

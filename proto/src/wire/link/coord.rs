@@ -61,33 +61,11 @@ impl TryFrom<Outcome> for Result<Payload, Failure> {
     }
 }
 
-impl From<JobGrant> for v1::JobGrant {
-    fn from(grant: JobGrant) -> Self {
-        Self {
-            job: Some(grant.job.into()),
-            lease: Some(grant.lease.into()),
-            attempt: grant.attempt.into(),
-            priority: grant.priority.0.into(),
-            run_priority: grant.run_priority.into(),
-            work: Some(grant.work.into()),
-        }
-    }
-}
-
-impl TryFrom<v1::JobGrant> for JobGrant {
-    type Error = WireError;
-    fn try_from(grant: v1::JobGrant) -> Result<Self, WireError> {
-        let fields = FieldReader::of("JobGrant");
-        Ok(Self {
-            job: fields.required("job", grant.job)?,
-            lease: fields.required("lease", grant.lease)?,
-            attempt: fields.number_from_1("attempt", grant.attempt)?,
-            priority: u8::try_from(grant.priority)
-                .map(Priority)
-                .map_err(|_| fields.refuse("priority", "0 to 255", grant.priority))?,
-            run_priority: i8::try_from(grant.run_priority)
-                .map_err(|_| fields.refuse("run_priority", "-100 to 100", grant.run_priority))?,
-            work: fields.required("work", grant.work)?,
-        })
-    }
-}
+message!(JobGrant {
+    job: required,
+    lease: required,
+    attempt: number_from_1,
+    priority: fitting("0 to 255"),
+    run_priority: fitting("-100 to 100"),
+    work: required,
+} as JobGrant => { JobGrant { job, lease, attempt, priority: Priority(priority), run_priority, work } });
