@@ -173,13 +173,7 @@ impl BlobStore {
     /// # Errors
     /// Fails if the content is too large or an I/O error occurs.
     pub fn put(&self, bytes: &[u8]) -> io::Result<Digest> {
-        let digest = Digest::of(bytes);
-        if !self.is_stored(&digest, checked_len(&digest, bytes)?)? {
-            let file = self.begin_tmp()?;
-            file.write(bytes)?;
-            self.persist_all(vec![(digest, file)])?;
-        }
-        Ok(digest)
+        Ok(self.put_all([bytes])?[0])
     }
 
     /// Stores many blobs durably and returns their digests, in input order. This is much faster than storing the blobs

@@ -3,12 +3,14 @@
 //! The `tempfile` crate creates and renames the file. This module adds syncing to disk, and keeps the temporary name
 //! out of error messages.
 
-use std::fs::{self, File, Permissions};
+use std::fs::{self, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use tempfile::NamedTempFile;
+
+use crate::disk::{parent_dir, sync_dir};
 
 /// A temporary file in the same directory as the file that it will replace. The temporary file is removed on drop.
 #[derive(Debug)]
@@ -26,11 +28,11 @@ impl NewFile {
         if path.exists() && !path.is_file() {
             return Err(io::Error::other("it is not a regular file"));
         }
-        fs::metadata(parent(path))?;
+        fs::metadata(parent_dir(path))?;
         let temporary = tempfile::Builder::new()
             .prefix(".roundhouse-new-")
             .permissions(Permissions::from_mode(0o666))
-            .tempfile_in(parent(path))
+            .tempfile_in(parent_dir(path))
             // The original error message contains the temporary name, which means nothing to the user.
             .map_err(|error| error.kind())?;
         let path = path.to_owned();
@@ -44,7 +46,7 @@ impl NewFile {
     pub fn finish(self) -> io::Result<()> {
         self.temporary.as_file().sync_all()?;
         self.temporary.persist(&self.path)?;
-        let _ = File::open(parent(&self.path)).and_then(|parent| parent.sync_all());
+        let _ = sync_dir(parent_dir(&self.path));
         Ok(())
     }
 }
@@ -57,11 +59,6 @@ impl Write for NewFile {
     fn flush(&mut self) -> io::Result<()> {
         self.temporary.flush()
     }
-}
-
-fn parent(path: &Path) -> &Path {
-    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    parent.unwrap_or(Path::new("."))
 }
 
 #[cfg(test)]

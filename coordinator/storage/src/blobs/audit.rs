@@ -63,9 +63,9 @@ pub enum SweepMode {
     Remove,
 }
 
-struct BlobFile {
-    digest: Digest,
-    path: PathBuf,
+pub(crate) struct BlobFile {
+    pub(crate) digest: Digest,
+    pub(crate) path: PathBuf,
     bytes: u64,
     modified: SystemTime,
 }
@@ -77,7 +77,7 @@ impl BlobStore {
     /// Fails if an I/O error occurs.
     pub fn verify(&self) -> io::Result<VerifyReport> {
         let mut verified = VerifyReport::default();
-        for found in self.all()? {
+        for found in self.files()? {
             let mut hash = HashWriter(Sha256::new());
             io::copy(&mut File::open(&found.path)?, &mut hash)?;
             if Digest(hash.0.finalize().into()) == found.digest {
@@ -114,7 +114,7 @@ impl BlobStore {
         sweep: SweepMode,
     ) -> io::Result<SweepReport> {
         let mut swept = SweepReport::default();
-        for found in self.all()? {
+        for found in self.files()? {
             if keep.contains(&found.digest) {
                 continue;
             }
@@ -130,17 +130,8 @@ impl BlobStore {
         Ok(swept)
     }
 
-    /// Lists the blobs that have a file of their own, with their paths.
-    pub(crate) fn files(&self) -> io::Result<Vec<(Digest, PathBuf)>> {
-        Ok(self
-            .all()?
-            .into_iter()
-            .map(|found| (found.digest, found.path))
-            .collect())
-    }
-
-    /// Lists all blobs, sorted by digest.
-    fn all(&self) -> io::Result<Vec<BlobFile>> {
+    /// Lists the blobs that have a file of their own, sorted by digest.
+    pub(crate) fn files(&self) -> io::Result<Vec<BlobFile>> {
         let mut all = Vec::new();
         for shard in 0..=u8::MAX {
             for entry in fs::read_dir(super::shard_dir(&self.0.dir, shard))? {

@@ -142,7 +142,7 @@ impl PostgresStore {
         let blobs = BlobStore::open(dir)
             .and_then(|blobs| blobs.files())
             .map_err(cannot("list the blobs in", dir))?;
-        self.upload(blobs.iter().map(|(digest, path)| (*digest, &**path)))?;
+        self.upload(blobs.iter().map(|blob| (blob.digest, &*blob.path)))?;
 
         let mut transaction = super::SqlConnection::new(self.0.server.clone(), super::STATEMENT_TIMEOUT);
         transaction.script("BEGIN; DELETE FROM roundhouse_files")?;
