@@ -149,21 +149,10 @@ impl SledStore {
     /// # Errors
     /// Fails if the database cannot be read or an I/O error occurs. The old database is preserved.
     pub fn compact(self) -> Result<CompactionSizes, StoreError> {
-        let Self {
-            db,
-            db_dir,
-            data_dir,
-            lock,
-            ..
-        } = self;
-        let size = || bytes_of(&db_dir).map_err(cannot("measure", &db_dir));
+        let size = || self.bytes().map_err(cannot("measure", &self.db_dir));
         let before_bytes = size()?;
-        let mut entries = db.iter();
-        let entries =
-            std::iter::from_fn(|| catch_sled_panic(&db_dir, || entries.next().transpose()).transpose());
-        replace::replace(&data_dir, entries, OldDatabase::Removed)?;
+        replace::replace(&self.data_dir, self.entries(), OldDatabase::Removed)?;
         let after_bytes = size()?;
-        drop(lock);
         Ok(CompactionSizes {
             before_bytes,
             after_bytes,
