@@ -16,7 +16,7 @@ use jiff::Timestamp;
 use roundhouse_core::record::StoreWrite;
 
 use crate::disk::{DiskError, cannot, if_found, parent_dir};
-use crate::store::journal::{journal_files, last_complete_commit};
+use crate::store::journal::{CommitNumber, JOURNAL_FILE, journal_files, last_complete_commit};
 use crate::store::postgres::StoreAddress;
 use crate::store::repair::{RepairError, repair};
 use crate::store::{PostgresStore, RecordStore, SledStore, StoreError};
@@ -30,8 +30,6 @@ const LEFT_OUT_PREFIXES: [&str; 2] = ["db.", ".roundhouse-"];
 const BLOBS: &str = "blobs";
 /// The subdirectories of the blob directory whose contents no record refers to.
 const NON_BLOB_DIRS: [&str; 2] = ["tmp", "damaged"];
-/// The file name of a journal.
-const JOURNAL: &str = "events.jsonl";
 /// An empty entry whose modification time is the start of the backup. An older release unpacks it, but its prefix keeps
 /// it out of later backups.
 const START_MARK: &str = ".roundhouse-backup-started";
@@ -151,7 +149,7 @@ fn add_all(tar: &mut tar::Builder<impl Write>, path: &Path, name: &Path) -> Resu
         // The path has disappeared: it was temporary or belonged to a deleted run.
         return Ok(());
     };
-    if metadata.is_file() && name.file_name().is_some_and(|name| name != JOURNAL) {
+    if metadata.is_file() && name.file_name().is_some_and(|name| name != JOURNAL_FILE) {
         return add(tar, path, name, None);
     }
     if !metadata.is_dir() {
@@ -195,10 +193,6 @@ fn header(bytes: u64, mode: u32, modified_unix_s: i64) -> tar::Header {
 
 /// Returns the length, in bytes, of a journal up to the end of `commit`, or `None` if the file does not exist.
 fn length_until(path: &Path, commit: u64) -> Result<Option<u64>, BackupError> {
-    #[derive(serde::Deserialize)]
-    struct Numbered {
-        commit: u64,
-    }
     let Some(file) = if_found(File::open(path)).map_err(cannot("open", path))? else {
         return Ok(None);
     };
@@ -209,7 +203,7 @@ fn length_until(path: &Path, commit: u64) -> Result<Option<u64>, BackupError> {
             .read_until(b'\n', &mut line)
             .map_err(cannot("read", path))?;
         // Keep any corrupt line in the middle of the file, so that a later repair reports it.
-        let is_later = serde_json::from_slice::<Numbered>(&line).is_ok_and(|line| line.commit > commit);
+        let is_later = serde_json::from_slice::<CommitNumber>(&line).is_ok_and(|line| line.commit > commit);
         if read == 0 || is_later || line.last() != Some(&b'\n') {
             return Ok(Some(length));
         }
@@ -305,7 +299,7 @@ mod tests {
         let blob = BlobStore::open(&live).unwrap().put(b"a statement").unwrap();
         fs::write(live.join("coordinator-id"), "id").unwrap();
         // Append a partially written commit.
-        let journal = live.join(JOURNAL);
+        let journal = live.join(JOURNAL_FILE);
         let whole = fs::read_to_string(&journal).unwrap();
         fs::write(
             &journal,
@@ -337,10 +331,10 @@ mod tests {
             .unwrap()
             .commit(&[Record::Epoch(1)])
             .unwrap();
-        let journal = fs::read(live.join(JOURNAL)).unwrap();
+        let journal = fs::read(live.join(JOURNAL_FILE)).unwrap();
         let mut tar = tar::Builder::new(Vec::new());
         let mut header = header(journal.len() as u64, 0o600, 1_700_000_000);
-        tar.append_data(&mut header, JOURNAL, &*journal).unwrap();
+        tar.append_data(&mut header, JOURNAL_FILE, &*journal).unwrap();
         let backup = zstd::encode_all(&*tar.into_inner().unwrap(), 0).unwrap();
         let expected = RestoredBackup {
             taken: BackupTime::NotBefore(Timestamp::from_second(1_700_000_000).unwrap()),

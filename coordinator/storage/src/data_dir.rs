@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 
+use crate::store::journal::JOURNAL_FILE;
+
 /// The name of the state directory inside a run directory, or of the file that points to it.
 pub const STATE_DIR: &str = ".state";
 
@@ -41,7 +43,7 @@ pub fn data_dir_of(place: &Path) -> anyhow::Result<PathBuf> {
     if place.join(STATE_DIR).exists() {
         return state_dir_of(place);
     }
-    let is_state = ["db", "events.jsonl", "lock"]
+    let is_state = ["db", JOURNAL_FILE, "lock"]
         .iter()
         .any(|name| place.join(name).exists());
     if !is_state {

@@ -29,6 +29,8 @@ use crate::disk::{cannot, create_private_dir, if_found, private_options, sync_di
 use crate::failpoint;
 use crate::parallel::for_each_concurrently;
 
+/// The file name of a journal. Every data directory with an embedded store has such a file.
+pub(crate) const JOURNAL_FILE: &str = "events.jsonl";
 /// The maximum number of open journal files. A coordinator rarely has more unfinished runs than this.
 const FILES_OPEN_MAX: usize = 64;
 /// The initial size, in bytes, of the search window used to find the last committed line at the end of a file.
@@ -44,6 +46,12 @@ pub struct JournalLine {
     pub of: usize,
     /// The write that this line records.
     pub write: StoreWrite,
+}
+
+/// The commit number of a [`JournalLine`], for readers that skip the rest of the line.
+#[derive(Deserialize)]
+pub(crate) struct CommitNumber {
+    pub(crate) commit: u64,
 }
 
 /// The journal of a data directory, open for appending.
@@ -173,14 +181,14 @@ fn close_least_recent(files: &mut BTreeMap<Option<RunId>, OpenFile>, commit: u64
 
 fn path_of(data_dir: &Path, run: Option<RunId>) -> PathBuf {
     match run {
-        None => data_dir.join("events.jsonl"),
+        None => data_dir.join(JOURNAL_FILE),
         Some(run) => run_file(data_dir, run),
     }
 }
 
 /// Returns the path of a run's journal file.
 pub fn run_file(data_dir: &Path, run: RunId) -> PathBuf {
-    data_dir.join("runs").join(run.to_string()).join("events.jsonl")
+    data_dir.join("runs").join(run.to_string()).join(JOURNAL_FILE)
 }
 
 /// Returns the paths of the coordinator's own journal file and of every run's file, sorted.
@@ -189,10 +197,10 @@ pub fn run_file(data_dir: &Path, run: RunId) -> PathBuf {
 /// Fails if a directory cannot be read.
 pub fn journal_files(data_dir: &Path) -> Result<Vec<PathBuf>, StoreError> {
     let runs = data_dir.join("runs");
-    let mut files = vec![data_dir.join("events.jsonl")];
+    let mut files = vec![data_dir.join(JOURNAL_FILE)];
     let entries = if_found(fs::read_dir(&runs)).map_err(cannot("list", &runs))?;
     for entry in entries.into_iter().flatten() {
-        let file = entry.map_err(cannot("list", &runs))?.path().join("events.jsonl");
+        let file = entry.map_err(cannot("list", &runs))?.path().join(JOURNAL_FILE);
         if run_of(&file).is_some() {
             files.push(file);
         }
@@ -209,7 +217,7 @@ pub(super) fn run_of(path: &Path) -> Option<RunId> {
 
 /// Maps each deleted run to the commit that deleted it, ignoring commits after `stored`.
 fn deletions(data_dir: &Path, stored: u64) -> Result<BTreeMap<RunId, u64>, StoreError> {
-    let path = data_dir.join("events.jsonl");
+    let path = data_dir.join(JOURNAL_FILE);
     if !path.exists() {
         return Ok(BTreeMap::new());
     }
@@ -372,10 +380,6 @@ fn find_end(path: &Path, stored: u64) -> io::Result<JournalTail> {
 /// Analyzes the tail of a file. `text` holds the file's bytes from offset `start` onwards. Returns `None` if earlier
 /// bytes are needed.
 fn end_of(text: &[u8], start: u64, stored: u64) -> Option<JournalTail> {
-    #[derive(Deserialize)]
-    struct Number {
-        commit: u64,
-    }
     let mut end = JournalTail::default();
     let line_start = |text: &[u8]| {
         text.iter()
@@ -389,8 +393,8 @@ fn end_of(text: &[u8], start: u64, stored: u64) -> Option<JournalTail> {
         if from == 0 && start > 0 {
             return None;
         }
-        match serde_json::from_slice::<Number>(&text[from..until]) {
-            Ok(Number { commit }) => {
+        match serde_json::from_slice::<CommitNumber>(&text[from..until]) {
+            Ok(CommitNumber { commit }) => {
                 end.written = end.written.max(commit);
                 if commit <= stored {
                     end.keep = start + until as u64;

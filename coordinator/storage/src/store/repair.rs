@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use roundhouse_core::record::{StoreWrite, StoredRecords};
 use roundhouse_proto::RunId;
 
-use super::journal::{self, JournalLine, LastCommit};
+use super::journal::{self, JOURNAL_FILE, JournalLine, LastCommit};
 use super::layout::{self, COMMIT_KEY, SCHEMA_FIRST, SCHEMA_KEY};
 use super::lock::DataDirLock;
 use super::postgres::StoreAddress;
@@ -68,7 +68,7 @@ pub enum RepairError {
 /// See [`RepairError`]. Nothing is changed on failure.
 pub fn repair(data_dir: &Path) -> Result<RepairOutcome, RepairError> {
     StoreAddress::refuse_shared(data_dir)?;
-    if !data_dir.join("events.jsonl").exists() {
+    if !data_dir.join(JOURNAL_FILE).exists() {
         let dir = data_dir.to_owned();
         return Err(RepairError::NoJournal { dir });
     }

@@ -14,14 +14,13 @@ use super::{
 use crate::blobs::{BlobError, BlobStore};
 use crate::disk::{cannot, create_private_dir, if_found};
 use crate::identity::ID_FILE;
+use crate::store::journal::JOURNAL_FILE;
 use crate::store::layout::{self, COMMIT_KEY, SCHEMA_KEY};
 use crate::store::lock::DataDirLock;
 use crate::store::{RecordStore, SledStore, StoreError};
 
 /// The subdirectory of a data directory that caches blobs and files.
 const CACHE_DIR: &str = "cache";
-/// The file that every data directory with an embedded store has.
-const JOURNAL_FILE: &str = "events.jsonl";
 
 /// The locked data directory of a coordinator whose state is in PostgreSQL.
 #[derive(Debug)]
