@@ -21,6 +21,7 @@ use roundhouse_proto::{ProblemSpec, RunId};
 use tokio::sync::{mpsc, watch};
 
 use self::backlog::{RETRY_PAUSE_MIN, RunBacklog, WriteBacklog};
+use crate::report::session::{round_files, session_files};
 use crate::run_dir::{ResultsCopy, RunDir, RunDirError};
 use roundhouse_storage::blobs::BlobStore;
 use roundhouse_storage::registry::RunRegistry;
@@ -240,13 +241,9 @@ fn write(
                 let Some(problem) = problem_at(spec, *problem) else {
                     continue;
                 };
-                batch.add_round(
-                    spec.session.language,
-                    problem,
-                    *round,
-                    [code, report, tests_raw],
-                    blobs,
-                )?;
+                let texts = [code, report, tests_raw];
+                let files = round_files(spec.session.language, &problem.name, *round, texts, blobs)?;
+                batch.add_files(problem, files)?;
             }
             RunFiles::Session {
                 spec,
@@ -266,7 +263,8 @@ fn write(
                     generation: outcome.clone().ok(),
                     ..ProblemSummary::default()
                 };
-                batch.add_session(&spec.session, problem, &summary, blobs)?;
+                let files = session_files(&spec.session, &problem.name, &summary, blobs)?;
+                batch.add_files(problem, files)?;
             }
             RunFiles::Reports { summary } => {
                 // The reports describe the files that precede them in the batch, so finish writing those files first.

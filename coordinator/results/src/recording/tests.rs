@@ -7,6 +7,7 @@ use std::sync::Arc;
 use roundhouse_core::views::summary::ProblemOutcome;
 
 use super::*;
+use crate::report::session::session_files;
 use crate::run_dir::{RunDir, RunDirError};
 use roundhouse_tests::run_fixture::{Fixture, STARTED};
 
@@ -35,9 +36,8 @@ fn run_dir(fixture: &Fixture, output: &Path) -> PathBuf {
     let mut batch = run_dir.begin();
     for (problem, run_outcome) in run.spec.problems.iter().zip(&run.problems) {
         if run_outcome.outcome != ProblemOutcome::Open {
-            batch
-                .add_session(&run.spec.session, problem, run_outcome, &blobs)
-                .unwrap();
+            let files = session_files(&run.spec.session, &problem.name, run_outcome, &blobs).unwrap();
+            batch.add_files(problem, files).unwrap();
         }
     }
     batch.finish().unwrap();

@@ -13,12 +13,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::summary::ProblemSummary;
-use roundhouse_proto::{GivenProgram, Language, Payload, ProblemSpec, SessionSettings};
+use roundhouse_proto::{GivenProgram, ProblemSpec};
 
 use super::directory::{DirectoryHandle, StagedFile};
 use super::{RunDirError, name};
 use crate::report::BlobReader;
-use crate::report::session::{NamedFile, problem_files, round_files, session_files};
+use crate::report::session::{NamedFile, problem_files};
 use roundhouse_storage::parallel::for_each_concurrently;
 
 /// The maximum number of files and directories that a batch keeps open, well below the per-process limit. A larger
@@ -28,12 +28,6 @@ const OPEN_MAX: usize = 256;
 const WITH_FILE_SYSTEM_MIN: usize = 32;
 /// The amount of unwritten data, in KiB, above which a host counts as busy.
 const UNWRITTEN_KIB_MAX: u64 = 32 << 10;
-
-/// Returns the path components of a problem's directory.
-fn parts(problem: &ProblemSpec) -> Result<Vec<&str>, RunDirError> {
-    name::check_sample(&problem.name, problem.sample)?;
-    Ok(problem.name.split('/').collect())
-}
 
 /// A batch of files. They are not guaranteed to be durable until [`FileBatch::finish`] returns.
 #[derive(Debug)]
@@ -68,44 +62,13 @@ impl FileBatch {
         Ok(())
     }
 
-    /// Adds the files of one round. `texts` holds the round's code, report and raw tests.
-    ///
-    /// # Errors
-    /// Fails if a blob cannot be read or a file cannot be written.
-    pub fn add_round(
-        &mut self,
-        language: Language,
-        problem: &ProblemSpec,
-        round: u32,
-        texts: [&Payload; 3],
-        blobs: &dyn BlobReader,
-    ) -> Result<(), RunDirError> {
-        self.add_files(
-            problem,
-            round_files(language, &problem.name, round, texts, blobs)?,
-        )
-    }
-
-    /// Adds a session's history, transcript and final program.
-    ///
-    /// # Errors
-    /// Fails if a blob cannot be read or a file cannot be written.
-    pub fn add_session(
-        &mut self,
-        settings: &SessionSettings,
-        problem: &ProblemSpec,
-        summary: &ProblemSummary,
-        blobs: &dyn BlobReader,
-    ) -> Result<(), RunDirError> {
-        self.add_files(problem, session_files(settings, &problem.name, summary, blobs)?)
-    }
-
     /// Adds files to a problem's directory.
     ///
     /// # Errors
     /// Fails if a file cannot be written.
     pub fn add_files(&mut self, problem: &ProblemSpec, files: Vec<NamedFile>) -> Result<(), RunDirError> {
-        self.add(&parts(problem)?, files)
+        name::check_sample(&problem.name, problem.sample)?;
+        self.add(&Vec::from_iter(problem.name.split('/')), files)
     }
 
     /// Adds files to the subdirectory whose path components are `names`. A file's own name may begin with further

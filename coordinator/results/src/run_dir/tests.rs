@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use super::*;
+use crate::report::session::session_files;
 use roundhouse_tests::run_fixture::{Fixture, STARTED};
 
 /// Returns every file under `path`, with its content as text.
@@ -237,9 +238,8 @@ fn hostile_names_and_symlinks_are_rejected() {
     let problem = &fixture.run.spec.problems[1];
     let summary = &fixture.run.problems[1];
     let blobs = fixture.reader();
-    let err = dir
-        .begin()
-        .add_session(&fixture.run.spec.session, problem, summary, &blobs);
+    let session = session_files(&fixture.run.spec.session, &problem.name, summary, &blobs).unwrap();
+    let err = dir.begin().add_files(problem, session);
     assert!(matches!(err, Err(RunDirError::Open { .. })), "{err:?}");
     dir.write_reports(&fixture.run, &blobs).unwrap();
     assert_eq!(
