@@ -76,11 +76,14 @@ impl CoordinatorAddress {
 
     /// Whether traffic to this address stays on this host, so that it needs no encryption.
     pub fn stays_on_this_host(&self) -> bool {
-        self.host().is_none_or(|host| {
-            let ip = host.parse::<std::net::IpAddr>();
-            host == "localhost" || ip.is_ok_and(|ip| ip.to_canonical().is_loopback())
-        })
+        self.host().is_none_or(is_this_host)
     }
+}
+
+/// Whether the host of a URL is `localhost` or a loopback address.
+pub(crate) fn is_this_host(host: &str) -> bool {
+    let ip = host.trim_matches(['[', ']']).parse::<std::net::IpAddr>();
+    host == "localhost" || ip.is_ok_and(|ip| ip.to_canonical().is_loopback())
 }
 
 /// One address, or the addresses of a coordinator and its standbys. As text, they are separated by commas.
