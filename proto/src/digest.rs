@@ -46,11 +46,8 @@ impl fmt::Debug for Digest {
 impl FromStr for Digest {
     type Err = ParseDigestError;
     fn from_str(s: &str) -> Result<Self, Self::Err> {
-        let bytes = unhex(s).ok_or_else(|| ParseDigestError(s.to_owned()))?;
-        bytes
-            .try_into()
-            .map(Self)
-            .map_err(|_| ParseDigestError(s.to_owned()))
+        let bytes = unhex(s).and_then(|bytes| bytes.try_into().ok());
+        bytes.map(Self).ok_or_else(|| ParseDigestError(s.to_owned()))
     }
 }
 

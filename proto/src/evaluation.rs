@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use strum::{Display, IntoStaticStr};
 
 use crate::is_default;
+use crate::text::last_chars;
 use crate::verdict::Verdict;
 
 /// The isolation level of a worker's sandbox.
@@ -55,13 +56,13 @@ impl Clip {
         if of_head + of_tail <= chars {
             return self;
         }
-        let first = |text: &str| text.chars().take(chars.div_ceil(2)).collect::<String>();
-        let last = |text: &str, n: usize| text.chars().skip(n.saturating_sub(chars / 2)).collect::<String>();
-        let tail = match self.left_out {
-            0 => last(&self.head, of_head),
-            _ => last(&self.tail, of_tail),
+        let end = if self.left_out == 0 {
+            &self.head
+        } else {
+            &self.tail
         };
-        let head = first(&self.head);
+        let head: String = self.head.chars().take(chars.div_ceil(2)).collect();
+        let tail = last_chars(end, chars / 2).to_owned();
         let kept = head.chars().count() + tail.chars().count();
         Self {
             left_out: self.left_out + (of_head + of_tail - kept) as u64,

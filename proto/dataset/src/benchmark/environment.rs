@@ -7,7 +7,7 @@ use roundhouse_proto::Digest;
 use roundhouse_text::quote::quoted;
 use serde::Deserialize;
 
-use super::error::ManifestError;
+use super::error::{ManifestError, ensure};
 use super::files::BenchmarkFiles;
 use super::manifest::SpannedString;
 
@@ -44,24 +44,15 @@ pub struct PythonEnvironment {
 impl PythonEnvironment {
     pub(super) fn of(keys: &EnvironmentKeys, files: &mut BenchmarkFiles) -> Result<Self, ManifestError> {
         let minor = keys.python.get_ref().strip_prefix("3.");
-        if !minor.is_some_and(|minor| is_made_of(minor, "") && minor.parse::<u8>().is_ok()) {
-            return Err(ManifestError::at(
-                &keys.python,
-                "expected a version such as `3.10`",
-            ));
-        }
+        let is_minor = minor.is_some_and(|minor| is_made_of(minor, "") && minor.parse::<u8>().is_ok());
+        ensure(is_minor, &keys.python, "expected a version such as `3.10`")?;
         let name = keys.packages.get_ref();
         let list = files.text(name).map_err(|error| error.to_string());
         let packages = list.and_then(|list| packages_of(&list));
-        let is_data = |path: &SpannedString| {
+        for path in &keys.nltk_data {
             let parts = path.get_ref().split_once('/');
-            parts.is_some_and(|(kind, name)| is_made_of(kind, "_") && is_made_of(name, "_-"))
-        };
-        if let Some(path) = keys.nltk_data.iter().find(|path| !is_data(path)) {
-            return Err(ManifestError::at(
-                path,
-                "expected a name such as `corpora/stopwords`",
-            ));
+            let is_data = parts.is_some_and(|(kind, name)| is_made_of(kind, "_") && is_made_of(name, "_-"));
+            ensure(is_data, path, "expected a name such as `corpora/stopwords`")?;
         }
         Ok(Self {
             python: keys.python.get_ref().clone(),

@@ -222,8 +222,7 @@ impl ProblemFindings {
 fn of_runtime_error(program: &FailingProgram<'_>) -> FailureReason {
     let FailingProgram { source, case, .. } = program;
     let stderr = case.stderr_tail.as_str();
-    let last = stderr.lines().map(str::trim).rfind(|line| !line.is_empty());
-    let last = plain(last.unwrap_or_default(), MESSAGE_CHARS_MAX);
+    let last = plain(lines(stderr).last().unwrap_or_default(), MESSAGE_CHARS_MAX);
     if stderr.contains("MemoryError") {
         return FailureReason::new(Limit, "The program exceeds the memory limit.");
     }
