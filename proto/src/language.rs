@@ -15,7 +15,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub use definition::{LANGUAGE_FILE_VARIABLE, LanguageFileError, LanguageSpec, load_user_file};
 pub use joined::{JoinedTestRules, NoJoinedTests, OptionalLibrary};
-pub use lexer::{Lexer, is_word, tokens, words};
+pub use lexer::{Lexer, PYTHON_KEYWORDS, is_word, tokens, words};
 
 /// The maximum length of a user-defined language's name, in characters.
 const NAME_CHARS_MAX: usize = 15;

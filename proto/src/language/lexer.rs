@@ -3,6 +3,9 @@
 
 use super::{Language, LanguageSpec};
 
+/// Python's keywords, separated by spaces.
+pub const PYTHON_KEYWORDS: &str = "False None True and as assert async await break class continue def del elif else except \
+    finally for from global if import in is lambda nonlocal not or pass raise return try while with yield";
 /// The characters after which a `/` starts a regular expression rather than a division.
 const BEFORE_PATTERN: [char; 9] = ['(', '[', ',', '=', ':', '!', '&', '|', '?'];
 

@@ -3,10 +3,8 @@
 use minijinja::HtmlEscape;
 use minijinja::value::Value;
 use roundhouse_proto::Language;
-use roundhouse_proto::language::{Lexer, is_word};
+use roundhouse_proto::language::{Lexer, PYTHON_KEYWORDS, is_word};
 
-const PYTHON_KEYWORDS: &str = "False None True and as assert async await break class continue def del elif else except \
-    finally for from global if import in is lambda nonlocal not or pass raise return try while with yield";
 /// The common keywords of the other languages. Words that are usual names in some of them are left out.
 const OTHER_KEYWORDS: &str = "auto bool boolean break case catch char class const continue default defer do done double \
     elif else enum esac extends false fi finally float fn for foreach func function if impl import in include int \

@@ -5,10 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use roundhouse_proto::language::{Lexer, is_word};
+use roundhouse_proto::language::{Lexer, PYTHON_KEYWORDS, is_word};
 
-const KEYWORDS: &str = "and as assert async await break class continue def del elif else except finally for from \
-    global if import in is lambda nonlocal not or pass raise return try while with yield";
 /// The keywords that start the header of a compound statement. Another statement may follow the header's colon on the
 /// same line.
 const HEADERS: &str = "async class def elif else except finally for if try while with";
@@ -166,7 +164,7 @@ fn tokens(shown: &str) -> Vec<(&str, usize)> {
 /// Assigns a role to each token of a header or simple statement.
 fn with_roles(tokens: &[(&str, usize)]) -> Vec<PythonToken> {
     let text = |at: usize| tokens.get(at).map_or("", |(text, _)| *text);
-    let is_name = |text: &str| super::is_name(text) && !is_listed(KEYWORDS, text);
+    let is_name = |text: &str| super::is_name(text) && !is_listed(PYTHON_KEYWORDS, text);
     let import = tokens.iter().position(|(text, _)| *text == "import");
     let is_signature = text(0) == "def" || text(1) == "def";
     let targets_end = tokens.iter().rposition(|token| *token == ("=", 0)).unwrap_or(0);
