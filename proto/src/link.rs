@@ -7,7 +7,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::api_format::ApiFormat;
-use crate::completion::CompletionPrompt;
 use crate::digest::{Digest, Payload};
 use crate::evaluation::{Audit, Isolation};
 use crate::external_method::MethodId;
@@ -391,33 +390,4 @@ pub enum CoordMsg {
         /// The number of sandboxes, at least 1.
         n: u32,
     },
-}
-
-/// Returns the blobs that must be fetched before `work` can start.
-pub fn blobs_of(work: &Work) -> Vec<Digest> {
-    let payload = |payload: &Payload| match payload {
-        Payload::Inline(_) => None,
-        Payload::Blob(digest) => Some(*digest),
-    };
-    match work {
-        Work::Generate(work) => {
-            let fixed = [
-                Some(work.statement),
-                work.public_cases,
-                work.reference,
-                work.recording,
-            ];
-            let completion = work.completion.iter().flat_map(CompletionPrompt::blobs);
-            fixed.into_iter().flatten().chain(completion).collect()
-        }
-        Work::Evaluate(work) => {
-            let checker = work.comparator.checker();
-            payload(&work.program)
-                .into_iter()
-                .chain([work.tests])
-                .chain(checker)
-                .chain(work.task.harness().copied())
-                .collect()
-        }
-    }
 }
