@@ -186,6 +186,21 @@ fn other_token_rules_are_no_repetition() {
 }
 
 #[test]
+fn edited_base_prompt_is_no_repetition() {
+    let prompts = |text: &[u8]| {
+        [
+            ("provenance/completion", json!({"stop": []})),
+            ("provenance/base_prompts", json!(Digest::of(text))),
+        ]
+    };
+    let runs = [run("a", "1", &prompts(b"b")), run("a", "0", &prompts(b"a"))];
+    assert_eq!(
+        row_labels(&runs),
+        ["base-prompts=3e23e816", "base-prompts=ca978112"]
+    );
+}
+
+#[test]
 fn edited_method_is_another_row() {
     let file = |text: &[u8]| {
         let id = json!({"name": "mine", "sha256": Digest::of(text)});
