@@ -100,7 +100,7 @@ fn json_of(Message { level, text }: &Message) -> String {
     event.to_string()
 }
 
-/// Initializes logging to `out`. `usual` is the default level, used if the environment does not set one.
+/// Initializes logging to `out`. `default_level` is the default level, used if the environment does not set one.
 ///
 /// # Errors
 /// Fails if the environment specifies an unknown format.
