@@ -200,7 +200,9 @@ fn every_report_lists_deviations_from_the_protocol() {
         assert_contains(&text, "prompt: replaced with --prompts (coder)");
     }
     let command = run_coordinator(&place, 0, &format!("reproduce {dir} --prompts mine")).stdout;
-    assert_contains(&command, " --limit 1 --samples 1 --extraction last-block ");
+    for flag in [" --limit 1 ", " --samples 1 ", " --extraction last-block "] {
+        assert_contains(&command, flag);
+    }
 }
 
 #[test]
