@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
@@ -16,6 +17,7 @@ use roundhouse_tests::processes::{is_alive, tree};
 use roundhouse_tests::run_outcome::{RunOutcome, assert_calls_are_unique, run_outcome};
 use roundhouse_tests::sweep::sample_or_whole;
 use roundhouse_tests::{ProcessOutput, TestDir, coordinator, entries, runs, wait_until};
+use rustix::process::Signal;
 
 use super::rounds;
 
@@ -278,9 +280,9 @@ fn crashes_never_repeat_calls_or_lose_workers() {
         if fleet.coordinator_pid().is_some() {
             fleet.kill_coordinator();
         }
-        // Skip the first occurrences of the step, which happen during startup.
-        fleet.restart_coordinator_with(&[(FAILPOINT, &format!("{name}:3"))]);
-        assert!(!fleet.wait_for_coordinator().success(), "{name}");
+        // Skip the first occurrences of the step, which happen during every startup.
+        let (status, output) = fleet.run_coordinator_to_its_end(&[(FAILPOINT, &format!("{name}:3"))]);
+        assert_eq!(status.signal(), Some(Signal::ABORT.as_raw()), "{name}: {output}");
         for (file, code, modified) in finished(&run_dir) {
             finished_before.entry(file).or_insert((code, modified));
         }

@@ -160,7 +160,14 @@ impl Fleet {
     fn start_coordinator(&mut self, address: &str, more_flags: &[&str], environment: &[(&str, &str)]) {
         let process = self.spawn_coordinator(address, more_flags, environment);
         wait_until("the coordinator is listening", || {
-            process.output().contains("listens on http")
+            let end = process.end();
+            let output = process.output();
+            let listens = output.contains("listens on http");
+            assert!(
+                listens || end.is_none(),
+                "the coordinator has ended ({end:?}):\n{output}"
+            );
+            listens
         });
         let output = process.output();
         let url = output
@@ -198,6 +205,14 @@ impl Fleet {
     pub fn restart_coordinator_with(&mut self, environment: &[(&str, &str)]) {
         let address = self.address().to_owned();
         self.start_coordinator(&address, &[], environment);
+    }
+
+    /// Restarts the coordinator and waits for it to exit on its own, which may happen before it prints its address.
+    /// Returns its exit status and output.
+    pub fn run_coordinator_to_its_end(&mut self, environment: &[(&str, &str)]) -> (ExitStatus, String) {
+        let address = self.address().to_owned();
+        self.coordinator = Some(self.spawn_coordinator(&address, &[], environment));
+        self.wait_for_coordinator_with_output()
     }
 
     /// Returns the coordinator's address, `127.0.0.1:PORT`.
