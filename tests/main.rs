@@ -6,6 +6,7 @@ mod chaos;
 mod cli;
 mod cluster;
 mod deploy;
+mod differential;
 mod python_package;
 mod real_data;
 mod real_model;
