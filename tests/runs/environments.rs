@@ -206,6 +206,42 @@ fn environment_must_be_installed_before_judging() {
     );
 }
 
+#[test]
+fn hidden_package_is_not_called_missing() {
+    let place = TestDir::new();
+    let run = |program: &str, args: &[&str]| {
+        let output = place.command(program.as_ref()).args(args).output();
+        assert!(output.unwrap().status.success());
+    };
+    run("python3", &["-m", "venv", "--without-pip", "env"]);
+    let row = json!({"task_id": 1, "text": "Double it.", "code": "def twice(n): return 2 * n",
+        "test_list": ["import labtools\nassert twice(2) == labtools.FOUR"]});
+    write(&place.path().join("rows.jsonl"), &row.to_string());
+    let verify = "dataset verify rows.jsonl --python env/bin/python";
+    let assert_hidden = |ran: ProcessOutput| {
+        assert_exit_and_stderr(&ran, 1, "has but the sandbox hides\nhint: to show a package");
+        assert!(!ran.stderr.contains("pip install"), "{ran:#?}");
+    };
+    assert_exit_and_stderr(&run_coordinator(&place, verify), 1, "-m pip install labtools");
+
+    write(&place.path().join("own/labtools.py"), "FOUR = 4\n");
+    let mut command = place.command(&coordinator());
+    command
+        .args(verify.split(' '))
+        .env("PYTHONPATH", place.path().join("own"));
+    assert_hidden(ProcessOutput::of(command.output().unwrap()));
+
+    run("sh", &["-c", "mv own/labtools.py env/lib/python3*/site-packages"]);
+    assert_hidden(run_coordinator(&place, verify));
+    assert_hidden(run_coordinator(
+        &place,
+        "run --problems rows.jsonl --model reference --python env/bin/python",
+    ));
+
+    write(&place.path().join("env/roundhouse-environment"), "");
+    assert_exit_and_stderr(&run_coordinator(&place, verify), 0, "");
+}
+
 /// Checks whether a program can connect to its own server, and then to each of the test's listeners.
 #[test]
 fn loopback_is_private_to_sandbox() {

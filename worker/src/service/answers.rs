@@ -111,13 +111,13 @@ impl AnswerParser {
         self.check_limits(limits_of(&settings, &prepared.spec))
             .map_err(refuse)?;
         let needed = roundhouse_dataset::packages::of_tests([problem]);
-        if let Some(why) = self.packages.describe_missing(&needed)? {
-            return Err(refuse(format!("{why}, which its tests need")));
+        if let Some(why) = self.packages.describe_missing(&needed, "which its tests need")? {
+            return Err(refuse(why));
         }
-        let lack = self
-            .packages
-            .describe_missing(layout.usual_packages(choices.language))?;
-        let warning = lack.map(|why| format!("{why}, which programs can use in the benchmark's own harness"));
+        let warning = self.packages.describe_missing(
+            layout.usual_packages(choices.language),
+            "which programs can use in the benchmark's own harness",
+        )?;
         let interactive = prepared.spec.lacks_interactor.then(|| NO_INTERACTOR.to_owned());
 
         let reply = ProgramInput::Reply(&request.answer, request.finish);

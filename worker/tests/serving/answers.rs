@@ -108,6 +108,24 @@ fn interactive_problem_is_judged_with_warning() {
 }
 
 #[test]
+fn refusal_says_that_package_is_hidden() {
+    let place = roundhouse_tests::TestDir::new();
+    let install =
+        "python3 -m venv --without-pip env && cd env/lib/python3*/site-packages && touch labtools.py";
+    let installed = place.command("sh".as_ref()).args(["-c", install]).status();
+    assert!(installed.unwrap().success());
+    let python = place.path().join("env/bin/python");
+    let service = service(&["--slots", "1", "--python", python.to_str().unwrap()]);
+    let row = with(function(), "test_list", ["import labtools\nassert twice(2) == 4"]);
+    // The second request finds the package in the cache.
+    for _ in 0..2 {
+        let (status, reply) = service.client.post("/judge", &answer(&row, "pass")).reply();
+        let why = "has `labtools`, which its tests need, but the sandbox hides it; to show a package";
+        assert!(status == 422 && reply.to_string().contains(why), "{reply}");
+    }
+}
+
+#[test]
 fn optional_fields_work_like_the_run_flags() {
     let service = service(&["--slots", "2"]);
     let to = |code| answer(&contest(), code);

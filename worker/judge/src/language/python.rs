@@ -5,7 +5,7 @@ pub(crate) mod separate;
 pub(crate) mod servers;
 mod start;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
@@ -129,6 +129,10 @@ const PACKAGES: [&str; 16] = [
 /// not just `PACKAGES`.
 pub const ENVIRONMENT_FILE: &str = "roundhouse-environment";
 
+/// Tells the user how to make a hidden package visible.
+pub const HIDDEN_PACKAGE_HINT: &str = "to show a package, keep it in a virtual environment and create the empty file \
+    `roundhouse-environment` there, or list it in the benchmark's table `environment`";
+
 /// The system directories whose commands a program may run if its virtual environment has an `ENVIRONMENT_FILE`.
 const SYSTEM_COMMANDS: [&str; 2] = ["/bin", "/usr/bin"];
 
@@ -138,6 +142,7 @@ const LOCATE: &str = r#"
 import sys
 from importlib.util import find_spec
 
+sys.path = [path for path in sys.path if path]
 for name in sys.argv[1:]:
     spec = find_spec(name)
     if spec is None:
@@ -145,6 +150,15 @@ for name in sys.argv[1:]:
     else:
         print(spec.origin if spec.has_location else "".join(spec.submodule_search_locations or []))
 "#;
+
+/// Why programs cannot import a module.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ModuleAbsence {
+    /// The interpreter does not have the module.
+    NotInstalled,
+    /// The interpreter has the module, but the sandbox hides it.
+    Hidden,
+}
 
 #[derive(Debug, Deserialize)]
 struct InterpreterInfo {
@@ -225,14 +239,13 @@ impl PythonInstallation {
 }
 
 impl Interpreter {
-    /// Returns the entries of `modules` that programs cannot import, because they are not installed or not available in
-    /// the sandbox.
+    /// Returns the top-level `modules` that programs cannot import, each with the reason.
     ///
     /// # Errors
     /// Returns an error if the interpreter cannot be queried.
-    pub fn missing(&self, modules: &[&str]) -> Result<Vec<String>, InterpreterError> {
+    pub fn missing(&self, modules: &[&str]) -> Result<BTreeMap<String, ModuleAbsence>, InterpreterError> {
         if modules.is_empty() {
-            return Ok(Vec::new());
+            return Ok(BTreeMap::new());
         }
         let executable = &self.executable;
         let answer = query(question(executable, LOCATE).args(modules), executable)?;
@@ -245,7 +258,38 @@ impl Interpreter {
             .iter()
             .zip(places)
             .filter(|(_, place)| !is_readable(place));
-        Ok(missing.map(|(module, _)| (*module).to_owned()).collect())
+        self.absences(&Vec::from_iter(missing.map(|(module, _)| *module)))
+    }
+
+    /// Returns a sentence to add to `error`, if that is Python's error for a module that the sandbox hides.
+    pub fn explain_hidden(&self, error: &str) -> Option<String> {
+        let (name, _) = error.split_once("No module named '")?.1.split_once('\'')?;
+        // Locating `a.b` would run the package `a` outside the sandbox.
+        let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+        (is_plain && self.missing(&[name]).ok()?.get(name) == Some(&ModuleAbsence::Hidden))
+            .then(|| format!("`{name}` is installed, but the sandbox hides it; {HIDDEN_PACKAGE_HINT}"))
+    }
+
+    /// Finds out why programs cannot import the `missing` modules. The query keeps this process's environment variables,
+    /// so that it also finds the packages in the user's home directory and on `PYTHONPATH`.
+    fn absences(&self, missing: &[&str]) -> Result<BTreeMap<String, ModuleAbsence>, InterpreterError> {
+        if missing.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        let mut question = Command::new(&self.executable);
+        let answer = query(question.args(["-c", LOCATE]).args(missing), &self.executable)?;
+        let absences = answer
+            .lines()
+            .chain(std::iter::repeat("?"))
+            .map(|place| match place {
+                "?" => ModuleAbsence::NotInstalled,
+                _ => ModuleAbsence::Hidden,
+            });
+        Ok(missing
+            .iter()
+            .map(|name| (*name).to_owned())
+            .zip(absences)
+            .collect())
     }
 }
 
@@ -428,8 +472,22 @@ mod tests {
     fn unimportable_module_is_reported_as_missing() {
         let interpreter = resolve(Path::new("python3")).unwrap();
         let modules = ["math", "json", "sys", "no_such_module"];
-        assert_eq!(interpreter.missing(&modules).unwrap(), ["no_such_module"]);
-        assert_eq!(interpreter.missing(&[]).unwrap(), Vec::<String>::new());
+        let missing = [("no_such_module".to_owned(), ModuleAbsence::NotInstalled)];
+        assert_eq!(interpreter.missing(&modules).unwrap(), missing.into());
+        assert_eq!(interpreter.missing(&[]).unwrap(), BTreeMap::new());
+    }
+
+    #[test]
+    fn import_error_is_explained_only_for_hidden_module() {
+        let mut interpreter = resolve(Path::new("python3")).unwrap();
+        let error = |name| format!("ModuleNotFoundError(\"No module named '{name}'\")");
+        assert_eq!(interpreter.explain_hidden(&error("json")), None);
+        interpreter.runtime.clear();
+        let expected = format!("`json` is installed, but the sandbox hides it; {HIDDEN_PACKAGE_HINT}");
+        assert_eq!(interpreter.explain_hidden(&error("json")), Some(expected));
+        for name in ["no_such_module", "json.tool", ""] {
+            assert_eq!(interpreter.explain_hidden(&error(name)), None, "{name}");
+        }
     }
 
     #[test]

@@ -1,10 +1,10 @@
-//! Detects which Python packages are not installed for the interpreter. Correct programs would fail if their tests
-//! needed a missing package.
+//! Detects which Python packages programs cannot import. Correct programs would fail if their tests needed such a
+//! package.
 
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
-use roundhouse_judge::language::Interpreter;
+use roundhouse_judge::language::{HIDDEN_PACKAGE_HINT, Interpreter, ModuleAbsence};
 use roundhouse_text::quote::quoted;
 
 use crate::service::refusal::ServiceRefusal;
@@ -14,33 +14,33 @@ const NAMES_BYTES_MAX: usize = 64 << 10;
 /// The maximum number of missing packages listed in a message.
 const NAMED_MAX: usize = 8;
 
-/// Caches whether each package is installed, because querying the interpreter takes longer than most tests.
+/// Caches whether each package is available, because querying the interpreter takes longer than most tests.
 #[derive(Debug)]
 pub(super) struct PackageCache {
     interpreter: Interpreter,
-    is_installed: Mutex<BTreeMap<String, bool>>,
+    absences: Mutex<BTreeMap<String, Option<ModuleAbsence>>>,
 }
 
 impl PackageCache {
     pub(super) fn new(interpreter: Interpreter) -> Self {
         Self {
             interpreter,
-            is_installed: Mutex::default(),
+            absences: Mutex::default(),
         }
     }
 
-    /// Returns a message that lists the missing packages, or `None` if all are installed. The package names are plain
-    /// identifiers, and the check does not import the packages.
+    /// Returns a message that lists the missing packages, or `None` if all are available. `need` is a clause that says
+    /// who needs them. The package names are plain identifiers, and the check does not import the packages.
     pub(super) fn describe_missing<'p>(
         &self,
         packages: impl IntoIterator<Item = &'p String>,
+        need: &str,
     ) -> Result<Option<String>, ServiceRefusal> {
-        let known = || self.is_installed.lock();
+        let known = || self.absences.lock();
         let (mut missing, mut unknown) = (Vec::new(), Vec::new());
         for package in packages {
             match known().get(package) {
-                Some(true) => {}
-                Some(false) => missing.push(package.clone()),
+                Some(absence) => missing.extend(absence.map(|absence| (package.clone(), absence))),
                 None => unknown.push(package.as_str()),
             }
         }
@@ -49,13 +49,24 @@ impl PackageCache {
             let absent = absent.map_err(|error| ServiceRefusal::NotJudged(error.to_string()))?;
             let mut known = known();
             let learnt = unknown.iter().map(|name| (*name).to_owned());
-            known.extend(learnt.map(|name| (name.clone(), !absent.contains(&name))));
+            known.extend(learnt.map(|name| (name.clone(), absent.get(&name).copied())));
             if known.keys().map(String::len).sum::<usize>() > NAMES_BYTES_MAX {
                 known.clear();
             }
             missing.extend(absent);
         }
-        let names = Vec::from_iter(missing.iter().take(NAMED_MAX).map(|name| quoted(name)));
-        Ok((!names.is_empty()).then(|| format!("the service's Python cannot import {}", names.join(", "))))
+        let Some(&(_, absence)) = missing.first() else {
+            return Ok(None);
+        };
+        missing.retain(|(_, other)| *other == absence);
+        let names = Vec::from_iter(missing.iter().take(NAMED_MAX).map(|(name, _)| quoted(name))).join(", ");
+        Ok(Some(match absence {
+            ModuleAbsence::NotInstalled => format!("the service's Python cannot import {names}, {need}"),
+            ModuleAbsence::Hidden => {
+                format!(
+                    "the service's Python has {names}, {need}, but the sandbox hides it; {HIDDEN_PACKAGE_HINT}"
+                )
+            }
+        }))
     }
 }
