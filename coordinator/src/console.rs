@@ -229,6 +229,9 @@ impl<W: Write> RunConsole<W> {
         if figures.problems_joined > 0 {
             self.fill(texts.problems_joined, &[&figures.problems_joined]);
         }
+        if figures.samples_uncopied > 0 {
+            self.fill(texts.samples_uncopied, &[&figures.samples_uncopied]);
+        }
         self.fill(texts.total_time, &[&seconds(times.total_cs)]);
         for (template, part) in [
             (texts.generation_share, times.generation_cs),

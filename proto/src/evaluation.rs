@@ -102,6 +102,10 @@ pub struct CaseResult {
     /// separate processes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub call: Option<Box<FailedCall>>,
+    /// A value that could not be copied exactly between the program and its separate test, if that may be why the test
+    /// failed. It is a short, untrusted noun phrase, such as "an object of class `Money`".
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub uncopied: Option<String>,
 }
 
 /// The last function call in a failed test. Both fields hold untrusted Python source of limited length.
@@ -217,6 +221,11 @@ impl EvaluationReport {
             .filter(|case| case.verdict == Verdict::InternalError)
     }
 
+    /// Whether a test may have failed only because a value could not be copied. See [`CaseResult::uncopied`].
+    pub fn has_uncopied(&self) -> bool {
+        self.cases.iter().any(|case| case.uncopied.is_some())
+    }
+
     /// Returns the number of cases that passed.
     pub fn passed(&self) -> u32 {
         self.cases
@@ -245,6 +254,7 @@ mod tests {
             stderr_tail: String::new(),
             assessment: None,
             call: None,
+            uncopied: None,
         };
         let report = EvaluationReport {
             cases: (0..).zip(verdicts).map(result).collect(),

@@ -245,6 +245,17 @@ impl Fixture {
         });
     }
 
+    /// Gives the sample at `index` two separate tests that both failed on `value`, which could not be copied.
+    pub fn fail_uncopied(&mut self, index: usize, value: &str) {
+        let mut report = self.report(&[Verdict::WrongAnswer; 2]);
+        for case in &mut report.cases {
+            case.uncopied = Some(value.to_owned());
+        }
+        self.run.problems[index].outcome = self.outcome(&report);
+        Arc::make_mut(&mut self.run.spec).problems[index].task = roundhouse_proto::TaskType::function("f")
+            .with_separation(roundhouse_proto::TestSeparation::Separate);
+    }
+
     fn keep(&mut self, bytes: Bytes) -> Digest {
         let digest = Digest::of(&bytes);
         self.blobs.insert(digest, bytes);
@@ -256,6 +267,10 @@ impl Fixture {
     }
 
     fn judged(&mut self, verdicts: &[Verdict]) -> ProblemOutcome {
+        self.outcome(&self.report(verdicts))
+    }
+
+    fn report(&self, verdicts: &[Verdict]) -> EvaluationReport {
         let case = |(case, verdict): (u32, &Verdict)| CaseResult {
             case,
             verdict: *verdict,
@@ -273,8 +288,9 @@ impl Fixture {
             stderr_tail: String::new(),
             assessment: None,
             call: None,
+            uncopied: None,
         };
-        let report = EvaluationReport {
+        EvaluationReport {
             reused: false,
             audit: roundhouse_proto::Audit::default(),
             cases: (0..).zip(verdicts).map(case).collect(),
@@ -285,7 +301,10 @@ impl Fixture {
             },
             interpreter: "CPython 3.11.7".to_owned(),
             busy_ms: 25,
-        };
+        }
+    }
+
+    fn outcome(&mut self, report: &EvaluationReport) -> ProblemOutcome {
         ProblemOutcome::Judged {
             passed: report.passed(),
             total: report.cases.len() as u32,

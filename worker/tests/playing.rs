@@ -57,6 +57,7 @@ impl SessionPort for MemoryPort {
             stderr_tail: String::new(),
             assessment: None,
             call: None,
+            uncopied: None,
         };
         let n = u32::try_from(tests.cases.cases.len()).unwrap();
         Ok(EvaluationReport {

@@ -195,6 +195,7 @@ fn report() -> EvaluationReport {
         stderr_tail: String::new(),
         assessment: None,
         call: None,
+        uncopied: None,
     };
     EvaluationReport {
         cases: vec![case],

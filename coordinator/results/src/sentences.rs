@@ -134,6 +134,8 @@ words! {
         harness_idioms "  - 已通过、但写法可能被基准的官方评测判错的程序: {} ({}); 不计这些程序: {}% ({}/{})" "  - Passing programs that the benchmark's own harness may fail: {} ({}); without them: {}% ({}/{})",
         /// The line that counts the problems whose tests run in the program's process. Also used in REPORT.txt.
         problems_joined "  - 测试与程序在同一进程中运行的题目: {} (这样的程序可以伪造判定结果)" "  - Problems whose tests ran in the program's process: {} (such a program can forge its verdict)",
+        /// The line that counts the samples with a value that could not be copied. Also used in REPORT.txt.
+        samples_uncopied "  - 有值无法在程序与测试之间精确复制的样本: {} (计为失败, 但可能是正确的; 在基准中设置 `separate = false` 可在同一进程中评测)" "  - Samples with a value that could not be copied exactly between program and tests: {} (they count as failed but may be right; `separate = false` in the benchmark judges them in one process)",
         /// The pass@k line. It is in lower case, so that a search for `Pass@1` matches only the main score.
         pass_at "  - pass@{}: {}% (95% 置信区间 {}%–{}%)" "  - pass@{}: {}% (95% confidence interval {}%–{}%)",
         total_time "⏱️  总耗时: {} 秒" "⏱️  Total time: {} s",

@@ -65,6 +65,19 @@ fn joined_tests_are_mentioned_only_if_present() {
     assert!(!results(0).contains("forge"));
 }
 
+#[test]
+fn uncopied_samples_are_mentioned_only_if_present() {
+    let results = |samples_uncopied| {
+        let figures = RunStatistics {
+            samples_uncopied,
+            ..RunStatistics::of(&Fixture::sample().run)
+        };
+        printed_in(ReportLanguage::En, |console| console.results(&figures))
+    };
+    assert!(results(2).contains(": 2 (they count as failed but may be right; `separate = false`"));
+    assert!(!results(0).contains("copied"));
+}
+
 /// Prints the complete output of the sample run.
 fn print_sample(console: &mut RunConsole<&mut Vec<u8>>) {
     console.header("CodeContests", Some(&SessionSettings::of("m")));

@@ -46,6 +46,11 @@ class JudgeResult:
     patched: list[str] = field(repr=False)
     warnings: list[str] = field(repr=False)
 
+    @property
+    def uncopied(self) -> str | None:
+        """A value that could not be copied between program and tests, if that may be why a test failed."""
+        return next((test["uncopied"] for test in self.tests if "uncopied" in test), None)
+
     def __bool__(self) -> bool:
         return self.passed
 

@@ -79,6 +79,16 @@ class CodeReward:
                 rewards[index] = self._reward(error)
         judge = self._judge or Judge()
         results = judge.judge_many(requests.values(), return_errors=self._error_reward is not None)
+        uncopied = [it.uncopied for it in results if isinstance(it, JudgeResult) and it.uncopied is not None]
+        if uncopied:
+            # A filter can turn `warnings.warn` into an error, which a program must not be able to cause.
+            _log.warning(
+                "%d of %d answers count as failed but may be right: a value could not be copied exactly between "
+                "program and tests, such as %r",
+                len(uncopied),
+                len(answers),
+                uncopied[0],
+            )
         rewards.update(zip(requests, map(self._reward, results)))
         return [rewards[index] for index in range(len(answers))]
 

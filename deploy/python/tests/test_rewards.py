@@ -185,3 +185,22 @@ def test_verl_passes_names_and_settings(judge):
     assert compute_score(**one, flags=FLAGS, partial=True, reward_router_address="") == 0.5
     many = {"data_sources": ["a", "b"], "solution_strs": [RIGHT, FUNCTION], "extra_infos": [{}, {}]}
     assert compute_score_batch(**many, ground_truths=[STDIN, ASSERTIONS], judge=judge) == [1.0, 1.0]
+
+
+@pytest.mark.filterwarnings("error")
+def test_uncopied_values_are_counted_in_a_warning(judge, monkeypatch, caplog):
+    request = judge._service.request
+
+    def marked(*arguments):
+        reply = request(*arguments)
+        if not reply["passed"]:
+            reply["tests"][-1]["uncopied"] = "an object of class `\x1b%d`"
+        return reply
+
+    monkeypatch.setattr(judge._service, "request", marked)
+    assert CodeReward(judge).score([FUNCTION], [ASSERTIONS]) == [1.0]
+    assert not caplog.messages
+    assert CodeReward(judge).score([FUNCTION, WRONG_FUNCTION, WRONG_FUNCTION], [ASSERTIONS] * 3) == [1.0, 0.0, 0.0]
+    [message] = caplog.messages
+    assert message.startswith("2 of 3 answers count as failed but may be right")
+    assert message.endswith(r"'an object of class `\x1b%d`'")

@@ -60,6 +60,9 @@ pub struct TestOutcome {
     /// The value that the function returned, if that value is wrong.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub returned: Option<String>,
+    /// A value that could not be copied exactly between the program and the test, if that may be why the test failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub uncopied: Option<String>,
     /// The first difference between a wrong output and the expected output. None if the output was truncated before the
     /// difference.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -136,6 +139,7 @@ impl TestOutcome {
             expected: call.and_then(FailedCall::known_expected).map(truncate_line),
             returned: (is_wrong && is_function && !output.head.is_empty())
                 .then(|| truncate_line(&format!("{}{}", output.head, output.tail))),
+            uncopied: result.uncopied.as_deref().map(truncate_line),
             difference: case
                 .filter(|_| is_wrong && has_output)
                 .and_then(|case| difference(&String::from_utf8_lossy(&case.expected), output)),

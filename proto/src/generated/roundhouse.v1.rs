@@ -2846,6 +2846,9 @@ pub struct CaseResult {
     /// The last call of the function, if the case failed and ran in a separate process from the program.
     #[prost(message, optional, tag = "13")]
     pub call: ::core::option::Option<FailedCall>,
+    /// A value that could not be copied exactly between the processes, if that may be why the case failed; at most 4 KiB.
+    #[prost(string, optional, tag = "14")]
+    pub uncopied: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// The last call of a function in a case that failed.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -1,7 +1,7 @@
 //! Wire conversions of evaluation reports.
 
 use super::bounds::CASES_MAX;
-use super::fields::{number_of, same_words};
+use super::fields::{cut, number_of, same_words};
 use super::{FieldReader, WireError, v1};
 use crate::evaluation::{Audit, CaseResult, CheckerFeedback, Clip, EvaluationReport, FailedCall};
 use crate::verdict::Verdict;
@@ -40,6 +40,7 @@ impl From<CaseResult> for v1::CaseResult {
             checker_message: assessment.message,
             score: assessment.score,
             call: result.call.map(|call| (*call).into()),
+            uncopied: result.uncopied.map(cut),
         }
     }
 }
@@ -49,6 +50,7 @@ impl TryFrom<v1::CaseResult> for CaseResult {
     fn try_from(result: v1::CaseResult) -> Result<Self, WireError> {
         let fields = FieldReader::of("CaseResult");
         let status = |field, value: Option<i64>| value.map(|value| fields.signed(field, value)).transpose();
+        let uncopied = result.uncopied.map(|text| fields.reason("uncopied", text));
         Ok(Self {
             case: fields.number("case", result.case)?,
             verdict: fields.choice::<v1::Verdict, _>("verdict", result.verdict)?,
@@ -65,6 +67,7 @@ impl TryFrom<v1::CaseResult> for CaseResult {
                 fields.optional_name("score", result.score)?,
             ),
             call: fields.optional("call", result.call)?.map(Box::new),
+            uncopied: uncopied.transpose()?,
         })
     }
 }

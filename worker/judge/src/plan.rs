@@ -607,6 +607,7 @@ pub(crate) fn not_run(case: u32, verdict: Verdict) -> CaseResult {
         stderr_tail: String::new(),
         assessment: None,
         call: None,
+        uncopied: None,
     }
 }
 

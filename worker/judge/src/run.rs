@@ -452,6 +452,7 @@ impl JudgeTask<'_> {
             stderr_tail: last_lines(&end.stderr_tail),
             assessment: None,
             call: None,
+            uncopied: None,
         }
     }
 }

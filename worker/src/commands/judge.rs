@@ -114,6 +114,8 @@ struct ResultLine<'a> {
     arguments: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     expected: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    uncopied: Option<&'a str>,
     isolation: Isolation,
 }
 
@@ -287,6 +289,7 @@ fn judged<'a>(id: &'a serde_json::Value, result: &'a CaseResult, isolation: Isol
             .and_then(|assessment| assessment.points()),
         arguments: result.call.as_ref().map(|call| call.arguments.as_str()),
         expected: result.call.as_ref().and_then(|call| call.known_expected()),
+        uncopied: result.uncopied.as_deref(),
         isolation,
     }
 }
@@ -381,6 +384,7 @@ mod tests {
             stderr_tail: "a\nb".to_owned(),
             assessment: None,
             call: None,
+            uncopied: None,
         };
         let id = serde_json::json!("x");
         let text = serde_json::to_string(&judged(&id, &result, Isolation::FullNocg)).unwrap();
@@ -391,6 +395,10 @@ mod tests {
                 "é".repeat(2000)
             )
         );
+        result.uncopied = Some("a set".to_owned());
+        let line = serde_json::json!(judged(&id, &result, Isolation::FullNocg));
+        assert_eq!(line["uncopied"], "a set");
+        result.uncopied = None;
         for (expected, keys) in [
             ("3", r#""arguments":"1, 2","expected":"3","#),
             ("", r#""arguments":"1, 2","#),

@@ -264,6 +264,7 @@ mod tests {
             stderr_tail: stderr.to_owned(),
             assessment: None,
             call: None,
+            uncopied: None,
         }
     }
 

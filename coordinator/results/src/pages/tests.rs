@@ -80,6 +80,7 @@ fn hostile_files() -> ProblemFiles {
         arguments: Some(format!("arguments {HOSTILE}")),
         expected: Some(format!("value {HOSTILE}")),
         returned: Some(HOSTILE.to_owned()),
+        uncopied: Some(HOSTILE.to_owned()),
         checker_message: HOSTILE.to_owned(),
         score: None,
         difference: Some(OutputDifference {
@@ -192,6 +193,19 @@ fn page_warns_if_tests_ran_in_program_process() {
             &ProblemFiles::default(),
         );
         assert_eq!(page.unwrap().contains("could forge its verdict"), is_joined);
+    }
+}
+
+#[test]
+fn page_counts_samples_with_uncopied_values() {
+    for count in [0, 2] {
+        let file = json!({"summary": {"passed": 0, "total": 2, "samples_uncopied": count}});
+        let run = RunData::parse(file.to_string().as_bytes(), b"").unwrap();
+        let page = report::html(ReportLanguage::En, &run, &[], &hostile_statement).unwrap();
+        assert_eq!(
+            page.contains(&format!(": {count}. They count as failed")),
+            count > 0
+        );
     }
 }
 

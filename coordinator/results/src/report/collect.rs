@@ -183,6 +183,7 @@ struct EvaluationTotals {
     isolation: Option<Isolation>,
     interpreters: BTreeSet<String>,
     reused: usize,
+    uncopied: usize,
 }
 
 impl EvaluationTotals {
@@ -205,6 +206,7 @@ impl EvaluationTotals {
         }
         if let Some(report) = report {
             self.reused += usize::from(report.reused);
+            self.uncopied += usize::from(report.has_uncopied());
             let weakest = self.isolation.unwrap_or(report.isolation);
             self.isolation = Some(weakest.min(report.isolation));
             self.interpreters.insert(report.interpreter.clone());
@@ -346,6 +348,7 @@ fn summary(
         open: figures.open,
         problems: Some(figures.problems),
         problems_joined: figures.problems_joined,
+        samples_uncopied: judging.uncopied,
         started: Some(moment::iso(spec.started)),
         lang: spec.lang,
         model: spec.session.model.clone(),

@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 use roundhouse_core::record::LostCalls;
 use roundhouse_core::run::{ModelAt, RunSpec};
 use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary, RunSummary, RunTimes};
-use roundhouse_proto::{Audit, SessionEvent, Usage};
+use roundhouse_proto::{Audit, EvaluationReport, SessionEvent, Usage};
 use serde::{Deserialize, Serialize};
 
+use super::BlobReader;
 use super::harness::HarnessIdioms;
+use super::judged::report_of;
 use super::ledger::{self, PaidTotals};
 use super::pass_at::{PassAt, pass_at, shown};
 use super::repeats::RepeatedCalls;
@@ -26,6 +28,8 @@ pub struct RunStatistics {
     pub problems: usize,
     /// The number of problems whose tests run in the program's process.
     pub problems_joined: usize,
+    /// The result of [`samples_uncopied`]. [`Self::of`] leaves this at 0, because it requires the evaluation reports.
+    pub samples_uncopied: usize,
     /// pass@k for each k, starting at 1.
     pub pass_at: Vec<PassAt>,
     /// Problems without a verdict because of an infrastructure error.
@@ -84,6 +88,7 @@ impl RunStatistics {
             passed: run.passed(),
             problems: run.spec.problems_n(),
             problems_joined: problems_joined(&run.spec),
+            samples_uncopied: 0,
             pass_at: pass_at(run),
             errors: count(|outcome| matches!(outcome, ProblemOutcome::Error(_))),
             open: count(|outcome| matches!(outcome, ProblemOutcome::Open)),
@@ -147,6 +152,16 @@ impl RunStatistics {
             .total()
             .map(|total| ratio(total as f64, self.problems as f64))
     }
+}
+
+/// Counts the samples that may have failed a test only because a value could not be copied between the processes. Skips
+/// evaluation reports that cannot be read.
+pub fn samples_uncopied(run: &RunSummary, blobs: &dyn BlobReader) -> usize {
+    (run.spec.problems.iter().zip(&run.problems))
+        .filter(|(spec, problem)| spec.task.is_separate() && !problem.outcome.is_pass())
+        .filter_map(|(spec, problem)| report_of(spec, problem, blobs).ok()?)
+        .filter(EvaluationReport::has_uncopied)
+        .count()
 }
 
 /// Counts the problems whose tests run in the program's process. Each counts once, however many samples it has.

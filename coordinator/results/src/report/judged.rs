@@ -134,6 +134,8 @@ pub(crate) struct TestEntry {
     expected: String,
     #[serde(default, skip_serializing_if = "is_default")]
     not_run: bool,
+    #[serde(skip_deserializing, skip_serializing_if = "is_default")]
+    uncopied: Option<String>,
 }
 
 impl TestEntry {
@@ -145,6 +147,7 @@ impl TestEntry {
             stdout: cut_clip(&result.stdout),
             expected: case.map(|case| cut_bytes(&case.expected)).unwrap_or_default(),
             not_run: result.not_run,
+            uncopied: result.uncopied.as_deref().map(cut),
         }
     }
 }

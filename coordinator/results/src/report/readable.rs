@@ -170,6 +170,7 @@ impl ReportText {
             self.line(&line);
         }
         self.fill_positive(texts.problems_joined, summary.problems_joined as u64);
+        self.fill_positive(texts.samples_uncopied, summary.samples_uncopied as u64);
         // Compute in whole hundredths of a second, so that the parts add up to the total even for old files.
         let total = centiseconds(summary.time_cost.total);
         let generation = centiseconds(summary.time_cost.generation).min(total);

@@ -212,6 +212,9 @@ pub struct SummaryDocument {
     pub(crate) problems: Option<usize>,
     /// The number of problems whose tests run in the program's process.
     pub(crate) problems_joined: usize,
+    /// The number of samples that have a test with `uncopied`. Present only if there are any.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) samples_uncopied: usize,
     pub(crate) pass_at_k: Vec<PassAt>,
     pub(crate) started: Option<String>,
     pub lang: ReportLanguage,
@@ -552,6 +555,7 @@ impl SummaryDocument {
             passed: self.passed,
             problems: self.problems.unwrap_or(self.total),
             problems_joined: self.problems_joined,
+            samples_uncopied: self.samples_uncopied,
             pass_at: self.pass_at_k,
             errors: self.errors,
             open: self.open,

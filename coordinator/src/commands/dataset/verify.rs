@@ -28,7 +28,7 @@ use strum::{Display, VariantArray};
 use self::progress::VerifyProgress;
 use crate::client::block_on;
 use crate::commands::sandboxes;
-use crate::console::messages::note;
+use crate::console::messages::{note, warning};
 use crate::console::{exit_code, messages};
 use crate::spec::args::judging::RuleChoice;
 use crate::spec::benchmark::BenchmarkChoice;
@@ -265,6 +265,15 @@ pub fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
     let programs = block_on(judge_all(&rule, unpacked, progress, &pool))?;
     let verified = summarise(problems.len(), programs);
     print(&verified, args.json).context("write to standard output")?;
+    let failures = verified.programs.iter().flat_map(|judged| &judged.failing);
+    let uncopied = failures.filter(|case| case.uncopied.is_some()).count();
+    if uncopied > 0 {
+        warning!(
+            "{} failed with a value that could not be copied exactly between program and tests, and may be right; \
+             `separate = false` in the benchmark judges both in one process",
+            counted(uncopied, "program")
+        );
+    }
     if let Some((mut file, path)) = target.zip(args.write_quarantine.as_deref()) {
         let suspects = quarantine::suspects(&verified.programs);
         let heads = problems

@@ -36,6 +36,7 @@ use crate::spec::model_servers::{ModelServers, shell_word};
 use roundhouse_dataset::bundled::BUNDLED;
 use roundhouse_results::recording::{self, REFERENCE_MODEL, RecordingError};
 use roundhouse_results::report::figures::RunStatistics;
+use roundhouse_results::report::figures::samples_uncopied;
 use roundhouse_results::report::harness::HarnessIdioms;
 use roundhouse_results::report::suites;
 use roundhouse_results::run_dir::{ResultsCopy, RunDir};
@@ -429,6 +430,7 @@ impl<W: Write> ServerObserver for ForegroundRun<'_, W> {
 fn figures(summary: &RunSummary, blobs: &BlobStore) -> RunStatistics {
     RunStatistics {
         suites: suites::of(summary, blobs),
+        samples_uncopied: samples_uncopied(summary, blobs),
         harness_idioms: HarnessIdioms::of(summary, blobs).ok().flatten(),
         ..RunStatistics::of(summary)
     }

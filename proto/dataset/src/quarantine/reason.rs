@@ -49,7 +49,7 @@ const ENVIRONMENT: [(&str, &str); 7] = [
     ),
     (
         "ModuleNotFoundError|ImportError",
-        "it needs a module that is not installed",
+        "it needs a module that is not installed, or that the sandbox hides",
     ),
     (
         "int_max_str_digits|for integer string conversion",
@@ -334,6 +334,7 @@ mod tests {
             stderr_tail: stderr.to_owned(),
             assessment: None,
             call: None,
+            uncopied: None,
         }
     }
 

@@ -139,6 +139,8 @@ fn invalid_report_field_is_named() {
         signal = Some(i64::MIN)
             => "field `signal` of {}: expected -2147483648 to 2147483647, got -9223372036854775808",
         stdout = None => "field `stdout` of {}: expected a value, got none",
+        uncopied = Some(long(REASON_MAX_BYTES))
+            => "field `uncopied` of {}: expected at most 4096 bytes, got 4097",
         stderr_tail = long(TEXT_MAX_BYTES)
             => "field `stderr_tail` of {}: expected at most 8388608 bytes, got 8388609",
     );

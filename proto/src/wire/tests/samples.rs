@@ -120,6 +120,7 @@ pub(super) fn report() -> EvaluationReport {
         },
         stderr_tail: "Traceback".to_owned(),
         assessment: crate::CheckerFeedback::new("points 0.5".to_owned(), Some("0.5".to_owned())),
+        uncopied: (verdict == WrongAnswer).then(|| "an object of class `Money`".to_owned()),
         call: (verdict == WrongAnswer).then(|| {
             Box::new(crate::FailedCall {
                 arguments: "[1], 'a'".to_owned(),

@@ -72,6 +72,7 @@ fn bytes_of(report: &EvaluationReport) -> usize {
             + case.stdout.head.len()
             + case.stdout.tail.len()
             + case.stderr_tail.len()
+            + case.uncopied.as_ref().map_or(0, String::len)
             + call
     };
     let cases: usize = report.cases.iter().map(of_case).sum();

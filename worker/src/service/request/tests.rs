@@ -80,6 +80,7 @@ fn result(verdict: Verdict) -> CaseResult {
     CaseResult {
         assessment: None,
         call: None,
+        uncopied: None,
         verdict,
         case: 0,
         not_run: false,

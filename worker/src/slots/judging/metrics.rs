@@ -77,6 +77,7 @@ mod tests {
             stderr_tail: String::new(),
             assessment: None,
             call: None,
+            uncopied: None,
         }
     }
 

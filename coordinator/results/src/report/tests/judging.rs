@@ -6,6 +6,7 @@ use roundhouse_proto::{
 };
 
 use super::*;
+use crate::report::figures::samples_uncopied;
 use crate::report::summary::RunFigures;
 
 /// Returns the mixed fixture, in which only problem 1 passes, with the given problems quarantined.
@@ -46,6 +47,32 @@ fn problems_with_joined_tests_are_marked_and_counted() {
         assert!(readable(&bytes).contains(line), "{}", readable(&bytes));
         assert_eq!(
             RunFigures::from_summary(&bytes).unwrap().figures.problems_joined,
+            1
+        );
+    }
+}
+
+#[test]
+fn samples_with_uncopied_values_are_marked_and_counted() {
+    let mut fixture = Fixture::mixed();
+    assert!(!summary(&fixture).to_string().contains("uncopied"));
+    fixture.fail_uncopied(1, &"é".repeat(5_000));
+    let value = summary(&fixture);
+    assert_eq!(value["summary"]["samples_uncopied"], 1);
+    assert_eq!(
+        value["results"][1]["test_results"][1]["uncopied"],
+        "é".repeat(100)
+    );
+    assert_eq!(samples_uncopied(&fixture.run, &fixture.reader()), 1);
+    for (lang, line) in [
+        (ReportLanguage::Zh, ": 1 (计为失败, 但可能是正确的"),
+        (ReportLanguage::En, ": 1 (they count as failed but may be right"),
+    ] {
+        Arc::make_mut(&mut fixture.run.spec).lang = lang;
+        let bytes = summary_json(&fixture);
+        assert!(readable(&bytes).contains(line), "{}", readable(&bytes));
+        assert_eq!(
+            RunFigures::from_summary(&bytes).unwrap().figures.samples_uncopied,
             1
         );
     }

@@ -106,6 +106,7 @@ mod tests {
             stderr_tail: String::new(),
             assessment: None,
             call: None,
+            uncopied: None,
         });
         JudgedProgram {
             problem: source_id.to_owned(),

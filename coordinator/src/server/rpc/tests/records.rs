@@ -296,6 +296,7 @@ fn report(verdicts: &[Verdict]) -> EvaluationReport {
         stderr_tail: String::new(),
         assessment: None,
         call: None,
+        uncopied: None,
     };
     EvaluationReport {
         cases: (0..).zip(verdicts).map(case).collect(),

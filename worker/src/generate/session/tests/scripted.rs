@@ -158,6 +158,7 @@ pub(crate) fn report(wrong: &[Option<&str>]) -> EvaluationReport {
         stderr_tail: String::new(),
         assessment: None,
         call: None,
+        uncopied: None,
     };
     EvaluationReport {
         reused: false,
