@@ -232,27 +232,16 @@ pub(super) fn seal_init() -> io::Result<()> {
     Ok(())
 }
 
-/// Calls `limit`, which sets the resource limits of a program's process. If permission is denied, retries after setting
-/// the init's real UID and GID to those of the program, because root without `CAP_SYS_RESOURCE` cannot set another
-/// user's limits. Programs cannot signal the init in the meantime, because they cannot see it.
+/// Permanently sets the init's real UID and GID to those of `program`, so that the init can set the limits of fork
+/// servers and their children. Without a user namespace that would otherwise need `CAP_SYS_RESOURCE`, which containers
+/// often lack. Programs cannot signal the init, because they cannot see it.
 ///
-/// # Errors
-/// Fails if the ids cannot be changed or restored.
-pub(super) fn set_limits(
-    program: Option<UnixIdentity>,
-    limit: impl Fn() -> io::Result<()>,
-) -> io::Result<()> {
-    let refused = |error: &io::Error| error.kind() == io::ErrorKind::PermissionDenied;
-    let (Some(program), true) = (program, limit().is_err_and(|error| refused(&error))) else {
-        // Any error other than "permission denied" means that the program's process has exited.
-        return Ok(());
-    };
+/// The init then counts against the programs' process limit. If it switched only for each call, it would take one of
+/// a running program's processes for that moment.
+pub(super) fn share_real_identity(program: UnixIdentity) -> io::Result<()> {
     let (user, group) = (geteuid(), getegid());
     set_thread_res_gid(Gid::from_raw(program.group), group, group)?;
-    set_thread_res_uid(Uid::from_raw(program.user), user, user)?;
-    let _ = limit();
-    set_thread_res_gid(group, group, group)?;
-    Ok(set_thread_res_uid(user, user, user)?)
+    Ok(set_thread_res_uid(Uid::from_raw(program.user), user, user)?)
 }
 
 fn become_identity(identity: UnixIdentity) -> io::Result<()> {

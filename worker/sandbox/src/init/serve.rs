@@ -17,12 +17,12 @@ use super::cgroup::{CgroupControls, WorkerMemory};
 use super::confinement::OwnedConfinement;
 use super::oom_score::OomScore;
 use super::processes::{ProcessScope, ProgramProcesses};
+use super::rlimits;
 use super::scratch::ScratchSpace;
 use super::server::ServerError;
 use super::server_pool::{ForkRequest, ServerPool};
 use super::setup::GrantedLayers;
 use super::watch::{FatalInitError, MainProcess, RunControl, RunWatchdog};
-use super::{privileges, rlimits};
 use crate::channel::{MessageChannel, wait_readable};
 use crate::files::open_pidfd;
 use crate::laps::LapTracker;
@@ -262,7 +262,6 @@ impl InitState {
             limits,
             resources: &resources,
             processes,
-            identity: self.identity,
             files: files.each_ref().map(OwnedFd::as_fd),
         };
         let forked = server_pool.fork(&request, control);
@@ -270,9 +269,8 @@ impl InitState {
         self.processes.set_own(server_pool.processes());
         let (pid, started) = forked?;
         let fork_limits = rlimits::of_fork(&of_all_laps(limits, laps), self.process_limit(&limits));
-        privileges::set_limits(self.identity, || {
-            fork_limits.iter().try_for_each(|limit| limit.set_for(pid))
-        })?;
+        // The program's process may already have exited.
+        let _ = fork_limits.iter().try_for_each(|limit| limit.set_for(pid));
         let server_pool = self.server_pool.as_ref();
         let server_pool = server_pool.ok_or_else(|| io::Error::other("a server was lost"))?;
         let main = MainProcess::Forked {

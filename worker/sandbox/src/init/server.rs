@@ -60,12 +60,11 @@ use rustix::io::Errno;
 use rustix::net::{RecvFlags, recv};
 use rustix::process::{Signal, pidfd_send_signal};
 
-use super::privileges;
 use super::watch::{FatalInitError, RunControl};
 use crate::channel::{self, timespec, wait_readable};
 use crate::files::open_pidfd;
 use crate::run::RunLimits;
-use crate::sys::{self, ProcessId, StartReport, UnixIdentity, WaitMode, WaitOutcome};
+use crate::sys::{self, ProcessId, StartReport, WaitMode, WaitOutcome};
 
 /// Timeout for a server to become ready, read the program, or fork. The timeout is short because the program can be
 /// executed directly instead.
@@ -203,18 +202,11 @@ impl ForkServerProcess {
     }
 
     /// Asks the server to start one run. `process_limit` is the process limit for the program's user.
-    pub(super) fn run(
-        &mut self,
-        files: &[BorrowedFd<'_>; 3],
-        process_limit: u64,
-        identity: Option<UnixIdentity>,
-    ) -> io::Result<()> {
+    pub(super) fn run(&mut self, files: &[BorrowedFd<'_>; 3], process_limit: u64) -> io::Result<()> {
         if self.process_limit != process_limit {
             // Set only the soft limit, because the sandbox may still start more processes of its own. The forked child
             // gets an exact hard limit. If the server has exited, the send below fails.
-            privileges::set_limits(identity, || {
-                sys::set_soft_limit(self.pid, libc::RLIMIT_NPROC, process_limit)
-            })?;
+            let _ = sys::set_soft_limit(self.pid, libc::RLIMIT_NPROC, process_limit);
             self.process_limit = process_limit;
         }
         channel::send(self.socket.as_fd(), b"R", files)

@@ -18,7 +18,7 @@ use crate::channel;
 use crate::message::SandboxSetup;
 use crate::run::{RunLimits, pipe};
 use crate::sandbox::ServerPreload;
-use crate::sys::{ProcessId, ResourceLimit, UnixIdentity};
+use crate::sys::{ProcessId, ResourceLimit};
 
 /// Maximum number of simultaneous processes per configured server: the current server, the spare, and for each of them
 /// one killed predecessor that has not been reaped yet.
@@ -53,8 +53,6 @@ pub(super) struct ForkRequest<'a> {
     pub(super) resources: &'a [ResourceLimit],
     /// The process limit for the program's user, not counting the fork servers.
     pub(super) processes: u64,
-    /// The user that programs run as, if different from the init's.
-    pub(super) identity: Option<UnixIdentity>,
     pub(super) files: [BorrowedFd<'a>; 3],
 }
 
@@ -136,7 +134,7 @@ impl ServerPool {
         let started = Instant::now();
         match &mut self.entries[request.server].current {
             Some(server) if ready => {
-                let sent = was_received(server.run(&request.files, process_limit, request.identity))?;
+                let sent = was_received(server.run(&request.files, process_limit))?;
                 Ok(sent.then_some(started))
             }
             _ => Ok(None),

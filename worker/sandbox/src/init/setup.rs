@@ -190,6 +190,10 @@ pub(super) fn within_namespaces(
     let server_pool = spawner.map(|spawner| ServerPool::new(spawner, programs, setup));
 
     let own_processes = match identity {
+        Some(program) if setup.attempt == SetupStrategy::WithoutUsers && server_pool.is_some() => {
+            privileges::share_real_identity(program).step("change the real user")?;
+            1
+        }
         Some(_) => 0,
         // The sandbox's init, the program init and the server spawner all run under the programs' UID.
         None => 2 + u64::from(server_pool.is_some()),
