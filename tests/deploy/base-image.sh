@@ -10,5 +10,6 @@ trap 'rm -rf --one-file-system "$root"' EXIT
 chmod 755 "$root"
 # It reports errors on standard output, among hundreds of lines of progress.
 log="$(debootstrap --variant=minbase "$release" "$root" ${DEBIAN_MIRROR:+"$DEBIAN_MIRROR"})" || { tail <<<"$log" >&2; exit 1; }
-rm -f "$root"/var/cache/apt/archives/*.deb
+# Debian's slim images leave these out too. Some storage drivers compare every file after each step of a build.
+rm -rf "$root"/var/cache/apt/archives/*.deb "$root"/usr/share/{doc,info,locale,man/*}/*
 tar --one-file-system -C "$root" -c . | docker import - "$name"

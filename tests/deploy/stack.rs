@@ -1,10 +1,15 @@
 //! Starts a coordinator and its workers from `deploy/docker-compose.yml` for a single test.
 
+#![expect(clippy::print_stderr, reason = "the steps and the logs explain a failure")]
+
+use std::fs::File;
+use std::io::{Read, Seek};
 use std::os::unix::fs::chown;
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::sync::Once;
+use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Once, OnceLock};
+use std::time::{Duration, Instant};
 
 use roundhouse_tests::skip::Need;
 use roundhouse_tests::{ProcessOutput, TestDir, wait_until, workspace};
@@ -12,6 +17,17 @@ use serde_json::Value;
 
 /// The uid that owns the result files when the tests run as root. It does not belong to any user on the host.
 const USER: u32 = 4_711;
+
+/// Timeout for a command. It is longer than the services' grace periods.
+const COMMAND_WITHIN: Duration = Duration::from_secs(180);
+/// Timeout for building the images from prebuilt binaries.
+const BUILD_WITHIN: Duration = Duration::from_secs(300);
+/// Timeout for building the images from source.
+const COMPILE_WITHIN: Duration = Duration::from_secs(2 * 3600);
+/// Timeout for a command that only prints the current state.
+const QUERY_WITHIN: Duration = Duration::from_secs(30);
+/// Interval for checking whether a command has exited.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A test's containers, networks and volumes, which are all removed on drop.
 pub(crate) struct ComposeStack {
@@ -22,23 +38,28 @@ pub(crate) struct ComposeStack {
     project: String,
     /// The name of the problem file in the `problems` directory.
     problems: String,
+    /// The id of the coordinator's container, once it has been created.
+    coordinator: String,
+    begun: Instant,
 }
 
 impl ComposeStack {
     /// Starts one container per service, and makes `problems` available for submission. Skips the test if no Compose
-    /// command is configured. The images are built once beforehand, and environment variables such as `BINARIES`
-    /// control that build.
+    /// command is configured. Unless `ROUNDHOUSE_IMAGES_BUILT` is set, the images are built once beforehand.
+    /// Environment variables such as `BINARIES` control that build.
     pub(crate) fn up(problems: &Path) -> Option<Self> {
         static STACKS_N: AtomicU32 = AtomicU32::new(0);
         let words =
             Need::DOCKER.variable("ROUNDHOUSE_COMPOSE", "compose command, such as `docker compose`")?;
         let words = words.to_str().unwrap().split_whitespace().map(str::to_owned);
         let number = STACKS_N.fetch_add(1, Ordering::Relaxed);
-        let stack = Self {
+        let mut stack = Self {
             place: TestDir::new(),
             words: words.collect(),
             project: format!("roundhouse-test-{}-{number}", std::process::id()),
             problems: problems.file_name().unwrap().to_str().unwrap().to_owned(),
+            coordinator: String::new(),
+            begun: Instant::now(),
         };
         for name in ["problems", "outputs", "secrets"] {
             std::fs::create_dir(stack.path(name)).unwrap();
@@ -48,12 +69,25 @@ impl ComposeStack {
         std::fs::write(stack.path("no.env"), "").unwrap();
         std::fs::copy(problems, stack.path("problems").join(&stack.problems)).unwrap();
         static BUILT: Once = Once::new();
-        BUILT.call_once(|| drop(stack.compose(&["build"])));
+        let most = match std::env::var_os("BINARIES") {
+            Some(directory) if !directory.is_empty() => BUILD_WITHIN,
+            _ => COMPILE_WITHIN,
+        };
+        if std::env::var_os("ROUNDHOUSE_IMAGES_BUILT").is_none() {
+            BUILT.call_once(|| drop(stack.compose_within(most, &["build"])));
+        }
         stack.compose(&["up", "--detach"]);
+        stack.coordinator = stack.container("coordinator");
+        stack.log_step("wait for the workers");
         wait_until("a worker of each role has joined", || {
             stack.joined("gen").len() == 1 && stack.joined("eval").len() == 1
         });
         Some(stack)
+    }
+
+    /// Prints the step that begins now. The test runner shows these lines if the test fails or times out.
+    fn log_step(&self, step: &str) {
+        eprintln!("{:>4} s: {step}", self.begun.elapsed().as_secs());
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -94,15 +128,19 @@ impl ComposeStack {
 
     /// Whether the compose command is the legacy Python implementation (version 1).
     fn is_compose_v1(&self) -> bool {
-        self.words == ["docker-compose"] && {
-            let ran = Command::new("docker-compose").arg("version").output().unwrap();
-            String::from_utf8(ran.stdout).unwrap().contains("version 1.")
-        }
+        static IS_V1: OnceLock<bool> = OnceLock::new();
+        let version = || run_within(COMMAND_WITHIN, Command::new("docker-compose").arg("version")).stdout;
+        *IS_V1.get_or_init(|| self.words == ["docker-compose"] && version().contains("version 1."))
     }
 
     /// Runs a compose command and asserts that it succeeds.
     pub(crate) fn compose(&self, args: &[&str]) -> ProcessOutput {
-        let ran = ProcessOutput::of(self.command(args).output().unwrap());
+        self.compose_within(COMMAND_WITHIN, args)
+    }
+
+    fn compose_within(&self, most: Duration, args: &[&str]) -> ProcessOutput {
+        self.log_step(&args.join(" "));
+        let ran = run_within(most, &mut self.command(args));
         assert_eq!(ran.code, Some(0), "{args:?}\n{}\n{}", ran.stdout, ran.stderr);
         ran
     }
@@ -110,9 +148,10 @@ impl ComposeStack {
     /// Runs a `coordinator` command in the coordinator's container and parses its JSON output. Returns `None` on
     /// failure, such as while the container is down.
     fn ask(&self, args: &[&str]) -> Option<Value> {
-        let words = ["exec", "-T", "coordinator", "coordinator"];
-        let ran = self.command(&[&words[..], args].concat()).output().unwrap();
-        serde_json::from_slice(&ran.stdout).ok()
+        // Tests poll with this, and `docker` starts much faster than `docker-compose`.
+        let words = ["exec", &self.coordinator, "coordinator"];
+        let ran = run_within(QUERY_WITHIN, Command::new("docker").args(words).args(args));
+        serde_json::from_str(&ran.stdout).ok()
     }
 
     /// Returns the workers with `role` that have joined the coordinator.
@@ -150,6 +189,7 @@ impl ComposeStack {
 
     /// Waits for the latest run to finish, and returns its directory on the host.
     pub(crate) fn wait_for_the_end(&self) -> PathBuf {
+        self.log_step("wait for the end of the run");
         let mut dir = None;
         wait_until("the run has finished", || {
             let over = self.last().filter(|run| run["state"] != "active");
@@ -173,14 +213,54 @@ impl ComposeStack {
 
 impl Drop for ComposeStack {
     fn drop(&mut self) {
+        if std::thread::panicking() {
+            for args in [
+                &["ps"][..],
+                &["logs", "--no-color", "--timestamps", "--tail", "100"],
+            ] {
+                let ran = run_within(QUERY_WITHIN, &mut self.command(args));
+                eprintln!("{}{}", ran.stdout, ran.stderr);
+            }
+        }
+        self.log_step("down");
         let down = ["down", "--volumes", "--timeout", "5"];
-        let _ = self.command(&down).output();
+        run_within(COMMAND_WITHIN, &mut self.command(&down));
     }
 }
 
 /// Runs a `docker` command, asserts that it succeeds, and returns its stdout.
 pub(crate) fn docker(args: &[&str]) -> String {
-    let ran = ProcessOutput::of(Command::new("docker").args(args).output().unwrap());
+    let ran = run_within(COMMAND_WITHIN, Command::new("docker").args(args));
     assert_eq!(ran.code, Some(0), "docker {args:?}\n{}", ran.stderr);
     ran.stdout
+}
+
+/// Runs a command, and kills it after `most`. A killed command has no exit code, and keeps its output so far.
+fn run_within(most: Duration, command: &mut Command) -> ProcessOutput {
+    // With pipes, a child of the command could keep the reader waiting.
+    let [stdout, stderr] = [(); 2].map(|()| tempfile::tempfile().unwrap());
+    command.stdin(Stdio::null());
+    command.stdout(stdout.try_clone().unwrap());
+    command.stderr(stderr.try_clone().unwrap());
+    let mut child = command.spawn().unwrap();
+    let begun = Instant::now();
+    while child.try_wait().unwrap().is_none() {
+        if begun.elapsed() >= most {
+            eprintln!("killed after {most:?}: {:?}", command.get_args());
+            child.kill().unwrap();
+            break;
+        }
+        std::thread::park_timeout(POLL_INTERVAL);
+    }
+    let text = |mut file: File| {
+        let mut bytes = Vec::new();
+        file.rewind().unwrap();
+        file.read_to_end(&mut bytes).unwrap();
+        String::from_utf8_lossy(&bytes).into_owned()
+    };
+    ProcessOutput {
+        code: child.wait().unwrap().code(),
+        stdout: text(stdout),
+        stderr: text(stderr),
+    }
 }
