@@ -31,6 +31,8 @@ pub struct Setting {
     pub name: String,
     flags: Option<Vec<String>>,
     path: String,
+    #[serde(default)]
+    tiers: bool,
     pub(crate) default: Option<String>,
     applies: Option<RunKind>,
     pub(crate) scope: SettingScope,
@@ -186,7 +188,7 @@ impl Setting {
             Value::Null => None,
             Value::String(text) => Some(text.clone()).filter(|text| !text.is_empty()),
             Value::Number(number) => number.as_f64().map(|number| number.to_string()),
-            Value::Array(tiers) if self.name == "tests" => {
+            Value::Array(tiers) if self.tiers => {
                 let names = Vec::from_iter(tiers.iter().filter_map(Value::as_str));
                 (1..Tier::VARIANTS.len())
                     .contains(&names.len())
