@@ -187,7 +187,7 @@ async fn begin(
     let (args, interpreter) = &resolve_environment(id.as_deref(), args, interpreter)?;
     check_environment(args, interpreter, &loaded, &mut source)?;
     let given = given(&loaded)?;
-    let mut console = RunConsole::new(std::io::stdout(), Texts::of(spec.output.lang));
+    let mut console = RunConsole::new(std::io::stdout(), Texts::of(spec.output.lang.unwrap_or_default()));
     if !args.dry_run {
         let session = given.is_none().then(|| inputs.choices(spec, (&loaded, &source)));
         console.header(&loaded.info.layout.title, session.as_ref());
@@ -399,11 +399,7 @@ async fn resume(args: &RunArgs, path: &Path, interpreter: &PythonInstallation) -
         interpreter::check_path(&args, &spec, &interpreter.executable, &data_dir, &resume)?;
     }
     // The reports keep the run's language.
-    let lang = args
-        .config
-        .given
-        .get("lang")
-        .map_or(spec.lang, |_| args.spec.output.lang);
+    let lang = args.spec.output.lang.unwrap_or(spec.lang);
     let mut console = RunConsole::new(std::io::stdout(), Texts::of(lang));
     console.header(
         &spec.data_set.name,

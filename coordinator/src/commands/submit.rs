@@ -154,7 +154,8 @@ pub async fn submit(
     let client = CoordinatorConnection::new(&args.at)?;
     let mut console = args
         .wait
-        .then(|| RunConsole::new(std::io::stdout(), Texts::of(spec_args.output.lang)));
+        .then(|| Texts::of(spec_args.output.lang.unwrap_or_default()))
+        .map(|texts| RunConsole::new(std::io::stdout(), texts));
     if inputs.check_before_download(spec_args)? {
         // Any response proves that the coordinator is reachable and accepts the credential.
         client.run(RunId(Uuid::new_v4())).await?;

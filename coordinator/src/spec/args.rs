@@ -351,9 +351,9 @@ pub struct SpecArgs {
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Output")]
 pub struct OutputArgs {
-    /// Language of the console output and REPORT.txt
-    #[arg(long, value_name = "zh|en", env = "ROUNDHOUSE_LANG", default_value = "zh")]
-    pub lang: ReportLanguage,
+    /// Language of the console output and REPORT.txt [default: zh]
+    #[arg(long, value_name = "zh|en", env = "ROUNDHOUSE_LANG")]
+    pub lang: Option<ReportLanguage>,
     /// Which files to write: `all`, or `summary` for no directory for each sample
     ///
     /// With `summary`, one archive holds the samples' files. `show`, `view` and `export` read it, and `coordinator

@@ -499,7 +499,7 @@ impl<'a> RunPlan<'a> {
         });
         let mut spec = RunSpec {
             model_at: self.model_at.clone(),
-            lang: args.output.lang,
+            lang: args.output.lang.unwrap_or_default(),
             files: args.output.files,
             prompts: match session.external {
                 Some(_) => BTreeMap::new(),

@@ -89,7 +89,7 @@ pub(super) fn run(path: &Path, args: &RunArgs) -> anyhow::Result<ExitCode> {
     let dirs = runs.iter().map(|planned| dir.join(&planned.name));
     let dirs: Vec<PathBuf> = dirs.filter(|dir| dir.join(SUMMARY_FILE).exists()).collect();
     if !dirs.is_empty() {
-        print_table(&dirs, lang)?;
+        print_table(&dirs, lang.unwrap_or_default())?;
     }
     if unfinished_n + failed_n == 0 {
         return Ok(ExitCode::SUCCESS);
