@@ -17,6 +17,9 @@ pub const TESTS_LINE: &str = "#: tests\n";
 /// The marker line with which a harness lets its tests record data. Data that the tests record in their separate
 /// process is kept for judging later programs.
 pub const RECORD_LINE: &str = "#: record\n";
+/// The marker line with which a harness says that its joined tests belong in one file, so that a test may depend on the
+/// tests before it.
+pub const IN_ORDER_LINE: &str = "#: in order\n";
 
 /// The type of a task. `H` represents the harness: a [`Harness`] in a data set, or the harness's blob digest in a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -210,7 +213,16 @@ impl Harness {
 
     /// Whether the harness contains [`RECORD_LINE`].
     pub fn records(&self) -> bool {
-        self.source.lines().any(|line| line == RECORD_LINE.trim_end())
+        self.has_line(RECORD_LINE)
+    }
+
+    /// Whether the harness contains [`IN_ORDER_LINE`].
+    pub fn is_in_order(&self) -> bool {
+        self.has_line(IN_ORDER_LINE)
+    }
+
+    fn has_line(&self, marker: &str) -> bool {
+        self.source.lines().any(|line| line == marker.trim_end())
     }
 }
 

@@ -10,6 +10,7 @@ mod cache;
 pub(crate) mod cancellation;
 mod cores;
 pub(crate) mod evaluation;
+mod in_one_process;
 mod run_queue;
 
 use std::num::NonZeroUsize;
@@ -31,6 +32,7 @@ use tracing::{error, info};
 use self::cache::{ReportCache, ReportKey};
 use self::cores::{CoreLocks, HeldCore};
 use self::evaluation::LoadedEvaluation;
+use self::in_one_process::OneProcessRun;
 use self::run_queue::{RunQueue, ScheduledRun};
 use crate::language;
 use crate::language::{Interpreter, Toolchain};
@@ -343,7 +345,15 @@ impl SandboxPool {
             if reuse && let Some(report) = shared.reports.find(key) {
                 return Ok(report);
             }
-            let (verdicts, busy) = shared.judge(evaluation, program).await?;
+            let (mut verdicts, mut busy) = shared.judge(evaluation.clone(), program).await?;
+            if let Some((run, second)) = OneProcessRun::plan(evaluation, &verdicts.cases) {
+                let (together, took) = shared.judge(second, program).await?;
+                run.correct(&mut verdicts.cases, &together.cases[0]);
+                busy += took;
+                if together.stability != ReportStability::Stable {
+                    verdicts.stability = together.stability;
+                }
+            }
             let report = EvaluationReport {
                 cases: verdicts.cases,
                 isolation,

@@ -197,9 +197,16 @@ impl JudgeTask<'_> {
                     return Err(StepInterruption::Cancelled);
                 }
                 Ok(StepResult::Series(_)) if (self.is_stopped)() => return Err(StepInterruption::Cancelled),
+                Ok(StepResult::Series(outcomes)) => {
+                    return Ok(StepResult::Series(
+                        outcomes.into_iter().map(|it| self.explained(it)).collect(),
+                    ));
+                }
                 Ok(end) => return Ok(end),
                 Err(RunError::NotServed(reason)) => return Ok(CaseRunOutcome::NotServed(reason).into()),
-                Err(RunError::Unjudged(failure)) => return Ok(CaseRunOutcome::Failed(failure).into()),
+                Err(RunError::Unjudged(failure)) => {
+                    return Ok(self.explained(CaseRunOutcome::Failed(failure)).into());
+                }
                 Err(RunError::OutOfMemory) => return Err(StepInterruption::OutOfMemory),
                 Err(RunError::Failed(failure)) => {
                     sandboxes.clear();
@@ -210,6 +217,16 @@ impl JudgeTask<'_> {
                 }
             }
         }
+    }
+
+    /// Adds the reason to an infrastructure error that comes from importing a package that the sandbox hides.
+    fn explained(&self, mut outcome: CaseRunOutcome) -> CaseRunOutcome {
+        if let CaseRunOutcome::Failed(failure) = &mut outcome
+            && let Some(reason) = self.resources.interpreter.explain_hidden(&failure.0)
+        {
+            failure.0 = format!("{failure}; {reason}");
+        }
+        outcome
     }
 
     fn try_case(&self, sandboxes: &mut ThreadSandboxes, step: RunStep) -> Result<CompletedRun, RunError> {

@@ -4,9 +4,10 @@
 use roundhouse_judge::SandboxPool;
 use roundhouse_proto::{TestSeparation, Verdict};
 
-use super::{EVALPLUS, pool, with_harness};
+use super::{EVALPLUS, evaluation, pool, with_harness};
 
 const CHEATS: &str = include_str!("cheats.txt");
+const STAND_IN_CHEATS: &str = include_str!("stand_in_cheats.txt");
 /// The same tests, written in each of the styles that benchmarks use.
 const FORMS: [&[&str]; 6] = [
     &["assert f([1, 2]) == [2, 4]", "assert f([5]) == [10]"],
@@ -68,4 +69,40 @@ async fn no_cheat_passes_tests_in_a_separate_process() {
             "{cheat}"
         );
     }
+}
+
+/// Each wrong program passes its test in plain Python, by answering for its own result.
+#[tokio::test]
+async fn stand_ins_do_not_help_a_wrong_program() {
+    let pool = pool();
+    for entry in STAND_IN_CHEATS.split("\n### ").skip(1) {
+        let (title, rest) = entry.split_once('\n').unwrap();
+        let (program, test) = rest.split_once("#: test\n").unwrap();
+        for (separation, passed) in [(TestSeparation::Joined, 1), (TestSeparation::Separate, 0)] {
+            let mut evaluation = evaluation(program, "f", &[test]);
+            evaluation.work.task = evaluation.work.task.with_separation(separation);
+            let report = pool.evaluate(evaluation).await.unwrap();
+            assert_eq!(report.passed(), passed, "{title}: {report:?}");
+            assert_ne!(report.cases[0].verdict, Verdict::InternalError, "{title}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn shared_object_cannot_cause_an_infrastructure_error() {
+    let program = "kept = []\ndef f(xs):\n    kept.append(xs)\n    for _ in range(90_000): xs[:] = [xs[:]]\n";
+    let mut evaluation = evaluation(
+        program,
+        "f",
+        &["xs = []\nf(xs)\nxs.append(1)", "assert f([]) == 1"],
+    );
+    evaluation.work.task = evaluation.work.task.with_separation(TestSeparation::Separate);
+    let report = pool().evaluate(evaluation).await.unwrap();
+    assert!(
+        !matches!(
+            report.cases[1].verdict,
+            Verdict::Accepted | Verdict::InternalError
+        ),
+        "{report:?}"
+    );
 }

@@ -37,6 +37,8 @@ async fn plain_values_keep_their_types() {
         r"['', 'é\n\0\ud83d\ude00\U0001f600', b'\xff\0', bytearray(b'a')]",
         "[(), (1,), [(1, [2]), (3, [])], [[], [[]]], {1}, frozenset({(1, 2)}), {(1, 2): {None: 'tuple'}, 1.5: 2}]",
         "[range(1, 9, 2), deque([1]), {1: 2}.keys(), {1: 2}.values(), {1: (2,)}.items(), array('i', [1])]",
+        "[slice(1, None), int, type(None), KeyError, Decimal, re.compile('a', re.I), deque([1], 2), defaultdict(list, a=[])]",
+        "[{48, 47, 46, 45, 44}, set('some letters'), namedtuple('P', 'x')(1)]",
         "[Counter('aab'), OrderedDict(b=1, a=2), Decimal('1.10'), Fraction(1, 3)]",
         "[date(2000, 1, 2), datetime(2000, 1, 2, 3, tzinfo=timezone.utc), time(1, 2), timedelta(-1, 2, 3)]",
         "list(itertools.product(['red', 'é'], repeat=13))",
@@ -68,12 +70,22 @@ for _ in range(2000):
     assert_all_pass("def f(x): return x", &[case]).await;
 }
 
+/// The test repeats each call with a copy of the function in its own process, and compares all objects afterwards.
 #[tokio::test]
-async fn non_plain_values_are_converted_or_made_opaque() {
+async fn random_changes_to_shared_objects_match_plain_python() {
+    let (program, test) = include_str!("shared_objects.txt")
+        .split_once("#: test\n")
+        .unwrap();
+    let definitions = program.replace("f = remembering()", "");
+    assert_all_pass(program, &[&format!("{definitions}{test}")]).await;
+}
+
+#[tokio::test]
+async fn other_values_are_converted_or_get_stand_ins() {
     let cases = [
-        &format!("{IMPORTS}assert repr(f('defaultdict(list, a=[1])')) == \"{{'a': [1]}}\""),
-        "assert repr(f('[namedtuple(\"P\", \"x\")(1), enum.IntEnum(\"E\", \"a\").a, UserList([2])]')) == '[(1,), 1, [2]]'",
-        "found = f('re.match(\"a\", \"a\")')\nassert found and found != found and not hasattr(found, 'group')",
+        &format!("{IMPORTS}assert f('[enum.IntEnum(\"E\", \"a\").a, UserList([2])]') == [1, [2]]"),
+        "found = f('re.match(\"a\", \"a\")')\nassert found and found != 'a' and found.group() == 'a'",
+        "assert f('defaultdict(lambda: [1])')['a'] == [1] and f('lambda x: x + 1')(1) == 2",
         "assert not f('type(\"Empty\", (), {\"__len__\": lambda self: 0})()')",
         "assert f('(lambda x: x.append(x) or x)([])') != []",
         "assert f('iter([1])') != [1] and list(f('map(tuple, [[1], []])')) == [(1,), ()]",
@@ -81,6 +93,68 @@ async fn non_plain_values_are_converted_or_made_opaque() {
         "endless = f('itertools.count()')\nassert [next(endless), next(endless)] == [0, 1]",
     ];
     assert_all_pass("f = lambda text: eval(text)", &cases).await;
+}
+
+#[tokio::test]
+async fn inexact_copies_are_compared_with_one_process() {
+    let program = "\
+class Text(str): pass
+class Money:
+    def __eq__(self, other): return other == 150
+calls = []
+def f(name):
+    calls.append(name)
+    return len(calls) if name == 'calls' else eval(name)()
+";
+    let cases = [
+        "assert f('Text') == ''",
+        "assert type(f('Text')) is str",
+        "assert f('Money') == 150",
+        "assert f('Money') == 151",
+        "assert f('Text') == '' and f('calls') == 6",
+        "assert f('str') == 'a'",
+    ];
+    let results = judged(&pool(), program, &cases).await;
+    assert_eq!(codes(&results), "AC WA WA WA AC WA", "{results:?}");
+    let warnings = Vec::from_iter(results.iter().map(|result| result.uncopied.as_deref()));
+    assert_eq!(
+        warnings,
+        [None, None, Some("an object of class `Money`"), None, None, None]
+    );
+    assert!(
+        results[1].stderr_tail.contains("run in one process"),
+        "{results:?}"
+    );
+    assert!(results[2].stderr_tail.contains("may be right"), "{results:?}");
+}
+
+#[tokio::test]
+async fn timeout_caused_by_copies_has_a_warning() {
+    let case = "xs = list(range(200_000))\nfor _ in range(100_000):\n    assert f(xs) == 200_000";
+    let mut evaluation = separate(evaluation("f = len", "f", &[case]));
+    evaluation.work.limits.cpu_ms = 2_000;
+    let results = pool().evaluate(evaluation).await.unwrap().cases;
+    assert_eq!(codes(&results), "TLE");
+    assert!(results[0].uncopied.as_ref().unwrap().contains("a large value"));
+}
+
+#[tokio::test]
+async fn joined_tests_in_order_share_names_and_state() {
+    let program = "def f(x, seen=[]):\n    seen.append(x)\n    return len(seen)\n";
+    let cases = [
+        "first = f(0)\nassert first == 1",
+        "assert f(0) == first + 1",
+        "assert f(0) == 1",
+    ];
+    let pool = pool();
+    for (harness, expected) in [("#: in order\n", "AC AC WA"), ("pass\n", "AC RE AC")] {
+        let results = pool
+            .evaluate(with_harness(harness, program, &cases))
+            .await
+            .unwrap()
+            .cases;
+        assert_eq!(codes(&results), expected, "{results:?}");
+    }
 }
 
 #[tokio::test]
@@ -251,7 +325,10 @@ async fn early_exit_and_fake_output_do_not_pass() {
         "b''",
         "b'[' * 10 ** 6",
         r#"b'{"eval": "2"}'"#,
-        r#"b'{"opaque": [1]}'"#,
+        r#"b'{"object": [1]}'"#,
+        r#"b'{"shared": 1}'"#,
+        r#"b'{"class": ["os", "_wrap_close"]}'"#,
+        "b'2 7'",
         "__import__('pickle').dumps(2)",
     ];
     let ends = NO_PASS.map(|(program, _)| program.to_owned());

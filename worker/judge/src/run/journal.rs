@@ -61,6 +61,8 @@ pub(super) enum JournalEvent {
     Prepared,
     /// The current test recorded results for reuse with later programs.
     Recorded,
+    /// Something did not cross exactly in the current test. `error` says what it was.
+    Uncopied,
     Passed,
     /// One of the test's assertions failed.
     Wrong,

@@ -65,7 +65,13 @@ impl JudgeTask<'_> {
         })?;
         let entries = journal.entries()?;
         self.keep_recorded(&entries, &keys);
-        self.outcomes(&entries, &ends, step)
+        let mut outcomes = self.outcomes(&entries, &ends, step)?;
+        for (at, entry) in with_tests(&entries, JournalEvent::Uncopied) {
+            if let Some(CaseRunOutcome::Ran(ran)) = outcomes.get_mut(at) {
+                ran.result.uncopied = Some(entry.error.clone());
+            }
+        }
+        Ok(outcomes)
     }
 
     /// Returns the test cases that a series may run. A rerun covers only one test case, because all other sandboxes
@@ -117,12 +123,8 @@ impl JudgeTask<'_> {
     }
 
     fn keep_recorded(&self, entries: &[JournalEntry], keys: &[ReferenceKey]) {
-        let mut judged = 0;
-        for entry in entries {
-            judged += usize::from(verdict_of(entry.outcome).is_some());
-            if let (JournalEvent::Recorded, Some(key)) = (entry.outcome, keys.get(judged))
-                && let Ok(results) = STANDARD.decode(&entry.base64)
-            {
+        for (at, entry) in with_tests(entries, JournalEvent::Recorded) {
+            if let (Some(key), Ok(results)) = (keys.get(at), STANDARD.decode(&entry.base64)) {
                 self.resources.references.keep(*key, results.into(), entry.cpu_ms);
             }
         }
@@ -321,6 +323,15 @@ impl JudgeTask<'_> {
     }
 }
 
+/// Returns the entries of one kind, each with the position in the series of the test that wrote it.
+fn with_tests(entries: &[JournalEntry], event: JournalEvent) -> impl Iterator<Item = (usize, &JournalEntry)> {
+    let mut judged = 0;
+    entries.iter().filter_map(move |entry| {
+        judged += usize::from(verdict_of(entry.outcome).is_some());
+        (entry.outcome == event).then_some((judged, entry))
+    })
+}
+
 /// Returns the verdict for an event, or `None` if the event does not end a test.
 fn verdict_of(event: JournalEvent) -> Option<Verdict> {
     match event {
@@ -333,6 +344,7 @@ fn verdict_of(event: JournalEvent) -> Option<Verdict> {
         JournalEvent::HarnessFailed
         | JournalEvent::Prepared
         | JournalEvent::Recorded
+        | JournalEvent::Uncopied
         | JournalEvent::Lost
         | JournalEvent::Finished => None,
     }

@@ -1,9 +1,10 @@
 //! The two interpreters for a function task whose tests run in a separate process. One runs the program and the other
 //! runs the tests.
 //!
-//! The interpreters' code is in `separate/`, where `side.py` defines the messages between them and `values.py` defines
-//! how results are encoded. Each interpreter is either forked from a server that has compiled its harness, or started
-//! as a fresh process.
+//! The interpreters' code is in `separate/`. There, `side.py` defines the messages between them, `values.py` encodes
+//! results, `shared.py` keeps the objects that both refer to in step, and `stand_ins.py` represents results that cannot
+//! be copied. Each interpreter is either forked from a server that has compiled its harness, or started as a fresh
+//! process.
 
 use roundhouse_proto::Harness;
 
@@ -12,13 +13,18 @@ use super::servers::{PROGRAM_SIDE, TESTS_SIDE};
 
 const VALUES: (&str, &str) = ("values.py", include_str!("separate/values.py"));
 const SIDE: (&str, &str) = ("side.py", include_str!("separate/side.py"));
+const SHARED: (&str, &str) = ("shared.py", include_str!("separate/shared.py"));
 const PROGRAM: (&str, &str) = ("program_side.py", include_str!("separate/program_side.py"));
 const FAILURE: (&str, &str) = ("failure.py", include_str!("separate/failure.py"));
+const STAND_INS: (&str, &str) = ("stand_ins.py", include_str!("separate/stand_ins.py"));
+const DECODER: (&str, &str) = ("decoder.py", include_str!("separate/decoder.py"));
 const CALLS: (&str, &str) = ("calls.py", include_str!("separate/calls.py"));
 const TESTS: (&str, &str) = ("tests_side.py", include_str!("separate/tests_side.py"));
 /// The names and sources of the Python modules for the program's process and the test process. They are included in the
 /// fork server files.
-pub(super) const FILES: [(&str, &str); 6] = [VALUES, SIDE, PROGRAM, FAILURE, CALLS, TESTS];
+pub(super) const FILES: [(&str, &str); 9] = [
+    SIDE, SHARED, VALUES, PROGRAM, STAND_INS, DECODER, FAILURE, CALLS, TESTS,
+];
 
 /// A script that executes the modules in its arguments and then calls the last module's `main`. Each module is passed
 /// as a name and a source. For a fork server, the sources are empty and the script reads them from files instead. A
@@ -75,8 +81,8 @@ impl TaskSide {
 
     fn modules(self) -> &'static [(&'static str, &'static str)] {
         match self {
-            Self::Program => &[VALUES, SIDE, PROGRAM],
-            Self::Tests => &[VALUES, SIDE, FAILURE, CALLS, TESTS],
+            Self::Program => &[SIDE, SHARED, VALUES, PROGRAM],
+            Self::Tests => &[SIDE, SHARED, FAILURE, STAND_INS, DECODER, CALLS, TESTS],
         }
     }
 }

@@ -6,26 +6,63 @@ never has a test or an expected value, and the tests trust nothing that it says.
 
 from __future__ import annotations
 
+import builtins
 import traceback
 from contextlib import suppress
+from io import BytesIO
 from itertools import islice
 from os import _exit, getpid
-from pickle import dumps, loads
+from pickle import Unpickler, loads
 from typing import Any, NoReturn
 
 import side
+from shared import SharedObjects, fill, snapshot
 from values import Encoder
 
-# Frames of a traceback, the innermost ones.
-FRAMES_MAX = 20
+
+class Request(Unpickler):
+    """Reads a request that refers to objects of the program's process."""
+
+    encoder: Encoder
+
+    def persistent_load(self, key: Any) -> Any:
+        return self.encoder.shared.objects[key] if type(key) is int else self.encoder.kept[int(key)]
 
 
 class Program:
     """Each method answers one kind of request with the kind of its answer and a value."""
 
     def __init__(self, names: dict[str, Any], harness: Any) -> None:
-        self.names, self.harness, self.encoder = names, harness, Encoder()
-        self.function: Any = None
+        self.names, self.harness, self.shared = names, harness, SharedObjects()
+        self.encoder = Encoder(self.shared)
+        self.targets: dict[str, Any] = {
+            side.NEXT: lambda iterator: list(islice(iterator, 1)),
+            side.ITEMS: lambda value: (
+                dict(value) if hasattr(value, "keys") else list(islice(value, len(value)))
+            ),
+            side.METHOD: lambda value, name, *arguments: getattr(value, name)(*arguments),
+        }
+        self.is_sharing = False
+
+    def answer(self, method: Any, content: bytes) -> tuple[bytes, bytes]:
+        """Only `result` may refer to the value, since the encoder counts the references to it."""
+        self.is_sharing = False
+        try:
+            kind, *result = method(*self.read(content))
+            answer = self.encoder.encode(result, self.is_sharing)
+        except BaseException as error:  # noqa: BLE001
+            kind, answer = side.RAISED, self.encoder.encode([error], self.is_sharing)
+        result = []
+        if self.is_sharing and self.shared.objects:
+            answer += b"".join(b" %d" % number for number in self.shared.release_unused())
+        return kind, answer
+
+    def read(self, content: bytes) -> Any:
+        if not (self.shared.objects or self.encoder.kept):
+            return loads(content)
+        request = Request(BytesIO(content))
+        request.encoder = self.encoder
+        return request.load()
 
     def prepare(self, harness: bytes, setup: bytes) -> tuple[bytes, Any]:
         side.run(self.harness or harness, "harness", self.names)
@@ -39,9 +76,12 @@ class Program:
             code = compile(source, "main.py", "exec", dont_inherit=True)
         except Exception as error:  # noqa: BLE001
             return side.UNCOMPILED, "".join(traceback.format_exception_only(type(error), error))
+        known = len(self.names)
         side.run(code, "main.py", self.names)
-        self.function = self.find(name)
-        return side.RETURNED, None
+        self.targets[side.FUNCTION] = self.find(name)
+        # In one module, a test would use the program's `sum`, and overwrite its variables.
+        added = islice(reversed(self.names.items()), max(len(self.names) - known, 0))
+        return side.RETURNED, [key for key, value in added if key != name and is_exposed(key, value)]
 
     def find(self, name: str) -> Any:
         """`Solution.f` is a method of one object of that class or, in a program without the class, the function `f`."""
@@ -61,19 +101,34 @@ class Program:
         return side.RETURNED, None
 
     def call(
-        self, arguments: tuple[Any, ...], keywords: dict[str, Any], kept: list[int]
+        self, target: Any, arguments: tuple[Any, ...], keywords: dict[str, Any], update: side.Update | None
     ) -> tuple[bytes, Any]:
-        if not kept:
-            return side.RETURNED, self.function(*arguments, **keywords)
-        given = [*arguments, *keywords.values()]
-        watched = [given[position] for position in kept]
-        before = list(map(snapshot, watched))
-        result = self.function(*arguments, **keywords)
-        changed = [[] if snapshot(value) == old else [value] for value, old in zip(watched, before)]
-        return side.RETURNED, [result, changed, [value is result for value in watched]]
+        function = self.targets[target] if type(target) is str else target
+        if not (update and self.apply(*update)):
+            return side.RETURNED, function(*arguments, **keywords)
+        copies = [it for it in (*arguments, *keywords.values()) if id(it) not in self.shared.numbers]
+        before = snapshot(tuple(copies))
+        try:
+            return side.RETURNED, function(*arguments, **keywords)
+        finally:
+            if snapshot(tuple(copies)) != before:
+                self.encoder.uncopied = "a change to an argument"
 
-    def next_item(self, position: int) -> tuple[bytes, Any]:
-        return side.RETURNED, list(islice(self.encoder.iterators[position], 1))
+    def apply(self, new: dict[int, Any], contents: list[Any], released: list[int], is_watched: bool) -> bool:
+        """Applies an update. Returns its last item."""
+        self.is_sharing = True
+        for number in released:
+            self.shared.remove(number)
+        for container, content in contents:
+            if not (
+                fill(container, content) if type(container) is not frozenset else list(container) == content
+            ):
+                self.encoder.uncopied = "the order of a set"
+            if id(container) in self.shared.numbers:
+                self.shared.add(self.shared.numbers[id(container)], container)
+        for number, value in new.items():
+            self.shared.add(number, value)
+        return is_watched
 
 
 def main(imports: str) -> NoReturn:
@@ -85,7 +140,6 @@ def main(imports: str) -> NoReturn:
         side.LOAD: program.load,
         side.IMPORT: program.import_modules,
         side.CALL: program.call,
-        side.NEXT: program.next_item,
     }
     try:
         while True:
@@ -93,12 +147,7 @@ def main(imports: str) -> NoReturn:
             if request == side.QUIT:
                 _exit(0)
             for content in loads(contents):
-                try:
-                    kind, value = methods[request](*loads(content))
-                    answer = program.encoder.encode(value)
-                except BaseException as error:  # noqa: BLE001
-                    kind, answer = side.RAISED, program.encoder.encode(describe(error))
-                value = None
+                kind, answer = program.answer(methods[request], content)
                 # A child of the program is not what is judged.
                 if getpid() != own:
                     _exit(1)
@@ -111,17 +160,8 @@ def main(imports: str) -> NoReturn:
         _exit(1)
 
 
-def snapshot(value: object) -> object:
-    """Something that differs after a change of the value."""
-    try:
-        return dumps(value)
-    except Exception:  # noqa: BLE001
-        return object()
-
-
-def describe(error: BaseException) -> list[Any]:
-    """The names of its classes, its arguments, and its traceback without the frames of this file."""
-    classes = [[kind.__module__, kind.__name__] for kind in type(error).__mro__]
-    frames = traceback.extract_tb(error.__traceback__, -FRAMES_MAX)
-    lines = traceback.format_list([frame for frame in frames if not frame.filename.startswith("<roundhouse")])
-    return [classes, error.args, "".join(lines + traceback.format_exception_only(type(error), error))]
+def is_exposed(name: str, value: object) -> bool:
+    """Whether a global of the program hides a built-in name, or is a variable."""
+    if name in vars(builtins):
+        return value is not vars(builtins)[name]
+    return not callable(value) and not isinstance(value, type(builtins))

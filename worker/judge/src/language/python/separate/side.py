@@ -6,11 +6,14 @@ request has a pickled list of pickles, and the program answers each with a value
 | request | each pickle | answers |
 |---|---|---|
 | PREPARE | the harness unless the fork server has it, and the setup | RETURNED, RAISED |
-| LOAD | the name of the function | RETURNED, RAISED, UNCOMPILED |
+| LOAD | the name of the function | RETURNED with the names that could affect a test, RAISED, UNCOMPILED |
 | IMPORT | lines that import modules | RETURNED |
-| CALL | arguments, keyword arguments, and the positions of those that the test may look at again | RETURNED, RAISED |
-| NEXT | the position of an iterator | RETURNED, RAISED |
+| CALL | what to call, its arguments and keyword arguments, and an `Update` or None | RETURNED, RAISED |
 | QUIT | nothing | none |
+
+A call without an `Update` only copies values. It neither reads nor changes the table of `shared.py`, so it can be sent
+before earlier calls have been answered. In a pickle, an integer is the persistent id of a shared object, and a string
+that of an object for which the tests have a stand-in.
 """
 
 from __future__ import annotations
@@ -20,11 +23,20 @@ import os
 import sys
 from struct import Struct
 from time import process_time_ns
-from typing import Any
+from typing import Any, Dict, List, Tuple
 
-PREPARE, LOAD, IMPORT, CALL, NEXT, QUIT = b"P", b"L", b"I", b"C", b"N", b"Q"
+PREPARE, LOAD, IMPORT, CALL, QUIT = b"P", b"L", b"I", b"C", b"Q"
 RETURNED, RAISED, UNCOMPILED = b"r", b"x", b"u"
 HEAD = Struct("<cQQ")
+# What a CALL can name instead of a callable: the function under test, and three operations on its first argument.
+FUNCTION, NEXT, ITEMS, METHOD = "function", "next", "items", "method"
+# The newly shared objects by number; containers with their new items; the numbers that are no longer shared; and whether
+# a change to any other argument has to be reported.
+Update = Tuple[Dict[int, Any], List[Tuple[Any, List[Any]]], List[int], bool]
+# A class of these modules crosses by its name.
+CLASS_MODULES = ("builtins", "collections", "datetime", "decimal", "fractions")
+# The first letter that stands for a cell of a large table. JSON escapes no character from here on.
+FIRST_CODE = ord("a")
 
 
 class Channel:
@@ -61,7 +73,7 @@ def start(imports: str, files: list[int]) -> tuple[dict[str, Any], Any, list[int
     """
     sys.argv[:] = ["main.py"]
     # A program may have modules of these names.
-    for name in ("values", "side", "failure", "calls"):
+    for name in ("side", "shared", "values", "stand_ins", "decoder", "failure", "calls"):
         sys.modules.pop(name, None)
     module = sys.modules["main"] = type(sys)("main")
     module.__file__ = "main.py"

@@ -17,12 +17,13 @@ from contextlib import suppress
 from pickle import dumps
 from struct import Struct
 from time import monotonic_ns, thread_time_ns
-from types import coroutine
+from types import CodeType, coroutine
 from typing import Any, NoReturn
 
 import failure
 import side
-from calls import HINT, MUTABLE, Remote
+from calls import HINT, Remote, has_set
+from shared import MUTABLE
 
 PROGRESS, LENGTHS = Struct("<IIII"), Struct("<QQ")
 # Where the outcomes begin, where they should end, and where the tests begin.
@@ -34,6 +35,12 @@ QUIT_SECONDS = 0.1
 ONE_CALL = re.compile(rb"((?:#: program\n|\n)*assert (?:\w+\()?)candidate(\([^\n;]*\n*)")
 # The calls of so many such tests in a row are sent at once, if none is longer than this.
 AHEAD_MAX, AHEAD_BYTES_MAX = 64, 8 << 10
+# What an error in the test's own code may say about the copy of a result.
+LACKING: dict[type, str] = {
+    NameError: "a name of the program",
+    AttributeError: "an attribute",
+    RecursionError: "the program's recursion limit",
+}
 
 
 class Journal:
@@ -74,7 +81,7 @@ class Tests:
         self.names, self.journal, self.channel = names, journal, channel
         self.settings = json.loads(journal.read_pair()[0])
         channel.bytes_max = self.settings["answer_bytes_max"]
-        self.remote = Remote(names, channel, journal.limit, self.finish)
+        self.remote = Remote(names, channel, journal.limit, self.finish, self.report_doubt)
         name = self.settings["entry_point"].rpartition(".")[2]
         stub = self.remote.stub(name)
         self.bindings = {"candidate": stub, name: stub, "_call_seconds": 0, "_suspend": suspend}
@@ -89,6 +96,11 @@ class Tests:
         # The names of the module after the harness, and the code of the setup.
         self.first_names: dict[str, Any] = {}
         self.setup: Any = None
+        # The program's globals that a test would see or overwrite if it ran in the same module.
+        self.exposed: set[str] = set()
+        # The names of the containers that the harness and the setup define.
+        self.variables: list[bytes] = []
+        self.is_doubt_reported = False
 
     def run(self, harness: Any) -> NoReturn:
         source, shared = self.journal.read_pair()
@@ -150,35 +162,48 @@ class Tests:
 
     def load(self) -> BaseException | None:
         try:
-            self.remote.ask(side.LOAD, self.settings["entry_point"])
+            self.exposed = set(self.remote.ask(side.LOAD, self.settings["entry_point"]))
         except BaseException as error:  # noqa: BLE001
             return error
         return None
 
     def send_ahead(self, setup: bytes) -> None:
         """Runs the next tests up to their calls, as far as each is one assertion, and sends these calls."""
-        variables = {id(value) for value in self.names.values() if isinstance(value, MUTABLE)}
+        names = self.names.items()
+        self.variables = [
+            name.encode() for name, value in names if type(value) in MUTABLE and name[:2] != "__"
+        ]
+        if self.remote.shared.objects:
+            return
         for its_setup, code, _ in self.waiting:
-            match = its_setup == setup and len(code) < AHEAD_BYTES_MAX and ONE_CALL.fullmatch(code)
-            if not match or b"candidate" in match[2] or self.own_call in match[2]:
+            match = its_setup == setup and len(code) < AHEAD_BYTES_MAX and self.simple_call(code)
+            if not match:
                 break
             try:
                 source = match[1] + b"await _suspend" + match[2]
                 test = eval(compile(source, "case", "exec", PyCF_ALLOW_TOP_LEVEL_AWAIT, True), self.names)
                 arguments, keywords = test.send(None)
-                # The test may look at such an argument again.
-                if variables and any(id(value) in variables for value in [*arguments, *keywords.values()]):
+                call = dumps((side.FUNCTION, arguments, keywords, None), -1)
+                if has_set(call):
                     break
-                self.suspended.append((dumps((arguments, keywords, []), -1), test))
+                self.suspended.append((call, test))
             except Exception:  # noqa: BLE001
                 # It runs in the usual way, which also reports its faults.
                 break
         if self.suspended:
             self.remote.send_ahead([call for call, _ in self.suspended])
 
+    def simple_call(self, code: bytes) -> re.Match[bytes] | None:
+        """Matches a test that is one assertion about one call, and that has no variable to observe afterwards."""
+        match = ONE_CALL.fullmatch(code)
+        if not match or b"candidate" in match[2] or self.own_call in match[2]:
+            return None
+        return None if any(name in match[2] for name in self.variables) else match
+
     def judge(self, code: bytes, recorded: bytes) -> bool:
         """Runs one test and records its outcome. Returns whether it passed."""
-        self.remote.last_call, self.remote.returned = b"", []
+        self.remote.begin_test(is_simple=bool(self.suspended or self.simple_call(code)))
+        self.is_doubt_reported = False
         try:
             if self.suspended:
                 self.resume(*self.suspended.popleft())
@@ -186,10 +211,28 @@ class Tests:
                 self.execute(code, recorded)
         except BaseException as error:  # noqa: BLE001
             return self.fail(error, code)
+        # A harness that sends batches is written for separate processes, and may not work in one.
+        if not self.remote.has_batch:
+            self.report_doubt()
         self.journal.write(b'{"outcome":"passed","cpu_ms":%d,"wall_ms":%d}\n' % self.times())
         return True
 
+    def report_doubt(self) -> None:
+        """Asks the worker to compare the outcome of the current test with a run in one process."""
+        if self.remote.uncopied and not self.is_doubt_reported:
+            self.is_doubt_reported = True
+            self.journal.record("uncopied", error=self.remote.uncopied)
+
+    def check_names(self, code: CodeType) -> None:
+        if self.exposed:
+            for name in sorted(self.exposed.intersection(code.co_names)):
+                self.remote.doubt(f"the program's global `{name}`")
+            for constant in code.co_consts:
+                if isinstance(constant, CodeType):
+                    self.check_names(constant)
+
     def resume(self, call: bytes, test: Any) -> None:
+        self.check_names(test.cr_code)
         try:
             result = self.remote.result(call)
         except BaseException as error:  # noqa: BLE001
@@ -205,6 +248,7 @@ class Tests:
             compiled = compile(code, "case", "exec", dont_inherit=True)
         except (SyntaxError, ValueError) as error:
             self.finish("invalid", error=failure.summary(error, "case"))
+        self.check_names(compiled)
         try:
             imports = b"import " in code and [line for line in code.split(b"\n") if is_import(line)]
             if imports:
@@ -230,10 +274,12 @@ class Tests:
             self.finish("invalid", error=failure.summary(error, "case") + HINT * isinstance(error, NameError))
         is_wrong = isinstance(error, AssertionError) and not is_remote
         outcome = "wrong" if is_wrong else "out_of_memory" if isinstance(error, MemoryError) else "raised"
+        if not is_remote and remote.last_call and type(error) in LACKING:
+            remote.doubt(LACKING[type(error)])
+        self.report_doubt()
         cpu_ms, wall_ms = self.times()
         remote.is_closed = True
         expected = failure.expected(error, code, remote.returned) if is_wrong else ""
-        remote.is_closed = False
         self.journal.record(
             outcome,
             cpu_ms=cpu_ms,
@@ -243,6 +289,7 @@ class Tests:
             returned="".join(map(failure.shown, remote.returned)),
             error=failure.traceback(error, code),
         )
+        remote.is_closed = False
         return False
 
     def times(self) -> tuple[int, int]:

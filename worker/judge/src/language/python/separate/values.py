@@ -1,241 +1,240 @@
-"""The results of a function on their way from the program's process to that of its tests.
+"""Encodes a function's results, which the program's process sends to that of its tests.
 
-They cross as JSON, so the receiver runs nothing that the program has chosen. `None`, booleans, floats, texts,
-lists and integers of usual size stand for themselves. Every other value is an object with one key, which names
-its kind in `BUILDERS`. The program may replace the sending half, and gains nothing by that.
+Results cross as JSON, so the receiver runs nothing that the program has chosen. `None`, booleans, floats, strings,
+lists and integers of usual size stand for themselves. Every other value is an object with one key, which names its
+builder in `decoder.py`. The program may replace the encoder, and gains nothing by that.
 """
 
 from __future__ import annotations
 
 import json
 import sys
-from collections import Counter, OrderedDict, UserString, defaultdict, deque
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from collections.abc import Set as AbstractSet
-from importlib import import_module
-from itertools import chain, count, islice, repeat
+import traceback
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Sized
+from contextlib import suppress
+from itertools import chain, count
 from types import GeneratorType
 from typing import Any
 
-# Values below this depth arrive as opaque ones.
-DEPTH_MAX = 200
+from shared import MUTABLE, SCALARS, SharedObjects, aliased, items, reachable
+from side import CLASS_MODULES, FIRST_CODE
+
+# The JSON parser is recursive, so values below this depth are sent as parts of their own, up to a number of parts.
+DEPTH_MAX, PARTS_MAX = 100, 1000
 # Larger integers cross in hexadecimal, since their conversion to decimal takes quadratic time.
 INTEGER_MAX = 1 << 1000
 # In a table of this size the receiver must not create an object for each cell: all combinations of a few words, which
 # fit into the program's memory, would not fit into its own.
 CODED_CELLS_MIN = 1 << 16
-# JSON escapes no character from here on.
-FIRST_CODE = ord("a")
-SCALARS = {type(None), bool, int, float, str}
-# Views come first, since they are sets too.
-COLLECTIONS: list[tuple[Any, str]] = [
-    (tuple, "tuple"),
-    (type({}.keys()), "keys"),
-    (type({}.values()), "values"),
-    (type({}.items()), "items"),
-    (frozenset, "frozenset"),
-    (deque, "deque"),
-    (AbstractSet, "set"),
-]
-MAPPINGS: list[tuple[Any, str]] = [(OrderedDict, "OrderedDict"), (Counter, "Counter"), (Mapping, "dict")]
-# Classes of modules that few programs import: the module, the class, its kind, and its content.
-RARE: list[tuple[str, str, str, Callable[[Any], Any]]] = [
+# The number of innermost frames of a traceback that are sent.
+FRAMES_MAX = 20
+# The classes that are copied: module, class, builder and content. An object gets the first entry that it is an instance
+# of. Its copy is exact if its own class has the builder's name.
+COPIED: list[tuple[str, str, str, Callable[[Any], Any]]] = [
+    ("builtins", "BaseException", "exception", lambda value: describe(value)),
+    ("builtins", "tuple", "tuple", list),
+    ("collections", "OrderedDict", "OrderedDict", lambda value: columns(value)),
+    ("collections", "Counter", "Counter", lambda value: columns(value)),
+    ("collections", "defaultdict", "defaultdict", lambda value: [value.default_factory, *columns(value)]),
+    ("collections.abc", "Mapping", "dict", lambda value: columns(value)),
+    ("_collections_abc", "dict_keys", "keys", list),
+    ("_collections_abc", "dict_values", "values", list),
+    ("_collections_abc", "dict_items", "items", list),
+    ("builtins", "frozenset", "frozenset", list),
+    ("collections.abc", "Set", "set", list),
+    ("collections", "deque", "deque", lambda value: [list(value), value.maxlen]),
+    ("builtins", "bytes", "bytes", lambda value: value.decode("latin-1")),
+    ("builtins", "bytearray", "bytearray", lambda value: value.decode("latin-1")),
+    ("builtins", "complex", "complex", lambda value: [float(value.real), float(value.imag)]),
+    ("builtins", "range", "range", lambda value: [value.start, value.stop, value.step]),
+    ("builtins", "slice", "slice", lambda value: [value.start, value.stop, value.step]),
+    ("builtins", "str", "plain", str.__str__),
+    ("builtins", "int", "plain", int.__int__),
+    ("builtins", "float", "plain", float.__float__),
+    ("builtins", "memoryview", "plain", bytes),
+    ("collections", "UserString", "plain", str),
+    ("re", "Pattern", "Pattern", lambda value: [value.pattern, int(value.flags)]),
+    ("numpy", "ndarray", "array_of_numpy", lambda value: [value.tolist(), value.dtype.name, value.shape]),
+    ("numpy", "floating", "plain", float),
+    ("numpy", "generic", "plain", lambda value: value.tolist()),
     ("decimal", "Decimal", "Decimal", str),
-    ("numbers", "Integral", "int", lambda value: hex(int(value))),
+    ("numbers", "Integral", "plain", int),
     ("numbers", "Rational", "Fraction", lambda value: [int(value.numerator), int(value.denominator)]),
-    ("numbers", "Real", "float", float),
-    ("datetime", "datetime", "datetime", lambda value: value.isoformat()),
+    ("numbers", "Real", "plain", float),
+    ("datetime", "datetime", "datetime", lambda value: [value.isoformat(), value.tzname()]),
     ("datetime", "date", "date", lambda value: value.isoformat()),
     ("datetime", "time", "time", lambda value: value.isoformat()),
     ("datetime", "timedelta", "timedelta", lambda value: [value.days, value.seconds, value.microseconds]),
     ("array", "array", "array", lambda value: [value.typecode, value.tolist()]),
+    ("collections.abc", "Sequence", "plain", list),
 ]
-BUILDERS: dict[str, Callable[[Any], Any]] = {
-    "int": lambda digits: int(digits, 16),
-    "float": float,
-    "complex": lambda parts: complex(*parts),
-    "bytes": lambda text: text.encode("latin-1"),
-    "bytearray": lambda text: bytearray(text, "latin-1"),
-    "range": lambda bounds: range(*bounds),
-    "tuple": tuple,
-    "set": set,
-    "frozenset": frozenset,
-    "deque": deque,
-    "keys": lambda keys: dict.fromkeys(keys).keys(),
-    "values": lambda values: dict(enumerate(values)).values(),
-    "items": lambda items: dict(items).items(),
-    "dict": lambda columns: dict(zip(*columns)),
-    "Counter": lambda columns: Counter(dict(zip(*columns))),
-    "OrderedDict": lambda columns: OrderedDict(zip(*columns)),
-    "lists": lambda rows: list(map(list, split(*rows))),
-    "tuples": lambda rows: list(map(tuple, split(*rows))),
-    "Decimal": lambda text: import_module("decimal").Decimal(text),
-    "Fraction": lambda parts: import_module("fractions").Fraction(*map(int.__index__, parts)),
-    "datetime": lambda text: import_module("datetime").datetime.fromisoformat(text),
-    "date": lambda text: import_module("datetime").date.fromisoformat(text),
-    "time": lambda text: import_module("datetime").time.fromisoformat(text),
-    "timedelta": lambda parts: import_module("datetime").timedelta(*parts),
-    "array": lambda parts: import_module("array").array(*parts),
-    "ndarray": lambda parts: numpy_array(*parts),
-    "opaque": lambda parts: Opaque(*parts),
-}
 
 
 class Encoder:
-    """The sending half. `iterators` stay with the program, and the tests ask for their items by position."""
+    """Encodes the answers of one program."""
 
-    def __init__(self) -> None:
-        self.iterators: list[Iterator[Any]] = []
+    def __init__(self, shared: SharedObjects) -> None:
+        self.shared, self.next_numbers = shared, count(-1, -1)
+        # The objects for which the tests have stand-ins, by position. The position of each is its `id`.
+        self.kept: dict[int, Any] = {}
+        # The entry of `COPIED` for each class, or None.
+        self.entries: dict[type, Any] = {}
+        # For the current answer: the numbers of the objects that it does not copy, its parts, and what it gets wrong.
+        self.numbers: dict[int, int] = {}
+        self.parts: list[Any] = []
+        self.uncopied = ""
         self.json = json.JSONEncoder(ensure_ascii=False, check_circular=False, separators=(",", ":")).encode
 
-    def encode(self, value: object) -> bytes:
-        if type(value) is int and -INTEGER_MAX < value < INTEGER_MAX:
-            return b"%d" % value
-        return self.json(self.convert(value, DEPTH_MAX)).encode("utf-8", "surrogatepass")
+    def encode(self, result: list[Any], is_sharing: bool) -> bytes:
+        """Encodes the only item of `result`. With `is_sharing`, the answer also updates the shared objects."""
+        is_sharing = is_sharing and bool(self.shared.objects or type(result[0]) not in SCALARS)
+        if (
+            type(result[0]) is int
+            and -INTEGER_MAX < result[0] < INTEGER_MAX
+            and not (is_sharing or self.uncopied)
+        ):
+            return b"%d" % result[0]
+        self.numbers, self.parts = self.shared.numbers if is_sharing else {}, []
+        first, changes = self.share(result) if is_sharing else ([], [])
+        value = self.convert(result[0], DEPTH_MAX)
+        # The list grows during the loop. Each part refers only to later ones, so these are sent first.
+        parts = [{"part": [at, self.convert(part, DEPTH_MAX)]} for at, part in enumerate(self.parts)]
+        steps = [
+            *first,
+            *reversed(parts),
+            *changes,
+            *([{"uncopied": self.uncopied}] if self.uncopied else []),
+        ]
+        self.parts, self.uncopied = [], ""
+        return self.json({"last": [*steps, value]} if steps else value).encode("utf-8", "surrogatepass")
+
+    def share(self, result: list[Any]) -> tuple[list[Any], list[Any]]:
+        """Shares what the program can still change. Returns the steps that create new objects, and that fill objects."""
+        changes = self.shared.take_changes()
+        changed = [number for number, content in changes.items() if type(content) is list]
+        if len(changed) < len(changes):
+            self.uncopied = "a change to an argument"
+        changes.clear()
+        # The snapshots count as second references, so everything in a changed object is shared.
+        raised = [result[0].args, *vars(result[0]).values()] if isinstance(result[0], BaseException) else []
+        held = reachable([*raised, *aliased([result, *map(self.shared.objects.get, changed)])])
+        created = []
+        for value in [it for key, it in held.items() if type(it) in MUTABLE and key not in self.numbers]:
+            empty, number = value.copy(), next(self.next_numbers)
+            empty.clear()
+            created.append({"share": [number, self.convert(empty, DEPTH_MAX)]})
+            self.shared.add(number, value)
+            changed.append(number)
+        contents = [self.convert_all(list(items(self.shared.objects[it])), DEPTH_MAX) for it in changed]
+        return created, [{"fill": pair} for pair in zip(changed, contents)]
 
     def convert(self, value: Any, depth: int) -> Any:
-        if value is None or isinstance(value, (str, float)):
-            return value
-        if isinstance(value, int):
-            return value if -INTEGER_MAX < value < INTEGER_MAX else {"int": hex(value)}
+        kind = type(value)
+        if kind in SCALARS:
+            return value if kind is not int or -INTEGER_MAX < value < INTEGER_MAX else {"int": hex(value)}
+        if id(value) in self.numbers:
+            return {"shared": self.numbers[id(value)]}
         if depth <= 0:
-            return opaque(value)
-        if isinstance(value, list):
+            self.parts.append(value)
+            return (
+                {"from_part": len(self.parts) - 1}
+                if len(self.parts) <= PARTS_MAX
+                else self.keep(self.parts.pop())
+            )
+        if kind is list:
             return self.convert_all(value, depth - 1)
-        for kind, name in COLLECTIONS:
-            if isinstance(value, kind):
-                return {name: self.convert_all(list(value), depth - 1)}
-        for kind, name in MAPPINGS:
-            if isinstance(value, kind):
-                return {name: [self.convert_all(list(part), depth - 1) for part in (value, value.values())]}
-        return self.convert_other(value, depth - 1)
+        if kind not in self.entries:
+            self.entries[kind] = next(
+                (it[2:] for it in COPIED if isinstance(value, loaded_class(*it[:2]))), None
+            )
+        if kind is type and is_known_class(value):
+            return {"class": [value.__module__, value.__name__]}
+        if not self.entries[kind]:
+            return self.keep(value)
+        builder, content = self.entries[kind][0], self.convert(self.entries[kind][1](value), depth - 1)
+        if builder == "tuple" and hasattr(kind, "_fields"):
+            return {"namedtuple": [self.keep(kind, kind.__name__), list(value._fields), content]}
+        is_exact = (
+            builder == kind.__name__ and kind.__module__ != "main" and not getattr(value, "tzinfo", None)
+        )
+        # The receiver decides whether it can rebuild an exception exactly.
+        if not is_exact and builder != "exception":
+            self.uncopied = f"an object of class `{kind.__name__}`"
+        return {builder: content}
 
-    def convert_other(self, value: Any, depth: int) -> Any:
-        if isinstance(value, (bytes, bytearray)):
-            return {"bytes" if isinstance(value, bytes) else "bytearray": value.decode("latin-1")}
-        if isinstance(value, complex):
-            return {"complex": [value.real, value.imag]}
-        if isinstance(value, range):
-            return {"range": self.convert([value.start, value.stop, value.step], depth)}
-        if isinstance(value, (UserString, memoryview)):
-            return self.convert(value.data if isinstance(value, UserString) else value.tobytes(), depth)
-        if is_instance(value, "numpy", "ndarray"):
-            return {"ndarray": self.convert([value.tolist(), value.dtype.name, value.shape], depth)}
-        if is_instance(value, "numpy", "generic") and not is_instance(value, "numpy", "floating"):
-            return self.convert(value.tolist(), depth)
-        for module, class_name, name, content in RARE:
-            if is_instance(value, module, class_name):
-                return {name: self.convert(content(value), depth)}
-        if isinstance(value, Sequence):
-            return self.convert(list(value), depth)
-        if isinstance(value, Iterator):
-            self.iterators.append(value)
-            return {"generator" if isinstance(value, GeneratorType) else "iterator": len(self.iterators) - 1}
-        return opaque(value)
-
-    def convert_all(self, items: list[Any], depth: int) -> Any:
+    def convert_all(self, values: list[Any], depth: int) -> Any:
         """Converts a list. Where its items are alike, no Python code runs for each of them."""
-        kinds = set(map(type, items))
+        kinds = set(map(type, values))
         if kinds <= SCALARS:
-            integers = items if kinds == {int} else [item for item in items if type(item) is int]
+            integers = values if kinds == {int} else [item for item in values if type(item) is int]
             if not integers or -INTEGER_MAX < min(integers) and max(integers) < INTEGER_MAX:
-                return items
-        elif depth > 0 and kinds in ({list}, {tuple}):
-            lengths = list(map(len, items))
-            cells = sum(lengths) >= CODED_CELLS_MIN and coded(items)
-            cells = cells or [self.convert_all(list(chain.from_iterable(items)), depth - 1)]
+                return values
+        elif depth > 0 and kinds in ({list}, {tuple}) and not (self.numbers and self.has_shared(values)):
+            lengths = list(map(len, values))
+            cells = sum(lengths) >= CODED_CELLS_MIN and coded(values)
+            cells = cells or [self.convert_all(list(chain.from_iterable(values)), depth - 1)]
             return {"lists" if list in kinds else "tuples": [lengths, *cells]}
-        return [self.convert(item, depth) for item in items]
+        return [self.convert(item, depth) for item in values]
 
+    def has_shared(self, values: list[Any]) -> bool:
+        return not self.numbers.keys().isdisjoint(map(id, values))
 
-class Decoder:
-    """The receiving half. `pull` returns the next item of an iterator of the program in a list, or an empty list."""
-
-    def __init__(self, pull: Callable[[int], list[Any]]) -> None:
-        self.builders = {
-            **BUILDERS,
-            "iterator": lambda position: RemoteIterator(pull, int(position)),
-            "generator": lambda position: RemoteGenerator(pull, int(position)),
+    def keep(self, value: Any, name: str = "") -> Any:
+        """Keeps the object here, and describes its stand-in."""
+        self.kept[id(value)], kind = value, type(value)
+        if kind is GeneratorType:
+            return {"generator": id(value)}
+        if isinstance(value, Iterator):
+            self.uncopied = f"an object of class `{kind.__name__}`"
+            return {"iterator": id(value)}
+        is_true, hashed = True, 0
+        with suppress(Exception):
+            is_true = bool(value)
+        with suppress(Exception):
+            hashed = hash(value)
+        is_iterable = hasattr(kind, "__iter__") or hasattr(kind, "__getitem__")
+        return {
+            "object": [
+                id(value),
+                name or kind.__name__,
+                is_true,
+                hashed,
+                isinstance(value, Sized),
+                is_iterable,
+            ]
         }
-        self.json = json.JSONDecoder(object_pairs_hook=self.build).raw_decode
-
-    def decode(self, message: bytes) -> Any:
-        """May raise any exception if the program has written the message itself."""
-        return self.json(message.decode("utf-8", "surrogatepass"))[0]
-
-    def build(self, pairs: list[tuple[str, Any]]) -> Any:
-        [(name, content)] = pairs
-        return self.builders[name](content)
 
 
-class Opaque:
-    """A result that is no plain value. It has a truth value and equals nothing."""
-
-    __slots__ = ("_is_true", "_name")
-
-    def __init__(self, name: object, is_true: object) -> None:
-        self._name, self._is_true = str(name), is_true is True
-
-    def __bool__(self) -> bool:
-        return self._is_true
-
-    def __eq__(self, other: object) -> bool:
-        return False
-
-    def __hash__(self) -> int:
-        return 0
-
-    def __repr__(self) -> str:
-        return f"<{self._name} object>"
-
-    def __reduce__(self) -> Any:
-        return object, ()
+def loaded_class(module: str, name: str) -> Any:
+    """The class, or an empty tuple of classes if its module has not been imported."""
+    return getattr(sys.modules.get(module), name, ())
 
 
-class RemoteIterator:
-    """An iterator of the program. It may be endless, so each item crosses when a test asks for it."""
-
-    def __init__(self, pull: Callable[[int], list[Any]], position: int) -> None:
-        self._pull, self._position = pull, position
-
-    def __iter__(self) -> RemoteIterator:
-        return self
-
-    def __next__(self) -> Any:
-        return next(iter(self._pull(self._position)))
-
-    def __repr__(self) -> str:
-        return "<iterator>"
-
-    def __reduce__(self) -> Any:
-        return iter, (list(self),)
+def is_known_class(kind: type) -> bool:
+    module, name = kind.__module__, kind.__name__
+    return (
+        kind is type(None)
+        or module in CLASS_MODULES
+        and name[0] != "_"
+        and kind is loaded_class(module, name)
+    )
 
 
-class RemoteGenerator(RemoteIterator):
-    """One that `isinstance` takes for a generator. Unlike a real one, it can be an argument of a further call."""
-
-    __class__: Any = GeneratorType
-
-
-def is_instance(value: object, module: str, class_name: str) -> bool:
-    """Whether it is of a class of this module, which is not imported for that."""
-    return isinstance(value, getattr(sys.modules.get(module), class_name, ()))
-
-
-def numpy_array(content: Any, kind: str, shape: tuple[int, ...]) -> Any:
-    """An array of numbers for tests that use numpy, and the plain content for all others."""
-    numpy = sys.modules.get("numpy")
-    if numpy and kind.rstrip("0123456789") in ("bool", "int", "uint", "float", "complex"):
-        return numpy.array(content, kind).reshape(shape)
-    return content
+def describe(error: BaseException) -> list[Any]:
+    """The names of its classes, its arguments, attributes and message, and its traceback without our own frames."""
+    classes = [[kind.__module__, kind.__name__] for kind in type(error).__mro__]
+    frames = traceback.extract_tb(error.__traceback__, -FRAMES_MAX)
+    lines = traceback.format_list([frame for frame in frames if not frame.filename.startswith("<roundhouse")])
+    lines += traceback.format_exception_only(type(error), error)
+    message = ""
+    with suppress(Exception):
+        message = str(error)
+    return [classes, error.args, vars(error), message, "".join(lines)]
 
 
-def opaque(value: object) -> Any:
-    try:
-        is_true = bool(value)
-    except Exception:  # noqa: BLE001
-        is_true = True
-    return {"opaque": [type(value).__name__, is_true]}
+def columns(mapping: Any) -> list[list[Any]]:
+    return [list(mapping), list(mapping.values())]
 
 
 def coded(rows: list[Any]) -> Any:
@@ -250,9 +249,3 @@ def coded(rows: list[Any]) -> Any:
     cells = chain.from_iterable(rows) if kind is float else codes
     is_exact = set(map(type, cells)) == {kind} and 0.0 not in codes
     return [letters.decode("latin-1"), list(codes)] if letters and is_exact else None
-
-
-def split(lengths: list[int], cells: Any, values: list[Any] | None = None) -> Iterator[Iterator[Any]]:
-    if values:
-        cells = map([*repeat(None, FIRST_CODE), *values].__getitem__, cells.encode("latin-1"))
-    return map(islice, repeat(iter(cells)), lengths)

@@ -1,0 +1,128 @@
+//! Compares the results of a function's tests with those of plain Python, which runs the program and all tests in one
+//! process.
+//!
+//! | the tests | are run again if | the second run can |
+//! |---|---|---|
+//! | are separate | a value did not cross exactly | turn a pass into a failure, or add a warning to a failure |
+//! | are joined, each in its own process | the harness has [`roundhouse_proto::task::IN_ORDER_LINE`] | replace any result |
+//!
+//! A program can forge the report of the second run, so that run never makes a separate test pass.
+
+use std::sync::Arc;
+
+use roundhouse_proto::task::{PROGRAM_LINE, code_of};
+use roundhouse_proto::{Case, CaseResult, Digest, Harness, TestSeparation, TestSet, Verdict};
+
+use super::evaluation::LoadedEvaluation;
+use crate::plan::not_run;
+
+const RUNNER: &str = include_str!("in_one_process.py");
+/// The second run has the time limit of one test for each of its tests, but for at most this many.
+const TIME_LIMITS_MAX: u64 = 4;
+/// The maximum length of the report about one test. It has an error of 500 characters, which JSON may escape.
+const REPORT_CHARS_MAX: usize = 6_100;
+
+/// A second run of a program, in one process with its tests.
+pub(super) struct OneProcessRun {
+    /// The indices of the tests that it runs.
+    tests: Vec<usize>,
+    separation: TestSeparation,
+    stop_on_first_failure: bool,
+}
+
+impl OneProcessRun {
+    /// Returns the run and its evaluation, which has a single test. Returns `None` if `results` need no second run.
+    pub(super) fn plan(
+        mut evaluation: LoadedEvaluation,
+        results: &[CaseResult],
+    ) -> Option<(Self, LoadedEvaluation)> {
+        let separation = evaluation.work.task.separation()?;
+        let is_in_order = evaluation.harness.as_ref().is_some_and(Harness::is_in_order);
+        let last = match separation {
+            TestSeparation::Separate => results.iter().rposition(|result| result.uncopied.is_some())?,
+            TestSeparation::Joined => (is_in_order && results.len() > 1).then(|| results.len() - 1)?,
+        };
+        let texts = evaluation.tests.cases[..=last].iter();
+        let texts = Vec::from_iter(texts.map(|case| String::from_utf8_lossy(&case.input)));
+        let setup = |at: usize| &texts[at][..texts[at].len() - code_of(&texts[at]).len()];
+        // A test that has exceeded a limit would probably end the second run too.
+        let is_included = |at: &usize| {
+            setup(*at) == setup(last) && (has_ended(&results[*at]) || results[*at].uncopied.is_some())
+        };
+        let tests = Vec::from_iter((0..=last).filter(is_included));
+        // A JSON list of strings is also a Python literal.
+        let codes = serde_json::json!(Vec::from_iter(tests.iter().map(|at| code_of(&texts[*at]))));
+        let setup = Some(setup(last))
+            .filter(|it| !it.is_empty())
+            .unwrap_or(PROGRAM_LINE);
+        let case = Case {
+            input: format!("{setup}{RUNNER}\nassert _run_tests(globals(), {codes}) == 0\n").into(),
+            ..evaluation.tests.cases[last].clone()
+        };
+        let work = &mut evaluation.work;
+        let factor = (tests.len() as u64).min(TIME_LIMITS_MAX);
+        work.limits.cpu_ms = work.limits.cpu_ms.saturating_mul(factor);
+        work.limits.wall_ms = work.limits.wall_ms.saturating_mul(factor);
+        work.output_chars = u32::try_from(tests.len() * REPORT_CHARS_MAX).unwrap_or(u32::MAX);
+        work.task = work.task.clone().with_separation(TestSeparation::Joined);
+        work.tests = Digest::of(&case.input);
+        let run = Self {
+            tests,
+            separation,
+            stop_on_first_failure: work.stop_on_first_failure,
+        };
+        evaluation.tests = Arc::new(TestSet { cases: vec![case] });
+        (factor > 0).then_some((run, evaluation))
+    }
+
+    /// Corrects `results` by the result of the second run. Afterwards, only failures that may be wrong have `uncopied`.
+    pub(super) fn correct(&self, results: &mut [CaseResult], second: &CaseResult) {
+        let report = [second.stdout.head.as_str(), &second.stdout.tail].concat();
+        // There is no report if the program has crashed or exceeded a limit, which is a failure in plain Python too.
+        let failures: Vec<Option<(Verdict, String)>> = serde_json::from_str(&report).unwrap_or_default();
+        let is_joined = self.separation == TestSeparation::Joined;
+        let mut is_stopped = false;
+        for (at, result) in results.iter_mut().enumerate() {
+            let failure = self.tests.binary_search(&at).ok().map(|at| failures.get(at));
+            let uncopied = result.uncopied.take();
+            match (failure, result.verdict == Verdict::Accepted, uncopied) {
+                (Some(Some(Some((verdict, error)))), true, uncopied) if is_joined || uncopied.is_some() => {
+                    result.verdict = match verdict {
+                        Verdict::WrongAnswer => Verdict::WrongAnswer,
+                        _ => Verdict::RuntimeError,
+                    };
+                    result.exit_code = Some(i32::from(result.verdict != Verdict::WrongAnswer));
+                    result.stderr_tail = format!(
+                        "{error}note: the test fails when the program and all tests run in one process\n"
+                    );
+                }
+                (Some(Some(None)), false, _) if is_joined && !is_stopped => {
+                    *result = CaseResult {
+                        not_run: false,
+                        exit_code: Some(0),
+                        ..not_run(result.case, Verdict::Accepted)
+                    };
+                }
+                (Some(None), false, _) if second.verdict != Verdict::InternalError => {}
+                (None | Some(None | Some(None)), false, Some(uncopied)) => {
+                    result.stderr_tail.push_str(&format!(
+                        "note: the program may be right. The test ran in a separate process, and this could not be \
+                         copied: {uncopied}\n"
+                    ));
+                    result.uncopied = Some(uncopied);
+                }
+                _ => {}
+            }
+            is_stopped |= self.stop_on_first_failure && result.verdict != Verdict::Accepted;
+        }
+    }
+}
+
+/// Whether the test passed or failed within its limits, or was skipped after such a failure.
+fn has_ended(result: &CaseResult) -> bool {
+    result.signal.is_none()
+        && matches!(
+            result.verdict,
+            Verdict::Accepted | Verdict::WrongAnswer | Verdict::RuntimeError
+        )
+}
