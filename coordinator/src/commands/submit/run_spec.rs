@@ -64,7 +64,8 @@ pub fn build_run_spec(
     }
     if !packages.is_empty() {
         note!(
-            "the tests need {}; install what is missing in the Python of every evaluation worker",
+            "the tests need {}; install what is missing in the Python of every evaluation worker. The sandbox hides \
+             most packages, except in a virtual environment that has a file `roundhouse-environment`",
             Vec::from_iter(packages.iter().cloned()).join(", ")
         );
     }
@@ -125,9 +126,14 @@ pub fn id_of(spec: &RunSpec, name: &str) -> anyhow::Result<RunId> {
         },
         ..spec.clone()
     };
+    let only_marker = Digest::of(roundhouse_proto::task::IN_ORDER_LINE.as_bytes());
     for problem in &mut hashed.problems {
         // Leave this field out of the hash: it is derived from the statement, and older releases lack it.
         problem.lacks_interactor = false;
+        // The same holds for this harness, which is derived from the tests.
+        problem.task = problem
+            .task
+            .map_harness(|it| Some(*it).filter(|it| *it != only_marker));
     }
     // Older releases have no rules for repeating calls, and the same command must still find a run that an older
     // release created. Hash the rules only if the user explicitly passed the default token limit, because in every

@@ -59,10 +59,14 @@ static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
     });
     environment.add_test("list", |value: &Jinja| value.kind() == ValueKind::Seq);
     environment.add_function("refuse", |reason: &str| Err::<(), _>(refusal(reason)));
-    environment.add_function("tested_function", |tests: Vec<String>, code: &Jinja| {
-        tested_function(&tests, code.as_str().unwrap_or(""))
-            .ok_or_else(|| refusal("expected a first test that calls a function"))
-    });
+    environment.add_function(
+        "tested_function",
+        |tests: Vec<String>, code: &Jinja, setup: Option<Vec<String>>| {
+            tested_function(&tests, code.as_str().unwrap_or(""), &setup.unwrap_or_default()).ok_or_else(
+                || refusal("expected a test that calls a function that it does not define itself"),
+            )
+        },
+    );
     environment
 });
 

@@ -11,7 +11,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use roundhouse_proto::language::Lexer;
-use roundhouse_proto::task::code_of;
+use roundhouse_proto::task::{IN_ORDER_LINE, code_of};
 use roundhouse_proto::{Case, Harness, Language, Problem, TaskType, TestSeparation, Tier};
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
@@ -122,6 +122,13 @@ pub(super) fn separate(
     let harness = (!harness.is_empty()).then(|| Harness::new(&harness));
     problem.task = TaskType::of(entry_point, harness).with_separation(TestSeparation::Separate);
     Ok(())
+}
+
+/// Marks joined tests as the statements of one file, as the assertions of a list are.
+pub(super) fn keep_in_order(problem: &mut Problem) {
+    let harness = [problem.task.harness().map_or("", Harness::source), IN_ORDER_LINE].concat();
+    let entry_point = problem.task.entry_point().map(str::to_owned);
+    problem.task = TaskType::of(entry_point, Some(Harness::new(&harness)));
 }
 
 /// Whether any of `fields` is present and is neither null nor an empty string. Dataframe libraries write a missing

@@ -1,17 +1,92 @@
 //! Analyses a test's Python code to find which function it tests and whether it checks anything.
 
+use std::collections::BTreeSet;
+
 use roundhouse_proto::language::{Lexer, is_word, words};
 use roundhouse_proto::task::code_of;
 
-use super::names::is_listed;
+use super::names::{PythonToken, StatementBlock, TokenRole, blocks, is_listed};
 
-/// Returns the function tested by the first assertion in `tests`. `code` is the reference solution.
-pub(crate) fn tested_function(tests: &[String], code: &str) -> Option<String> {
-    match tests.first() {
-        Some(test) => function_of(test, code),
+/// The built-in names that are never taken for the function under test, unless the reference solution defines them.
+const USUAL_BUILTINS: &str = "abs all and any assert bool dict enumerate float frozenset if in int is isclose \
+    isinstance len list map max min next not or range repr reversed round set sorted str sum tuple type zip";
+/// The other built-in functions. A task may ask for a function that has one of these names.
+const OTHER_BUILTINS: &str = "ascii bin bytearray bytes callable chr complex delattr dir divmod eval exec filter \
+    format getattr globals hasattr hash hex id input issubclass iter locals memoryview object oct open ord pow print \
+    property setattr slice super vars";
+
+/// Returns the function under test. `code` is the reference solution, and `setup` runs before each test.
+///
+/// That is the last top-level function of `code` that the first test calls. Failing that, it is a name that only the
+/// program can define. A name that the tests define or import is never chosen.
+pub(crate) fn tested_function(tests: &[String], code: &str, setup: &[String]) -> Option<String> {
+    let Some(first) = tests.first() else {
         // Without tests, the function is never called and no program passes, so any name will do.
-        None => Some("solution".to_owned()),
+        return Some("solution".to_owned());
+    };
+    let parts = Vec::from_iter(tests.iter().chain(setup).flat_map(|test| blocks(test)));
+    let bound = parts
+        .iter()
+        .flat_map(StatementBlock::tokens)
+        .filter(|it| it.binds());
+    let bound = BTreeSet::from_iter(bound.map(|it| it.text.as_str()));
+    let own = parts
+        .iter()
+        .flat_map(StatementBlock::globals)
+        .filter(|it| it.role != TokenRole::Variable);
+    let own = BTreeSet::from_iter(own.map(|it| it.text.as_str()));
+    let called = Vec::from_iter(called(first).into_iter().filter(|name| !own.contains(name)));
+    let mut defined = code.lines().filter_map(|line| {
+        let rest = line.strip_prefix("def ")?;
+        Some(rest.split('(').next().unwrap_or("").trim())
+    });
+    if let Some(name) = defined.rfind(|name| called.contains(name)) {
+        return Some(name.to_owned());
     }
+    let uses = parts
+        .iter()
+        .flat_map(|block| &block.statements)
+        .flat_map(|it| used(it));
+    // The names in an f-string have no tokens, so the text is searched too.
+    let uses = uses.chain(called.iter().map(|name| (*name, NameUse::Text)));
+    let free = uses.filter(|(name, _)| !is_listed(USUAL_BUILTINS, name) && !own.contains(name));
+    let free = free.filter(|(name, how)| *how == NameUse::Call || !bound.contains(name));
+    let rank = |(name, how): &(&str, NameUse)| {
+        let is_builtin = is_listed(OTHER_BUILTINS, name) || name.ends_with("Error") || *name == "Exception";
+        (
+            bound.contains(name),
+            is_builtin,
+            *how,
+            name.starts_with(char::is_uppercase),
+        )
+    };
+    free.min_by_key(rank).map(|(name, _)| name.to_owned())
+}
+
+/// How a test uses a name. The earlier variants suggest more strongly that it is the function under test.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum NameUse {
+    Call,
+    /// It is an argument or a decorator, as in `map(f, xs)`.
+    Value,
+    /// It looks like a call, but may be in a string or a comment.
+    Text,
+}
+
+fn used(tokens: &[PythonToken]) -> impl Iterator<Item = (&str, NameUse)> {
+    let names = tokens
+        .iter()
+        .enumerate()
+        .filter(|(_, it)| it.role == TokenRole::Used);
+    names.filter_map(
+        |(at, token)| match tokens.get(at + 1).map(|next| next.text.as_str()) {
+            Some("(") => Some((token.text.as_str(), NameUse::Call)),
+            Some("," | ")") | None if token.depth > 0 || tokens[0].text == "@" => {
+                Some((token.text.as_str(), NameUse::Value))
+            }
+            _ => None,
+        },
+    )
 }
 
 /// Whether a test of `function` appears unable to fail, because its top-level code neither asserts anything nor calls a
@@ -46,23 +121,8 @@ pub(crate) fn is_name(text: &str) -> bool {
     !text.starts_with(|first: char| first.is_ascii_digit()) && !text.is_empty() && text.chars().all(is_word)
 }
 
-/// Returns the function under test, which is the last top-level function in `code` that the test calls. If there is
-/// none, returns the first name that the test calls, excluding attributes and Python built-ins.
-fn function_of(test: &str, code: &str) -> Option<String> {
-    const BUILTINS: &str = "abs all and any assert bool dict enumerate float frozenset if in int is isclose isinstance \
-        len list map max min next not or range repr reversed round set sorted str sum tuple type zip";
-    let called = called(test);
-    let mut defined = code.lines().filter_map(|line| {
-        let rest = line.strip_prefix("def ")?;
-        Some(rest.split('(').next().unwrap_or("").trim())
-    });
-    let known = defined.rfind(|name| called.contains(name));
-    let first = || called.iter().find(|name| !is_listed(BUILTINS, name)).copied();
-    known.or_else(first).map(str::to_owned)
-}
-
 /// Returns the names that are followed by an opening parenthesis, excluding attributes.
-fn called(text: &str) -> Vec<&str> {
+pub(super) fn called(text: &str) -> Vec<&str> {
     let names = text.match_indices('(').filter_map(|(at, _)| {
         let before = text[..at].trim_end();
         let (before, name) = before.split_at(before.trim_end_matches(is_word).len());
@@ -133,8 +193,41 @@ mod tests {
             ("assert isinstance(sum(unknown(1)), int)", "", Some("unknown")),
             ("assert sorted([2, 1]) == [1, 2]", "", None),
             ("assert True", "def f():", None),
+            (
+                "def same(a, b):\n    return a == b\nassert same(f(1), 1)",
+                "",
+                Some("f"),
+            ),
+            (
+                "def same(a, b): pass\nassert same(f(1), 1)",
+                "def f(x):\ndef same(a, b):",
+                Some("f"),
+            ),
+            (
+                "from unittest.mock import patch\nwith patch('a') as p:\n    f(1)",
+                "",
+                Some("f"),
+            ),
+            ("def check(g):\n    assert g(1)\ncheck(f)", "", Some("f")),
+            (
+                "# One case (easy)\nxs = bytes(3)\nassert hasattr(f(xs), 'a')",
+                "",
+                Some("f"),
+            ),
+            ("assert Counter(f([1])) == Counter([1])", "", Some("f")),
+            ("assert list(map(f, [1])) == [2]", "", Some("f")),
+            ("@f\ndef g(): pass\nassert g()", "", Some("f")),
+            ("assert f'{Money(1)}' == '$1'", "", Some("Money")),
+            ("assert divmod(1, 2) == 3", "", Some("divmod")),
+            ("assert in_setup(f(1))", "", Some("f")),
+            ("from math import sqrt\nassert sqrt(4) == 2", "", None),
         ] {
-            assert_eq!(function_of(test, code).as_deref(), name, "{test}");
+            let setup = ["def in_setup(x): return x".to_owned()];
+            assert_eq!(
+                tested_function(&[test.to_owned()], code, &setup).as_deref(),
+                name,
+                "{test}"
+            );
         }
     }
 }

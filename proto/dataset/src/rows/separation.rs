@@ -5,12 +5,17 @@
 //! they keep the tests in the program's process, because separating them by mistake would change the verdicts of honest
 //! programs.
 
+mod arguments;
+
 use std::collections::{BTreeMap, BTreeSet};
 
+use roundhouse_proto::language::{PYTHON_KEYWORDS, is_word};
 use roundhouse_proto::task::{TESTS_LINE, code_of};
 use roundhouse_proto::{Harness, Language, Problem};
 use roundhouse_text::quote::quoted;
 
+use self::arguments::{is_in_generator, may_be_large};
+use super::functions::called;
 use super::names::{LITERAL, PythonToken, StatementBlock, TokenRole, blocks, free_names, is_listed};
 use crate::benchmark::RowMapping;
 
@@ -85,6 +90,12 @@ pub(super) fn needs(problem: &Problem, mapping: &RowMapping) -> SeparationNeeds 
         reference: by_name(&reference),
         reference_reads: &free_names(&reference) | &variables.map(|name| name.text.as_str()).collect(),
         has_classes: !classes.is_empty(),
+        may_be_class: function.starts_with(char::is_uppercase)
+            && !mapping.has_only_pairs()
+            && !reference
+                .iter()
+                .chain(&statement)
+                .any(|block| block.globals().any(|it| it.text == function)),
     };
     let is_object = |block: &&StatementBlock| {
         block.globals().any(|name| name.text == function) || PROTOCOLS.split(' ').any(|name| block.has(name))
@@ -137,6 +148,8 @@ struct ProblemContext<'b> {
     reference_reads: BTreeSet<&'b str>,
     /// Whether a result might be an instance of a class that the program defines.
     has_classes: bool,
+    /// Whether the tested name is capitalised like a class, and the problem does not show its definition.
+    may_be_class: bool,
 }
 
 /// What a piece of test code is used for.
@@ -152,10 +165,17 @@ impl ProblemContext<'_> {
     /// Resolves each free name in the test to its definition.
     fn test(&self, test: &str) -> (String, Option<String>) {
         let code = code_of(test);
-        let [setup, own] = [&test[..test.len() - code.len()], code].map(blocks);
+        let code_and_calls = format!("{code}\n{}", calls_in_f_strings(code));
+        let [setup, own] = [&test[..test.len() - code.len()], &code_and_calls].map(blocks);
         let mut obstacle = library_name(&setup, INSTRUMENTS).map(uses);
+        let tokens = own.iter().flat_map(StatementBlock::tokens);
+        let used = BTreeSet::from_iter(tokens.filter(|it| !it.binds()).map(|it| it.text.as_str()));
         let set = own.iter().flat_map(StatementBlock::globals).find(|name| {
+            // Without a reference solution, a constant that the test never reads must be meant for the program.
+            let is_constant = self.reference.is_empty() && name.text.starts_with(char::is_uppercase);
+            let is_unread = is_constant && name.role == TokenRole::Variable && !used.contains(&*name.text);
             !matches!(name.role, TokenRole::Imported(_)) && self.reference_reads.contains(&*name.text)
+                || is_unread
         });
         obstacle = obstacle.or(set.map(|name| format!("a test sets {} for the program", quoted(&name.text))));
         let setup = by_name(&setup);
@@ -208,6 +228,7 @@ impl ProblemContext<'_> {
                 }
             }
             obstacle = obstacle.or_else(|| scope.obstacle(purpose));
+            obstacle = obstacle.or_else(|| scope.repeated_argument().filter(|_| may_be_large(test)));
         }
         let class = own
             .iter()
@@ -343,44 +364,7 @@ impl<'a> TestScope<'a> {
                 })
             })
             .or_else(|| self.needs_identity())
-    }
-
-    /// Returns the reason, if any, why arguments and results cannot be copied between processes. Copying fails if a
-    /// later statement mutates a result, or reads an argument whose mutations are not copied back.
-    fn needs_identity(&self) -> Option<String> {
-        let (mut results, mut arguments) = (BTreeSet::new(), BTreeSet::new());
-        for tokens in self.statements() {
-            let is_call = |at: &usize| self.may_be_function(&tokens[*at]) && text(tokens, at + 1) == "(";
-            let first = text(tokens, 0);
-            if results.contains(first) && matches!(text(tokens, 1), "[" | ".") {
-                return Some(format!("a test changes the result {}", quoted(first)));
-            }
-            if !(0..tokens.len()).any(|at| is_call(&at)) {
-                let Some(argument) = tokens.iter().find(|it| arguments.contains(&*it.text)) else {
-                    continue;
-                };
-                return Some(format!(
-                    "a test looks at the argument {} again",
-                    quoted(&argument.text)
-                ));
-            }
-            results.extend((text(tokens, 1) == "=").then_some(first));
-            let passed = tokens.iter().enumerate().zip(self.in_arguments(tokens));
-            arguments.extend(passed.filter_map(|((at, token), is_argument)| {
-                let (before, after) = (text(tokens, at.wrapping_sub(1)), text(tokens, at + 1));
-                let is_copied = match token.role {
-                    TokenRole::Used => {
-                        before == "*"
-                            || after == "["
-                            || self.has_numpy && self.variables.contains(&*token.text)
-                    }
-                    TokenRole::Attribute(_) => after != "(",
-                    _ => false,
-                };
-                (is_argument && is_copied).then_some(&*token.text)
-            }));
-        }
-        None
+            .or_else(|| self.stateful_argument())
     }
 
     fn token_obstacle(
@@ -408,7 +392,12 @@ impl<'a> TestScope<'a> {
             }
             // If the program returned an instance of one of its own classes, the test would only see an opaque value.
             TokenRole::Used if self.context.has_classes && is_listed("asdict repr str", name) => true,
-            TokenRole::Used if self.context.is_function(name) => matches!(near(-1), "@" | "with"),
+            TokenRole::Used if self.context.is_function(name) => {
+                if self.context.may_be_class && !is_compared_directly(tokens, at) {
+                    return Some(format!("the tests may work on objects of {}", quoted(name)));
+                }
+                matches!(near(-1), "@" | "with" | "is") || (near(-2), near(-1)) == ("is", "not")
+            }
             // The test passes one of its own functions as a value, calls a result, or checks a result's identity.
             TokenRole::Used if self.functions.contains(name) => near(1) != "(" && !is_key,
             TokenRole::Used if self.variables.contains(name) => {
@@ -424,35 +413,29 @@ impl<'a> TestScope<'a> {
         };
         is_obstacle.then(|| uses(name))
     }
-
-    /// Whether the statement calls the tested function, discards the result, and passes arguments whose mutations would
-    /// not be copied back.
-    fn discards_result(&self, tokens: &[PythonToken], in_arguments: &[bool]) -> bool {
-        let [function, _, arguments @ .., _] = tokens else {
-            return false;
-        };
-        let is_call = self.may_be_function(function) && !in_arguments[2..tokens.len() - 1].contains(&false);
-        let is_plain = |(at, token): (usize, &PythonToken)| match token.role {
-            TokenRole::Used => {
-                token.depth == 1 && !self.has_numpy && !is_listed("( [ .", text(arguments, at + 1))
-            }
-            _ => token.text != "*" || text(arguments, at + 1) == LITERAL,
-        };
-        is_call && !arguments.iter().enumerate().all(is_plain)
-    }
 }
 
-/// Whether the `for` token at index `at` is part of a generator expression that no other call consumes.
-fn is_in_generator(tokens: &[PythonToken], at: usize, scope: &TestScope<'_>) -> bool {
-    let opener = tokens[..at]
-        .iter()
-        .rposition(|token| token.depth < tokens[at].depth);
-    opener
-        .filter(|opener| *opener > 0 && tokens[*opener].text == "(")
-        .is_some_and(|opener| {
-            let callee = &tokens[opener - 1];
-            callee.role == TokenRole::Syntax || scope.may_be_function(callee)
-        })
+/// Whether the token at index `at` starts a call that an assertion tests by itself, or compares with something.
+fn is_compared_directly(tokens: &[PythonToken], at: usize) -> bool {
+    let closer = (at + 2..tokens.len()).find(|it| tokens[*it].depth == tokens[at].depth);
+    matches!(text(tokens, at.wrapping_sub(1)), "assert" | "not")
+        && closer.is_some_and(|closer| matches!(text(tokens, closer + 1), "" | "," | "==" | "!=" | "is"))
+}
+
+/// Returns a statement that uses each name that the code seems to call in an f-string, where it has no token.
+fn calls_in_f_strings(code: &str) -> String {
+    let starts = code.match_indices("f'").chain(code.match_indices("f\""));
+    let starts = starts.filter(|(at, _)| !code[..*at].ends_with(is_word));
+    let texts = starts.filter_map(|(at, start)| {
+        code[at + 2..]
+            .split(['\n', char::from(start.as_bytes()[1])])
+            .next()
+    });
+    let fields = texts.flat_map(|text| text.split('{').skip(1).filter_map(|it| it.split('}').next()));
+    let names = fields
+        .flat_map(called)
+        .filter(|name| !is_listed(PYTHON_KEYWORDS, name));
+    names.flat_map(|name| ["assert ", name, "() == 0\n"]).collect()
 }
 
 fn uses(name: &str) -> String {

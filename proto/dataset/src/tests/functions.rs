@@ -117,7 +117,7 @@ fn error_for_invalid_function_row_identifies_the_field() {
         ),
         (
             r#"{"task_id":"a","text":"p","test_list":["assert True"]}"#,
-            "field `test_list`: expected a first test that calls a function",
+            "field `test_list`: expected a test that calls a function that it does not define itself",
         ),
         (r#"{"task_id":"a","test_list":[]}"#, "field `text` is missing"),
     ] {

@@ -113,6 +113,9 @@ fn plain_value_tests_are_separated_without_changes() {
         "import unittest\nclass T(unittest.TestCase):\n  def test(self):\n    self.assertTrue(f(1))\n\
          assert unittest.TestLoader().loadTestsFromTestCase(T).run().wasSuccessful()",
         "assert _same(f(_chain([1]), Node(1, None)), 2)",
+        "xs = [1, 2]\nfor x in range(3):\n    assert f(xs, x)",
+        "n = 10 ** 5\nfor x in range(n):\n    xs = [x]\n    assert f(xs, n)",
+        "xs = []\nfor x in range(1000):\n    xs.append(x)\nassert f(xs)",
         "class Point:\n    pass\n#: program\nassert f(Point())",
         "_check(candidate, \"def f(x): return y\", \"lambda given: given\")",
     ] {
@@ -148,6 +151,7 @@ fn harness_imports_packages_added_to_a_test() {
 fn test_stays_in_program_process_when_necessary() {
     for (test, name) in [
         ("assert f(1) == other(1)", "other"),
+        ("assert f(1) == f'{other(1)} (a)'", "other"),
         ("assert f(1) == unfinished(1)", "unfinished"),
         ("f(1)\nassert log == [1]", "log"),
         ("assert f(1) == LIMIT", "LIMIT"),
@@ -192,6 +196,23 @@ fn test_stays_in_program_process_when_necessary() {
             "c = {1: [2]}\nassert f(c[1]) is None\nassert c[1]",
             "looks at the argument `c` again",
         ),
+        (
+            "a = [[1]]\nassert list(map(f, a))\nassert a[0]",
+            "looks at the argument `a` again",
+        ),
+        ("assert f(1) is f(1)", "uses `f`"),
+        (
+            "import itertools\nc = itertools.count()\nassert f(c)",
+            "passes `c`, whose state is not copied back",
+        ),
+        (
+            "g = (x for x in [1])\nassert f(g)",
+            "passes `g`, whose state is not copied back",
+        ),
+        (
+            "xs = list(range(10 ** 5))\nassert all(f(xs, x) for x in xs)",
+            "passes `xs` to many calls, and each would copy it",
+        ),
         ("assert f(1)(2)", "calls the result of a call"),
         ("class A:\n    pass\nassert f(A())", "defines a class"),
         ("LIMIT = 4\nassert f(1)", "sets `LIMIT` for the program"),
@@ -232,6 +253,29 @@ fn code_outside_the_tests_can_prevent_separation() {
         ),
     ] {
         assert_eq!(parts.outcome("assert f(digits(1)).pop()"), Err(reason.to_owned()));
+    }
+}
+
+#[test]
+fn list_of_assertions_about_a_class_is_joined_in_order() {
+    for (test, is_separate) in [
+        ("assert Find_Min([2, 1]) == 1", true),
+        ("assert not IsPrime(4), 'even'", true),
+        ("assert len(Bag([1])) == 1", false),
+        ("assert Bag([1]) == Bag([1])", false),
+    ] {
+        let row = json!({"task_id": 1, "text": "", "code": "", "test_list": [test, test]});
+        let file = TempDataFile::new(row.to_string().as_bytes());
+        let problems = UnpackedDataset::of(load(&[file.path()], None).unwrap())
+            .unwrap()
+            .problems;
+        let task = &problems[0].task;
+        assert_eq!(task.is_separate(), is_separate, "{test}");
+        assert_eq!(
+            task.harness().is_some_and(Harness::is_in_order),
+            !is_separate,
+            "{test}"
+        );
     }
 }
 
