@@ -197,7 +197,10 @@ impl ComposeStack {
             dir.is_some()
         });
         let dir = dir.unwrap();
-        self.outputs().join(Path::new(&dir).file_name().unwrap())
+        let dir = self.outputs().join(Path::new(&dir).file_name().unwrap());
+        // The coordinator writes the reports after the run's state has changed, and summary.json is the last of them.
+        wait_until("the reports are written", || dir.join("summary.json").exists());
+        dir
     }
 
     /// Returns the container id of a single-container service.
