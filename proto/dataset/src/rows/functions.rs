@@ -43,6 +43,9 @@ pub(crate) fn tested_function(tests: &[String], code: &str, setup: &[String]) ->
     if let Some(name) = defined.rfind(|name| called.contains(name)) {
         return Some(name.to_owned());
     }
+    let nested = parts.iter().flat_map(StatementBlock::tokens);
+    let nested = nested.filter(|it| matches!(it.role, TokenRole::Defined | TokenRole::Imported(_)));
+    let own = BTreeSet::from_iter(nested.map(|it| it.text.as_str()));
     let uses = parts
         .iter()
         .flat_map(|block| &block.statements)
@@ -67,6 +70,8 @@ pub(crate) fn tested_function(tests: &[String], code: &str, setup: &[String]) ->
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum NameUse {
     Call,
+    /// It is capitalised and has an attribute, as in `Converter.to_binary(5)`.
+    Class,
     /// It is an argument or a decorator, as in `map(f, xs)`.
     Value,
     /// It looks like a call, but may be in a string or a comment.
@@ -81,6 +86,9 @@ fn used(tokens: &[PythonToken]) -> impl Iterator<Item = (&str, NameUse)> {
     names.filter_map(
         |(at, token)| match tokens.get(at + 1).map(|next| next.text.as_str()) {
             Some("(") => Some((token.text.as_str(), NameUse::Call)),
+            Some(".") if token.text.starts_with(char::is_uppercase) => {
+                Some((token.text.as_str(), NameUse::Class))
+            }
             Some("," | ")") | None if token.depth > 0 || tokens[0].text == "@" => {
                 Some((token.text.as_str(), NameUse::Value))
             }
@@ -218,6 +226,8 @@ mod tests {
             ("assert list(map(f, [1])) == [2]", "", Some("f")),
             ("@f\ndef g(): pass\nassert g()", "", Some("f")),
             ("assert f'{Money(1)}' == '$1'", "", Some("Money")),
+            ("assert Query.select('a') == 'COUNT(a)'", "", Some("Query")),
+            ("def g(x):\n    def h(): pass\n    h()\nassert g(1)", "", None),
             ("assert divmod(1, 2) == 3", "", Some("divmod")),
             ("assert in_setup(f(1))", "", Some("f")),
             ("from math import sqrt\nassert sqrt(4) == 2", "", None),
