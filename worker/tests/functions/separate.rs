@@ -130,11 +130,12 @@ def f(name):
 
 #[tokio::test]
 async fn timeout_caused_by_copies_has_a_warning() {
-    let case = "xs = list(range(200_000))\nfor _ in range(100_000):\n    assert f(xs) == 200_000";
+    let case = "text = 'a' * 4_000_000\nfor _ in range(100_000):\n    assert f(text) == 4_000_000";
     let mut evaluation = separate(evaluation("f = len", "f", &[case]));
-    evaluation.work.limits.cpu_ms = 2_000;
+    // On a busy host, the two processes could wait for each other until the wall-clock limit, which gives IE.
+    evaluation.work.limits.wall_ms = 120_000;
     let results = pool().evaluate(evaluation).await.unwrap().cases;
-    assert_eq!(codes(&results), "TLE");
+    assert_eq!(codes(&results), "TLE", "{results:?}");
     assert!(results[0].uncopied.as_ref().unwrap().contains("a large value"));
 }
 
