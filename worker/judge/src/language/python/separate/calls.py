@@ -11,7 +11,6 @@ import sys
 from _thread import RLock
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import suppress
 from io import BytesIO
 from operator import methodcaller
 from pickle import Pickler, Unpickler, dumps
@@ -28,6 +27,8 @@ from stand_ins import StandIn
 SET_MARK, FROZEN_SET_MARK, NAN_MARK = b"\x8f\x94", b"\x91\x94", b"G\x7f\xf8\0\0"
 # Values that are never shared, since a copy of them is as good.
 UNSHARED = {*SCALARS, tuple, frozenset, bytes, type, FunctionType, ModuleType}
+# The usual types of arguments, apart from scalars.
+PLAIN = {list, tuple, dict, bytes}
 # A test that makes more calls than this, and copies more bytes than this, may time out because of the copies.
 COSTLY_CALLS_MIN, COSTLY_BYTES_MIN = 10, 32 << 20
 # The recursion limit for pickling a deeply nested argument.
@@ -124,10 +125,8 @@ class Remote:
                 self.doubt("the identity of a NaN")
             self.send(side.CALL, [self.last_call])
             kind, answer = self.receive_call()
-            self.calls, self.copied_bytes = (
-                self.calls + 1,
-                self.copied_bytes + len(self.last_call) + len(answer),
-            )
+            self.calls += 1
+            self.copied_bytes += len(self.last_call) + len(answer)
             if self.calls > COSTLY_CALLS_MIN and self.copied_bytes > COSTLY_BYTES_MIN:
                 self.doubt("a large value, for so many calls within the time limit")
                 self.report_doubt()
@@ -156,17 +155,18 @@ class Remote:
         Other arguments are copied, even if the test can reach them. Many tests compute the expected value from a table
         of inputs after `f(*row)`, and a program could pass those by emptying its arguments.
         """
-        shared, variables = self.shared, variables_of(sys._getframe())
-        if not (variables or shared.objects):
-            call = self.pack(target, arguments, keywords, ({}, [], [], False))
-            if not has_set(call):
-                return call
+        shared, given = self.shared, reachable([*arguments, *keywords.values()])
+        variables = variables_of(sys._getframe(2)) if given else set()
+        kinds = set(map(type, given.values()))
+        # Most calls have nothing to share.
+        if not shared.objects and kinds <= PLAIN and variables.isdisjoint(given):
+            is_watched = bool(variables) and not kinds <= UNSHARED
+            return self.pack(target, arguments, keywords, ({}, [], [], is_watched))
         changes = shared.take_changes()
         contents = [(shared.objects[number], new) for number, new in changes.items() if type(new) is list]
         if len(contents) < len(changes):
             self.doubt("a change to an argument")
         released = shared.release_unused()
-        given = reachable([*arguments, *keywords.values()])
         held = reachable([*(given[key] for key in variables & given.keys()), *(it for it, _ in contents)])
         unsent = [it for key, it in {**given, **held}.items() if key not in shared.numbers]
         # The program rebuilds each set, so that it has the same order.
@@ -190,8 +190,10 @@ class Remote:
         call, numbers = (target, arguments, keywords, update), self.shared.numbers if update else {}
         try:
             if not (numbers or self.decoder.stand_ins):
-                with suppress(RecursionError):
+                try:
                     return dumps(call, -1)
+                except RecursionError:
+                    pass
             file, depth = BytesIO(), sys.getrecursionlimit()
             request = Request(file, -1)
             request.numbers = numbers
@@ -295,11 +297,12 @@ def has_set(call: bytes) -> bool:
 
 def variables_of(frame: FrameType | None) -> set[int]:
     """The ids of the objects in those variables that the running code of the test can name."""
-    found: set[int] = set()
+    values: list[Any] = []
     while frame:
-        if not frame.f_code.co_filename.startswith(("<roundhouse", "<string>")):
+        code = frame.f_code
+        if not code.co_filename.startswith(("<roundhouse", "<string>")):
             names, own = frame.f_globals, frame.f_locals
-            values = [*map(names.get, frame.f_code.co_names), *(own.values() if own is not names else ())]
-            found.update(id(it) for it in values if type(it) not in UNSHARED or type(it) is tuple)
+            values += map(names.get, code.co_names)
+            values += own.values() if own is not names else ()
         frame = frame.f_back
-    return found
+    return {id(it) for it in values if type(it) not in UNSHARED or type(it) is tuple}

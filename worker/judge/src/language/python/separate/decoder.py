@@ -79,8 +79,9 @@ class Decoder:
         """Returns the value. The numbers of the objects that are no longer shared follow it. May raise any exception."""
         text = message.decode("utf-8", "surrogatepass")
         value, end = self.json(text)
-        for number in text[end:].split():
-            self.shared.remove(int(number))
+        if end < len(text):
+            for number in text[end:].split():
+                self.shared.remove(int(number))
         return value
 
     def build(self, pairs: list[tuple[str, Any]]) -> Any:

@@ -52,8 +52,8 @@ class Program:
             answer = self.encoder.encode(result, self.is_sharing)
         except BaseException as error:  # noqa: BLE001
             kind, answer = side.RAISED, self.encoder.encode([error], self.is_sharing)
-        result = []
         if self.is_sharing and self.shared.objects:
+            result = []
             answer += b"".join(b" %d" % number for number in self.shared.release_unused())
         return kind, answer
 

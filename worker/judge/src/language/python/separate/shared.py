@@ -9,13 +9,14 @@ from __future__ import annotations
 
 import sys
 from collections import Counter, OrderedDict, defaultdict, deque
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from itertools import chain, compress
 from operator import is_not
 from pickle import dumps
 from typing import Any
 
 SCALARS = {type(None), bool, int, float, str}
+SEQUENCES = {list, tuple}
 DICTIONARIES = {dict, OrderedDict, Counter, defaultdict}
 # The types whose changes can be copied.
 MUTABLE = {list, set, bytearray, deque, *DICTIONARIES}
@@ -76,6 +77,11 @@ def items(value: Any) -> Iterable[Any]:
     return value if type(value) in CONTAINERS else ()
 
 
+def items_of_all(values: Collection[Any]) -> Iterable[Any]:
+    """The items of all these values. No Python code runs for each of them if they are lists and tuples."""
+    return chain.from_iterable(values if SEQUENCES.issuperset(map(type, values)) else map(items, values))
+
+
 def snapshot(value: Any) -> Any:
     """A list of the items of a mutable container. For other objects, a pickle that only serves to detect a change."""
     if type(value) in MUTABLE:
@@ -112,15 +118,15 @@ def reachable(values: Iterable[Any]) -> dict[int, Any]:
     found: dict[int, Any] = {}
     while level := {id(it): it for it in values if type(it) not in SCALARS and id(it) not in found}:
         found.update(level)
-        values = chain.from_iterable(map(items, level.values()))
+        values = items_of_all(level.values())
     return found
 
 
 def aliased(level: list[Any]) -> list[Any]:
     """The outermost containers in these containers that have a second reference, from anywhere in this process."""
     found: list[Any] = []
-    while not CONTAINERS.isdisjoint(map(type, chain.from_iterable(map(items, level)))):
-        level = [it for it in chain.from_iterable(map(items, level)) if type(it) in CONTAINERS]
+    while not CONTAINERS.isdisjoint(map(type, items_of_all(level))):
+        level = [it for it in items_of_all(level) if type(it) in CONTAINERS]
         # Its parent, `level` and `map` each hold one reference.
         counts = list(map(count_references, level))
         found += compress(level, map((3).__lt__, counts))

@@ -88,29 +88,29 @@ class Encoder:
 
     def encode(self, result: list[Any], is_sharing: bool) -> bytes:
         """Encodes the only item of `result`. With `is_sharing`, the answer also updates the shared objects."""
-        is_sharing = is_sharing and bool(self.shared.objects or type(result[0]) not in SCALARS)
-        if (
-            type(result[0]) is int
-            and -INTEGER_MAX < result[0] < INTEGER_MAX
-            and not (is_sharing or self.uncopied)
-        ):
-            return b"%d" % result[0]
+        kind = type(result[0])
+        is_sharing = is_sharing and bool(self.shared.objects or kind not in SCALARS)
+        # These are the commonest answers, and the JSON encoder is slow to start.
+        if not (is_sharing or self.uncopied):
+            if kind is int and -INTEGER_MAX < result[0] < INTEGER_MAX:
+                return b"%d" % result[0]
+            if kind is bool:
+                return b"true" if result[0] else b"false"
         self.numbers, self.parts = self.shared.numbers if is_sharing else {}, []
-        first, changes = self.share(result) if is_sharing else ([], [])
+        first, changes = self.share(result) if is_sharing else ((), ())
         value = self.convert(result[0], DEPTH_MAX)
-        # The list grows during the loop. Each part refers only to later ones, so these are sent first.
-        parts = [{"part": [at, self.convert(part, DEPTH_MAX)]} for at, part in enumerate(self.parts)]
-        steps = [
-            *first,
-            *reversed(parts),
-            *changes,
-            *([{"uncopied": self.uncopied}] if self.uncopied else []),
-        ]
-        self.parts, self.uncopied = [], ""
-        return self.json({"last": [*steps, value]} if steps else value).encode("utf-8", "surrogatepass")
+        if first or changes or self.parts or self.uncopied:
+            # The list grows during the loop. Each part refers only to later ones, so these are sent first.
+            parts = [{"part": [at, self.convert(part, DEPTH_MAX)]} for at, part in enumerate(self.parts)]
+            doubts = [{"uncopied": self.uncopied}] if self.uncopied else []
+            value = {"last": [*first, *reversed(parts), *changes, *doubts, value]}
+            self.parts, self.uncopied = [], ""
+        return self.json(value).encode("utf-8", "surrogatepass")
 
     def share(self, result: list[Any]) -> tuple[list[Any], list[Any]]:
         """Shares what the program can still change. Returns the steps that create new objects, and that fill objects."""
+        if not (self.shared.objects or isinstance(result[0], BaseException) or aliased([result])):
+            return [], []
         changes = self.shared.take_changes()
         changed = [number for number, content in changes.items() if type(content) is list]
         if len(changed) < len(changes):
