@@ -72,7 +72,7 @@ enum NameUse {
     Call,
     /// It is capitalised and has an attribute, as in `Converter.to_binary(5)`.
     Class,
-    /// It is an argument or a decorator, as in `map(f, xs)`.
+    /// It is an argument, an item, a decorator or an assigned value, as in `map(f, xs)` and `g = f`.
     Value,
     /// It looks like a call, but may be in a string or a comment.
     Text,
@@ -89,7 +89,11 @@ fn used(tokens: &[PythonToken]) -> impl Iterator<Item = (&str, NameUse)> {
             Some(".") if token.text.starts_with(char::is_uppercase) => {
                 Some((token.text.as_str(), NameUse::Class))
             }
-            Some("," | ")") | None if token.depth > 0 || tokens[0].text == "@" => {
+            Some("," | ")" | "]" | "}") | None
+                if token.depth > 0
+                    || tokens[0].text == "@"
+                    || tokens[..at].iter().any(|it| it.text == "=") =>
+            {
                 Some((token.text.as_str(), NameUse::Value))
             }
             _ => None,
@@ -228,6 +232,8 @@ mod tests {
             ("assert f'{Money(1)}' == '$1'", "", Some("Money")),
             ("assert Query.select('a') == 'COUNT(a)'", "", Some("Query")),
             ("def g(x):\n    def h(): pass\n    h()\nassert g(1)", "", None),
+            ("candidate = f\nassert candidate() == 1", "", Some("f")),
+            ("for g in [f]:\n    assert g() == 1", "", Some("f")),
             ("assert divmod(1, 2) == 3", "", Some("divmod")),
             ("assert in_setup(f(1))", "", Some("f")),
             ("from math import sqrt\nassert sqrt(4) == 2", "", None),
