@@ -1,11 +1,27 @@
 //! Tests of programs that have a joined test, which is a test that shares one source file with the program.
 
+use std::path::Path;
+
 use roundhouse_judge::SandboxPool;
 use roundhouse_proto::{EvaluateWork, Language, StartMode, TaskType};
+use roundhouse_tests::skip::Need;
 use roundhouse_tests::sweep::sample_or_whole;
 
 use super::{pool_of, samples};
 use crate::judging::fixture::{evaluation, judge_all, tests, verdicts, work};
+
+/// The system libraries that the corpus uses: the text that mentions each one, and the path at which Debian installs it.
+const LIBRARIES: [(&str, &str); 3] = [
+    ("<openssl/", "/usr/include/openssl/md5.h"),
+    ("org.javatuples", "/usr/share/java/javatuples.jar"),
+    ("/testify/", "/usr/share/gocode/src/github.com/stretchr/testify"),
+];
+
+/// Whether the host has the libraries that `code` mentions. Reports a skip if it does not.
+fn has_libraries(code: &str) -> bool {
+    let mut needed = LIBRARIES.iter().filter(|(mention, _)| code.contains(mention));
+    needed.all(|(_, path)| Need::COMPILERS.check(Path::new(path).exists(), &format!("`{path}` is missing")))
+}
 
 /// Judges a program, and returns its verdict and output.
 async fn judged(pool: &SandboxPool, language: Language, program: &str, test: &str) -> (String, String) {
@@ -27,7 +43,7 @@ async fn assert_corpus(name: &str) {
     let Some(pool) = pool_of(language) else {
         return;
     };
-    let (mut test, mut judged_n, mut wrong) = (None, 0, Vec::new());
+    let (mut test, mut found_n, mut wrong) = (None, 0, Vec::new());
     for sample in samples(include_str!("corpus/joined.txt")) {
         let text = sample.text.trim_start_matches('\n');
         if sample.name == "test" {
@@ -35,14 +51,17 @@ async fn assert_corpus(name: &str) {
         } else if let Some(test) = &test
             && (!sample.name.starts_with("slow") || sample_or_whole(false, true))
         {
+            found_n += 1;
+            if !has_libraries(&format!("{text}{test}")) {
+                continue;
+            }
             let (verdict, shown) = judged(&pool, language, text, test).await;
-            judged_n += 1;
             if verdict != sample.expected {
                 wrong.push(format!("`{}` is {verdict}: {shown}", sample.name));
             }
         }
     }
-    assert!(judged_n >= 3 && wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(found_n >= 3 && wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
 macro_rules! corpus_tests {
