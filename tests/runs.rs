@@ -25,6 +25,7 @@ mod served;
 mod servers;
 mod settings;
 mod summary_files;
+mod tutorial;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

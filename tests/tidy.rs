@@ -2,6 +2,7 @@
 
 mod benchmarks;
 mod layers;
+mod manual;
 mod operations;
 
 use std::collections::BTreeSet;

@@ -172,8 +172,8 @@ impl TaskType<Harness> {
     }
 }
 
-/// Untrusted Python source that runs before a program and its test. `docs/judging.md` describes the contract. Clones
-/// share the same underlying string.
+/// Untrusted Python source that runs before a program and its test. `docs/reference/benchmark-toml.md`
+/// describes the contract. Clones share the same underlying string.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Harness {
     source: Arc<str>,

@@ -1,5 +1,5 @@
-//! Checks the documentation. Every command shown must parse, and every link must resolve. Every flag must be
-//! documented, and so must every key in a run's files. The README's cluster commands must start a working cluster.
+//! Checks the documentation. Every command shown must parse. Every flag must be documented, and so must every key in a
+//! run's files. The README's cluster commands must start a working cluster.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -7,20 +7,16 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
+use roundhouse_tests::pages::manual_pages;
 use roundhouse_tests::processes::kill_9;
 use roundhouse_tests::{TestDir, coordinator, entries, json, wait_until, worker, workspace};
 use serde_json::Value;
 
 /// Returns the workspace-relative path and the text of each documentation page, except the changelog.
 fn pages() -> Vec<(String, String)> {
-    let names = ["", "docs/", "deploy/"].into_iter().flat_map(|dir| {
-        let names = entries(&workspace().join(dir)).into_iter();
-        names.map(move |name| format!("{dir}{name}"))
-    });
-    names
-        .filter(|name| name.ends_with(".md") && name != "CHANGELOG.md")
-        .map(|name| (name.clone(), fs::read_to_string(workspace().join(name)).unwrap()))
-        .collect()
+    let mut pages = manual_pages();
+    pages.retain(|(name, _)| name != "CHANGELOG.md");
+    pages
 }
 
 /// Extracts the `coordinator` and `worker` commands from a page's code blocks and inline code, removing the brackets
@@ -106,20 +102,6 @@ fn every_flag_is_documented() {
     }
 }
 
-#[test]
-fn relative_links_resolve() {
-    for (name, text) in pages() {
-        let dir = workspace().join(&name).parent().unwrap().to_owned();
-        let targets = text
-            .split("](")
-            .skip(1)
-            .filter_map(|rest| rest.split([')', '#']).next());
-        for target in targets.filter(|target| !target.contains("://")) {
-            assert!(dir.join(target).exists(), "{name}: {target}");
-        }
-    }
-}
-
 /// Collects the keys of all objects in `value`, except the keys nested under `prompts` and `parameters`.
 fn keys(value: &Value, found: &mut BTreeSet<String>) {
     match value {
@@ -136,9 +118,9 @@ fn keys(value: &Value, found: &mut BTreeSet<String>) {
     }
 }
 
-/// Asserts that `docs/results.md` documents every file in a run directory and every key in its JSON files.
+/// Asserts that the manual documents every file in a run directory and every key in its JSON files.
 fn assert_documented(run_dir: &Path) {
-    let page = fs::read_to_string(workspace().join("docs/results.md")).unwrap();
+    let page = fs::read_to_string(workspace().join("docs/reference/run-directory.md")).unwrap();
     for dir in ["", "problem_001", "problem_001/round_0"] {
         for name in entries(&run_dir.join(dir)) {
             let path = run_dir.join(dir).join(&name);

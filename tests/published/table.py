@@ -1,4 +1,4 @@
-"""Judges published answers and prints the tables of docs/benchmarks.md.
+"""Judges published answers and prints the tables of docs/reference/evidence.md.
 
 It fails if a verdict differs from the published one and explained.json does not give the cause.
 """

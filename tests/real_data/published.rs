@@ -1,4 +1,4 @@
-//! Spot-checks the table in `docs/benchmarks.md`.
+//! Spot-checks the table in `docs/reference/evidence.md`.
 
 use std::path::Path;
 

@@ -438,7 +438,8 @@ fn custom_benchmark_runs_on_fleet() {
 
 #[test]
 fn documented_example_benchmark_reports_two_scores() {
-    let manual = fs::read_to_string(roundhouse_tests::workspace().join("docs/benchmarks.md")).unwrap();
+    let manual =
+        fs::read_to_string(roundhouse_tests::workspace().join("docs/guides/own-benchmark.md")).unwrap();
     let block = |tag: &str| manual.split(tag).nth(1).unwrap().split("```").next().unwrap();
     let place = TestDir::new();
     write(&place, "strings/benchmark.toml", block("```toml\n"));

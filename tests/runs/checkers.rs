@@ -38,7 +38,7 @@ fn each_problem_uses_its_own_checker() {
     write(
         &place,
         "c/guess.interactor.py",
-        &documented_code_block("checkers.md", "python"),
+        &documented_code_block("guides/checkers.md", "python"),
     );
     let run = "run --model reference --tester public --lang en --problems p.json --checkers c";
     let ran = coordinator(&place, run);

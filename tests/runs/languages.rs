@@ -150,7 +150,7 @@ fn documented_custom_language_works_end_to_end() {
     let run = "run --model reference --problems p.jsonl --language perl";
     let ran = with_languages(
         &place,
-        &documented_code_block("languages.md", "toml"),
+        &documented_code_block("reference/languages.md", "toml"),
         &coordinator(),
         run,
     );
@@ -182,7 +182,10 @@ fn joined_tests_need_language_support_and_libraries() {
         let args = "evaluate --problems p.jsonl --samples s.jsonl";
         with_languages(&place, definitions, &coordinator(), args)
     };
-    let (perl, right) = (documented_code_block("languages.md", "toml"), "2 * shift }");
+    let (perl, right) = (
+        documented_code_block("reference/languages.md", "toml"),
+        "2 * shift }",
+    );
     let library = |mention: &str| {
         let keys = format!("mentions = ['{mention}']\nprobe = 'false'\nhint = 'get a gadget'");
         format!("{perl}\n[perl.joined.libraries.gadget]\n{keys}")

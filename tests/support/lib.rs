@@ -9,6 +9,7 @@ pub mod judge_service;
 pub mod mask;
 pub mod model_server;
 pub mod monitoring;
+pub mod pages;
 pub mod peer;
 pub mod postgres;
 pub mod processes;

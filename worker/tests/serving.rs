@@ -298,7 +298,7 @@ fn sandbox_crashes_are_infrastructure_errors() {
 
 #[test]
 fn documented_example_client_runs() {
-    let page = std::fs::read_to_string(workspace().join("docs/service.md")).unwrap();
+    let page = std::fs::read_to_string(workspace().join("docs/reference/service.md")).unwrap();
     let code = page
         .split("\n```python\n")
         .nth(1)

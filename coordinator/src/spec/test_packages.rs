@@ -83,9 +83,9 @@ mod tests {
 
     #[test]
     fn manual_lists_the_usual_packages() {
-        let manual = include_str!("../../../docs/environments.md");
+        let manual = include_str!("../../../docs/guides/environments.md");
         let list = manual
-            .split("if they are installed:")
+            .split("installed:")
             .nth(1)
             .and_then(|rest| rest.split("\n\n").next());
         assert_eq!(

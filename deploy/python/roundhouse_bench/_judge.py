@@ -37,7 +37,7 @@ def _log_once(warning: str) -> None:
 
 @dataclass(frozen=True)
 class JudgeResult:
-    """The verdict on one answer, with the keys of the reply in docs/service.md. It is true if it passed."""
+    """The verdict on one answer, with the keys of the reply in docs/reference/service.md. It is true if it passed."""
 
     passed: bool
     verdict: str

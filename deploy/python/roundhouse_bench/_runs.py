@@ -24,7 +24,7 @@ LEVELS_MAX = 4
 
 @dataclass(frozen=True)
 class Run:
-    """A run. `summary` and `results` are those of summary.json, which docs/results.md describes."""
+    """A run. `summary` and `results` are those of summary.json, which docs/reference/run-directory.md describes."""
 
     path: Path
     summary: dict[str, Any] = field(repr=False)

@@ -1,4 +1,7 @@
-"""Reward functions for TRL's `GRPOTrainer` and for verl. The judge finds the tests in a row: see docs/training.md."""
+"""Reward functions for TRL's `GRPOTrainer` and for verl.
+
+The judge finds the tests in a row: see docs/reference/data-files.md#training-sets.
+"""
 
 from __future__ import annotations
 

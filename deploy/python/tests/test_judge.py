@@ -106,8 +106,8 @@ def test_cancelled_task_stops_its_program(judge):
 
 
 def test_documented_example_prints_its_comments(capsys):
-    page = Path(__file__).parents[3] / "docs/python.md"
-    example = page.read_text().split("\n```python\n")[2].split("\n```\n")[0]
+    page = Path(__file__).parents[3] / "docs/reference/python.md"
+    example = page.read_text().split("\n```python\n")[1].split("\n```\n")[0]
     exec(example, {})  # noqa: S102
     expected = [line.rpartition("# ")[2] for line in example.splitlines() if "print(" in line]
     assert capsys.readouterr().out.splitlines() == expected

@@ -94,6 +94,6 @@ def test_grpo_step_logs_the_reward(tmp_path):
 
 def test_documented_example_trains(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    page, names = Path(__file__).parents[3] / "docs/python.md", {}
+    page, names = Path(__file__).parents[3] / "docs/guides/training.md", {}
     exec(page.read_text().split("\n```python\n")[1].split("\n```\n")[0], names)  # noqa: S102
     assert names["reward"].counts["answers"] == 24

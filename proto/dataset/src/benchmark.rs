@@ -1,8 +1,8 @@
 //! Loads a directory with a `benchmark.toml` into a validated [`Benchmark`].
 //!
-//! The built-in benchmarks are in `benchmarks/`, and `docs/benchmarks.md` describes the keys. A benchmark is pure data:
-//! its templates only produce text, and its harness is only stored for use in the sandbox. This module never runs a
-//! command or reads a file outside the benchmark's directory.
+//! The built-in benchmarks are in `benchmarks/`, and `docs/reference/benchmark-toml.md` describes the keys.
+//! A benchmark is pure data: its templates only produce text, and its harness is only stored for use in the sandbox.
+//! This module never runs a command or reads a file outside the benchmark's directory.
 
 pub mod download;
 pub mod environment;

@@ -35,8 +35,8 @@ static OF_USER: OnceLock<UserFile> = OnceLock::new();
 /// Definitions keyed by language name.
 type LanguageSpecs = BTreeMap<String, LanguageSpec>;
 
-/// Describes how to prompt for, build and run programs in a language. `docs/languages.md` documents the variables that
-/// the scripts use.
+/// Describes how to prompt for, build and run programs in a language. `docs/reference/languages.md` documents
+/// the variables that the scripts use.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct LanguageSpec {

@@ -7,8 +7,8 @@ use serde::Deserialize;
 
 use super::Language;
 
-/// Describes how to judge a program that shares one source file with its test. `docs/languages.md` documents the
-/// variables that the scripts use.
+/// Describes how to judge a program that shares one source file with its test. `docs/reference/languages.md`
+/// documents the variables that the scripts use.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct JoinedTestRules {
@@ -63,7 +63,8 @@ pub struct OptionalLibrary {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "programs in `{0}` cannot be joined with tests, since the language has no table `joined`\n\
-     hint: choose the language of the tests with `--language`, or add the table as docs/languages.md describes"
+     hint: choose the language of the tests with `--language`, or add the table as \
+     docs/reference/languages.md describes"
 )]
 pub struct NoJoinedTests(pub Language);
 

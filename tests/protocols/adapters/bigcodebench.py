@@ -4,7 +4,7 @@ All rows replay the programs of Qwen2.5-Coder 7B, a base model, with text of our
 refuses a base model on the split `instruct`, and so does Roundhouse.
 
 Both sides judge with this script's Python instead of the benchmark's pinned environment. It must be a virtual
-environment with an empty file `roundhouse-environment`; see docs/environments.md.
+environment with an empty file `roundhouse-environment`; see docs/guides/environments.md.
 """
 
 from __future__ import annotations

@@ -1,5 +1,6 @@
 //! Compares `worker judge --listen` with SandboxFusion's own server. The same client sends the same requests to each
-//! server alternately.
+//! server alternately. `ROUNDHOUSE_SANDBOX_FUSION` is the URL of that server, and `ROUNDHOUSE_SANDBOX_FUSION_VERSION`
+//! names its version in the table.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;

@@ -1,5 +1,5 @@
-//! The results table for `docs/performance.md`. Each part of the benchmark adds rows, and the table is printed at the
-//! end.
+//! The results table for `docs/reference/performance.md`. Each part of the benchmark adds rows, and the table
+//! is printed at the end.
 
 use std::process::Command;
 use std::sync::Mutex;

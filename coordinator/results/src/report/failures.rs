@@ -17,7 +17,8 @@ use super::judged::report_of;
 use super::pass_at::so_far;
 use super::{BlobReader, is_default};
 
-/// The percentage of early failures that causes the warning. `docs/results.md` has the shares of ordinary models.
+/// The percentage of early failures that causes the warning. Published answers of ordinary models, all in Python,
+/// had at most 8 % on HumanEval, CRUXEval, LiveCodeBench and APPS, and 18 % on CodeContests.
 const UNUSUAL_PERCENT: f64 = 100.0 / 3.0;
 /// The same for compile errors in a language with static types, where they are an ordinary way to fail.
 const UNUSUAL_PERCENT_WITH_TYPES: f64 = 75.0;

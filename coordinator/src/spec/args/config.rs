@@ -16,7 +16,7 @@ pub struct ConfigArgs {
     /// TOML file with flags as keys; a list of models or benchmarks makes several runs
     ///
     /// A list for `model`, `benchmark`, `problems` or `method` makes one run for each combination. Flags override the
-    /// file. The runs share one budget, and repeating the command continues them. See docs/experiments.md.
+    /// file. The runs share one budget, and repeating the command continues them. See docs/guides/experiments.md.
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
     /// Let the file of `--config` name servers, key files and executables without asking

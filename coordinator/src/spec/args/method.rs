@@ -28,8 +28,8 @@ pub struct MethodArgs {
     /// chain-of-thought. With feedback from the problem's examples: self-repair, self-debug. A base model (`--api
     /// completions`) always uses direct.
     ///
-    /// A path with a `/` is an executable of your own; see docs/methods.md. `submit` also takes the name of a method
-    /// that workers have installed.
+    /// A path with a `/` is an executable of your own; see docs/guides/methods.md. `submit` also takes the name of a
+    /// method that workers have installed.
     #[arg(
         id = "method",
         long = "method",

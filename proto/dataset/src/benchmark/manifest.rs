@@ -1,4 +1,4 @@
-//! The raw TOML structure of `benchmark.toml`. `docs/benchmarks.md` describes each key.
+//! The raw TOML structure of `benchmark.toml`. `docs/reference/benchmark-toml.md` describes each key.
 
 use std::collections::BTreeMap;
 use std::fmt;

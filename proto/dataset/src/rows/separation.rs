@@ -1,9 +1,9 @@
 //! Decides whether a function task's tests can run in a separate process from the program. Also supplies the helpers
 //! and imports that the tests would otherwise get from the program.
 //!
-//! `docs/judging.md` describes what can pass between the two processes. The rules here are heuristics. When in doubt,
-//! they keep the tests in the program's process, because separating them by mistake would change the verdicts of honest
-//! programs.
+//! `docs/concepts/function-tasks.md` describes what can pass between the two processes. The rules here are heuristics.
+//! When in doubt, they keep the tests in the program's process, because separating them by mistake would change the
+//! verdicts of honest programs.
 
 mod arguments;
 
