@@ -2,6 +2,11 @@
 gate:
     bash .ci/run
 
+# Runs the quick tier of tests: the unit tests, and the checks of the source tree and the manual.
+quick:
+    cargo test --workspace --lib
+    cargo test --workspace --test it -- tidy:: readme:: tutorial::
+
 # Checks the links in the API docs, which needs a separate compile pass.
 lint:
     RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked
