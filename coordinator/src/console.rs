@@ -3,6 +3,7 @@
 //! [`RunConsole`] prints individual blocks and lines, and [`run_printer`] prints a whole run. If stdout is closed, the run
 //! continues and the copy is still written. All other output goes to stderr, through [`ProgressDisplay`] and [`messages`].
 
+pub mod count;
 pub mod exit_code;
 pub mod messages;
 pub mod progress;

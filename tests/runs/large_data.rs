@@ -102,6 +102,8 @@ fn memory_does_not_grow_with_data_set() {
             // The rows have no solutions to verify.
             let code = if words.contains("verify") { 4 } else { 0 };
             assert_eq!(ran.code, Some(code), "{words}: {}", ran.stderr);
+            let shows_progress = ran.stderr.contains("note: unpacking ");
+            assert_eq!(shows_progress, file == "large.jsonl", "{words}: {}", ran.stderr);
             ran.stdout.lines().last().unwrap().parse::<u64>().unwrap() / 1024
         };
         let (small, large) = (peak_mib("small.jsonl"), peak_mib("large.jsonl"));

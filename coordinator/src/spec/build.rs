@@ -17,6 +17,7 @@ use roundhouse_proto::{
 
 use uuid::Uuid;
 
+use crate::console::count::{CountProgress, SHOWN_BYTES_MIN, unpack_visibly};
 use crate::console::messages::note;
 use crate::console::{self, exit_code};
 use crate::spec::args::{ProblemNames, SpecArgs};
@@ -120,7 +121,7 @@ pub(super) fn choices_of(args: &SpecArgs, language: Language) -> JudgingChoices 
 }
 
 impl<'a> RunPlan<'a> {
-    /// Plans the run that the flags describe. Unpacks its problems one at a time, and prints any warnings about them.
+    /// Plans the run that the flags describe. Unpacks its problems, and prints any warnings about them.
     ///
     /// # Errors
     /// Fails if no problem is selected, a problem has no sample in `given`, or a file passed to a flag is unusable.
@@ -191,7 +192,7 @@ impl<'a> RunPlan<'a> {
         // Only the `reference` model needs the solutions that come with the data set.
         let languages = Vec::from_iter((plan.model == REFERENCE_MODEL).then(|| plan.language()));
         let completion = plan.choices.completion.clone().filter(|_| given.is_none());
-        for unpacked in loaded.unpack(plan.problems.clone(), &languages) {
+        for unpacked in unpack_visibly(loaded, plan.problems.clone(), &languages) {
             let unpacked = unpacked?;
             let problem = &unpacked.problem;
             plan.check_language(&unpacked)?;
@@ -602,8 +603,14 @@ pub fn store_with_parts(spec: &RunSpec, mut parts: BlobSpool, blobs: &BlobStore)
     let text = serde_json::to_vec(spec).context("encode the run")?;
     let spec_blob = parts.put(&text).context(STORE)?;
     let mut unread = Ok(());
-    let read = |digest| parts.read(&digest).map_err(|error| unread = Err(error)).ok();
-    blobs.put_all(parts.digests().map_while(read)).context(STORE)?;
+    let bytes: usize = parts.digests().filter_map(|digest| parts.length_of(&digest)).sum();
+    let show = || CountProgress::new(parts.digests().count(), "file", ["storing", "stored"]);
+    let mut progress = (bytes as u64 >= SHOWN_BYTES_MIN).then(show);
+    let read = |(count, digest)| {
+        progress.iter_mut().for_each(|progress| progress.reach(count));
+        parts.read(&digest).map_err(|error| unread = Err(error)).ok()
+    };
+    blobs.put_all(parts.digests().enumerate().map_while(read)).context(STORE)?;
     unread.context(STORE)?;
     Ok(spec_blob)
 }

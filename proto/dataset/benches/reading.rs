@@ -1,5 +1,5 @@
 //! Measures the time and peak memory needed to load a large data set. The time is compared with a baseline that only
-//! reads and hashes the file.
+//! reads and hashes the file, and with a lower bound: the steps that no reader of the format can avoid, on all cores.
 //!
 //! Run it with `cargo bench -p roundhouse-dataset --bench reading [-- MEGABYTES_OR_FILE...]`. The defaults are 500 and
 //! 5000 MB. Given a number, the benchmark writes a file of that size in LiveCodeBench format to the temporary directory
@@ -9,15 +9,21 @@
 #![expect(clippy::print_stdout, reason = "what was measured is printed")]
 
 use std::fs::File;
-use std::io::{BufWriter, Read as _, Write as _};
+use std::io::{BufRead as _, BufReader, BufWriter, Read as _, Write as _};
+use std::ops::Range;
 use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
 
 use base64::Engine as _;
+use base64::engine::Simd;
+use base64::engine::general_purpose::PAD;
+use parking_lot::Mutex;
 use roundhouse_dataset::{BlobSpool, ProblemSelection};
+use roundhouse_proto::Tier;
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
+use strum::VariantArray as _;
 
 /// How many numbers go into each of a row's ten private tests. Rows cycle through these sizes, which gives an average
 /// of 4.3 MB per row, as in LiveCodeBench's sixth release.
@@ -34,7 +40,7 @@ fn main() {
         words = vec!["500".to_owned(), "5000".to_owned()];
     }
     println!(
-        "| data | problems | time | reading and hashing | ratio | peak memory |\n|---|---|---|---|---|---|"
+        "| data | problems | time | reading and hashing | ratio | lower bound | its ratio | peak memory |\n|---|---|---|---|---|---|---|---|"
     );
     for word in words {
         let Ok(megabytes) = word.parse::<u64>() else {
@@ -62,8 +68,10 @@ fn measure(path: &Path, name: &str) {
         );
         let peak = String::from_utf8(output.stdout).unwrap();
         let ratio = seconds / hashing;
+        let bound = (which == "all").then(|| seconds_of_unavoidable(path)).flatten();
+        let bound = bound.map_or("|".to_owned(), |it| format!("{it:.2} s | {:.1}", it / hashing));
         println!(
-            "| {name} | {which} | {seconds:.2} s | {hashing:.2} s | {ratio:.1} | {} MiB |",
+            "| {name} | {which} | {seconds:.2} s | {hashing:.2} s | {ratio:.1} | {bound} | {} MiB |",
             peak.trim()
         );
     }
@@ -79,6 +87,61 @@ fn seconds_of_hashing(path: &Path) -> f64 {
     start.elapsed().as_secs_f64()
 }
 
+/// Times reading and hashing the file once, and decoding, decompressing and hashing its packed tests. Nothing is
+/// parsed or written, buffers are reused, and no core waits for the order of the rows. Returns `None` for other formats.
+fn seconds_of_unavoidable(path: &Path) -> Option<f64> {
+    let rows = packed_places(path)?;
+    let start = Instant::now();
+    let source = Mutex::new((rows.into_iter(), File::open(path).unwrap(), Sha256::new()));
+    let work = || {
+        // Only the pages that a row fills take memory.
+        let (mut line, mut packed, mut pickle) = (Vec::new(), Vec::new(), vec![0; 1 << 30]);
+        loop {
+            let mut guard = source.lock();
+            let (rows, file, hash) = &mut *guard;
+            let Some((length, place)) = rows.next() else {
+                return;
+            };
+            for buffer in [&mut line, &mut packed] {
+                buffer.resize(length.max(buffer.len()), 0);
+            }
+            file.read_exact(&mut line[..length]).unwrap();
+            hash.update(&line[..length]);
+            drop(guard);
+            let length = Simd::standard(PAD)
+                .decode_slice(&line[place], &mut packed)
+                .unwrap();
+            let length = libdeflater::Decompressor::new().zlib_decompress(&packed[..length], &mut pickle);
+            std::hint::black_box(Sha256::digest(&pickle[..length.unwrap()]));
+        }
+    };
+    std::thread::scope(|scope| {
+        for _ in 0..std::thread::available_parallelism().unwrap().get() {
+            scope.spawn(work);
+        }
+    });
+    std::hint::black_box(source.into_inner().2.finalize());
+    Some(start.elapsed().as_secs_f64())
+}
+
+/// Returns the length of each line and the place of its packed tests, if every line has some.
+fn packed_places(path: &Path) -> Option<Vec<(usize, Range<usize>)>> {
+    let (mut file, mut line, mut rows) = (
+        BufReader::new(File::open(path).unwrap()),
+        String::new(),
+        Vec::new(),
+    );
+    while file.read_line(&mut line).ok()? > 0 {
+        let after = line.split_once("\"private_test_cases\":")?.1.trim_start();
+        // In base64, a zlib stream starts with `e`.
+        let value = after.strip_prefix('"').filter(|it| it.starts_with('e'))?;
+        let start = line.len() - value.len();
+        rows.push((line.len(), start..start + value.find('"')?));
+        line.clear();
+    }
+    Some(rows)
+}
+
 /// Unpacks either all problems or only the first, middle and last, and prints the peak memory in MiB.
 fn read(path: &Path, which: &str) {
     let loaded = roundhouse_dataset::load(&[path.to_owned()], None).unwrap();
@@ -89,8 +152,11 @@ fn read(path: &Path, which: &str) {
         ..ProblemSelection::default()
     };
     let mut blobs = BlobSpool::default();
-    for unpacked in loaded.unpack(roundhouse_dataset::select(&loaded, &selection).unwrap(), &[]) {
-        blobs.put(&unpacked.unwrap().problem.tests.to_bytes()).unwrap();
+    let problems = roundhouse_dataset::select(&loaded, &selection).unwrap();
+    for unpacked in loaded.unpack_with_blobs(problems, &[], Tier::VARIANTS) {
+        if let (_, Some(tests)) = unpacked.unwrap() {
+            blobs.put_hashed(&tests).unwrap();
+        }
     }
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let peak = status

@@ -339,6 +339,14 @@ impl DataFile {
         Ok(FileContent::of_file(file, version.length))
     }
 
+    /// Builds an error that refers to the row that a reader found at `place`.
+    pub(crate) fn refuse_at(&self, place: RowPosition, why: RowError) -> DatasetError {
+        match self.rows(&FieldProjection::of([])) {
+            Ok(rows) => RowReader { place, ..rows }.refuse(why),
+            Err(error) => error,
+        }
+    }
+
     pub(crate) fn changed(&self) -> DatasetError {
         DatasetError::Changed {
             path: self.path.clone(),

@@ -5,8 +5,8 @@
 //! questionable row causes a [`RowWarning`].
 //!
 //! Every command that accepts `--problems` first calls [`load`] to list all problems, then [`select`], and finally
-//! [`LoadedDataset::unpack`] to read the tests of the selected problems. Only one row is in memory at a time. A file's format
-//! is detected from its content, never from its name.
+//! [`LoadedDataset::unpack`] to read the tests of the selected problems. Only a few rows are in memory at a time. A
+//! file's format is detected from its content, never from its name.
 //!
 //! Inputs and expected outputs are kept byte for byte, without adding or removing a final newline.
 
@@ -16,6 +16,7 @@ pub mod draft;
 pub mod judging;
 pub mod quarantine;
 
+mod ahead;
 mod base;
 mod category;
 mod container;
@@ -51,7 +52,7 @@ pub use files::{FileSetIssue, is_one_series, missing_shards, sort_key as natural
 pub use listing::{LoadedDataset, ProblemHead, UnpackedProblem};
 pub use rows::python::to_json as python_to_json;
 pub use selection::{ProblemSelection, SelectionError, select, window};
-pub use spool::BlobSpool;
+pub use spool::{BlobSpool, HashedBlob};
 
 /// Metadata about a data set's files.
 #[derive(Clone, Debug, PartialEq, Eq)]

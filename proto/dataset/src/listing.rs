@@ -1,6 +1,6 @@
 //! The two passes over a data set. The first lists all problems, and the second unpacks the selected ones.
 
-use std::collections::HashSet;
+use std::collections::{HashSet, VecDeque};
 use std::hash::BuildHasher as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -8,16 +8,18 @@ use std::sync::Arc;
 use jiff::civil::Date;
 use roundhouse_proto::problem::problem_name;
 use roundhouse_proto::run::category::ProblemCategory;
-use roundhouse_proto::{Digest, Language, Problem};
+use roundhouse_proto::{Digest, Language, Problem, Tier};
 
+use crate::ahead::AheadQueue;
 use crate::benchmark::{LayoutChoice, RowLayout};
 use crate::container::{DataFile, RowPosition, RowReader};
 use crate::error::{DatasetError, RowError};
 use crate::fields::PROGRAM_FIELDS;
 use crate::files::{self, CandidateFile, FileSetIssue};
+use crate::judging::tests_of;
 use crate::rows::{InflationBudget, with_roots};
-use crate::value::FieldProjection;
-use crate::{ContainerFormat, DataSetLimits, DatasetInfo, RowFields, RowPurpose, RowWarning};
+use crate::value::{FieldProjection, JsonObject};
+use crate::{ContainerFormat, DataSetLimits, DatasetInfo, HashedBlob, RowFields, RowPurpose, RowWarning};
 
 /// The field in which data sets for infilling have the code after the answer.
 pub(crate) const SUFFIX_FIELD: &str = "suffix";
@@ -80,7 +82,7 @@ pub struct UnpackedProblem {
     /// Whether the benchmark says that an answer can forge its result, even if the tests are separate.
     pub(crate) is_forgeable: bool,
     /// The row's fields that [`RowLayout::base_prompt`] reads.
-    pub(crate) base_fields: crate::value::JsonObject,
+    pub(crate) base_fields: JsonObject,
 }
 
 impl ProblemHead {
@@ -136,8 +138,8 @@ impl LoadedDataset {
         self.files.iter().map(|file| &*file.path)
     }
 
-    /// Reads the given problems one at a time, keeping only the programs that are written in one of `languages`.
-    /// Reading is fastest when the problems are sorted by position.
+    /// Unpacks the given problems on all cores, and yields them in order. Keeps only the programs that are written in
+    /// one of `languages`. Reading is fastest when the problems are sorted by position.
     ///
     /// # Errors
     /// Each error identifies the file, the row and the unusable field.
@@ -146,36 +148,76 @@ impl LoadedDataset {
         problems: impl IntoIterator<Item = &'a ProblemHead>,
         languages: &'a [Language],
     ) -> impl Iterator<Item = Result<UnpackedProblem, DatasetError>> {
-        let mut open: Option<(usize, RowReader<'a>)> = None;
-        let mut inflated = InflationBudget {
-            left: self.bounds.decoded_bytes_max(self.info.bytes),
-        };
-        problems.into_iter().map(move |head| {
-            let file = &self.files[head.file];
-            let mut rows = match open.take() {
-                Some((index, rows)) if index == head.file && rows.place.row < head.place.row => rows,
-                Some(_) | None => file.rows(&self.projection)?,
-            };
-            let row = rows.at(head.place);
-            file.check_unchanged()?;
-            let row = row?;
-            let excerpts = (self.purpose == RowPurpose::Reward).then(|| row.excerpts());
-            let read = self
-                .info
-                .layout
-                .read(row, (head.position, self.purpose), &mut inflated);
-            let mut unpacked = read.map_err(|why| rows.refuse(why))?;
-            unpacked.excerpts = excerpts.unwrap_or_default();
-            let problem = &mut unpacked.problem;
-            if problem.source_id != head.source_id {
-                return Err(file.changed());
+        let all = self.unpack_with_blobs(problems, languages, &[]);
+        all.map(|unpacked| Ok(unpacked?.0))
+    }
+
+    /// Like [`Self::unpack`], but also encodes and hashes each problem's tests in `tiers`, if it has any.
+    pub fn unpack_with_blobs<'a>(
+        &'a self,
+        problems: impl IntoIterator<Item = &'a ProblemHead>,
+        languages: &'a [Language],
+        tiers: &'a [Tier],
+    ) -> impl Iterator<Item = Result<(UnpackedProblem, Option<HashedBlob>), DatasetError>> {
+        let (mut problems, mut open) = (problems.into_iter().fuse(), None);
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let (mut heads, mut queue) = (VecDeque::new(), AheadQueue::new(cores));
+        let mut inflated = InflationBudget::new(self.bounds.decoded_bytes_max(self.info.bytes));
+        std::iter::from_fn(move || {
+            while queue.has_room()
+                && let Some(head) = problems.next()
+            {
+                let row = self.row(head, &mut open);
+                let (layout, position, purpose) =
+                    (Arc::clone(&self.info.layout), head.position, self.purpose);
+                let (left, tiers) = (inflated.left, tiers.to_vec());
+                heads.push_back(head);
+                queue.push(row.as_ref().map_or(0, JsonObject::bytes), move |place| {
+                    let (row, place) = (row?, Some(place));
+                    let excerpts = (purpose == RowPurpose::Reward).then(|| row.excerpts());
+                    let mut own = InflationBudget { left, place };
+                    let read = layout.read(row, (position, purpose), &mut own);
+                    let read = read.map(|mut unpacked| {
+                        unpacked.excerpts = excerpts.unwrap_or_default();
+                        let blob = HashedBlob::of_tests(&tests_of(&unpacked.problem, &tiers));
+                        (unpacked, blob)
+                    });
+                    Ok((read, left - own.left))
+                });
             }
-            for programs in [&mut problem.solutions, &mut problem.incorrect_solutions] {
-                programs.retain(|program| languages.contains(&program.language));
-            }
-            open = Some((head.file, rows));
-            Ok(unpacked)
+            let head = heads.pop_front()?;
+            Some(queue.pop()?.and_then(|(read, spent)| {
+                let file = &self.files[head.file];
+                // The row's own budget did not include what the queued rows before it have spent.
+                let read = inflated.charge(spent).and(read);
+                let (mut unpacked, blob) = read.map_err(|why| file.refuse_at(head.place, why))?;
+                let problem = &mut unpacked.problem;
+                if problem.source_id != head.source_id {
+                    return Err(file.changed());
+                }
+                for programs in [&mut problem.solutions, &mut problem.incorrect_solutions] {
+                    programs.retain(|program| languages.contains(&program.language));
+                }
+                Ok((unpacked, blob))
+            }))
         })
+    }
+
+    /// Reads a problem's row. `open` keeps the reader and the index of its file for the next call.
+    fn row<'a>(
+        &'a self,
+        head: &ProblemHead,
+        open: &mut Option<(usize, RowReader<'a>)>,
+    ) -> Result<JsonObject, DatasetError> {
+        let file = &self.files[head.file];
+        let mut rows = match open.take() {
+            Some((index, rows)) if index == head.file && rows.place.row < head.place.row => rows,
+            Some(_) | None => file.rows(&self.projection)?,
+        };
+        let row = rows.at(head.place);
+        file.check_unchanged()?;
+        *open = row.is_ok().then_some((head.file, rows));
+        row
     }
 }
 

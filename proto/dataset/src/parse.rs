@@ -36,16 +36,14 @@ pub(super) fn parse_fields(
     projection: &FieldProjection,
     values_max: u64,
 ) -> Result<RowValue, ParseError> {
-    let mut parser = JsonParser {
-        text,
-        at: 0,
-        projection,
-        values_left: values_max,
-        is_skipping: false,
-    };
-    let value = parser.value(0)?;
-    parser.end()?;
-    Ok(value)
+    JsonParser::new(text, projection, values_max).whole()
+}
+
+/// Fails exactly as [`parse`] does, but leaves all lists and numbers empty, which is much faster.
+pub(super) fn outline(text: &str) -> Result<RowValue, ParseError> {
+    let mut parser = JsonParser::new(text, &FieldProjection::All, DataSetLimits::DEFAULT.row_values_max);
+    parser.is_outline = true;
+    parser.whole()
 }
 
 struct JsonParser<'a> {
@@ -58,13 +56,26 @@ struct JsonParser<'a> {
     values_left: u64,
     /// Whether the current field is being skipped because it was not requested.
     is_skipping: bool,
+    is_outline: bool,
 }
 
-impl JsonParser<'_> {
-    /// Checks that only whitespace remains.
-    fn end(&mut self) -> Result<(), ParseError> {
+impl<'a> JsonParser<'a> {
+    fn new(text: &'a str, projection: &'a FieldProjection, values_max: u64) -> Self {
+        Self {
+            text,
+            at: 0,
+            projection,
+            values_left: values_max,
+            is_skipping: false,
+            is_outline: false,
+        }
+    }
+
+    /// Parses a value, and checks that only whitespace remains.
+    fn whole(mut self) -> Result<RowValue, ParseError> {
+        let value = self.value(0)?;
         match self.peek() {
-            None => Ok(()),
+            None => Ok(value),
             Some(_) => Err(self.error("expected nothing after the value")),
         }
     }
@@ -97,7 +108,9 @@ impl JsonParser<'_> {
         }
         loop {
             let item = self.value(depth + 1)?;
-            items.extend((!self.is_skipping).then_some(item));
+            if !self.is_skipping && !self.is_outline {
+                items.push(item);
+            }
             if self.skip(b']') {
                 return Ok(RowValue::List(items));
             }
@@ -161,7 +174,8 @@ impl JsonParser<'_> {
         if self.byte().is_some_and(|byte| byte.is_ascii_alphanumeric()) {
             return Err(self.error("invalid number"));
         }
-        Ok(RowValue::Number(self.text[start..self.at].into()))
+        let end = if self.is_outline { start } else { self.at };
+        Ok(RowValue::Number(self.text[start..end].into()))
     }
 
     fn digits(&mut self) -> Result<(), ParseError> {
@@ -208,7 +222,7 @@ impl JsonParser<'_> {
         }
         loop {
             let rest = &self.text.as_bytes()[self.at..];
-            let Some(length) = rest.iter().position(|byte| matches!(byte, b'"' | b'\\' | ..b' ')) else {
+            let Some(length) = first_mark(rest) else {
                 self.at = self.text.len();
                 return Err(self.error("expected the end of a text"));
             };
@@ -347,6 +361,25 @@ impl JsonParser<'_> {
     }
 }
 
+/// Finds the first quote, backslash or control character, in eight bytes at a time.
+fn first_mark(bytes: &[u8]) -> Option<usize> {
+    let each = |byte: u8| u64::from_le_bytes([byte; 8]);
+    // The top bit is set in the first byte that is below `limit`, and in no byte before it.
+    let below = |word: u64, limit: u8| word.wrapping_sub(each(limit)) & !word & each(0x80);
+    let (words, rest) = bytes.as_chunks();
+    for (index, word) in words.iter().enumerate() {
+        let word = u64::from_le_bytes(*word);
+        let marks = below(word ^ each(b'"'), 1) | below(word ^ each(b'\\'), 1) | below(word, b' ');
+        if marks != 0 {
+            return Some(index * 8 + marks.trailing_zeros() as usize / 8);
+        }
+    }
+    let at = rest
+        .iter()
+        .position(|byte| matches!(byte, b'"' | b'\\' | ..b' '))?;
+    Some(words.len() * 8 + at)
+}
+
 /// Whether `bytes` ends with an odd number of backslashes, which means that the next character is escaped.
 pub(super) fn ends_with_escape(bytes: &[u8]) -> bool {
     bytes.iter().rev().take_while(|byte| **byte == b'\\').count() % 2 == 1
@@ -425,6 +458,18 @@ mod tests {
     }
 
     #[test]
+    fn every_mark_is_found_at_every_offset() {
+        for (byte, at) in (0..=u8::MAX).flat_map(|byte| (0..19).map(move |at| (byte, at))) {
+            for filler in [b' ', b'#', b']', 0x80, 0xff] {
+                let mut bytes = [filler; 19];
+                bytes[at] = byte;
+                let is_mark = matches!(byte, b'"' | b'\\' | ..b' ');
+                assert_eq!(first_mark(&bytes), is_mark.then_some(at), "{bytes:?}");
+            }
+        }
+    }
+
+    #[test]
     fn nesting_depth_is_limited() {
         let nested = |depth: usize| format!("{}{}", "[".repeat(depth), "]".repeat(depth));
         assert!(parse(&nested(DEPTH_MAX)).is_ok());
@@ -451,6 +496,7 @@ mod tests {
                 return;
             };
             let own = parse(&json);
+            assert_eq!(outline(&json).err(), own.clone().err(), "{json}");
             match serde_json::from_str::<serde_json::Value>(&json) {
                 Ok(theirs) => {
                     let again = serde_json::from_str::<serde_json::Value>(&own.unwrap().to_json()).unwrap();

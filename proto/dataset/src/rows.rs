@@ -27,6 +27,7 @@ use roundhouse_text::quote::quoted;
 
 pub(crate) use self::functions::{checks_nothing, is_name, tested_function};
 use self::nested::{NestedContent, TestsPlace};
+use crate::ahead::QueuePlace;
 use crate::base::BaseRules;
 use crate::benchmark::template::TextSource;
 use crate::benchmark::{RowLayout, RowMapping, TestForm};
@@ -327,11 +328,26 @@ pub(crate) fn with_roots<'n>(names: impl Iterator<Item = &'n str>) -> BTreeSet<&
 /// The remaining budget, in bytes, for decompressing a file's fields.
 pub(super) struct InflationBudget {
     pub(super) left: u64,
+    /// The row's place, if it shares the memory with other rows.
+    pub(super) place: Option<QueuePlace>,
 }
 
 impl InflationBudget {
+    pub(super) fn new(left: u64) -> Self {
+        Self { left, place: None }
+    }
+
     fn spend(&mut self, bytes: usize) -> Result<(), RowError> {
-        self.left = self.left.checked_sub(bytes as u64).ok_or(RowError::Inflated)?;
+        self.wait_for_memory(bytes);
+        self.charge(bytes as u64)
+    }
+
+    fn wait_for_memory(&self, bytes: usize) {
+        self.place.iter().for_each(|place| place.claim(bytes));
+    }
+
+    pub(super) fn charge(&mut self, bytes: u64) -> Result<(), RowError> {
+        self.left = self.left.checked_sub(bytes).ok_or(RowError::Inflated)?;
         Ok(())
     }
 }

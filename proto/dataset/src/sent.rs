@@ -85,7 +85,7 @@ fn read(
         NestedContent::Tests(row, place) => (row, place),
     };
     layout.head(&row, 1)?;
-    let mut inflated = InflationBudget { left: bytes_max };
+    let mut inflated = InflationBudget::new(bytes_max);
     let mut unpacked = layout.read_found(row, &place, (1, choice.purpose), &mut inflated)?;
     if !layout.mapping.is_nested() {
         return Ok((layout, unpacked));

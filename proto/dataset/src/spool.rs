@@ -8,7 +8,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use roundhouse_proto::Digest;
+use roundhouse_proto::{Digest, TestSet};
 
 /// The maximum number of bytes that a spool keeps in memory.
 const MEMORY_BYTES_MAX: usize = 2 << 20;
@@ -24,13 +24,33 @@ pub struct BlobSpool {
     places: BTreeMap<Digest, (u64, usize)>,
 }
 
+/// A blob with its digest.
+#[derive(Debug)]
+pub struct HashedBlob(Digest, Bytes);
+
+impl HashedBlob {
+    /// Encodes and hashes tests. An empty set has no blob.
+    pub fn of_tests(tests: &TestSet) -> Option<Self> {
+        let bytes = (!tests.cases.is_empty()).then(|| tests.to_bytes())?;
+        Some(Self(Digest::of(&bytes), bytes))
+    }
+}
+
 impl BlobSpool {
     /// Adds a blob unless it is already present, and returns its digest.
     ///
     /// # Errors
     /// Fails if no temporary file can be created or the disk is full.
     pub fn put(&mut self, bytes: &[u8]) -> io::Result<Digest> {
-        let digest = Digest::of(bytes);
+        self.put_as(Digest::of(bytes), bytes)
+    }
+
+    /// Like [`Self::put`], for a blob that has been hashed already.
+    pub fn put_hashed(&mut self, blob: &HashedBlob) -> io::Result<Digest> {
+        self.put_as(blob.0, &blob.1)
+    }
+
+    fn put_as(&mut self, digest: Digest, bytes: &[u8]) -> io::Result<Digest> {
         if let Entry::Vacant(place) = self.places.entry(digest) {
             let offset = self.spool.length();
             self.spool.append(bytes)?;

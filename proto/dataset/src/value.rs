@@ -102,6 +102,11 @@ impl JsonObject {
         texts.into_iter().take(EXCERPTS_MAX).map(middle).collect()
     }
 
+    /// Returns roughly how much memory the values take, in bytes.
+    pub(super) fn bytes(&self) -> usize {
+        self.0.iter().map(|(_, value)| value.bytes()).sum()
+    }
+
     pub(super) fn names(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(|(name, _)| name.as_str())
     }
@@ -120,6 +125,18 @@ impl RowValue {
             Self::List(_) => "a list",
             Self::Object(_) => "an object",
         }
+    }
+
+    fn bytes(&self) -> usize {
+        let content = match self {
+            Self::Null | Self::Bool(_) => 0,
+            Self::Number(text) => text.len(),
+            Self::Text(text) => text.len(),
+            Self::Binary(bytes) => bytes.len(),
+            Self::List(items) => items.iter().map(Self::bytes).sum(),
+            Self::Object(fields) => fields.bytes(),
+        };
+        size_of::<Self>() + content
     }
 
     pub(super) fn as_text(&self) -> Option<&str> {
@@ -230,6 +247,11 @@ fn write_text(text: &str, out: &mut String) {
 /// Writes `text` in double quotes. `escape` writes the characters that JSON and Python escape differently.
 pub(super) fn write_quoted(text: &str, out: &mut String, escape: impl Fn(char, &mut String)) {
     out.push('"');
+    // Without an early exit, the check handles many bytes at a time.
+    let is_plain = |byte| matches!(byte, b' '..=b'~') & (byte != b'"') & (byte != b'\\');
+    if text.bytes().fold(true, |all, byte| all & is_plain(byte)) {
+        return out.extend([text, "\""]);
+    }
     for letter in text.chars() {
         match letter {
             '"' => out.push_str("\\\""),

@@ -11,6 +11,7 @@ use roundhouse_proto::{Language, Problem, Tier};
 use serde::Serialize;
 
 use crate::commands::print_json_or;
+use crate::console::count::unpack_visibly;
 use crate::console::messages::warning;
 use crate::spec::benchmark::BenchmarkChoice;
 use crate::spec::inputs::load_named;
@@ -71,7 +72,7 @@ pub fn run(args: &ShowArgs) -> anyhow::Result<()> {
 
 /// Builds the example prompt that `--base-prompt` prints.
 fn base_example(loaded: &LoadedDataset, protocol: Option<&BenchmarkProtocol>) -> anyhow::Result<BasePrompt> {
-    let first = loaded.unpack(&loaded.problems, &[]).next();
+    let first = loaded.unpack(loaded.problems.first(), &[]).next();
     let first = first.context("the data set has no problems")??;
     let layout = &loaded.info.layout;
     let language = loaded.info.language.unwrap_or(Language::Python3);
@@ -185,7 +186,7 @@ impl DataSetOverview {
     fn of(file: &str, loaded: &LoadedDataset, window: &ProblemSelection<'_>) -> anyhow::Result<Self> {
         let (mut list, mut warnings) = (Vec::new(), Vec::new());
         let language = loaded.info.language.unwrap_or(Language::Python3);
-        for unpacked in loaded.unpack(roundhouse_dataset::select(loaded, window)?, &[language]) {
+        for unpacked in unpack_visibly(loaded, roundhouse_dataset::select(loaded, window)?, &[language]) {
             let unpacked = unpacked?;
             warnings.extend(unpacked.warnings().map(|warning| warning.to_string()));
             list.push(line(&unpacked.problem, &loaded.info.layout));

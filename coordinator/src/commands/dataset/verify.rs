@@ -2,7 +2,6 @@
 //! This checks both the data set and the judge.
 
 mod causes;
-mod progress;
 mod quarantine;
 mod training;
 
@@ -28,10 +27,10 @@ use roundhouse_worker::prepare::{PreparedProblem, ProgramInput};
 use serde::Serialize;
 use strum::{Display, VariantArray};
 
-use self::progress::VerifyProgress;
 use self::training::TrivialProgram;
 use crate::client::block_on;
 use crate::commands::sandboxes;
+use crate::console::count::{CountProgress, unpack_visibly};
 use crate::console::messages::{hint, note, warning};
 use crate::console::{exit_code, messages};
 use crate::spec::args::judging::RuleChoice;
@@ -255,7 +254,7 @@ pub fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
     // Judging can take an hour, so make a first pass to find the required toolchains and any unusable rows.
     let (mut survey, mut counts, mut with_programs) = (ProblemSurvey::default(), BTreeMap::new(), Vec::new());
     let chosen = args.languages.as_deref().unwrap_or(Language::all());
-    for (head, unpacked) in problems.iter().zip(loaded.unpack(problems.clone(), chosen)) {
+    for (head, unpacked) in problems.iter().zip(unpack_visibly(&loaded, problems.clone(), chosen)) {
         let unpacked = match unpacked {
             Err(DatasetError::Row { .. }) if purpose == RowPurpose::Reward => continue,
             unpacked => unpacked?,
@@ -334,7 +333,7 @@ pub fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
     }
     let unchecked_n = problems.len() - with_programs.len();
     let unpacked = loaded.unpack(with_programs, &languages);
-    let progress = VerifyProgress::new(counts.values().sum(), "program");
+    let progress = CountProgress::new(counts.values().sum(), "program", ["judging", "judged"]);
     let programs = block_on(judge_all(&rule, unpacked, progress, &pool))?;
     let verified = summarise(problems.len(), programs);
     print(&verified, args.json).context("write to standard output")?;
@@ -449,7 +448,7 @@ fn select_languages(present: &mut BTreeMap<Language, usize>, checker: Option<Lan
 async fn judge_all(
     rule: &JudgingRules<'_>,
     problems: impl Iterator<Item = Result<UnpackedProblem, DatasetError>>,
-    mut progress: VerifyProgress,
+    mut progress: CountProgress,
     pool: &SandboxPool,
 ) -> anyhow::Result<Vec<JudgedProgram>> {
     let judgements = |unpacked: Result<UnpackedProblem, DatasetError>| {
@@ -478,7 +477,7 @@ async fn judge_all(
     while let Some((place, judgement)) = judged.try_next().await? {
         counted_n += usize::from(judgement.kind != SolutionKind::Empty);
         programs.insert(place, judgement);
-        progress.judged(counted_n);
+        progress.reach(counted_n);
     }
     Ok(programs.into_values().collect())
 }

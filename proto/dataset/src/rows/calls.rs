@@ -6,7 +6,7 @@ use super::{mistyped, optional_text, python};
 use crate::benchmark::RowMapping;
 use crate::benchmark::template::Template;
 use crate::error::RowError;
-use crate::parse::parse;
+use crate::parse::{outline, parse};
 use crate::value::{JsonObject, RowValue};
 
 /// In a public test, arguments and results above this size are written as JSON, which Python parses much faster than it
@@ -71,6 +71,11 @@ pub(super) fn call(
     let literal_bytes_max = match tier {
         Tier::Public => PUBLIC_LITERAL_BYTES_MAX,
         Tier::Private | Tier::Generated => HIDDEN_LITERAL_BYTES_MAX,
+    };
+    // Long JSON is copied into the test as it is, so its items are not needed.
+    let parse = |json: &str| match json.len() > literal_bytes_max {
+        true => outline(json),
+        false => parse(json),
     };
     // Reuse JSON that the row already stores as a string instead of serialising it again.
     let (arguments, arguments_json, expected, expected_json) = match input {

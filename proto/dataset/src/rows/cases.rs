@@ -5,10 +5,10 @@
 //! without an error. In other languages, a test is code that is placed in the same source file as the program.
 
 use std::collections::BTreeSet;
-use std::io::BufReader;
 
 use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use base64::engine::Simd;
+use base64::engine::general_purpose::PAD;
 use bytes::Bytes;
 use roundhouse_proto::language::Lexer;
 use roundhouse_proto::task::{IN_ORDER_LINE, code_of};
@@ -25,7 +25,7 @@ use crate::benchmark::template::{TextSource, variable};
 use crate::benchmark::{RowMapping, TestForm, TestSource};
 use crate::error::RowError;
 use crate::packages;
-use crate::parse::parse;
+use crate::parse::outline;
 use crate::value::{JsonObject, RowValue};
 
 /// The maximum size of a row's compressed tests after decompression.
@@ -185,7 +185,7 @@ impl TestReader<'_> {
                     Some(field) => match take(row, field)? {
                         None => None,
                         Some(RowValue::Text(text)) if *is_packed && is_base64(&text) => {
-                            Some(inner_json(&unpacked(&text, field, self.inflated)?, field)?)
+                            Some(inner_json(&unpacked(text, field, self.inflated)?, field)?)
                         }
                         Some(tests) => unwrap_text(tests, field)?,
                     },
@@ -355,7 +355,7 @@ impl TestReader<'_> {
                     let path = |side: usize| within(&field, [input_name, output_name][side]);
                     if test.text("testtype") == Some("functional") {
                         self.function.as_ref().ok_or_else(|| self.missing_function())?;
-                        if output.as_text().is_some_and(|text| parse(text).is_err()) {
+                        if output.as_text().is_some_and(|text| outline(text).is_err()) {
                             return Err(mistyped(&path(1), "a JSON value", &output));
                         }
                     }
@@ -526,14 +526,15 @@ fn is_base64(text: &str) -> bool {
 }
 
 /// Extracts JSON text that was pickled, zlib-compressed and base64-encoded.
-fn unpacked(text: &str, field: &str, inflated: &mut InflationBudget) -> Result<String, RowError> {
+fn unpacked(text: String, field: &str, inflated: &mut InflationBudget) -> Result<String, RowError> {
     let expected = "JSON, or a pickled text of at most 512 MiB of JSON in zlib and base64";
     let foreign = |found: String| unexpected(field, expected, &found);
-    let packed = STANDARD
+    let packed = Simd::standard(PAD)
         .decode(text.trim())
         .map_err(|error| foreign(format!("a text that is neither ({error})")))?;
-    let pickle = BufReader::new(flate2::read::ZlibDecoder::new(&packed[..]));
-    let text = pickled::text(pickle, PACKED_BYTES_MAX).map_err(|error| foreign(error.to_string()))?;
-    inflated.spend(text.len())?;
+    drop(text);
+    let text = pickled::text(&packed, PACKED_BYTES_MAX, |bytes| inflated.wait_for_memory(bytes));
+    let text = text.map_err(|error| foreign(error.to_string()))?;
+    inflated.charge(text.len() as u64)?;
     Ok(text)
 }

@@ -1,9 +1,12 @@
-//! Safely reads a pickle that contains a single string.
+//! Safely reads a zlib-compressed pickle that contains a single string.
 //!
 //! Unpickling can run arbitrary code. This reader supports only the few opcodes needed for a single string in protocols
 //! 2 to 5 (see Python's `pickletools`), and fails as soon as it meets any other opcode.
 
-use std::io::{self, Read};
+use std::io::{self, BufReader, Read, Write};
+
+/// The room for the instructions around the string, in bytes. Python writes fewer than half as many.
+const INSTRUCTION_BYTES_MAX: usize = 64;
 
 /// Why a string could not be read from a pickle.
 #[derive(Debug, thiserror::Error)]
@@ -28,8 +31,30 @@ pub(super) enum PickleError {
     Utf8,
 }
 
-/// Reads the string in `pickle`. The string must not exceed `bytes_max` bytes.
-pub(super) fn text(pickle: impl Read, bytes_max: u64) -> Result<String, PickleError> {
+/// Reads the string in the compressed pickle `zlib`. The string must not exceed `bytes_max` bytes. `announce` gets its
+/// length before any memory is taken for it.
+pub(super) fn text(zlib: &[u8], bytes_max: u64, announce: impl FnOnce(usize)) -> Result<String, PickleError> {
+    let stream = || BufReader::new(flate2::bufread::ZlibDecoder::new(zlib));
+    // With a limit of 0, reading stops at the string's length.
+    let length = match copy_text(stream(), 0, &mut io::sink()) {
+        Err(PickleError::TooLong(length)) if length <= bytes_max => length as usize,
+        empty_or_refused => return empty_or_refused.map(|_| String::new()),
+    };
+    announce(length);
+    let mut bytes = vec![0; length + INSTRUCTION_BYTES_MAX];
+    if let Ok(end) = libdeflater::Decompressor::new().zlib_decompress(zlib, &mut bytes) {
+        let start = copy_text(&bytes[..end], bytes_max, &mut io::sink())?;
+        bytes.drain(..start as usize);
+    } else {
+        // The stream is slower, but it has room for any instructions, and it tells what is wrong.
+        copy_text(stream(), bytes_max, &mut &mut bytes[..])?;
+    }
+    bytes.truncate(length);
+    String::from_utf8(bytes).map_err(|_| PickleError::Utf8)
+}
+
+/// Checks the whole pickle, writes its string to `out`, and returns the string's offset.
+fn copy_text(pickle: impl Read, bytes_max: u64, out: &mut impl Write) -> Result<u64, PickleError> {
     const PROTO: u8 = 0x80;
     const FRAME: u8 = 0x95;
     const SHORT_BINUNICODE: u8 = 0x8c;
@@ -49,12 +74,12 @@ pub(super) fn text(pickle: impl Read, bytes_max: u64) -> Result<String, PickleEr
             LONG_BINPUT => _ = pickle.number(4)?,
             FRAME => _ = pickle.number(8)?,
             MEMOIZE => {}
-            SHORT_BINUNICODE if found.is_none() => found = Some(pickle.text(1, bytes_max)?),
-            BINUNICODE if found.is_none() => found = Some(pickle.text(4, bytes_max)?),
-            BINUNICODE8 if found.is_none() => found = Some(pickle.text(8, bytes_max)?),
+            SHORT_BINUNICODE if found.is_none() => found = Some(pickle.text(1, bytes_max, out)?),
+            BINUNICODE if found.is_none() => found = Some(pickle.text(4, bytes_max, out)?),
+            BINUNICODE8 if found.is_none() => found = Some(pickle.text(8, bytes_max, out)?),
             STOP => {
-                if let (Some(text), true) = (found.take(), pickle.is_at_end()?) {
-                    return String::from_utf8(text).map_err(|_| PickleError::Utf8);
+                if let (Some(start), true) = (found, pickle.is_at_end()?) {
+                    return Ok(start);
                 }
                 return Err(PickleError::Foreign { instruction, offset });
             }
@@ -77,19 +102,17 @@ impl<R: Read> CountingReader<R> {
         Ok(u64::from_le_bytes(bytes))
     }
 
-    /// Reads a string with a length prefix of `width` bytes.
-    fn text(&mut self, width: usize, bytes_max: u64) -> Result<Vec<u8>, PickleError> {
+    /// Copies a string with a length prefix of `width` bytes to `out`, and returns its offset.
+    fn text(&mut self, width: usize, bytes_max: u64, out: &mut impl Write) -> Result<u64, PickleError> {
         let length = self.number(width)?;
         if length > bytes_max {
             return Err(PickleError::TooLong(length));
         }
-        let mut text = Vec::new();
-        (&mut self.pickle).take(length).read_to_end(&mut text)?;
-        self.offset += length;
-        if (text.len() as u64) < length {
+        if io::copy(&mut (&mut self.pickle).take(length), out)? < length {
             return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
         }
-        Ok(text)
+        self.offset += length;
+        Ok(self.offset - length)
     }
 
     fn is_at_end(&mut self) -> io::Result<bool> {
@@ -99,12 +122,39 @@ impl<R: Read> CountingReader<R> {
 
 #[cfg(test)]
 mod tests {
+    #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
+
     use roundhouse_tests::fuzz::{corrupted, fuzz};
 
     use super::*;
 
+    fn compressed(pickle: &[u8]) -> Vec<u8> {
+        let mut encoder = flate2::write::ZlibEncoder::new(Vec::new(), flate2::Compression::none());
+        encoder.write_all(pickle).unwrap();
+        encoder.finish().unwrap()
+    }
+
     fn read(pickle: &[u8]) -> Result<String, String> {
-        text(pickle, 100).map_err(|error| error.to_string())
+        text(&compressed(pickle), 100, drop).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn string_may_be_empty_or_among_many_instructions() {
+        assert_eq!(read(b"\x80\x04\x8c\x00.").as_deref(), Ok(""));
+        let long = [&[0x94; INSTRUCTION_BYTES_MAX][..], b"\x8c\x02ab."].concat();
+        assert_eq!(read(&long).as_deref(), Ok("ab"));
+    }
+
+    #[test]
+    fn wrong_checksum_is_rejected_after_length_is_announced() {
+        let mut zlib = compressed(&[&b"X\x00\x00\x01\x00"[..], &[b'a'; 1 << 16], b"."].concat());
+        *zlib.last_mut().unwrap() ^= 1;
+        let mut announced = 0;
+        let error = text(&zlib, 1 << 16, |length| announced = length).unwrap_err();
+        assert_eq!(
+            (announced, &*error.to_string()),
+            (1 << 16, "a damaged pickle (corrupt deflate stream)")
+        );
     }
 
     #[test]
@@ -156,7 +206,7 @@ mod tests {
         let mut read = 0;
         let pickle = b"\x80\x04\x95\x07\x00\x00\x00\x00\x00\x00\x00\x8c\x04text\x94.";
         let cases = fuzz(4_000, &corrupted(vec![pickle], &WORDS), |bytes| {
-            let text = text(&bytes[..], 8);
+            let text = text(&compressed(&bytes), 8, drop);
             read += u64::from(text.is_ok());
             assert!(text.is_err() || text.is_ok_and(|text| text.len() <= 8));
         });

@@ -143,3 +143,76 @@ fn packed_tests_count_towards_size_limit() {
          data set may have"
     );
 }
+
+/// Returns a row whose only private test has `input`. It is large enough to be unpacked by another thread.
+fn large_row(id: usize, input: &str) -> String {
+    with_private(&format!(r#"[{{"input": "{input}", "output": ""}}]"#))
+        .replace("abc1_a", &id.to_string())
+        .replace("Add.", &"a".repeat(ahead::THREAD_BYTES_MIN))
+}
+
+/// An error with its row and line.
+type PlacedError = (u32, Option<u64>, RowError);
+
+/// Returns the size of each row's last input, or the row's error.
+fn sizes_or_errors(bytes: &[u8], bounds: DataSetLimits) -> Vec<Result<usize, PlacedError>> {
+    let file = TempDataFile::new(bytes);
+    let loaded = listing::of_paths(&[file.path()], LayoutChoice::default(), bounds).unwrap();
+    let outcome = |unpacked: Result<UnpackedProblem, _>| match unpacked {
+        Ok(unpacked) => Ok(unpacked.problem.tests.cases.last().unwrap().input.len()),
+        Err(DatasetError::Row { row, line, why, .. }) => Err((row, line, why)),
+        Err(other) => panic!("{other}"),
+    };
+    loaded.unpack(&loaded.problems, &[]).map(outcome).collect()
+}
+
+#[test]
+fn large_rows_and_their_errors_keep_row_order() {
+    let (mut rows, mut expected) = (Vec::new(), Vec::new());
+    for number in 1..=30_u32 {
+        // The rows get faster to unpack, so later ones tend to finish first.
+        let bytes = (31 - number as usize) * 10_000;
+        let row = large_row(number as usize, &"1".repeat(bytes));
+        let missing = RowError::Missing("public_test_cases[0].input".to_owned());
+        let (row, outcome) = match number % 7 {
+            3 | 4 => (
+                row.replace("input", "other"),
+                Err((number, Some(u64::from(number) * 2 - 1), missing)),
+            ),
+            5 => (PROGRAM.replace("abc1_a", &number.to_string()), Ok(2)),
+            _ => (row, Ok(bytes)),
+        };
+        rows.push(row);
+        expected.push(outcome);
+    }
+    let text = rows.join("\n\n").into_bytes();
+    for file in [gzip(&text), text] {
+        assert_eq!(sizes_or_errors(&file, DataSetLimits::DEFAULT), expected);
+    }
+}
+
+#[test]
+fn size_limit_counts_rows_in_order() {
+    let bounds = DataSetLimits {
+        decoded_bytes_min: 100_000,
+        expansion_max: 0,
+        ..DataSetLimits::DEFAULT
+    };
+    // The third row fits the limit alone. It reaches the limit before its JSON turns out to be broken.
+    let inputs = [
+        "1".repeat(60_000),
+        "1".repeat(30_000),
+        "\"".repeat(20_000),
+        "1".to_owned(),
+    ];
+    let rows = Vec::from_iter(inputs.iter().enumerate().map(|(id, input)| large_row(id, input)));
+    assert_eq!(
+        sizes_or_errors(rows.join("\n").as_bytes(), bounds),
+        [
+            Ok(60_000),
+            Ok(30_000),
+            Err((3, Some(3), RowError::Inflated)),
+            Ok(1)
+        ]
+    );
+}

@@ -86,7 +86,7 @@ impl ProblemParts<'_> {
         let unpacked = layout.read(
             row,
             (1, RowPurpose::Score),
-            &mut rows::InflationBudget { left: u64::MAX },
+            &mut rows::InflationBudget::new(u64::MAX),
         )?;
         Ok(unpacked.problem)
     }

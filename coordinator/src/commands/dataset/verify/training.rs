@@ -15,8 +15,8 @@ use roundhouse_worker::prepare::PreparedProblem;
 use serde::Serialize;
 use strum::{Display, VariantArray};
 
-use super::progress::VerifyProgress;
 use super::{JudgedProgram, JudgingRules, REASON_CHARS_MAX, SolutionKind, judge, quarantine};
+use crate::console::count::CountProgress;
 
 /// The version of the file's format.
 const FORMAT_VERSION: u32 = 1;
@@ -91,7 +91,8 @@ impl RowChecker<'_> {
         heads: &[&ProblemHead],
         languages: &[Language],
     ) -> anyhow::Result<TrainingReport> {
-        let (mut rows, mut progress) = (Vec::new(), VerifyProgress::new(heads.len(), "row"));
+        let mut rows = Vec::new();
+        let mut progress = CountProgress::new(heads.len(), "row", ["judging", "judged"]);
         let unpacked = heads.iter().zip(loaded.unpack(heads.iter().copied(), languages));
         let checks = futures_util::stream::iter(unpacked).map(|(head, unpacked)| async move {
             let mut row = CheckedRow {
@@ -108,7 +109,7 @@ impl RowChecker<'_> {
         let mut checks = checks.buffer_unordered(self.pool.sandboxes() * 2);
         while let Some(row) = checks.try_next().await? {
             rows.push(row);
-            progress.judged(rows.len());
+            progress.reach(rows.len());
         }
         rows.sort_by_key(|row| row.index);
         Ok(TrainingReport {
