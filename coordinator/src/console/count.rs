@@ -3,8 +3,7 @@
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
-use roundhouse_dataset::{DatasetError, LoadedDataset, ProblemHead, UnpackedProblem};
-use roundhouse_proto::Language;
+use roundhouse_dataset::LoadedDataset;
 use roundhouse_proto::amounts::counted;
 
 use super::TerminalProperties;
@@ -13,11 +12,12 @@ use super::messages::note;
 /// The interval between progress lines when there is no bar.
 const LINE_EVERY: Duration = Duration::from_secs(10);
 /// The amount of data from which a step is slow enough to show its progress, in bytes.
-pub const SHOWN_BYTES_MIN: u64 = 64 << 20;
+const SHOWN_BYTES_MIN: u64 = 64 << 20;
 
 /// The progress of one step. Dropping it removes the bar.
 pub struct CountProgress {
     bar: Option<ProgressBar>,
+    done: usize,
     total: usize,
     /// Such as `programs judged`.
     label: String,
@@ -40,33 +40,37 @@ impl CountProgress {
         }
         Self {
             bar,
+            done: 0,
             total,
             label,
             last_line: Instant::now(),
         }
     }
 
-    /// Updates the number of finished items.
-    pub fn reach(&mut self, count: usize) {
+    /// Like [`Self::new`], but shows nothing for a step that handles only a few `bytes`.
+    pub fn if_large(bytes: u64, total: usize, noun: &str, verb: [&str; 2]) -> Option<Self> {
+        (bytes >= SHOWN_BYTES_MIN).then(|| Self::new(total, noun, verb))
+    }
+
+    /// Counts one finished item.
+    pub fn advance(&mut self) {
+        self.done += 1;
         if let Some(bar) = &self.bar {
-            bar.set_position(count as u64);
+            bar.inc(1);
         } else if self.last_line.elapsed() >= LINE_EVERY {
             self.last_line = Instant::now();
-            note!("{count} of {} {}", self.total, self.label);
+            note!("{} of {} {}", self.done, self.total, self.label);
         }
     }
 }
 
-/// Like [`LoadedDataset::unpack`], but shows the progress if the problems are large.
-pub fn unpack_visibly<'a>(
-    loaded: &'a LoadedDataset,
-    problems: Vec<&'a ProblemHead>,
-    languages: &'a [Language],
-) -> impl Iterator<Item = Result<UnpackedProblem, DatasetError>> + use<'a> {
-    let is_large = loaded.info.bytes / u64::from(loaded.info.rows.max(1)) * problems.len() as u64 >= SHOWN_BYTES_MIN;
-    let mut progress = is_large.then(|| CountProgress::new(problems.len(), "problem", ["unpacking", "unpacked"]));
-    loaded.unpack(problems, languages).zip(1..).map(move |(unpacked, count)| {
-        progress.iter_mut().for_each(|progress| progress.reach(count));
-        unpacked
-    })
+/// Passes on `total` problems of `loaded` as they are unpacked, and shows the progress if they are large.
+pub fn shown<I: Iterator>(
+    loaded: &LoadedDataset,
+    total: usize,
+    problems: I,
+) -> impl Iterator<Item = I::Item> + use<I> {
+    let bytes = loaded.info.bytes / u64::from(loaded.info.rows.max(1)) * total as u64;
+    let mut progress = CountProgress::if_large(bytes, total, "problem", ["unpacking", "unpacked"]);
+    problems.inspect(move |_| progress.iter_mut().for_each(CountProgress::advance))
 }

@@ -12,12 +12,12 @@ use roundhouse_proto::run::benchmark::{BenchmarkRules, LocalEnvironment, PartOfP
 use roundhouse_proto::{
     AssemblyRules, Case, Completion, CompletionPrompt, Digest, EvaluationSettings, GivenProgram, KnownFault,
     Language, Problem, ProblemSpec, PromptSet, Quarantine, QuarantinedProblem, ReferenceMaterial, RunId,
-    SessionSettings, TestSet, Tier,
+    SessionSettings, Tier,
 };
 
 use uuid::Uuid;
 
-use crate::console::count::{CountProgress, SHOWN_BYTES_MIN, unpack_visibly};
+use crate::console::count::{self, CountProgress};
 use crate::console::messages::note;
 use crate::console::{self, exit_code};
 use crate::spec::args::{ProblemNames, SpecArgs};
@@ -30,7 +30,8 @@ use roundhouse_dataset::judging::{self, JudgingChoices, ProblemRule};
 use roundhouse_dataset::quarantine::QuarantineFile;
 use roundhouse_dataset::samples::{ProgramSample, SampleSet};
 use roundhouse_dataset::{
-    BasePrompt, BlobSpool, InfillFormat, LoadedDataset, ProblemHead, ProblemSelection, UnpackedProblem,
+    BasePrompt, BlobSpool, HashedBlob, InfillFormat, LoadedDataset, ProblemHead, ProblemSelection,
+    UnpackedProblem,
 };
 use roundhouse_results::recording::REFERENCE_MODEL;
 use roundhouse_results::recording::playback::LoadedRecording;
@@ -192,8 +193,9 @@ impl<'a> RunPlan<'a> {
         // Only the `reference` model needs the solutions that come with the data set.
         let languages = Vec::from_iter((plan.model == REFERENCE_MODEL).then(|| plan.language()));
         let completion = plan.choices.completion.clone().filter(|_| given.is_none());
-        for unpacked in unpack_visibly(loaded, plan.problems.clone(), &languages) {
-            let unpacked = unpacked?;
+        let all = loaded.unpack_with_blobs(plan.problems.clone(), &languages, &args.judging.tests.0);
+        for unpacked in count::shown(loaded, plan.problems.len(), all) {
+            let (unpacked, tests) = unpacked?;
             let problem = &unpacked.problem;
             plan.check_language(&unpacked)?;
             let rule = plan.rules.of(&unpacked)?;
@@ -203,7 +205,7 @@ impl<'a> RunPlan<'a> {
                 .as_ref()
                 .map(|completion| plan.base_prompt(&unpacked, completion));
             let spec = plan
-                .problem(problem, name, &rule, base.transpose()?)
+                .problem(problem, tests, name, &rule, base.transpose()?)
                 .context(STORE)?;
             let programs = given.map(|given| plan.programs(&unpacked, given)).transpose()?;
             plan.stored.push((spec, programs.unwrap_or_default()));
@@ -464,10 +466,11 @@ impl<'a> RunPlan<'a> {
         samples.into_iter().map(program).collect()
     }
 
-    /// Writes the large parts of a problem to blobs.
+    /// Writes the large parts of a problem to blobs. `tests` holds those that it is judged on.
     fn problem(
         &mut self,
         problem: &Problem,
+        tests: Option<HashedBlob>,
         name: String,
         rule: &ProblemRule,
         base: Option<BasePrompt>,
@@ -486,14 +489,11 @@ impl<'a> RunPlan<'a> {
         if let Some(text) = rule.text.as_ref().filter(|_| rule.is_own) {
             blobs.put(text)?;
         }
-        let mut test_set = |tests: TestSet| match tests.cases.is_empty() {
-            true => Ok(None),
-            false => blobs.put(&tests.to_bytes()).map(Some),
-        };
+        let mut test_set = |blob: Option<HashedBlob>| blob.map(|blob| blobs.put_hashed(&blob)).transpose();
         Ok(ProblemSpec {
             name,
-            tests: test_set(judged)?,
-            public_cases: test_set(judging::tests_of(problem, &[Tier::Public]))?,
+            tests: test_set(tests)?,
+            public_cases: test_set(HashedBlob::of_tests(&judging::tests_of(problem, &[Tier::Public])))?,
             statement: blobs.put(problem.statement.as_bytes())?,
             completion: base.map(|base| completion_prompt(base, blobs)).transpose()?,
             reference: reference
@@ -603,14 +603,21 @@ pub fn store_with_parts(spec: &RunSpec, mut parts: BlobSpool, blobs: &BlobStore)
     let text = serde_json::to_vec(spec).context("encode the run")?;
     let spec_blob = parts.put(&text).context(STORE)?;
     let mut unread = Ok(());
-    let bytes: usize = parts.digests().filter_map(|digest| parts.length_of(&digest)).sum();
-    let show = || CountProgress::new(parts.digests().count(), "file", ["storing", "stored"]);
-    let mut progress = (bytes as u64 >= SHOWN_BYTES_MIN).then(show);
-    let read = |(count, digest)| {
-        progress.iter_mut().for_each(|progress| progress.reach(count));
+    let bytes: usize = parts
+        .digests()
+        .filter_map(|digest| parts.length_of(&digest))
+        .sum();
+    let mut progress = CountProgress::if_large(
+        bytes as u64,
+        parts.digests().count(),
+        "file",
+        ["storing", "stored"],
+    );
+    let read = |digest| {
+        progress.iter_mut().for_each(CountProgress::advance);
         parts.read(&digest).map_err(|error| unread = Err(error)).ok()
     };
-    blobs.put_all(parts.digests().enumerate().map_while(read)).context(STORE)?;
+    blobs.put_all(parts.digests().map_while(read)).context(STORE)?;
     unread.context(STORE)?;
     Ok(spec_blob)
 }

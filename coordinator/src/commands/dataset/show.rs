@@ -11,7 +11,7 @@ use roundhouse_proto::{Language, Problem, Tier};
 use serde::Serialize;
 
 use crate::commands::print_json_or;
-use crate::console::count::unpack_visibly;
+use crate::console::count;
 use crate::console::messages::warning;
 use crate::spec::benchmark::BenchmarkChoice;
 use crate::spec::inputs::load_named;
@@ -186,7 +186,8 @@ impl DataSetOverview {
     fn of(file: &str, loaded: &LoadedDataset, window: &ProblemSelection<'_>) -> anyhow::Result<Self> {
         let (mut list, mut warnings) = (Vec::new(), Vec::new());
         let language = loaded.info.language.unwrap_or(Language::Python3);
-        for unpacked in unpack_visibly(loaded, roundhouse_dataset::select(loaded, window)?, &[language]) {
+        let problems = roundhouse_dataset::select(loaded, window)?;
+        for unpacked in count::shown(loaded, problems.len(), loaded.unpack(problems, &[language])) {
             let unpacked = unpacked?;
             warnings.extend(unpacked.warnings().map(|warning| warning.to_string()));
             list.push(line(&unpacked.problem, &loaded.info.layout));

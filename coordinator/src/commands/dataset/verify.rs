@@ -30,7 +30,7 @@ use strum::{Display, VariantArray};
 use self::training::TrivialProgram;
 use crate::client::block_on;
 use crate::commands::sandboxes;
-use crate::console::count::{CountProgress, unpack_visibly};
+use crate::console::count::{self, CountProgress};
 use crate::console::messages::{hint, note, warning};
 use crate::console::{exit_code, messages};
 use crate::spec::args::judging::RuleChoice;
@@ -254,7 +254,8 @@ pub fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
     // Judging can take an hour, so make a first pass to find the required toolchains and any unusable rows.
     let (mut survey, mut counts, mut with_programs) = (ProblemSurvey::default(), BTreeMap::new(), Vec::new());
     let chosen = args.languages.as_deref().unwrap_or(Language::all());
-    for (head, unpacked) in problems.iter().zip(unpack_visibly(&loaded, problems.clone(), chosen)) {
+    let all = count::shown(&loaded, problems.len(), loaded.unpack(problems.clone(), chosen));
+    for (head, unpacked) in problems.iter().zip(all) {
         let unpacked = match unpacked {
             Err(DatasetError::Row { .. }) if purpose == RowPurpose::Reward => continue,
             unpacked => unpacked?,
@@ -468,16 +469,17 @@ async fn judge_all(
         Ok(judgements) => judgements.into_iter().map(Ok).collect(),
         Err(error) => vec![Err(error)],
     });
-    let (mut programs, mut counted_n) = (BTreeMap::new(), 0);
+    let mut programs = BTreeMap::new();
     // Keep one program running and one waiting per sandbox. Results are unordered, so that a slow program does not
     // block the others.
     let waiting = futures_util::stream::iter(waiting).enumerate();
     let waiting = waiting.map(|(place, judgement)| async move { anyhow::Ok((place, judgement?.await?)) });
     let mut judged = waiting.buffer_unordered(pool.sandboxes() * 2);
     while let Some((place, judgement)) = judged.try_next().await? {
-        counted_n += usize::from(judgement.kind != SolutionKind::Empty);
+        if judgement.kind != SolutionKind::Empty {
+            progress.advance();
+        }
         programs.insert(place, judgement);
-        progress.reach(counted_n);
     }
     Ok(programs.into_values().collect())
 }

@@ -109,7 +109,7 @@ impl RowChecker<'_> {
         let mut checks = checks.buffer_unordered(self.pool.sandboxes() * 2);
         while let Some(row) = checks.try_next().await? {
             rows.push(row);
-            progress.reach(rows.len());
+            progress.advance();
         }
         rows.sort_by_key(|row| row.index);
         Ok(TrainingReport {
