@@ -49,6 +49,8 @@ fn main() {
         };
         let file = tempfile::NamedTempFile::new().unwrap();
         write(file.as_file(), megabytes * 1_000_000);
+        // Otherwise the kernel writes the file to the disk during the measurements.
+        file.as_file().sync_all().unwrap();
         measure(file.path(), &format!("JSON Lines, {megabytes} MB"));
     }
 }
