@@ -114,7 +114,8 @@ pub(super) fn free_names(blocks: &[StatementBlock]) -> BTreeSet<&str> {
 
 /// Whether the space-separated `list` contains `word`.
 pub(super) fn is_listed(list: &str, word: &str) -> bool {
-    list.split(' ').any(|listed| listed == word)
+    // The search is several times as fast as splitting, and usually decides.
+    list.contains(word) && list.split(' ').any(|listed| listed == word)
 }
 
 /// Splits a lexed statement into tokens, each with its bracket depth. Tests can contain megabytes of literals, so most

@@ -7,11 +7,13 @@
 
 mod arguments;
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 use roundhouse_proto::language::{PYTHON_KEYWORDS, is_word};
 use roundhouse_proto::task::{TESTS_LINE, code_of};
-use roundhouse_proto::{Harness, Language, Problem};
+use roundhouse_proto::{Digest, Harness, Language, Problem};
 use roundhouse_text::quote::quoted;
 
 use self::arguments::{is_in_generator, may_be_large};
@@ -63,10 +65,8 @@ pub(super) struct SeparationNeeds {
 pub(super) fn needs(problem: &Problem, mapping: &RowMapping) -> SeparationNeeds {
     let entry_point = problem.task.entry_point().unwrap_or("");
     let (class, function) = entry_point.rsplit_once('.').unwrap_or(("", entry_point));
-    let harness = format!("\n{}", problem.task.harness().map_or("", Harness::source));
-    let (shared, checks) = harness
-        .split_once(&format!("\n{TESTS_LINE}"))
-        .unwrap_or((&harness, ""));
+    let harness = harness_blocks(problem.task.harness());
+    let [shared, checks] = &*harness;
     // If the tests only compare results with data, the results are plain values, so the reference solution is
     // irrelevant. A trainer often passes nested tests alone, and they must be judged alike with and without their row.
     let mut solutions = problem
@@ -74,7 +74,7 @@ pub(super) fn needs(problem: &Problem, mapping: &RowMapping) -> SeparationNeeds 
         .iter()
         .filter(|_| !mapping.has_only_pairs() && !mapping.is_nested());
     let reference = solutions.rfind(|program| program.language == Language::Python3);
-    let [shared, checks, reference] = [shared, checks, reference.map_or("", |it| &it.source)].map(blocks);
+    let reference = blocks(reference.map_or("", |it| &it.source));
     let mut statement = blocks(&problem.statement);
     if !statement.iter().all(is_definition_or_docstring) {
         statement.clear();
@@ -88,8 +88,8 @@ pub(super) fn needs(problem: &Problem, mapping: &RowMapping) -> SeparationNeeds 
     let variables = variables.filter(|name| name.role == TokenRole::Variable);
     let context = ProblemContext {
         function,
-        shared: by_name(&shared),
-        checks: by_name(&checks),
+        shared: by_name(shared),
+        checks: by_name(checks),
         statement: by_name(&statement),
         reference: by_name(&reference),
         reference_reads: &free_names(&reference) | &variables.map(|name| name.text.as_str()).collect(),
@@ -114,7 +114,7 @@ pub(super) fn needs(problem: &Problem, mapping: &RowMapping) -> SeparationNeeds 
         .iter()
         .find(|(name, (block, _))| block.keyword() == "def" && context.reference_reads.contains(*name));
     let service = service.map(|(name, _)| format!("the program calls {} of the harness", quoted(name)));
-    let instrument = library_name(&shared, INSTRUMENTS).or_else(|| library_name(&checks, INSTRUMENTS));
+    let instrument = library_name(shared, INSTRUMENTS).or_else(|| library_name(checks, INSTRUMENTS));
     let instrument = instrument.map(|name| format!("the harness uses {}", quoted(name)));
     let mut modules = reference
         .iter()
@@ -132,6 +132,27 @@ pub(super) fn needs(problem: &Problem, mapping: &RowMapping) -> SeparationNeeds 
         needs.obstacle = needs.obstacle.or(obstacle);
     }
     needs
+}
+
+type HarnessBlocks = Rc<[Vec<StatementBlock>; 2]>;
+
+/// Splits the part of a harness that the program shares, and the rest. A harness is longer than most problems, so each
+/// thread remembers the last one.
+fn harness_blocks(harness: Option<&Harness>) -> HarnessBlocks {
+    thread_local! {
+        static LAST: RefCell<(Option<Digest>, HarnessBlocks)> = RefCell::default();
+    }
+    LAST.with_borrow_mut(|last| {
+        let digest = harness.map(Harness::digest);
+        if last.0 != digest {
+            let source = format!("\n{}", harness.map_or("", Harness::source));
+            let (shared, checks) = source
+                .split_once(&format!("\n{TESTS_LINE}"))
+                .unwrap_or((&source, ""));
+            *last = (digest, Rc::new([shared, checks].map(blocks)));
+        }
+        Rc::clone(&last.1)
+    })
 }
 
 /// Maps each module-level name to the last block that binds it, and to the token that does so.
