@@ -8,6 +8,7 @@
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -26,7 +27,7 @@ pub(crate) const FILES_MAX: usize = 4;
 
 /// One end of a socket pair.
 pub(crate) struct MessageChannel {
-    socket: OwnedFd,
+    pub(crate) socket: Arc<OwnedFd>,
     buffer: Vec<u8>,
 }
 
@@ -91,7 +92,7 @@ pub(crate) fn timespec(time: Duration) -> Timespec {
 impl MessageChannel {
     pub(crate) fn new(socket: OwnedFd) -> Self {
         Self {
-            socket,
+            socket: Arc::new(socket),
             buffer: vec![0; MESSAGE_BYTES_MAX],
         }
     }

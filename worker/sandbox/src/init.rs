@@ -178,7 +178,7 @@ fn supervise_namespaces(
         }
     }
     // The kernel kills every process in the namespace before the init process can be reaped.
-    sys::kill(init);
+    sys::signal(init, rustix::process::Signal::KILL);
     sys::wait_any(sys::WaitMode::UntilOneEnds)?;
     Ok(())
 }

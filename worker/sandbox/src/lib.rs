@@ -59,7 +59,7 @@ pub use laps::LapTracker;
 pub use memfd::{reopen, seal};
 pub use overtime::OvertimePolicy;
 pub use run::{
-    CrossedLimit, OutputRedirects, ProcessStart, ProcessTermination, RunContinuation, RunEnd, RunLimits,
-    RunParameters, StartedRun,
+    CrossedLimit, OutputRedirects, PauseSwitch, ProcessStart, ProcessTermination, RunContinuation, RunEnd,
+    RunLimits, RunParameters, StartedRun,
 };
 pub use sandbox::{CollectedFile, ForkServer, NetworkAccess, Sandbox, SandboxConfig, ServerPreload};

@@ -1,9 +1,9 @@
 //! The message types exchanged between the worker and a sandbox's init.
 //!
 //! The worker sends [`InitRequest`]s, and the init answers each with an [`InitReply`]. `channel` carries them as JSON with file
-//! descriptors attached. The worker sends one request at a time and waits for the reply. The exception is
-//! [`InitRequest::Kill`], which may be sent during a run and has no reply. Unknown fields are errors, so a sandbox never
-//! silently ignores a setting.
+//! descriptors attached. The worker sends one request at a time and waits for the reply. The exceptions are
+//! [`InitRequest::Kill`] and [`InitRequest::Pause`], which may be sent during a run and have no reply. Unknown fields are
+//! errors, so a sandbox never silently ignores a setting.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -41,6 +41,8 @@ pub(crate) enum InitRequest {
     },
     /// Stop this run if it is still in progress.
     Kill { seq: u64 },
+    /// Pause or continue this run if it is still in progress.
+    Pause { seq: u64, is_paused: bool },
 }
 
 /// How the process for a run is created.

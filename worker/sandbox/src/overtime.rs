@@ -17,22 +17,23 @@ use serde::{Deserialize, Serialize};
 
 /// The maximum CPU time of a run that is granted overtime, as a multiple of its CPU limit.
 pub(crate) const FACTOR_MAX: u32 = 3;
-/// The margin for a forked process that stays within [`TINY_BYTES_MAX`] and [`TINY_FAULTS_MAX`]. The data of such a
-/// process fits in one core's caches.
+/// The margin for a tiny program, whose data fits in one core's caches. See [`TINY_FAULTS_MAX`].
 const MARGIN_TINY: f64 = 1.05;
 /// The margin for a program that exceeds the thresholds for a tiny program but uses at most [`SMALL_BYTES_MAX`].
 const MARGIN_SMALL: f64 = 1.15;
 /// The margin for a program that is too large to count as small. Its speed depends on the caches and memory that all
 /// cores share.
 const MARGIN_LARGE: f64 = 1.5;
-/// The memory threshold for a small program, slightly more than a bare interpreter needs.
-const SMALL_BYTES_MAX: u64 = 24 << 20;
+/// The most data that a small program has, slightly more than a bare interpreter needs.
+const SMALL_BYTES_MAX: u64 = 18 << 20;
 /// The most page faults that a program can cause and still count as tiny. This is slightly more than a bare forked
 /// interpreter causes. Each fault maps one page that the program uses.
 const TINY_FAULTS_MAX: u64 = 384;
-/// The most memory that a program can use and still count as tiny. This leaves room for at most one huge page on top of
-/// an interpreter. The page fault threshold cannot catch huge pages, because each causes only one fault.
-const TINY_BYTES_MAX: u64 = 12 << 20;
+/// The most data that a tiny program can have. The page fault threshold cannot catch huge pages, because each causes only
+/// one fault.
+const TINY_BYTES_MAX: u64 = 1 << 20;
+/// The same for a forked interpreter. This leaves room for at most one huge page on top of the server's data.
+const TINY_FORK_BYTES_MAX: u64 = 9 << 20;
 /// The CPU time that a program must use before the init starts to monitor the host's load. Reading the load is slow on
 /// hosts with many CPUs.
 pub(crate) const WATCH_LOAD_AFTER_US: u64 = 50_000;
@@ -75,28 +76,42 @@ impl CpuSpeed {
     }
 
     /// Returns a multiplier for the CPU limit. A program that exceeds the multiplied limit would also have exceeded the
-    /// original limit on a CPU running at the speed `best`.
-    pub(crate) fn factor(&self, best: u64, footprint: MemoryFootprint) -> f64 {
+    /// original limit on a CPU running at the speed `best`. `company` is the result of [`HostLoad::company_since`].
+    ///
+    /// Other work competes for the caches only while it runs. At worst, it slows the program down by a factor of
+    /// [`FACTOR_MAX`] during that time. The same load is assumed during overtime.
+    pub(crate) fn factor(&self, best: u64, footprint: MemoryFootprint, company: Option<f64>) -> f64 {
         let slowdown = match self.samples {
             ..SAMPLES_MIN => SLOWDOWN_ASSUMED,
             samples => best as f64 * f64::from(samples) / self.sum as f64,
         };
-        let margin = match (footprint.memory_bytes, footprint.faults) {
-            (..=TINY_BYTES_MAX, Some(..=TINY_FAULTS_MAX)) => MARGIN_TINY,
+        let tiny_bytes = if footprint.is_forked {
+            TINY_FORK_BYTES_MAX
+        } else {
+            TINY_BYTES_MAX
+        };
+        let margin = match (footprint.data_bytes, footprint.faults) {
+            (bytes, 1..=TINY_FAULTS_MAX) if bytes <= tiny_bytes => MARGIN_TINY,
             (..=SMALL_BYTES_MAX, _) => MARGIN_SMALL,
             _ => MARGIN_LARGE,
         };
-        slowdown.max(1.0) * margin
+        let Some(company) = company else {
+            return slowdown.max(1.0) * margin;
+        };
+        let in_company = |factor: f64| 1.0 + company * (factor - 1.0);
+        (slowdown.max(1.0) * in_company(margin)).min(in_company(FACTOR_MAX.into()))
     }
 }
 
 /// How much memory a program uses.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MemoryFootprint {
-    /// The peak resident size.
-    pub(crate) memory_bytes: u64,
-    /// The number of page faults, if it is known and the program was forked from an interpreter.
-    pub(crate) faults: Option<u64>,
+    /// The peak resident size, without the code and other files that the program has mapped.
+    pub(crate) data_bytes: u64,
+    /// The number of page faults, or 0 if it is unknown.
+    pub(crate) faults: u64,
+    /// Whether the program was forked from an interpreter.
+    pub(crate) is_forked: bool,
 }
 
 /// A snapshot of cumulative CPU time, in microseconds.
@@ -109,13 +124,9 @@ pub(crate) struct HostLoad {
 }
 
 impl HostLoad {
-    /// Returns a multiplier for the CPU limit of a program that has just reached that limit. If the program exceeds the
-    /// multiplied limit, it would also have exceeded the original limit on an idle host. Returns `None` if no such
-    /// bound can be derived from the load.
-    ///
-    /// Assumes the worst case: all other work ran concurrently with the program and slowed it down by a factor of
-    /// [`FACTOR_MAX`]. The same slowdown is assumed before the snapshot `first` and during overtime.
-    pub(crate) fn factor_since(self, first: Self) -> Option<f64> {
+    /// Returns the largest share of the program's CPU time during which other work can have run. The time before the
+    /// snapshot `first` counts in full. Returns `None` if that share may be all of it.
+    pub(crate) fn company_since(self, first: Self) -> Option<f64> {
         let own = self.program_us.checked_sub(first.program_us)?;
         let all = self.host_us.checked_sub(first.host_us)?;
         // Allow some slack, because the host counts CPU time in coarse ticks. Some container kernels report no CPU time
@@ -124,7 +135,7 @@ impl HostLoad {
             return None;
         }
         let share = (first.program_us + all.saturating_sub(own)) as f64 / self.program_us as f64;
-        (share < 1.0).then(|| 1.0 + share * f64::from(FACTOR_MAX - 1))
+        (share < 1.0).then_some(share)
     }
 }
 
@@ -161,32 +172,62 @@ mod tests {
 
     #[test]
     fn overtime_grows_with_slowdown_and_memory() {
-        let factor = |pace: u64, samples: u32, memory_bytes, faults| {
-            let sum = pace * u64::from(samples);
-            CpuSpeed { sum, samples }.factor(100, MemoryFootprint { memory_bytes, faults })
+        let factor = |pace: u64, samples: u32, data_mib: u64, faults, is_forked| {
+            let (sum, data_bytes) = (pace * u64::from(samples), data_mib << 20);
+            CpuSpeed { sum, samples }.factor(
+                100,
+                MemoryFootprint {
+                    data_bytes,
+                    faults,
+                    is_forked,
+                },
+                None,
+            )
         };
-        assert_eq!(factor(100, 50, 1, Some(200)), MARGIN_TINY);
-        assert_eq!(factor(200, 50, 1, Some(200)), MARGIN_TINY);
-        assert_eq!(factor(100, 50, 1, None), MARGIN_SMALL);
-        assert_eq!(factor(100, 50, 16 << 20, Some(200)), MARGIN_SMALL);
-        assert_eq!(factor(80, 50, 1, Some(2_000)), 1.25 * MARGIN_SMALL);
-        assert_eq!(factor(100, 50, 1 << 30, Some(200)), MARGIN_LARGE);
-        assert_eq!(factor(100, 2, 1 << 30, Some(200)), 3.0);
-        assert_eq!(factor(0, 50, 1, Some(200)), f64::INFINITY);
+        assert_eq!(factor(100, 50, 7, 200, true), MARGIN_TINY);
+        assert_eq!(factor(200, 50, 1, 200, false), MARGIN_TINY);
+        assert_eq!(factor(100, 50, 7, 200, false), MARGIN_SMALL);
+        assert_eq!(factor(100, 50, 1, 0, true), MARGIN_SMALL);
+        assert_eq!(factor(100, 50, 16, 200, true), MARGIN_SMALL);
+        assert_eq!(factor(80, 50, 1, 2_000, false), 1.25 * MARGIN_SMALL);
+        assert_eq!(factor(100, 50, 1024, 200, true), MARGIN_LARGE);
+        assert_eq!(factor(100, 2, 1024, 200, true), 3.0);
+        assert_eq!(factor(0, 50, 1, 200, true), f64::INFINITY);
     }
 
     #[test]
-    fn overtime_is_bounded_by_host_load() {
-        let factor = |first_us, host_us: u64| {
-            let load = |host_us, program_us| HostLoad { host_us, program_us };
-            load(7_000 + host_us, 1_000).factor_since(load(7_000, first_us))
+    fn margin_applies_only_while_other_work_runs() {
+        let footprint = MemoryFootprint {
+            data_bytes: 1 << 30,
+            faults: 0,
+            is_forked: false,
         };
-        assert_eq!(factor(0, 1_000), Some(1.0));
-        assert_eq!(factor(0, 1_250), Some(1.5));
-        assert_eq!(factor(250, 750), Some(1.5));
+        let factor = |pace: u64, company| {
+            CpuSpeed {
+                sum: pace * 50,
+                samples: 50,
+            }
+            .factor(100, footprint, Some(company))
+        };
+        assert_eq!(factor(100, 0.5), 1.25);
+        assert_eq!(factor(80, 0.5), 1.25 * 1.25);
+        // A slow core matters only as far as other work can explain it.
+        assert_eq!(factor(25, 0.25), 1.5);
+        assert_eq!(factor(25, 0.0), 1.0);
+    }
+
+    #[test]
+    fn company_is_bounded_by_host_load() {
+        let company = |first_us, host_us: u64| {
+            let load = |host_us, program_us| HostLoad { host_us, program_us };
+            load(7_000 + host_us, 1_000).company_since(load(7_000, first_us))
+        };
+        assert_eq!(company(0, 1_000), Some(0.0));
+        assert_eq!(company(0, 1_250), Some(0.25));
+        assert_eq!(company(250, 750), Some(0.25));
         // Another CPU was busy the entire time.
-        assert_eq!(factor(0, 2_000), None);
+        assert_eq!(company(0, 2_000), None);
         // The host did not even count the program's own CPU time.
-        assert_eq!(factor(0, 0), None);
+        assert_eq!(company(0, 0), None);
     }
 }

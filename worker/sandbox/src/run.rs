@@ -4,7 +4,8 @@
 //! a [`RunEnd`] with the tail of stderr. Memory use is constant regardless of how much a program writes.
 
 use std::io;
-use std::os::fd::{BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rustix::event::{PollFd, PollFlags, poll};
@@ -13,7 +14,7 @@ use rustix::io::Errno;
 use rustix::pipe::{PipeFlags, fcntl_setpipe_size, pipe_with};
 use serde::{Deserialize, Serialize};
 
-use crate::channel::{MessageChannel, timespec};
+use crate::channel::{self, MessageChannel, timespec};
 use crate::error::SandboxError;
 use crate::init::SERVER_ANSWERS_WITHIN;
 use crate::laps::LapTracker;
@@ -79,13 +80,38 @@ pub struct OutputRedirects<'f, 'l> {
 #[derive(Debug)]
 #[must_use]
 pub struct StartedRun<'l> {
-    pub(crate) seq: u64,
+    /// Pauses the run. A clone works while the run is being finished.
+    pub switch: PauseSwitch,
     pub(crate) pipes: OutputPipes,
     /// The path of the program, or `None` for a forked process.
     pub(crate) program: Option<String>,
     pub(crate) limits: RunLimits,
     pub(crate) laps: Option<LapTracker<'l>>,
     pub(crate) collect: Option<&'l str>,
+}
+
+/// Pauses and continues one run. A pause counts towards no limit, but the program's own clocks go on.
+#[derive(Clone, Debug)]
+pub struct PauseSwitch {
+    pub(crate) socket: Arc<OwnedFd>,
+    pub(crate) seq: u64,
+}
+
+impl PauseSwitch {
+    /// Pauses the run during `work`. If the run is being finished, only its callback may call this.
+    pub fn pause_during(&self, work: impl FnOnce()) {
+        let set = |is_paused| {
+            let request = channel::encode(&InitRequest::Pause {
+                seq: self.seq,
+                is_paused,
+            });
+            // If the sandbox has exited, finishing the run reports the error.
+            let _ = request.and_then(|request| channel::send(self.socket.as_fd(), &request, &[]));
+        };
+        set(true);
+        work();
+        set(false);
+    }
 }
 
 /// How the process for a run is created.
@@ -243,7 +269,7 @@ pub(crate) fn follow(
     stdout: &mut dyn FnMut(&[u8]) -> RunContinuation,
 ) -> Result<RunEnd, SandboxError> {
     let system = |source| SandboxError::System(RUNNING, source);
-    let StartedRun { seq, pipes, .. } = run;
+    let (seq, pipes) = (run.switch.seq, run.pipes);
     buffer.resize(PIECE_BYTES, 0);
     let mut output = OutputCollector {
         stdout: Some(pipes.stdout),
@@ -285,8 +311,10 @@ pub(crate) fn follow(
         if called.elapsed() >= CALL_EVERY {
             called = Instant::now();
             output.add_stdout(&[]);
+            // The callback may have paused the run.
+            until += called.elapsed();
             if let Some(progress) = run.laps.and_then(|laps| laps.read()).filter(|now| now.lap > lap) {
-                (until, lap) = (called + within, progress.lap);
+                (until, lap) = (Instant::now() + within, progress.lap);
             }
         }
     };

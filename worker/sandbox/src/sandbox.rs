@@ -10,6 +10,7 @@ use std::io::{self, Read};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -23,7 +24,8 @@ use crate::memfd;
 use crate::message::{InitReply, InitRequest, ProcessOrigin, SandboxSetup, SetupStrategy};
 use crate::overtime;
 use crate::run::{
-    OutputRedirects, ProcessStart, RUNNING, RunContinuation, RunEnd, RunParameters, StartedRun, follow, pipes,
+    OutputRedirects, PauseSwitch, ProcessStart, RUNNING, RunContinuation, RunEnd, RunParameters, StartedRun,
+    follow, pipes,
 };
 use crate::sys;
 
@@ -345,8 +347,9 @@ impl Sandbox {
                 ProcessStart::Execute(argv) => Some(argv.first().cloned().unwrap_or_default()),
                 ProcessStart::Fork(_) => None,
             };
+            let socket = Arc::clone(&sandbox.channel.socket);
             Ok(StartedRun {
-                seq,
+                switch: PauseSwitch { socket, seq },
                 pipes,
                 program,
                 limits: run.limits,

@@ -285,17 +285,17 @@ pub(crate) enum WaitMode {
     NotAtAll,
 }
 
-/// Sends SIGKILL to the process `pid`.
-pub(crate) fn kill(pid: ProcessId) {
+/// Sends a signal to the process `pid`.
+pub(crate) fn signal(pid: ProcessId, signal: Signal) {
     // SAFETY: the arguments are plain integers. It is fine if the process no longer exists.
-    unsafe { libc::kill(pid, libc::SIGKILL) };
+    unsafe { libc::kill(pid, signal.as_raw()) };
 }
 
-/// Atomically sends SIGKILL to every process in this pid namespace except pid 1 and the caller, so that no process can
+/// Atomically sends a signal to every process in this pid namespace except pid 1 and the caller, so that no process can
 /// escape by forking. Returns whether there were any such processes, including unreaped ones.
-pub(crate) fn kill_all_others() -> bool {
+pub(crate) fn signal_all_others(signal: Signal) -> bool {
     // SAFETY: the arguments are plain integers.
-    unsafe { libc::kill(-1, libc::SIGKILL) == 0 }
+    unsafe { libc::kill(-1, signal.as_raw()) == 0 }
 }
 
 /// Blocks SIGCHLD and returns a signalfd that becomes readable when a child of this process exits.

@@ -37,6 +37,7 @@ use rustix::fs::{
     Access, AtFlags, CWD, FlockOperation, Gid, Mode, OFlags, Uid, accessat, fchown, flock, mkdirat, unlinkat,
 };
 use rustix::io::Errno;
+use rustix::process::Signal;
 
 pub(super) use allocation::WorkerMemory;
 pub use allocation::{cpu_quotas, memory_limit_bytes};
@@ -403,7 +404,9 @@ fn kill_processes(group: &OwnedFd) {
     };
     let mut text = vec![0; ABANDONED_BYTES_MAX];
     let length = rustix::io::read(&processes, &mut text[..]).unwrap_or(0);
-    pids(&text[..length]).into_iter().for_each(sys::kill);
+    pids(&text[..length])
+        .into_iter()
+        .for_each(|pid| sys::signal(pid, Signal::KILL));
 }
 
 /// Parses a list of pids. Skips the last line if it is truncated. Also skips zeros, which represent processes in

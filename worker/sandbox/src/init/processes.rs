@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use rustix::event::poll;
 use rustix::fs::OFlags;
+use rustix::process::Signal;
 
 use super::program_init::{ProgramInit, RemainingProcesses};
 use super::wall_clock::ThreadActivity;
@@ -20,7 +21,7 @@ use crate::sys::{self, ProcessId, ReapedChild, WaitMode, WaitOutcome};
 
 /// Length of a clock tick in `/proc/<pid>/stat`, in microseconds. The kernel's `USER_HZ` is fixed at 100.
 const TICK_US: u64 = 10_000;
-/// Maximum number of bytes read from `/proc/<pid>/stat` or `smaps_rollup`.
+/// Maximum number of bytes read from `/proc/<pid>/stat`, `status` or `smaps_rollup`.
 const STAT_BYTES_MAX: usize = 2048;
 /// The state of a thread that is waiting for a timer or an event.
 const ASLEEP: char = 'S';
@@ -61,7 +62,8 @@ pub(super) struct ProcessUsage {
     pub(super) pids: Vec<ProcessId>,
     /// Total CPU time of the processes, including the children that they reaped.
     pub(super) cpu_us: u64,
-    /// Resident size of the largest process.
+    /// The process with the largest resident size, and that size.
+    pub(super) largest: Option<ProcessId>,
     pub(super) largest_bytes: u64,
     /// Sum of the resident sizes. A shared page is counted once per process.
     pub(super) sum_bytes: u64,
@@ -94,7 +96,9 @@ impl ProgramProcesses {
             let resident = stat.resident_pages * page;
             count.pids.push(pid);
             count.cpu_us += sys::cpu_of_process_us(pid).unwrap_or(0) + stat.waited_us;
-            count.largest_bytes = count.largest_bytes.max(resident);
+            if resident > count.largest_bytes {
+                (count.largest, count.largest_bytes) = (Some(pid), resident);
+            }
             count.sum_bytes += resident;
             count.faults += stat.faults;
         }
@@ -132,10 +136,16 @@ impl ProgramProcesses {
     /// Returns the memory usage of `pids` in bytes, counting shared pages once. This is slow because the kernel walks
     /// the page tables.
     pub(super) fn proportional_bytes(&self, pids: &[ProcessId]) -> u64 {
-        pids.iter()
-            .filter_map(|pid| proportional_kib(&self.read(&format!("{pid}/smaps_rollup"))?))
-            .map(|kib| kib << 10)
-            .sum()
+        let bytes = |pid| size_bytes(&self.read(&format!("{pid}/smaps_rollup"))?, "Pss:");
+        pids.iter().filter_map(bytes).sum()
+    }
+
+    /// Returns the resident size of the files that a process has mapped, such as its code. Files in memory do not count.
+    pub(super) fn file_bytes(&self, pid: ProcessId) -> u64 {
+        let status = self.read(&format!("{pid}/status"));
+        status
+            .and_then(|status| size_bytes(&status, "RssFile:"))
+            .unwrap_or(0)
     }
 
     /// Returns the total CPU time used on the host since boot, in microseconds.
@@ -215,7 +225,7 @@ impl ProgramProcesses {
                 Ok(())
             }
             ProcessScope::Descendants => loop {
-                self.kill_all()?;
+                self.signal_all(Signal::KILL)?;
                 match sys::wait_any(WaitMode::UntilOneEnds)? {
                     WaitOutcome::Reaped(child) => reaped(child),
                     WaitOutcome::NoneEnded => {}
@@ -225,12 +235,14 @@ impl ProgramProcesses {
         }
     }
 
-    /// Kills all of the program's current processes.
-    pub(super) fn kill_all(&self) -> io::Result<()> {
+    /// Sends a signal to all of the program's current processes.
+    pub(super) fn signal_all(&self, signal: Signal) -> io::Result<()> {
         match &self.scope {
-            ProcessScope::Namespace { program_init, .. } => program_init.kill_all(),
+            ProcessScope::Namespace { program_init, .. } => program_init.signal_all(signal),
             ProcessScope::Descendants => {
-                self.programs().into_iter().for_each(|(pid, _)| sys::kill(pid));
+                self.programs()
+                    .into_iter()
+                    .for_each(|(pid, _)| sys::signal(pid, signal));
                 Ok(())
             }
         }
@@ -295,11 +307,11 @@ fn busy_ticks(text: &[u8]) -> Option<u64> {
     [0, 1, 2, 5, 6].into_iter().map(ticks).sum()
 }
 
-/// The value of the `Pss:` line.
-fn proportional_kib(text: &[u8]) -> Option<u64> {
+/// The value of the line that starts with `key`. The kernel writes it in KiB.
+fn size_bytes(text: &[u8], key: &str) -> Option<u64> {
     let text = std::str::from_utf8(text).ok()?;
-    let line = text.lines().find_map(|line| line.strip_prefix("Pss:"))?;
-    line.split_ascii_whitespace().next()?.parse().ok()
+    let line = text.lines().find_map(|line| line.strip_prefix(key))?;
+    Some(line.split_ascii_whitespace().next()?.parse::<u64>().ok()? << 10)
 }
 
 /// All descendants of `root`.
@@ -367,6 +379,6 @@ mod tests {
     #[test]
     fn proportional_size_is_read_from_pss_line() {
         let text = b"55d0-7ffe ---p 0 00:00 0 [rollup]\nRss: 900 kB\nPss:      345 kB\nPss_Dirty: 1 kB\n";
-        assert_eq!(proportional_kib(text), Some(345));
+        assert_eq!(size_bytes(text, "Pss:"), Some(345 << 10));
     }
 }

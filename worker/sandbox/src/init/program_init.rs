@@ -1,7 +1,7 @@
 //! The *program init* is pid 1 of the programs' namespace. It kills programs on behalf of the sandbox's init.
 //!
-//! The program init receives one-byte requests ([`KILL`] or [`END`]) over a socket and reports whether any process
-//! remains. It uses shared memory to publish the resource usage of the processes that it reaps.
+//! The program init receives one-byte requests over a socket: [`END`], or the number of a signal to send to all
+//! programs, which has no reply. It uses shared memory to publish the resource usage of the processes that it reaps.
 //!
 //! The sandbox's init and the fork servers are outside the programs' namespace, so a single system call atomically
 //! kills all programs without affecting anything else. The program init never calls `exec`, has only the capability to
@@ -19,16 +19,15 @@ use rustix::event::{PollFd, PollFlags, poll};
 use rustix::fs::OFlags;
 use rustix::io::Errno;
 use rustix::net::{RecvFlags, SendFlags, recv, send};
+use rustix::process::Signal;
 use rustix::thread::CapabilitySet;
 
 use crate::channel::{self, wait_readable};
 use crate::files::open_at;
 use crate::sys::{self, ProcessId, SharedNumbers, WaitMode, WaitOutcome};
 
-/// Request to kill all programs. There is no reply.
-const KILL: u8 = b'K';
 /// Request to kill all programs and reap the orphans. The reply is [`NONE`] or [`OTHERS`].
-const END: u8 = b'E';
+const END: u8 = 0;
 /// The reply when no process is left in the namespace.
 const NONE: u8 = b'0';
 /// The reply when a remaining process must be reaped by a parent other than the program init.
@@ -105,9 +104,9 @@ impl ProgramInit {
         )
     }
 
-    /// Asks the program init to kill all programs.
-    pub(super) fn kill_all(&self) -> io::Result<()> {
-        self.request(KILL)
+    /// Asks the program init to send a signal to all programs.
+    pub(super) fn signal_all(&self, signal: Signal) -> io::Result<()> {
+        self.request(u8::try_from(signal.as_raw()).map_err(io::Error::other)?)
     }
 
     /// Terminates all processes that remain after the run's main process has been reaped.
@@ -202,11 +201,11 @@ fn serve(socket: &OwnedFd, usage: SharedUsage) -> io::Result<()> {
             Err(Errno::INTR) => continue,
             Err(error) => return Err(error.into()),
         }
-        let left = sys::kill_all_others();
+        let left = sys::signal_all_others(Signal::from_named_raw(what[0].into()).unwrap_or(Signal::KILL));
         if what[0] == END {
             let left = left && {
                 reap(usage, WaitMode::UntilOneEnds)?;
-                sys::kill_all_others()
+                sys::signal_all_others(Signal::KILL)
             };
             send(socket, &[if left { OTHERS } else { NONE }], SendFlags::NOSIGNAL)?;
         }

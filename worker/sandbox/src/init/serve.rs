@@ -131,6 +131,7 @@ impl InitState {
                     channel,
                     seq,
                     flow: RunContinuation::Continue,
+                    is_paused: false,
                 };
                 match origin {
                     ProcessOrigin::Execute(argv) => {
@@ -147,7 +148,7 @@ impl InitState {
                 }
             }
             // The run has already ended.
-            InitRequest::Kill { .. } => return Ok(()),
+            InitRequest::Kill { .. } | InitRequest::Pause { .. } => return Ok(()),
             InitRequest::Setup(_) => return Err(io::Error::other("a second setup came").into()),
         };
         channel.send(&reply, &[])?;

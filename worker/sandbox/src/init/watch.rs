@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
+use rustix::process::Signal;
 
 use super::cgroup::{CgroupControls, WorkerMemory};
 use super::processes::{ProcessScope, ProgramProcesses};
@@ -25,6 +26,12 @@ use crate::sys::{self, ProcessId, ReapedChild, WaitMode, WaitOutcome};
 
 /// The measurement interval for a program in its own pid namespace.
 const MEASURE_EVERY: Duration = Duration::from_millis(10);
+/// The longest measurement interval for a steady program: one that has neither grown nor begun a new lap or step for
+/// [`STEADY_AFTER`]. At the usual interval, measuring takes about 3 % of the program's CPU.
+const MEASURE_STEADY_EVERY: Duration = Duration::from_millis(40);
+const STEADY_AFTER: Duration = Duration::from_millis(200);
+/// A steady program is measured at least this many times within its CPU limit, since a lap is noticed that much later.
+const STEADY_MEASUREMENTS_MIN: u32 = 200;
 /// The measurement interval when every process on the host must be scanned.
 const MEASURE_EVERY_ON_HOST: Duration = Duration::from_millis(100);
 /// The minimum measurement interval, used as a program approaches its CPU limit.
@@ -53,11 +60,12 @@ impl From<io::Error> for FatalInitError {
     }
 }
 
-/// The channel through which the worker can stop a run.
+/// The channel through which the worker can stop or pause a run.
 pub(super) struct RunControl<'a> {
     pub(super) channel: &'a mut MessageChannel,
     pub(super) seq: u64,
     pub(super) flow: RunContinuation,
+    pub(super) is_paused: bool,
 }
 
 impl RunControl<'_> {
@@ -65,7 +73,7 @@ impl RunControl<'_> {
         self.channel.fd()
     }
 
-    /// Receives one message from the worker, which may stop the run.
+    /// Receives one message from the worker, which may stop or pause the run.
     pub(super) fn receive(&mut self) -> Result<(), FatalInitError> {
         match self.channel.receive()? {
             Some((InitRequest::Kill { seq }, _)) => {
@@ -73,6 +81,10 @@ impl RunControl<'_> {
                 if seq == self.seq {
                     self.flow = RunContinuation::Stop;
                 }
+                Ok(())
+            }
+            Some((InitRequest::Pause { seq, is_paused }, _)) => {
+                self.is_paused = is_paused && seq == self.seq;
                 Ok(())
             }
             Some((other, _)) => Err(io::Error::other(format!("`{other:?}` came during a run")).into()),
@@ -87,6 +99,7 @@ pub(super) struct RunWatchdog<'a> {
     pub(super) main: MainProcess<'a>,
     pub(super) limits: RunLimits,
     pub(super) laps: Option<LapTracker<'a>>,
+    /// The start of the run. A pause moves it forward, so that it counts towards no limit.
     pub(super) started: Instant,
     /// The number of CPUs that the program can use simultaneously.
     pub(super) processors: u32,
@@ -133,9 +146,11 @@ struct RunObservations {
     faults: u64,
     /// The host's load early in the run. Sampled only if the run is allowed to exceed its CPU limit (overtime).
     first_load: Option<HostLoad>,
-    /// The largest CPU time that host load could explain, as a multiple of the CPU limit. Set once the program reaches
-    /// its CPU limit.
-    factor_of_load: Option<f64>,
+    /// The share of the program's CPU time during which other work may have run, unless that is all of it. Measured when
+    /// the program reaches its CPU limit.
+    company: Option<f64>,
+    /// The resident size of the largest process's mapped files, measured at the same time.
+    file_bytes: u64,
     clock: WallClock,
     laps: LapClock,
     /// The elapsed time and sleep time at the start of the current test (lap).
@@ -143,6 +158,8 @@ struct RunObservations {
     /// Whether the program has reached a CPU limit. If so, it may not start another test (lap) or another step of a
     /// test.
     is_late: bool,
+    /// The time up to which the current pause has been left out of the run's elapsed time.
+    paused_until: Option<Instant>,
 }
 
 impl RunWatchdog<'_> {
@@ -150,7 +167,7 @@ impl RunWatchdog<'_> {
     ///
     /// # Errors
     /// Returns [`ServerError::NotServed`] if the server failed before it reported the exit of its child.
-    pub(super) fn until_end(&self, control: &mut RunControl<'_>) -> Result<RunEnd, ServerError> {
+    pub(super) fn until_end(mut self, control: &mut RunControl<'_>) -> Result<RunEnd, ServerError> {
         let mut seen = RunObservations::default();
         let main_ended = match self.until_main_ends(&mut seen, control) {
             Err(ServerError::Fatal(fatal)) => return Err(fatal.into()),
@@ -177,7 +194,7 @@ impl RunWatchdog<'_> {
 
     /// Monitors the run until its main process has been reaped.
     fn until_main_ends(
-        &self,
+        &mut self,
         seen: &mut RunObservations,
         control: &mut RunControl<'_>,
     ) -> Result<(), ServerError> {
@@ -185,18 +202,36 @@ impl RunWatchdog<'_> {
             ProcessScope::Namespace { .. } => MEASURE_EVERY,
             ProcessScope::Descendants => MEASURE_EVERY_ON_HOST,
         };
+        // Only a control group stops a program that suddenly grows.
+        let steady_every = match self.controls.is_some_and(CgroupControls::counts_oom_kills) {
+            true => (self.lap_limits().cpu / STEADY_MEASUREMENTS_MIN)
+                .min(MEASURE_STEADY_EVERY)
+                .max(every),
+            false => every,
+        };
+        let mut changed_at = self.started;
         let mut measure_at = self.started + self.pause_before_limit(0, every);
         loop {
             let now = Instant::now();
+            self.follow_pause(seen, control, now)?;
             if seen.killed_at.is_none() {
                 if now >= measure_at {
+                    let before = (seen.memory_bytes, seen.laps.progress);
                     self.measure(seen, now);
+                    if before != (seen.memory_bytes, seen.laps.progress) {
+                        changed_at = now;
+                    }
+                    let every = if now - changed_at < STEADY_AFTER {
+                        every
+                    } else {
+                        steady_every
+                    };
                     measure_at =
                         now + self.pause_before_limit(micros(seen.laps.lap_cpu(seen.times())), every);
                 }
                 if seen.limit.is_some() || control.flow == RunContinuation::Stop {
                     seen.killed_at = Some(now);
-                    self.processes.kill_all()?;
+                    self.processes.signal_all(Signal::KILL)?;
                 }
             }
             let pause = match seen.killed_at {
@@ -218,6 +253,23 @@ impl RunWatchdog<'_> {
             {
                 return Err(server.fail(Some("it did not report the end of its child")));
             }
+        }
+    }
+
+    /// Stops or continues the program's processes as the worker asks. They are still measured during a pause, because a
+    /// program can have a timer continue it.
+    fn follow_pause(
+        &mut self,
+        seen: &mut RunObservations,
+        control: &RunControl<'_>,
+        now: Instant,
+    ) -> io::Result<()> {
+        let before = std::mem::replace(&mut seen.paused_until, control.is_paused.then_some(now));
+        self.started += before.map_or(Duration::ZERO, |before| now - before);
+        match (before, control.is_paused) {
+            (None, true) => self.processes.signal_all(Signal::STOP),
+            (Some(_), false) => self.processes.signal_all(Signal::CONT),
+            (None, false) | (Some(_), true) => Ok(()),
         }
     }
 
@@ -322,7 +374,10 @@ impl RunWatchdog<'_> {
         } else if seen.is_late && has_moved_on {
             seen.limit = Some(CrossedLimit::Cpu);
         } else if cpu_share >= 1.0 {
-            seen.is_late = true;
+            if !std::mem::replace(&mut seen.is_late, true) {
+                seen.company = self.company(seen);
+                seen.file_bytes = count.largest.map_or(0, |pid| self.processes.file_bytes(pid));
+            }
             seen.limit = self.beyond_cpu_limit(seen, cpu_share);
         }
         if wall_share >= 1.0 {
@@ -362,33 +417,32 @@ impl RunWatchdog<'_> {
         })
     }
 
+    fn company(&self, seen: &RunObservations) -> Option<f64> {
+        // Ignore the load if the step has its own CPU limit. The load is measured over an entire lap, and may have been
+        // higher during the latest step.
+        let first = seen.first_load.filter(|_| !seen.laps.limits_step())?;
+        self.load(seen)?.company_since(first)
+    }
+
     /// Returns the reason to kill a program that has reached its CPU limit, or `None` if it may continue in overtime.
-    fn beyond_cpu_limit(&self, seen: &mut RunObservations, cpu_share: f64) -> Option<CrossedLimit> {
+    fn beyond_cpu_limit(&self, seen: &RunObservations, cpu_share: f64) -> Option<CrossedLimit> {
         if self.limits.overtime == OvertimePolicy::None {
             return Some(CrossedLimit::Cpu);
         }
-        let of_load = seen
-            .factor_of_load
-            .or_else(|| self.load(seen)?.factor_since(seen.first_load?))
-            // Ignore the load if the step has its own CPU limit. The load is measured over an entire lap, and may have
-            // been higher during the latest step.
-            .filter(|_| !seen.laps.limits_step())
-            .unwrap_or(f64::INFINITY);
-        seen.factor_of_load = Some(of_load);
-        let factor = self.factor_of_pace(seen).min(of_load);
+        let factor = self.overtime_factor(seen);
         if factor > f64::from(FACTOR_MAX) {
             return Some(CrossedLimit::Cpu);
         }
         (cpu_share >= factor).then_some(CrossedLimit::Overtime)
     }
 
-    fn factor_of_pace(&self, seen: &RunObservations) -> f64 {
-        let is_forked = matches!(self.main, MainProcess::Forked { .. });
+    fn overtime_factor(&self, seen: &RunObservations) -> f64 {
         let footprint = MemoryFootprint {
-            memory_bytes: seen.memory_bytes,
-            faults: Some(seen.faults).filter(|faults| is_forked && *faults > 0),
+            data_bytes: seen.memory_bytes.saturating_sub(seen.file_bytes),
+            faults: seen.faults,
+            is_forked: matches!(self.main, MainProcess::Forked { .. }),
         };
-        seen.pace.factor(self.best_pace.get(), footprint)
+        seen.pace.factor(self.best_pace.get(), footprint, seen.company)
     }
 
     fn exceeds_memory(&self, seen: &RunObservations) -> bool {
@@ -429,7 +483,7 @@ impl RunWatchdog<'_> {
             delay_ms: micros(seen.clock.delay()) / 1000,
             has_slept: seen.clock.slept() - seen.before_lap.1 >= self.limits.wall().mul_f64(ASLEEP_SHARE_MIN),
             overtime_percent: (self.limits.overtime == OvertimePolicy::Granted)
-                .then(|| (self.factor_of_pace(seen) * 100.0).ceil() as u32),
+                .then(|| (self.overtime_factor(seen) * 100.0).ceil() as u32),
             memory_bytes: seen.memory_bytes,
             stderr_tail: Vec::new(),
         }

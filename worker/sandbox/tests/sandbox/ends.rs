@@ -89,7 +89,7 @@ fn overtime_lets_program_run_past_cpu_limit() {
     };
     let (end, _) = fixture.run(&["spin"], b"", limits);
     assert_eq!(end.crossed, Some(CrossedLimit::Overtime));
-    assert!(end.cpu_ms >= 115, "{} ms", end.cpu_ms);
+    assert!(end.cpu_ms >= 105, "{} ms", end.cpu_ms);
 }
 
 #[test]
