@@ -5,6 +5,7 @@ mod cheats;
 mod harnesses;
 mod real_data;
 mod references;
+mod reuse;
 mod separate;
 mod starts;
 

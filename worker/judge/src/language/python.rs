@@ -40,13 +40,11 @@ print(sys.version.split()[0])
 print(sys.executable if sys.prefix != getattr(sys, "base_prefix", sys.prefix) else os.path.realpath(sys.executable))
 "#;
 
-/// A script that prints the interpreter's paths and compiles the modules in its arguments. Each module is passed as two
-/// arguments: its name and its source. The script also loads C extension modules to discover the shared libraries that
+/// A script that prints the interpreter's paths. It also loads C extension modules to discover the shared libraries that
 /// they need.
 const EXAMINE: &str = r#"
-import json, marshal, os, sys, sysconfig
-from binascii import b2a_base64
-from importlib.util import MAGIC_NUMBER, find_spec
+import json, os, sys, sysconfig
+from importlib.util import find_spec
 names = ["_bz2", "_ctypes", "_decimal", "_hashlib", "_lzma", "_sqlite3", "_ssl", "_uuid", "readline", "zlib", "numpy"]
 try:
     # The import of numpy takes longer than all else. A wheel brings its libraries, except those that its core links.
@@ -80,10 +78,6 @@ print(json.dumps({
         path for path in sys.path if os.path.basename(path) in ("site-packages", "dist-packages")
     ],
     "mapped": sorted(mapped),
-    "compiled": [
-        b2a_base64(MAGIC_NUMBER + bytes(12) + marshal.dumps(compile(source, "<%s>" % name, "exec"))).decode().strip()
-        for name, source in zip(sys.argv[1::2], sys.argv[2::2])
-    ],
 }))
 "#;
 
@@ -167,9 +161,6 @@ struct InterpreterInfo {
     modules: Vec<PathBuf>,
     packages: Vec<PathBuf>,
     mapped: Vec<PathBuf>,
-    /// The compiled modules, encoded as base64.
-    #[serde(default)]
-    compiled: Vec<String>,
 }
 
 impl PythonInstallation {
@@ -203,20 +194,35 @@ impl PythonInstallation {
     /// See [`InterpreterError`].
     pub fn examine(&self) -> Result<Interpreter, InterpreterError> {
         let Self { name, executable } = self.clone();
-        let mut question = question(&executable, EXAMINE);
-        question.args(servers::MODULES.into_iter().flat_map(<[&str; 2]>::from));
-        let text = query(&mut question, &executable)?;
+        // Only CPython gets fork servers, because other implementations start and exit differently.
+        let has_servers = name.split(' ').next() == Some("CPython");
+        let compile = || {
+            query(
+                question(&executable, servers::COMPILE).args(servers::sources()),
+                &executable,
+            )
+        };
+        let (text, compiled) = std::thread::scope(|scope| {
+            let compiling = has_servers.then(|| scope.spawn(compile));
+            let text = query(&mut question(&executable, EXAMINE), &executable);
+            (
+                text,
+                compiling.map(|thread| thread.join().expect("a query does not panic")),
+            )
+        });
+        let (text, compiled) = (text?, compiled.transpose()?);
         let answer: InterpreterInfo = serde_json::from_str(&text)
             .map_err(|error| unusable(&executable, &format!("{error}: {text}")))?;
         let argument = executable
             .to_str()
             .ok_or_else(|| unusable(&executable, "its path is not UTF-8"))?;
-        let compiled: Result<Vec<_>, _> = answer.compiled.iter().map(|text| STANDARD.decode(text)).collect();
-        let compiled = compiled.map_err(|error| unusable(&executable, &error.to_string()))?;
-        // Only CPython gets fork servers, because other implementations start and exit differently.
-        let (servers, server_files) = match name.split(' ').next() {
-            Some("CPython") => (servers::servers(argument, None), servers::files(&compiled)),
-            _ => (Vec::new(), Vec::new()),
+        let (servers, server_files) = match compiled {
+            Some(lines) => {
+                let compiled: Result<_, _> = lines.lines().map(|line| STANDARD.decode(line)).collect();
+                let compiled = compiled.map_err(|error| unusable(&executable, &error.to_string()))?;
+                (servers::servers(argument, None), servers::files(compiled))
+            }
+            None => (Vec::new(), Vec::new()),
         };
         Ok(Interpreter {
             name,
@@ -516,7 +522,6 @@ mod tests {
         }
         std::os::unix::fs::symlink("libpython3.11.so.1.0", prefix.join("lib/libpython3.11.so")).unwrap();
         let answer = InterpreterInfo {
-            compiled: Vec::new(),
             executables: vec![prefix.join("bin/python3"), prefix.join("bin/python3.11")],
             prefixes: vec![prefix.to_owned()],
             modules: vec![prefix.join("lib/python3.11"), prefix.join("lib/python3.11")],

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | 0 | the progress fields of [`roundhouse_sandbox::LapTracker`]. Lap 0 is the preparation, followed by one lap per test |
 //! | [`ENTRIES_AT`] | one line of JSON per [`JournalEntry`], followed by zeros |
-//! | [`TESTS_AT`] | pairs of byte strings, each pair prefixed with its two 64-bit lengths. The first pair is the [`SeriesSettings`] and an empty string. The second is the tests' harness and the program's harness (empty if the fork servers preload them). Each remaining pair is a test and its previously recorded results |
+//! | [`TESTS_AT`] | pairs of byte strings, each pair prefixed with its two 64-bit lengths. The first pair is the [`SeriesSettings`] and the compiled code of an earlier series, if any. The second is the tests' harness and the program's harness (empty if the fork servers preload them). Each remaining pair is a test and its previously recorded results |
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, Seek, SeekFrom, Write};
@@ -33,6 +33,8 @@ pub(super) struct SeriesSettings<'a> {
     /// Maximum size of a message from the program, in bytes.
     pub(super) answer_bytes_max: u64,
     pub(super) recorded_bytes_max: usize,
+    /// Whether the test process reports the code that it has compiled.
+    pub(super) keeps_code: bool,
 }
 
 /// A record that the test process writes.
@@ -47,7 +49,7 @@ pub(super) struct JournalEntry {
     pub(super) expected: String,
     pub(super) returned: String,
     pub(super) error: String,
-    /// The payload of a [`JournalEvent::Recorded`] entry.
+    /// The payload of a [`JournalEvent::Recorded`] or [`JournalEvent::Compiled`] entry.
     pub(super) base64: String,
 }
 
@@ -76,6 +78,8 @@ pub(super) enum JournalEvent {
     Lost,
     /// No further tests run in this series.
     Finished,
+    /// The compiled code of the tests, for reuse with later programs.
+    Compiled,
 }
 
 /// The in-memory journal file.
@@ -83,9 +87,10 @@ pub(super) enum JournalEvent {
 pub(super) struct TestJournal(File);
 
 impl TestJournal {
-    /// Creates a journal that contains the settings, followed by `pairs`.
+    /// Creates a journal that contains the settings and the compiled code, followed by `pairs`.
     pub(super) fn new<'a>(
         settings: &SeriesSettings<'_>,
+        code: &[u8],
         pairs: impl Iterator<Item = [&'a [u8]; 2]>,
     ) -> io::Result<Self> {
         let file = File::from(memfd_create(
@@ -100,7 +105,7 @@ impl TestJournal {
                 .into_iter()
                 .try_for_each(|part| writer.write_all(part))
         };
-        write([&serde_json::to_vec(settings)?, b""])?;
+        write([&serde_json::to_vec(settings)?, code])?;
         for pair in pairs {
             write(pair)?;
         }

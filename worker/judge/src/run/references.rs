@@ -4,6 +4,8 @@
 //! requests it, the test process records these results for reuse with later programs. Expensive results are also stored
 //! in the user's cache directory, for workers that start later. Each cache file contains the SHA-256 of the results,
 //! followed by the results. A corrupt or unreadable file counts as missing.
+//!
+//! The cache also holds the compiled code of each problem's tests, but only in memory.
 
 use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
@@ -39,6 +41,12 @@ impl ReferenceKey {
         );
         Self(Digest::of(&[head.as_bytes(), case].concat()))
     }
+
+    /// Computes the key for the compiled code of a test set. It includes the harness, which could forge that code.
+    pub(crate) fn of_code(harness: Option<Digest>, tests: Digest) -> Self {
+        let harness = harness.as_ref().map_or(&[][..], |harness| &harness.0);
+        Self(Digest::of(&[b"code", harness, &tests.0].concat()))
+    }
 }
 
 /// A cache of the results of reference solutions. Only the harness interprets their format.
@@ -65,6 +73,16 @@ impl ReferenceCache {
         let results = read(&self.directory.as_ref()?.join(key.0.to_string()))?;
         self.hold(key, results.clone());
         Some(results)
+    }
+
+    /// Returns the compiled code of a test set. It is `None` for the set's first program, and empty until a later one has
+    /// reported the code. So a test set that has only one program wastes no time on storing its code.
+    pub(crate) fn find_code(&self, key: ReferenceKey) -> Option<Bytes> {
+        let code = self.held.lock().find(key);
+        if code.is_none() {
+            self.hold(key, Bytes::new());
+        }
+        code
     }
 
     /// Caches results that took `cpu_ms` to compute. Expensive results are also written to disk.

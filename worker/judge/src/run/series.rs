@@ -97,18 +97,24 @@ impl JudgeTask<'_> {
         cases.iter().map(key).collect()
     }
 
+    fn code_key(&self) -> ReferenceKey {
+        ReferenceKey::of_code(self.harness.map(Harness::digest), self.work.tests)
+    }
+
     fn journal(
         &self,
         cases: &[Case],
         keys: &[ReferenceKey],
         (shared, start): (Option<&Harness>, StartMode),
     ) -> io::Result<TestJournal> {
+        let code = self.resources.references.find_code(self.code_key());
         let settings = SeriesSettings {
             entry_point: self.work.task.entry_point().unwrap_or_default(),
             tests: cases.len(),
             stop_on_first_failure: self.work.stop_on_first_failure,
             answer_bytes_max: self.work.limits.memory_bytes,
             recorded_bytes_max: RESULTS_BYTES_MAX,
+            keeps_code: code.is_some(),
         };
         let harnesses = [self.harness, shared].map(|harness| {
             let harness = harness.filter(|_| start == StartMode::Fresh);
@@ -119,7 +125,11 @@ impl JudgeTask<'_> {
             let recorded = recorded.get(at).and_then(Option::as_deref);
             [&*case.input, recorded.unwrap_or_default()]
         });
-        TestJournal::new(&settings, std::iter::once(harnesses).chain(tests))
+        TestJournal::new(
+            &settings,
+            &code.unwrap_or_default(),
+            std::iter::once(harnesses).chain(tests),
+        )
     }
 
     fn keep_recorded(&self, entries: &[JournalEntry], keys: &[ReferenceKey]) {
@@ -127,6 +137,13 @@ impl JudgeTask<'_> {
             if let (Some(key), Ok(results)) = (keys.get(at), STANDARD.decode(&entry.base64)) {
                 self.resources.references.keep(*key, results.into(), entry.cpu_ms);
             }
+        }
+        if let Some(entry) = entries
+            .last()
+            .filter(|entry| entry.outcome == JournalEvent::Compiled)
+            && let Ok(code) = STANDARD.decode(&entry.base64)
+        {
+            self.resources.references.hold(self.code_key(), code.into());
         }
     }
 
@@ -188,7 +205,14 @@ impl JudgeTask<'_> {
         )?;
         // Close our copies of the pipe ends, so that each process sees its pipes close when the other process exits.
         drop((requests, to_program, answers, to_tests));
-        let program = program.finish(of_program, self.is_stopped);
+        // A series can last for many time limits, and all other sandboxes would be idle until it ends.
+        let switches = [of_program.switch.clone(), of_tests.switch.clone()];
+        let program = program.finish(of_program, &|| {
+            if pass.is_awaited() {
+                switches[0].pause_during(|| switches[1].pause_during(|| pass.give_way()));
+            }
+            (self.is_stopped)()
+        });
         let has_failed = !matches!(&program, Ok((end, _)) if end.crossed.is_none());
         let since = Instant::now();
         // If the program exited early, its test might be stuck in an endless computation.
@@ -346,7 +370,8 @@ fn verdict_of(event: JournalEvent) -> Option<Verdict> {
         | JournalEvent::Recorded
         | JournalEvent::Uncopied
         | JournalEvent::Lost
-        | JournalEvent::Finished => None,
+        | JournalEvent::Finished
+        | JournalEvent::Compiled => None,
     }
 }
 

@@ -1,5 +1,5 @@
 //! Controls which runs may overlap. An exclusive run waits for the current runs to finish, and new runs wait for the
-//! exclusive run.
+//! exclusive run. A run that is not bounded by one time limit gives way instead: it pauses until the exclusive run ends.
 //!
 //! All of a worker's sandboxes share one gate. Waiting is bounded by the runs' wall-clock limits. The gate knows only
 //! one thing about other workers: whether any of them use the same cores. This worker cannot pause their programs, so no
@@ -104,6 +104,21 @@ impl ExclusiveRunGate {
 }
 
 impl GatePass<'_> {
+    /// Whether an exclusive run is waiting for this one.
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.entry == EntryMode::Shared && self.gate.state.lock().alone > 0
+    }
+
+    /// Lets the exclusive runs go first, and returns after them. The caller must have paused its run.
+    pub(crate) fn give_way(&self) {
+        let mut state = self.gate.state.lock();
+        state.inside -= 1;
+        self.gate.changed.notify_all();
+        self.gate.changed.wait_while(&mut state, |state| state.alone > 0);
+        state.inside += 1;
+        state.entered += 1;
+    }
+
     /// Whether another run has overlapped with this one so far.
     pub(crate) fn overlap(&self) -> RunOverlap {
         let state = self.gate.state.lock();
@@ -162,6 +177,26 @@ mod tests {
         assert_eq!(run.overlap(), RunOverlap::Beside);
         drop(run);
         assert_eq!(gate.enter(EntryMode::Shared).overlap(), RunOverlap::Alone);
+    }
+
+    #[test]
+    fn run_that_gives_way_continues_after_the_exclusive_run() {
+        let (gate, exclusive_runs) = (ExclusiveRunGate::default(), AtomicUsize::new(0));
+        let long = gate.enter(EntryMode::Shared);
+        assert!(!long.is_awaited());
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                let pass = gate.enter(EntryMode::Alone);
+                exclusive_runs.fetch_add(1, Ordering::SeqCst);
+                assert_eq!((pass.is_awaited(), pass.overlap()), (false, RunOverlap::Alone));
+            });
+            while !long.is_awaited() {
+                std::thread::yield_now();
+            }
+            long.give_way();
+            assert_eq!(exclusive_runs.load(Ordering::SeqCst), 1);
+        });
+        assert_eq!(long.overlap(), RunOverlap::Beside);
     }
 
     #[test]

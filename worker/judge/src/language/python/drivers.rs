@@ -24,7 +24,7 @@ const QUIET_MODULES: &str = "\
 
 /// Returns the modules that are already imported in a process forked from the fork server, separated by spaces.
 pub(crate) fn preloaded(harness: Option<&Harness>) -> String {
-    format!("{IMPORTS} {}", imports_of(harness))
+    format!("{IMPORTS} {}", imported(harness, QUIET_MODULES))
 }
 
 /// Returns a driver's command line. A driver that runs as a fresh process reads the harness from the start of its
@@ -35,19 +35,23 @@ pub(crate) fn argv(executable: &str, imports: &str, harness: Option<&Harness>) -
     fixed.into_iter().chain(harness_bytes).collect()
 }
 
-/// Returns the modules that a server preloads for a harness, separated by spaces.
-pub(super) fn imports_of(harness: Option<&Harness>) -> String {
-    imported(harness.map_or("", Harness::source)).join(" ")
+/// Returns the modules that a server for separate tests preloads, separated by spaces. It leaves out those that only
+/// programs use, because a larger server takes longer to fork.
+pub(super) fn preloaded_for_tests(harness: Option<&Harness>) -> String {
+    format!(
+        "math {}",
+        imported(harness, &format!("{IMPORTS} {QUIET_MODULES}"))
+    )
 }
 
-/// Returns the entries of `QUIET_MODULES` that `code` appears to import. A wrong guess affects only performance.
-fn imported(code: &str) -> Vec<&'static str> {
+/// Returns those of `modules` that the harness appears to import. A wrong guess affects only performance.
+fn imported(harness: Option<&Harness>, modules: &str) -> String {
+    let code = harness.map_or("", Harness::source);
     let lines = code.lines().filter_map(|line| line.split('#').next());
     let lines = lines.filter(|line| line.contains("import"));
     let words = lines.flat_map(|line| line.split(|c: char| !c.is_alphanumeric() && c != '_'));
     let words: Vec<&str> = words.collect();
-    let modules = QUIET_MODULES.split(' ');
-    modules.filter(|module| words.contains(module)).collect()
+    Vec::from_iter(modules.split(' ').filter(|module| words.contains(module))).join(" ")
 }
 
 #[cfg(test)]
@@ -58,6 +62,15 @@ mod tests {
     fn only_modules_without_side_effects_are_preloaded() {
         let code = "import json, antigravity\n__import__(\"numpy\")\ndef f():\n    from signal import SIGPROF\n\
                     random = 1  # import decimal\n";
-        assert_eq!(imported(code), ["json", "numpy", "signal"]);
+        assert_eq!(
+            imported(Some(&Harness::new(code)), QUIET_MODULES),
+            "json numpy signal"
+        );
+    }
+
+    #[test]
+    fn tests_get_only_the_usual_modules_that_their_harness_imports() {
+        let harness = Harness::new("from typing import List\nimport fractions\n");
+        assert_eq!(preloaded_for_tests(Some(&harness)), "math typing fractions");
     }
 }

@@ -35,7 +35,7 @@ QUIET = set(
 class Run:
     """The one run of this process."""
 
-    __slots__ = ("link", "names", "error")
+    __slots__ = ("link", "names", "error", "server_state")
 
 
 # No attribute of a class changes in a run: the interpreter would forget what it has looked up there.
@@ -85,7 +85,7 @@ def serve():
     link.gc.freeze()
     # The code of a module is no function's: called, it takes its names for its local ones, as it does by itself.
     program, warnings = type(serve)(code, names), "".join(text.pieces)
-    link.fork_per_run()
+    run.server_state = link.fork_per_run()
     run.link, run.names = link, names
     if numpy_random is not None:
         numpy_random.seed()

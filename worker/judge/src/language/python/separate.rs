@@ -8,7 +8,7 @@
 
 use roundhouse_proto::Harness;
 
-use super::drivers::{imports_of, preloaded};
+use super::drivers::{preloaded, preloaded_for_tests};
 use super::servers::{PROGRAM_SIDE, TESTS_SIDE};
 
 const VALUES: (&str, &str) = ("values.py", include_str!("separate/values.py"));
@@ -19,26 +19,29 @@ const FAILURE: (&str, &str) = ("failure.py", include_str!("separate/failure.py")
 const STAND_INS: (&str, &str) = ("stand_ins.py", include_str!("separate/stand_ins.py"));
 const DECODER: (&str, &str) = ("decoder.py", include_str!("separate/decoder.py"));
 const CALLS: (&str, &str) = ("calls.py", include_str!("separate/calls.py"));
+const CODE_CACHE: (&str, &str) = ("code_cache.py", include_str!("separate/code_cache.py"));
 const TESTS: (&str, &str) = ("tests_side.py", include_str!("separate/tests_side.py"));
-/// The names and sources of the Python modules for the program's process and the test process. They are included in the
-/// fork server files.
-pub(super) const FILES: [(&str, &str); 9] = [
-    SIDE, SHARED, VALUES, PROGRAM, STAND_INS, DECODER, FAILURE, CALLS, TESTS,
+/// The names and sources of the Python modules for the program's process and the test process. The fork server files
+/// include their compiled code.
+pub(super) const FILES: [(&str, &str); 10] = [
+    SIDE, SHARED, VALUES, PROGRAM, STAND_INS, DECODER, FAILURE, CALLS, CODE_CACHE, TESTS,
 ];
 
 /// A script that executes the modules in its arguments and then calls the last module's `main`. Each module is passed
-/// as a name and a source. For a fork server, the sources are empty and the script reads them from files instead. A
+/// as a name and a source. For a fork server, the sources are empty and the script reads compiled files instead. A
 /// fork server outlives the program, so it must not import anything from the program's directory.
 const START: &str = r#"
-import os, sys
+import marshal, os, sys
 del sys.path[0]
 _, imports, *modules = sys.argv
 for file, source in zip(modules[::2], modules[1::2]):
-    if not source:
-        with open(os.environ["ROUNDHOUSE_ZYGOTE"] + "/" + file, "rb") as opened:
-            source = opened.read()
+    if source:
+        code = compile(source, "<roundhouse %s>" % file, "exec")
+    else:
+        with open("%s/%sc" % (os.environ["ROUNDHOUSE_ZYGOTE"], file), "rb") as opened:
+            code = marshal.loads(opened.read()[16:])
     module = sys.modules[file[:-3]] = type(sys)(file[:-3])
-    exec(compile(source, "<roundhouse %s>" % file, "exec"), vars(module))
+    exec(code, vars(module))
 module.main(imports)
 "#;
 
@@ -72,7 +75,7 @@ impl TaskSide {
     pub(super) fn server_argv(self, executable: &str, harness: Option<&Harness>) -> Vec<String> {
         let imports = match self {
             Self::Program => preloaded(harness),
-            Self::Tests => format!("math {}", imports_of(harness)),
+            Self::Tests => preloaded_for_tests(harness),
         };
         let modules = self.modules().iter().flat_map(|(file, _)| [*file, ""]);
         let words = [executable, "-c", START, &imports].into_iter().chain(modules);
@@ -82,7 +85,9 @@ impl TaskSide {
     fn modules(self) -> &'static [(&'static str, &'static str)] {
         match self {
             Self::Program => &[SIDE, SHARED, VALUES, PROGRAM],
-            Self::Tests => &[SIDE, SHARED, FAILURE, STAND_INS, DECODER, CALLS, TESTS],
+            Self::Tests => &[
+                SIDE, SHARED, FAILURE, STAND_INS, DECODER, CALLS, CODE_CACHE, TESTS,
+            ],
         }
     }
 }

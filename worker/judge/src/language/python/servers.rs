@@ -36,11 +36,29 @@ pub(super) const PROGRAM_SIDE: usize = 3;
 /// The index of the server that runs a function task's tests in their separate process.
 pub(super) const TESTS_SIDE: usize = 4;
 
-/// Names and sources of the modules that the servers import. The interpreter compiles them once.
-pub(super) const MODULES: [(&str, &str); 2] = [
-    ("zygote", include_str!("zygote.py")),
-    ("fast_program", include_str!("fast_program.py")),
+/// File names and sources of the modules that the servers import.
+const MODULES: [(&str, &str); 2] = [
+    ("zygote.py", include_str!("zygote.py")),
+    ("fast_program.py", include_str!("fast_program.py")),
 ];
+
+/// A script that prints the `.pyc` contents of each module in base64, one per line. Each module is passed as two
+/// arguments: its name in tracebacks and its source.
+pub(super) const COMPILE: &str = r#"
+import marshal, sys
+from binascii import b2a_base64
+from importlib._bootstrap_external import MAGIC_NUMBER
+for name, source in zip(sys.argv[1::2], sys.argv[2::2]):
+    sys.stdout.buffer.write(b2a_base64(MAGIC_NUMBER + bytes(12) + marshal.dumps(compile(source, name, "exec"))))
+"#;
+
+/// Returns the arguments of [`COMPILE`]. The modules are compiled once, because that takes as long as starting a server.
+pub(super) fn sources() -> impl Iterator<Item = String> {
+    let imported =
+        MODULES.map(|(file, source)| [format!("<{}>", file.trim_end_matches(".py")), source.into()]);
+    let executed = separate::FILES.map(|(file, source)| [format!("<roundhouse {file}>"), source.into()]);
+    imported.into_iter().chain(executed).flatten()
+}
 
 /// Returns a sandbox's fork servers in index order, configured for `harness` if one is given.
 pub(crate) fn servers(executable: &str, harness: Option<&Harness>) -> Vec<ForkServer> {
@@ -70,14 +88,16 @@ pub(crate) fn servers(executable: &str, harness: Option<&Harness>) -> Vec<ForkSe
     vec![fast, natural, driver, program, tests]
 }
 
-/// Returns the files for all servers. `compiled` holds the `.pyc` contents for each entry in [`MODULES`].
-pub(super) fn files(compiled: &[Vec<u8>]) -> Vec<(String, Vec<u8>)> {
+/// Returns the files for all servers. `compiled` holds the decoded lines that [`COMPILE`] has printed.
+pub(super) fn files(compiled: Vec<Vec<u8>>) -> Vec<(String, Vec<u8>)> {
     let sources = [
         ("sitecustomize.py", include_str!("sitecustomize.py")),
         ("fast.py", include_str!("fast.py")),
     ];
-    let sources = sources.into_iter().chain(separate::FILES);
     let sources = sources.map(|(name, text)| (name.to_owned(), text.as_bytes().to_vec()));
-    let names = MODULES.iter().map(|(name, _)| format!("{name}.pyc"));
-    names.zip(compiled.iter().cloned()).chain(sources).collect()
+    let names = MODULES
+        .iter()
+        .chain(&separate::FILES)
+        .map(|(file, _)| format!("{file}c"));
+    names.zip(compiled).chain(sources).collect()
 }

@@ -52,11 +52,16 @@ class Link:
         os._exit(0)
 
     def fork_per_run(self):
-        """Serves runs. Returns in the process of a run only."""
+        """Serves runs. Returns in the process of a run only.
+
+        The result holds the server's variables. A run saves page faults by keeping it, since that frees nothing.
+        """
+        forks = self._fork_per_run()
         try:
-            self._fork_per_run()
+            next(forks)
         except ConnectionError:
             os._exit(0)
+        return forks
 
     def _fork_per_run(self):
         receive, send, hang_up = self._socket.recvmsg, self._socket.send, self._socket.close
@@ -81,7 +86,7 @@ class Link:
                 new_session()
                 hang_up()
                 del modules["resource"]
-                return
+                yield
             send(b"s" + to_bytes(pid, 4, "little"))
             close(0, RUN_FILES)
             _, status, usage = wait(pid, 0)

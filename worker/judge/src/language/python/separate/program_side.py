@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import builtins
 import traceback
+from collections.abc import Callable
 from contextlib import suppress
 from io import BytesIO
 from itertools import islice
-from os import _exit, getpid
-from pickle import Unpickler, loads
+from os import O_RDONLY, _exit, close, getpid, read
+from os import open as open_file
+from pickle import Unpickler, dumps, loads
 from typing import Any, NoReturn
 
 import side
@@ -32,8 +34,9 @@ class Request(Unpickler):
 class Program:
     """Each method answers one kind of request with the kind of its answer and a value."""
 
-    def __init__(self, names: dict[str, Any], harness: Any) -> None:
-        self.names, self.harness, self.shared = names, harness, SharedObjects()
+    def __init__(self, names: dict[str, Any], harness: Any, read_source: Callable[[], bytes]) -> None:
+        self.names, self.harness, self.read_source = names, harness, read_source
+        self.shared = SharedObjects()
         self.encoder = Encoder(self.shared)
         self.targets: dict[str, Any] = {
             side.NEXT: lambda iterator: list(islice(iterator, 1)),
@@ -42,7 +45,27 @@ class Program:
             ),
             side.METHOD: lambda value, name, *arguments: getattr(value, name)(*arguments),
         }
+        self.methods: dict[bytes, Any] = {
+            side.PREPARE: self.prepare,
+            side.LOAD: self.load,
+            side.IMPORT: self.import_modules,
+            side.CALL: self.call,
+        }
         self.is_sharing = False
+
+    def serve(self, channel: side.Channel) -> None:
+        """Answers requests until QUIT."""
+        own = getpid()
+        while True:
+            request, contents = channel.receive()
+            if request == side.QUIT:
+                return
+            for content in loads(contents):
+                kind, answer = self.answer(self.methods[request], content)
+                # A child of the program is not what is judged.
+                if getpid() != own:
+                    _exit(1)
+                channel.send(kind, answer)
 
     def answer(self, method: Any, content: bytes) -> tuple[bytes, bytes]:
         """Only `result` may refer to the value, since the encoder counts the references to it."""
@@ -70,8 +93,7 @@ class Program:
         return side.RETURNED, None
 
     def load(self, name: str) -> tuple[bytes, Any]:
-        with open("main.py", "rb", 0) as file:
-            source = file.readall()
+        source = self.read_source()
         try:
             code = compile(source, "main.py", "exec", dont_inherit=True)
         except Exception as error:  # noqa: BLE001
@@ -131,27 +153,32 @@ class Program:
         return is_watched
 
 
+def read_program() -> bytes:
+    file, pieces = open_file("main.py", O_RDONLY), []
+    while piece := read(file, 1 << 16):
+        pieces.append(piece)
+    close(file)
+    return b"".join(pieces)
+
+
+def rehearse() -> None:
+    source = b"from typing import List\ndef f(a: List[int]):\n    'Text'\n    return [it for it in a if it][0]"
+    calls = [(side.FUNCTION, ([it],), {}, ({}, [], [], False)) for it in (1, True, 0.5, "a", [1], (1,))]
+    requests: Any = {side.PREPARE: [(b"", b"")], side.LOAD: [("f",)], side.CALL: calls, side.QUIT: []}
+    channel = side.Channel()
+    for request, contents in requests.items():
+        channel.send(request, dumps(list(map(dumps, contents))))
+    Program({}, None, lambda: source).serve(channel)
+
+
 def main(imports: str) -> NoReturn:
-    names, harness, files = side.start(imports, [0, 1])
-    names["_recorded"] = b""
-    channel, program, own = side.Channel(*files), Program(names, harness), getpid()
-    methods: dict[bytes, Any] = {
-        side.PREPARE: program.prepare,
-        side.LOAD: program.load,
-        side.IMPORT: program.import_modules,
-        side.CALL: program.call,
-    }
+    process, channel = side.Process(imports), side.Channel()
+    process.names["_recorded"] = b""
+    program = Program(process.names, process.harness, read_program)
+    process.begin(channel.files, rehearse)
     try:
-        while True:
-            request, contents = channel.receive()
-            if request == side.QUIT:
-                _exit(0)
-            for content in loads(contents):
-                kind, answer = program.answer(methods[request], content)
-                # A child of the program is not what is judged.
-                if getpid() != own:
-                    _exit(1)
-                channel.send(kind, answer)
+        program.serve(channel)
+        _exit(0)
     except (EOFError, BrokenPipeError):
         _exit(0)
     except BaseException:  # noqa: BLE001

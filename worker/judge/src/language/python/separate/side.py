@@ -21,6 +21,7 @@ from __future__ import annotations
 import gc
 import os
 import sys
+from collections.abc import Callable
 from struct import Struct
 from time import process_time_ns
 from typing import Any, Dict, List, Tuple
@@ -37,12 +38,15 @@ Update = Tuple[Dict[int, Any], List[Tuple[Any, List[Any]]], List[int], bool]
 CLASS_MODULES = ("builtins", "collections", "datetime", "decimal", "fractions")
 # The first letter that stands for a cell of a large table. JSON escapes no character from here on.
 FIRST_CODE = ord("a")
+# The interpreter specialises a function after it has run several times.
+REHEARSALS = 10
 
 
 class Channel:
-    """The two pipes to the other process."""
+    """The two pipes to the other process. Until `Process.begin` connects it, a channel receives what it has sent."""
 
-    def __init__(self, incoming: int, outgoing: int) -> None:
+    def __init__(self) -> None:
+        incoming, outgoing = self.files = os.pipe()
         self.incoming, self.outgoing = os.fdopen(incoming, "rb", 1 << 16), os.fdopen(outgoing, "wb", 1 << 16)
         # The CPU time of the other process, as its last message states it.
         self.cpu_us = 0
@@ -65,45 +69,63 @@ class Channel:
         return content
 
 
-def start(imports: str, files: list[int]) -> tuple[dict[str, Any], Any, list[int]]:
-    """Returns in the process of a run, which is a fork if ROUNDHOUSE_ZYGOTE names the directory of `zygote.py`.
+class Process:
+    """The start of either process. It is a fork server if ROUNDHOUSE_ZYGOTE names the directory of `zygote.py`.
 
-    Returns the names of a new module `main`; the code of the harness if this is a fork, or its source if that does
-    not compile; and new numbers for these standard files, which `/dev/null` replaces.
+    Page faults take most of the time of a short run, since a fork copies each page in which it uses an object. So
+    whatever depends on neither the program nor its tests should be created before `begin`.
     """
-    sys.argv[:] = ["main.py"]
-    # A program may have modules of these names.
-    for name in ("side", "shared", "values", "stand_ins", "decoder", "failure", "calls"):
-        sys.modules.pop(name, None)
-    module = sys.modules["main"] = type(sys)("main")
-    module.__file__ = "main.py"
-    for name in imports.split():
-        try:
-            __import__(name)
-        except ImportError:
-            # The harness that needs it will fail.
-            pass
-    directory, harness = os.environ.pop("ROUNDHOUSE_ZYGOTE", None), None
-    if directory:
-        harness = compile_harness(directory + "/harness.py")
-        sys.path.insert(0, directory)
-        import zygote
 
-        del sys.path[0]
-        zygote.forget(directory)
-        link = zygote.Link()
-        # The collector would copy the memory of the server.
-        gc.freeze()
-        link.fork_per_run()
-        if "numpy.random" in sys.modules:
-            sys.modules["numpy.random"].seed()
-    sys.path.insert(0, "")
-    moved = [os.dup(file) for file in files]
-    nothing = os.open(os.devnull, os.O_RDWR)
-    for file in files:
-        os.dup2(nothing, file)
-    os.close(nothing)
-    return vars(module), harness, moved
+    def __init__(self, imports: str) -> None:
+        sys.argv[:] = ["main.py"]
+        # A program may have modules of these names.
+        for name in ("side", "shared", "values", "stand_ins", "decoder", "failure", "calls", "code_cache"):
+            sys.modules.pop(name, None)
+        module = sys.modules["main"] = type(sys)("main")
+        module.__file__ = "main.py"
+        self.names: dict[str, Any] = vars(module)
+        for name in imports.split():
+            try:
+                __import__(name)
+            except ImportError:
+                # The harness that needs it will fail.
+                pass
+        # In a fork server: the code of the harness, or its source if that does not compile.
+        self.harness: Any = None
+        self.link: Any = None
+        if directory := os.environ.pop("ROUNDHOUSE_ZYGOTE", None):
+            self.harness = compile_harness(directory + "/harness.py")
+            sys.path.insert(0, directory)
+            import zygote
+
+            del sys.path[0]
+            zygote.forget(directory)
+            self.link = zygote.Link()
+
+    def begin(self, places: tuple[int, ...], rehearse: Callable[[], None]) -> None:
+        """Returns in the process of a run. Moves the first standard files to `places`, and replaces them by `/dev/null`.
+
+        A fork server first calls `rehearse`, so that its forks find the interpreter's caches filled.
+        """
+        nothing = os.open(os.devnull, os.O_RDWR)
+        for _ in range(REHEARSALS if self.link else 0):
+            rehearse()
+        # A server must import nothing from here on, since this is the program's directory.
+        sys.path.insert(0, "")
+        numpy_random: Any = sys.modules.get("numpy.random")
+        if self.link:
+            gc.collect()
+            # The collector would copy the memory of the server.
+            gc.freeze()
+            self.server_state = self.link.fork_per_run()
+            if numpy_random:
+                numpy_random.seed()
+        file = 0
+        for place in places:
+            os.dup2(file, place, False)
+            os.dup2(nothing, file)
+            file += 1  # noqa: SIM113
+        os.close(nothing)
 
 
 def compile_harness(path: str) -> Any:

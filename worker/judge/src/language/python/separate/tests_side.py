@@ -9,11 +9,13 @@ from __future__ import annotations
 import json
 import os
 import re
+import sys
 from ast import PyCF_ALLOW_TOP_LEVEL_AWAIT
 from binascii import b2a_base64
 from collections import deque
-from collections.abc import Generator
+from collections.abc import Callable, Generator
 from contextlib import suppress
+from io import BytesIO
 from pickle import dumps
 from struct import Struct
 from time import monotonic_ns, thread_time_ns
@@ -23,6 +25,7 @@ from typing import Any, NoReturn
 import failure
 import side
 from calls import HINT, Remote, has_set
+from code_cache import CodeCache
 from shared import MUTABLE
 
 PROGRESS, LENGTHS = Struct("<IIII"), Struct("<QQ")
@@ -46,14 +49,17 @@ LACKING: dict[type, str] = {
 class Journal:
     """The file that the worker reads afterwards, and from which the program's sandbox learns which limits apply."""
 
-    def __init__(self, file: int) -> None:
-        self.file, self.end, self.lap, self.step = file, OUTCOMES_AT, 0, 0
-        self.tests = os.fdopen(file, "rb", 1 << 16)
-        self.tests.seek(TESTS_AT)
+    def __init__(self) -> None:
+        self.file = os.open(os.devnull, os.O_WRONLY)
+        self.unread_at, self.end, self.lap, self.step = TESTS_AT, OUTCOMES_AT, 0, 0
 
     def read_pair(self) -> tuple[bytes, bytes]:
-        first, second = LENGTHS.unpack(self.tests.read(LENGTHS.size))
-        return self.tests.read(first), self.tests.read(second)
+        first, second = LENGTHS.unpack(self.read(LENGTHS.size))
+        return self.read(first), self.read(second)
+
+    def read(self, length: int) -> bytes:
+        self.unread_at += length
+        return os.pread(self.file, length, self.unread_at - length) if length else b""
 
     def write(self, line: bytes) -> None:
         self.end += os.pwrite(self.file, line, self.end)
@@ -79,17 +85,12 @@ class Tests:
 
     def __init__(self, names: dict[str, Any], journal: Journal, channel: side.Channel) -> None:
         self.names, self.journal, self.channel = names, journal, channel
-        self.settings = json.loads(journal.read_pair()[0])
-        channel.bytes_max = self.settings["answer_bytes_max"]
         self.remote = Remote(names, channel, journal.limit, self.finish, self.report_doubt)
-        name = self.settings["entry_point"].rpartition(".")[2]
-        stub = self.remote.stub(name)
-        self.bindings = {"candidate": stub, name: stub, "_call_seconds": 0, "_suspend": suspend}
-        self.own, self.own_call = os.getpid(), name.encode() + b"("
+        self.codes = CodeCache()
+        self.leave: Callable[[int], NoReturn] = os._exit
         # The times at which the last test ended, in milliseconds.
         self.cpu_ms = self.wall_ms = 0
         # The tests that were read and have not run: setup, code and recording.
-        self.unread = self.settings["tests"]
         self.waiting: deque[tuple[bytes, bytes, bytes]] = deque()
         # For the first of them, their calls that were sent ahead and what continues with each result.
         self.suspended: deque[tuple[bytes, Any]] = deque()
@@ -103,6 +104,14 @@ class Tests:
         self.is_doubt_reported = False
 
     def run(self, harness: Any) -> NoReturn:
+        settings, codes = self.journal.read_pair()
+        self.settings = json.loads(settings)
+        self.codes.load(codes)
+        self.channel.bytes_max, self.unread = self.settings["answer_bytes_max"], self.settings["tests"]
+        name = self.settings["entry_point"].rpartition(".")[2]
+        stub = self.remote.stub(name)
+        self.bindings = {"candidate": stub, name: stub, "_call_seconds": 0, "_suspend": suspend}
+        self.own, self.own_call = os.getpid(), name.encode() + b"("
         source, shared = self.journal.read_pair()
         self.read_ahead()
         setup = self.waiting[0][0]
@@ -155,7 +164,7 @@ class Tests:
         self.names.clear()
         self.names.update(self.first_names)
         try:
-            side.run(self.setup, "setup", self.names)
+            side.run(self.setup and self.codes.compile(self.setup, "setup"), "setup", self.names)
         except BaseException as error:  # noqa: BLE001
             self.finish("invalid", error=failure.summary(error, "setup"))
         self.names.update(self.bindings)
@@ -181,7 +190,7 @@ class Tests:
                 break
             try:
                 source = match[1] + b"await _suspend" + match[2]
-                test = eval(compile(source, "case", "exec", PyCF_ALLOW_TOP_LEVEL_AWAIT, True), self.names)
+                test = eval(self.codes.compile(source, "case", PyCF_ALLOW_TOP_LEVEL_AWAIT), self.names)
                 arguments, keywords = test.send(None)
                 call = dumps((side.FUNCTION, arguments, keywords, None), -1)
                 if has_set(call):
@@ -245,7 +254,7 @@ class Tests:
     def execute(self, code: bytes, recorded: bytes) -> None:
         self.names["_recorded"], began_ns = recorded, thread_time_ns()
         try:
-            compiled = compile(code, "case", "exec", dont_inherit=True)
+            compiled = self.codes.compile(code, "case")
         except (SyntaxError, ValueError) as error:
             self.finish("invalid", error=failure.summary(error, "case"))
         self.check_names(compiled)
@@ -309,17 +318,40 @@ class Tests:
                 self.journal.lap += 1
                 self.journal.limit(QUIT_SECONDS)
                 self.channel.send(side.QUIT, b"")
+                if codes := self.settings["keeps_code"] and self.codes.dump():
+                    self.journal.record("compiled", base64=b2a_base64(codes, newline=False).decode())
         finally:
-            os._exit(0)
+            self.leave(0)
+
+
+def rehearse() -> None:
+    check = b"def check(f):\n    assert f([1], 'a') == [1.5]\n    assert f([], '') is True\ncheck(candidate)"
+    codes = [b"assert candidate(1) == 1", check, b"assert candidate([2]) == 2"]
+    settings = {"entry_point": "f", "tests": len(codes), "answer_bytes_max": 99}
+    settings.update(stop_on_first_failure=True, keeps_code=False)
+    parts = [json.dumps(settings).encode(), b"", *codes]
+    journal, channel = Journal(), side.Channel()
+    vars(journal)["read"] = BytesIO(b"".join(LENGTHS.pack(len(part), 0) + part for part in parts)).read
+    for answer in b"null [] 1 [1.5] true 3".split():
+        channel.send(side.RETURNED, answer)
+    tests = Tests({}, journal, channel)
+    tests.leave = sys.exit
+    with suppress(SystemExit):
+        tests.run(None)
+    for file in (channel.incoming, channel.outgoing):
+        file.close()
+    os.close(journal.file)
 
 
 def main(imports: str) -> NoReturn:
     # An answer then does not take the processor from a program that has further calls to make.
     with suppress(OSError, AttributeError):
         os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
-    names, harness, (journal, outgoing, incoming) = side.start(imports, [0, 1, 2])
+    process, journal, channel = side.Process(imports), Journal(), side.Channel()
+    tests = Tests(process.names, journal, channel)
+    process.begin((journal.file, *reversed(channel.files)), rehearse)
     try:
-        Tests(names, Journal(journal), side.Channel(incoming, outgoing)).run(harness)
+        tests.run(process.harness)
     finally:
         os._exit(1)
 
