@@ -7,8 +7,9 @@ use std::process::Command;
 
 use roundhouse_tests::skip::Need;
 use roundhouse_tests::{TestDir, json};
-use serde_json::{Value, json};
+use serde_json::Value;
 
+use crate::judged::interpreter;
 use crate::parts::{line, mean_ms, median, ratio};
 use crate::recorded::text;
 use crate::table::{OWN_TIME, best_schedule_ms, cores, row};
@@ -16,6 +17,8 @@ use crate::whole::coordinator;
 
 /// The Python script that invokes a harness.
 const HARNESSES: &str = include_str!("harnesses.py");
+/// The Python script that does the least that any judge with separate tests has to do.
+const TWO_FORKS: &str = include_str!("two_forks.py");
 /// The arguments of `evaluate`. Like the harnesses, the command does not reuse results for duplicate programs, and stops
 /// each program at its first failure.
 const EVALUATE: &str =
@@ -36,6 +39,8 @@ pub(crate) struct Comparison<'a> {
     pub(crate) problems: &'a [String],
     pub(crate) samples: &'a [Value],
     pub(crate) judge: JudgeCommand,
+    /// How many times as fast as the harness Roundhouse should be.
+    pub(crate) goal: f64,
     /// Number of repetitions after the first run. The first run counts only if there are none.
     pub(crate) rounds: usize,
 }
@@ -94,7 +99,7 @@ impl Comparison<'_> {
             ours.push(self.judge.run(&place));
         }
         self.report(&ours, &theirs, &json(&place.path().join("theirs.json")));
-        self.report_bound(&ours, self.typical_ms(theirs.iter().copied()));
+        self.report_bound(&place, &ours, self.typical_ms(theirs.iter().copied()));
         let slow = ours.pop()?.programs.into_iter().filter(|(.., ms)| *ms > SLOW_MS);
         Some(slow.map(|(problem, ..)| problem).collect())
     }
@@ -138,15 +143,15 @@ impl Comparison<'_> {
         ratio(
             "programs/s against the harness",
             theirs_ms / ours_ms,
-            &format!(">= {}", self.judge.goal()),
+            &format!(">= {}", self.goal),
         );
         row(&work, ours_ms, &peer, theirs_ms);
     }
 
     /// Adds a row with a lower bound on Roundhouse's time, unless Roundhouse reaches its goal.
-    fn report_bound(&self, ours: &[JudgeResults], theirs_ms: f64) {
+    fn report_bound(&self, place: &TestDir, ours: &[JudgeResults], theirs_ms: f64) {
         let ours_ms = self.typical_ms(ours.iter().map(|judged| judged.ms));
-        if ours_ms < theirs_ms / self.judge.goal() || matches!(self.judge, JudgeCommand::Verify) {
+        if ours_ms < theirs_ms / self.goal || matches!(self.judge, JudgeCommand::Verify) {
             return;
         }
         let work = format!("{}, {} programs, `evaluate`", self.name, self.samples.len());
@@ -155,16 +160,17 @@ impl Comparison<'_> {
         if own_ms > LONG_MS {
             return row(&work, ours_ms, OWN_TIME, own_ms);
         }
-        let place = TestDir::new();
-        let problems_n = self.problems.len();
-        let problem =
-            |id| json!({"task_id": id, "text": "Nothing.", "code": "", "test_list": ["assert f()"]});
-        let sample = |n| json!({"task_id": n % problems_n, "solution": "def f(): return 1"});
-        write(&place, "problems.jsonl", (0..problems_n).map(problem));
-        write(&place, "samples.jsonl", (0..self.samples.len()).map(sample));
-        let empty_ms = self.typical_ms((0..=self.rounds.min(3)).map(|_| self.judge.run(&place).ms));
-        let work = format!("{}, as many programs that do nothing", self.name);
-        row(&work, empty_ms, "the harness with the real programs", theirs_ms);
+        let mut bare = Command::new(&interpreter().executable);
+        bare.args(["-c", TWO_FORKS, &cores().to_string()])
+            .current_dir(place.path());
+        let once = |_| mean_ms(1, || assert!(bare.output().unwrap().status.success()));
+        let bare_ms = self.typical_ms((0..=self.rounds).map(once));
+        let work = format!(
+            "{}, {} programs, lower bound: two bare forks each",
+            self.name,
+            self.samples.len()
+        );
+        row(&work, bare_ms, "the harness", theirs_ms);
     }
 }
 
@@ -174,14 +180,6 @@ impl JudgeCommand {
             Self::Evaluate => "evaluate",
             Self::EvaluateSummary => "evaluate --files summary",
             Self::Verify => "dataset verify",
-        }
-    }
-
-    /// Returns how many times as fast as the harness the command should be.
-    fn goal(self) -> f64 {
-        match self {
-            Self::Evaluate | Self::Verify => 4.0,
-            Self::EvaluateSummary => 5.0,
         }
     }
 

@@ -6,6 +6,7 @@ use std::process::Command;
 
 use roundhouse_tests::shared;
 use roundhouse_tests::skip::Need;
+use roundhouse_tests::sweep::sample_or_whole;
 use serde_json::{Value, json};
 
 use crate::comparison::{Comparison, JudgeCommand};
@@ -21,13 +22,13 @@ const MBPP_SLOW: [u32; 20] = [
     84, 96, 123, 162, 247, 255, 256, 271, 300, 301, 389, 392, 453, 583, 589, 592, 599, 603, 630, 745,
 ];
 
-/// Compares the judges on HumanEval, using the reference solutions and recorded answers from two models.
+/// Compares the judges on HumanEval, using the reference solutions and the recorded answers of a model.
 pub(crate) fn human_eval() {
     let Some((problems, answers)) = human_eval_answers() else {
         return;
     };
     for (judge, samples) in [
-        (JudgeCommand::Evaluate, answers),
+        (JudgeCommand::Evaluate, answers[..problems.len()].to_vec()),
         (JudgeCommand::Verify, references(&problems)),
     ] {
         let comparison = Comparison {
@@ -36,14 +37,15 @@ pub(crate) fn human_eval() {
             problems: &problems,
             samples: &samples,
             judge,
+            goal: 4.0,
             rounds: 5,
         };
         comparison.run();
     }
 }
 
-/// Compares the judges on a pass@100 experiment: 200 samples of each HumanEval task. Each recorded answer is repeated
-/// with 100 different comments, so that no two programs are equal.
+/// Compares the judges on 20 samples of each HumanEval task, or on the 200 of a pass@100 experiment. The recorded
+/// answers are repeated with different comments, so that no two programs are equal.
 pub(crate) fn many_samples() {
     let Some((problems, answers)) = human_eval_answers() else {
         return;
@@ -57,8 +59,9 @@ pub(crate) fn many_samples() {
         name: "HumanEval",
         package: "human-eval",
         problems: &problems,
-        samples: &Vec::from_iter((0..100 * answers.len()).map(sample)),
+        samples: &Vec::from_iter((0..sample_or_whole(20, 200) * problems.len()).map(sample)),
         judge: JudgeCommand::EvaluateSummary,
+        goal: 6.0,
         rounds: 0,
     };
     comparison.run();
@@ -91,7 +94,7 @@ pub(crate) fn mbpp_plus() {
         }
     }
     let slow = MBPP_SLOW.map(|number| format!("Mbpp/{number}"));
-    all_and_quick("MBPP+", "evalplus", (&problems, &samples), slow.into());
+    all_and_quick("MBPP+", ("evalplus", 5.0), (&problems, &samples), slow.into());
 }
 
 /// Compares the judges on a model's answers to LeetCode problems. These problems stand in for the LiveCodeBench tasks
@@ -115,7 +118,7 @@ pub(crate) fn leetcode() {
     let (problems, samples): (Vec<_>, Vec<_>) = pairs.unzip();
     all_and_quick(
         "LeetCode",
-        "livecodebench",
+        ("livecodebench", 1.0),
         (&problems, &samples),
         BTreeSet::new(),
     );
@@ -153,6 +156,7 @@ pub(crate) fn live_code_bench() {
             problems: &Vec::from_iter((0..problems).map(|id| problem(id).to_string())),
             samples: &Vec::from_iter((0..problems * each).map(|n| sample(n / each, n))),
             judge: JudgeCommand::Evaluate,
+            goal: 1.0,
             rounds: 3,
         };
         comparison.run();
@@ -164,7 +168,7 @@ pub(crate) fn live_code_bench() {
 /// the time in the first comparison.
 fn all_and_quick(
     name: &str,
-    package: &str,
+    (package, goal): (&str, f64),
     (problems, samples): (&[String], &[Value]),
     slow: BTreeSet<String>,
 ) {
@@ -174,6 +178,7 @@ fn all_and_quick(
         problems,
         samples,
         judge: JudgeCommand::Evaluate,
+        goal,
         rounds: 1,
     };
     let Some(mut found) = all.run() else { return };

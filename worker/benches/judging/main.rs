@@ -12,6 +12,7 @@ mod compiled;
 mod footprint;
 mod functions;
 mod judged;
+mod overtime;
 mod parts;
 mod recorded;
 mod service;
@@ -32,6 +33,7 @@ const PARTS: &[&str] = &[
     "leetcode",
     "livecodebench",
     "timeouts",
+    "overtime",
     "run",
     "service",
 ];
@@ -64,6 +66,7 @@ fn main() {
                 "mbpp" => functions::mbpp_plus(),
                 "leetcode" => functions::leetcode(),
                 "livecodebench" => functions::live_code_bench(),
+                "overtime" => overtime::all(),
                 "timeouts" => whole::timeouts(),
                 _ => parts::tools().await,
             }
