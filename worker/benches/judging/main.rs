@@ -15,6 +15,7 @@ mod judged;
 mod overtime;
 mod parts;
 mod recorded;
+mod serial;
 mod service;
 mod table;
 mod whole;
@@ -36,6 +37,7 @@ const PARTS: &[&str] = &[
     "overtime",
     "run",
     "service",
+    "serial",
 ];
 
 fn main() {
@@ -61,6 +63,7 @@ fn main() {
                 "recorded" => recorded::all().await,
                 "run" => whole::run(),
                 "service" => service::all(),
+                "serial" => serial::all(),
                 "humaneval" => functions::human_eval(),
                 "samples" => functions::many_samples(),
                 "mbpp" => functions::mbpp_plus(),
