@@ -168,8 +168,16 @@ impl Outbox {
 
     /// Modifies the messages and notifies all waiters.
     pub(crate) fn change<T>(&self, change: impl FnOnce(&mut PendingMessages) -> T) -> T {
-        let changed = change(&mut self.messages());
+        let mut messages = self.messages();
+        let due = messages.next_due();
+        let changed = change(&mut messages);
+        // The disk writer already sleeps only until `due`.
+        let is_writer_affected = messages.next_due() != due || messages.is_closed;
+        drop(messages);
         self.0.notify();
+        if is_writer_affected {
+            self.0.wake.notify_one();
+        }
         changed
     }
 
@@ -215,7 +223,6 @@ impl Drop for Outbox {
 impl OutboxInner {
     fn notify(&self) {
         self.changed.send_modify(|n| *n += 1);
-        self.wake.notify_one();
     }
 
     /// Runs the disk writer. Once the files have been loaded, no other thread touches them.
