@@ -4,6 +4,7 @@
 //! [`crate::run_dir`] writes the files. This module never reads a clock or writes to disk, so a report can be rebuilt
 //! from the store byte for byte. REPORT.txt depends only on summary.json.
 
+pub(crate) mod cached_blobs;
 pub mod checkpoint;
 pub(crate) mod collect;
 mod departures;

@@ -8,6 +8,7 @@ use roundhouse_core::views::summary::RunSummary;
 use super::archive::{ARCHIVE_FILE, ArchiveReader, ArchiveWriter};
 use super::{RunDir, RunDirError};
 use crate::pages::overview::{self, OVERVIEW_FILE};
+use crate::report::cached_blobs::CachedBlobs;
 use crate::report::checkpoint::CHECKPOINT_FILE;
 use crate::report::collect::ReportBuilder;
 use crate::report::ledger::LEDGER_FILE;
@@ -35,7 +36,7 @@ impl RunDir {
     }
 
     fn stream_reports(&self, run: &RunSummary, blobs: &dyn BlobReader) -> Result<String, RunDirError> {
-        let run_dir = self.shown();
+        let (run_dir, blobs) = (self.shown(), &CachedBlobs::new(blobs));
         let mut reports = ReportBuilder::begin(run, &run_dir, blobs)?;
         let mut summary = self.directory.stage(SUMMARY_FILE)?;
         let mut checkpoint = self.directory.stage(CHECKPOINT_FILE)?;
