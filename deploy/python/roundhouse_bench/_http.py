@@ -9,12 +9,13 @@ from __future__ import annotations
 import encodings.idna  # noqa: F401 - `socket` would import it during a call, and a fork then could deadlock
 import http.client
 import io
+import re
 import select
 import socket
 import ssl
 import time
 from contextlib import suppress
-from typing import Any, Callable
+from typing import Any, Callable, TypeVar
 from urllib.parse import unquote, urlsplit
 
 from ._errors import InvalidRequestError
@@ -27,9 +28,16 @@ PING_INTERVAL_S = 5.0
 PING_TIMEOUT_S = 30.0
 # The service closes a connection that is idle for 30 s.
 IDLE_MAX_S = 20.0
+PEEK_BYTES = 65_536
+# The head of the service's own replies. `http.client` reads all others, but takes longer than the rest of a call.
+USUAL_HEAD = re.compile(
+    rb"HTTP/1\.1 200 OK\r\ncontent-type: application/json\r\nx-content-type-options: nosniff\r\n"
+    rb"content-length: (\d{1,10})\r\ndate: [^\r]*\r\n\r\n"
+)
 
 # Raises an exception if the call must end.
 Check = Callable[[], None]
+_T = TypeVar("_T")
 
 
 class ConnectionLost(Exception):
@@ -104,6 +112,11 @@ class Endpoint:
         try:
             stream = _Stream(connection, check)
             stream.send(head.encode() + body)
+            start = stream.peek()
+            usual = USUAL_HEAD.match(start)
+            if usual and usual.end() + int(usual[1]) == len(start):
+                is_reusable = True
+                return 200, start[usual.end() :]
             with http.client.HTTPResponse(stream) as reply:  # type: ignore[arg-type]
                 reply.begin()
                 content = reply.read()
@@ -149,6 +162,13 @@ class _Stream(io.RawIOBase):
 
     def __init__(self, connection: socket.socket, check: Check) -> None:
         self._connection, self._check = connection, check
+        self._peeked = b""
+
+    def peek(self) -> bytes:
+        """Waits for the first part of the reply, and returns it. Later reads return it again."""
+        is_ready(self._connection.fileno(), select.POLLIN, WAKE_INTERVAL_S)
+        self._peeked = self._transfer(self._connection.recv, PEEK_BYTES, select.POLLIN)
+        return self._peeked
 
     def makefile(self, _mode: str) -> io.BufferedReader:
         return io.BufferedReader(self)
@@ -157,14 +177,18 @@ class _Stream(io.RawIOBase):
         return True
 
     def readinto(self, buffer: Any) -> int:
-        return self._transfer(self._connection.recv_into, buffer, select.POLLIN)
+        if not self._peeked:
+            return self._transfer(self._connection.recv_into, buffer, select.POLLIN)
+        part, self._peeked = self._peeked[: len(buffer)], self._peeked[len(buffer) :]
+        buffer[: len(part)] = part
+        return len(part)
 
     def send(self, data: bytes) -> None:
         rest = memoryview(data)
         while rest:
             rest = rest[self._transfer(self._connection.send, rest, select.POLLOUT) :]
 
-    def _transfer(self, operation: Callable[[Any], int], buffer: Any, event: int) -> int:
+    def _transfer(self, operation: Callable[[Any], _T], buffer: Any, event: int) -> _T:
         while True:
             self._check()
             try:

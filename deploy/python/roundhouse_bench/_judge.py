@@ -15,6 +15,7 @@ from concurrent.futures import FIRST_EXCEPTION, Future, wait
 from contextlib import contextmanager
 from dataclasses import dataclass, field, fields
 from functools import lru_cache
+from operator import itemgetter
 from typing import TYPE_CHECKING, Any, Literal, overload
 
 from ._errors import InfrastructureError, InvalidRequestError, JudgeError
@@ -60,6 +61,9 @@ class JudgeResult:
 
     def __bool__(self) -> bool:
         return self.passed
+
+
+_result_fields = itemgetter(*(key.name for key in fields(JudgeResult)))
 
 
 class Judge:
@@ -223,7 +227,7 @@ class Judge:
             raise InvalidRequestError(f"the request cannot be written as JSON: {error}") from error
         reply = self._service.request("POST", "/judge", body, self._start_call(cancelled))
         try:
-            result = JudgeResult(*(reply[key.name] for key in fields(JudgeResult)))
+            result = JudgeResult(*_result_fields(reply))
         except (KeyError, TypeError):
             raise InfrastructureError(f"the service's reply is not a verdict: {reply!s:.200}") from None
         for warning in result.warnings:

@@ -30,6 +30,11 @@ def test_all_tests_are_run(judge):
     assert result.program == "print(int(input()) ** 2)\n"
 
 
+def test_usual_reply_needs_no_general_parser(judge, monkeypatch):
+    monkeypatch.delattr("http.client.HTTPResponse")
+    assert judge.judge(TWICE, RIGHT).passed
+
+
 def test_options_reach_the_service(judge):
     assert judge.judge(TWICE, SQUARE, tiers=["public"]).passed
     pairs = [(TWICE, SQUARE), (TWICE, SQUARE, {"tiers": ["private"]})]
