@@ -377,10 +377,18 @@ impl ClientError {
 /// # Errors
 /// Fails if the runtime cannot be started or the future fails.
 pub fn block_on<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()
-        .context("start the runtime")?;
+    block_on_with(tokio::runtime::Runtime::new(), work)
+}
+
+/// Like [`block_on`], with the given runtime.
+///
+/// # Errors
+/// Fails if the runtime could not be created, or if `work` fails.
+pub fn block_on_with<T>(
+    runtime: std::io::Result<tokio::runtime::Runtime>,
+    work: impl Future<Output = anyhow::Result<T>>,
+) -> anyhow::Result<T> {
+    let runtime = runtime.context("start the runtime")?;
     let result = runtime.block_on(work);
     // Do not wait for blocking tasks that are still running.
     runtime.shutdown_background();

@@ -77,6 +77,18 @@ pub const STOP_MAX: Duration = SHUTDOWN_TIMEOUT.saturating_add(DRIVER_END_TIMEOU
 const RETRY_AFTER_MS: u64 = 1_000;
 /// The maximum size of a request in bytes, excluding worker messages. The largest request is a blob chunk.
 const REQUEST_BYTES_MAX: usize = 1 << 20;
+/// How long a verdict waits for the rest of its worker's batch before it is stored, with [`ServerPace::Batched`].
+const BATCH_LINGER: Duration = Duration::from_millis(2);
+
+/// Whether a server favours short delays or a low cost for each job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ServerPace {
+    /// Stores every change at once.
+    Prompt,
+    /// Keeps a long queue at its only worker, which then sends its verdicts in batches, and needs one commit for each
+    /// batch. This suits a local run that only judges.
+    Batched,
+}
 
 /// The address that workers and clients use to reach a coordinator.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -202,8 +214,7 @@ struct LaunchOptions {
     timing: CoordinatorTimeouts,
     limits: CallLimits,
     registry: RunRegistry,
-    /// See [`CommitTimings::linger`].
-    linger: Duration,
+    pace: ServerPace,
     /// The destination for a copy of the run's summary.
     copy: Option<Arc<ResultsCopy>>,
     /// The output directory for submitted runs, or `None` if the server accepts no submissions.
@@ -212,7 +223,7 @@ struct LaunchOptions {
 
 impl CoordinatorServer {
     /// Starts a coordinator for one run on a Unix socket, and returns it with the socket's path. Results are written to
-    /// `run_dir`, and the summary is also written to `copy`. For `linger`, see [`CommitTimings::linger`].
+    /// `run_dir`, and the summary is also written to `copy`.
     ///
     /// # Errors
     /// Fails if the socket or a thread cannot be created.
@@ -220,7 +231,7 @@ impl CoordinatorServer {
         state: PersistentState,
         run_dir: &RunDir,
         copy: Arc<ResultsCopy>,
-        linger: Duration,
+        pace: ServerPace,
     ) -> anyhow::Result<(Self, PathBuf)> {
         let socket = SocketFile::make(&state.data_dir)?;
         let path = socket.path.clone();
@@ -234,7 +245,7 @@ impl CoordinatorServer {
             timing: CoordinatorTimeouts::without_grace(),
             limits: CallLimits::default(),
             registry: RunRegistry::of_one(run_dir.path().to_owned()),
-            linger,
+            pace,
             copy: Some(copy),
             output_dir: None,
         };
@@ -266,7 +277,7 @@ impl CoordinatorServer {
             timing: setting.timing,
             limits: setting.limits,
             registry,
-            linger: Duration::ZERO,
+            pace: ServerPace::Prompt,
             copy: None,
             output_dir: Some(setting.output_dir),
         };
@@ -324,8 +335,9 @@ impl CoordinatorServer {
         let blob_service = BlobService::new(blobs.clone());
         let partial_uploads = blob_service.partial_uploads.clone();
         let mut reopen = state.store.reopener();
+        let is_batched = plan.pace == ServerPace::Batched;
         let timings = CommitTimings {
-            linger: plan.linger,
+            linger: if is_batched { BATCH_LINGER } else { Duration::ZERO },
             ..CommitTimings::default()
         };
         let committer = Committer::start_with(
@@ -344,7 +356,12 @@ impl CoordinatorServer {
         let mut first = Effects::default();
         let mut core = Coordinator::start(plan.timing, state.stored, &specs, clock.now(), &mut first);
         core.limit_calls(plan.limits);
-        let (driver, events) = CoreDriver::new(core, first, clock, committer, links.clone(), channels).await;
+        if is_batched {
+            core.fill_slots();
+        }
+        let (mut driver, events) =
+            CoreDriver::new(core, first, clock, committer, links.clone(), channels).await;
+        driver.defers_leases = is_batched;
         let stop_driver = CancellationToken::new();
         let driving = tokio::spawn(driver.run(stop_driver.clone()));
 

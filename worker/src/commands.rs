@@ -9,6 +9,20 @@ mod labels;
 
 /// Exit code for an invalid command line.
 pub(crate) const EXIT_USAGE: u8 = 2;
+/// Number of cores per thread of [`judging_runtime`].
+const CORES_PER_THREAD: usize = 8;
+
+/// Creates the runtime of a process that only passes programs and verdicts to and from `cores` sandboxes. With a thread
+/// for each core, the threads would spend more time on waking each other than on this work.
+///
+/// # Errors
+/// Fails if the operating system refuses a resource.
+pub fn judging_runtime(cores: usize) -> std::io::Result<tokio::runtime::Runtime> {
+    tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(cores.div_ceil(CORES_PER_THREAD))
+        .enable_all()
+        .build()
+}
 
 /// Whether programs may run in these sandboxes. Prints any warning, or the reason if programs may not run.
 #[cfg(feature = "judge")]

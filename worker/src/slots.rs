@@ -149,13 +149,14 @@ impl JobResources {
             (Work::Generate(work), _) => {
                 let session = async {
                     self.link.started(lease).await;
-                    self.generate(job, lease, work).await
+                    // A session's state is large, and every job's task would have to hold and copy it.
+                    Box::pin(self.generate(job, lease, work)).await
                 };
                 self.until_void(lease, session).await
             }
             (Work::Evaluate(work), Some(judging)) => {
                 judging
-                    .run_job(self, job, lease, work, (priority, run_priority))
+                    .run_job(self, (job, lease, attempt), work, (priority, run_priority))
                     .await
             }
             (Work::Evaluate(_), None) => {

@@ -26,8 +26,8 @@ use roundhouse_proto::endpoint::{ApiFormat, BASE_URL_ENDPOINT};
 use roundhouse_proto::run::benchmark::LocalEnvironment;
 use roundhouse_proto::{Digest, ExternalMethod, JobKind, Language};
 
-use crate::client::block_on;
 use crate::client::table::print;
+use crate::client::{block_on, block_on_with};
 use crate::commands::run::foreground::ForegroundRun;
 use crate::commands::submit::templates;
 use crate::console::exit_code;
@@ -45,7 +45,7 @@ use crate::spec::environment;
 use crate::spec::estimate::RunEstimate;
 use crate::spec::inputs::{ProblemOrigin, RunInputs};
 use crate::spec::model_servers::ModelServers;
-use crate::spec::test_packages;
+use crate::spec::test_packages::{self, BackgroundCheck};
 use roundhouse_dataset::LoadedDataset;
 use roundhouse_dataset::benchmark::environment::PythonEnvironment;
 use roundhouse_results::recording;
@@ -53,6 +53,7 @@ use roundhouse_results::run_dir::RunDir;
 use roundhouse_results::sentences::Texts;
 use roundhouse_storage::blobs::BlobStore;
 use roundhouse_storage::data_dir::{STATE_DIR, state_dir_of, write_state_link};
+use roundhouse_worker::commands::judging_runtime;
 
 /// The number of concurrent evaluations per core. Writing a result to disk usually takes longer than running the
 /// program, and sandboxes should not sit idle during that write.
@@ -94,7 +95,8 @@ pub(super) fn judge_given(
     let slots = cores().saturating_mul(SLOTS_PER_CORE).min(SLOTS_MAX);
     args.eval_workers = args.eval_workers.or(Some(slots));
     let interpreter = &find_interpreter(&args)?;
-    block_on(begin(&args, interpreter, inputs, ModelServers::default(), given))
+    let judging = begin(&args, interpreter, inputs, ModelServers::default(), given);
+    block_on_with(judging_runtime(cores() as usize), judging)
 }
 
 /// Finds the Python 3 interpreter: the one specified by `--python`, or else the one on the PATH.
@@ -211,7 +213,7 @@ async fn begin(
     let mut plan = RunPlan::of(spec, inputs, templates, (&loaded, &source), given.as_ref())?;
     plan.workers = if given.is_some() { 0 } else { args.workers(cores()) };
     plan.eval_workers = args.eval_workers(cores());
-    check_tools(args, interpreter, &plan)?;
+    let _package_check = check_tools(args, interpreter, &plan)?;
     plan.announce(started);
     if (args.dry_run || args.confirm_cost) && !confirmed(args, &plan)? {
         return Ok(ExitCode::SUCCESS);
@@ -297,15 +299,23 @@ fn check_environment(
 }
 
 /// Checks that this machine has the packages and the compilers that the tests need.
-fn check_tools(args: &RunArgs, interpreter: &PythonInstallation, plan: &RunPlan<'_>) -> anyhow::Result<()> {
+fn check_tools(
+    args: &RunArgs,
+    interpreter: &PythonInstallation,
+    plan: &RunPlan<'_>,
+) -> anyhow::Result<Option<BackgroundCheck>> {
     let of_harness = plan.loaded.info.layout.usual_packages(plan.language());
-    test_packages::check(interpreter, &plan.survey.packages, of_harness)?;
+    // If the check can only warn, and the run costs no money, the run need not wait for it.
+    let background = match plan.given.is_some() && plan.survey.packages.is_empty() {
+        true => Some(BackgroundCheck::start(interpreter, of_harness)),
+        false => test_packages::check(interpreter, &plan.survey.packages, of_harness).map(|()| None)?,
+    };
     for language in [plan.language()].into_iter().chain(plan.survey.checker_language) {
         if let Some(toolchain) = toolchain(language)?.filter(|_| !args.dry_run) {
             plan.survey.check_joined_tests(&toolchain)?;
         }
     }
-    Ok(())
+    Ok(background)
 }
 
 /// Finds the toolchain for a language. Returns `None` for Python, whose interpreter has already been found.

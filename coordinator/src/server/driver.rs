@@ -15,7 +15,7 @@ use roundhouse_core::{
     link_blocked_by,
 };
 use roundhouse_proto::RunId;
-use roundhouse_proto::link::CoordMsg;
+use roundhouse_proto::link::{CoordMsg, WorkerMsg};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -348,6 +348,11 @@ impl Default for DriverChannels {
 
 /// The task that owns the core.
 pub struct CoreDriver {
+    /// Whether the leases of evaluations that fill free slots are stored with the next batch, which saves them a commit
+    /// of their own. Set it only if workers exit with this process, so that a restart has no use for their leases.
+    pub defers_leases: bool,
+    /// The deferred writes. The workers' slots limit their number.
+    deferred: Vec<StoreWrite>,
     core: Coordinator,
     clock: CoreClock,
     committer: Committer<DeferredAction>,
@@ -368,6 +373,8 @@ impl CoreDriver {
         channels: DriverChannels,
     ) -> (Self, DriverHandle) {
         let mut driver = Self {
+            defers_leases: false,
+            deferred: Vec::new(),
             core,
             clock,
             committer,
@@ -446,6 +453,13 @@ impl CoreDriver {
         match request {
             DriverRequest::Event(event) => {
                 let mut effects = Effects::default();
+                let is_offer = matches!(
+                    *event,
+                    Event::Received {
+                        msg: WorkerMsg::Credit { .. },
+                        ..
+                    }
+                );
                 let repairs = self.core.repairs();
                 self.core.handle(now, *event, &mut effects);
                 let repairs = self.core.repairs() - repairs;
@@ -458,6 +472,9 @@ impl CoreDriver {
                 // Sends programs to evaluation workers without waiting for a commit, so that sandboxes do not sit idle.
                 for (link, msg) in effects.take_without_durability(|link| self.links.is_blocked(link)) {
                     self.links.send(link, vec![msg]);
+                }
+                if self.defers_leases && is_offer && effects.commands.is_empty() {
+                    self.deferred.append(&mut effects.writes);
                 }
                 (effects.writes, self.releases(effects.commands))
             }
@@ -483,10 +500,11 @@ impl CoreDriver {
     }
 
     /// Submits a batch to the committer. Returns `false` if the committer has stopped.
-    async fn submit(&mut self, writes: Vec<StoreWrite>, releases: Vec<DeferredAction>) -> bool {
+    async fn submit(&mut self, mut writes: Vec<StoreWrite>, releases: Vec<DeferredAction>) -> bool {
         if writes.is_empty() && releases.is_empty() {
             return true;
         }
+        writes.splice(..0, self.deferred.drain(..));
         let mut room = std::pin::pin!(self.committer.room());
         loop {
             tokio::select! {

@@ -1,10 +1,32 @@
 //! Checks before a run that the benchmark's Python packages are installed. Without them, correct programs would fail.
 
 use std::collections::BTreeSet;
+use std::thread::JoinHandle;
 
 use roundhouse_judge::language::{HIDDEN_PACKAGE_HINT, ModuleAbsence, PythonInstallation, USUAL_PACKAGES};
 
 use crate::console::messages::{hint, in_backticks, warning};
+
+/// A [`check`] of a harness's packages on a thread of its own, because it starts the interpreter several times. Dropping
+/// this value waits for the thread, so that no warning is lost.
+pub(crate) struct BackgroundCheck(Option<JoinHandle<()>>);
+
+impl BackgroundCheck {
+    pub(crate) fn start(interpreter: &PythonInstallation, of_harness: &[String]) -> Self {
+        let (interpreter, of_harness) = (interpreter.clone(), of_harness.to_vec());
+        Self(Some(std::thread::spawn(move || {
+            if let Err(error) = check(&interpreter, &BTreeSet::new(), &of_harness) {
+                warning!("cannot check the packages of the benchmark's own harness: {error:#}");
+            }
+        })))
+    }
+}
+
+impl Drop for BackgroundCheck {
+    fn drop(&mut self) {
+        let _ = self.0.take().map(JoinHandle::join);
+    }
+}
 
 /// Checks that the sandboxed interpreter can import the packages that the tests need. A missing package that is listed
 /// only in `of_harness` causes just a warning, since not every program needs it.

@@ -180,7 +180,11 @@ pub fn run(args: &JoinArgs) -> anyhow::Result<ExitCode> {
         args.methods.len() <= TRAITS_MAX,
         "a worker can have at most {TRAITS_MAX} methods"
     );
-    let runtime = tokio::runtime::Runtime::new().context("start the runtime")?;
+    let runtime = match args.roles.contains(&Role::Gen) {
+        true => tokio::runtime::Runtime::new(),
+        false => super::judging_runtime(cores()),
+    };
+    let runtime = runtime.context("start the runtime")?;
     let code = runtime.block_on(async {
         let end = args.time_limit.map(|limit| Instant::now() + limit);
         let mut known = None;
@@ -224,7 +228,7 @@ async fn join(
     for warning in warnings {
         print_message(Message::warning(warning));
     }
-    let cores = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
+    let cores = cores();
     let slots = slots(args, cores);
     let labels = labels::gather(&args.labels)?;
     // All workers started by a benchmark run inherit the same environment, but only one process can bind the metrics
@@ -363,6 +367,10 @@ async fn join(
     let code = flush_outbox(&outbox, &data_dir, console).await;
     result?;
     Ok(code)
+}
+
+fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, NonZeroUsize::get)
 }
 
 /// Returns the number of slots for each role.

@@ -163,7 +163,8 @@ impl BlobClient {
         let mut tries = RetryCounts::default();
         let mut part = BytesMut::new();
         loop {
-            let error = match self.read(digest, &mut part).await {
+            // The state of a request is large, and would otherwise be a part of every job's task.
+            let error = match Box::pin(self.read(digest, &mut part)).await {
                 Ok(blob) => return Ok(blob),
                 Err(error) => error,
             };

@@ -2,6 +2,7 @@
 //! result.
 
 mod metrics;
+mod result_batch;
 mod test_sets;
 
 use std::collections::BTreeMap;
@@ -19,6 +20,7 @@ use roundhouse_proto::{EvaluateWork, Harness, JobId, LeaseId, Payload, TestSet, 
 use tokio::sync::{Semaphore, watch};
 
 use self::metrics::JudgingMetrics;
+use self::result_batch::{ResultBatch, WAIT_MAX};
 use self::test_sets::TestSets;
 use super::{JobResources, JobStop, MESSAGE_CHARS_MAX, decode, move_if_long};
 use crate::link::blob_client::BlobClient;
@@ -36,6 +38,7 @@ pub(crate) struct JudgingResources {
     /// has its own semaphore.
     test_set_permits: Mutex<BTreeMap<i8, Arc<Semaphore>>>,
     test_sets: TestSets,
+    results: ResultBatch,
     judged: JudgingMetrics,
 }
 
@@ -43,6 +46,7 @@ impl JudgingResources {
     /// Creates the judging state. `blobs` is the coordinator's blob directory, if it is on this host.
     pub(crate) fn new(pool: SandboxPool, blobs: Option<&Path>) -> Self {
         Self {
+            results: ResultBatch::new(pool.sandboxes() + LOADED_AHEAD),
             pool,
             test_set_permits: Mutex::default(),
             test_sets: TestSets::new(blobs),
@@ -66,14 +70,26 @@ impl JudgingResources {
     pub(super) async fn run_job(
         &self,
         slots: &JobResources,
-        job: JobId,
-        lease: LeaseId,
+        (job, lease, attempt): (JobId, LeaseId, u32),
         work: EvaluateWork,
         priorities: (Priority, i8),
     ) -> Result<(), JobStop> {
         let sandboxes = CancellationHandle::default();
         let done = async {
+            // Permits are granted in FIFO order. The semaphore is never closed.
+            let turn = match priorities {
+                (Priority::URGENT, _) => None,
+                (_, run_priority) => {
+                    let permits = self.test_set_permits(run_priority, self.pool.sandboxes() + LOADED_AHEAD);
+                    Some((self.results.expect(), permits.acquire_owned().await))
+                }
+            };
             let started = async {
+                // A short program's result makes this message needless. If the program crashes the worker before it is
+                // sent, the attempt does not count, so later attempts send it at once.
+                if attempt == 1 && turn.is_some() && self.results.has_reserve() {
+                    tokio::time::sleep(WAIT_MAX).await;
+                }
                 sandboxes.begun().await;
                 slots.link.started(lease).await;
                 std::future::pending().await
@@ -82,6 +98,10 @@ impl JudgingResources {
                 result = self.evaluate(&slots.blobs, work, priorities, &sandboxes) => result?,
                 never = started => match never {},
             };
+            if let Some((unfinished, permit)) = turn {
+                drop(permit);
+                unfinished.wait_for_batch().await;
+            }
             slots.deliver_result(job, lease, result, blobs).await
         };
         let done = slots.until_void(lease, done).await;
@@ -108,14 +128,6 @@ impl JudgingResources {
         (priority, run_priority): (Priority, i8),
         sandboxes: &CancellationHandle,
     ) -> Result<(JobResult, Vec<Bytes>), JobStop> {
-        // Permits are granted in FIFO order. The semaphore is never closed.
-        let _permit = match priority {
-            Priority::URGENT => None,
-            _ => {
-                let permits = self.test_set_permits(run_priority, self.pool.sandboxes() + LOADED_AHEAD);
-                permits.acquire_owned().await.ok()
-            }
-        };
         let load = async {
             let tests = blobs.fetch_uncached(work.tests).await?;
             decode("TestSet", tests, TestSet::from_bytes).await

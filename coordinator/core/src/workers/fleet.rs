@@ -54,6 +54,8 @@ struct ConnectedWorker {
     share: u32,
     /// The share that was last sent on this link, or 0 if none was sent.
     share_sent: u32,
+    /// Whether the worker prefetches evaluations for all of its slots, instead of only [`prefetch_count`].
+    fills_slots: bool,
     /// The endpoints that rejected the worker's API key, each with the fleet-wide sequence number of that rejection.
     unusable: BTreeMap<String, u64>,
     test_sets: TestSets,
@@ -157,7 +159,7 @@ impl ConnectedWorker {
             Priority::URGENT => slots > -URGENT_OVERDRAW,
             // Background jobs only go to idle sandboxes, which keeps capacity free for later jobs.
             Priority::LOWEST => slots > 0 && idle > 0,
-            _ => slots > 0 && idle + i64::from(prefetch_count(self.share)) > 0,
+            _ => slots > 0 && (self.fills_slots || idle + i64::from(prefetch_count(self.share)) > 0),
         };
         (has_room && credits > -OVERDRAW_MAX).then(|| i64::from(self.share) - held)
     }
@@ -258,6 +260,8 @@ impl FleetCapacity {
 
 #[derive(Debug, Default)]
 pub(crate) struct Fleet {
+    /// See [`crate::Coordinator::fill_slots`].
+    pub(crate) fills_slots: bool,
     /// Connected workers.
     workers: BTreeMap<WorkerId, ConnectedWorker>,
     by_link: BTreeMap<LinkId, WorkerId>,
@@ -300,6 +304,7 @@ impl Fleet {
             credits: BTreeMap::new(),
             share: 0,
             share_sent: 0,
+            fills_slots: self.fills_slots,
             unusable,
             test_sets,
             is_leaving: false,

@@ -38,6 +38,12 @@ pub(crate) enum RemovalReason {
 }
 
 impl Coordinator {
+    /// Lets the workers that join from now on prefetch an evaluation for each slot. This suits a run with only one
+    /// worker, since no other sandbox could have taken the jobs that queue there.
+    pub fn fill_slots(&mut self) {
+        self.fleet.fills_slots = true;
+    }
+
     /// Accepts a worker and replaces its earlier link, if any. Rejects the worker if another process is connected with
     /// the same id, because the two would keep taking each other's jobs. A process that was killed and restarted is
     /// accepted once the old link has closed or timed out.

@@ -216,6 +216,15 @@ fn worker_prefetches_half_its_share() {
 }
 
 #[test]
+fn only_worker_of_a_run_may_fill_its_slots() {
+    let mut bench = with_evaluations(20);
+    bench.coordinator.fill_slots();
+    bench.on(joined(2, on_host("a", 2, 2, 12)));
+    bench.on(inventory(2, &[]));
+    assert_eq!(granted(&bench.on(credit(2, Role::Eval, 14)), 2).len(), 14);
+}
+
+#[test]
 fn assignments_follow_share_changes() {
     let mut bench = with_evaluations(20);
     bench.on(joined(2, on_host("a", 4, 2, 8)));

@@ -31,7 +31,7 @@ use crate::console::run_printer::{RunCapacity, RunPrinter};
 use crate::console::signals::ShutdownSignals;
 use crate::console::{self, ProgressCounts, RunConsole, exit_code};
 use crate::server::driver::DriverHandle;
-use crate::server::{CoordinatorServer, PersistentState};
+use crate::server::{CoordinatorServer, PersistentState, ServerPace};
 use crate::spec::args::RunArgs;
 use crate::spec::model_servers::ModelServers;
 use roundhouse_dataset::bundled::BUNDLED;
@@ -49,9 +49,8 @@ use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 const STOPPING_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How often the progress is updated.
 const COUNT_EVERY: Duration = Duration::from_millis(500);
-/// How long verdicts are collected before they are stored together, in a run that only judges. No session waits for
-/// them, and the worker has enough further programs to stay busy.
-const JUDGING_LINGER: Duration = Duration::from_millis(20);
+/// The interval between updates for each sample of a large run, since an update examines all samples.
+const COUNT_EVERY_PER_SAMPLE: Duration = Duration::from_micros(100);
 
 /// A run in the foreground.
 pub struct ForegroundRun<'a, W: Write> {
@@ -150,12 +149,12 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
         let working_dir = std::env::current_dir().context("find the working directory")?;
         let copy = Arc::new(ResultsCopy::new(working_dir));
         let (workers_dir, blobs) = (state.data_dir.join("workers"), state.blobs.dir().to_owned());
-        let linger = match self.spec.only_judges() {
-            true => JUDGING_LINGER,
-            false => Duration::ZERO,
+        let pace = match self.spec.only_judges() {
+            true => ServerPace::Batched,
+            false => ServerPace::Prompt,
         };
         let (mut server, socket) =
-            CoordinatorServer::start(state, &self.run_dir, Arc::clone(&copy), linger).await?;
+            CoordinatorServer::start(state, &self.run_dir, Arc::clone(&copy), pace).await?;
         server.events.send(first).await;
         let local = LocalWorkers {
             socket,
@@ -340,7 +339,9 @@ impl<W: Write> ServerObserver for ForegroundRun<'_, W> {
 
     fn poll_interval(&self) -> Duration {
         match self.stopping {
-            InterruptState::No => COUNT_EVERY,
+            InterruptState::No => {
+                COUNT_EVERY.max(COUNT_EVERY_PER_SAMPLE.mul_f64(self.spec.problems.len() as f64))
+            }
             InterruptState::Requested | InterruptState::Announced => STOPPING_POLL_INTERVAL,
         }
     }

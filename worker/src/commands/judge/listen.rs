@@ -17,7 +17,7 @@ use roundhouse_proto::log::Message;
 use roundhouse_proto::{Language, amounts};
 
 use super::JudgeArgs;
-use crate::commands::EXIT_USAGE;
+use crate::commands::{EXIT_USAGE, judging_runtime};
 use crate::link::leaving::StopSignals;
 use crate::log::print_message;
 use crate::service::{HttpJudgeService, QueueLimits, ServiceCapabilities, ShutdownPhase};
@@ -33,8 +33,6 @@ const ANSWER_MEMORY_BYTES_MAX: u64 = 4 << 30;
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The interval at which the service checks whether its parent has ended.
 const PARENT_POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Number of sandboxes per thread of the async runtime. These threads read requests and write replies.
-const SANDBOXES_PER_THREAD: usize = 8;
 
 /// The settings of the service.
 #[derive(Clone, Debug, clap::Args)]
@@ -110,10 +108,7 @@ pub(super) fn run(address: SocketAddr, judge: &JudgeArgs) -> anyhow::Result<Exit
         wait: args.queue_timeout,
     };
     let service = HttpJudgeService::new(pool, offer, limits, credential);
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(sandboxes.get().div_ceil(SANDBOXES_PER_THREAD))
-        .enable_all()
-        .build();
+    let runtime = judging_runtime(sandboxes.get());
     runtime.context("start the runtime")?.block_on(async {
         let signals = StopSignals::watch(false)?;
         let listener = HttpJudgeService::listen(address).with_context(|| format!("listen on `{address}`"))?;
