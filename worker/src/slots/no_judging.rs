@@ -23,8 +23,7 @@ impl JudgingResources {
     pub(super) async fn run_job(
         &self,
         _: &JobResources,
-        _: JobId,
-        _: LeaseId,
+        _: (JobId, LeaseId, u32),
         _: EvaluateWork,
         _: (Priority, i8),
     ) -> Result<(), JobStop> {
