@@ -43,7 +43,7 @@ pub(crate) fn check(
     if packages.is_empty() {
         return Ok(());
     }
-    let missing = interpreter.examine()?.missing(&packages)?;
+    let missing = interpreter.examine_without_servers()?.missing(&packages)?;
     let executable = interpreter.executable.display();
     let mut errors = Vec::new();
     for absence in [ModuleAbsence::NotInstalled, ModuleAbsence::Hidden] {

@@ -318,7 +318,11 @@ pub fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
         && let Some(mut file) = target.take()
     {
         let packages = Vec::from_iter(survey.packages.iter().map(String::as_str));
-        let missing = interpreter.examine()?.missing(&packages)?.into_keys().collect();
+        let missing = interpreter
+            .examine_without_servers()?
+            .missing(&packages)?
+            .into_keys()
+            .collect();
         let checker = training::RowChecker {
             rule: &rule,
             pool: &pool,

@@ -193,44 +193,52 @@ impl PythonInstallation {
     /// # Errors
     /// See [`InterpreterError`].
     pub fn examine(&self) -> Result<Interpreter, InterpreterError> {
-        let Self { name, executable } = self.clone();
         // Only CPython gets fork servers, because other implementations start and exit differently.
-        let has_servers = name.split(' ').next() == Some("CPython");
-        let compile = || {
-            query(
-                question(&executable, servers::COMPILE).args(servers::sources()),
-                &executable,
-            )
-        };
-        let (text, compiled) = std::thread::scope(|scope| {
-            let compiling = has_servers.then(|| scope.spawn(compile));
-            let text = query(&mut question(&executable, EXAMINE), &executable);
+        if self.name.split(' ').next() != Some("CPython") {
+            return self.examine_without_servers();
+        }
+        let executable = &self.executable;
+        let (interpreter, lines) = std::thread::scope(|scope| {
+            let lines = scope.spawn(|| {
+                query(
+                    question(executable, servers::COMPILE).args(servers::sources()),
+                    executable,
+                )
+            });
             (
-                text,
-                compiling.map(|thread| thread.join().expect("a query does not panic")),
+                self.examine_without_servers(),
+                lines.join().expect("a query does not panic"),
             )
         });
-        let (text, compiled) = (text?, compiled.transpose()?);
+        let interpreter = interpreter?;
+        let compiled: Result<_, _> = lines?.lines().map(|line| STANDARD.decode(line)).collect();
+        let compiled = compiled.map_err(|error| unusable(executable, &error.to_string()))?;
+        Ok(Interpreter {
+            servers: servers::servers(&executable.to_string_lossy(), None),
+            server_files: servers::files(compiled),
+            ..interpreter
+        })
+    }
+
+    /// Like [`Self::examine`], but does not compile the fork servers. That is enough to ask which modules are missing.
+    ///
+    /// # Errors
+    /// See [`InterpreterError`].
+    pub fn examine_without_servers(&self) -> Result<Interpreter, InterpreterError> {
+        let Self { name, executable } = self.clone();
+        let text = query(&mut question(&executable, EXAMINE), &executable)?;
         let answer: InterpreterInfo = serde_json::from_str(&text)
             .map_err(|error| unusable(&executable, &format!("{error}: {text}")))?;
         let argument = executable
             .to_str()
             .ok_or_else(|| unusable(&executable, "its path is not UTF-8"))?;
-        let (servers, server_files) = match compiled {
-            Some(lines) => {
-                let compiled: Result<_, _> = lines.lines().map(|line| STANDARD.decode(line)).collect();
-                let compiled = compiled.map_err(|error| unusable(&executable, &error.to_string()))?;
-                (servers::servers(argument, None), servers::files(compiled))
-            }
-            None => (Vec::new(), Vec::new()),
-        };
         Ok(Interpreter {
             name,
             runtime: runtime(&answer),
             environment: environment(&executable),
             network: NetworkAccess::None,
-            servers,
-            server_files,
+            servers: Vec::new(),
+            server_files: Vec::new(),
             run_argv: [argument, MAIN_FILE].map(str::to_owned).to_vec(),
             compile_argv: [argument, "-c", COMPILE].map(str::to_owned).to_vec(),
             executable,

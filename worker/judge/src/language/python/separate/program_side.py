@@ -163,7 +163,7 @@ def read_program() -> bytes:
 
 def rehearse() -> None:
     source = b"from typing import List\ndef f(a: List[int]):\n    'Text'\n    return [it for it in a if it][0]"
-    calls = [(side.FUNCTION, ([it],), {}, ({}, [], [], False)) for it in (1, True, 0.5, "a", [1], (1,))]
+    calls: Any = [(side.FUNCTION, ([it],), {}, ({}, [], [], False)) for it in (1, True, 0.5, "a", [1], (1,))]
     requests: Any = {side.PREPARE: [(b"", b"")], side.LOAD: [("f",)], side.CALL: calls, side.QUIT: []}
     channel = side.Channel()
     for request, contents in requests.items():
