@@ -390,7 +390,7 @@ impl CoreDriver {
     }
 
     /// Runs until `stop` is cancelled. Cancellation works even while the store is failing. Returns whether all handled
-    /// events are durable. Events still in the queue are dropped, which is safe because none of them was acknowledged.
+    /// events are durable, apart from deferred leases. Events still in the queue are dropped, which is safe because none of them was acknowledged.
     pub async fn run(mut self, stop: CancellationToken) -> bool {
         let mut tick = ClockTick {
             due: tokio::time::Instant::now(),

@@ -1,7 +1,7 @@
 //! Works on the next rows with all cores while the caller waits for the first one.
 //!
 //! Results leave in the order in which their rows entered. The first row never waits, however large it is. The memory
-//! of the rows behind it is bounded, both as they were read and as they expand.
+//! of the rows behind it is bounded, both as they were read and as their packed tests expand.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};

@@ -163,11 +163,16 @@ impl LoadedDataset {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let (mut heads, mut queue) = (VecDeque::new(), AheadQueue::new(cores));
         let mut inflated = InflationBudget::new(self.bounds.decoded_bytes_max(self.info.bytes));
+        let mut has_failed = false;
         std::iter::from_fn(move || {
+            // After a row that cannot be read, each further row would read its file from the start.
+            has_failed &= !heads.is_empty();
             while queue.has_room()
+                && !has_failed
                 && let Some(head) = problems.next()
             {
                 let row = self.row(head, &mut open);
+                has_failed = row.is_err();
                 let (layout, position, purpose) =
                     (Arc::clone(&self.info.layout), head.position, self.purpose);
                 let (left, tiers) = (inflated.left, tiers.to_vec());

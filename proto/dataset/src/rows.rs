@@ -342,6 +342,12 @@ impl InflationBudget {
         self.charge(bytes as u64)
     }
 
+    /// Waits until there is memory for the values in `json`, which can be many times as large as their text.
+    fn wait_for_values(&self, json: &str) {
+        let commas = json.bytes().filter(|byte| *byte == b',').count();
+        self.wait_for_memory(commas * 2 * size_of::<RowValue>());
+    }
+
     fn wait_for_memory(&self, bytes: usize) {
         self.place.iter().for_each(|place| place.claim(bytes));
     }

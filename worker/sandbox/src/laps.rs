@@ -3,7 +3,7 @@
 //! A process outside the sandbox writes the run's [`LapProgress`] to a file. From that file, this module derives the
 //! current limits and how much of each the program has used. The sandbox's init process reads the file whenever it
 //! measures the program, so no message has to be sent for each test. A lap's clock starts at the first measurement that
-//! detects the lap, at most 10 ms or 0.5 % of the CPU limit after the lap began.
+//! detects the lap, normally within 10 ms. After a long lap it can take 0.5 % of the CPU limit, and at most 40 ms.
 
 use std::os::fd::BorrowedFd;
 use std::time::Duration;

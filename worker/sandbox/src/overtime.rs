@@ -76,11 +76,11 @@ impl CpuSpeed {
     }
 
     /// Returns a multiplier for the CPU limit. A program that exceeds the multiplied limit would also have exceeded the
-    /// original limit on a CPU running at the speed `best`. `company` is the result of [`HostLoad::company_since`].
+    /// original limit on a CPU running at the speed `best`. `contended_share` is the result of [`HostLoad::contended_share_since`].
     ///
     /// Other work competes for the caches only while it runs. At worst, it slows the program down by a factor of
     /// [`FACTOR_MAX`] during that time. The same load is assumed during overtime.
-    pub(crate) fn factor(&self, best: u64, footprint: MemoryFootprint, company: Option<f64>) -> f64 {
+    pub(crate) fn factor(&self, best: u64, footprint: MemoryFootprint, contended_share: Option<f64>) -> f64 {
         let slowdown = match self.samples {
             ..SAMPLES_MIN => SLOWDOWN_ASSUMED,
             samples => best as f64 * f64::from(samples) / self.sum as f64,
@@ -95,11 +95,11 @@ impl CpuSpeed {
             (..=SMALL_BYTES_MAX, _) => MARGIN_SMALL,
             _ => MARGIN_LARGE,
         };
-        let Some(company) = company else {
+        let Some(contended_share) = contended_share else {
             return slowdown.max(1.0) * margin;
         };
-        let in_company = |factor: f64| 1.0 + company * (factor - 1.0);
-        (slowdown.max(1.0) * in_company(margin)).min(in_company(FACTOR_MAX.into()))
+        let while_contended = |factor: f64| 1.0 + contended_share * (factor - 1.0);
+        (slowdown.max(1.0) * while_contended(margin)).min(while_contended(FACTOR_MAX.into()))
     }
 }
 
@@ -126,7 +126,7 @@ pub(crate) struct HostLoad {
 impl HostLoad {
     /// Returns the largest share of the program's CPU time during which other work can have run. The time before the
     /// snapshot `first` counts in full. Returns `None` if that share may be all of it.
-    pub(crate) fn company_since(self, first: Self) -> Option<f64> {
+    pub(crate) fn contended_share_since(self, first: Self) -> Option<f64> {
         let own = self.program_us.checked_sub(first.program_us)?;
         let all = self.host_us.checked_sub(first.host_us)?;
         // Allow some slack, because the host counts CPU time in coarse ticks. Some container kernels report no CPU time
@@ -202,12 +202,12 @@ mod tests {
             faults: 0,
             is_forked: false,
         };
-        let factor = |pace: u64, company| {
+        let factor = |pace: u64, contended_share| {
             CpuSpeed {
                 sum: pace * 50,
                 samples: 50,
             }
-            .factor(100, footprint, Some(company))
+            .factor(100, footprint, Some(contended_share))
         };
         assert_eq!(factor(100, 0.5), 1.25);
         assert_eq!(factor(80, 0.5), 1.25 * 1.25);
@@ -217,17 +217,17 @@ mod tests {
     }
 
     #[test]
-    fn company_is_bounded_by_host_load() {
-        let company = |first_us, host_us: u64| {
+    fn contended_share_is_bounded_by_host_load() {
+        let contended_share = |first_us, host_us: u64| {
             let load = |host_us, program_us| HostLoad { host_us, program_us };
-            load(7_000 + host_us, 1_000).company_since(load(7_000, first_us))
+            load(7_000 + host_us, 1_000).contended_share_since(load(7_000, first_us))
         };
-        assert_eq!(company(0, 1_000), Some(0.0));
-        assert_eq!(company(0, 1_250), Some(0.25));
-        assert_eq!(company(250, 750), Some(0.25));
+        assert_eq!(contended_share(0, 1_000), Some(0.0));
+        assert_eq!(contended_share(0, 1_250), Some(0.25));
+        assert_eq!(contended_share(250, 750), Some(0.25));
         // Another CPU was busy the entire time.
-        assert_eq!(company(0, 2_000), None);
+        assert_eq!(contended_share(0, 2_000), None);
         // The host did not even count the program's own CPU time.
-        assert_eq!(company(0, 0), None);
+        assert_eq!(contended_share(0, 0), None);
     }
 }

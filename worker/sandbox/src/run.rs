@@ -98,7 +98,8 @@ pub struct PauseSwitch {
 }
 
 impl PauseSwitch {
-    /// Pauses the run during `work`. If the run is being finished, only its callback may call this.
+    /// Pauses the run during `work`. While [`crate::Sandbox::finish`] waits for the run, only its callback may call this,
+    /// because only the time in the callback extends its deadline.
     pub fn pause_during(&self, work: impl FnOnce()) {
         let set = |is_paused| {
             let request = channel::encode(&InitRequest::Pause {

@@ -85,8 +85,8 @@ impl JudgingResources {
                 }
             };
             let started = async {
-                // A short program's result makes this message needless. If the program crashes the worker before it is
-                // sent, the attempt does not count, so later attempts send it at once.
+                // Most programs finish before `Started` is due. A crash before then does not count as an attempt, so
+                // later attempts send it at once.
                 if attempt == 1 && turn.is_some() && self.results.has_reserve() {
                     tokio::time::sleep(WAIT_MAX).await;
                 }
@@ -98,7 +98,8 @@ impl JudgingResources {
                 result = self.evaluate(&slots.blobs, work, priorities, &sandboxes) => result?,
                 never = started => match never {},
             };
-            if let Some((unfinished, permit)) = turn {
+            // The result of a later attempt does not wait, because another crash would count against it.
+            if let Some((unfinished, permit)) = turn.filter(|_| attempt == 1) {
                 drop(permit);
                 unfinished.wait_for_batch().await;
             }

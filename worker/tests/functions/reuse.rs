@@ -28,20 +28,21 @@ async fn later_programs_get_the_same_results_from_compiled_tests() {
     assert!(reports.iter().all(|report| *report == reports[0]), "{reports:#?}");
 }
 
-/// The timeout is repeated alone for longer than a test of the series may take.
+/// The timeout is repeated alone for longer than a test of the series may take, by its limit and by its own clock.
 #[tokio::test]
 async fn series_pauses_for_a_test_that_is_repeated_alone() {
     let pool = pool();
-    let mut series = separate(evaluation("from time import sleep as f", "f", &["f(0.1)"; 90]));
-    series.work.limits.wall_ms = 1_000;
-    let restless = "import time\ndef f():\n    while True:\n        time.sleep(0.002)";
+    let case = "import time\nbegan = time.monotonic()\nf(0.1)\nassert time.monotonic() - began < 2.5";
+    let mut series = separate(evaluation("from time import sleep as f", "f", &[case; 80]));
+    series.work.limits.wall_ms = 2_000;
+    let restless = "import time\ndef f():\n    while True:\n        time.sleep(0.02)";
     let mut restless = separate(evaluation(restless, "f", &["f()"]));
-    restless.work.limits.wall_ms = 1_500;
+    restless.work.limits.wall_ms = 2_500;
     let mut series = pin!(pool.evaluate(series));
     let repeated = tokio::select! {
         report = pool.evaluate(restless) => report.unwrap().cases,
         _ = &mut series => panic!("the repeated test waited for the whole series"),
     };
     assert_eq!(verdicts(&repeated), [TimeLimit]);
-    assert_eq!(verdicts(&series.await.unwrap().cases), [Accepted; 90]);
+    assert_eq!(verdicts(&series.await.unwrap().cases), [Accepted; 80]);
 }

@@ -49,7 +49,7 @@ use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 const STOPPING_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How often the progress is updated.
 const COUNT_EVERY: Duration = Duration::from_millis(500);
-/// The interval between updates for each sample of a large run, since an update examines all samples.
+/// In a large run, that interval is this long for each sample, because an update examines all samples.
 const COUNT_EVERY_PER_SAMPLE: Duration = Duration::from_micros(100);
 
 /// A run in the foreground.

@@ -185,7 +185,9 @@ impl TestReader<'_> {
                     Some(field) => match take(row, field)? {
                         None => None,
                         Some(RowValue::Text(text)) if *is_packed && is_base64(&text) => {
-                            Some(inner_json(&unpacked(text, field, self.inflated)?, field)?)
+                            let json = unpacked(text, field, self.inflated)?;
+                            self.inflated.wait_for_values(&json);
+                            Some(inner_json(&json, field)?)
                         }
                         Some(tests) => unwrap_text(tests, field)?,
                     },

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | 0 | the progress fields of [`roundhouse_sandbox::LapTracker`]. Lap 0 is the preparation, followed by one lap per test |
 //! | [`ENTRIES_AT`] | one line of JSON per [`JournalEntry`], followed by zeros |
-//! | [`TESTS_AT`] | pairs of byte strings, each pair prefixed with its two 64-bit lengths. The first pair is the [`SeriesSettings`] and the compiled code of an earlier series, if any. The second is the tests' harness and the program's harness (empty if the fork servers preload them). Each remaining pair is a test and its previously recorded results |
+//! | [`TESTS_AT`] | pairs of byte strings, each pair prefixed with its two 64-bit lengths. The first pair is the [`SeriesSettings`] and the compiled code of the tests, if it is known. The second is the tests' harness and the program's harness (empty if the fork servers preload them). Each remaining pair is a test and its previously recorded results |
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, Seek, SeekFrom, Write};
@@ -33,8 +33,8 @@ pub(super) struct SeriesSettings<'a> {
     /// Maximum size of a message from the program, in bytes.
     pub(super) answer_bytes_max: u64,
     pub(super) recorded_bytes_max: usize,
-    /// Whether the test process reports the code that it has compiled.
-    pub(super) keeps_code: bool,
+    /// Whether the test process only reports the compiled code of the tests, and runs nothing.
+    pub(super) only_compiles: bool,
 }
 
 /// A record that the test process writes.
@@ -115,7 +115,7 @@ impl TestJournal {
         Ok(Self(file))
     }
 
-    /// Reads the entries up to the first incomplete one. Call this only after the test process has exited.
+    /// Reads the entries up to the first incomplete one. The test process may still be writing.
     pub(super) fn entries(&self) -> io::Result<Vec<JournalEntry>> {
         let (mut reader, mut text) = (BufReader::new(&self.0), Vec::new());
         reader.seek(SeekFrom::Start(ENTRIES_AT))?;

@@ -42,10 +42,9 @@ impl ReferenceKey {
         Self(Digest::of(&[head.as_bytes(), case].concat()))
     }
 
-    /// Computes the key for the compiled code of a test set. It includes the harness, which could forge that code.
-    pub(crate) fn of_code(harness: Option<Digest>, tests: Digest) -> Self {
-        let harness = harness.as_ref().map_or(&[][..], |harness| &harness.0);
-        Self(Digest::of(&[b"code", harness, &tests.0].concat()))
+    /// Computes the key for the compiled code of a test set.
+    pub(crate) fn of_code(tests: Digest) -> Self {
+        Self(tests)
     }
 }
 
@@ -75,14 +74,21 @@ impl ReferenceCache {
         Some(results)
     }
 
-    /// Returns the compiled code of a test set. It is `None` for the set's first program, and empty until a later one has
-    /// reported the code. So a test set that has only one program wastes no time on storing its code.
-    pub(crate) fn find_code(&self, key: ReferenceKey) -> Option<Bytes> {
-        let code = self.held.lock().find(key);
-        if code.is_none() {
-            self.hold(key, Bytes::new());
-        }
-        code
+    /// Returns the compiled code of a test set. The code is empty for the set's first series, and `compile` is called for
+    /// its second one. So a test set that has only one program wastes no time on storing its code.
+    pub(crate) fn code<E>(
+        &self,
+        key: ReferenceKey,
+        compile: impl FnOnce() -> Result<Bytes, E>,
+    ) -> Result<Bytes, E> {
+        let known = self.held.lock().find(key);
+        let code = match known {
+            None => Bytes::new(),
+            Some(code) if code.is_empty() => compile()?,
+            Some(code) => return Ok(code),
+        };
+        self.hold(key, code.clone());
+        Ok(code)
     }
 
     /// Caches results that took `cpu_ms` to compute. Expensive results are also written to disk.

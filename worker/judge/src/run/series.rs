@@ -6,12 +6,14 @@
 //! or when either process exits. The program's process can never mark a test as passed. It can only make a test fail,
 //! by exiting or by exceeding a limit.
 
+use std::cell::OnceCell;
 use std::io;
 use std::os::fd::AsFd;
 use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
 use roundhouse_proto::{Case, CaseResult, Clip, Digest, FailedCall, Harness, StartMode, Verdict};
 use roundhouse_sandbox::{
     CrossedLimit, LapTracker, OutputRedirects, OvertimePolicy, ProcessStart, RunEnd, RunLimits, RunParameters,
@@ -28,7 +30,7 @@ use crate::plan::not_run;
 use crate::plan::step::{CaseRunOutcome, CompletedRun, FailureCause, RunPurpose, RunStep};
 use crate::sandboxes::ThreadSandboxes;
 use crate::sandboxes::gate::RunOverlap;
-use crate::sandboxes::runner::{ProgramText, RunError, SandboxFailure, SandboxRunner};
+use crate::sandboxes::runner::{ProgramText, RunError, SandboxFailure, SandboxRunner, flow};
 
 /// The minimum time that the test process is given to finish after the program's process has exited.
 const TESTS_GRACE_MIN: Duration = Duration::from_secs(5);
@@ -38,6 +40,15 @@ struct SeriesEnds {
     program: RunEnd,
     tests: RunEnd,
     company: RunOverlap,
+    /// The number of journal entries before the first pause, if there was one.
+    paused_after: Option<usize>,
+}
+
+/// Whether a series pauses for a test that has to run alone.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pausing {
+    Allowed,
+    Forbidden,
 }
 
 impl JudgeTask<'_> {
@@ -50,7 +61,6 @@ impl JudgeTask<'_> {
         let cases = self.cases_of(step);
         let shared = self.harness.and_then(Harness::shared_part);
         let keys = self.reference_keys(cases);
-        let journal = self.journal(cases, &keys, (shared.as_ref(), step.start))?;
         let [of_program, of_tests] = sandboxes.slots_for_sides(shared.as_ref(), self.harness);
         // A test's setup code may read the program's file, but only the program's own process may see the source. The
         // test process therefore gets an empty file.
@@ -58,12 +68,38 @@ impl JudgeTask<'_> {
             digest: Digest::of(b""),
             bytes: b"",
         };
-        let ends = of_tests.with_program(empty, |tests| {
-            of_program.with_program(self.program, |program| {
-                self.run_sides([program, tests], &journal, step)
-            })
-        })?;
-        let entries = journal.entries()?;
+        let code = match step.start {
+            StartMode::Fresh => Bytes::new(),
+            StartMode::Fast | StartMode::Natural => {
+                let compile = || of_tests.with_program(empty, |tests| self.compile_tests(tests));
+                self.resources
+                    .references
+                    .code(ReferenceKey::of_code(self.work.tests), compile)?
+            }
+        };
+        let mut run = |pausing| {
+            let journal = self.journal(cases, &keys, (shared.as_ref(), step.start), Some(&code))?;
+            let ends = of_tests.with_program(empty, |tests| {
+                of_program.with_program(self.program, |program| {
+                    self.run_sides([program, tests], &journal, step, pausing)
+                })
+            })?;
+            Ok::<_, RunError>((journal.entries()?, ends))
+        };
+        let (mut entries, mut ends) = run(Pausing::Allowed)?;
+        // A test or a program that reads a clock may have failed because of a pause.
+        let has_failed = |entry: &JournalEntry| {
+            matches!(
+                entry.outcome,
+                JournalEvent::Wrong | JournalEvent::Raised | JournalEvent::Invalid
+            )
+        };
+        if ends
+            .paused_after
+            .is_some_and(|before| entries.iter().skip(before).any(has_failed))
+        {
+            (entries, ends) = run(Pausing::Forbidden)?;
+        }
         self.keep_recorded(&entries, &keys);
         let mut outcomes = self.outcomes(&entries, &ends, step)?;
         for (at, entry) in with_tests(&entries, JournalEvent::Uncopied) {
@@ -97,24 +133,37 @@ impl JudgeTask<'_> {
         cases.iter().map(key).collect()
     }
 
-    fn code_key(&self) -> ReferenceKey {
-        ReferenceKey::of_code(self.harness.map(Harness::digest), self.work.tests)
+    /// Returns the compiled code of all tests, as far as it can be stored.
+    fn compile_tests(&self, sandbox: &mut dyn SandboxRunner) -> Result<Bytes, RunError> {
+        let journal = self.journal(&self.tests.cases, &[], (None, StartMode::Natural), None)?;
+        let run = RunParameters {
+            start: ProcessStart::Fork(TaskSide::Tests.server()),
+            stdin: journal.as_fd(),
+            limits: run_limits(self.work),
+        };
+        sandbox.run(&run, &mut |_| flow(self.is_stopped))?;
+        let code = journal
+            .entries()?
+            .pop()
+            .and_then(|entry| STANDARD.decode(entry.base64).ok());
+        Ok(code.unwrap_or_default().into())
     }
 
+    /// Creates the journal of a series. Without `code`, the test process only compiles the tests.
     fn journal(
         &self,
         cases: &[Case],
         keys: &[ReferenceKey],
         (shared, start): (Option<&Harness>, StartMode),
+        code: Option<&[u8]>,
     ) -> io::Result<TestJournal> {
-        let code = self.resources.references.find_code(self.code_key());
         let settings = SeriesSettings {
             entry_point: self.work.task.entry_point().unwrap_or_default(),
             tests: cases.len(),
             stop_on_first_failure: self.work.stop_on_first_failure,
             answer_bytes_max: self.work.limits.memory_bytes,
             recorded_bytes_max: RESULTS_BYTES_MAX,
-            keeps_code: code.is_some(),
+            only_compiles: code.is_none(),
         };
         let harnesses = [self.harness, shared].map(|harness| {
             let harness = harness.filter(|_| start == StartMode::Fresh);
@@ -127,7 +176,7 @@ impl JudgeTask<'_> {
         });
         TestJournal::new(
             &settings,
-            &code.unwrap_or_default(),
+            code.unwrap_or_default(),
             std::iter::once(harnesses).chain(tests),
         )
     }
@@ -138,13 +187,6 @@ impl JudgeTask<'_> {
                 self.resources.references.keep(*key, results.into(), entry.cpu_ms);
             }
         }
-        if let Some(entry) = entries
-            .last()
-            .filter(|entry| entry.outcome == JournalEvent::Compiled)
-            && let Ok(code) = STANDARD.decode(&entry.base64)
-        {
-            self.resources.references.hold(self.code_key(), code.into());
-        }
     }
 
     /// Runs both processes to completion.
@@ -153,6 +195,7 @@ impl JudgeTask<'_> {
         [program, tests]: [&mut dyn SandboxRunner; 2],
         journal: &TestJournal,
         step: RunStep,
+        pausing: Pausing,
     ) -> Result<SeriesEnds, RunError> {
         let executable = self.resources.interpreter.executable.to_string_lossy();
         let sides = [TaskSide::Program, TaskSide::Tests];
@@ -207,8 +250,10 @@ impl JudgeTask<'_> {
         drop((requests, to_program, answers, to_tests));
         // A series can last for many time limits, and all other sandboxes would be idle until it ends.
         let switches = [of_program.switch.clone(), of_tests.switch.clone()];
+        let paused_after = OnceCell::new();
         let program = program.finish(of_program, &|| {
-            if pass.is_awaited() {
+            if pausing == Pausing::Allowed && pass.is_awaited() {
+                paused_after.get_or_init(|| journal.entries().map_or(0, |entries| entries.len()));
                 switches[0].pause_during(|| switches[1].pause_during(|| pass.give_way()));
             }
             (self.is_stopped)()
@@ -238,6 +283,7 @@ impl JudgeTask<'_> {
             program,
             tests,
             company,
+            paused_after: paused_after.into_inner(),
         })
     }
 

@@ -1,5 +1,6 @@
 //! Controls which runs may overlap. An exclusive run waits for the current runs to finish, and new runs wait for the
-//! exclusive run. A run that is not bounded by one time limit gives way instead: it pauses until the exclusive run ends.
+//! exclusive run. A series of tests can last for many time limits, so it pauses until no exclusive run is left. That
+//! does not work between pools that share cores, because an exclusive run first waits for all core locks.
 //!
 //! All of a worker's sandboxes share one gate. Waiting is bounded by the runs' wall-clock limits. The gate knows only
 //! one thing about other workers: whether any of them use the same cores. This worker cannot pause their programs, so no

@@ -26,7 +26,7 @@ use crate::sys::{self, ProcessId, ReapedChild, WaitMode, WaitOutcome};
 
 /// The measurement interval for a program in its own pid namespace.
 const MEASURE_EVERY: Duration = Duration::from_millis(10);
-/// The longest measurement interval for a steady program: one that has neither grown nor begun a new lap or step for
+/// The longest measurement interval for a steady program: one that has neither changed its size nor begun a new lap or step for
 /// [`STEADY_AFTER`]. At the usual interval, measuring takes about 3 % of the program's CPU.
 const MEASURE_STEADY_EVERY: Duration = Duration::from_millis(40);
 const STEADY_AFTER: Duration = Duration::from_millis(200);
@@ -138,6 +138,8 @@ struct RunObservations {
     /// reports their usage.
     measured_cpu_us: u64,
     memory_bytes: u64,
+    /// The latest sum of the resident sizes.
+    resident_bytes: u64,
     limit: Option<CrossedLimit>,
     killed_at: Option<Instant>,
     summed_at: Option<Instant>,
@@ -148,7 +150,7 @@ struct RunObservations {
     first_load: Option<HostLoad>,
     /// The share of the program's CPU time during which other work may have run, unless that is all of it. Measured when
     /// the program reaches its CPU limit.
-    company: Option<f64>,
+    contended_share: Option<f64>,
     /// The resident size of the largest process's mapped files, measured at the same time.
     file_bytes: u64,
     clock: WallClock,
@@ -216,9 +218,9 @@ impl RunWatchdog<'_> {
             self.follow_pause(seen, control, now)?;
             if seen.killed_at.is_none() {
                 if now >= measure_at {
-                    let before = (seen.memory_bytes, seen.laps.progress);
+                    let before = (seen.resident_bytes, seen.laps.progress);
                     self.measure(seen, now);
-                    if before != (seen.memory_bytes, seen.laps.progress) {
+                    if before != (seen.resident_bytes, seen.laps.progress) {
                         changed_at = now;
                     }
                     let every = if now - changed_at < STEADY_AFTER {
@@ -348,6 +350,7 @@ impl RunWatchdog<'_> {
         seen.clock
             .sample(elapsed, cpu, || self.processes.activity(&count.pids));
         seen.memory_bytes = seen.memory_bytes.max(count.largest_bytes).max(memory_bytes);
+        seen.resident_bytes = count.sum_bytes;
         let may_be_large = count.sum_bytes > SMALL_PROGRAM_BYTES || self.processes.proc.is_none();
         let lacks_memory = may_be_large && self.worker_memory.is_nearly_full();
         // A program above its own limit must get that verdict, even if the worker is short of memory too.
@@ -362,7 +365,8 @@ impl RunWatchdog<'_> {
         let (cpu_share, wall_share) = seen.laps.shares(self.lap_limits(), seen.times());
         if self.limits.overtime == OvertimePolicy::Granted {
             // Measure CPU speed only if there is one CPU. Otherwise the program and the init may be on different CPUs.
-            if self.processors == 1 {
+            // A pause has no load, and would hide the slowdown that the program has met.
+            if self.processors == 1 && seen.paused_until.is_none() {
                 self.best_pace.set(self.best_pace.get().max(seen.pace.sample()));
             }
             if seen.first_load.is_none() && micros(seen.laps.lap_cpu(seen.times())) >= WATCH_LOAD_AFTER_US {
@@ -375,7 +379,7 @@ impl RunWatchdog<'_> {
             seen.limit = Some(CrossedLimit::Cpu);
         } else if cpu_share >= 1.0 {
             if !std::mem::replace(&mut seen.is_late, true) {
-                seen.company = self.company(seen);
+                seen.contended_share = self.contended_share(seen);
                 seen.file_bytes = count.largest.map_or(0, |pid| self.processes.file_bytes(pid));
             }
             seen.limit = self.beyond_cpu_limit(seen, cpu_share);
@@ -417,11 +421,11 @@ impl RunWatchdog<'_> {
         })
     }
 
-    fn company(&self, seen: &RunObservations) -> Option<f64> {
+    fn contended_share(&self, seen: &RunObservations) -> Option<f64> {
         // Ignore the load if the step has its own CPU limit. The load is measured over an entire lap, and may have been
         // higher during the latest step.
         let first = seen.first_load.filter(|_| !seen.laps.limits_step())?;
-        self.load(seen)?.company_since(first)
+        self.load(seen)?.contended_share_since(first)
     }
 
     /// Returns the reason to kill a program that has reached its CPU limit, or `None` if it may continue in overtime.
@@ -442,7 +446,8 @@ impl RunWatchdog<'_> {
             faults: seen.faults,
             is_forked: matches!(self.main, MainProcess::Forked { .. }),
         };
-        seen.pace.factor(self.best_pace.get(), footprint, seen.company)
+        seen.pace
+            .factor(self.best_pace.get(), footprint, seen.contended_share)
     }
 
     fn exceeds_memory(&self, seen: &RunObservations) -> bool {

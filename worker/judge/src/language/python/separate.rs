@@ -27,8 +27,8 @@ pub(super) const FILES: [(&str, &str); 10] = [
     SIDE, SHARED, VALUES, PROGRAM, STAND_INS, DECODER, FAILURE, CALLS, CODE_CACHE, TESTS,
 ];
 
-/// A script that executes the modules in its arguments and then calls the last module's `main`. Each module is passed
-/// as a name and a source. For a fork server, the sources are empty and the script reads compiled files instead. A
+/// A script that executes the modules in its arguments and then runs what the last module's `main` returns. Each
+/// module is passed as a name and a source. For a fork server, the sources are empty and the script reads compiled files instead. A
 /// fork server outlives the program, so it must not import anything from the program's directory.
 const START: &str = r#"
 import marshal, os, sys
@@ -42,7 +42,7 @@ for file, source in zip(modules[::2], modules[1::2]):
             code = marshal.loads(opened.read()[16:])
     module = sys.modules[file[:-3]] = type(sys)(file[:-3])
     exec(code, vars(module))
-module.main(imports)
+module.main(imports)()
 "#;
 
 /// One of the two processes of a function task whose tests run separately from the program.

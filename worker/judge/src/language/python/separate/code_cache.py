@@ -1,8 +1,12 @@
-"""The compiled code of a problem's tests. The worker keeps it, so that the tests of later programs need no compiler."""
+"""The compiled code of a problem's tests. The worker keeps it, so that the tests of later programs need no compiler.
+
+The code comes from a process that only compiles. No harness, test or program runs there, so none can forge the code.
+"""
 
 from __future__ import annotations
 
 import marshal
+from collections.abc import Iterable
 from contextlib import suppress
 from types import CodeType
 
@@ -15,29 +19,27 @@ class CodeCache:
 
     def __init__(self) -> None:
         self.known: dict[tuple[bytes, str, int], CodeType] = {}
-        self.new: dict[tuple[bytes, str, int], CodeType] = {}
-        self.bytes_left = SOURCE_BYTES_MAX
 
     def load(self, stored: bytes) -> None:
         if stored:
-            self.bytes_left, self.known = marshal.loads(stored)
+            self.known = marshal.loads(stored)
 
     def compile(self, source: bytes, file: str, flags: int = 0) -> CodeType:
-        key = source, file, flags
-        code = self.known.get(key) or self.new.get(key)
-        if code is None:
-            code = compile(source, file, "exec", flags, True)
-            if len(source) <= self.bytes_left:
-                self.bytes_left -= len(source)
-                self.new[key] = code
-        return code
+        return self.known.get((source, file, flags)) or compile(source, file, "exec", flags, True)
 
-    def dump(self) -> bytes:
-        """The argument for a later `load`. It is empty if there is nothing new to keep."""
-        with suppress(ValueError, RecursionError, MemoryError):
-            if new := {key: code for key, code in self.new.items() if not has_set(code)}:
-                return marshal.dumps((self.bytes_left, {**self.known, **new}))
-        return b""
+
+def compile_all(sources: Iterable[tuple[bytes, str, int]]) -> bytes:
+    """Returns the argument for `CodeCache.load`. It leaves out whatever cannot be compiled or stored."""
+    known, bytes_left = {}, SOURCE_BYTES_MAX
+    for source, file, flags in sources:
+        bytes_left -= len(source)
+        if bytes_left < 0:
+            break
+        with suppress(Exception):
+            code = compile(source, file, "exec", flags, True)
+            if not has_set(code):
+                known[source, file, flags] = code
+    return marshal.dumps(known)
 
 
 def has_set(code: CodeType) -> bool:

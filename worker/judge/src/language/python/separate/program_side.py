@@ -21,6 +21,8 @@ import side
 from shared import SharedObjects, fill, snapshot
 from values import Encoder
 
+REHEARSED_PROGRAM = b"from typing import List\ndef f(a: List[int]):\n    return [it for it in a if it][0]"
+
 
 class Request(Unpickler):
     """Reads a request that refers to objects of the program's process."""
@@ -34,9 +36,11 @@ class Request(Unpickler):
 class Program:
     """Each method answers one kind of request with the kind of its answer and a value."""
 
-    def __init__(self, names: dict[str, Any], harness: Any, read_source: Callable[[], bytes]) -> None:
-        self.names, self.harness, self.read_source = names, harness, read_source
-        self.shared = SharedObjects()
+    def __init__(self, process: side.Process | None, channel: side.Channel) -> None:
+        """Without a process, this is a rehearsal."""
+        self.process, self.channel, self.shared = process, channel, SharedObjects()
+        self.names: dict[str, Any] = process.names if process else {}
+        self.leave: Callable[[int], object] = _exit if process else int
         self.encoder = Encoder(self.shared)
         self.targets: dict[str, Any] = {
             side.NEXT: lambda iterator: list(islice(iterator, 1)),
@@ -53,19 +57,27 @@ class Program:
         }
         self.is_sharing = False
 
-    def serve(self, channel: side.Channel) -> None:
-        """Answers requests until QUIT."""
-        own = getpid()
-        while True:
-            request, contents = channel.receive()
-            if request == side.QUIT:
-                return
-            for content in loads(contents):
-                kind, answer = self.answer(self.methods[request], content)
-                # A child of the program is not what is judged.
-                if getpid() != own:
-                    _exit(1)
-                channel.send(kind, answer)
+    def serve(self) -> None:
+        """Answers requests until QUIT, and ends the process."""
+        channel, own, status = self.channel, getpid(), 1
+        try:
+            while True:
+                request, contents = channel.receive()
+                if request == side.QUIT:
+                    break
+                for content in loads(contents):
+                    kind, answer = self.answer(self.methods[request], content)
+                    # A child of the program is not what is judged.
+                    if getpid() != own:
+                        _exit(1)
+                    channel.send(kind, answer)
+            status = 0
+        except (EOFError, BrokenPipeError):
+            status = 0
+        except BaseException:  # noqa: BLE001
+            traceback.print_exc()
+        finally:
+            self.leave(status)
 
     def answer(self, method: Any, content: bytes) -> tuple[bytes, bytes]:
         """Only `result` may refer to the value, since the encoder counts the references to it."""
@@ -88,12 +100,12 @@ class Program:
         return request.load()
 
     def prepare(self, harness: bytes, setup: bytes) -> tuple[bytes, Any]:
-        side.run(self.harness or harness, "harness", self.names)
+        side.run(self.process and self.process.harness or harness, "harness", self.names)
         side.run(setup, "setup", self.names)
         return side.RETURNED, None
 
     def load(self, name: str) -> tuple[bytes, Any]:
-        source = self.read_source()
+        source = read_program() if self.process else REHEARSED_PROGRAM
         try:
             code = compile(source, "main.py", "exec", dont_inherit=True)
         except Exception as error:  # noqa: BLE001
@@ -162,29 +174,22 @@ def read_program() -> bytes:
 
 
 def rehearse() -> None:
-    source = b"from typing import List\ndef f(a: List[int]):\n    'Text'\n    return [it for it in a if it][0]"
     calls: Any = [(side.FUNCTION, ([it],), {}, ({}, [], [], False)) for it in (1, True, 0.5, "a", [1], (1,))]
     requests: Any = {side.PREPARE: [(b"", b"")], side.LOAD: [("f",)], side.CALL: calls, side.QUIT: []}
     channel = side.Channel()
     for request, contents in requests.items():
         channel.send(request, dumps(list(map(dumps, contents))))
-    Program({}, None, lambda: source).serve(channel)
+    with channel.incoming, channel.outgoing:
+        Program(None, channel).serve()
 
 
-def main(imports: str) -> NoReturn:
+def main(imports: str) -> Callable[[], None]:
+    """The caller runs the result, so that this function's frame does not count towards the recursion limit."""
     process, channel = side.Process(imports), side.Channel()
     process.names["_recorded"] = b""
-    program = Program(process.names, process.harness, read_program)
+    serve = Program(process, channel).serve
     process.begin(channel.files, rehearse)
-    try:
-        program.serve(channel)
-        _exit(0)
-    except (EOFError, BrokenPipeError):
-        _exit(0)
-    except BaseException:  # noqa: BLE001
-        traceback.print_exc()
-    finally:
-        _exit(1)
+    return serve
 
 
 def is_exposed(name: str, value: object) -> bool:

@@ -103,11 +103,10 @@ class Process:
             self.link = zygote.Link()
 
     def begin(self, places: tuple[int, ...], rehearse: Callable[[], None]) -> None:
-        """Returns in the process of a run. Moves the first standard files to `places`, and replaces them by `/dev/null`.
+        """Returns in the process of a run. Moves descriptors 0, 1, … to `places`, and leaves `/dev/null` there.
 
         A fork server first calls `rehearse`, so that its forks find the interpreter's caches filled.
         """
-        nothing = os.open(os.devnull, os.O_RDWR)
         for _ in range(REHEARSALS if self.link else 0):
             rehearse()
         # A server must import nothing from here on, since this is the program's directory.
@@ -120,11 +119,10 @@ class Process:
             self.server_state = self.link.fork_per_run()
             if numpy_random:
                 numpy_random.seed()
-        file = 0
-        for place in places:
+        nothing = os.open(os.devnull, os.O_RDWR)
+        for file, place in enumerate(places):
             os.dup2(file, place, False)
             os.dup2(nothing, file)
-            file += 1  # noqa: SIM113
         os.close(nothing)
 
 

@@ -13,7 +13,7 @@ import sys
 from ast import PyCF_ALLOW_TOP_LEVEL_AWAIT
 from binascii import b2a_base64
 from collections import deque
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Iterator
 from contextlib import suppress
 from io import BytesIO
 from pickle import dumps
@@ -25,7 +25,7 @@ from typing import Any, NoReturn
 import failure
 import side
 from calls import HINT, Remote, has_set
-from code_cache import CodeCache
+from code_cache import CodeCache, compile_all
 from shared import MUTABLE
 
 PROGRESS, LENGTHS = Struct("<IIII"), Struct("<QQ")
@@ -113,6 +113,11 @@ class Tests:
         self.bindings = {"candidate": stub, name: stub, "_call_seconds": 0, "_suspend": suspend}
         self.own, self.own_call = os.getpid(), name.encode() + b"("
         source, shared = self.journal.read_pair()
+        if self.settings["only_compiles"]:
+            self.journal.record(
+                "compiled", base64=b2a_base64(compile_all(self.sources()), newline=False).decode()
+            )
+            self.leave(0)
         self.read_ahead()
         setup = self.waiting[0][0]
         self.prepare(harness or source, shared, setup)
@@ -132,6 +137,14 @@ class Tests:
             if is_stopped or is_busy or is_full or not self.waiting or self.waiting[0][0] != setup:
                 self.finish()
             self.journal.begin_lap()
+
+    def sources(self) -> Iterator[tuple[bytes, str, int]]:
+        """What the unread tests will probably ask the cache to compile."""
+        for _ in range(self.unread):
+            setup, code = split(self.journal.read_pair()[0])
+            match = len(code) < AHEAD_BYTES_MAX and self.simple_call(code)
+            yield setup, "setup", 0
+            yield suspending(match) if match else (code, "case", 0)
 
     def read_ahead(self) -> None:
         waiting = self.waiting
@@ -189,8 +202,7 @@ class Tests:
             if not match:
                 break
             try:
-                source = match[1] + b"await _suspend" + match[2]
-                test = eval(self.codes.compile(source, "case", PyCF_ALLOW_TOP_LEVEL_AWAIT), self.names)
+                test = eval(self.codes.compile(*suspending(match)), self.names)
                 arguments, keywords = test.send(None)
                 call = dumps((side.FUNCTION, arguments, keywords, None), -1)
                 if has_set(call):
@@ -318,8 +330,6 @@ class Tests:
                 self.journal.lap += 1
                 self.journal.limit(QUIT_SECONDS)
                 self.channel.send(side.QUIT, b"")
-                if codes := self.settings["keeps_code"] and self.codes.dump():
-                    self.journal.record("compiled", base64=b2a_base64(codes, newline=False).decode())
         finally:
             self.leave(0)
 
@@ -328,7 +338,7 @@ def rehearse() -> None:
     check = b"def check(f):\n    assert f([1], 'a') == [1.5]\n    assert f([], '') is True\ncheck(candidate)"
     codes = [b"assert candidate(1) == 1", check, b"assert candidate([2]) == 2"]
     settings = {"entry_point": "f", "tests": len(codes), "answer_bytes_max": 99}
-    settings.update(stop_on_first_failure=True, keeps_code=False)
+    settings.update(stop_on_first_failure=True, only_compiles=False)
     parts = [json.dumps(settings).encode(), b"", *codes]
     journal, channel = Journal(), side.Channel()
     vars(journal)["read"] = BytesIO(b"".join(LENGTHS.pack(len(part), 0) + part for part in parts)).read
@@ -336,30 +346,37 @@ def rehearse() -> None:
         channel.send(side.RETURNED, answer)
     tests = Tests({}, journal, channel)
     tests.leave = sys.exit
-    with suppress(SystemExit):
+    with channel.incoming, channel.outgoing, suppress(SystemExit):
         tests.run(None)
-    for file in (channel.incoming, channel.outgoing):
-        file.close()
     os.close(journal.file)
 
 
-def main(imports: str) -> NoReturn:
+def main(imports: str) -> Callable[[], None]:
     # An answer then does not take the processor from a program that has further calls to make.
     with suppress(OSError, AttributeError):
         os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
     process, journal, channel = side.Process(imports), Journal(), side.Channel()
     tests = Tests(process.names, journal, channel)
+
+    def run() -> None:
+        try:
+            tests.run(process.harness)
+        finally:
+            os._exit(1)
+
     process.begin((journal.file, *reversed(channel.files)), rehearse)
-    try:
-        tests.run(process.harness)
-    finally:
-        os._exit(1)
+    return run
 
 
 @coroutine
 def suspend(*arguments: Any, **keywords: Any) -> Generator[Any, Any, Any]:
     """Stands for the function in a test whose call is sent ahead."""
     return (yield arguments, keywords)
+
+
+def suspending(call: re.Match[bytes]) -> tuple[bytes, str, int]:
+    """The source, file name and flags of a test that is suspended at its call."""
+    return call[1] + b"await _suspend" + call[2], "case", PyCF_ALLOW_TOP_LEVEL_AWAIT
 
 
 def split(test: bytes) -> tuple[bytes, bytes]:
