@@ -79,6 +79,17 @@ def judge(answer_set: AnswerSet, coordinator: Path, directory: Path) -> Judged:
     return Judged(verdicts, seconds)
 
 
+def own_seconds(directory: Path) -> float:
+    """A lower bound: the best schedule of the CPU times that the programs have used, with their overtime."""
+    files = max(directory.glob("runs/*")).glob("**/evaluation.json")
+    times = [sum(test["cpu_s"] for test in json.loads(file.read_text())["tests"]) for file in files]
+    times.sort(reverse=True)
+    cores = len(os.sched_getaffinity(0))
+    # One of the cores runs n + 1 of the n * cores + 1 longest programs.
+    crowded = (sum(times[last - n : last + 1]) for n, last in enumerate(range(0, len(times), cores)))
+    return max(sum(times) / cores, *crowded)
+
+
 def judge_with_harness(answer_set: AnswerSet, checkouts: Path, directory: Path) -> Judged:
     arguments = [answer_set.harness or "", checkouts.resolve(), answer_set.benchmark, answer_set.problems]
     seconds = seconds_of([sys.executable, HERE / "harnesses.py", *arguments], directory)
@@ -125,7 +136,8 @@ def print_tables(arguments: argparse.Namespace, scratch: Path) -> None:
             passed = [sum(map(sum, judged.verdicts.values())) for judged in (ours, theirs)]
             times.append(
                 f"| {answer_set.name} | {len(answers):,} | {ours.seconds:.1f} s | {theirs.seconds:.1f} s "
-                f"| {theirs.seconds / ours.seconds:.1f}x | {passed[0]:,} and {passed[1]:,} |"
+                f"| {theirs.seconds / ours.seconds:.1f}x | {passed[0]:,} and {passed[1]:,} "
+                f"| {own_seconds(directory):.1f} s |"
             )
         differing = differences(answer_set, published, ours.verdicts)
         scores = f"{published_score:.2f} | {score(ours.verdicts):.2f}"
@@ -135,8 +147,8 @@ def print_tables(arguments: argparse.Namespace, scratch: Path) -> None:
             f"{answer_set.name}: {name}" for name in dict.fromkeys(differing) if name not in explained
         ]
     if times:
-        print("\n| benchmark, answers | judged | Roundhouse | its own harness | ratio | passed in each |")
-        print("|---|---|---|---|---|---|", *times, sep="\n")
+        print("\n| benchmark, answers | judged | Roundhouse | its own harness | ratio | passed in each | lower bound |")
+        print("|---|---|---|---|---|---|---|", *times, sep="\n")
     if unexplained:
         sys.exit("\n".join(["error: verdicts differ without a known cause", *unexplained]))
 

@@ -1,22 +1,25 @@
-//! Measures what overtime achieves and what it costs: how many programs near their limit time out beside each other,
-//! and how long programs that never end may run.
+//! Measures what overtime achieves and what it costs: how many programs near their limit time out beside each other
+//! and one at a time, and how long programs that never end may run.
 
 use std::process::Command;
 
 use roundhouse_tests::{TestDir, json};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::judged::interpreter;
 use crate::recorded::text;
 use crate::whole::coordinator;
 
-/// The CPU time of a program near its limit of one second, at its best on an idle host.
-const NEAR_SECONDS: f64 = 0.85;
+/// The CPU time of a program near its limit, at its best on an idle host.
+const NEAR_SECONDS: f64 = 0.54;
+const LIMIT_SECONDS: f64 = 0.6;
 /// Number of programs of each kind that are near their limit, and that never end.
 const NEAR: usize = 8;
-const ENDLESS: usize = 2;
+const ENDLESS: usize = 1;
+/// Number of times that all programs are judged in each way.
+const ROUNDS: usize = 3;
 /// The kinds of programs, and the size of the table that each reads and writes at random.
-const KINDS: [(&str, u32); 3] = [("tiny", 1 << 8), ("small", 1 << 20), ("large", 1 << 24)];
+const KINDS: [(&str, u32); 3] = [("tiny", 1 << 8), ("small", 1 << 20), ("large", 1 << 23)];
 
 pub(crate) fn all() {
     let (mut problems, mut samples) = (String::new(), String::new());
@@ -38,29 +41,32 @@ pub(crate) fn all() {
     let place = TestDir::new();
     std::fs::write(place.path().join("problems.jsonl"), problems).unwrap();
     std::fs::write(place.path().join("samples.jsonl"), samples).unwrap();
-    let command = "evaluate --problems problems.jsonl --samples samples.jsonl --no-cache --time-limit 1s";
-    let (ms, _) = coordinator(&place, &Vec::from_iter(command.split(' ')));
-    println!(
-        "programs near their limit and programs that never end, {:.1} s in all",
-        ms / 1e3
-    );
-    let summary = json(&place.path().join("baseline_results.json"));
-    for (kind, _) in KINDS {
-        let results = |group: &str| {
-            let prefix = format!("{kind} {group}");
-            let all = summary["results"].as_array().unwrap().iter();
-            all.filter(move |result| text(&result["source_id"]).starts_with(&prefix))
-        };
-        let late = results("near").filter(|result| result["passed"] != true).count();
-        let seconds = results("endless").map(|result| {
-            let file = place
-                .path()
-                .join(text(&result["problem_dir"]))
-                .join("evaluation.json");
-            json(&file)["tests"][0]["cpu_s"].as_f64().unwrap()
-        });
-        let seconds = Vec::from_iter(seconds);
-        println!("  {kind}: {late} of {NEAR} time out; the endless ones are stopped after {seconds:.2?} s");
+    let files = "--problems problems.jsonl --samples samples.jsonl";
+    println!("{} programs near their limit", NEAR * KINDS.len());
+    for _ in 0..ROUNDS {
+        for (way, flags) in [("beside each other", ""), ("one at a time", "--eval-workers 1")] {
+            let command = format!("evaluate {files} --no-cache --time-limit {LIMIT_SECONDS}s {flags}");
+            coordinator(&place, &Vec::from_iter(command.split_whitespace()));
+            let summary = json(&place.path().join("baseline_results.json"));
+            let results = summary["results"].as_array().unwrap().iter();
+            let (near, endless): (Vec<_>, Vec<_>) =
+                results.partition(|it| text(&it["source_id"]).contains("near"));
+            let limits = |result: &&Value| {
+                let directory = place.path().join(text(&result["problem_dir"]));
+                json(&directory.join("evaluation.json"))["tests"][0]["cpu_s"]
+                    .as_f64()
+                    .unwrap()
+                    / LIMIT_SECONDS
+            };
+            let late = Vec::from_iter(near.iter().filter(|it| it["passed"] != true).map(limits));
+            // A program that is repeated alone is stopped at its limit.
+            let unrepeated = late.iter().filter(|limits| **limits > 1.04).count();
+            println!(
+                "  {way}: {} time out, {unrepeated} of them in overtime; endless programs get {:.2?} times their limit",
+                late.len(),
+                Vec::from_iter(endless.iter().map(limits))
+            );
+        }
     }
 }
 

@@ -28,7 +28,7 @@ def in_fork(source: str, inputs: str = "[]", function: str = "") -> None:
         try:
             signal.alarm(SECONDS_MAX)
             names: dict[str, Any] = {}
-            exec(source, names)  # noqa: S102
+            exec(compile(source, "main.py", "exec", dont_inherit=True), names)  # noqa: S102
             for arguments in json.loads(inputs) if function else ():
                 names[function](*arguments)
         finally:
