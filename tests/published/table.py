@@ -147,7 +147,9 @@ def print_tables(arguments: argparse.Namespace, scratch: Path) -> None:
             f"{answer_set.name}: {name}" for name in dict.fromkeys(differing) if name not in explained
         ]
     if times:
-        print("\n| benchmark, answers | judged | Roundhouse | its own harness | ratio | passed in each | lower bound |")
+        print(
+            "\n| benchmark, answers | judged | Roundhouse | its own harness | ratio | passed in each | lower bound |"
+        )
         print("|---|---|---|---|---|---|---|", *times, sep="\n")
     if unexplained:
         sys.exit("\n".join(["error: verdicts differ without a known cause", *unexplained]))

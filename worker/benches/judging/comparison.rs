@@ -17,7 +17,7 @@ use crate::whole::coordinator;
 
 /// The Python script that invokes a harness.
 const HARNESSES: &str = include_str!("harnesses.py");
-/// The Python script that does the least that any judge with separate tests has to do.
+/// The Python script that does less than any judge with separate tests has to do.
 const TWO_FORKS: &str = include_str!("two_forks.py");
 /// The arguments of `evaluate`. Like the harnesses, the command does not reuse results for duplicate programs, and stops
 /// each program at its first failure.

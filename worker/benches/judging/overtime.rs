@@ -4,6 +4,7 @@
 use std::process::Command;
 
 use roundhouse_tests::{TestDir, json};
+use rustix::thread::{CpuSet, sched_getaffinity, sched_getcpu, sched_setaffinity};
 use serde_json::{Value, json};
 
 use crate::judged::interpreter;
@@ -43,10 +44,14 @@ pub(crate) fn all() {
     std::fs::write(place.path().join("samples.jsonl"), samples).unwrap();
     let files = "--problems problems.jsonl --samples samples.jsonl";
     println!("{} programs near their limit", NEAR * KINDS.len());
+    let (all_cpus, mut one_cpu) = (sched_getaffinity(None).unwrap(), CpuSet::new());
+    one_cpu.set(sched_getcpu());
     for _ in 0..ROUNDS {
-        for (way, flags) in [("beside each other", ""), ("one at a time", "--eval-workers 1")] {
-            let command = format!("evaluate {files} --no-cache --time-limit {LIMIT_SECONDS}s {flags}");
-            coordinator(&place, &Vec::from_iter(command.split_whitespace()));
+        for (way, cpus) in [("beside each other", &all_cpus), ("one at a time", &one_cpu)] {
+            let command = format!("evaluate {files} --no-cache --time-limit {LIMIT_SECONDS}s");
+            sched_setaffinity(None, cpus).unwrap();
+            coordinator(&place, &Vec::from_iter(command.split(' ')));
+            sched_setaffinity(None, &all_cpus).unwrap();
             let summary = json(&place.path().join("baseline_results.json"));
             let results = summary["results"].as_array().unwrap().iter();
             let (near, endless): (Vec<_>, Vec<_>) =

@@ -1,8 +1,7 @@
-"""Does the least that a judge with separate tests has to do for `samples.jsonl`, on as many cores as its argument says.
+"""Does less than any judge with separate tests has to do for `samples.jsonl`. The argument is the number of cores.
 
-For each program it forks twice from a warm interpreter. One fork compiles the program and runs it with its tests, and the
-other compiles a test of one line. There is no sandbox, no message between the two, and no result. If the problem has no
-source of its tests, as in EvalPlus's file, the function is only called with each input.
+For each program it forks twice from a warm interpreter. One fork compiles the program, and the other runs a test of one
+line. No program runs, and there is no sandbox, no message between the forks and no result.
 """
 
 from __future__ import annotations
@@ -10,52 +9,37 @@ from __future__ import annotations
 import gc
 import json
 import os
-import signal
 import sys
-from typing import Any
-
-TRIVIAL = "assert [1] == [1]"
-SECONDS_MAX = 10
+from collections.abc import Callable
+from functools import partial
 
 
-def rows(path: str) -> list[Any]:
-    with open(path) as file:
-        return [json.loads(line) for line in file]
-
-
-def in_fork(source: str, inputs: str = "[]", function: str = "") -> None:
+def in_fork(work: Callable[[], object]) -> None:
     if not (pid := os.fork()):
         try:
-            signal.alarm(SECONDS_MAX)
-            names: dict[str, Any] = {}
-            exec(compile(source, "main.py", "exec", dont_inherit=True), names)  # noqa: S102
-            for arguments in json.loads(inputs) if function else ():
-                names[function](*arguments)
+            work()
         finally:
             os._exit(0)
     os.waitpid(pid, 0)
 
 
 def main() -> None:
-    jobs, problems = [], {}
-    for row in rows("problems.jsonl"):
-        name, inputs = row.get("entry_point", ""), [*row.get("base_input", ()), *row.get("plus_input", ())]
-        test = f"\n{row['test']}\ncheck({name})" if "test" in row else ""
-        problems[row.get("task_id")] = row.get("prompt", ""), test, json.dumps(inputs), name * bool(inputs)
-    for sample in rows("samples.jsonl"):
-        prompt, test, *calls = problems.get(sample["task_id"], ("", ""))
-        jobs.append([(sample.get("solution") or prompt + sample["completion"]) + test, *calls])
+    with open("samples.jsonl") as file:
+        programs = [row.get("solution") or row["completion"] for row in map(json.loads, file)]
+    test = partial(exec, "assert [1] == [1]", {})
     for _ in range(10):
-        exec(TRIVIAL, {})  # noqa: S102
+        compile("def f(): pass", "main.py", "exec")
+        test()
     gc.freeze()
-    cores = int(sys.argv[1])
-    for core in range(cores):
+    cores = sorted(os.sched_getaffinity(0))[: int(sys.argv[1])]
+    for at, core in enumerate(cores):
         if not os.fork():
-            for job in jobs[core::cores]:
-                in_fork(*job)
-                in_fork(TRIVIAL)
+            os.sched_setaffinity(0, [core])
+            for program in programs[at :: len(cores)]:
+                in_fork(partial(compile, program, "main.py", "exec", dont_inherit=True))
+                in_fork(test)
             os._exit(0)
-    for _ in range(cores):
+    for _ in cores:
         os.wait()
 
 
