@@ -15,7 +15,7 @@ from itertools import islice
 from os import O_RDONLY, _exit, close, getpid, read
 from os import open as open_file
 from pickle import Unpickler, dumps, loads
-from typing import Any, NoReturn
+from typing import Any
 
 import side
 from shared import SharedObjects, fill, snapshot
