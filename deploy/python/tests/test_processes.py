@@ -69,7 +69,7 @@ for _ in range(5):
     if os.fork() == 0:
         with judge:
             sys.exit(sum(result.passed_tests for result in judge.judge_many([(TWICE, SQUARE)] * 2)))
-    print(os.WEXITSTATUS(os.wait()[1]))
+    print(os.WEXITSTATUS(os.wait()[1]), flush=True)
     wait_until(lambda: verdicts)
     services.add(pid_of(judge))
 done.set()
