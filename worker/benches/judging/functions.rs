@@ -44,17 +44,13 @@ pub(crate) fn human_eval() {
     }
 }
 
-/// Compares the judges on 20 samples of each HumanEval task, or on the 200 of a pass@100 experiment. The recorded
-/// answers are repeated with different comments, so that no two programs are equal.
+/// Compares the judges on 20 samples of each HumanEval task, or on the 200 of a pass@100 experiment. No two
+/// programs are equal.
 pub(crate) fn many_samples() {
     let Some((problems, answers)) = human_eval_answers() else {
         return;
     };
-    let sample = |n: usize| {
-        let answer = &answers[n % answers.len()];
-        let completion = format!("{}\n# sample {n}\n", text(&answer["completion"]));
-        json!({"task_id": answer["task_id"], "completion": completion})
-    };
+    let sample = |n| distinct_sample(&answers, n);
     let comparison = Comparison {
         name: "HumanEval",
         package: "human-eval",
@@ -67,8 +63,15 @@ pub(crate) fn many_samples() {
     comparison.run();
 }
 
+/// Returns sample `n` of an endless series that repeats `answers` with different comments.
+pub(crate) fn distinct_sample(answers: &[Value], n: usize) -> Value {
+    let answer = &answers[n % answers.len()];
+    let completion = format!("{}\n# sample {n}\n", text(&answer["completion"]));
+    json!({"task_id": answer["task_id"], "completion": completion})
+}
+
 /// Returns the lines of HumanEval's problems file, and two models' answers as samples.
-fn human_eval_answers() -> Option<(Vec<String>, Vec<Value>)> {
+pub(crate) fn human_eval_answers() -> Option<(Vec<String>, Vec<Value>)> {
     let data = shared()?.join("data/humaneval");
     let sessions = ["sessions_doubao.jsonl", "sessions_gpt35.jsonl"].map(|name| rows(&data.join(name)));
     let sample = |row: &Value| json!({"task_id": row["task_id"], "completion": row["completion"]});

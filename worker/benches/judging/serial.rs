@@ -6,16 +6,15 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use roundhouse_tests::TestDir;
 use roundhouse_tests::judge_service::JudgeService;
-use roundhouse_tests::{TestDir, shared};
-use serde_json::{Value, json};
+use serde_json::Value;
 
+use crate::functions::{distinct_sample, human_eval_answers};
 use crate::judged::interpreter;
-use crate::recorded::{rows, text};
 use crate::whole::coordinator_command;
 
 /// The number of programs if all are different: 20 for each problem.
@@ -28,15 +27,16 @@ const PROGRAM_MS: f64 = 10.0;
 const INTERVAL: Duration = Duration::from_millis(10);
 /// The start of the names of the judge's threads. There is one for each core, so they are not a serial part.
 const JUDGE_THREAD: &str = "sandbox-";
-const EVALUATE: &str = "evaluate --samples samples.jsonl --stop-on-first-failure --files summary";
+const EVALUATE: &str =
+    "evaluate --problems problems.jsonl --samples samples.jsonl --stop-on-first-failure --files summary";
 /// Sends all samples to the service, and prints the CPU time that this took, in milliseconds.
 const CLIENT: &str = r#"
 import json, sys, time
 from roundhouse_bench import Judge
 
-rows = {row["task_id"]: row for row in map(json.loads, open(sys.argv[2]))}
+rows = {row["task_id"]: row for row in map(json.loads, open("problems.jsonl"))}
 pairs = [(rows[it["task_id"]], it["completion"]) for it in map(json.loads, open("samples.jsonl"))]
-with Judge(sys.argv[1], slots=int(sys.argv[3])) as judge:
+with Judge(sys.argv[1], slots=int(sys.argv[2])) as judge:
     began = time.process_time()
     judge.judge_many(pairs, stop_on_first_failure=True)
     print(1000 * (time.process_time() - began))
@@ -44,30 +44,24 @@ with Judge(sys.argv[1], slots=int(sys.argv[3])) as judge:
 
 /// Judges HumanEval with `evaluate` and through the Python client, and prints two tables.
 pub(crate) fn all() {
-    let Some(data) = shared().map(|shared| shared.join("data/humaneval")) else {
+    let Some((problems, answers)) = human_eval_answers() else {
         return;
     };
-    let answers = ["sessions_doubao.jsonl", "sessions_gpt35.jsonl"].map(|name| rows(&data.join(name)));
-    let (problems, answers) = (data.join("HumanEval.jsonl"), answers.concat());
     // The programs empty the processor's caches whenever one of the measured threads sleeps.
-    let distinct = |n: usize| {
-        let answer = &answers[n % answers.len()];
-        let completion = format!("{}\n# sample {n}\n", text(&answer["completion"]));
-        json!({"task_id": answer["task_id"], "completion": completion})
-    };
+    let distinct = |n| distinct_sample(&answers, n);
     measure("all of which run", &problems, (0..DISTINCT).map(distinct));
     // With reused verdicts, the measured threads hardly sleep, as on a machine where they are the limit.
     let repeated = (0..REPEATED).map(|n| distinct(n % answers.len()));
     measure("whose verdicts are mostly reused", &problems, repeated);
 }
 
-fn measure(label: &str, problems: &Path, samples: impl ExactSizeIterator<Item = Value>) {
+fn measure(label: &str, problems: &[String], samples: impl ExactSizeIterator<Item = Value>) {
     let (place, programs) = (TestDir::new(), samples.len());
     let samples: String = samples.map(|sample| format!("{sample}\n")).collect();
     fs::write(place.path().join("samples.jsonl"), samples).unwrap();
+    fs::write(place.path().join("problems.jsonl"), problems.join("\n")).unwrap();
 
-    let mut evaluate = coordinator_command(&place, &Vec::from_iter(EVALUATE.split(' ')));
-    evaluate.arg("--problems").arg(problems);
+    let evaluate = coordinator_command(&place, &Vec::from_iter(EVALUATE.split(' ')));
     let [coordinator, worker] = watch_evaluate(evaluate);
 
     let python = interpreter().executable;
@@ -81,7 +75,7 @@ fn measure(label: &str, problems: &Path, samples: impl ExactSizeIterator<Item = 
         CLIENT,
         &format!("http://{}", service.client.0),
     ]);
-    client.arg(problems).arg(crate::table::cores().to_string());
+    client.arg(crate::table::cores().to_string());
     client.env(
         "PYTHONPATH",
         concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/python"),
