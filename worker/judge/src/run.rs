@@ -3,7 +3,7 @@
 //! `build` compiles a program before its first run, if its language requires that. `inputs` provides stdin. If the user
 //! supplies a checker program, `checker` judges the output. `interaction` connects a program to an interactor. `series`
 //! connects a function to its tests. Those tests record their progress in a `journal`, and use `references` to cache
-//! the results of reference solutions. `harness` reports harness failures.
+//! the results of reference solutions; `test_code` caches their compiled code. `harness` reports harness failures.
 //!
 //! Every run has its own process. If a sandbox fails, it is replaced and the run is retried once. This module makes no
 //! decisions about other test cases.
@@ -18,6 +18,7 @@ mod journal;
 mod proof;
 pub(crate) mod references;
 mod series;
+mod test_code;
 
 use std::os::fd::AsFd;
 
@@ -36,6 +37,7 @@ use self::build::{BuildCache, BuildOutcome, BuildSource};
 use self::harness::SlowHarnesses;
 use self::inputs::SealedInputs;
 use self::references::ReferenceCache;
+use self::test_code::TestCodeCache;
 use crate::language::Interpreter;
 use crate::language::{DRIVER_SERVER, FAST_SERVER, NATURAL_SERVER};
 use crate::output::comparator::MatchStatus;
@@ -69,6 +71,8 @@ pub(crate) struct SandboxResources {
     pub(crate) start_of: fn(&[u8], StartMode) -> StartMode,
     /// The cached results of reference solutions.
     pub(crate) references: ReferenceCache,
+    /// The compiled tests of function tasks.
+    pub(crate) test_code: TestCodeCache,
     /// The harnesses that have recently timed out.
     pub(crate) slow_harnesses: SlowHarnesses,
     /// The test inputs, prepared for use as stdin.
@@ -92,6 +96,7 @@ impl SandboxResources {
             builds: BuildCache::default(),
             start_of,
             references: ReferenceCache::new(None),
+            test_code: TestCodeCache::default(),
             slow_harnesses: SlowHarnesses::default(),
             inputs: SealedInputs::default(),
             gate: ExclusiveRunGate::default(),

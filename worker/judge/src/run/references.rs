@@ -4,8 +4,6 @@
 //! requests it, the test process records these results for reuse with later programs. Expensive results are also stored
 //! in the user's cache directory, for workers that start later. Each cache file contains the SHA-256 of the results,
 //! followed by the results. A corrupt or unreadable file counts as missing.
-//!
-//! The cache also holds the compiled code of each problem's tests, but only in memory.
 
 use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
@@ -41,11 +39,6 @@ impl ReferenceKey {
         );
         Self(Digest::of(&[head.as_bytes(), case].concat()))
     }
-
-    /// Computes the key for the compiled code of a test set.
-    pub(crate) fn of_code(tests: Digest) -> Self {
-        Self(tests)
-    }
 }
 
 /// A cache of the results of reference solutions. Only the harness interprets their format.
@@ -74,23 +67,6 @@ impl ReferenceCache {
         Some(results)
     }
 
-    /// Returns the compiled code of a test set. The code is empty for the set's first series, and `compile` is called for
-    /// its second one. So a test set that has only one program wastes no time on storing its code.
-    pub(crate) fn code<E>(
-        &self,
-        key: ReferenceKey,
-        compile: impl FnOnce() -> Result<Bytes, E>,
-    ) -> Result<Bytes, E> {
-        let known = self.held.lock().find(key);
-        let code = match known {
-            None => Bytes::new(),
-            Some(code) if code.is_empty() => compile()?,
-            Some(code) => return Ok(code),
-        };
-        self.hold(key, code.clone());
-        Ok(code)
-    }
-
     /// Caches results that took `cpu_ms` to compute. Expensive results are also written to disk.
     pub(crate) fn keep(&self, key: ReferenceKey, results: Bytes, cpu_ms: u64) {
         if let Some(directory) = &self.directory
@@ -103,7 +79,7 @@ impl ReferenceCache {
     }
 
     /// Caches results in memory only.
-    pub(crate) fn hold(&self, key: ReferenceKey, results: Bytes) {
+    fn hold(&self, key: ReferenceKey, results: Bytes) {
         let bytes = results.len();
         self.held.lock().insert(key, results, bytes);
     }

@@ -72,9 +72,7 @@ impl JudgeTask<'_> {
             StartMode::Fresh => Bytes::new(),
             StartMode::Fast | StartMode::Natural => {
                 let compile = || of_tests.with_program(empty, |tests| self.compile_tests(tests));
-                self.resources
-                    .references
-                    .code(ReferenceKey::of_code(self.work.tests), compile)?
+                self.resources.test_code.code(self.work.tests, compile)?
             }
         };
         let mut run = |pausing| {

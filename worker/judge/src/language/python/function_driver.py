@@ -172,7 +172,7 @@ def drive():
     numpy_random = modules.get("numpy.random")
     if link:
         rehearse()
-        link.fork_per_run()
+        link.server_state = link.fork_per_run()
         if numpy_random:
             numpy_random.seed()
     if hasattr(gc, "freeze"):

@@ -7,6 +7,7 @@ never has a test or an expected value, and the tests trust nothing that it says.
 from __future__ import annotations
 
 import builtins
+import sys
 import traceback
 from collections.abc import Callable
 from contextlib import suppress
@@ -15,7 +16,7 @@ from itertools import islice
 from os import O_RDONLY, _exit, close, getpid, read
 from os import open as open_file
 from pickle import Unpickler, dumps, loads
-from typing import Any
+from typing import Any, NoReturn
 
 import side
 from shared import SharedObjects, fill, snapshot
@@ -36,11 +37,10 @@ class Request(Unpickler):
 class Program:
     """Each method answers one kind of request with the kind of its answer and a value."""
 
-    def __init__(self, process: side.Process | None, channel: side.Channel) -> None:
-        """Without a process, this is a rehearsal."""
-        self.process, self.channel, self.shared = process, channel, SharedObjects()
-        self.names: dict[str, Any] = process.names if process else {}
-        self.leave: Callable[[int], object] = _exit if process else int
+    def __init__(self, names: dict[str, Any], harness: Any, channel: side.Channel) -> None:
+        self.names, self.harness, self.channel, self.shared = names, harness, channel, SharedObjects()
+        self.read_program: Callable[[], bytes] = read_program
+        self.leave: Callable[[int], NoReturn] = _exit
         self.encoder = Encoder(self.shared)
         self.targets: dict[str, Any] = {
             side.NEXT: lambda iterator: list(islice(iterator, 1)),
@@ -100,12 +100,12 @@ class Program:
         return request.load()
 
     def prepare(self, harness: bytes, setup: bytes) -> tuple[bytes, Any]:
-        side.run(self.process and self.process.harness or harness, "harness", self.names)
+        side.run(self.harness or harness, "harness", self.names)
         side.run(setup, "setup", self.names)
         return side.RETURNED, None
 
     def load(self, name: str) -> tuple[bytes, Any]:
-        source = read_program() if self.process else REHEARSED_PROGRAM
+        source = self.read_program()
         try:
             code = compile(source, "main.py", "exec", dont_inherit=True)
         except Exception as error:  # noqa: BLE001
@@ -179,15 +179,17 @@ def rehearse() -> None:
     channel = side.Channel()
     for request, contents in requests.items():
         channel.send(request, dumps(list(map(dumps, contents))))
-    with channel.incoming, channel.outgoing:
-        Program(None, channel).serve()
+    program = Program({}, None, channel)
+    program.read_program, program.leave = lambda: REHEARSED_PROGRAM, sys.exit
+    with channel.incoming, channel.outgoing, suppress(SystemExit):
+        program.serve()
 
 
 def main(imports: str) -> Callable[[], None]:
     """The caller runs the result, so that this function's frame does not count towards the recursion limit."""
     process, channel = side.Process(imports), side.Channel()
     process.names["_recorded"] = b""
-    serve = Program(process, channel).serve
+    serve = Program(process.names, process.harness, channel).serve
     process.begin(channel.files, rehearse)
     return serve
 

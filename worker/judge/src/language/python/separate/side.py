@@ -109,8 +109,6 @@ class Process:
         """
         for _ in range(REHEARSALS if self.link else 0):
             rehearse()
-        # A server must import nothing from here on, since this is the program's directory.
-        sys.path.insert(0, "")
         numpy_random: Any = sys.modules.get("numpy.random")
         if self.link:
             gc.collect()
@@ -119,6 +117,8 @@ class Process:
             self.server_state = self.link.fork_per_run()
             if numpy_random:
                 numpy_random.seed()
+        # The server outlives the program, so only a run may import from the program's directory.
+        sys.path.insert(0, "")
         nothing = os.open(os.devnull, os.O_RDWR)
         for file, place in enumerate(places):
             os.dup2(file, place, False)

@@ -106,18 +106,16 @@ class Tests:
     def run(self, harness: Any) -> NoReturn:
         settings, codes = self.journal.read_pair()
         self.settings = json.loads(settings)
+        source, shared = self.journal.read_pair()
+        if self.settings["only_compiles"]:
+            compile_tests(self.journal, self.settings["tests"])
+            self.leave(0)
         self.codes.load(codes)
         self.channel.bytes_max, self.unread = self.settings["answer_bytes_max"], self.settings["tests"]
         name = self.settings["entry_point"].rpartition(".")[2]
         stub = self.remote.stub(name)
         self.bindings = {"candidate": stub, name: stub, "_call_seconds": 0, "_suspend": suspend}
         self.own, self.own_call = os.getpid(), name.encode() + b"("
-        source, shared = self.journal.read_pair()
-        if self.settings["only_compiles"]:
-            self.journal.record(
-                "compiled", base64=b2a_base64(compile_all(self.sources()), newline=False).decode()
-            )
-            self.leave(0)
         self.read_ahead()
         setup = self.waiting[0][0]
         self.prepare(harness or source, shared, setup)
@@ -137,14 +135,6 @@ class Tests:
             if is_stopped or is_busy or is_full or not self.waiting or self.waiting[0][0] != setup:
                 self.finish()
             self.journal.begin_lap()
-
-    def sources(self) -> Iterator[tuple[bytes, str, int]]:
-        """What the unread tests will probably ask the cache to compile."""
-        for _ in range(self.unread):
-            setup, code = split(self.journal.read_pair()[0])
-            match = len(code) < AHEAD_BYTES_MAX and self.simple_call(code)
-            yield setup, "setup", 0
-            yield suspending(match) if match else (code, "case", 0)
 
     def read_ahead(self) -> None:
         waiting = self.waiting
@@ -332,6 +322,19 @@ class Tests:
                 self.channel.send(side.QUIT, b"")
         finally:
             self.leave(0)
+
+
+def compile_tests(journal: Journal, count: int) -> None:
+    """Records the code that the tests will probably ask the cache for."""
+
+    def sources() -> Iterator[tuple[bytes, str, int]]:
+        for _ in range(count):
+            setup, code = split(journal.read_pair()[0])
+            match = len(code) < AHEAD_BYTES_MAX and ONE_CALL.fullmatch(code)
+            yield setup, "setup", 0
+            yield suspending(match) if match and b"candidate" not in match[2] else (code, "case", 0)
+
+    journal.record("compiled", base64=b2a_base64(compile_all(sources()), newline=False).decode())
 
 
 def rehearse() -> None:
