@@ -20,12 +20,13 @@ use calls::{ArgumentCheck, GROUPS, LOOPBACK, OLDER, SyscallAction, SyscallGroup}
 use crate::sandbox::NetworkAccess;
 
 /// The kernel's identifier for this architecture, or `None` if `calls` has no table for it.
-#[cfg(target_arch = "x86_64")]
-const MACHINE: Option<u32> = Some(0xc000_003e);
-#[cfg(target_arch = "aarch64")]
-const MACHINE: Option<u32> = Some(0xc000_00b7);
-#[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
-const MACHINE: Option<u32> = None;
+const MACHINE: Option<u32> = if cfg!(target_arch = "x86_64") {
+    Some(0xc000_003e)
+} else if cfg!(target_arch = "aarch64") {
+    Some(0xc000_00b7)
+} else {
+    None
+};
 
 /// Offset of the system call number in `struct seccomp_data`.
 const NUMBER_AT: u32 = 0;
@@ -34,10 +35,11 @@ const MACHINE_AT: u32 = 4;
 /// Offset of the low half of the first argument. Both supported architectures are little-endian.
 const ARGUMENTS_AT: u32 = 16;
 /// The range of system call numbers for the x32 ABI, which uses 32-bit addresses. A dedicated bit marks these numbers.
-#[cfg(target_arch = "x86_64")]
-const X32_RANGE: Option<(u32, u32)> = Some((0x4000_0000, 0x8000_0000));
-#[cfg(not(target_arch = "x86_64"))]
-const SHORT_ADDRESSES: Option<(u32, u32)> = None;
+const X32_RANGE: Option<(u32, u32)> = if cfg!(target_arch = "x86_64") {
+    Some((0x4000_0000, 0x8000_0000))
+} else {
+    None
+};
 
 /// A seccomp filter in the format that the kernel accepts.
 #[derive(Debug)]

@@ -384,7 +384,7 @@ pub(super) const LOOPBACK: &[SyscallGroup] = &[
     },
 ];
 
-/// Legacy variants of the calls in [`GROUPS`], with the same rules. They exist only on this architecture.
+/// Legacy variants of the calls in [`GROUPS`], with the same rules.
 #[cfg(target_arch = "x86_64")]
 #[rustfmt::skip]
 pub(super) const OLDER: &[SyscallGroup] = &[
@@ -410,5 +410,16 @@ pub(super) const OLDER: &[SyscallGroup] = &[
     },
 ];
 
+/// The legacy calls that arm64 still has. Its C library renames files with `renameat`, and has no fallback.
 #[cfg(not(target_arch = "x86_64"))]
-pub(super) const OLDER: &[SyscallGroup] = &[];
+pub(super) const OLDER: &[SyscallGroup] = {
+    // The `libc` crate lacks these numbers.
+    const RENAMEAT: c_long = 38;
+    const SYNC_FILE_RANGE: c_long = 84;
+    const GETRLIMIT: c_long = 163;
+    const SETRLIMIT: c_long = 164;
+    &[SyscallGroup {
+        rule: SyscallAction::Allow,
+        calls: &[RENAMEAT, SYNC_FILE_RANGE, GETRLIMIT, SETRLIMIT],
+    }]
+};

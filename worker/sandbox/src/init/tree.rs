@@ -38,8 +38,6 @@ const SERVERS: &str = "/z";
 const SERVER_FILE: u32 = 0o555;
 /// The contents of `/etc/hosts` in a sandbox that has a loopback device.
 const HOSTS: &str = "127.0.0.1 localhost sandbox\n";
-/// The page size, which is the allocation unit of a tmpfs.
-const PAGE_BYTES: u64 = 4096;
 /// Maximum number of symlinks followed for one runtime path. Matches the kernel's limit.
 const LINKS_MAX: usize = 40;
 /// Size of the root file system, which has only directories, links and mount points.
@@ -127,9 +125,10 @@ pub(super) fn enter(
     }
     // Sort so that parents are mounted before their children.
     mounts.sort_by(|(path, _), (other, _)| path.cmp(other));
+    // A tmpfs allocates whole pages.
     let files = setup.server_files.iter();
     let bytes = files.fold(ROOT_BYTES, |sum, (_, length)| {
-        sum.saturating_add(length.saturating_add(PAGE_BYTES))
+        sum.saturating_add(length.saturating_add(rustix::param::page_size() as u64))
     });
     let root = new_tmpfs(bytes, ROOT_INODES).step("make the root file system")?;
     attach(root.as_fd(), CWD, Path::new(STAGE)).step("attach the root file system")?;

@@ -119,6 +119,11 @@ fn perform(command: &[&str]) {
             let error = (0..1 << 20).find_map(|_| file.write_all(&piece).err());
             print(&format!("{:?}", error.map(|error| error.kind())));
         }
+        ["rename"] => {
+            fs::write("old", "text").unwrap();
+            fs::rename("old", "new").unwrap();
+            print(&fs::read_to_string("new").unwrap());
+        }
         ["fill", mebibytes] => {
             fill(mebibytes.parse().unwrap());
             print("filled");

@@ -48,6 +48,15 @@ fn host_files_are_hidden() {
     assert_eq!(fixture.output(&command), r#"["/dev/shm"]"#);
 }
 
+/// The C library uses a different system call for this on each architecture.
+#[test]
+fn program_can_rename_its_files() {
+    let Some(mut fixture) = fixture() else {
+        return;
+    };
+    assert_eq!(fixture.output(&["rename"]), "text");
+}
+
 #[test]
 fn only_the_scratch_space_is_writable() {
     let Some(mut fixture) = fixture() else {
