@@ -93,9 +93,15 @@ impl Toolchain {
             .get("VERSION")
             .and_then(|version| version.trim().lines().next());
         let version = version.ok_or_else(|| missing("its probe does not set `VERSION`".to_owned()))?;
+        // Compiled programs can behave differently on another processor, so a run must not mix them. Stored runs name
+        // no processor for x86-64.
+        let name = match std::env::consts::ARCH {
+            "x86_64" => version.to_owned(),
+            processor => format!("{processor} {version}"),
+        };
         Ok(Self {
             language,
-            name: version.chars().take(NAME_CHARS_MAX).collect(),
+            name: name.chars().take(NAME_CHARS_MAX).collect(),
             variables,
             prepared: OnceLock::new(),
             joined: None,
