@@ -223,6 +223,22 @@ impl RunDir {
     }
 }
 
+/// Renames a directory, but never replaces another run's.
+///
+/// # Errors
+/// Fails with `EXIST` if the name is taken.
+pub fn rename_unless_taken(from: &Path, to: &Path) -> Result<(), Errno> {
+    match renameat_with(CWD, from, CWD, to, RenameFlags::NOREPLACE) {
+        // NFS and the shared directories of virtual machines lack the flag. Without it, a rename can replace only an
+        // empty directory.
+        Err(Errno::INVAL | Errno::NOSYS | Errno::NOTSUP) => match rustix::fs::rename(from, to) {
+            Err(Errno::NOTEMPTY | Errno::NOTDIR) => Err(Errno::EXIST),
+            renamed => renamed,
+        },
+        renamed => renamed,
+    }
+}
+
 /// Renames a directory to the first unused run name.
 fn give_name(unnamed: &Path, output_dir: &Path, name: &str) -> Result<PathBuf, RunDirError> {
     let first = output_dir.join(name);
@@ -231,7 +247,7 @@ fn give_name(unnamed: &Path, output_dir: &Path, name: &str) -> Result<PathBuf, R
             1 => first.clone(),
             n => output_dir.join(format!("{name}_{n}")),
         };
-        match renameat_with(CWD, unnamed, CWD, &path, RenameFlags::NOREPLACE) {
+        match rename_unless_taken(unnamed, &path) {
             Ok(()) => {
                 let parent = if output_dir.as_os_str().is_empty() {
                     Path::new(".")

@@ -7,12 +7,11 @@ use std::io::BufReader;
 use std::path::{Path, PathBuf};
 
 use roundhouse_proto::RunId;
-use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
 
 use crate::client::run_files::incoming::IncomingRunDir;
 use roundhouse_results::report::summary::{SUMMARY_FILE, SummaryDocument};
-use roundhouse_results::run_dir::RunDirError;
+use roundhouse_results::run_dir::{RunDirError, rename_unless_taken};
 
 /// The marker file that records the run id in a downloaded directory.
 const MARKER: &str = ".fetched";
@@ -57,7 +56,7 @@ pub fn place(
             PlacementOutcome::Own => {}
             PlacementOutcome::Updated => merge(incoming.path(), &path)?,
             PlacementOutcome::New => {
-                match renameat_with(CWD, incoming.path(), CWD, &path, RenameFlags::NOREPLACE) {
+                match rename_unless_taken(incoming.path(), &path) {
                     Ok(()) => {}
                     // Another download took the name first.
                     Err(Errno::EXIST) => continue,

@@ -1,6 +1,7 @@
 //! The Unix socket of `coordinator run`.
 
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::os::unix::net;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
@@ -20,7 +21,8 @@ pub struct SocketFile {
 
 impl SocketFile {
     /// Chooses a socket path in the data directory. Falls back to a new, private temporary directory if that path is
-    /// too long for a socket or is not UTF-8.
+    /// too long for a socket or is not UTF-8, or if its file system cannot hold a private socket, like the
+    /// directories that macOS shares with a container.
     pub fn make(data_dir: &Path) -> anyhow::Result<Self> {
         // Use an absolute path, so that workers and `coordinator status` can find the socket from any directory.
         let data_dir = std::path::absolute(data_dir).context("find the working directory")?;
@@ -29,7 +31,10 @@ impl SocketFile {
         if path.as_os_str().len() <= SOCKET_PATH_MAX && path.to_str().is_some() {
             if_found(std::fs::remove_file(&path))
                 .with_context(|| format!("remove the old socket `{}`", path.display()))?;
-            return Ok(Self { path, own_dir: None });
+            let socket = Self { path, own_dir: None };
+            if socket.bind().is_ok() && std::fs::remove_file(&socket.path).is_ok() {
+                return Ok(socket);
+            }
         }
         let own_dir = std::env::temp_dir().join(format!("{SOCKET_DIR_PREFIX}{}", uuid::Uuid::new_v4()));
         std::fs::DirBuilder::new()
@@ -46,8 +51,14 @@ impl SocketFile {
 
     /// Binds the socket. Only the current user may connect.
     pub fn listen(&self) -> anyhow::Result<UnixListener> {
-        let listener =
-            UnixListener::bind(&self.path).with_context(|| format!("listen on `{}`", self.path.display()))?;
+        let listener = self.bind()?;
+        listener.set_nonblocking(true)?;
+        Ok(UnixListener::from_std(listener)?)
+    }
+
+    fn bind(&self) -> anyhow::Result<net::UnixListener> {
+        let listener = net::UnixListener::bind(&self.path)
+            .with_context(|| format!("listen on `{}`", self.path.display()))?;
         // Restrict the socket itself, because an existing data directory may be accessible to other users.
         std::fs::set_permissions(&self.path, std::fs::Permissions::from_mode(0o600))
             .with_context(|| format!("restrict the permissions of `{}`", self.path.display()))?;
