@@ -105,6 +105,21 @@ fn every_report_divides_the_failures_by_cause() {
         assert!(!text.contains(WARNING), "{text}");
     }
     assert!(!page.contains("<i>"));
+
+    let console = format!("{}{}", ran.stdout, ran.stderr);
+    assert_eq!(
+        console.matches("got no complete program from the model").count(),
+        2
+    );
+    assert_eq!(
+        console
+            .matches("because the answer was cut off; it counts")
+            .count(),
+        1
+    );
+    let shown = place.coordinator(&["show", place.run_dir().to_str().unwrap(), "8"]);
+    let end = "── failed\nthe model gave no complete program; stop reason: truncated";
+    assert!(shown.stdout.contains(end), "{shown:#?}");
 }
 
 #[test]

@@ -1,6 +1,6 @@
-//! Tests runs on restricted hosts, which have a low open file limit or a read-only working directory.
+//! Tests runs on restricted hosts, which are slow, or have a low open file limit or a read-only working directory.
 
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use serde_json::json;
 
@@ -31,6 +31,32 @@ fn failing_to_copy_summary_is_only_a_warning() {
     assert_eq!(json(&summary)["summary"]["status"], "complete");
     let named = summary.strip_prefix(place.path()).unwrap().display().to_string();
     assert!(ran.stdout.contains(&named), "{}", ran.stdout);
+}
+
+#[test]
+fn slow_worker_start_is_not_a_warning() {
+    let place = TestDir::new();
+    let (log, python) = (place.path().join("stderr"), place.path().join("python"));
+    let note = "note: waiting for the evaluation worker to start";
+    // The worker examines the interpreter before it joins. This one holds the worker up until the note is printed.
+    let script = format!(
+        "#!/bin/sh\nwhile grep -qa with-parent /proc/$PPID/cmdline && ! grep -q '{note}' '{}'; do sleep 0.1; done\n\
+         exec python3 \"$@\"\n",
+        log.display()
+    );
+    fs::write(&python, script).unwrap();
+    fs::set_permissions(&python, fs::Permissions::from_mode(0o755)).unwrap();
+    let mut command = place.command(&coordinator());
+    command.args(["run", "--model", "reference", "--limit", "1", "--python"]);
+    command.arg(&python).stdout(Stdio::null());
+    let status = command.stderr(fs::File::create(&log).unwrap()).status().unwrap();
+    let stderr = fs::read_to_string(&log).unwrap();
+    assert!(status.success(), "{stderr}");
+    assert_eq!(
+        [note, "blocked"].map(|words| grep(&stderr, &[words])),
+        [1, 0],
+        "{stderr}"
+    );
 }
 
 #[test]

@@ -74,7 +74,7 @@ fn archive_holds_the_usual_files() {
     assert_eq!(export(&summary), export(&all));
     assert_ne!(export(&all)[0], "");
     let shown = stdout_of(&summary, "show RUN problem_002/sample_1");
-    assert!(shown.contains("round 0: tests"), "{shown}");
+    assert!(shown.contains("round 0: test report"), "{shown}");
     stdout_of(&summary, "report RUN");
     assert_eq!(entries(&summary.run_dir()), of_run);
 

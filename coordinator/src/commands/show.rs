@@ -14,12 +14,13 @@ use serde::Serialize;
 
 use super::{print_json_or, problem_files};
 use crate::console::exit_code;
-use roundhouse_results::pages::run_data::RunData;
+use roundhouse_results::pages::run_data::{RunData, SampleTableRow};
 use roundhouse_results::report::evaluation::{EvaluationView, TestOutcome};
-use roundhouse_results::report::summary::SUMMARY_FILE;
+use roundhouse_results::report::summary::{SUMMARY_FILE, SampleOutcome};
 use roundhouse_results::run_dir::{ProblemReader, name};
 use roundhouse_results::sentences::EN;
 use roundhouse_text::line::one_line;
+use roundhouse_worker::generate::report_text;
 
 /// The maximum length of a printed line, in characters.
 const LINE_CHARS_MAX: usize = 400;
@@ -57,6 +58,9 @@ struct ProblemDetails {
     /// The fault that the benchmark lists for this problem.
     #[serde(skip_serializing_if = "Option::is_none")]
     known_fault: Option<KnownFault>,
+    /// The problem's result, if the run has a summary yet.
+    #[serde(skip)]
+    row: Option<SampleTableRow>,
 }
 
 /// Shows a problem.
@@ -104,16 +108,16 @@ fn directory(files: &ProblemReader, problem: &str) -> anyhow::Result<String> {
     }
 }
 
-/// Returns the fault that the run's summary, if it has one yet, lists for the problem in the directory `name`.
-fn known_fault(files: &ProblemReader, name: &str) -> Option<KnownFault> {
-    let run = RunData::parse(&fs::read(files.run_dir().join(SUMMARY_FILE)).ok()?, &[]).ok()?;
-    run.fault_of(run.rows.iter().find(|row| row.id == name)?)
-}
-
 impl ProblemDetails {
     fn read(run: &ProblemReader, problem: &str) -> anyhow::Result<Self> {
         let files = problem_files::read(run, problem)?;
         let input = files.failed_test.as_ref().and_then(|test| test["input"].as_str());
+        let summary = fs::read(run.run_dir().join(SUMMARY_FILE)).ok();
+        let summary = summary.and_then(|summary| RunData::parse(&summary, &[]).ok());
+        let row = summary
+            .iter()
+            .flat_map(|run| &run.rows)
+            .find(|row| row.id == problem);
         Ok(Self {
             problem: problem.to_owned(),
             input: input.map(str::to_owned),
@@ -122,7 +126,8 @@ impl ProblemDetails {
             program: files.program,
             command: files.command,
             evaluation: files.evaluation,
-            known_fault: known_fault(run, problem),
+            known_fault: summary.as_ref().and_then(|run| run.fault_of(row?)),
+            row: row.cloned(),
         })
     }
 
@@ -133,16 +138,19 @@ impl ProblemDetails {
         let statement = self.statement.lines().map(str::to_owned);
         part(&format!("{}: statement", self.problem), statement.collect());
         for (round, report) in self.rounds.iter().enumerate() {
-            part(&format!("round {round}: tests"), first_lines(report, LINES_MAX));
+            let report = report.strip_prefix(report_text::PREFIX).unwrap_or(report);
+            part(
+                &format!("round {round}: test report"),
+                first_lines(report, LINES_MAX),
+            );
         }
-        part("program", numbered(&self.program));
+        part("final program", numbered(&self.program));
         if let Some(fault) = &self.known_fault {
             part("faulty problem", vec![EN.known_fault(fault)]);
         }
         let Some(evaluation) = &self.evaluation else {
-            let why = "the problem has no verdict, and its result in summary.json says why; for a run of an older \
-                       release, `coordinator report RUN_DIR` writes the tests";
-            part("not judged", vec![why.to_owned()]);
+            let (title, why) = self.without_evaluation();
+            part(title, vec![why]);
             return page;
         };
         let (verdict, mut tests) = (&evaluation.verdict, evaluation.tests.iter());
@@ -161,6 +169,24 @@ impl ProblemDetails {
             }
         }
         page
+    }
+
+    /// Explains why the problem has no test results. Returns a title and a sentence.
+    fn without_evaluation(&self) -> (&'static str, String) {
+        let row = self.row.as_ref().filter(|row| !row.reason.is_empty());
+        match row.map(|row| (row.result, &row.reason)) {
+            Some((SampleOutcome::Failed, reason)) => (
+                "failed",
+                format!("the model gave no complete program; stop reason: {reason}"),
+            ),
+            Some((SampleOutcome::Error, reason)) => ("infrastructure error", reason.clone()),
+            _ => (
+                "no test results",
+                "the program has not been judged; for a run of an older release, `coordinator report RUN_DIR` \
+                 writes the results"
+                    .to_owned(),
+            ),
+        }
     }
 }
 

@@ -20,6 +20,7 @@ use super::progress::tail_note;
 use super::{ConcurrencyMode, ProgressCounts, ProgressDisplay as Bars, RunConsole};
 use roundhouse_results::report::figures::RunStatistics;
 use roundhouse_results::sentences::Texts;
+use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 
 /// The slots and CPU cores available to a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -50,6 +51,8 @@ pub struct RunPrinter<W: Write> {
     has_results: bool,
     /// Whether the warning about early failures has been printed.
     has_warned: bool,
+    /// Whether the line for a problem without a program has been explained.
+    has_explained: bool,
     started: BTreeSet<u32>,
     generated: BTreeSet<u32>,
     judged: BTreeSet<u32>,
@@ -71,6 +74,7 @@ impl<W: Write> RunPrinter<W> {
             has_generated: false,
             has_results: false,
             has_warned: false,
+            has_explained: false,
             started: BTreeSet::new(),
             generated: BTreeSet::new(),
             judged: BTreeSet::new(),
@@ -168,6 +172,14 @@ impl<W: Write> RunPrinter<W> {
         {
             let n = self.spec.problems.len();
             self.console.problem_generated(index as usize, n, &name, program);
+            // The wording of the Chinese line is fixed, and it reads like an infrastructure error.
+            if *program == Ok(false) && !std::mem::replace(&mut self.has_explained, true) {
+                self.print_line(format!(
+                    "note: {} has no complete program, for example because the answer was cut off; it counts as \
+                     failed, and the results give the cause",
+                    one_line(&name, NAME_CHARS_MAX)
+                ));
+            }
         }
     }
 

@@ -9,7 +9,8 @@ use roundhouse_proto::{Case, CaseResult, Clip, TaskType, Tier, Verdict, task};
 use crate::generate::asserts;
 use crate::generate::review::{ParsedReview, ReviewVerdict};
 
-const PREFIX: &str = "The compilation output of the preceding code is: ";
+/// The beginning of every test report. The method prescribes these words, whatever the verdict is.
+pub const PREFIX: &str = "The compilation output of the preceding code is: ";
 const PASSED: &str = "Code Test Passed.";
 /// The prefix of a report that is based on the tester's review rather than on tests.
 const REVIEWED: &str = "No test ran: the tester read the program and says ";

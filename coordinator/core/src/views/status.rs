@@ -130,7 +130,7 @@ fn ability(feature: WorkerFeature) -> &'static str {
 }
 
 /// Returns the word for a role's kind of work, for use in messages.
-pub(crate) fn activity(role: Role) -> &'static str {
+pub fn activity(role: Role) -> &'static str {
     match role {
         Role::Gen => "generation",
         Role::Eval => "evaluation",

@@ -4,7 +4,7 @@ use crate::sentences::{Texts, fill};
 use roundhouse_text::number::ratio;
 
 /// Formats a duration and its speed-up, such as `⏱️  生成耗时: 900 秒 (~15 分钟) ⚡ 4x 加速`. The speed-up is omitted for the
-/// baseline run, or if either duration is 0.
+/// baseline run, if either duration is 0, or if the durations are about equal.
 pub fn speedup_line(texts: &Texts, label: &str, seconds: f64, baseline_seconds: Option<f64>) -> String {
     let whole = match seconds < 10.0 {
         true => one_decimal(seconds),
@@ -19,7 +19,10 @@ pub fn speedup_line(texts: &Texts, label: &str, seconds: f64, baseline_seconds: 
             true => (texts.compare_slower, ratio(seconds, baseline)),
             false => (texts.compare_factor, ratio(baseline, seconds)),
         };
-        line.push_str(&fill(template, &[&one_decimal(factor)]));
+        let factor = one_decimal(factor);
+        if factor != "1" {
+            line.push_str(&fill(template, &[&factor]));
+        }
     }
     line
 }
@@ -89,6 +92,14 @@ mod tests {
             speedup_line(&ZH, ZH.compare_total, 0.42, Some(0.2)),
             "⏱️  总耗时: 0.4 秒 (~0 分钟) 耗时为基准的 2.1 倍"
         );
+    }
+
+    #[test]
+    fn nearly_equal_times_have_no_factor() {
+        for baseline in [29.0, 30.0, 31.0] {
+            let line = speedup_line(&EN, EN.compare_total, 30.0, Some(baseline));
+            assert_eq!(line, "⏱️  Total time: 30 s (~0.5 min)");
+        }
     }
 
     #[test]

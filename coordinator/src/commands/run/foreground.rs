@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use roundhouse_core::record::JobOutcome;
 use roundhouse_core::run::{ModelAt, RunFileSet, RunSpec};
-use roundhouse_core::views::status::{PauseCause, RunState, RunView, StallReason};
+use roundhouse_core::views::status::{PauseCause, RunState, RunView, StallReason, activity};
 use roundhouse_core::views::summary::{ProblemOutcome, RunSummary};
 use roundhouse_core::{Event, ProgressEvent};
 use roundhouse_judge::isolation::IsolationFlags;
@@ -64,6 +64,8 @@ pub struct ForegroundRun<'a, W: Write> {
     resume: String,
     /// The most recently reported reason why no model can be called.
     no_model: Option<StallReason>,
+    /// Whether the latest warning says that the run is blocked.
+    is_blocked: bool,
     stopping: InterruptState,
 }
 
@@ -132,6 +134,7 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
             servers,
             printer,
             no_model: None,
+            is_blocked: false,
             stopping: InterruptState::No,
         }
     }
@@ -230,12 +233,21 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
     }
 
     fn blocked(&mut self, reason: StallReason) {
+        // The run starts its own workers, and warns separately if one exits.
+        if let StallReason::NoWorker { role } = reason {
+            let activity = activity(role);
+            self.printer.print_line(format!(
+                "note: waiting for the {activity} worker to start, which takes longer on a busy host"
+            ));
+            return;
+        }
         // Sanitize the reason, which contains text from endpoints and workers.
         let why = one_line(&reason.to_string(), MESSAGE_CHARS_MAX);
         if reason.is_pause() {
             // If no programs are left to judge, the run is about to end, and the reason will be printed then.
             let counts = self.printer.counts();
             if counts.generated > counts.settled {
+                self.is_blocked = true;
                 self.printer.print_line(Message::warning(format!(
                     "{why}; finished programs are still judged"
                 )));
@@ -243,6 +255,7 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
             self.no_model = Some(reason);
             return;
         }
+        self.is_blocked = true;
         self.printer
             .print_line(Message::warning(format!("the run is blocked: {why}")));
         self.printer
@@ -401,7 +414,9 @@ impl<W: Write> ServerObserver for ForegroundRun<'_, W> {
                 ));
             }
             ProgressEvent::Stuck(reasons) if reasons.is_empty() => {
-                printer.print_line("note: the run is no longer blocked");
+                if std::mem::take(&mut self.is_blocked) {
+                    printer.print_line("note: the run is no longer blocked");
+                }
             }
             ProgressEvent::Stuck(reasons) => reasons.into_iter().for_each(|reason| self.blocked(reason)),
             ProgressEvent::Notice(notice) => {

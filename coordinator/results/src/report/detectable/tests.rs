@@ -132,7 +132,7 @@ fn advice_depends_on_the_source_of_the_variance() {
         (
             population(100, 1, 0.2, 0.0),
             false,
-            "One sample per problem cannot show",
+            "With one sample per problem, these runs cannot show",
         ),
         (
             population(100, 5, 0.3, 0.1),
