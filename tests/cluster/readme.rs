@@ -37,7 +37,7 @@ fn commands(page: &str) -> Vec<String> {
         }
     }
     let command = |line: &String| {
-        let line = line.replace("cargo run --release --bin coordinator --", "coordinator");
+        let line = line.replace("cargo run --bin coordinator --", "coordinator");
         let line = line.split(['#', '|']).next().unwrap().replace(['[', ']'], "");
         // Drop everything after `--`. Those arguments are meant for another program, and `--help` would not be parsed
         // as a flag after them.
