@@ -20,6 +20,11 @@ wire:
 dist:
     deploy/dist.sh
 
-# Builds a release: the portable binaries, a Python package and checksums. The version comes from Cargo.toml.
+# Builds and checks this architecture's part of a release: the portable binaries, a Python package and an image.
 release: lint
-    deploy/dist.sh --wheel
+    deploy/release/build.sh
+    deploy/release/check.sh
+
+# Cross-builds for arm64, and runs the bundled problems and the sandbox's tests under an emulated kernel.
+arm64:
+    tests/deploy/arm64.sh

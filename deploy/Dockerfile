@@ -1,14 +1,15 @@
-# Three images, one target each: `coordinator`, `worker-gen`, `worker-eval`. From the root of the repository:
+# Four images, one target each: `roundhouse` for one machine, and `coordinator`, `worker-gen` and `worker-eval` for a
+# cluster. From the root of the repository:
 #
-#   docker build -f deploy/Dockerfile --target worker-eval -t roundhouse/worker-eval .
+#   docker build -f deploy/Dockerfile --target roundhouse -t roundhouse .
 #
 # BUILD_IMAGE  an image with Rust and a C compiler.
 # BINARIES     a directory of prebuilt binaries, such as the `dist` that `deploy/dist.sh` creates. Nothing is then
 #              compiled, and any BUILD_IMAGE with a shell will do.
 # BASE_IMAGE   the base image for `coordinator` and `worker-gen`; Debian or Ubuntu.
-# EVAL_IMAGE   the base image for `worker-eval`, which provides the interpreter and packages for programs; Debian or
-#              Ubuntu, python:3.12-slim for instance. Python 3 is installed if it is missing.
-# EVAL_PACKAGES  extra system packages for that image, such as `python3-numpy`, or compilers; README.md lists some.
+# EVAL_IMAGE   the base image for `roundhouse` and `worker-eval`, which provides the interpreter and packages for
+#              programs; Debian or Ubuntu, python:3.12-slim for instance. Python 3 is installed if it is missing.
+# EVAL_PACKAGES  extra system packages for those images, such as `python3-pandas`, or compilers; README.md lists some.
 
 ARG BUILD_IMAGE=rust:1.95-bookworm
 ARG BASE_IMAGE=debian:bookworm-slim
@@ -46,6 +47,21 @@ COPY --from=build /programs/worker /usr/local/bin/
 ENV XDG_STATE_HOME=/data
 ENTRYPOINT ["worker"]
 CMD ["join", "--role", "gen"]
+
+# EvalPlus needs numpy. The user's directory is mounted at /work. It is also the home, so downloads stay there.
+FROM ${EVAL_IMAGE} AS roundhouse
+ARG EVAL_PACKAGES=
+RUN python="$(command -v python3 >/dev/null || echo python3 python3-numpy)" \
+ && apt-get update \
+ && apt-get install --yes --no-install-recommends ca-certificates tzdata $python $EVAL_PACKAGES \
+ && rm -rf /var/lib/apt/lists/*
+COPY --from=build /programs/coordinator /usr/local/bin/
+COPY deploy/entrypoint.sh deploy/seccomp-worker.json /usr/share/roundhouse/
+WORKDIR /work
+ENV HOME=/work
+USER 1000:1000
+ENTRYPOINT ["/usr/share/roundhouse/entrypoint.sh"]
+CMD ["--help"]
 
 FROM ${EVAL_IMAGE} AS worker-eval
 ARG EVAL_PACKAGES=

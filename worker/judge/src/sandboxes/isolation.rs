@@ -139,6 +139,10 @@ impl HostSettings {
                 UserNamespaces::ForRootOnly => {
                     hints.push("allow user namespaces: `sudo sysctl kernel.unprivileged_userns_clone=1`");
                 }
+                UserNamespaces::ForProfilesOnly if self.is_container => hints.push(
+                    "AppArmor restricts user namespaces; to allow them, run this on the host: `sudo sysctl \
+                     kernel.apparmor_restrict_unprivileged_userns=0`",
+                ),
                 UserNamespaces::ForProfilesOnly => hints.push(
                     "AppArmor restricts user namespaces for programs without a profile; install one for the \
                      worker: `sudo cp deploy/apparmor/roundhouse-worker /etc/apparmor.d/ && sudo \
@@ -157,7 +161,8 @@ impl HostSettings {
         if self.is_container && (containment.level == ContainmentLevel::Limits || lacks_proc) {
             hints.push(
                 "in Docker, start the container with `--security-opt seccomp=deploy/seccomp-worker.json \
-                 --security-opt apparmor=unconfined --security-opt systempaths=unconfined`",
+                 --security-opt apparmor=unconfined --security-opt systempaths=unconfined`; without a \
+                 checkout, `docker run --rm roundhouse seccomp-profile` prints that file",
             );
         }
         hints
