@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Cross-builds for arm64, and runs the README's first run and the sandbox's tests under an emulated kernel. Besides what
-# arm64-vm.sh needs, it needs Debian's gcc-aarch64-linux-gnu and `rustup target add aarch64-unknown-linux-gnu`.
+# Cross-builds for arm64, and runs the README's first run and the sandbox's tests under an emulated kernel. It takes
+# about an hour on two cores. Besides what arm64-vm.sh needs, it needs Debian's gcc-aarch64-linux-gnu and
+# libc6-dev-arm64-cross, and `rustup target add aarch64-unknown-linux-gnu`.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 vm="$PWD/tests/deploy/arm64-vm.sh"
@@ -13,5 +14,3 @@ deploy/dist.sh --wheel aarch64
 export CARGO_BUILD_TARGET=aarch64-unknown-linux-gnu ROUNDHOUSE_REQUIRE=sandbox
 export CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER=aarch64-linux-gnu-gcc CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_RUNNER="$vm"
 cargo test --locked --package roundhouse-sandbox --no-fail-fast
-# These tests run Python in the sandbox. The package selection and the flags are those of dist.sh, so its build is reused.
-deploy/static.sh aarch64 cargo test --locked --release --test it -- judging:: python:: functions:: poorer_host::

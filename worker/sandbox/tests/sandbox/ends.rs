@@ -107,9 +107,9 @@ fn only_voluntary_waits_count_as_sleep() {
         );
         end.has_slept
     };
-    // On a busy host, startup may use up too much of a short wall limit, so retry with longer limits.
+    // On a busy or emulated host, startup may use up too much of a short wall limit, so retry with longer limits.
     for word in ["sleep", "deadlock"] {
-        let mut limits = [1_000, 4_000, 16_000].into_iter();
+        let mut limits = [1_000, 4_000, 16_000, 64_000].into_iter();
         assert!(limits.any(|ms| has_slept(word, ms)), "{word}");
     }
     assert!(!has_slept("spin", 700) && !has_slept("stop", 700));
