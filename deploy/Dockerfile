@@ -48,21 +48,6 @@ ENV XDG_STATE_HOME=/data
 ENTRYPOINT ["worker"]
 CMD ["join", "--role", "gen"]
 
-# EvalPlus needs numpy. The user's directory is mounted at /work. It is also the home, so downloads stay there.
-FROM ${EVAL_IMAGE} AS roundhouse
-ARG EVAL_PACKAGES=
-RUN python="$(command -v python3 >/dev/null || echo python3 python3-numpy)" \
- && apt-get update \
- && apt-get install --yes --no-install-recommends ca-certificates tzdata $python $EVAL_PACKAGES \
- && rm -rf /var/lib/apt/lists/*
-COPY --from=build /programs/coordinator /usr/local/bin/
-COPY deploy/entrypoint.sh deploy/seccomp-worker.json /usr/share/roundhouse/
-WORKDIR /work
-ENV HOME=/work
-USER 1000:1000
-ENTRYPOINT ["/usr/share/roundhouse/entrypoint.sh"]
-CMD ["--help"]
-
 FROM ${EVAL_IMAGE} AS worker-eval
 ARG EVAL_PACKAGES=
 RUN python="$(command -v python3 >/dev/null || echo python3)" \
@@ -78,3 +63,18 @@ ENV XDG_STATE_HOME=/data XDG_CACHE_HOME=/data/cache
 USER 1000:1000
 ENTRYPOINT ["worker"]
 CMD ["join", "--role", "eval"]
+
+# EvalPlus needs numpy. The user's directory is mounted at /work. It is also the home, so downloads stay there.
+FROM ${EVAL_IMAGE} AS roundhouse
+ARG EVAL_PACKAGES=
+RUN python="$(command -v python3 >/dev/null || echo python3 python3-numpy)" \
+ && apt-get update \
+ && apt-get install --yes --no-install-recommends ca-certificates tzdata $python $EVAL_PACKAGES \
+ && rm -rf /var/lib/apt/lists/*
+COPY --from=build /programs/coordinator /usr/local/bin/
+COPY deploy/entrypoint.sh deploy/seccomp-worker.json /usr/share/roundhouse/
+WORKDIR /work
+ENV HOME=/work
+USER 1000:1000
+ENTRYPOINT ["/usr/share/roundhouse/entrypoint.sh"]
+CMD ["--help"]

@@ -64,7 +64,7 @@ shares=(-virtfs "local,path=$scratch/exchange,mount_tag=exchange,security_model=
   echo "${*@Q} </dev/null 2>&1 | cat; echo \${PIPESTATUS[0]} >/mnt/status; echo o >/proc/sysrq-trigger; sleep 60"
 } >"$scratch/exchange/init"
 
-timeout "$seconds_max" qemu-system-aarch64 -machine virt -cpu cortex-a72 -smp "$(nproc)" -m 8G -no-reboot \
+timeout --foreground "$seconds_max" qemu-system-aarch64 -machine virt -cpu cortex-a72 -smp "$(nproc)" -m 8G -no-reboot \
   -nodefaults -display none -serial stdio -kernel "$machine/kernel" -initrd "$machine/initrd" -append 'loglevel=1 panic=-1' \
   -drive "file=$machine/disk,format=raw,if=virtio,snapshot=on" "${shares[@]}" </dev/null
 [[ -s $scratch/exchange/status ]] || fail "the machine stopped before the command ended" "its output is above"

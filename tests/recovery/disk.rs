@@ -21,7 +21,8 @@ use super::undisturbed;
 const ON_A_DISK: &str = r#"
 disk=$1 options=$2 copy=$3 again=$4; shift 4
 mount -t tmpfs -o "$options" tmpfs "$disk" || exit 99
-if [ -n "$again" ]; then mount -o "remount,$again" "$disk" || exit 99; fi
+# Without a source, `mount` would repeat the current options, whose `uid` is not valid in a user namespace.
+if [ -n "$again" ]; then mount -o "remount,$again" tmpfs "$disk" || exit 99; fi
 "$@"; code=$?
 if [ -n "$copy" ]; then cp -r "$disk/." "$copy" || exit 98; fi
 exit $code
