@@ -22,12 +22,13 @@ wheel() {
   venv/bin/coordinator "${first_run[@]}"
 }
 
-# Runs the manual's commands, with the release's image and the first run's arguments.
+# Uses the manual's definition of `coordinator`, with the release's image.
 image() {
   local image="roundhouse:$version-$processor"
   docker load --input "$root/dist/roundhouse-$version-$processor-image.tar.gz"
   sed -n '/^<!-- docker run -->$/,/^$/p' "$root/docs/installation.md" | grep -v '^[<`]' |
-    sed "s| roundhouse run .*| roundhouse ${first_run[*]}|; s| roundhouse | $image |" >commands
+    sed "s| roundhouse | $image |" >commands
+  echo "coordinator ${first_run[*]}" >>commands
   bash -e commands
 }
 
