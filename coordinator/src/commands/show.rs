@@ -174,12 +174,13 @@ impl ProblemDetails {
     /// Explains why the problem has no test results. Returns a title and a sentence.
     fn without_evaluation(&self) -> (&'static str, String) {
         let row = self.row.as_ref().filter(|row| !row.reason.is_empty());
-        match row.map(|row| (row.result, &row.reason)) {
-            Some((SampleOutcome::Failed, reason)) => (
+        match row.map(|row| (row.result, row.tests, &row.reason)) {
+            Some((SampleOutcome::Failed, 0, _)) => ("failed", "the problem has no tests".to_owned()),
+            Some((SampleOutcome::Failed, _, reason)) => (
                 "failed",
                 format!("the model gave no complete program; stop reason: {reason}"),
             ),
-            Some((SampleOutcome::Error, reason)) => ("infrastructure error", reason.clone()),
+            Some((SampleOutcome::Error, _, reason)) => ("infrastructure error", reason.clone()),
             _ => (
                 "no test results",
                 "the program has not been judged; for a run of an older release, `coordinator report RUN_DIR` \
@@ -271,6 +272,24 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn problem_without_tests_is_not_blamed_on_the_model() {
+        let row = SampleTableRow {
+            result: SampleOutcome::Failed,
+            reason: "round_limit".to_owned(),
+            ..SampleTableRow::default()
+        };
+        let shown = ProblemDetails {
+            row: Some(row),
+            ..ProblemDetails::default()
+        };
+        let text = shown.text();
+        assert!(
+            text.ends_with("── failed\nthe problem has no tests\n\n"),
+            "{text}"
+        );
+    }
 
     #[test]
     fn failure_output_omits_control_characters() {
