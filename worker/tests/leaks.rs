@@ -1,13 +1,16 @@
 //! Checks that a long-running worker leaks no resources. The worker runs in a dedicated process, so that all open files
 //! and child processes can be attributed to the worker.
 
+use std::io::ErrorKind;
 use std::path::Path;
 use std::process::Command;
 
 use roundhouse_proto::StartMode;
 use roundhouse_tests::processes::{is_alive, terminate, tree};
+use roundhouse_tests::skip::Need;
 use roundhouse_tests::sweep::sample_or_whole;
 use roundhouse_tests::wait_until;
+use rustix::process::geteuid;
 
 use crate::judging::fixture::{PLAIN, SUM, evaluation, judge_all, pool, tests, verdicts, work};
 use crate::serving::{python, service, submission};
@@ -40,8 +43,19 @@ fn resident_kib(pid: u32) -> u64 {
     line.split_ascii_whitespace().next().unwrap().parse().unwrap()
 }
 
+/// Counts a process's open files. Only root may list those of a sandbox, so for other users that count is always 0.
 fn open_files(pid: u32) -> usize {
-    std::fs::read_dir(format!("/proc/{pid}/fd")).unwrap().count()
+    match std::fs::read_dir(format!("/proc/{pid}/fd")) {
+        Err(error) if error.kind() == ErrorKind::PermissionDenied && !geteuid().is_root() => 0,
+        files => files.unwrap().count(),
+    }
+}
+
+fn report_uncounted_files() {
+    Need::ROOT.check(
+        geteuid().is_root(),
+        "only root can count the open files of a sandbox",
+    );
 }
 
 /// This process's descendants.
@@ -99,6 +113,7 @@ fn worker_leaks_no_memory_or_files() {
     if std::env::var_os(ALONE).is_some() {
         return judge_for_long();
     }
+    report_uncounted_files();
     let mut alone = Command::new(std::env::current_exe().unwrap());
     alone.args([name, "--exact", "--nocapture"]).env(ALONE, "1");
     let output = alone.output().unwrap();
@@ -162,6 +177,7 @@ async fn judge_for_long() {
 
 #[test]
 fn service_leaks_no_resources() {
+    report_uncounted_files();
     let mut service = service(&["--slots", "2"]);
     let (pid, client) = (service.process.id(), &service.client);
     // By default there are too few programs to fill the input cache, which holds one open file per input. The default
