@@ -52,10 +52,9 @@ fn open_files(pid: u32) -> usize {
 }
 
 fn report_uncounted_files() {
-    Need::ROOT.check(
-        geteuid().is_root(),
-        "only root can count the open files of a sandbox",
-    );
+    if !geteuid().is_root() {
+        Need::ROOT.skip("only root can count the open files of a sandbox");
+    }
 }
 
 /// This process's descendants.
