@@ -32,7 +32,7 @@ REMOTE_SLOTS = 32
 
 
 @lru_cache
-def _log_once(warning: str) -> None:
+def log_once(warning: str) -> None:
     logging.getLogger(__name__).warning("%s", warning)
 
 
@@ -233,7 +233,7 @@ class Judge:
         for warning in result.warnings:
             if warning in reply.get("answer_warnings", ()):
                 # A filter can turn `warnings.warn` into an error, which an answer must not be able to cause.
-                _log_once(warning)
+                log_once(warning)
             else:
                 warnings.warn(warning, RuntimeWarning, stacklevel=1)
         return result

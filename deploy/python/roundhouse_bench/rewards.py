@@ -5,15 +5,19 @@ The judge finds the tests in a row: see docs/reference/data-files.md#training-se
 
 from __future__ import annotations
 
-import json
 import logging
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Sized
+from contextvars import ContextVar
+from functools import cached_property
+from itertools import chain
 from typing import Any
 
+from ._columns import ChosenTests, choose_tests
 from ._errors import InvalidRequestError, JudgeError
-from ._judge import Judge, JudgeResult, to_plain
+from ._judge import Judge, JudgeResult
 from ._metrics import KEYS, metrics_of
+from ._syntax import check_syntax
 
 __all__ = ["CodeReward", "code_reward", "compute_score", "compute_score_batch"]
 
@@ -23,6 +27,7 @@ _VERL_ARGUMENTS = {"reward_model_tokenizer", "reward_router_address"}
 _JUDGE_SETTINGS = {"url", "slots", "python", "flags", "timeout"}
 
 _log = logging.getLogger(__name__)
+_current_batch: ContextVar[_Batch] = ContextVar("batch")
 
 
 class CodeReward:
@@ -35,9 +40,6 @@ class CodeReward:
         allow_joined: Whether to accept tests that run in the program's process, which can forge their result.
         error_reward: The reward of an answer without a verdict. By default, its error is raised.
         options: The options of `Judge.judge`, such as `time_limit="2s"`.
-
-    Attributes:
-        counts: The number of `answers` so far, and how many of them had each verdict and cause of failure.
     """
 
     def __init__(
@@ -53,7 +55,12 @@ class CodeReward:
         self.__name__ = "code_reward"  # TRL names its metrics after this.
         self._judge, self._column, self._options = judge, column, options
         self._partial, self._allow_joined, self._error_reward = partial, allow_joined, error_reward
-        self.counts: Counter[str] = Counter()
+
+    @cached_property
+    def counts(self) -> Counter[str]:
+        """The number of `answers` so far, and how many of them had each verdict and cause of failure."""
+        # This is not set in `__init__`, because older pickles lack it.
+        return Counter()
 
     def __call__(
         self, prompts: Sequence[Any] | None = None, completions: Sequence[Any] | None = None, **columns: Any
@@ -62,12 +69,18 @@ class CodeReward:
         if completions is None:
             raise TypeError("the argument `completions` is missing")
         answers = [_text_of(completion) for completion in completions]
-        scored = self._score_rows(answers, self._rows(prompts, columns, len(answers)))
+        batch = _Batch(self._choose(prompts, columns, len(answers)))
+        token = _current_batch.set(batch)
+        try:
+            rewards = self.score(answers, [it.tests for it in batch.chosen])
+        finally:
+            _current_batch.reset(token)
         log_metric = columns.get("log_metric")
-        if log_metric and scored:
+        if log_metric and answers:
+            # All processes of a training must log the same keys, even if a subclass has judged nothing.
             for key in KEYS:
-                log_metric(f"judge/{key}", sum(it[key] for it in scored) / len(scored))
-        return [it["score"] for it in scored]
+                log_metric(f"judge/{key}", sum(it[key] for it in batch.scored) / (len(batch.scored) or 1))
+        return rewards
 
     def score(self, answers: Sequence[str], tests: Sequence[Any]) -> list[float]:
         """Returns the reward of each answer on the tests, or the row, at the same index."""
@@ -75,16 +88,10 @@ class CodeReward:
 
     def score_with_metrics(self, answers: Sequence[str], tests: Sequence[Any]) -> list[dict[str, float]]:
         """Like `score`, but each reward is the key `score` of a dictionary that also has the answer's metrics."""
-        return self._score_rows(answers, [{"ground_truth": it} for it in tests])
-
-    def _score_rows(self, answers: Sequence[str], rows: Sequence[Mapping[str, Any]]) -> list[dict[str, float]]:
-        if len(answers) != len(rows):
-            raise InvalidRequestError(f"there are {len(answers)} answers, but {len(rows)} sets of tests")
-        results = (self._judge or Judge()).judge_many(
-            [({name: _cell(value) for name, value in row.items()}, answer) for row, answer in zip(rows, answers)],
-            return_errors=self._error_reward is not None,
-            **{"reward": True, **self._options},
-        )
+        if len(answers) != len(tests):
+            raise InvalidRequestError(f"there are {len(answers)} answers, but {len(tests)} sets of tests")
+        batch = _current_batch.get(_Batch([]))
+        results = self._outcomes(answers, tests, batch)
         uncopied = [it.uncopied for it in results if isinstance(it, JudgeResult) and it.uncopied is not None]
         if uncopied:
             # A filter can turn `warnings.warn` into an error, which a program must not be able to cause.
@@ -98,10 +105,30 @@ class CodeReward:
         scored = []
         for outcome in results:
             metrics = metrics_of(outcome)
-            self.counts.update(["answers", *filter(metrics.get, KEYS)])
+            if isinstance(self.counts, Counter):  # A subclass may use this name for something else.
+                self.counts.update(["answers", *filter(metrics.get, KEYS)])
             # verl takes the key `acc` for the accuracy.
             scored.append({"score": self._reward(outcome), "acc": metrics["accepted"], **metrics})
+        batch.scored += scored
         return scored
+
+    def _outcomes(
+        self, answers: Sequence[str], tests: Sequence[Any], batch: _Batch
+    ) -> list[JudgeResult | JudgeError]:
+        judge, returns_errors = self._judge or Judge(), self._error_reward is not None
+        outcomes: dict[int, JudgeResult | JudgeError] = {}
+        requests = {}
+        for index, (answer, own) in enumerate(zip(answers, tests)):
+            try:
+                check_syntax(own, judge)
+                requests[index] = ({name: _cell(it) for name, it in batch.row_of(index, own).items()}, answer)
+            except JudgeError as error:
+                if not returns_errors:
+                    raise
+                outcomes[index] = error
+        options = {"reward": True, **self._options}
+        outcomes.update(zip(requests, judge.judge_many(requests.values(), return_errors=returns_errors, **options)))
+        return [outcomes[index] for index in range(len(answers))]
 
     def _reward(self, result: JudgeResult | JudgeError) -> float:
         if isinstance(result, JudgeResult):
@@ -116,20 +143,33 @@ class CodeReward:
         _log.warning("an answer has no verdict and gets the reward %s: %s", self._error_reward, result)
         return float(self._error_reward)
 
-    def _rows(self, prompts: Sequence[Any] | None, given: Mapping[str, Any], count: int) -> list[dict[str, Any]]:
-        """Returns the row of each completion."""
-        columns = {name: items for name, items in given.items() if name not in _TRL_ARGUMENTS}
+    def _choose(self, prompts: Sequence[Any] | None, given: Mapping[str, Any], count: int) -> list[ChosenTests]:
+        """Returns the tests of each completion."""
+        columns: dict[str, Any] = {
+            name: items
+            for name, items in given.items()
+            if name not in _TRL_ARGUMENTS and isinstance(items, Sized) and len(items) == count
+        }
         if not columns or self._column and self._column not in columns:
-            raise InvalidRequestError(f"`column` must name the tests; the data set has {sorted(columns)}")
-        if prompts is not None and all(isinstance(prompt, str) for prompt in prompts):
+            raise InvalidRequestError(
+                f"`column` must name the tests; the columns with an item for each answer are {sorted(columns)}"
+            )
+        if prompts is not None and len(prompts) == count and all(isinstance(it, str) for it in prompts):
             columns["prompt"] = prompts
-        chosen: dict[str, Any] = {}
-        if self._column:
-            # The judge would pass over an empty value, and take the tests of another column.
-            tests = columns.pop(self._column)
-            chosen["chosen_column"] = [[] if it is None or isinstance(it, str) and not it else it for it in tests]
-        columns = {**{name: items for name, items in columns.items() if _is_column(items, count)}, **chosen}
-        return [dict(zip(columns, items)) for items in zip(*columns.values())]
+        return [choose_tests(dict(zip(columns, cells)), self._column) for cells in zip(*columns.values())]
+
+
+class _Batch:
+    """The rows and metrics of one call by TRL. They bypass `score`, whose signature subclasses rely on."""
+
+    def __init__(self, chosen: list[ChosenTests]) -> None:
+        self.chosen = chosen
+        self.scored: list[dict[str, float]] = []
+
+    def row_of(self, index: int, tests: Any) -> dict[str, Any]:
+        """Returns the row that `tests` came from. A subclass may have reordered the tests, or made its own."""
+        candidates = chain(self.chosen[index : index + 1], self.chosen)
+        return next((it.row for it in candidates if it.tests is tests), {"ground_truth": tests})
 
 
 code_reward = CodeReward()
@@ -160,15 +200,6 @@ def compute_score_batch(
         settings["judge"] = Judge(**of_judge)
     reward = CodeReward(**settings)
     return (reward.score_with_metrics if metrics else reward.score)(solution_strs, ground_truths)
-
-
-def _is_column(items: Any, count: int) -> bool:
-    """Whether an argument has an item for each completion that JSON can hold, unlike an image."""
-    try:
-        json.dumps(next((item for item in items if item is not None), None), default=to_plain)
-        return len(items) == count
-    except (TypeError, ValueError):
-        return False
 
 
 def _cell(value: Any) -> Any:

@@ -25,6 +25,7 @@ use roundhouse_proto::run::category::ProblemCategory;
 use roundhouse_proto::{CodeGap, GAP_MARK, Language, Problem, TaskType, TestSeparation, TestSet};
 use roundhouse_text::quote::quoted;
 
+pub(crate) use self::calls::is_arguments;
 pub(crate) use self::functions::{checks_nothing, is_name, tested_function};
 use self::nested::{NestedContent, TestsPlace};
 use crate::ahead::QueuePlace;
@@ -114,8 +115,19 @@ impl RowLayout {
         inflated: &mut InflationBudget,
     ) -> Result<UnpackedProblem, RowError> {
         let (NestedContent::Tests(row, place) | NestedContent::Row(row, place)) =
-            nested::find(&self.mapping.nested, row, |_| false)?;
+            self.find_tests(row, purpose, |_| false)?;
         self.read_found(row, &place, (position, purpose), inflated)
+    }
+
+    /// Looks for nested tests. A form may name the fields of the row in which the search begins.
+    pub(crate) fn find_tests(
+        &self,
+        row: JsonObject,
+        purpose: RowPurpose,
+        is_row: impl Fn(&JsonObject) -> bool,
+    ) -> Result<NestedContent, RowError> {
+        let outer = &self.mapping_for(&row, purpose).nested;
+        nested::find((outer, &self.mapping.nested), row, is_row)
     }
 
     /// Reads a row whose nested tests, if it had any, were found at `place`.

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use roundhouse_proto::{Language, Tier};
+
 use crate::benchmark::LayoutChoice;
 use crate::error::{RowError, known_benchmarks, listed};
 use crate::parse::{ParseError, parse};
@@ -13,6 +15,19 @@ use crate::{Benchmark, RowLayout, RowPurpose, UnpackedProblem};
 /// An unprocessed row: either an object, or a string that contains a JSON object.
 #[derive(Debug, Default)]
 pub struct SentRow(RowValue);
+
+/// The settings of a request that affect how its row is read.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RowOptions<'r> {
+    /// The row's benchmark; by default the built-in one that recognises it.
+    pub benchmark: Option<&'r Benchmark>,
+    /// Whether the row gives a score or a reward.
+    pub purpose: RowPurpose,
+    /// Replaces the language of a training set's row.
+    pub language: Option<Language>,
+    /// The tiers that will be judged.
+    pub tiers: &'r [Tier],
+}
 
 /// Parses a request or a list of requests, and extracts the field `name` from each as a row. Returns the remaining JSON
 /// and one row per request. Only the rows may use Python's JSON extensions, and numbers in the rows keep all their
@@ -37,15 +52,14 @@ pub fn split(text: &str, name: &str) -> Result<(serde_json::Value, Vec<SentRow>)
 }
 
 impl SentRow {
-    /// Reads the row according to `benchmark`. If that is `None`, uses the built-in benchmark that recognises the row.
-    /// A row of a training set may have a whole row of a benchmark in place of its tests. Compressed and generated tests may expand to at most `bytes_max` bytes.
+    /// Reads the row. A row of a training set may have a whole row of a benchmark in place of its tests. Compressed and
+    /// generated tests may expand to at most `bytes_max` bytes.
     ///
     /// # Errors
     /// The error identifies the unusable field. [`RowError::Inflated`] means that the tests are too large.
     pub fn read(
         self,
-        benchmark: Option<&Benchmark>,
-        purpose: RowPurpose,
+        options: RowOptions<'_>,
         bytes_max: u64,
     ) -> Result<(Arc<RowLayout>, UnpackedProblem), RowError> {
         let value = match self.0 {
@@ -55,15 +69,19 @@ impl SentRow {
         let RowValue::Object(row) = value else {
             return Err(RowError::NotObject { found: value.kind() });
         };
-        read(row, LayoutChoice { benchmark, purpose }, bytes_max)
+        read(row, options, bytes_max)
     }
 }
 
 fn read(
     row: JsonObject,
-    choice: LayoutChoice<'_>,
+    options: RowOptions<'_>,
     bytes_max: u64,
 ) -> Result<(Arc<RowLayout>, UnpackedProblem), RowError> {
+    let RowOptions {
+        benchmark, purpose, ..
+    } = options;
+    let choice = LayoutChoice { benchmark, purpose };
     let Some(layout) = choice.layout_of_sent(&row) else {
         return Err(RowError::Refused(format!(
             "no benchmark has rows with the fields {}; known are the rows of {}",
@@ -80,22 +98,30 @@ fn read(
             .layout_of(object)
             .is_some_and(|it| !it.mapping.is_nested())
     };
-    let (row, place) = match nested::find(&layout.mapping.nested, row, is_row)? {
-        NestedContent::Row(row, _) => return read(row, choice, bytes_max),
+    let (mut row, place) = match layout.find_tests(row, purpose, is_row)? {
+        NestedContent::Row(row, _) => return read(row, options, bytes_max),
         NestedContent::Tests(row, place) => (row, place),
     };
+    if let Some(language) = options.language {
+        nested::replace_language(&mut row, language);
+    }
+    let has_code = row.has(nested::CODE);
     layout.head(&row, 1)?;
     let mut inflated = InflationBudget::new(bytes_max);
-    let mut unpacked = layout.read_found(row, &place, (1, choice.purpose), &mut inflated)?;
+    let mut unpacked = layout.read_found(row, &place, (1, purpose), &mut inflated)?;
     if !layout.mapping.is_nested() {
         return Ok((layout, unpacked));
+    }
+    // Assertions have no tier of their own, so a request may also take them as public tests, like those of MBPP.
+    if has_code && !options.tiers.contains(&Tier::Private) {
+        for case in &mut unpacked.problem.tests.cases {
+            case.tier = Tier::Public;
+        }
     }
     // The columns of a training set are the user's own, and only its tests are needed here.
     unpacked.ignored.clear();
     // The limits and the comparator are still those of the benchmark that the client has named.
-    let named = choice
-        .benchmark
-        .map(|benchmark| Arc::clone(&benchmark.layouts()[0]));
+    let named = benchmark.map(|benchmark| Arc::clone(&benchmark.layouts()[0]));
     Ok((named.unwrap_or(layout), unpacked))
 }
 
@@ -120,13 +146,13 @@ mod tests {
         let (rest, rows) = split(REQUESTS, "row").unwrap();
         assert_eq!(rest, serde_json::json!([{"a": 1, "row": null}, 2]));
         let [row, none] = rows.try_into().unwrap();
-        let (layout, unpacked) = row.read(None, RowPurpose::Score, 1_000).unwrap();
+        let (layout, unpacked) = row.read(RowOptions::default(), 1_000).unwrap();
         assert_eq!(
             (&*layout.title, unpacked.problem.task.entry_point()),
             ("MBPP", Some("f"))
         );
         assert_eq!(
-            none.read(None, RowPurpose::Score, 1_000),
+            none.read(RowOptions::default(), 1_000),
             Err(RowError::NotObject { found: "null" })
         );
         assert!(split(REQUESTS, "a").is_err());
@@ -135,6 +161,6 @@ mod tests {
     #[test]
     fn oversized_tests_are_rejected() {
         let row = split(REQUESTS, "row").unwrap().1.remove(0);
-        assert_eq!(row.read(None, RowPurpose::Score, 10), Err(RowError::Inflated));
+        assert_eq!(row.read(RowOptions::default(), 10), Err(RowError::Inflated));
     }
 }

@@ -99,7 +99,7 @@ impl AnswerParser {
         row: SentRow,
         bytes_max: usize,
     ) -> Result<PreparedAnswer, ServiceRefusal> {
-        let (layout, unpacked) = match row.read(request.benchmark, request.purpose, bytes_max as u64) {
+        let (layout, unpacked) = match row.read(request.row_options(), bytes_max as u64) {
             Err(RowError::Inflated) => return Err(ServiceRefusal::Unpacked(UNPACKED_BYTES_MAX)),
             read => read.map_err(|error| request.refuse_row(&error.to_string()))?,
         };

@@ -91,6 +91,7 @@ pub(super) struct LayoutKeys {
 #[serde(deny_unknown_fields)]
 pub(super) struct FormKeys {
     pub(super) when: SpannedString,
+    nested: Option<Vec<NameList>>,
     function: Option<Spanned<NameList>>,
     class: Option<SpannedString>,
     tests: Option<Spanned<Vec<Spanned<TestKeys>>>>,
@@ -109,6 +110,7 @@ impl FormKeys {
         judging.harness = form.harness.or(judging.harness.take());
         judging.call = form.call.or(judging.call.take());
         judging.forgeable = form.forgeable.unwrap_or(judging.forgeable);
+        keys.nested = form.nested.unwrap_or(keys.nested);
         keys.tests = form.tests.unwrap_or(keys.tests);
         keys
     }

@@ -15,7 +15,7 @@ use roundhouse_text::line::one_line;
 use roundhouse_text::quote::quoted;
 
 use crate::error::RowError;
-use crate::rows::{nested, python, tested_function, texts_of};
+use crate::rows::{is_arguments, nested, python, tested_function, texts_of};
 use crate::value::{DEPTH_MAX, JsonObject, RowValue};
 
 /// The maximum number of instructions that a template may execute each time it is rendered.
@@ -65,6 +65,9 @@ static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
         }
     });
     environment.add_test("list", |value: &Jinja| value.kind() == ValueKind::Seq);
+    environment.add_test("arguments", |value: &Jinja| {
+        with_value(value, is_arguments).unwrap_or(false)
+    });
     environment.add_function("refuse", |reason: &str| Err::<(), _>(refusal(reason)));
     environment.add_function(
         "tested_function",

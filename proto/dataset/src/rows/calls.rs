@@ -59,6 +59,14 @@ impl StarterCode {
     }
 }
 
+/// Whether [`call`] can read an input.
+pub(crate) fn is_arguments(input: &RowValue) -> bool {
+    match input {
+        RowValue::Text(text) => text.trim_end().lines().all(|line| outline(line).is_ok()),
+        other => matches!(other, RowValue::List(_)),
+    }
+}
+
 /// Generates the code of a test that calls a function. The input is either a list of arguments or a string with one
 /// JSON value per line. In the latter case, a string output is also parsed as JSON.
 pub(super) fn call(

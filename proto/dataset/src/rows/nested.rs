@@ -1,6 +1,7 @@
 //! Finds the tests in a row of a training set. Such sets nest their tests in objects, and in strings that contain JSON
 //! or a Python literal, and the rows of one set differ in the form of their tests.
 
+use roundhouse_proto::Language;
 use roundhouse_text::quote::quoted;
 
 use super::{inner_json, mistyped, python, unexpected, within};
@@ -10,7 +11,7 @@ use crate::value::{JsonObject, RowValue};
 
 /// The fields that a row gets for its tests: inputs and outputs, or a list of Python code.
 const PAIRS: &str = "nested_pairs";
-const CODE: &str = "nested_code";
+pub(crate) const CODE: &str = "nested_code";
 /// The fields that a row gets for what stands beside its tests, and for its first input and output.
 const BESIDE: &str = "nested";
 const FIRST: &str = "nested_first";
@@ -33,15 +34,15 @@ pub(crate) struct TestsPlace {
     fields: Vec<String>,
 }
 
-/// Follows the first of the fields in `groups` that has a value, again and again. A row with two fields of one group is
-/// ambiguous.
+/// Follows the first of the fields in `outer` that has a value, and then those in `groups`, again and again. A row with
+/// two fields of one group is ambiguous.
 pub(crate) fn find(
-    groups: &[NameList],
+    (outer, groups): (&[NameList], &[NameList]),
     mut row: JsonObject,
     is_row: impl Fn(&JsonObject) -> bool,
 ) -> Result<NestedContent, RowError> {
     let mut place = TestsPlace::default();
-    let mut found = match present(groups, &row)[..] {
+    let mut found = match present(outer, &row)[..] {
         [] => {
             place
                 .fields
@@ -109,12 +110,23 @@ pub(crate) fn has_any(groups: &[NameList], row: &JsonObject) -> bool {
     groups.iter().flat_map(|it| &it.0).any(|name| row.has(name))
 }
 
-/// Returns the fields with a value, of the first group that has any.
+/// Replaces the language that stands beside the tests of a row, once they have been found.
+pub(crate) fn replace_language(row: &mut JsonObject, language: Language) {
+    if let Some((_, RowValue::Object(beside))) = row.0.iter_mut().rfind(|(name, _)| name == BESIDE)
+        && beside.has("language")
+    {
+        let tag = RowValue::Text(language.to_string());
+        beside.0.push(("language".to_owned(), tag));
+    }
+}
+
+/// Returns the fields with a value, of the first group that has any. A flag or a count is no such value.
 fn present<'n>(groups: &'n [NameList], object: &JsonObject) -> Vec<&'n str> {
     let has_value = |name: &&str| {
-        object
-            .get(name)
-            .is_some_and(|it| !it.is_null() && it.as_text() != Some(""))
+        object.get(name).is_some_and(|it| {
+            !matches!(it, RowValue::Null | RowValue::Bool(_) | RowValue::Number(_))
+                && it.as_text() != Some("")
+        })
     };
     let mut names = groups
         .iter()

@@ -3,6 +3,7 @@
 
 use roundhouse_dataset::benchmark::protocol::BenchmarkProtocol;
 use roundhouse_dataset::judging::JudgingChoices;
+use roundhouse_dataset::sent::RowOptions;
 use roundhouse_dataset::{Benchmark, RowPurpose};
 use roundhouse_proto::{Comparator, FinishReason, Language, Tier};
 use roundhouse_text::quote::quoted;
@@ -36,10 +37,10 @@ const FIELDS: [&str; 13] = [
 pub(super) struct JudgeRequest {
     pub(super) answer: String,
     pub(super) finish: FinishReason,
-    pub(super) purpose: RowPurpose,
+    purpose: RowPurpose,
     /// The `row` field. Only its path within the request is kept, for use in error messages.
     row: RequestField,
-    pub(super) benchmark: Option<&'static Benchmark>,
+    benchmark: Option<&'static Benchmark>,
     pub(super) protocol: Option<&'static BenchmarkProtocol>,
     /// The language specified in the request.
     language: Option<Language>,
@@ -94,6 +95,15 @@ impl JudgeRequest {
             language,
             choices,
         })
+    }
+
+    pub(super) fn row_options(&self) -> RowOptions<'_> {
+        RowOptions {
+            benchmark: self.benchmark,
+            purpose: self.purpose,
+            language: self.language,
+            tiers: &self.choices.tiers,
+        }
     }
 
     pub(super) fn refuse_row(&self, why: &str) -> ServiceRefusal {
