@@ -10,6 +10,7 @@
 # EVAL_IMAGE   the base image for `roundhouse` and `worker-eval`, which provides the interpreter and packages for
 #              programs; Debian or Ubuntu, python:3.12-slim for instance. Python 3 is installed if it is missing.
 # EVAL_PACKAGES  extra system packages for those images, such as `python3-pandas`, or compilers; README.md lists some.
+# ROUNDHOUSE_COMMIT  the commit that `--version` names, since the build sees no Git repository.
 
 ARG BUILD_IMAGE=rust:1.95-bookworm
 ARG BASE_IMAGE=debian:bookworm-slim
@@ -17,6 +18,7 @@ ARG EVAL_IMAGE=debian:bookworm-slim
 
 FROM ${BUILD_IMAGE} AS build
 ARG BINARIES=
+ARG ROUNDHOUSE_COMMIT=
 WORKDIR /roundhouse
 COPY . .
 RUN if [ -z "$BINARIES" ]; then deploy/dist.sh; fi \
@@ -48,15 +50,17 @@ ENV XDG_STATE_HOME=/data
 ENTRYPOINT ["worker"]
 CMD ["join", "--role", "gen"]
 
-FROM ${EVAL_IMAGE} AS worker-eval
+FROM ${EVAL_IMAGE} AS interpreter
 ARG EVAL_PACKAGES=
 RUN python="$(command -v python3 >/dev/null || echo python3)" \
  && if [ -n "$python$EVAL_PACKAGES" ]; then \
       apt-get update \
       && apt-get install --yes --no-install-recommends $python $EVAL_PACKAGES \
       && rm -rf /var/lib/apt/lists/*; \
-    fi \
- && install -d -m 1777 /data
+    fi
+
+FROM interpreter AS worker-eval
+RUN install -d -m 1777 /data
 COPY --from=build /programs/worker /usr/local/bin/
 VOLUME /data
 ENV XDG_STATE_HOME=/data XDG_CACHE_HOME=/data/cache
@@ -65,11 +69,15 @@ ENTRYPOINT ["worker"]
 CMD ["join", "--role", "eval"]
 
 # EvalPlus needs numpy. The user's directory is mounted at /work. It is also the home, so downloads stay there.
-FROM ${EVAL_IMAGE} AS roundhouse
-ARG EVAL_PACKAGES=
-RUN python="$(command -v python3 >/dev/null || echo python3 python3-numpy)" \
- && apt-get update \
- && apt-get install --yes --no-install-recommends ca-certificates tzdata $python $EVAL_PACKAGES \
+FROM interpreter AS roundhouse
+RUN apt-get update \
+ && apt-get install --yes --no-install-recommends ca-certificates tzdata \
+ && if ! python3 -c 'import numpy' 2>/dev/null; then \
+      case "$(command -v python3)" in \
+        /usr/bin/python3) apt-get install --yes --no-install-recommends python3-numpy ;; \
+        *) python3 -m pip install --no-cache-dir numpy ;; \
+      esac; \
+    fi \
  && rm -rf /var/lib/apt/lists/*
 COPY --from=build /programs/coordinator /usr/local/bin/
 COPY deploy/entrypoint.sh deploy/seccomp-worker.json /usr/share/roundhouse/

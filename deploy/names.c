@@ -1,4 +1,4 @@
-/* Name lookup for the portable binaries, linked into them by `deploy/static.sh`.
+/* Name lookup for the portable binaries, linked into them by `deploy/dist.sh`.
  *
  * A static glibc still reads /etc/nsswitch.conf and loads the modules listed there, which belong to the host's glibc.
  * If that is a different release from ours, the program crashes. So this file overrides nsswitch.conf: hosts are looked
