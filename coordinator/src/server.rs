@@ -233,11 +233,11 @@ impl CoordinatorServer {
         copy: Arc<ResultsCopy>,
         pace: ServerPace,
     ) -> anyhow::Result<(Self, PathBuf)> {
-        let socket = SocketFile::make(&state.data_dir)?;
+        let (socket, listener) = SocketFile::bind(&state.data_dir)?;
         let path = socket.path.clone();
         let specs = state.specs()?;
         let plan = LaunchOptions {
-            listener: ServerListener::Unix(socket.listen()?),
+            listener: ServerListener::Unix(listener),
             security: ServerSecurity::default(),
             url: CoordinatorUrl::of_socket(&socket),
             socket: Some(socket),

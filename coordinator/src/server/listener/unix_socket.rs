@@ -1,7 +1,6 @@
 //! The Unix socket of `coordinator run`.
 
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
-use std::os::unix::net;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
@@ -20,10 +19,10 @@ pub struct SocketFile {
 }
 
 impl SocketFile {
-    /// Chooses a socket path in the data directory. Falls back to a new, private temporary directory if that path is
+    /// Binds a socket in the data directory. Falls back to a new, private temporary directory if that path is
     /// too long for a socket or is not UTF-8, or if its file system cannot hold a private socket, like the
     /// directories that macOS shares with a container.
-    pub fn make(data_dir: &Path) -> anyhow::Result<Self> {
+    pub fn bind(data_dir: &Path) -> anyhow::Result<(Self, UnixListener)> {
         // Use an absolute path, so that workers and `coordinator status` can find the socket from any directory.
         let data_dir = std::path::absolute(data_dir).context("find the working directory")?;
         let path = data_dir.join(SOCKET_FILE);
@@ -32,8 +31,8 @@ impl SocketFile {
             if_found(std::fs::remove_file(&path))
                 .with_context(|| format!("remove the old socket `{}`", path.display()))?;
             let socket = Self { path, own_dir: None };
-            if socket.bind().is_ok() && std::fs::remove_file(&socket.path).is_ok() {
-                return Ok(socket);
+            if let Ok(bound) = socket.listen() {
+                return Ok(bound);
             }
         }
         let own_dir = std::env::temp_dir().join(format!("{SOCKET_DIR_PREFIX}{}", uuid::Uuid::new_v4()));
@@ -43,26 +42,21 @@ impl SocketFile {
             .with_context(|| format!("create `{}` for the socket", own_dir.display()))?;
         std::fs::set_permissions(&own_dir, std::fs::Permissions::from_mode(0o700))
             .with_context(|| format!("restrict the permissions of `{}`", own_dir.display()))?;
-        Ok(Self {
+        let socket = Self {
             path: own_dir.join(SOCKET_FILE),
             own_dir: Some(own_dir),
-        })
+        };
+        socket.listen()
     }
 
     /// Binds the socket. Only the current user may connect.
-    pub fn listen(&self) -> anyhow::Result<UnixListener> {
-        let listener = self.bind()?;
-        listener.set_nonblocking(true)?;
-        Ok(UnixListener::from_std(listener)?)
-    }
-
-    fn bind(&self) -> anyhow::Result<net::UnixListener> {
-        let listener = net::UnixListener::bind(&self.path)
-            .with_context(|| format!("listen on `{}`", self.path.display()))?;
+    fn listen(self) -> anyhow::Result<(Self, UnixListener)> {
+        let listener =
+            UnixListener::bind(&self.path).with_context(|| format!("listen on `{}`", self.path.display()))?;
         // Restrict the socket itself, because an existing data directory may be accessible to other users.
         std::fs::set_permissions(&self.path, std::fs::Permissions::from_mode(0o600))
             .with_context(|| format!("restrict the permissions of `{}`", self.path.display()))?;
-        Ok(listener)
+        Ok((self, listener))
     }
 }
 
