@@ -53,8 +53,8 @@ fn slow_worker_start_is_not_a_warning() {
     let stderr = fs::read_to_string(&log).unwrap();
     assert!(status.success(), "{stderr}");
     assert_eq!(
-        [note, "blocked"].map(|words| grep(&stderr, &[words])),
-        [1, 0],
+        [note, "ROUNDHOUSE_LOG=info", "blocked"].map(|words| grep(&stderr, &[words])),
+        [1, 1, 0],
         "{stderr}"
     );
 }

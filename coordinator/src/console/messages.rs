@@ -10,7 +10,7 @@ use roundhouse_core::views::summary::{ProblemOutcome, RunSummary};
 use roundhouse_proto::amounts::{counted, plural};
 use roundhouse_proto::endpoint::ApiFormat;
 use roundhouse_proto::log::{self, Message};
-use roundhouse_proto::{Audit, FinishReason, Language, Role, StopReason};
+use roundhouse_proto::{Audit, FinishReason, Language, StopReason};
 
 use roundhouse_dataset::quarantine::QuarantineError;
 use roundhouse_dataset::samples::SamplesError;
@@ -299,11 +299,10 @@ pub fn without_tests(run: &RunSummary) {
 /// Returns the hint for a blocked `coordinator run`. `resume` is the command that resumes the run.
 pub fn stuck_hint(stuck: &StallReason, resume: &str) -> String {
     match stuck {
-        StallReason::NoWorker {
-            role: Role::Gen | Role::Eval,
+        StallReason::NoWorker { .. } => {
+            format!("if it does not start, press Ctrl-C and run `ROUNDHOUSE_LOG=info {resume}` to see why")
         }
-        | StallReason::Draining { .. }
-        | StallReason::NoTime { .. } => format!(
+        StallReason::Draining { .. } | StallReason::NoTime { .. } => format!(
             "this run starts its own workers; for the reason, see the messages above, or run \
              `ROUNDHOUSE_LOG=info {resume}`"
         ),
@@ -415,9 +414,10 @@ mod tests {
         let endpoint = "deepseek".to_owned();
         for (stuck, hint) in [
             (
-                StallReason::NoWorker { role: Role::Eval },
-                "this run starts its own workers; for the reason, see the messages above, or run \
-                 `ROUNDHOUSE_LOG=info coordinator run --resume d`",
+                StallReason::NoWorker {
+                    role: roundhouse_proto::Role::Eval,
+                },
+                "if it does not start, press Ctrl-C and run `ROUNDHOUSE_LOG=info coordinator run --resume d` to see why",
             ),
             (
                 StallReason::NoEndpoint {

@@ -233,14 +233,6 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
     }
 
     fn blocked(&mut self, reason: StallReason) {
-        // The run starts its own workers, and warns separately if one exits.
-        if let StallReason::NoWorker { role } = reason {
-            let activity = activity(role);
-            self.printer.print_line(format!(
-                "note: waiting for the {activity} worker to start, which takes longer on a busy host"
-            ));
-            return;
-        }
         // Sanitize the reason, which contains text from endpoints and workers.
         let why = one_line(&reason.to_string(), MESSAGE_CHARS_MAX);
         if reason.is_pause() {
@@ -255,9 +247,17 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
             self.no_model = Some(reason);
             return;
         }
-        self.is_blocked = true;
-        self.printer
-            .print_line(Message::warning(format!("the run is blocked: {why}")));
+        // The run starts its own workers, and warns separately if one exits.
+        if let StallReason::NoWorker { role } = reason {
+            let activity = activity(role);
+            self.printer.print_line(format!(
+                "note: waiting for the {activity} worker to start, which takes longer on a busy host"
+            ));
+        } else {
+            self.is_blocked = true;
+            self.printer
+                .print_line(Message::warning(format!("the run is blocked: {why}")));
+        }
         self.printer
             .print_line(format!("hint: {}", stuck_hint(&reason, &self.resume)));
     }
