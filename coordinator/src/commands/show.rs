@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use clap::Args;
@@ -16,6 +16,7 @@ use super::{print_json_or, problem_files};
 use crate::console::exit_code;
 use roundhouse_results::pages::run_data::{RunData, SampleTableRow};
 use roundhouse_results::report::evaluation::{EvaluationView, TestOutcome};
+use roundhouse_results::report::failures::FailureCause;
 use roundhouse_results::report::summary::{SUMMARY_FILE, SampleOutcome};
 use roundhouse_results::run_dir::{ProblemReader, name};
 use roundhouse_results::sentences::EN;
@@ -66,19 +67,22 @@ struct ProblemDetails {
 /// Shows a problem.
 pub fn run(args: &ShowArgs) -> anyhow::Result<()> {
     let files = ProblemReader::open(&args.run_dir)?;
-    let shown = ProblemDetails::read(&files, &directory(&files, &args.problem)?)?;
+    let summary = read_summary(&args.run_dir, &args.problem);
+    let by_number = args.problem.parse().ok().map(problem_name);
+    let mut names = [args.problem.clone()].into_iter().chain(by_number);
+    let shown = match names.find(|name| files.has(name)) {
+        // A run in progress has a problem's files, but no summary.
+        Some(name) => ProblemDetails::read(&files, &name, summary.ok().as_ref())?,
+        None => {
+            let summary = summary?;
+            ProblemDetails::read(&files, directory(&summary, args)?, Some(&summary))?
+        }
+    };
     print_json_or(args.json, &shown, &shown.text())
 }
 
-/// Resolves `problem` to the name of its directory.
-fn directory(files: &ProblemReader, problem: &str) -> anyhow::Result<String> {
-    let run_dir = files.run_dir();
-    let by_number = problem.parse().map(problem_name);
-    for name in [Ok(problem.to_owned()), by_number].into_iter().flatten() {
-        if files.has(&name) {
-            return Ok(name);
-        }
-    }
+/// Reads the summary. An error explains why `problem` cannot be found without it.
+fn read_summary(run_dir: &Path, problem: &str) -> anyhow::Result<RunData> {
     let path = run_dir.join(SUMMARY_FILE);
     let summary = match fs::read(&path) {
         Ok(summary) => summary,
@@ -97,9 +101,14 @@ fn directory(files: &ProblemReader, problem: &str) -> anyhow::Result<String> {
         ),
         Err(error) => return Err(error).with_context(|| format!("read `{}`", path.display())),
     };
-    let summary = RunData::parse(&summary, &[]).with_context(|| format!("read `{}`", path.display()))?;
-    match summary.rows.into_iter().find(|row| row.source_id == problem) {
-        Some(row) if name::check(&row.id).is_ok() => Ok(row.id),
+    RunData::parse(&summary, &[]).with_context(|| format!("read `{}`", path.display()))
+}
+
+/// Finds the name of a problem's directory by its id in the data set.
+fn directory<'s>(summary: &'s RunData, args: &ShowArgs) -> anyhow::Result<&'s str> {
+    let ShowArgs { run_dir, problem, .. } = args;
+    match summary.rows.iter().find(|row| row.source_id == *problem) {
+        Some(row) if name::check(&row.id).is_ok() => Ok(&row.id),
         Some(_) | None => Err(exit_code::usage(format!(
             "`{}` has no problem `{}`",
             run_dir.display(),
@@ -109,11 +118,9 @@ fn directory(files: &ProblemReader, problem: &str) -> anyhow::Result<String> {
 }
 
 impl ProblemDetails {
-    fn read(run: &ProblemReader, problem: &str) -> anyhow::Result<Self> {
+    fn read(run: &ProblemReader, problem: &str, summary: Option<&RunData>) -> anyhow::Result<Self> {
         let files = problem_files::read(run, problem)?;
         let input = files.failed_test.as_ref().and_then(|test| test["input"].as_str());
-        let summary = fs::read(run.run_dir().join(SUMMARY_FILE)).ok();
-        let summary = summary.and_then(|summary| RunData::parse(&summary, &[]).ok());
         let row = summary
             .iter()
             .flat_map(|run| &run.rows)
@@ -126,7 +133,7 @@ impl ProblemDetails {
             program: files.program,
             command: files.command,
             evaluation: files.evaluation,
-            known_fault: summary.as_ref().and_then(|run| run.fault_of(row?)),
+            known_fault: summary.and_then(|run| run.fault_of(row?)),
             row: row.cloned(),
         })
     }
@@ -173,14 +180,13 @@ impl ProblemDetails {
 
     /// Explains why the problem has no test results. Returns a title and a sentence.
     fn without_evaluation(&self) -> (&'static str, String) {
-        let row = self.row.as_ref().filter(|row| !row.reason.is_empty());
-        match row.map(|row| (row.result, row.tests, &row.reason)) {
-            Some((SampleOutcome::Failed, 0, _)) => ("failed", "the problem has no tests".to_owned()),
-            Some((SampleOutcome::Failed, _, reason)) => (
+        match &self.row {
+            Some(row) if row.result == SampleOutcome::Error => ("infrastructure error", row.reason.clone()),
+            Some(row) if row.result == SampleOutcome::Failed && row.tests == 0 => ("failed", "the problem has no tests".to_owned()),
+            Some(row) if matches!(row.cause, Some(FailureCause::NoProgram | FailureCause::CutOff)) => (
                 "failed",
-                format!("the model gave no complete program; stop reason: {reason}"),
+                format!("the model gave no complete program; stop reason: {}", row.reason),
             ),
-            Some((SampleOutcome::Error, _, reason)) => ("infrastructure error", reason.clone()),
             _ => (
                 "no test results",
                 "the program has not been judged; for a run of an older release, `coordinator report RUN_DIR` \

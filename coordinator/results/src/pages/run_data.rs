@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 pub use self::changes::ProgramChange;
+use crate::report::failures::FailureCause;
 use crate::report::paired::SolveCounts;
 use crate::report::provenance::Provenance;
 use crate::report::subject::RunSubject;
@@ -52,6 +53,9 @@ pub struct SampleTableRow {
     pub verdict: String,
     /// The reason why there is no program, or the infrastructure error message.
     pub reason: String,
+    /// Why the sample failed. Only a summary has this, not the overview that is made from it.
+    #[serde(skip)]
+    pub cause: Option<FailureCause>,
     /// The number of passed tests.
     pub passed_tests: u32,
     /// The total number of tests.
@@ -269,6 +273,7 @@ impl From<ProblemResult> for SampleTableRow {
                 None if verdict.is_empty() => result.stop_reason.unwrap_or_default(),
                 None => String::new(),
             },
+            cause: result.failure_cause,
             id: result.instance_id,
             difficulty: result.difficulty,
             tags: result.tags,
