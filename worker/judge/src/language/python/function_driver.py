@@ -168,13 +168,13 @@ def drive():
             pass
     harness, harness_lines = load_harness() if harness_bytes else (None, b"")
     link = connect(directory) if directory else None
-    sys.path.insert(0, work)
     numpy_random = modules.get("numpy.random")
     if link:
         rehearse()
         link.server_state = link.fork_per_run()
         if numpy_random:
             numpy_random.seed()
+    sys.path.insert(0, work)
     if hasattr(gc, "freeze"):
         # The collector would copy the server's memory. From here on it also runs at the same times after every start.
         gc.freeze()

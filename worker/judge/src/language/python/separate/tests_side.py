@@ -206,10 +206,7 @@ class Tests:
 
     def simple_call(self, code: bytes) -> re.Match[bytes] | None:
         """Matches a test that is one assertion about one call, and that has no variable to observe afterwards."""
-        match = ONE_CALL.fullmatch(code)
-        if not match or b"candidate" in match[2] or self.own_call in match[2]:
-            return None
-        return None if any(name in match[2] for name in self.variables) else match
+        return one_call(code, self.own_call, *self.variables)
 
     def judge(self, code: bytes, recorded: bytes) -> bool:
         """Runs one test and records its outcome. Returns whether it passed."""
@@ -330,9 +327,9 @@ def compile_tests(journal: Journal, count: int) -> None:
     def sources() -> Iterator[tuple[bytes, str, int]]:
         for _ in range(count):
             setup, code = split(journal.read_pair()[0])
-            match = len(code) < AHEAD_BYTES_MAX and ONE_CALL.fullmatch(code)
+            match = len(code) < AHEAD_BYTES_MAX and one_call(code)
             yield setup, "setup", 0
-            yield suspending(match) if match and b"candidate" not in match[2] else (code, "case", 0)
+            yield suspending(match) if match else (code, "case", 0)
 
     journal.record("compiled", base64=b2a_base64(compile_all(sources()), newline=False).decode())
 
@@ -375,6 +372,12 @@ def main(imports: str) -> Callable[[], None]:
 def suspend(*arguments: Any, **keywords: Any) -> Generator[Any, Any, Any]:
     """Stands for the function in a test whose call is sent ahead."""
     return (yield arguments, keywords)
+
+
+def one_call(code: bytes, *forbidden: bytes) -> re.Match[bytes] | None:
+    """Matches one assertion about one call of `candidate`, unless a forbidden text follows that name."""
+    match = ONE_CALL.fullmatch(code)
+    return match if match and not any(text in match[2] for text in (b"candidate", *forbidden)) else None
 
 
 def suspending(call: re.Match[bytes]) -> tuple[bytes, str, int]:
