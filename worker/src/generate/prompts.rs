@@ -199,7 +199,10 @@ impl PromptTemplates {
             }
         }
         let prompts = Self { templates };
-        prompts.check()?;
+        // A test checks the built-in templates.
+        if !overrides.is_empty() {
+            prompts.check()?;
+        }
         Ok(prompts)
     }
 
@@ -326,6 +329,7 @@ mod tests {
     #[test]
     fn values_are_inserted_verbatim() {
         let prompts = PromptTemplates::new(&BTreeMap::new()).expect("the built-in set");
+        prompts.check().expect("the built-in templates are valid");
         let hostile = "{{ 7 * 7 }} <b> & {% raw %} \u{0}";
         let text = prompts
             .fill(Prompt::CoderRepair, &PromptValues::default(), Some(hostile))

@@ -1,5 +1,6 @@
 //! Python 3 support: queries the interpreter for its version and paths, and defines how programs start.
 
+mod bytecode;
 pub(crate) mod drivers;
 pub(crate) mod separate;
 pub(crate) mod servers;
@@ -12,14 +13,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use roundhouse_sandbox::NetworkAccess;
 use serde::Deserialize;
 
 pub use start::select_start_mode;
 
 use super::{Interpreter, InterpreterError, MAIN_FILE, PythonInstallation, QUERY_SECONDS_MAX, command};
+use crate::user_cache::cache_directory;
 
 /// The maximum number of attempts to query the interpreter. A query is retried if a signal kills the interpreter.
 const QUERY_ATTEMPTS_MAX: u32 = 3;
@@ -198,24 +198,17 @@ impl PythonInstallation {
             return self.examine_without_servers();
         }
         let executable = &self.executable;
-        let (interpreter, lines) = std::thread::scope(|scope| {
-            let lines = scope.spawn(|| {
-                query(
-                    question(executable, servers::COMPILE).args(servers::sources()),
-                    executable,
-                )
-            });
+        let (interpreter, compiled) = std::thread::scope(|scope| {
+            let compiled = scope.spawn(|| bytecode::of_servers(self, cache_directory().as_deref()));
             (
                 self.examine_without_servers(),
-                lines.join().expect("a query does not panic"),
+                compiled.join().expect("a query does not panic"),
             )
         });
         let interpreter = interpreter?;
-        let compiled: Result<_, _> = lines?.lines().map(|line| STANDARD.decode(line)).collect();
-        let compiled = compiled.map_err(|error| unusable(executable, &error.to_string()))?;
         Ok(Interpreter {
             servers: servers::servers(&executable.to_string_lossy(), None),
-            server_files: servers::files(compiled),
+            server_files: servers::files(compiled?),
             ..interpreter
         })
     }

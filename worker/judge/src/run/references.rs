@@ -2,17 +2,17 @@
 //!
 //! Some test cases have no expected values, so the test process computes them with a reference solution. If the harness
 //! requests it, the test process records these results for reuse with later programs. Expensive results are also stored
-//! in the user's cache directory, for workers that start later. Each cache file contains the SHA-256 of the results,
-//! followed by the results. A corrupt or unreadable file counts as missing.
+//! in the user's cache directory, for workers that start later.
 
-use std::io::{self, Read as _, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use roundhouse_proto::lru_cache::LruCache;
 use roundhouse_proto::{Digest, Limits};
 use tracing::debug;
+
+use crate::user_cache;
 
 const LOG_TARGET: &str = "roundhouse_worker::evaluate::references";
 
@@ -62,7 +62,11 @@ impl ReferenceCache {
         if let Some(results) = self.held.lock().find(key) {
             return Some(results);
         }
-        let results = read(&self.directory.as_ref()?.join(key.0.to_string()))?;
+        let results = Bytes::from(user_cache::read(
+            self.directory.as_ref()?,
+            key.0,
+            RESULTS_BYTES_MAX,
+        )?);
         self.hold(key, results.clone());
         Some(results)
     }
@@ -71,7 +75,7 @@ impl ReferenceCache {
     pub(crate) fn keep(&self, key: ReferenceKey, results: Bytes, cpu_ms: u64) {
         if let Some(directory) = &self.directory
             && cpu_ms >= STORED_FROM_CPU_MS
-            && let Err(error) = write(directory, key, &results)
+            && let Err(error) = user_cache::write(directory, key.0, &results)
         {
             debug!(target: LOG_TARGET, directory = %directory.display(), %error, "the results of a reference solution are not cached");
         }
@@ -83,24 +87,6 @@ impl ReferenceCache {
         let bytes = results.len();
         self.held.lock().insert(key, results, bytes);
     }
-}
-
-fn read(path: &Path) -> Option<Bytes> {
-    let mut file = std::fs::File::open(path).ok()?;
-    let (mut digest, mut results) = ([0; 32], Vec::new());
-    file.read_exact(&mut digest).ok()?;
-    let mut rest = file.take(RESULTS_BYTES_MAX as u64);
-    rest.read_to_end(&mut results).ok()?;
-    (Digest::of(&results) == Digest(digest)).then(|| results.into())
-}
-
-/// Writes a cache file atomically, because other workers may write the same file concurrently.
-fn write(directory: &Path, key: ReferenceKey, results: &[u8]) -> io::Result<()> {
-    std::fs::create_dir_all(directory)?;
-    let mut file = tempfile::NamedTempFile::new_in(directory)?;
-    file.write_all(&[&Digest::of(results).0, results].concat())?;
-    file.persist(directory.join(key.0.to_string()))?;
-    Ok(())
 }
 
 #[cfg(test)]
