@@ -7,6 +7,7 @@
 mod completions;
 mod fixtures;
 mod help;
+mod version;
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};

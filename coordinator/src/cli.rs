@@ -26,7 +26,7 @@ use crate::spec::args;
 #[derive(Debug, Parser)]
 #[command(
     name = "coordinator",
-    version,
+    version = roundhouse_proto::release::name(),
     propagate_version = true,
     after_help = "To try it without a model or an API key: `coordinator run --model reference`\n\
                   For help with a command: `coordinator help <COMMAND>`"

@@ -38,6 +38,7 @@ pub mod names;
 pub mod open_files;
 pub mod problem;
 pub mod recording;
+pub mod release;
 pub mod run;
 pub mod session;
 pub mod shell;

@@ -10,7 +10,7 @@ use proc_macro2::{Delimiter, TokenStream, TokenTree};
 use roundhouse_tests::workspace;
 
 /// The crates' directories, from the highest layer to the lowest.
-const CRATES: [&str; 10] = [
+const CRATES: [&str; 11] = [
     "coordinator",
     "coordinator/results",
     "coordinator/storage",
@@ -21,6 +21,7 @@ const CRATES: [&str; 10] = [
     "proto/dataset",
     "proto/text",
     "proto",
+    "proto/commit",
 ];
 /// Dependencies that point down, but that are still not allowed. Reports are built from stored records alone.
 const FORBIDDEN: [(&str, &str); 1] = [("coordinator/results", "proto/dataset")];

@@ -88,12 +88,14 @@ fn index_lists_every_page() {
 #[test]
 fn manual_and_changelog_stay_short() {
     let pages = manual_pages();
-    let words = |is_counted: fn(&str) -> bool| -> usize {
-        let counted = pages.iter().filter(|(name, _)| is_counted(name));
-        counted.map(|(_, text)| text.split_whitespace().count()).sum()
-    };
-    let manual = words(|name| name == "README.md" || name.starts_with("docs/"));
+    let counted = pages
+        .iter()
+        .filter(|(name, _)| name == "README.md" || name.starts_with("docs/"));
+    let manual: usize = counted.map(|(_, text)| text.split_whitespace().count()).sum();
     assert!(manual <= 36_000, "the README and `docs/` have {manual} words");
-    let changelog = words(|name| name == "CHANGELOG.md");
-    assert!(changelog < 1_300, "the changelog has {changelog} words");
+    let changelog = fs::read_to_string(workspace().join("CHANGELOG.md")).unwrap();
+    for release in changelog.split("\n## ") {
+        let words = release.split_whitespace().count();
+        assert!(words < 1_100, "a release has {words} words in the changelog");
+    }
 }

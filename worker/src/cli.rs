@@ -13,7 +13,7 @@ use crate::commands::{EXIT_USAGE, health, join};
 
 /// Generate programs with a language model, and judge programs in a sandbox.
 #[derive(Debug, Parser)]
-#[command(name = "worker", version, propagate_version = true)]
+#[command(name = "worker", version = roundhouse_proto::release::name(), propagate_version = true)]
 pub struct WorkerCli {
     /// The subcommand.
     #[command(subcommand)]

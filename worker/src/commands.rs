@@ -24,6 +24,11 @@ pub fn judging_runtime(cores: usize) -> std::io::Result<tokio::runtime::Runtime>
         .build()
 }
 
+/// Returns the number of cores available to this process.
+pub fn cores() -> u32 {
+    std::thread::available_parallelism().map_or(1, |n| u32::try_from(n.get()).unwrap_or(u32::MAX))
+}
+
 /// Whether programs may run in these sandboxes. Prints any warning, or the reason if programs may not run.
 #[cfg(feature = "judge")]
 fn is_admitted(

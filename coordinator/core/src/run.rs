@@ -201,7 +201,7 @@ pub struct RunSpec {
     pub run: RunId,
     /// When the run was started.
     pub started: WallTimestamp,
-    /// The version of the program that started the run.
+    /// The [name of the build](roundhouse_proto::release) that started the run.
     pub version: String,
     /// The settings of the run's sessions.
     #[serde(with = "tagged")]

@@ -16,7 +16,7 @@ use super::{DataDirArgs, credential};
 use crate::client::table::print;
 use crate::console::messages::{hint, warning};
 use crate::server::auth::{CredentialList, SecurityDir, credentials_file};
-use crate::spec::build::is_of_one_run;
+use crate::spec::single_run::is_of_one_run;
 use roundhouse_storage::backup::{BackupTime, restore, save};
 use roundhouse_text::number::bytes;
 

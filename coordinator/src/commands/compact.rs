@@ -14,7 +14,7 @@ use super::DataDirArgs;
 use crate::client::table::print;
 use crate::console::messages::{note, warning};
 use crate::server::PersistentState;
-use crate::spec::build::{is_of_one_run, submitted_blob};
+use crate::spec::single_run::{is_of_one_run, submitted_blob};
 use roundhouse_storage::blobs::audit::{BlobTotals, SweepMode, SweepReport};
 use roundhouse_storage::blobs::named::named;
 use roundhouse_storage::registry::RunRegistry;

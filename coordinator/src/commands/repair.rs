@@ -16,7 +16,7 @@ use crate::console::exit_code;
 use crate::console::messages::{note, warning};
 use crate::server::PersistentState;
 use crate::server::rpc::blobs_of;
-use crate::spec::build::{is_of_one_run, submitted_blob};
+use crate::spec::single_run::{is_of_one_run, submitted_blob};
 use roundhouse_storage::blobs::named::needed;
 use roundhouse_storage::registry::RunRegistry;
 use roundhouse_storage::store::repair::{RepairOutcome, repair};

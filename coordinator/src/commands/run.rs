@@ -38,13 +38,13 @@ use crate::server::PersistentState;
 use crate::server::driver::stamp;
 use crate::spec::args::RunArgs;
 use crate::spec::args::method::MethodChoice;
-use crate::spec::build;
 use crate::spec::build::{GivenSamples, RunPlan};
 use crate::spec::endpoints::ConfiguredEndpoints;
 use crate::spec::environment;
 use crate::spec::estimate::RunEstimate;
 use crate::spec::inputs::{ProblemOrigin, RunInputs};
 use crate::spec::model_servers::ModelServers;
+use crate::spec::single_run;
 use crate::spec::test_packages::{self, BackgroundCheck};
 use roundhouse_dataset::LoadedDataset;
 use roundhouse_dataset::benchmark::environment::PythonEnvironment;
@@ -53,7 +53,7 @@ use roundhouse_results::run_dir::RunDir;
 use roundhouse_results::sentences::Texts;
 use roundhouse_storage::blobs::BlobStore;
 use roundhouse_storage::data_dir::{STATE_DIR, state_dir_of, write_state_link};
-use roundhouse_worker::commands::judging_runtime;
+use roundhouse_worker::commands::{cores, judging_runtime};
 
 /// The number of concurrent evaluations per core. Writing a result to disk usually takes longer than running the
 /// program, and sandboxes should not sit idle during that write.
@@ -135,11 +135,6 @@ fn isolation_of(args: &RunArgs) -> IsolationFlags {
         allow_loopback: args.host.allow_loopback,
         programs_are_ours: false,
     }
-}
-
-/// Returns the number of cores available to this process.
-fn cores() -> u32 {
-    std::thread::available_parallelism().map_or(1, |n| u32::try_from(n.get()).unwrap_or(u32::MAX))
 }
 
 fn variable(name: &str) -> Option<String> {
@@ -379,7 +374,7 @@ async fn resume(args: &RunArgs, path: &Path, interpreter: &PythonInstallation) -
         Some(spec) => (Arc::clone(&spec), Event::RetryRequested { run: spec.run }),
         // The run was killed before its first record was written, but its specification is stored.
         None => {
-            let (spec, spec_blob) = build::submitted(&data_dir, &state.blobs)?;
+            let (spec, spec_blob) = single_run::submitted(&data_dir, &state.blobs)?;
             let spec = Arc::new(spec);
             (
                 Arc::clone(&spec),
@@ -541,7 +536,7 @@ fn servers_of_resumed(args: &RunArgs, spec: &RunSpec, data_dir: &Path) -> anyhow
 /// Opens the state in a user-specified directory, which must not already contain a run.
 fn open_new_state(data_dir: &Path) -> anyhow::Result<PersistentState> {
     let state = PersistentState::open(data_dir)?;
-    if !state.stored.runs.is_empty() || build::submitted(data_dir, &state.blobs).is_ok() {
+    if !state.stored.runs.is_empty() || single_run::submitted(data_dir, &state.blobs).is_ok() {
         return Err(exit_code::usage(format!(
             "`{}` contains the state of another run\n\
              hint: choose an empty or new directory with `--data-dir`",

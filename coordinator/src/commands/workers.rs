@@ -91,6 +91,7 @@ fn rows(workers: &[SeenWorker]) -> String {
         "HEARD",
         "ENDPOINTS",
         "LABELS",
+        "VERSION",
     ];
     let row = |worker: &SeenWorker| {
         let loads = worker.roles.iter();
@@ -111,6 +112,7 @@ fn rows(workers: &[SeenWorker]) -> String {
             ago(worker.silent_ms),
             listed(worker.endpoints.iter().map(endpoint)),
             listed(worker.labels.iter().map(|(key, value)| format!("{key}={value}"))),
+            worker.build.clone(),
         ]
     };
     table(headings, &workers.iter().map(row).collect::<Vec<_>>())
@@ -152,10 +154,10 @@ mod tests {
     #[test]
     fn table_explains_disabled_endpoint() {
         let wanted = "\
-NAME    STATE     BUSY               LANGUAGES       ISOLATION  HEARD      ENDPOINTS                                     LABELS
-gen-1   draining  gen 5/8            -               -          now        deepseek (disabled: 401 Unauthorized), local  -
-eval-1  joined    eval 1/2           CPython 3.13.5  full-nocg  90 s ago   -                                             gpu=none, rack=b3
-both    lost      gen 0/2, eval 1/4  -               -          5 min ago  -                                             -
+NAME    STATE     BUSY               LANGUAGES       ISOLATION  HEARD      ENDPOINTS                                     LABELS             VERSION
+gen-1   draining  gen 5/8            -               -          now        deepseek (disabled: 401 Unauthorized), local  -                  0.1.0
+eval-1  joined    eval 1/2           CPython 3.13.5  full-nocg  90 s ago   -                                             gpu=none, rack=b3  0.1.0
+both    lost      gen 0/2, eval 1/4  -               -          5 min ago  -                                             -                  0.1.0
 ";
         assert_eq!(rows(&fleet_of_three()), wanted);
     }

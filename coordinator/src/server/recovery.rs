@@ -13,7 +13,7 @@ use roundhouse_proto::{Digest, RunId, is_default};
 
 use super::PersistentState;
 use crate::server::driver::CoreClock;
-use crate::spec::build;
+use crate::spec::single_run;
 use roundhouse_results::report::summary::SUMMARY_FILE;
 use roundhouse_storage::registry::RunRegistry;
 use roundhouse_storage::store::{RecordStore, StoreError};
@@ -38,7 +38,7 @@ impl StoredRuns {
         registry: &RunRegistry,
     ) -> anyhow::Result<Self> {
         let stored: BTreeSet<RunId> = state.stored.runs.iter().map(|record| record.run).collect();
-        if build::is_of_one_run(&state.data_dir) {
+        if single_run::is_of_one_run(&state.data_dir) {
             let run = stored
                 .first()
                 .map(|run| format!(" (run {run})"))

@@ -195,7 +195,7 @@ fn rejection(hello: &v1::Hello) -> Option<CoordMsg> {
     let reason = format!(
         "this coordinator ({}) supports protocol versions {least} to {most}, but the worker ({build}) \
          supports {} to {}; use the same release for both",
-        env!("CARGO_PKG_VERSION"),
+        roundhouse_proto::release::name(),
         hello.protocol_min,
         hello.protocol_max,
     );

@@ -1,7 +1,7 @@
 //! Builds a run's specification. Large parts of the problems become blobs, and the rest goes in the [`RunSpec`].
 
 use std::collections::BTreeMap;
-use std::io::{self, Write};
+use std::io;
 use std::path::Path;
 use std::str::FromStr as _;
 
@@ -25,7 +25,7 @@ use crate::spec::checker::{ComparatorRules, read_quarantine};
 use crate::spec::inputs::{ProblemOrigin, RunInputs};
 use crate::spec::presets;
 use crate::spec::survey::ProblemSurvey;
-use crate::spec::{estimate, protocol};
+use crate::spec::{estimate, protocol, single_run};
 use roundhouse_dataset::judging::{self, JudgingChoices, ProblemRule};
 use roundhouse_dataset::quarantine::QuarantineFile;
 use roundhouse_dataset::samples::{ProgramSample, SampleSet};
@@ -39,8 +39,6 @@ use roundhouse_results::run_dir::name::{SAMPLE_PREFIX, safe_names};
 use roundhouse_storage::blobs::BlobStore;
 use roundhouse_worker::generate::assembly::CodeAssembler;
 
-/// The file that holds the specification's digest, used until the store has a record of the run.
-const SUBMITTED_FILE: &str = "submitted";
 /// The maximum number of hidden test cases that the `reference` model returns as its tests when a problem has no public
 /// cases.
 const REFERENCE_CASES_MAX: usize = 3;
@@ -314,9 +312,7 @@ impl<'a> RunPlan<'a> {
             blobs.put_pack(programs).context(STORE)?;
         }
         let spec_blob = store_with_parts(&spec, parts, blobs)?;
-        let place = data_dir.join(SUBMITTED_FILE);
-        write_synced(&place, &format!("{spec_blob}\n"))
-            .with_context(|| format!("write `{}`", place.display()))?;
+        single_run::record(data_dir, spec_blob)?;
         Ok((spec, spec_blob))
     }
 
@@ -559,6 +555,7 @@ impl<'a> RunPlan<'a> {
             (!roundhouse_proto::is_default(&category)).then_some((problem.position, category))
         });
         let mut spec = RunSpec {
+            version: roundhouse_proto::release::name().to_owned(),
             model_at: self.model_at.clone(),
             lang: args.output.lang.unwrap_or_default(),
             files: args.output.files,
@@ -667,34 +664,4 @@ fn reference_material(problem: &Problem, language: Language, base: Option<&BaseP
         }),
         cases,
     }
-}
-
-/// Whether a data directory belongs to a single `coordinator run`.
-pub fn is_of_one_run(data_dir: &Path) -> bool {
-    data_dir.join(SUBMITTED_FILE).exists()
-}
-
-/// Returns the specification's digest from a single-run data directory, or `None` for any other data directory.
-pub fn submitted_blob(data_dir: &Path) -> Option<Digest> {
-    let text = std::fs::read_to_string(data_dir.join(SUBMITTED_FILE)).ok()?;
-    text.trim_end().parse().ok()
-}
-
-/// Loads a run's specification and the specification's digest, for a run that has no record in the store yet.
-///
-/// # Errors
-/// Fails if the specification is missing or cannot be read.
-pub fn submitted(data_dir: &Path, blobs: &BlobStore) -> anyhow::Result<(RunSpec, Digest)> {
-    let place = data_dir.join(SUBMITTED_FILE);
-    let reading = || format!("read `{}`", place.display());
-    let text = std::fs::read_to_string(&place).with_context(reading)?;
-    let spec_blob: Digest = text.trim_end().parse().with_context(reading)?;
-    let spec = serde_json::from_slice(&blobs.read(&spec_blob)?).context("read the settings of the run")?;
-    Ok((spec, spec_blob))
-}
-
-fn write_synced(path: &Path, text: &str) -> std::io::Result<()> {
-    let mut file = std::fs::File::create(path)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()
 }

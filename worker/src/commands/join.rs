@@ -1,6 +1,7 @@
 //! `worker join`: sets up the worker's roles, connects to the coordinator, and runs jobs until the worker leaves.
 
 use std::collections::BTreeMap;
+#[cfg(feature = "judge")]
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -182,7 +183,7 @@ pub fn run(args: &JoinArgs) -> anyhow::Result<ExitCode> {
     );
     let runtime = match args.roles.contains(&Role::Gen) {
         true => tokio::runtime::Runtime::new(),
-        false => super::judging_runtime(cores()),
+        false => super::judging_runtime(super::cores() as usize),
     };
     let runtime = runtime.context("start the runtime")?;
     let code = runtime.block_on(async {
@@ -228,7 +229,7 @@ async fn join(
     for warning in warnings {
         print_message(Message::warning(warning));
     }
-    let cores = cores();
+    let cores = super::cores();
     let slots = slots(args, cores);
     let labels = labels::gather(&args.labels)?;
     // All workers started by a benchmark run inherit the same environment, but only one process can bind the metrics
@@ -269,13 +270,13 @@ async fn join(
     let hello = Hello {
         protocol_min: PROTOCOL_VERSION_MIN,
         protocol_max: PROTOCOL_VERSION,
-        build: env!("CARGO_PKG_VERSION").to_owned(),
+        build: roundhouse_proto::release::name().to_owned(),
         worker: data_dir.worker,
         name,
         languages: Vec::new(),
         isolation: None,
         slots,
-        cores: u32::try_from(cores).unwrap_or(u32::MAX),
+        cores,
         boot_id: boot_id(),
         cpu_limits: CpuLimits::default(),
         labels,
@@ -369,18 +370,13 @@ async fn join(
     Ok(code)
 }
 
-fn cores() -> usize {
-    std::thread::available_parallelism().map_or(1, NonZeroUsize::get)
-}
-
 /// Returns the number of slots for each role.
-fn slots(args: &JoinArgs, cores: usize) -> BTreeMap<Role, u32> {
+fn slots(args: &JoinArgs, cores: u32) -> BTreeMap<Role, u32> {
     let slots_of = |role: &Role| {
         let usual = match role {
             Role::Gen => (cores / 2).max(1),
             Role::Eval => cores,
         };
-        let usual = u32::try_from(usual).unwrap_or(u32::MAX);
         (*role, args.slots.unwrap_or(usual))
     };
     args.roles.iter().map(slots_of).collect()

@@ -26,6 +26,8 @@ const REMARKS_MAX: usize = 100;
 #[serde(default)]
 pub(crate) struct Provenance {
     pub(crate) version: String,
+    #[serde(skip_serializing_if = "is_default")]
+    commit: Option<String>,
     output: String,
     /// The run whose failed problems this run retries.
     #[serde(skip_serializing_if = "is_default")]
@@ -173,8 +175,10 @@ impl Provenance {
         let firsts = spec.problems.iter().filter(|problem| problem.sample == 0);
         let base_prompts = firsts.filter_map(|problem| Some(problem.completion.as_ref()?.prompt.0));
         let base_prompts = Vec::from_iter(base_prompts.flatten());
+        let (version, commit) = roundhouse_proto::release::split(&spec.version);
         Self {
-            version: spec.version.clone(),
+            version: version.to_owned(),
+            commit: commit.map(str::to_owned),
             parent: spec.parent,
             data_set: Some(data_set),
             method: session.method_name().to_owned(),

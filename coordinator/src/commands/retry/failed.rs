@@ -115,7 +115,7 @@ async fn failed(client: &CoordinatorConnection, run: &SeenRun) -> anyhow::Result
 fn retry_spec(parent: RunSpec, positions: &BTreeSet<u32>, started: WallTimestamp) -> anyhow::Result<RunSpec> {
     let mut spec = RunSpec {
         started,
-        version: env!("CARGO_PKG_VERSION").to_owned(),
+        version: roundhouse_proto::release::name().to_owned(),
         parent: Some(parent.run),
         continues: None,
         ..parent

@@ -120,7 +120,7 @@ fn cannot_read(why: &str) -> Status {
     Status::failed_precondition(format!(
         "this coordinator ({}) cannot read the settings of the run: {why}\n\
          hint: use the same release for client and coordinator",
-        env!("CARGO_PKG_VERSION")
+        roundhouse_proto::release::name()
     ))
 }
 

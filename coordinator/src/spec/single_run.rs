@@ -1,0 +1,46 @@
+//! The file by which the data directory of `coordinator run` names its only run.
+
+use std::io::Write as _;
+use std::path::Path;
+
+use anyhow::Context as _;
+use roundhouse_core::run::RunSpec;
+use roundhouse_proto::Digest;
+use roundhouse_storage::blobs::BlobStore;
+
+/// The file that holds the specification's digest, used until the store has a record of the run.
+const SUBMITTED_FILE: &str = "submitted";
+
+/// Whether a data directory belongs to a single `coordinator run`.
+pub fn is_of_one_run(data_dir: &Path) -> bool {
+    data_dir.join(SUBMITTED_FILE).exists()
+}
+
+/// Returns the specification's digest from a single-run data directory, or `None` for any other data directory.
+pub fn submitted_blob(data_dir: &Path) -> Option<Digest> {
+    let text = std::fs::read_to_string(data_dir.join(SUBMITTED_FILE)).ok()?;
+    text.trim_end().parse().ok()
+}
+
+/// Loads a run's specification and the specification's digest, for a run that has no record in the store yet.
+///
+/// # Errors
+/// Fails if the specification is missing or cannot be read.
+pub fn submitted(data_dir: &Path, blobs: &BlobStore) -> anyhow::Result<(RunSpec, Digest)> {
+    let place = data_dir.join(SUBMITTED_FILE);
+    let reading = || format!("read `{}`", place.display());
+    let text = std::fs::read_to_string(&place).with_context(reading)?;
+    let spec_blob: Digest = text.trim_end().parse().with_context(reading)?;
+    let spec = serde_json::from_slice(&blobs.read(&spec_blob)?).context("read the settings of the run")?;
+    Ok((spec, spec_blob))
+}
+
+/// Durably records the digest of the run's specification.
+pub(super) fn record(data_dir: &Path, spec_blob: Digest) -> anyhow::Result<()> {
+    let place = data_dir.join(SUBMITTED_FILE);
+    let written = std::fs::File::create(&place).and_then(|mut file| {
+        file.write_all(format!("{spec_blob}\n").as_bytes())?;
+        file.sync_all()
+    });
+    written.with_context(|| format!("write `{}`", place.display()))
+}
