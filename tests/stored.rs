@@ -2,6 +2,8 @@
 //!
 //! The archives were created with `stored/write.sh`, and each is named after the release that wrote its data.
 
+mod archives;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -52,6 +54,11 @@ fn under_keys_of(known: &Value, value: &Value) -> Value {
             });
             Value::Object(kept.collect())
         }
+        (Value::Array(known), Value::Array(all)) if known.len() == all.len() => known
+            .iter()
+            .zip(all)
+            .map(|(known, value)| under_keys_of(known, value))
+            .collect(),
         _ => value.clone(),
     }
 }

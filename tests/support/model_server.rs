@@ -62,7 +62,15 @@ impl ModelServer {
     /// Starts a server that answers each request according to `script`. Requests on different connections run `script`
     /// in parallel.
     pub fn start(script: impl Fn(&Request) -> ScriptedResponse + Send + Sync + 'static) -> Self {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port on 127.0.0.1");
+        Self::start_at((Ipv4Addr::LOCALHOST, 0).into(), script)
+    }
+
+    /// Like [`Self::start`], but at a given address.
+    pub fn start_at(
+        address: SocketAddr,
+        script: impl Fn(&Request) -> ScriptedResponse + Send + Sync + 'static,
+    ) -> Self {
+        let listener = TcpListener::bind(address).expect("the address is free");
         // Use a backlog as large as a real server's. If the backlog overflows, a client waits a second before retrying.
         rustix::net::listen(&listener, WAITING_MAX)
             .expect("`listen` can be called again on a listening socket");

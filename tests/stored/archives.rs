@@ -1,0 +1,189 @@
+//! Opens everything in the archives that releases have left in `compat/` of the test data, and finishes their open runs.
+//!
+//! The parts of an archive are found by their files, so a new archive only needs an entry below. Its figures come from
+//! the README beside the archives.
+
+mod fleets;
+mod unpacked;
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::net::Ipv4Addr;
+
+use roundhouse_proto::Digest;
+use roundhouse_tests::model_server::ModelServer;
+use roundhouse_tests::skip::Need;
+use roundhouse_tests::{entries, host, json, shared};
+use serde_json::Value;
+
+use self::unpacked::{UnpackedArchive, answer, runs_below, scores};
+use super::under_keys_of;
+
+/// Defines a test for each archive. An outcome is `PART PASSED/TOTAL… +CALLS`, with the scores of the part's runs and
+/// the model calls that were still needed. The flags are those that the archive does not record.
+macro_rules! archives {
+    ($($test:ident: $outcomes:literal, $flags:expr;)*) => {
+        const TESTS: &[&str] = &[$(stringify!($test)),*];
+        $(#[test]
+        #[ignore = "slow tier"]
+        fn $test() {
+            check(&file_of(stringify!($test)), $outcomes, &$flags);
+        })*
+    };
+}
+
+archives! {
+    opens_f2336dd: "finished 13/14 +0, fleet 13/14 13/14 +0, interrupted 13/14 +0, recording.jsonl 13/14 +0", [];
+    opens_fb2ca40: "answers 3/4 +0, backup.tar.zst 3/4 7/8 +0, cpp 1/2 +0, evaluated 6/12 +0, finished 5/6 +0, \
+        fleet 3/4 7/8 +0, interrupted 7/8 +0, recording.jsonl 3/4 +0",
+        [("answers", "--limit 4 --base-url http://127.0.0.1:18743/v1")];
+    opens_165e0f1: "answers 3/4 +0, base 5/6 +3, benchmark 2/4 +0, evaluated 10/16 +0, experiments 4/4 3/4 4/4 3/4 +10, \
+        finished 5/6 +0, fleet 2/4 7/8 +8, interrupted 7/8 +4, method 3/4 +3, postgres 2/4 7/8 +8, recording.jsonl 3/4 +0",
+        [("answers", "--limit 4 --answers-id checkpoint-1")];
+    opens_4328ba8: "answers 4/5 +0, backup.tar.zst 3/4 4/5 7/8 +7, check.json 2/5 +0, experiments 2/4 2/4 2/4 +6, \
+        finished 4/5 +0, fleet 3/4 4/5 7/8 +6, infill 4/5 +3, infill-recording.jsonl 4/5 +0, interrupted 6/8 +4, \
+        postgres 3/4 4/5 7/8 +6, prefill 4/5 +3, recording.jsonl 4/5 +0",
+        [("answers", "--subset 5 --subset-seed 7 --answers-id checkpoint-1"), ("postgres", "--fleet lab")];
+}
+
+fn file_of(test: &str) -> String {
+    format!("{}.tar.zst", test.trim_start_matches("opens_"))
+}
+
+#[test]
+fn every_archive_has_a_test() {
+    let Some(shared) = shared() else { return };
+    let mut files = entries(&shared.join("compat"));
+    files.retain(|file| file != "README.md" && !TESTS.iter().any(|test| file_of(test) == *file));
+    assert!(files.is_empty(), "add {files:?} to `archives!` in {}", file!());
+}
+
+fn check(file: &str, outcomes: &str, flags: &[(&str, &str)]) {
+    let Some(shared) = shared() else { return };
+    // A run is pinned to the version of Python that judged its first program.
+    let has_python = host::succeeds([
+        host::SYSTEM_PYTHON,
+        "-c",
+        "import sys; assert sys.version_info[:2] == (3, 11)",
+    ]);
+    if !Need::SHARED_DATA.check(has_python, "the archives need Python 3.11 as the system's Python")
+        || !host::has_program(Need::SYSTEM_TOOLS, "zstd")
+    {
+        return;
+    }
+    let file = shared.join("compat").join(file);
+    let (mut found, mut expected) = (Vec::new(), Vec::from_iter(outcomes.split(", ")));
+    let archive = UnpackedArchive::of(&file);
+    for part in &archive.place.entries() {
+        let (path, calls_before) = (archive.path(part), archive.calls_n());
+        let flags = flags
+            .iter()
+            .find(|(own, _)| own == part)
+            .map_or("", |(_, flags)| flags);
+        let scores = match part.as_str() {
+            "answers" => use_answer_cache(&archive, flags),
+            "experiments" => finish_experiment(&archive),
+            "check.json" => filter_training_set(&archive),
+            "backup.tar.zst" => fleets::finish_backup(&archive),
+            _ if part.ends_with("recording.jsonl") => replay(&archive, part),
+            _ if path.join("store.sql").exists() => {
+                let Some(scores) = fleets::finish_in_postgres(&archive, part, flags) else {
+                    expected.retain(|outcome| !outcome.starts_with(part));
+                    continue;
+                };
+                scores
+            }
+            _ if path.join("data").exists() => fleets::finish(&archive, part, flags),
+            _ if !runs_below(&path).is_empty() => finish_local_runs(&archive, part),
+            // These are the inputs of the other parts.
+            _ => continue,
+        };
+        found.push(format!("{part} {scores} +{}", archive.calls_n() - calls_before));
+    }
+    assert_eq!(found, expected);
+}
+
+/// Resumes an open run. A finished one must give its results again from its store.
+fn finish_local_runs(archive: &UnpackedArchive, part: &str) -> String {
+    for run_dir in runs_below(&archive.path(part)) {
+        let summary = run_dir.join("summary.json");
+        if summary.exists() {
+            let before = json(&summary);
+            fs::remove_file(&summary).unwrap();
+            archive.coordinator(&format!("report {}", run_dir.display()));
+            assert_same_summary(&before, &json(&summary));
+        } else {
+            archive.coordinator(&format!("run --resume {}", run_dir.display()));
+        }
+    }
+    scores(&archive.path(part))
+}
+
+/// Asserts that a summary has kept all its values, apart from the paths, which have moved.
+fn assert_same_summary(before: &Value, now: &Value) {
+    let [before, now] = [before, &under_keys_of(before, now)].map(|it| format!("{it:#}"));
+    let pairs = before.lines().zip(now.lines());
+    let changed = Vec::from_iter(
+        pairs
+            .filter(|(before, now)| before != now && !now.contains("/run_2"))
+            .take(10),
+    );
+    assert_eq!(changed, []);
+}
+
+fn finish_experiment(archive: &UnpackedArchive) -> String {
+    let server = match fs::read_to_string(archive.path("experiment.toml"))
+        .unwrap()
+        .contains("\nserve")
+    {
+        true => "--trust-config".to_owned(),
+        false => format!("--base-url {}", archive.model.url()),
+    };
+    archive.coordinator(&format!(
+        "run --config experiment.toml --output-dir experiments {server}"
+    ));
+    scores(&archive.path("experiments"))
+}
+
+/// Replays a recording on the file that has its checksum, or else on the bundled problems.
+fn replay(archive: &UnpackedArchive, part: &str) -> String {
+    let text = fs::read_to_string(archive.path(part)).unwrap();
+    let lines = Vec::from_iter(text.lines().map(|line| line.parse::<Value>().unwrap()));
+    let limit = BTreeSet::from_iter(lines[1..].iter().map(|call| call["position"].as_u64())).len();
+    let is_recorded = |name: &String| {
+        fs::read(archive.path(name))
+            .is_ok_and(|bytes| lines[0]["data_set"]["sha256"] == Digest::of(&bytes).to_string())
+    };
+    let problems = archive.place.entries().into_iter().find(is_recorded);
+    let problems = problems.map_or(String::new(), |name| format!("--problems {name}"));
+    archive.coordinator(&format!(
+        "run --model recorded:{part} {problems} --limit {limit} --output-dir new/{part}"
+    ));
+    scores(&archive.path("new").join(part))
+}
+
+fn use_answer_cache(archive: &UnpackedArchive, flags: &str) -> String {
+    // Without `--answers-id`, the server's address is a part of each key.
+    let port = flags
+        .strip_suffix("/v1")
+        .and_then(|it| it.rsplit(':').next()?.parse().ok());
+    let model = ModelServer::start_at((Ipv4Addr::LOCALHOST, port.unwrap_or(0)).into(), answer);
+    model.set_models(&["mock"]);
+    let server = port.map_or(format!("--base-url {}", model.url()), |_| String::new());
+    archive.coordinator(&format!(
+        "run --problems problems.jsonl --method direct --model mock --answers answers --output-dir new/answers {flags} {server}"
+    ));
+    assert_eq!(model.requests(), []);
+    scores(&archive.path("new/answers"))
+}
+
+/// Returns the share of the rows that are kept.
+fn filter_training_set(archive: &UnpackedArchive) -> String {
+    let script = "import json, roundhouse_bench\n\
+        rows = list(map(json.loads, open('train.jsonl')))\n\
+        print(len(roundhouse_bench.filter_rows(rows, 'check.json')), len(rows), sep='/', end='')";
+    let mut python = archive.place.command("python3".as_ref());
+    python.env("PYTHONPATH", roundhouse_tests::workspace().join("deploy/python"));
+    let ran = roundhouse_tests::ProcessOutput::of(python.args(["-Bc", script]).output().unwrap());
+    ran.stdout + &ran.stderr
+}

@@ -1,0 +1,125 @@
+//! An archive in a temporary directory, with a model that answers as the one of its runs did.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use roundhouse_tests::model_server::{ModelServer, Request, ScriptedResponse};
+use roundhouse_tests::run_outcome::assert_calls_are_unique;
+use roundhouse_tests::{ProcessOutput, TestDir, coordinator, entries, json};
+
+/// The port of the model server that the archives' runs have stored.
+const STORED_PORT: &str = ":25001/";
+
+pub(super) struct UnpackedArchive {
+    pub(super) place: TestDir,
+    pub(super) model: ModelServer,
+}
+
+impl UnpackedArchive {
+    /// Unpacks an archive, and points its runs at the new places of their model server and their method.
+    pub(super) fn of(file: &Path) -> Self {
+        let (place, model) = (TestDir::new(), ModelServer::start(answer));
+        model.set_models_owned_by("vllm", &["mock", "other"]);
+        let mut tar = place.command("tar".as_ref());
+        assert!(
+            tar.args(["--zstd", "--no-same-owner", "-xf"])
+                .arg(file)
+                .status()
+                .unwrap()
+                .success()
+        );
+        for run_dir in runs_below(place.path()) {
+            let [servers, method] =
+                ["model-servers.json", "method-path"].map(|name| run_dir.join(".state").join(name));
+            if let Ok(text) = fs::read_to_string(&servers) {
+                fs::write(
+                    servers,
+                    text.replace(STORED_PORT, &format!(":{}/", model.address().port())),
+                )
+                .unwrap();
+            }
+            if method.exists() {
+                fs::write(method, place.path().join("method.py").to_str().unwrap()).unwrap();
+            }
+        }
+        Self { place, model }
+    }
+
+    pub(super) fn path(&self, name: &str) -> PathBuf {
+        self.place.path().join(name)
+    }
+
+    /// Runs the coordinator with the words of `line`, and with the system's Python.
+    pub(super) fn try_coordinator(&self, line: &str) -> ProcessOutput {
+        let mut command = self.place.command(&coordinator());
+        command.args(line.split_whitespace()).env("PATH", "/usr/bin:/bin");
+        ProcessOutput::of(command.output().unwrap())
+    }
+
+    /// Returns the output of a command that must succeed.
+    pub(super) fn coordinator(&self, line: &str) -> String {
+        let ran = self.try_coordinator(line);
+        assert_eq!(ran.code, Some(0), "{line}\n{}", ran.stderr);
+        ran.stdout
+    }
+
+    /// Counts the answered calls about a problem, also those to the server that an experiment has started.
+    pub(super) fn calls_n(&self) -> usize {
+        let served = fs::read_to_string(self.path("calls.jsonl")).unwrap_or_default();
+        self.model.valid_requests().iter().filter_map(addend).count() + served.lines().count()
+    }
+}
+
+/// Every problem asks for `a+b+N`. The answer is wrong for N = 3, 10, 17, ….
+pub(super) fn answer(request: &Request) -> ScriptedResponse {
+    let Some(n) = addend(request) else {
+        return ScriptedResponse::text("ok");
+    };
+    let (value, body) = (
+        format!("a+b+{}", n + u32::from(n % 7 == 3)),
+        request.body.to_string(),
+    );
+    let is_open = request.body["prompt"].is_string() || request.messages().last().unwrap().0 == "assistant";
+    let fence = if is_open { "\n" } else { "```python\n" };
+    ScriptedResponse::text(if body.contains("<|fim_middle|>") {
+        format!("    total = {value}\n")
+    } else if body.contains("def add") {
+        format!("{fence}def add(a, b):\n    return {value}\n```")
+    } else {
+        format!("{fence}a, b = map(int, input().split())\nprint({value})\n```")
+    })
+}
+
+fn addend(request: &Request) -> Option<u32> {
+    request
+        .body
+        .to_string()
+        .split_once("a+b+")?
+        .1
+        .split('.')
+        .next()?
+        .parse()
+        .ok()
+}
+
+/// Returns the run directories at any depth, sorted by their paths.
+pub(super) fn runs_below(dir: &Path) -> Vec<PathBuf> {
+    if dir.join(".state").exists() || dir.file_name().unwrap().as_encoded_bytes().starts_with(b"run_") {
+        return vec![dir.to_owned()];
+    }
+    entries(dir)
+        .iter()
+        .flat_map(|name| runs_below(&dir.join(name)))
+        .collect()
+}
+
+/// Returns `PASSED/TOTAL` for each run in `dir`. All of them must be complete.
+pub(super) fn scores(dir: &Path) -> String {
+    let score = |run_dir: PathBuf| {
+        let summary = &json(&run_dir.join("summary.json"))["summary"];
+        assert_eq!(summary["status"], "complete", "{}", run_dir.display());
+        assert_calls_are_unique(&run_dir);
+        format!("{}/{}", summary["passed"], summary["total"])
+    };
+    Vec::from_iter(runs_below(dir).into_iter().map(score)).join(" ")
+}
