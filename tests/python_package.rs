@@ -1,8 +1,11 @@
 //! Runs the pytest tests of the Python package in `deploy/python`. Those tests never skip: each group has a test here,
 //! which checks its prerequisites.
 
+mod releases;
+
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
+use std::process::Command;
 
 use roundhouse_tests::skip::Need;
 use roundhouse_tests::{ProcessOutput, TestDir, coordinator, host, shared, workspace};
@@ -10,7 +13,11 @@ use roundhouse_tests::{ProcessOutput, TestDir, coordinator, host, shared, worksp
 #[test]
 fn judge_and_rewards_pass_pytest() {
     if let Some(python) = python_with(&["pytest"]) {
-        pytest(&python, &["test_judge.py", "test_rewards.py"], &[]);
+        pytest(
+            &python,
+            &["test_judge.py", "test_rewards.py", "test_older_programs.py"],
+            &[],
+        );
     }
 }
 
@@ -47,6 +54,7 @@ fn loaded_runs_pass_pytest() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn published_verdicts_pass_pytest() {
     if let Some(shared) = shared()
         && let Some(python) = python_with(&["pytest"])
@@ -71,7 +79,7 @@ fn real_trainers_pass_pytest() {
 }
 
 /// Returns the Python of the tests, or skips the current test if it lacks one of `packages`.
-fn python_with(packages: &[&str]) -> Option<OsString> {
+pub(crate) fn python_with(packages: &[&str]) -> Option<OsString> {
     let python = std::env::var_os("ROUNDHOUSE_TEST_PYTHON").unwrap_or_else(|| "python3".into());
     let find = format!("from importlib.util import find_spec; assert all(map(find_spec, {packages:?}))");
     let has_packages = host::succeeds([&*python, "-c".as_ref(), find.as_ref()]);
@@ -87,10 +95,8 @@ fn pytest(python: &OsStr, files: &[&str], variables: &[(OsString, OsString)]) {
         return;
     }
     let (place, tests) = (TestDir::new(), workspace().join("deploy/python/tests"));
-    let mut command = place.command(Path::new(python));
-    command.args(["-B", "-m", "pytest", "--basetemp", "pytest"]);
+    let mut command = pytest_command(&place, python);
     command.args(files.iter().map(|file| tests.join(file)));
-    command.env("ROUNDHOUSE_PROGRAMS", coordinator().parent().unwrap());
     for (name, value) in variables {
         match value.is_empty() {
             true => command.env_remove(name),
@@ -100,4 +106,11 @@ fn pytest(python: &OsStr, files: &[&str], variables: &[(OsString, OsString)]) {
     let ran = ProcessOutput::of(command.output().unwrap());
     let has_passed = ran.code == Some(0) && !ran.stdout.contains(" skipped");
     assert!(has_passed, "{}{}", ran.stdout, ran.stderr);
+}
+
+fn pytest_command(place: &TestDir, python: &OsStr) -> Command {
+    let mut command = place.command(Path::new(python));
+    command.args(["-m", "pytest", "--basetemp", "pytest"]);
+    command.env("ROUNDHOUSE_PROGRAMS", coordinator().parent().unwrap());
+    command
 }
