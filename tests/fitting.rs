@@ -42,6 +42,7 @@ fn assert_changed_programs_pass(languages: &[(&str, &str)], count: usize, data: 
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn right_files_pass_multipl_e() {
     let scripts = [("js", "node"), ("php", "php"), ("sh", "bash")];
     assert_changed_programs_pass(&scripts, sample_or_whole(12, 200), None);
@@ -57,6 +58,7 @@ fn right_files_pass_multipl_e() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn right_files_pass_humanevalpack() {
     if let Some(shared) = shared() {
         // Rust's programs need crates, which the first use downloads.

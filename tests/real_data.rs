@@ -11,6 +11,7 @@ mod human_eval;
 mod published;
 
 #[test]
+#[ignore = "slow tier"]
 fn only_problems_with_accepted_solution_pass() {
     let Some(shared) = shared() else {
         return;
@@ -45,6 +46,7 @@ fn only_problems_with_accepted_solution_pass() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn published_verdicts_are_reproduced() {
     let Some(shared) = shared() else {
         return;

@@ -53,7 +53,7 @@ fn play_or_report(seed: u64, trace: &Trace) -> [usize; 4] {
             eprintln!("{}", trace.text());
             eprintln!("the world of seed {seed} went wrong");
             eprintln!(
-                "hint: `{SEED}={seed} cargo test -p roundhouse-tests every_interleaving` shows what happened"
+                "hint: `{SEED}={seed} cargo test -p roundhouse-tests every_interleaving -- --ignored` shows what happened"
             );
             resume_unwind(cause);
         }
@@ -71,6 +71,7 @@ fn plus(a: [usize; 4], b: [usize; 4]) -> [usize; 4] {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn guarantees_hold_under_every_interleaving() {
     if let Some(seed) = only_seed() {
         play_or_report(seed, &Trace::enabled());

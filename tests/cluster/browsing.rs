@@ -42,6 +42,7 @@ fn assert_renders_safely(browser: &mut Browser) {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn checkpoints_with_long_names_fit_and_are_plotted() {
     let Some(mut browser) = Browser::start() else {
         return;
@@ -87,6 +88,7 @@ fn checkpoints_with_long_names_fit_and_are_plotted() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn live_pages_are_escaped_and_self_contained() {
     let Some(mut browser) = Browser::start() else {
         return;

@@ -33,6 +33,8 @@ fn run_at(place: &TestDir, output: &str, flags: &[&str]) -> (PathBuf, ProcessOut
         "--workers",
         "4",
     ]);
+    // These tests are about calls, so no programs run between the rounds.
+    command.args(["--tester", "review"]);
     command.args(["--output-dir", output]).args(flags);
     let ran = ProcessOutput::of(command.output().unwrap());
     assert_code(&ran, 0);

@@ -176,6 +176,7 @@ fn partial_tls_handshakes_cannot_exhaust_descriptors() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn worker_that_stops_reading_loses_its_jobs() {
     let mut fleet = Fleet::start_with(&["--grace-gen", "1", "--grace-eval", "1"]);
     assert_serving(&mut fleet, |fleet| {

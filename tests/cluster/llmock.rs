@@ -3,42 +3,13 @@
 use std::net::{Ipv4Addr, TcpListener};
 use std::process::{Child, Command, Stdio};
 
-use roundhouse_tests::skip::Need;
 use roundhouse_tests::sweep::sample_or_whole;
-use roundhouse_tests::{TestDir, json, wait_until, workspace};
+use roundhouse_tests::{TestDir, json, wait_until};
 
 use super::{assert_code, write_sums};
 
-/// The release that the test was written for.
-const LLMOCK: &str = "llmock==0.2.2";
 /// The full text of `llmock`'s response.
 const ANSWER: &str = "Hello! This is a mock response from m.";
-
-/// Installs `llmock` in Cargo's target directory. Returns `None` if the installation fails.
-fn install() -> Option<std::path::PathBuf> {
-    let place = workspace().join("target/llmock");
-    let program = place.join("bin/llmock");
-    if !program.is_file() {
-        let run = |program: &std::path::Path, args: &[&str]| {
-            let status = Command::new(program).args(args).stdout(Stdio::null()).status();
-            status.ok().filter(std::process::ExitStatus::success)
-        };
-        run(
-            "python3".as_ref(),
-            &["-m", "venv", "--without-pip", place.to_str()?],
-        )?;
-        let install = [
-            "--python",
-            place.to_str()?,
-            "install",
-            "--quiet",
-            "--no-compile",
-            LLMOCK,
-        ];
-        run("pip3".as_ref(), &install)?;
-    }
-    Some(program)
-}
 
 struct Server(Child);
 
@@ -50,11 +21,12 @@ impl Drop for Server {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn client_passes_llmock_fault_checks() {
-    let Some(llmock) = install() else {
-        Need::PYTHON_PACKAGES.skip(&format!("pip cannot install `{LLMOCK}`"));
+    let Some(python) = crate::python_package::python_with(&["llmock"]) else {
         return;
     };
+    let llmock = std::path::Path::new(&python).with_file_name("llmock");
     let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let port = free.local_addr().unwrap().port();
     drop(free);

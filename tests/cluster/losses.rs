@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::sync::OnceLock;
 
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::sessions::answering_sessions;
@@ -12,7 +13,7 @@ use roundhouse_tests::{json, wait_until};
 
 use super::{KEY, assert_code, run_dir, text_of};
 
-pub(super) const SUBMIT: [&str; 4] = ["submit", "--model", "m", "--wait"];
+pub(super) const SUBMIT: [&str; 6] = ["submit", "--model", "m", "--limit", "8", "--wait"];
 
 /// Returns the path of the bundled problems. The path must be passed explicitly, because only the offline model uses
 /// these problems by default.
@@ -35,7 +36,13 @@ fn usage(fleet: &Fleet) -> serde_json::Value {
     json(&run_dir(fleet).join("summary.json"))["summary"]["token_usage"].clone()
 }
 
+/// Returns the outcome of a run without faults, which all tests share.
 pub(super) fn undisturbed() -> (Vec<RunOutcome>, Tokens) {
+    static OUTCOME: OnceLock<(Vec<RunOutcome>, Tokens)> = OnceLock::new();
+    OUTCOME.get_or_init(run_undisturbed).clone()
+}
+
+fn run_undisturbed() -> (Vec<RunOutcome>, Tokens) {
     let server = ModelServer::start(answering_sessions());
     let mut fleet = Fleet::start();
     join(&mut fleet, &server);

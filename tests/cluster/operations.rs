@@ -256,6 +256,7 @@ fn programs_of_a_lost_coordinator_can_be_judged() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn run_waits_for_missing_data_directory() {
     let mut fleet = Fleet::start();
     fleet.join(&BOTH, &[]);

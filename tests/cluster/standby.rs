@@ -129,6 +129,7 @@ impl Drill {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn standby_replaces_a_lost_host() {
     Drill::run(|drill| {
         drill.first.kill_coordinator();
@@ -140,6 +141,7 @@ fn standby_replaces_a_lost_host() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn thawed_coordinator_becomes_a_standby() {
     Drill::run(|drill| {
         let pid = drill.first.coordinator_pid().unwrap();
@@ -154,6 +156,7 @@ fn thawed_coordinator_becomes_a_standby() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn run_survives_a_cut_off_store() {
     Drill::run(|drill| {
         let began = Instant::now();
@@ -168,6 +171,7 @@ fn run_survives_a_cut_off_store() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn run_survives_a_killed_store() {
     Drill::run(|drill| {
         drill.postgres.kill();

@@ -53,6 +53,7 @@ fn assert_belongs_to(dir: &Path, user: u32) {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn compose_cluster_completes_run_with_isolation() {
     let Some(stack) = ComposeStack::up(&workspace().join("proto/dataset/bundled/problems.jsonl")) else {
         return;
@@ -69,6 +70,7 @@ fn compose_cluster_completes_run_with_isolation() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn four_evaluation_containers_give_same_results() {
     let Some(stack) = slow_stack() else {
         return;
@@ -124,6 +126,7 @@ fn inject_fault(stack: &ComposeStack, fault: ContainerFault) {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn container_faults_do_not_change_results() {
     let Some(stack) = slow_stack() else {
         return;

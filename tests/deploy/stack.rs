@@ -11,6 +11,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Once, OnceLock};
 use std::time::{Duration, Instant};
 
+use parking_lot::MutexGuard;
+use roundhouse_tests::browser::NETWORK_INTERFACES;
 use roundhouse_tests::skip::Need;
 use roundhouse_tests::{ProcessOutput, TestDir, wait_until, workspace};
 use serde_json::Value;
@@ -41,6 +43,7 @@ pub(crate) struct ComposeStack {
     /// The id of the coordinator's container, once it has been created.
     coordinator: String,
     begun: Instant,
+    _interfaces: MutexGuard<'static, ()>,
 }
 
 impl ComposeStack {
@@ -54,6 +57,7 @@ impl ComposeStack {
         let words = words.to_str().unwrap().split_whitespace().map(str::to_owned);
         let number = STACKS_N.fetch_add(1, Ordering::Relaxed);
         let mut stack = Self {
+            _interfaces: NETWORK_INTERFACES.lock(),
             place: TestDir::new(),
             words: words.collect(),
             project: format!("roundhouse-test-{}-{number}", std::process::id()),

@@ -35,6 +35,7 @@ fn rows_with_published_verdicts(shared: &Path, name: &str, problems_n: u64) -> u
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn python_answers_match_published_verdicts() {
     if let Some(shared) = shared().filter(|_| has_sandbox()) {
         assert_eq!(rows_with_published_verdicts(&shared, "cruxeval", 2), 2);
@@ -44,6 +45,7 @@ fn python_answers_match_published_verdicts() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn humanevalpack_verdicts_match_in_six_languages() {
     let has_compilers = || {
         ["g++", "go", "javac", "node"]

@@ -73,6 +73,7 @@ fn finished(run_dir: &Path) -> Vec<(PathBuf, Vec<u8>, std::time::SystemTime)> {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn run_resumes_after_crash_at_any_step() {
     let (expected, counts) = undisturbed();
     let names: Vec<&str> = counts.keys().map(String::as_str).collect();
@@ -154,6 +155,7 @@ fn assert_code(ran: &ProcessOutput, code: i32, point: &str) {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn submission_is_accepted_once_despite_crash() {
     let (expected, _) = undisturbed();
     for point in [
@@ -189,6 +191,7 @@ fn only_nonempty_run(outputs: &Path) -> PathBuf {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn deletion_is_atomic_despite_crash() {
     let mut fleet = Fleet::start();
     for (point, is_begun) in [
@@ -256,6 +259,7 @@ fn submit_bundled(fleet: &Fleet) -> std::process::Child {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn crashes_never_repeat_calls_or_lose_workers() {
     let server = ModelServer::start(answering_sessions());
     let (fleet, _) = serving(&server);

@@ -333,6 +333,7 @@ for attempt in (own, lambda: create_connection(('127.0.0.1', {tcp_port})), datag
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn real_reference_solutions_pass_and_stubs_fail() {
     let Some(shared) = roundhouse_tests::shared() else {
         return;

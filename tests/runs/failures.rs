@@ -334,6 +334,7 @@ const MESSAGES: [(&str, &str, Programs); 9] = [
 ];
 
 #[test]
+#[ignore = "slow tier"]
 fn messages_name_the_error_in_every_language() {
     let usable = MESSAGES
         .iter()

@@ -76,6 +76,7 @@ fn piped_data_set_matches_file() {
 
 /// A command that kept the file or its tests in memory would need at least 64 MiB more for the larger data set.
 #[test]
+#[ignore = "slow tier"]
 fn memory_does_not_grow_with_data_set() {
     let fleet = Fleet::start();
     let place = &fleet.place;

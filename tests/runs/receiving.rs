@@ -90,6 +90,7 @@ impl ExportTools {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn inspect_tool_reads_the_exported_log() {
     let Some(tools) = ExportTools::new() else {
         return;

@@ -8,6 +8,7 @@ use std::path::Path;
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 
 use crate::processes::{kill_9, tree};
@@ -33,7 +34,11 @@ pub struct Browser {
     /// Exceptions, dialogs and console errors, such as Content Security Policy violations.
     pub errors: Vec<Value>,
     _profile: TestDir,
+    _interfaces: MutexGuard<'static, ()>,
 }
+
+/// Chromium cancels its requests when the host's network interfaces change. A test that changes them holds this lock.
+pub static NETWORK_INTERFACES: Mutex<()> = Mutex::new(());
 
 impl Browser {
     /// Starts the browser. Skips the current test if Chromium is not installed.
@@ -41,6 +46,7 @@ impl Browser {
         if !host::has_program(Need::BROWSER, "chromium") {
             return None;
         }
+        let interfaces = NETWORK_INTERFACES.lock();
         let profile = TestDir::new();
         let (ours, theirs) = UnixStream::pair().expect("a socket pair");
         ours.set_read_timeout(Some(ANSWER_TIMEOUT))
@@ -56,6 +62,7 @@ impl Browser {
             .expect("a shell starts");
         let mut browser = Self {
             child,
+            _interfaces: interfaces,
             pipe: BufReader::new(ours),
             session: None,
             calls_n: 0,

@@ -285,7 +285,8 @@ pub fn wait_within(most: Duration, what: &str, mut holds: impl FnMut() -> bool) 
         }
         assert!(begun.elapsed() < most, "waited {most:?} in vain until {what}");
         // Poll less often if the check is expensive (for example, if it spawns a process or reads /proc), so that
-        // polling does not starve the process under test.
-        std::thread::park_timeout((3 * asked.elapsed()).clamp(POLL_INTERVAL, 10 * POLL_INTERVAL));
+        // polling does not starve the process under test. The longer the wait has lasted, the less a delay matters.
+        let pause_max = (begun.elapsed() / 10).clamp(10 * POLL_INTERVAL, 100 * POLL_INTERVAL);
+        std::thread::park_timeout((5 * asked.elapsed()).clamp(POLL_INTERVAL, pause_max));
     }
 }

@@ -1,11 +1,13 @@
 //! A real PostgreSQL server with a new, empty database, for one test.
 
 use std::fs::{self, File};
+use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::{PermissionsExt as _, chown};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
+use std::process::{Child, Command, Stdio};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU16, Ordering};
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -61,15 +63,39 @@ impl PostgresServer {
         };
         server.give(server.place.path());
         fs::write(server.password_file(), format!("{PASSWORD}\n")).expect("a new file");
-        let mut initdb = server.command("initdb");
-        initdb.args(
-            "--no-sync --no-locale -E UTF8 -U roundhouse -A scram-sha-256 --pwfile password -D data"
-                .split(' '),
-        );
-        let ran = ProcessOutput::of(initdb.output().expect("initdb starts"));
-        assert_eq!(ran.code, Some(0), "{}", ran.stderr);
+        server.create_data();
         server.restart(&[]);
         Some(server)
+    }
+
+    /// Creates the data directory. `initdb` is slow, so all servers of a test program unpack the output of one call.
+    fn create_data(&self) {
+        static ARCHIVE: OnceLock<Vec<u8>> = OnceLock::new();
+        let tar = || self.place.command(Path::new("tar"));
+        let archive = ARCHIVE.get_or_init(|| {
+            let mut initdb = self.command("initdb");
+            initdb.args(
+                "--no-sync --no-locale -E UTF8 -U roundhouse -A scram-sha-256 --pwfile password -D data"
+                    .split(' '),
+            );
+            let ran = ProcessOutput::of(initdb.output().expect("initdb starts"));
+            assert_eq!(ran.code, Some(0), "{}", ran.stderr);
+            tar()
+                .args(["-cf", "-", "data"])
+                .output()
+                .expect("tar starts")
+                .stdout
+        });
+        let mut unpacking = tar()
+            .args(["-xf", "-"])
+            .stdin(Stdio::piped())
+            .spawn()
+            .expect("tar starts");
+        let written = unpacking.stdin.take().expect("it is piped").write_all(archive);
+        assert!(
+            unpacking.wait().is_ok_and(|status| status.success()),
+            "{written:?}"
+        );
     }
 
     /// Returns the URL of the database, without the password.

@@ -128,6 +128,7 @@ async fn assert_judged(pool: &SandboxPool, language: Language, samples: &[Sample
 }
 
 #[tokio::test]
+#[ignore = "slow tier"]
 async fn ordinary_cpp_programs_get_expected_verdicts() {
     let Some(pool) = pool_of(Language::Cpp) else {
         return;
@@ -137,6 +138,7 @@ async fn ordinary_cpp_programs_get_expected_verdicts() {
 }
 
 #[tokio::test]
+#[ignore = "slow tier"]
 async fn hostile_cpp_programs_are_contained() {
     let Some(pool) = pool_of(Language::Cpp) else {
         return;
@@ -149,6 +151,7 @@ async fn hostile_cpp_programs_are_contained() {
 }
 
 #[tokio::test]
+#[ignore = "slow tier"]
 async fn every_language_gets_expected_verdicts() {
     for (turn, (language, file)) in CORPUS.into_iter().enumerate() {
         let language = language.parse().unwrap();

@@ -157,6 +157,7 @@ async fn assert_reproduced(pool: &SandboxPool, programs: &[&PublishedProgram], s
 }
 
 #[tokio::test]
+#[ignore = "slow tier"]
 async fn published_code_contests_verdicts_are_reproduced() {
     let Some(shared) = roundhouse_tests::shared() else {
         return;
@@ -167,6 +168,7 @@ async fn published_code_contests_verdicts_are_reproduced() {
 }
 
 #[tokio::test]
+#[ignore = "slow tier"]
 async fn published_apps_verdicts_are_reproduced() {
     let Some(shared) = roundhouse_tests::shared() else {
         return;
@@ -177,6 +179,7 @@ async fn published_apps_verdicts_are_reproduced() {
 }
 
 #[tokio::test]
+#[ignore = "slow tier"]
 async fn accepted_human_written_programs_pass() {
     let Some(shared) = roundhouse_tests::shared() else {
         return;

@@ -67,6 +67,7 @@ async fn assert_corpus(name: &str) {
 macro_rules! corpus_tests {
     ($($test:ident: $language:literal,)*) => {$(
         #[tokio::test]
+        #[ignore = "slow tier"]
         async fn $test() {
             assert_corpus($language).await;
         }

@@ -46,6 +46,7 @@ const PROGRAMS: [(&str, &str, [&str; 2]); 5] = [
 ];
 
 #[tokio::test]
+#[ignore = "slow tier"]
 async fn hidden_tests_catch_wrong_cpp_programs() {
     let Some(shared) = roundhouse_tests::shared() else {
         return;

@@ -12,7 +12,14 @@ use roundhouse_tests::skip::Need;
 
 /// The path of the test program `sandbox-probe` on the host. It is the `entry` executable of every sandbox, and can
 /// also act as a standalone worker.
-pub(crate) const PROBE: &str = env!("CARGO_BIN_EXE_sandbox-probe");
+/// Returns the path of the probe. It is relative to this program, so that both can be copied for another user.
+pub(crate) fn probe_path() -> &'static str {
+    static PATH: std::sync::LazyLock<std::path::PathBuf> = std::sync::LazyLock::new(|| {
+        let tests = std::env::current_exe().unwrap();
+        tests.parent().unwrap().with_file_name("sandbox-probe")
+    });
+    PATH.to_str().unwrap()
+}
 
 /// Limits that the probe never reaches when it behaves normally.
 pub(crate) const LIMITS: RunLimits = RunLimits {
@@ -36,7 +43,7 @@ pub(crate) struct Fixture {
 
 pub(crate) fn config() -> SandboxConfig {
     SandboxConfig {
-        entry: PROBE.into(),
+        entry: probe_path().into(),
         runtime: ["/lib", "/lib64", "/usr/lib"].map(PathBuf::from).to_vec(),
         environment: vec![("LANG".to_owned(), "C.UTF-8".to_owned())],
         scratch_bytes: 256 << 20,
@@ -70,7 +77,7 @@ pub(crate) fn config_with_servers() -> SandboxConfig {
             server(&["/z/missing"], ServerPreload::Program),
         ],
         server_files: vec![
-            ("probe".to_owned(), std::fs::read(PROBE).unwrap()),
+            ("probe".to_owned(), std::fs::read(probe_path()).unwrap()),
             ("note".to_owned(), b"for servers".to_vec()),
         ],
         ..config()
@@ -180,7 +187,9 @@ fn run(
 
 impl Fixture {
     pub(crate) fn with(mut sandbox: Sandbox) -> Self {
-        sandbox.load("probe", &std::fs::read(PROBE).unwrap()).unwrap();
+        sandbox
+            .load("probe", &std::fs::read(probe_path()).unwrap())
+            .unwrap();
         Self { sandbox }
     }
 

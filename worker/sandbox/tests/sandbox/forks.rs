@@ -9,7 +9,7 @@ use roundhouse_tests::host;
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
 use crate::fixture::{
-    ForkFixture, LIMITS, MISSING, NOTHING, PROBE, PROGRAM, config_with_servers, fork_fixture, own_ms,
+    ForkFixture, LIMITS, MISSING, NOTHING, PROGRAM, config_with_servers, fork_fixture, own_ms, probe_path,
 };
 use crate::life::{below, ends_in_time, pids_below};
 
@@ -448,7 +448,10 @@ fn repeated_forks_leak_no_files_or_processes() {
     if !(host::has_sandbox() && host::is_root()) {
         return;
     }
-    let output = Command::new(PROBE).args(["many-forks", "300"]).output().unwrap();
+    let output = Command::new(probe_path())
+        .args(["many-forks", "300"])
+        .output()
+        .unwrap();
     assert_eq!(
         String::from_utf8(output.stdout).unwrap(),
         "files 0, files of the init 0, helpers 5, programs 0\n",
@@ -459,10 +462,10 @@ fn repeated_forks_leak_no_files_or_processes() {
 
 #[test]
 fn fork_servers_work_for_unprivileged_user() {
-    if !host::is_usable_by_ordinary_user(PROBE) {
+    if !host::is_usable_by_ordinary_user(probe_path()) {
         return;
     }
-    let mut worker = Command::new(PROBE);
+    let mut worker = Command::new(probe_path());
     worker.arg("serve-as-any-user");
     if rustix::process::geteuid().is_root() {
         worker.uid(NOBODY).gid(NOBODY);

@@ -15,7 +15,7 @@ use roundhouse_tests::skip::Need;
 use roundhouse_tests::{host, wait_until};
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
 
-use crate::fixture::{Fixture, LIMITS, PROBE, config};
+use crate::fixture::{Fixture, LIMITS, config, probe_path};
 use crate::life::{below, ends_in_time};
 
 /// The size of the scratch space. It is small so that a program reaches its cgroup's memory limit quickly.
@@ -255,7 +255,7 @@ impl TestGroups {
         let child = Command::new("/bin/sh")
             .args(["-c", &format!("{enter} exec \"$@\""), "sh"])
             .args(user)
-            .arg(PROBE)
+            .arg(probe_path())
             .args(command)
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
@@ -431,7 +431,8 @@ fn oom_kill_within_limit_is_attributed_to_host() {
         let Some(test_groups) = TestGroups::new() else {
             return;
         };
-        let is_usable = user.is_empty() || (host::is_root() && host::is_usable_by_ordinary_user(PROBE));
+        let is_usable =
+            user.is_empty() || (host::is_root() && host::is_usable_by_ordinary_user(probe_path()));
         if !is_usable {
             continue;
         }

@@ -9,7 +9,7 @@ use std::process::Command;
 use roundhouse_tests::host;
 
 use crate::confinement::FILTERED;
-use crate::fixture::{PROBE, has_landlock};
+use crate::fixture::{has_landlock, probe_path};
 
 /// An unprivileged user that owns no files.
 const USER: u32 = 1234;
@@ -24,7 +24,7 @@ fn host_is_unrestricted() -> bool {
 /// stderr.
 fn worker(way: &[&str], user: u32, command: &[&str]) -> (String, String, String) {
     let user = user.to_string();
-    let ended = Command::new(PROBE)
+    let ended = Command::new(probe_path())
         .args(way)
         .arg(user)
         .args(command)
@@ -75,7 +75,7 @@ fn forked_programs_are_limited_in_every_sandbox_kind() {
         return;
     }
     for (taken, user) in [("nothing", ROOT), ("users", ROOT), ("nothing", USER)] {
-        let ended = Command::new(PROBE)
+        let ended = Command::new(probe_path())
             .args(["serve-under", taken, &user.to_string()])
             .output()
             .unwrap();

@@ -13,7 +13,7 @@ use roundhouse_tests::wait_until;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
 
-use crate::fixture::{Fixture, LIMITS, PROBE, config, fixture};
+use crate::fixture::{Fixture, LIMITS, config, fixture, probe_path};
 
 /// Timeout for a process to exit, in seconds.
 const END_WITHIN_S: i64 = 10;
@@ -70,7 +70,7 @@ fn killed_worker_leaves_no_processes() {
         return;
     };
     drop(first);
-    let mut worker = Command::new(PROBE)
+    let mut worker = Command::new(probe_path())
         .arg("hold")
         .stdout(Stdio::piped())
         .spawn()
@@ -100,7 +100,7 @@ fn oom_killer_prefers_programs_over_sandbox_processes() {
         return;
     };
     drop(first);
-    let mut worker = Command::new(PROBE)
+    let mut worker = Command::new(probe_path())
         .arg("hold")
         .stdout(Stdio::piped())
         .spawn()
@@ -156,7 +156,7 @@ fn repeated_runs_leak_no_files_or_processes() {
         return;
     };
     drop(first);
-    let output = Command::new(PROBE).args(["many", "200"]).output().unwrap();
+    let output = Command::new(probe_path()).args(["many", "200"]).output().unwrap();
     assert_eq!(
         String::from_utf8(output.stdout).unwrap(),
         "files 0, inits 1, helpers 1, programs 0\n"

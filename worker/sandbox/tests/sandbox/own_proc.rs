@@ -7,7 +7,7 @@ use roundhouse_sandbox::SandboxLayer;
 use roundhouse_tests::host;
 use roundhouse_tests::skip::Need;
 
-use crate::fixture::{Fixture, LIMITS, NOTHING, PROBE, PROGRAM, fixture, fork_fixture, has_landlock};
+use crate::fixture::{Fixture, LIMITS, NOTHING, PROGRAM, fixture, fork_fixture, has_landlock, probe_path};
 
 /// Whether the host supports giving programs a `/proc`. If not, the test is skipped.
 fn allows_proc() -> bool {
@@ -170,7 +170,7 @@ fn reopening_input_for_writing_cannot_change_it() {
 
 /// Returns the stdout of a restricted worker that runs as `user`.
 fn output_under(taken: &str, user: &str, command: &[&str]) -> String {
-    let mut probe = Command::new(PROBE);
+    let mut probe = Command::new(probe_path());
     let output = probe.args(["under", taken, user]).args(command).output().unwrap();
     String::from_utf8(output.stdout).unwrap()
 }

@@ -116,6 +116,7 @@ fn sled_keeps_acknowledged_commits_after_kill() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn postgres_keeps_acknowledged_commits_after_kill() {
     let Some(mut server) = PostgresServer::start() else {
         return;

@@ -19,7 +19,7 @@ const MARK: &str = "came of it: ";
 /// The entry point of the child process. Makes one call to the server given in [`URL`].
 #[tokio::test]
 #[ignore = "`asked` runs it as a child process"]
-async fn makes_one_call() {
+async fn child_makes_one_call() {
     let url = std::env::var(URL).expect("the parent passes a server URL");
     let retries = RetryLimits {
         tries_max: 1,
@@ -56,7 +56,7 @@ async fn asked(url: &str, environment: &[(&str, &str)]) -> String {
     }
     let output = command
         .args([
-            "llm::remote::tests::surroundings::makes_one_call",
+            "llm::remote::tests::surroundings::child_makes_one_call",
             "--exact",
             "--nocapture",
             "--ignored",
