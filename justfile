@@ -2,10 +2,13 @@
 gate:
     bash .ci/run
 
-# Runs the quick tier of tests: the unit tests, and the checks of the source tree and the manual.
+# Checks the format, runs clippy, and runs the unit tests.
 quick:
-    cargo test --workspace --lib
-    cargo test --workspace --test it -- tidy:: readme:: tutorial::
+    bash .ci/quick
+
+# Runs the slow tier of tests, which `cargo test` leaves out.
+slow:
+    cargo test --workspace -- --ignored --skip ::child_
 
 # Checks the links in the API docs, which needs a separate compile pass.
 lint:
@@ -14,7 +17,6 @@ lint:
 # Regenerates the wire code after a change to proto/schema.
 wire:
     cargo run -p roundhouse-proto --features codegen --bin generate-wire
-    proto/checksum.sh >proto/src/generated/checksum
 
 # Builds portable Linux binaries for this architecture in dist/.
 dist:

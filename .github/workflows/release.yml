@@ -12,6 +12,9 @@ permissions:
   contents: read
 
 jobs:
+  gate:
+    uses: ./.github/workflows/gate.yml
+
   build:
     strategy:
       matrix:
@@ -40,7 +43,7 @@ jobs:
 
   publish:
     if: github.event_name == 'push'
-    needs: build
+    needs: [gate, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     environment: release

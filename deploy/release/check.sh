@@ -32,18 +32,6 @@ image() {
   bash -e commands
 }
 
-# The bundled problems also run without a sandbox, so the score alone would not show that the sandbox works.
-check_results() {
-  python3 - <<'PYTHON'
-import json
-
-summary = json.load(open("baseline_results.json", encoding="utf-8"))["summary"]
-found = summary["passed"], summary["total"], summary["provenance"]["isolation"]
-print("passed, total and isolation:", *found)
-raise SystemExit(found not in [(13, 14, "full"), (13, 14, "full-nocg")])
-PYTHON
-}
-
 [[ $# != 0 ]] || set -- static wheel image
 for part in "$@"; do
   [[ $part =~ ^(static|wheel|image)$ ]] || fail "invalid argument \`$part\`" "expected \`static\`, \`wheel\` or \`image\`"
@@ -51,5 +39,5 @@ for part in "$@"; do
   mkdir "$scratch/$part"
   cd "$scratch/$part"
   "$part"
-  check_results || fail "the first run with the $part build went wrong" "13 of 14 problems must pass, with full isolation"
+  python3 "$root/deploy/release/check_first_run.py" baseline_results.json
 done

@@ -21,7 +21,7 @@
 ##SBATCH --account=NAME
 
 # `eval` runs programs, and `gen` calls the model.
-role=eval
+role="eval"
 # The number of concurrent jobs. Use 8 or more for `gen`, which mostly waits for the model.
 slots=$SLURM_CPUS_ON_NODE
 # The coordinator writes this file to `security/access` in its data directory. The nodes must be able to read it.
