@@ -7,6 +7,7 @@ The judge could choose by itself, but a subclass's `score` takes the tests, and 
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
@@ -22,12 +23,12 @@ _USUAL_TESTS: dict[str, set[str]] = {
     "test_list": {"code", "test", "test_imports", "test_setup_code"},
     "input_output": {"question"},
 }
-_OTHER_TESTS = (
-    *("verifier_metadata", "unit_tests", "assert_case", "functional", "pytest", "test_code", "test"),
-    *("test_list", "input_output", "inputs", "public_tests", "private_tests", "private_test_cases"),
-)
-# A Boolean or a number in these columns is a flag or a count.
-_FLAGS = {*_OTHER_TESTS} - {"inputs"}
+# The columns of training sets that give way to the usual ones.
+_RARE_TESTS = ("verifier_metadata", "unit_tests", "assert_case", "functional", "pytest", "test_code", "test")
+# The further columns of benchmarks with tests.
+_BENCHMARK_TESTS = re.compile(r"(public|private|hidden|generated|all)_test(s|_cases)|test_list|input_output")
+# The judge may need such a column of a whole row, however large it is.
+_MAY_BE_TESTS = re.compile("test|input|output|truth|verif|reward|assert|functional|checker")
 _FUNCTION_NAMES = ("fn_name", "func_name", "function_name", "entry_point")
 # What the judge reads beside the tests: strings, and one key of some objects.
 _TEXTS = (
@@ -36,7 +37,8 @@ _TEXTS = (
     *("starter_code", "solution", "gold_standard_solution"),
 )
 _OBJECT_KEYS = {"metadata": "func_name", "extra_info": "reference"}
-_CONTEXT_CHARS_MAX = 1 << 20
+# A value that is longer as JSON is sent only if it may hold tests.
+_CHARS_MAX = 1 << 20
 
 
 class ChosenTests(NamedTuple):
@@ -48,63 +50,71 @@ class ChosenTests(NamedTuple):
 
 def choose_tests(cells: Mapping[str, Any], column: str | None) -> ChosenTests:
     """Takes `column`, or else the only usual column. Otherwise the judge looks for tests in the whole row."""
-    row = {name: it for name, it in cells.items() if not (name in _FLAGS and _is_flag(it))}
+    # A column such as `test` may also hold a flag or a count.
+    row = {name: it for name, it in cells.items() if not (name in _RARE_TESTS and _is_flag(it))}
     names = {key: row[key] for key in _FUNCTION_NAMES if isinstance(row.get(key), str) and row[key]}
     if column:
         tests = cells[column]
         # The judge would pass over an empty value, and report that the row has no tests.
         chosen = {"chosen_column": tests if _has_value(tests) else []}
     elif (column := _usual_column(row, names)) is None:
-        row = {name: _or_placeholder(it) for name, it in row.items()}
+        row = {name: _sendable(name, it) for name, it in row.items()}
         return ChosenTests(row, row)
     elif column in ("input", "inputs"):
         tests = {key: row[key] for key in (column, column.replace("in", "out"), "fn_name") if key in row}
         chosen = tests if column == "inputs" else {"chosen_column": tests}
     else:
-        tests = row if column == "assert_case" else row[column]
+        tests = {column: row[column]} if column == "assert_case" else row[column]
         chosen = {column: row[column]}
-    return ChosenTests({"test_cases": tests, **names} if names else tests, {**_context(row), **chosen})
+    return ChosenTests({"test_cases": tests, **names} if names else tests, {**context_of(row), **chosen})
+
+
+def context_of(row: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns what the judge reads beside the tests of a training set's row."""
+    context = {name: row[name] for name in _TEXTS if isinstance(row.get(name), str)}
+    for name, key in _OBJECT_KEYS.items():
+        value = row.get(name)
+        context[name] = {key: value.get(key)} if isinstance(value, Mapping) else value
+    context["solutions"] = row.get("solutions")
+    return {name: _sendable(name, it) for name, it in context.items() if it is not None}
 
 
 def _usual_column(row: Mapping[str, Any], function_names: Mapping[str, str]) -> str | None:
+    """Returns the column that alone has the tests, if there is one. Warns of other tests that are ignored."""
     usual = [name for name, others in _USUAL_TESTS.items() if name in row and others.isdisjoint(row)]
     if not usual and {"inputs", "outputs"} <= row.keys():
         usual = ["inputs"]
     elif not usual and "checker" not in row:
         usual = ["input" if row.keys() <= {"input", "output", "fn_name"} else "assert_case"]
-    if len(usual) != 1 or not _has_value(row.get(column := usual[0])):
-        return None
-    others = [name for name in _OTHER_TESTS if name != column and _has_value(row.get(name))]
-    if others and column in _OTHER_TESTS:
-        # Pairs that do not name the row's function only illustrate its tests, as in LeetCodeDataset.
-        named_in = {"input_output": row[column], "inputs": list(function_names)}
-        if function_names and column in named_in and "fn_name" not in str(named_in[column]):
+    filled = [name for name in row if _has_value(row[name])]
+    is_alone = len(usual) == 1 and usual[0] in filled
+    # In a whole row, the judge takes the first of the usual columns.
+    column = usual[0] if is_alone else next((name for name in _USUAL_TESTS if name in filled), None)
+    others = [it for it in filled if it != column and (it in _RARE_TESTS or is_alone and _BENCHMARK_TESTS.match(it))]
+    if others and column in ("test_list", "input_output", "inputs", "assert_case"):
+        if _has_only_examples(row, column, function_names):
             return None
         log_once(f"the reward uses the tests in `{column}` and ignores `{others[0]}`; pass `column=` to choose")
-    return column
+    return column if is_alone else None
 
 
-def _context(row: Mapping[str, Any]) -> dict[str, Any]:
-    context = {name: row[name] for name in _TEXTS if isinstance(row.get(name), str)}
-    for name, key in _OBJECT_KEYS.items():
-        value = row.get(name)
-        context[name] = _or_placeholder({key: value.get(key)} if isinstance(value, Mapping) else value)
-    context["solutions"] = _or_placeholder(row.get("solutions"))
-    return {
-        name: it
-        for name, it in context.items()
-        if it is not None and len(json.dumps(it, default=to_plain)) <= _CONTEXT_CHARS_MAX
-    }
+def _has_only_examples(row: Mapping[str, Any], column: str, function_names: Mapping[str, str]) -> bool:
+    """Whether a column illustrates other tests, as `test_list` does in MBPP+, and `input_output` in LeetCodeDataset."""
+    if column == "test_list":
+        return "test" in row
+    if column == "assert_case" or not function_names:
+        return False
+    return "fn_name" not in (function_names if column == "inputs" else str(row[column]))
 
 
-def _or_placeholder(value: Any) -> Any:
-    """Replaces what JSON cannot hold, such as an image. Leaving it out could silently drop a part of the tests."""
+def _sendable(name: str, value: Any) -> Any:
+    """Replaces a value that is needlessly large, or that JSON cannot hold, such as an image."""
     try:
-        if not isinstance(value, str):
-            json.dumps(value, default=to_plain)
+        text = value if isinstance(value, str) else json.dumps(value, default=to_plain)
     except (TypeError, ValueError) as error:
-        return f"<{error}>"
-    return value
+        # If this was a part of the tests, the judge must refuse it, and not go on with the rest.
+        return f"<{error}>" if _MAY_BE_TESTS.search(name) else None
+    return value if len(text) <= _CHARS_MAX or _MAY_BE_TESTS.search(name) else None
 
 
 def _is_flag(value: Any) -> bool:

@@ -13,7 +13,7 @@ from functools import cached_property
 from itertools import chain
 from typing import Any
 
-from ._columns import ChosenTests, choose_tests
+from ._columns import ChosenTests, choose_tests, context_of
 from ._errors import InvalidRequestError, JudgeError
 from ._judge import Judge, JudgeResult
 from ._metrics import KEYS, metrics_of
@@ -69,7 +69,7 @@ class CodeReward:
         if completions is None:
             raise TypeError("the argument `completions` is missing")
         answers = [_text_of(completion) for completion in completions]
-        batch = _Batch(self._choose(prompts, columns, len(answers)))
+        batch = _Batch(answers, self._choose(prompts, columns, len(answers)))
         token = _current_batch.set(batch)
         try:
             rewards = self.score(answers, [it.tests for it in batch.chosen])
@@ -90,7 +90,7 @@ class CodeReward:
         """Like `score`, but each reward is the key `score` of a dictionary that also has the answer's metrics."""
         if len(answers) != len(tests):
             raise InvalidRequestError(f"there are {len(answers)} answers, but {len(tests)} sets of tests")
-        batch = _current_batch.get(_Batch([]))
+        batch = _current_batch.get(_Batch([], []))
         results = self._outcomes(answers, tests, batch)
         uncopied = [it.uncopied for it in results if isinstance(it, JudgeResult) and it.uncopied is not None]
         if uncopied:
@@ -121,7 +121,8 @@ class CodeReward:
         for index, (answer, own) in enumerate(zip(answers, tests)):
             try:
                 check_syntax(own, judge)
-                requests[index] = ({name: _cell(it) for name, it in batch.row_of(index, own).items()}, answer)
+                row = batch.row_of(index, answer, own)
+                requests[index] = ({name: _cell(it) for name, it in row.items()}, answer)
             except JudgeError as error:
                 if not returns_errors:
                     raise
@@ -162,14 +163,17 @@ class CodeReward:
 class _Batch:
     """The rows and metrics of one call by TRL. They bypass `score`, whose signature subclasses rely on."""
 
-    def __init__(self, chosen: list[ChosenTests]) -> None:
-        self.chosen = chosen
+    def __init__(self, answers: Sequence[str], chosen: list[ChosenTests]) -> None:
+        self.answers, self.chosen = list(answers), chosen
         self.scored: list[dict[str, float]] = []
 
-    def row_of(self, index: int, tests: Any) -> dict[str, Any]:
+    def row_of(self, index: int, answer: str, tests: Any) -> dict[str, Any]:
         """Returns the row that `tests` came from. A subclass may have reordered the tests, or made its own."""
-        candidates = chain(self.chosen[index : index + 1], self.chosen)
-        return next((it.row for it in candidates if it.tests is tests), {"ground_truth": tests})
+        for chosen in chain(self.chosen[index : index + 1], self.chosen):
+            if chosen.tests is tests:
+                return chosen.row
+        is_in_place = self.answers[index : index + 1] == [answer]
+        return {**context_of(self.chosen[index].row if is_in_place else {}), "ground_truth": tests}
 
 
 code_reward = CodeReward()

@@ -1,4 +1,4 @@
-"""Uses of the rewards that worked with release 165e0f1, and that its own tests do not cover."""
+"""Uses of the rewards that worked with release 165e0f1 or 4328ba8, and that their own tests do not cover."""
 
 import json
 import pickle
@@ -44,6 +44,8 @@ def test_subclass_may_change_the_tests(judge):
             return super().score(answers, [it[:1] for it in tests])
 
     assert call(FirstTest(judge), FUNCTIONS, {"tests": ASSERTIONS}) == [1, 1]
+    row = {"tests": [{"input": "3", "output": "6"}] * 2, "metadata": {"func_name": "twice"}}
+    assert call(FirstTest(judge), FUNCTIONS, row) == [1, 0]
 
 
 def test_tests_keep_their_row(judge):
@@ -64,6 +66,21 @@ def test_usual_column_wins_with_one_warning(judge, caplog, usual, newer):
     assert not caplog.messages
     assert call(CodeReward(judge), FUNCTIONS, row) == [1, 0]
     assert caplog.messages == [f"the reward uses the tests in `{usual}` and ignores `{newer}`; pass `column=` to choose"]
+
+
+@pytest.mark.parametrize(
+    "row",
+    [
+        {"question": "?", "input_output": CALLS, "test_code": ASSERTIONS[0]},
+        {"code": "", "test_list": ASSERTIONS, "test_code": ASSERTIONS[0]},
+        {"id": 1, "description": "?", "input_output": CALLS, "hidden_tests": STDIN},
+    ],
+)
+def test_part_of_a_benchmarks_row_also_warns(judge, caplog, row):
+    log_once.cache_clear()
+    assert call(CodeReward(judge), FUNCTIONS, row) == [1, 0]
+    [message] = caplog.messages
+    assert "in `{}` and ignores `{}`".format(*list(row)[-2:]) in message
 
 
 def test_training_check_chooses_the_same_column(tmp_path):
@@ -108,10 +125,11 @@ def test_unrelated_columns_do_no_harm(judge, caplog, row):
     assert not caplog.messages
 
 
-def test_large_columns_are_not_sent(judge, monkeypatch):
+@pytest.mark.parametrize("row", [{"test_list": ASSERTIONS, "starter_code": 5}, {"unit_tests": ASSERTIONS}])
+def test_large_columns_are_not_sent(judge, monkeypatch, row):
     request, sizes = judge._service.request, []
     monkeypatch.setattr(judge._service, "request", lambda *it: sizes.append(len(it[2])) or request(*it))
-    row = {"test_list": ASSERTIONS, "test": False, "starter_code": 5}
+    row = {**row, "test": False}
     row.update(dict.fromkeys(["trace", "solutions", "metadata"], "x" * (2 << 20)))
     assert call(CodeReward(judge), FUNCTIONS, row) == [1, 0]
     assert max(sizes) < 1000
