@@ -43,6 +43,7 @@ fn rate_limit_holds_as_workers_come_and_go() {
         "m",
         "--rpm",
         "600",
+        "--tester=review",
         "--wait",
     ];
     let begun = Instant::now();

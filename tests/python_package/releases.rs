@@ -60,12 +60,15 @@ fn assert_only_listed_tests_fail(release: &str) {
     });
     let failed = BTreeSet::from_iter(
         outcomes
-            .filter(|(_, outcome)| *outcome != "PASSED")
+            .filter(|(_, outcome)| *outcome == "FAILED")
             .map(|(test, _)| test),
     );
     let listed = include_str!("differences.txt").lines();
     let listed = BTreeSet::from_iter(listed.filter_map(|line| Some(line.strip_prefix(release)?.trim())));
     let code = Some(i32::from(!listed.is_empty()));
-    assert!(ran.stdout.contains("[100%]"), "{}{}", ran.stdout, ran.stderr);
+    let totals = ran.stdout.lines().last().unwrap_or_default();
+    let have_all_run =
+        ran.stdout.contains("[100%]") && !totals.contains("error") && !totals.contains("skipped");
+    assert!(have_all_run, "{}{}", ran.stdout, ran.stderr);
     assert_eq!((failed, ran.code), (listed, code), "{}", ran.stdout);
 }

@@ -67,6 +67,8 @@ fn programs() -> &'static Path {
                 cargo.env_remove(name);
             }
         }
+        // The same holds for this variable, which `.ci/test-runner` sets.
+        cargo.env_remove("RUSTC_BOOTSTRAP");
         let status = cargo
             .args([
                 "build",
