@@ -159,6 +159,15 @@ impl Containment {
             .collect()
     }
 
+    /// Returns what a correct program cannot use in this sandbox, as noun phrases.
+    pub fn unsupported(&self) -> Vec<&'static str> {
+        let mut features = Vec::new();
+        if self.level == ContainmentLevel::Namespaces && !self.layers.contains(&SandboxLayer::OwnProc) {
+            features.push("`/dev/stdin`");
+        }
+        features
+    }
+
     fn missing_isolation(&self) -> impl Iterator<Item = SandboxLayer> {
         let needs_landlock = self.landlock_version > 0 || self.level == ContainmentLevel::Limits;
         self.lacks(&SandboxLayer::ISOLATION)
