@@ -180,10 +180,15 @@ impl ProblemDetails {
 
     /// Explains why the problem has no test results. Returns a title and a sentence.
     fn without_evaluation(&self) -> (&'static str, String) {
+        let lacks_program = |row: &SampleTableRow| match row.cause {
+            Some(cause) => matches!(cause, FailureCause::NoProgram | FailureCause::CutOff),
+            // The summaries of older releases have only a stop reason.
+            None => row.result == SampleOutcome::Failed && !row.reason.is_empty(),
+        };
         match &self.row {
             Some(row) if row.result == SampleOutcome::Error => ("infrastructure error", row.reason.clone()),
             Some(row) if row.result == SampleOutcome::Failed && row.tests == 0 => ("failed", "the problem has no tests".to_owned()),
-            Some(row) if matches!(row.cause, Some(FailureCause::NoProgram | FailureCause::CutOff)) => (
+            Some(row) if lacks_program(row) => (
                 "failed",
                 format!("the model gave no complete program; stop reason: {}", row.reason),
             ),
@@ -295,6 +300,22 @@ mod tests {
             text.ends_with("── failed\nthe problem has no tests\n\n"),
             "{text}"
         );
+    }
+
+    #[test]
+    fn missing_program_is_recognised_without_a_cause() {
+        let row = SampleTableRow {
+            result: SampleOutcome::Failed,
+            reason: "no_code".to_owned(),
+            tests: 2,
+            ..SampleTableRow::default()
+        };
+        let shown = ProblemDetails {
+            row: Some(row),
+            ..ProblemDetails::default()
+        };
+        let why = "the model gave no complete program; stop reason: no_code";
+        assert_eq!(shown.without_evaluation(), ("failed", why.to_owned()));
     }
 
     #[test]
