@@ -101,7 +101,7 @@ def _usual_column(row: Mapping[str, Any], function_names: Mapping[str, str]) -> 
 def _has_only_examples(row: Mapping[str, Any], column: str, function_names: Mapping[str, str]) -> bool:
     """Whether a column illustrates other tests, as `test_list` does in MBPP+, and `input_output` in LeetCodeDataset."""
     if column == "test_list":
-        return "test" in row
+        return row.get("test") is not None
     if column == "assert_case" or not function_names:
         return False
     return "fn_name" not in (function_names if column == "inputs" else str(row[column]))
@@ -110,11 +110,20 @@ def _has_only_examples(row: Mapping[str, Any], column: str, function_names: Mapp
 def _sendable(name: str, value: Any) -> Any:
     """Replaces a value that is needlessly large, or that JSON cannot hold, such as an image."""
     try:
-        text = value if isinstance(value, str) else json.dumps(value, default=to_plain)
-    except (TypeError, ValueError) as error:
+        length = _length(value)
+    except (TypeError, ValueError, RecursionError) as error:
         # If this was a part of the tests, the judge must refuse it, and not go on with the rest.
         return f"<{error}>" if _MAY_BE_TESTS.search(name) else None
-    return value if len(text) <= _CHARS_MAX or _MAY_BE_TESTS.search(name) else None
+    return value if length <= _CHARS_MAX or _MAY_BE_TESTS.search(name) else None
+
+
+def _length(value: Any) -> int:
+    """Estimates the length of a value as JSON, without encoding the strings that make up most tests."""
+    if isinstance(value, dict):
+        return sum(map(_length, [*value, *value.values()]))
+    if isinstance(value, list) and value and isinstance(value[0], (str, dict)):
+        return len(value) + sum(map(_length, value))
+    return len(value if isinstance(value, str) else json.dumps(value, default=to_plain))
 
 
 def _is_flag(value: Any) -> bool:

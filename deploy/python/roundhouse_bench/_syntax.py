@@ -41,9 +41,10 @@ def _rejected_in_text(text: str) -> list[tuple[str, str]]:
     with suppress(*_PARSE_ERRORS):
         return _rejected(json.loads(text, parse_int=float))
     try:
-        ast.parse(text)
+        body = ast.parse(text).body
     except _PARSE_ERRORS as error:
         return [(text, str(error))]
-    with suppress(*_PARSE_ERRORS):
-        return _rejected(ast.literal_eval(text))
+    if len(body) == 1 and isinstance(body[0], ast.Expr):
+        with suppress(*_PARSE_ERRORS):
+            return _rejected(ast.literal_eval(body[0].value))
     return []

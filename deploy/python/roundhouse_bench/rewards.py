@@ -116,20 +116,19 @@ class CodeReward:
         self, answers: Sequence[str], tests: Sequence[Any], batch: _Batch
     ) -> list[JudgeResult | JudgeError]:
         judge, returns_errors = self._judge or Judge(), self._error_reward is not None
-        outcomes: dict[int, JudgeResult | JudgeError] = {}
-        requests = {}
+        errors, requests = {}, []
         for index, (answer, own) in enumerate(zip(answers, tests)):
             try:
                 check_syntax(own, judge)
                 row = batch.row_of(index, answer, own)
-                requests[index] = ({name: _cell(it) for name, it in row.items()}, answer)
             except JudgeError as error:
                 if not returns_errors:
                     raise
-                outcomes[index] = error
-        options = {"reward": True, **self._options}
-        outcomes.update(zip(requests, judge.judge_many(requests.values(), return_errors=returns_errors, **options)))
-        return [outcomes[index] for index in range(len(answers))]
+                # The judge refuses an empty row at once, and the errors of later answers keep their indexes.
+                errors[index], row = error, {}
+            requests.append(({name: _cell(it) for name, it in row.items()}, answer))
+        outcomes = judge.judge_many(requests, return_errors=returns_errors, **{"reward": True, **self._options})
+        return [errors.get(index, outcome) for index, outcome in enumerate(outcomes)]
 
     def _reward(self, result: JudgeResult | JudgeError) -> float:
         if isinstance(result, JudgeResult):

@@ -1,8 +1,10 @@
 """Uses of the rewards that worked with release 165e0f1 or 4328ba8, and that their own tests do not cover."""
 
+import ast
 import json
 import pickle
 import subprocess
+from unittest.mock import patch
 
 import pytest
 from problems import FLAGS, RIGHT, SQUARE, TWICE, fenced
@@ -72,6 +74,7 @@ def test_usual_column_wins_with_one_warning(judge, caplog, usual, newer):
     "row",
     [
         {"question": "?", "input_output": CALLS, "test_code": ASSERTIONS[0]},
+        {"test": None, "test_list": ASSERTIONS, "test_code": ASSERTIONS[0]},
         {"code": "", "test_list": ASSERTIONS, "test_code": ASSERTIONS[0]},
         {"id": 1, "description": "?", "input_output": CALLS, "hidden_tests": STDIN},
     ],
@@ -109,6 +112,7 @@ def test_input_and_output_may_be_the_only_columns(judge):
         ({"tests": [{"input": [3], "output": 6}]}, True),
         ({"tests": [{"input": "3", "output": "6", "testtype": "stdin", "method": "random"}]}, False),
         ({"tests": [{"input": "2", "output": "4"}, {"input": "3 0", "output": "6"}]}, False),
+        ({"tests": [{"input": "3 0", "output": "6", "method": "random"}]}, False),
         ({"tests": {"inputs": [3], "outputs": [6]}}, False),
         ({"inputs": ["2", "3 0"], "outputs": ["4", "6"]}, False),
     ],
@@ -179,3 +183,28 @@ def test_syntax_error_in_a_test_is_an_invalid_request(judge, answer, form):
 def test_python_of_the_judge_decides_the_syntax(judge, monkeypatch):
     monkeypatch.setattr(_syntax, "_rejected_in_text", lambda text: [(text, "too new for this Python")])
     assert CodeReward(judge).score(FUNCTIONS, [ASSERTIONS] * 2) == [1, 0]
+
+
+def test_syntax_error_keeps_the_indexes_of_later_answers(judge, caplog):
+    assert CodeReward(judge, error_reward=-1).score([RIGHT] * 3, [["assert 6 6"], STDIN, []]) == [-1, 1, -1]
+    first, last = caplog.messages
+    assert "neither JSON nor Python" in first
+    assert "answer at index 2: " in last
+
+
+def test_unknown_key_is_refused_beside_arguments(judge):
+    with pytest.raises(InvalidRequestError, match="unknown key `method`"):
+        call(CodeReward(judge), [RIGHT], {"tests": [{"input": "3", "output": "6", "method": "twice"}]})
+
+
+def test_tests_are_encoded_once(judge):
+    with patch("json.dumps", wraps=json.dumps) as dumps:
+        assert call(CodeReward(judge), FUNCTIONS[:1], {"unit_tests": ASSERTIONS}) == [1]
+    assert str(dumps.call_args_list).count(ASSERTIONS[0]) == 1
+
+
+def test_literal_is_parsed_once(judge):
+    _syntax._rejected_in_text.cache_clear()
+    with patch("ast.parse", wraps=ast.parse) as parse:
+        _syntax.check_syntax(repr(ASSERTIONS), judge)
+    assert [it.args[0] for it in parse.call_args_list] == [repr(ASSERTIONS), *ASSERTIONS]

@@ -126,7 +126,7 @@ impl RowLayout {
         purpose: RowPurpose,
         is_row: impl Fn(&JsonObject) -> bool,
     ) -> Result<NestedContent, RowError> {
-        let outer = &self.mapping_for(&row, purpose).nested;
+        let outer = self.nested_for(&row, purpose);
         nested::find((outer, &self.mapping.nested), row, is_row)
     }
 

@@ -257,7 +257,18 @@ impl RowLayout {
 
     /// Returns the mapping of the first form whose condition holds for the row, or else the usual one.
     pub(crate) fn mapping_for(&self, row: &JsonObject, purpose: RowPurpose) -> &RowMapping {
-        let mut forms = self.forms.iter();
+        self.mapping_among(self.forms.len(), row, purpose)
+    }
+
+    /// Returns the `nested` of [`Self::mapping_for`], without evaluating the conditions that cannot change it.
+    pub(crate) fn nested_for(&self, row: &JsonObject, purpose: RowPurpose) -> &[NameList] {
+        let differs = |(_, form): &(_, RowMapping)| form.nested != self.mapping.nested;
+        let forms_n = self.forms.iter().rposition(differs).map_or(0, |last| last + 1);
+        &self.mapping_among(forms_n, row, purpose).nested
+    }
+
+    fn mapping_among(&self, forms_n: usize, row: &JsonObject, purpose: RowPurpose) -> &RowMapping {
+        let mut forms = self.forms[..forms_n].iter();
         let form = forms.find(|(when, _)| when.holds_for(row, &[is_reward(purpose)]));
         form.map_or(&self.mapping, |(_, mapping)| mapping)
     }

@@ -225,7 +225,7 @@ pub(super) struct BaseKeys {
 }
 
 /// A single string, or a non-empty list of strings.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct NameList(pub(crate) Vec<String>);
 
 impl<'de> Deserialize<'de> for NameList {
