@@ -56,7 +56,7 @@ fn fleet_gives_same_results_as_single_machine() {
 #[test]
 fn run_waits_and_says_which_workers_are_missing() {
     let mut fleet = Fleet::start();
-    let mut submit = fleet.spawn_client("submit", &["submit", "--model", "reference", "--wait"]);
+    let mut submit = fleet.spawn_client("submit", &["submit", "--model=reference", "--limit=2", "--wait"]);
     wait_until(
         "the console reports that no generation worker is connected",
         || {

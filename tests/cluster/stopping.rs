@@ -8,7 +8,7 @@ use roundhouse_tests::wait_until;
 
 use super::{assert_code, text_of};
 
-const SUBMIT: [&str; 4] = ["submit", "--model", "reference", "--wait"];
+const SUBMIT: [&str; 5] = ["submit", "--model", "reference", "--limit=3", "--wait"];
 
 fn watching(fleet: &Fleet, name: &str) -> Child {
     let child = fleet.spawn_client(name, &SUBMIT);
@@ -64,7 +64,7 @@ fn generation_worker_stops_despite_pending_tests() {
     let waits_for_tests = || {
         let status = fleet.client(&["status", "--json"]).stdout;
         let status: serde_json::Value = serde_json::from_str(&status).unwrap();
-        status["runs"][0]["jobs_ready_n"].as_u64() == Some(14)
+        status["runs"][0]["jobs_ready_n"].as_u64() == Some(3)
     };
     wait_until("both sessions wait for their tests", waits_for_tests);
     terminate(fleet.worker_pid(alone));

@@ -139,7 +139,9 @@ fn json_of(text: &str) -> serde_json::Value {
 fn retry_creates_new_run_with_a_parent() {
     let mut fleet = Fleet::start();
     fleet.join(&["--role", "gen,eval", "--slots", "2"], &[]);
-    assert_code(&fleet.client(&["submit", "--model", "reference", "--wait"]), 0);
+    // The second of these problems has no known solution.
+    let submit = ["submit", "--model", "reference", "--ids", "1,14", "--wait"];
+    assert_code(&fleet.client(&submit), 0);
     let first = run_dir(&fleet);
     let before = fs::read(first.join("summary.json")).unwrap();
     let parent = json_of(&fleet.client(&["status", "last", "--json"]).stdout)["run"].clone();
@@ -215,6 +217,7 @@ fn priority_change_survives_coordinator_restart() {
             "submit",
             "--model",
             "reference",
+            "--limit=4",
             "--name",
             name,
             "--priority",
@@ -240,12 +243,7 @@ fn priority_change_survives_coordinator_restart() {
     };
     // With a single slot, the older run starts only after the newer, higher-priority run has finished.
     wait_until("a session of the older run has finished", || done(&older).0 > 0);
-    assert_eq!(
-        done(&later),
-        (14, 5.into()),
-        "{}",
-        fleet.worker_output(gen_worker)
-    );
+    assert_eq!(done(&later), (4, 5.into()), "{}", fleet.worker_output(gen_worker));
 }
 
 #[test]
