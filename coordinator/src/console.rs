@@ -214,6 +214,9 @@ impl<W: Write> RunConsole<W> {
         if let Some(range) = figures.score_range() {
             self.line(&texts.score_range(&range, figures.problems));
         }
+        if let Some(line) = texts.unsupported(&figures.unsupported) {
+            self.line(&format!("  ⚠️ {line}"));
+        }
         for pass_at in figures.pass_at_shown() {
             self.line(&texts.pass_at(pass_at));
         }

@@ -188,6 +188,12 @@ pub struct EvaluationReport {
     pub cases: Vec<CaseResult>,
     /// The isolation level of the sandbox that the program ran in.
     pub isolation: Isolation,
+    /// The sandbox layers that the host did not provide, such as `control_group`. Older workers list none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing_layers: Vec<String>,
+    /// What a correct program cannot use in this sandbox, as noun phrases.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unsupported: Vec<String>,
     /// Name and full version of the interpreter, such as `CPython 3.11.7`.
     pub interpreter: String,
     /// How long the evaluation occupied a slot, in milliseconds.
@@ -258,6 +264,8 @@ mod tests {
         };
         let report = EvaluationReport {
             cases: (0..).zip(verdicts).map(result).collect(),
+            missing_layers: Vec::new(),
+            unsupported: Vec::new(),
             isolation: Isolation::Full,
             interpreter: String::new(),
             busy_ms: 0,

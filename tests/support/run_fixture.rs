@@ -294,6 +294,8 @@ impl Fixture {
             reused: false,
             audit: roundhouse_proto::Audit::default(),
             cases: (0..).zip(verdicts).map(case).collect(),
+            missing_layers: Vec::new(),
+            unsupported: Vec::new(),
             isolation: if self.run.problems.is_empty() {
                 Isolation::FullNocg
             } else {

@@ -64,6 +64,8 @@ impl SessionPort for MemoryPort {
             audit: roundhouse_proto::Audit::default(),
             reused: false,
             cases: (0..n).map(result).collect(),
+            missing_layers: Vec::new(),
+            unsupported: Vec::new(),
             isolation: Isolation::None,
             interpreter: String::new(),
             busy_ms: 1,

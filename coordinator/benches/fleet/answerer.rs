@@ -199,6 +199,8 @@ fn report() -> EvaluationReport {
     };
     EvaluationReport {
         cases: vec![case],
+        missing_layers: Vec::new(),
+        unsupported: Vec::new(),
         isolation: Isolation::Full,
         interpreter: "CPython 3.11.7".to_owned(),
         busy_ms: 1,

@@ -28,6 +28,7 @@ pub mod failures;
 pub mod pages;
 pub mod scores;
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 
 use roundhouse_core::run::{DataSet, ReportLanguage};
@@ -139,6 +140,8 @@ words! {
         problems_joined "  - 测试与程序在同一进程中运行的题目: {} (这样的程序可以伪造判定结果)" "  - Problems whose tests ran in the program's process: {} (such a program can forge its verdict)",
         /// The line that counts the samples with a value that could not be copied. Also used in REPORT.txt.
         samples_uncopied "  - 有值无法在程序与测试之间精确复制的样本: {} (计为失败, 但可能是正确的; 在基准中设置 `separate = false` 可在同一进程中评测)" "  - Samples with a value that could not be copied exactly between program and tests: {} (they count as failed but may be right; `separate = false` in the benchmark judges them in one process)",
+        /// Names what the sandbox could not provide. Also used in REPORT.txt and in the pages.
+        unsupported "评测主机的沙箱不支持 {}, 用到这些功能的正确程序也会失败" "The sandbox on the judging host did not support {}, so a correct program that needs this fails",
         /// The pass@k line. It is in lower case, so that a search for `Pass@1` matches only the main score.
         pass_at "  - pass@{}: {}% (95% 置信区间 {}%–{}%)" "  - pass@{}: {}% (95% confidence interval {}%–{}%)",
         total_time "⏱️  总耗时: {} 秒" "⏱️  Total time: {} s",
@@ -244,6 +247,12 @@ impl Texts {
             self.harness_idioms,
             &[&idioms.programs, &listed, &rate, &idioms.passed_without, &total],
         ))
+    }
+
+    /// Formats the sentence about what the sandbox did not support, or returns `None` if it supported everything.
+    pub fn unsupported(&self, features: &BTreeSet<String>) -> Option<String> {
+        let listed = Vec::from_iter(features.iter().map(String::as_str)).join("; ");
+        (!listed.is_empty()).then(|| fill(self.unsupported, &[&report_line(&listed, MESSAGE_CHARS_MAX)]))
     }
 
     /// Formats the line that gives the range of contest dates.

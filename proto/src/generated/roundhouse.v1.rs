@@ -3028,6 +3028,12 @@ pub struct EvaluationReport {
     /// Whether this report was reused from an earlier evaluation of an identical program.
     #[prost(bool, tag = "7")]
     pub reused: bool,
+    /// The sandbox layers that the host did not provide, such as `control_group`. Older workers list none.
+    #[prost(string, repeated, tag = "8")]
+    pub missing_layers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// What a correct program cannot use in this sandbox, as noun phrases.
+    #[prost(string, repeated, tag = "9")]
+    pub unsupported: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A program's outcome on one test case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

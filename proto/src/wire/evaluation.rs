@@ -84,6 +84,8 @@ message!(EvaluationReport with version {
     busy_ms,
     audit: or_default,
     reused,
+    missing_layers: notes,
+    unsupported: notes,
 });
 
 message!(Audit {

@@ -29,6 +29,7 @@ pub use pool::evaluation::LoadedEvaluation;
 pub use pool::{PoolError, SandboxPool, cpu_limits, sandboxes_for};
 pub use roundhouse_sandbox::{CollectedFile, NetworkAccess, enter_if_sandbox};
 pub use run::checker::record_checker_warnings;
+pub use sandboxes::features::{LayerStatus, SandboxFeatures};
 pub use sandboxes::files::ProgramFiles;
 pub use sandboxes::isolation;
 pub use user_cache::cache_directory;

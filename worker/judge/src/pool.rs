@@ -41,6 +41,7 @@ use crate::plan::step::{CaseRunOutcome, RunStep, StepResult};
 use crate::plan::{PlanRules, ProgramVerdicts, ReportStability, TestPlan};
 use crate::run::references::ReferenceCache;
 use crate::run::{JudgeTask, SandboxResources, StepInterruption};
+use crate::sandboxes::features::SandboxFeatures;
 use crate::sandboxes::gate::{EntryMode, HostSharing};
 use crate::sandboxes::isolation::{self, EXIT_REFUSED, IsolationDecision, IsolationFlags, isolation_of};
 use crate::sandboxes::runner::{HostSandboxes, ProgramText, SandboxFailure, SandboxKind, SandboxSource};
@@ -106,6 +107,7 @@ pub struct SandboxPool {
     shared: Arc<PoolState>,
     /// The isolation layers of the weakest sandbox, since a program may run in any sandbox.
     containment: Containment,
+    features: Arc<SandboxFeatures>,
 }
 
 struct PoolState {
@@ -236,12 +238,22 @@ impl SandboxPool {
         });
         // If one sandbox fails to start, stop the threads of the other sandboxes.
         let containment = shared.start_threads(source).inspect_err(|_| shared.close())?;
-        Ok(Self { shared, containment })
+        let features = Arc::new(SandboxFeatures::of(&containment));
+        Ok(Self {
+            shared,
+            containment,
+            features,
+        })
     }
 
     /// Returns the isolation level of the least isolated sandbox.
     pub fn isolation(&self) -> Isolation {
         isolation_of(&self.containment)
+    }
+
+    /// Returns what the least isolated sandbox has and lacks.
+    pub fn features(&self) -> &SandboxFeatures {
+        &self.features
     }
 
     /// Decides whether programs may run in these sandboxes, given the weakest isolation that the user accepts.
@@ -333,6 +345,7 @@ impl SandboxPool {
         evaluation: LoadedEvaluation,
     ) -> impl Future<Output = Result<EvaluationReport, Failure>> + Send + use<> {
         let (shared, isolation) = (Arc::clone(&self.shared), self.isolation());
+        let features = Arc::clone(&self.features);
         async move {
             evaluation.check_harness()?;
             let program = Digest::of(&evaluation.program);
@@ -358,6 +371,8 @@ impl SandboxPool {
             let report = EvaluationReport {
                 cases: verdicts.cases,
                 isolation,
+                missing_layers: features.missing_layers(),
+                unsupported: features.unsupported.clone(),
                 interpreter: name.to_owned(),
                 busy_ms: u64::try_from(busy.as_millis()).unwrap_or(u64::MAX),
                 audit: verdicts.audit,

@@ -9,6 +9,7 @@
 //! `runner` manages a single sandbox, `gate` controls which runs overlap, and [`isolation`] decides whether this host
 //! may run programs at all. This module never compares outputs or decides verdicts.
 
+pub(crate) mod features;
 pub(crate) mod files;
 pub(crate) mod gate;
 pub mod isolation;

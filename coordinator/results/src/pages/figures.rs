@@ -65,6 +65,7 @@ fn totals(lang: ReportLanguage, summary: &SummaryDocument) -> Result<String, Pag
         s => of(summary),
         range => of(&summary.score_range()),
         window => summary.rules().window.as_ref().map(|window| texts.window_of_run(window, summary.problems.unwrap_or(summary.total))),
+        unsupported => texts.unsupported(&summary.judge.unsupported),
         about_problems => texts.about_problems(&summary.rules()),
         departures => of(&summary.departures.as_ref().map(|all| texts.departures(all))),
         failures => of(&(texts.failures.heading, texts.failures.causes(&summary.failures))),

@@ -189,6 +189,8 @@ struct EvaluationTotals {
     suites: SuitesCount,
     /// The weakest isolation level in any report.
     isolation: Option<Isolation>,
+    missing_layers: BTreeSet<String>,
+    unsupported: BTreeSet<String>,
     interpreters: BTreeSet<String>,
     reused: usize,
     uncopied: usize,
@@ -218,6 +220,8 @@ impl EvaluationTotals {
             self.uncopied += usize::from(report.has_uncopied());
             let weakest = self.isolation.unwrap_or(report.isolation);
             self.isolation = Some(weakest.min(report.isolation));
+            self.missing_layers.extend(report.missing_layers.iter().cloned());
+            self.unsupported.extend(report.unsupported.iter().cloned());
             self.interpreters.insert(report.interpreter.clone());
         }
     }
@@ -384,6 +388,8 @@ fn summary(
         judge: JudgeSummary {
             audit: figures.audit,
             reused: judging.reused,
+            missing_layers: judging.missing_layers,
+            unsupported: judging.unsupported,
         },
         model_rooms: (run.rooms.iter())
             .map(|window| ModelWindow {

@@ -31,6 +31,8 @@ pub struct RunStatistics {
     pub problems_joined: usize,
     /// The result of [`samples_uncopied`]. [`Self::of`] leaves this at 0, because it requires the evaluation reports.
     pub samples_uncopied: usize,
+    /// The result of [`unsupported`]. [`Self::of`] leaves this empty, because it requires the evaluation reports.
+    pub unsupported: BTreeSet<String>,
     /// Why the samples failed. [`Self::of`] leaves this empty, because it requires the evaluation reports.
     pub failures: FailureSummary,
     /// pass@k for each k, starting at 1.
@@ -92,6 +94,7 @@ impl RunStatistics {
             problems: run.spec.problems_n(),
             problems_joined: problems_joined(&run.spec),
             samples_uncopied: 0,
+            unsupported: BTreeSet::new(),
             failures: FailureSummary::default(),
             pass_at: pass_at(run),
             errors: count(|outcome| matches!(outcome, ProblemOutcome::Error(_))),
@@ -166,6 +169,14 @@ pub fn samples_uncopied(run: &RunSummary, blobs: &dyn BlobReader) -> usize {
         .filter_map(|(spec, problem)| report_of(spec, problem, blobs).ok()?)
         .filter(EvaluationReport::has_uncopied)
         .count()
+}
+
+/// Lists what a correct program could not use in the run's sandboxes. Skips evaluation reports that cannot be read.
+pub fn unsupported(run: &RunSummary, blobs: &dyn BlobReader) -> BTreeSet<String> {
+    (run.spec.problems.iter().zip(&run.problems))
+        .filter_map(|(spec, problem)| report_of(spec, problem, blobs).ok()?)
+        .flat_map(|report| report.unsupported)
+        .collect()
 }
 
 /// Counts the problems whose tests run in the program's process. Each counts once, however many samples it has.

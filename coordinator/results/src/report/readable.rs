@@ -158,6 +158,9 @@ impl ReportText {
         if let Some(range) = summary.score_range() {
             self.line(&texts.score_range(&range, summary.problems.unwrap_or(summary.total)));
         }
+        if let Some(line) = texts.unsupported(&summary.judge.unsupported) {
+            self.line(&format!("  ⚠️ {line}"));
+        }
         for pass_at in shown(&summary.pass_at_k) {
             self.line(&texts.pass_at(pass_at));
         }

@@ -6,7 +6,7 @@
 #![expect(missing_docs, reason = "a field without a doc is what its name says")]
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 
 use roundhouse_core::record::LostCalls;
@@ -348,6 +348,12 @@ pub(crate) struct JudgeSummary {
     pub(crate) audit: Audit,
     /// The number of final programs that reused the evaluation report of an identical program.
     pub(crate) reused: usize,
+    /// The sandbox layers that any final program ran without. Present only if there are any.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) missing_layers: BTreeSet<String>,
+    /// What a correct program could not use in those sandboxes. Present only if there is anything.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) unsupported: BTreeSet<String>,
 }
 
 /// The endpoint's limit on concurrent calls to a model, in effect from `at_s` onwards.
@@ -568,6 +574,7 @@ impl SummaryDocument {
             problems: self.problems.unwrap_or(self.total),
             problems_joined: self.problems_joined,
             samples_uncopied: self.samples_uncopied,
+            unsupported: self.judge.unsupported,
             failures: self.failures,
             pass_at: self.pass_at_k,
             errors: self.errors,

@@ -4,6 +4,7 @@
 
 mod judging;
 mod requests;
+mod sandboxes;
 
 use std::sync::Arc;
 

@@ -37,8 +37,7 @@ use crate::spec::model_servers::ModelServers;
 use roundhouse_dataset::bundled::BUNDLED;
 use roundhouse_results::recording::{self, REFERENCE_MODEL, RecordingError};
 use roundhouse_results::report::failures::FailureSummary;
-use roundhouse_results::report::figures::RunStatistics;
-use roundhouse_results::report::figures::samples_uncopied;
+use roundhouse_results::report::figures::{RunStatistics, samples_uncopied, unsupported};
 use roundhouse_results::report::harness::HarnessIdioms;
 use roundhouse_results::report::suites;
 use roundhouse_results::run_dir::{ResultsCopy, RunDir};
@@ -456,6 +455,7 @@ fn figures(summary: &RunSummary, blobs: &BlobStore) -> RunStatistics {
     RunStatistics {
         suites: suites::of(summary, blobs),
         samples_uncopied: samples_uncopied(summary, blobs),
+        unsupported: unsupported(summary, blobs),
         failures: FailureSummary::of(summary, blobs),
         harness_idioms: HarnessIdioms::of(summary, blobs).ok().flatten(),
         ..RunStatistics::of(summary)

@@ -138,6 +138,8 @@ pub(super) fn report() -> EvaluationReport {
         },
         cases: (0..).zip(verdicts).map(result).collect(),
         isolation: Isolation::FullNocg,
+        missing_layers: vec!["control_group".to_owned(), "own_proc".to_owned()],
+        unsupported: vec!["`/dev/stdin`".to_owned()],
         interpreter: "CPython 3.11.7".to_owned(),
         busy_ms: 1_234,
     }

@@ -98,6 +98,8 @@ mod tests {
                 stderr_tail: stderr.to_owned(),
                 ..not_run(0, Verdict::Accepted)
             }],
+            missing_layers: Vec::new(),
+            unsupported: Vec::new(),
             isolation: Isolation::Partial,
             interpreter: "CPython 3.0.0".to_owned(),
             busy_ms: 7,

@@ -68,6 +68,8 @@ fn with((route, mut request): Sample, pointer: &str, value: Value) -> Result<Sub
 fn report(verdicts: &[Verdict]) -> EvaluationReport {
     EvaluationReport {
         cases: verdicts.iter().copied().map(result).collect(),
+        missing_layers: Vec::new(),
+        unsupported: Vec::new(),
         isolation: Isolation::Full,
         interpreter: String::new(),
         busy_ms: 0,

@@ -91,6 +91,8 @@ mod tests {
         );
         let mut report = EvaluationReport {
             cases: cases.map(case).collect(),
+            missing_layers: Vec::new(),
+            unsupported: Vec::new(),
             isolation: Isolation::Full,
             interpreter: String::new(),
             busy_ms: 0,

@@ -302,6 +302,8 @@ fn report(verdicts: &[Verdict]) -> EvaluationReport {
     };
     EvaluationReport {
         cases: (0..).zip(verdicts).map(case).collect(),
+        missing_layers: Vec::new(),
+        unsupported: Vec::new(),
         isolation: Isolation::Full,
         interpreter: "CPython 3.11.7".to_owned(),
         busy_ms: 1,

@@ -164,6 +164,8 @@ pub(crate) fn report(wrong: &[Option<&str>]) -> EvaluationReport {
         reused: false,
         audit: roundhouse_proto::Audit::default(),
         cases: (0..).zip(wrong).map(result).collect(),
+        missing_layers: Vec::new(),
+        unsupported: Vec::new(),
         isolation: Isolation::Full,
         interpreter: "CPython 3.11.7".to_owned(),
         busy_ms: 1,
