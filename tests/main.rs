@@ -8,6 +8,7 @@ mod cluster;
 mod deploy;
 mod differential;
 mod fitting;
+mod hosts;
 mod python_package;
 mod real_data;
 mod real_model;

@@ -11,13 +11,13 @@ use roundhouse_worker::cli::ShortHelp as _;
 use roundhouse_worker::commands::completions::{self, CompletionsArgs};
 
 use crate::client::block_on;
-#[cfg(feature = "local")]
-use crate::commands::run;
 use crate::commands::{
     alloc, backup, cancel, cert, compact, compare, credential, dataset, drain, evaluate, explain, export,
     fetch, health, pause, priority, prompts, repair, report, reproduce, resume, retry, runs, show, start,
     status, submit, view, watch, workers,
 };
+#[cfg(feature = "local")]
+use crate::commands::{doctor, host_check, run};
 use crate::console::messages::note;
 use crate::console::{exit_code, messages};
 use crate::spec::args;
@@ -55,6 +55,12 @@ pub enum CoordinatorCommand {
         "time-limit", "python", "coordinator",
     ])]
     Evaluate(Box<evaluate::EvaluateArgs>),
+    /// Check whether this machine can judge programs
+    #[cfg(feature = "local")]
+    Doctor(doctor::DoctorArgs),
+    /// Not part of this build
+    #[cfg(not(feature = "local"))]
+    Doctor,
     /// Submit a run to a coordinator
     #[command(short_help = &[
         "benchmark", "problems", "limit", "ids", "samples", "model", "endpoint", "method", "language",
@@ -211,6 +217,13 @@ fn run(command: CoordinatorCommand) -> anyhow::Result<ExitCode> {
             "run",
             "use `coordinator submit` with workers on other hosts",
         )),
+        #[cfg(feature = "local")]
+        CoordinatorCommand::Doctor(args) => block_on(doctor::run(&args)),
+        #[cfg(not(feature = "local"))]
+        CoordinatorCommand::Doctor => Err(crate::commands::without_judge(
+            "doctor",
+            "run it on a host that judges",
+        )),
         CoordinatorCommand::Evaluate(args) => evaluate::run(&args),
         CoordinatorCommand::Submit(args) => submit::run(&args),
         CoordinatorCommand::Status(args) => block_on(status::run(&args)).map(success),
@@ -254,7 +267,7 @@ fn code_of(error: &anyhow::Error) -> ExitCode {
     }
     #[cfg(feature = "local")]
     {
-        if error.is::<run::local_workers::WorkerRefused>() {
+        if error.is::<host_check::HostRefused>() {
             return roundhouse_judge::isolation::EXIT_REFUSED.into();
         }
         if let Some(code) = error.downcast_ref().map(roundhouse_judge::PoolError::exit_code) {

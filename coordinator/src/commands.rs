@@ -11,12 +11,16 @@ pub mod compact;
 pub mod compare;
 pub mod credential;
 pub mod dataset;
+#[cfg(feature = "local")]
+pub mod doctor;
 pub mod drain;
 pub mod evaluate;
 pub mod explain;
 pub mod export;
 pub mod fetch;
 pub mod health;
+#[cfg(feature = "local")]
+pub(crate) mod host_check;
 mod live_tables;
 mod observer;
 pub mod pause;

@@ -34,11 +34,12 @@ pub fn cores() -> u32 {
 fn is_admitted(
     pool: &roundhouse_judge::SandboxPool,
     flags: roundhouse_judge::isolation::IsolationFlags,
+    private: &[std::path::PathBuf],
 ) -> bool {
     use roundhouse_judge::isolation::IsolationDecision;
     use roundhouse_proto::log::{Level, Message};
 
-    let (is_granted, level, text) = match pool.admission(flags) {
+    let (is_granted, level, text) = match pool.admission(flags, private) {
         IsolationDecision::Granted(None) => return true,
         IsolationDecision::Granted(Some(text)) => (true, Level::Warn, text),
         IsolationDecision::Refused(text) => (false, Level::Error, text),

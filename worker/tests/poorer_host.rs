@@ -67,7 +67,7 @@ fn worker_refuses_partial_isolation_with_a_hint() {
         "{stderr}"
     );
     assert_eq!(
-        lines[1],
+        lines[1].replace(" on the container's host", ""),
         "hint: allow user namespaces: `sudo sysctl user.max_user_namespaces=10000`"
     );
     // In a container, another hint may appear before the last one.

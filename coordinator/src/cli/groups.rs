@@ -4,7 +4,10 @@ use std::fmt::Write as _;
 
 /// Each heading with its commands, in the order in which `--help` lists them.
 const GROUPS: [(&str, &[&str]); 4] = [
-    ("Run", &["run", "evaluate", "reproduce", "dataset", "prompts"]),
+    (
+        "Run",
+        &["run", "evaluate", "reproduce", "dataset", "prompts", "doctor"],
+    ),
     ("Results", &["view", "show", "compare", "report", "export"]),
     (
         "Fleet",

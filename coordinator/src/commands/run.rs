@@ -7,6 +7,7 @@ mod interpreter;
 pub mod local_workers;
 mod method_file;
 pub mod model_check;
+mod proof;
 mod references;
 mod served;
 
@@ -191,7 +192,7 @@ async fn begin(
     check_recording(args, spec.method.external().as_ref())?;
     let templates = templates(spec.prompts.as_deref())?;
     if inputs.check_before_download(spec)? && !args.dry_run {
-        spec.language.map(toolchain).transpose()?;
+        proof::before_download(args, &servers).await?;
         check_models(args, inputs, &servers).await?;
     }
     let (loaded, mut source) = inputs.load()?;
@@ -209,6 +210,10 @@ async fn begin(
     plan.workers = if given.is_some() { 0 } else { args.workers(cores()) };
     plan.eval_workers = args.eval_workers(cores());
     let _package_check = check_tools(args, interpreter, &plan)?;
+    if plan.model_at != ModelAt::Offline && !args.dry_run {
+        let languages = Vec::from_iter([plan.language()].into_iter().chain(plan.survey.checker_language));
+        proof::of_run(args, interpreter, &languages, &servers, args.data_dir.as_deref()).await?;
+    }
     plan.announce(started);
     if (args.dry_run || args.confirm_cost) && !confirmed(args, &plan)? {
         return Ok(ExitCode::SUCCESS);
@@ -460,6 +465,16 @@ async fn resume(args: &RunArgs, path: &Path, interpreter: &PythonInstallation) -
             args.spec.method.choice = Some(MethodChoice::File(method));
         }
         served::check_resumed(&args, &spec)?;
+        if spec.model_at != ModelAt::Offline {
+            proof::of_run(
+                &args,
+                &interpreter,
+                &foreground::languages_of(&spec),
+                &servers,
+                Some(&data_dir),
+            )
+            .await?;
+        }
         served::wait(&args, &spec.session.model)?;
         let completion = spec.session.completion.as_ref();
         let api = (

@@ -18,6 +18,6 @@ pub(super) fn start(
     let python = interpreter.examine()?.with_network(flags.network());
     let pool = SandboxPool::start(entry, python, toolchains, sandboxes_for(slots))
         .context("create the sandboxes")?;
-    let admission = pool.admission(flags);
+    let admission = pool.admission(flags, &[]);
     Ok((pool, admission))
 }

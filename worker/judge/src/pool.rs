@@ -9,7 +9,9 @@
 mod cache;
 pub(crate) mod cancellation;
 mod cores;
+pub(crate) mod error;
 pub(crate) mod evaluation;
+mod example;
 mod in_one_process;
 mod run_queue;
 
@@ -31,6 +33,7 @@ use tracing::{error, info};
 
 use self::cache::{ReportCache, ReportKey};
 use self::cores::{CoreLocks, HeldCore};
+use self::error::PoolError;
 use self::evaluation::LoadedEvaluation;
 use self::in_one_process::OneProcessRun;
 use self::run_queue::{RunQueue, ScheduledRun};
@@ -43,7 +46,8 @@ use crate::run::references::ReferenceCache;
 use crate::run::{JudgeTask, SandboxResources, StepInterruption};
 use crate::sandboxes::features::SandboxFeatures;
 use crate::sandboxes::gate::{EntryMode, HostSharing};
-use crate::sandboxes::isolation::{self, EXIT_REFUSED, IsolationDecision, IsolationFlags, isolation_of};
+use crate::sandboxes::isolation::host::{HostSettings, is_root_without_capabilities};
+use crate::sandboxes::isolation::{self, IsolationDecision, IsolationFlags, isolation_of};
 use crate::sandboxes::runner::{HostSandboxes, ProgramText, SandboxFailure, SandboxKind, SandboxSource};
 use crate::sandboxes::{ThreadSandboxes, ToolchainSandboxes};
 use crate::user_cache::cache_directory;
@@ -53,54 +57,6 @@ const LOG_TARGET: &str = "roundhouse_worker::evaluate::pool";
 /// The maximum number of queued or running programs. Urgent and normal programs are counted separately. Any further
 /// programs wait outside the queue.
 const QUEUE_MAX: usize = 256;
-
-/// An error starting the pool.
-#[derive(Debug, thiserror::Error)]
-pub enum PoolError {
-    /// Programs would have to run as root, which is not allowed.
-    #[error(
-        "programs are never run as root, and this user namespace has no other user\n\
-         hint: start this as an ordinary user, or map more ids into the namespace (see `/etc/subuid`)"
-    )]
-    OnlyRoot,
-    /// A sandbox with its own loopback device could not be created. Contains the reason.
-    #[error(
-        "`--allow-loopback` needs a sandbox with a network namespace and a system-call filter: {0}\n\
-         hint: leave out `--allow-loopback`, or use a host with full isolation"
-    )]
-    NoLoopback(String),
-    /// A sandbox could not be created.
-    #[error("sandbox {sandbox} of {sandboxes} could not be made: {reason}")]
-    Sandbox {
-        /// The sandbox's 0-based index.
-        sandbox: usize,
-        /// The number of sandboxes.
-        sandboxes: usize,
-        /// The cause.
-        reason: String,
-    },
-    /// The host refused to start a thread.
-    #[error("no thread for sandbox {sandbox} of {sandboxes}")]
-    Thread {
-        /// The sandbox's 0-based index.
-        sandbox: usize,
-        /// The number of sandboxes.
-        sandboxes: usize,
-        /// The cause.
-        #[source]
-        source: std::io::Error,
-    },
-}
-
-impl PoolError {
-    /// Returns the exit code for a command that fails with this error.
-    pub fn exit_code(&self) -> u8 {
-        match self {
-            Self::OnlyRoot | Self::NoLoopback(_) => EXIT_REFUSED,
-            Self::Sandbox { .. } | Self::Thread { .. } => 1,
-        }
-    }
-}
 
 /// A set of sandboxes, each with its own thread. When the pool is dropped, each thread exits once its current run ends.
 pub struct SandboxPool {
@@ -209,12 +165,19 @@ impl SandboxPool {
             },
             ..SandboxResources::new(Arc::clone(&interpreter), start_of)
         };
-        let network = interpreter.network;
-        let inside = SandboxKind::Python(interpreter);
-        let python: Arc<dyn SandboxSource> = Arc::new(HostSandboxes { entry, inside });
-        Self::start_with(&python, resources, sandboxes).map_err(|error| match (error, network) {
-            (PoolError::Sandbox { reason, .. }, NetworkAccess::OwnLoopback) => PoolError::NoLoopback(reason),
-            (error, _) => error,
+        let inside = SandboxKind::Python(Arc::clone(&interpreter));
+        let started = Self::start_with(&source(inside.clone()), resources, sandboxes);
+        let python = HostSandboxes { entry, inside };
+        started.map_err(|error| match error {
+            PoolError::Sandbox { .. } if is_root_without_capabilities() => PoolError::CannotChangeUser,
+            PoolError::Sandbox { reason, .. } if interpreter.network == NetworkAccess::OwnLoopback => {
+                PoolError::NoLoopback(reason)
+            }
+            PoolError::Sandbox { reason, .. } if python.is_refused() => {
+                let hints = HostSettings::detect(&interpreter.executable, &[]).namespace_hints();
+                PoolError::Refused(isolation::with_hints(reason, &hints))
+            }
+            error => error,
         })
     }
 
@@ -257,12 +220,10 @@ impl SandboxPool {
     }
 
     /// Decides whether programs may run in these sandboxes, given the weakest isolation that the user accepts.
-    pub fn admission(&self, flags: IsolationFlags) -> IsolationDecision {
-        isolation::admit(
-            &self.containment,
-            flags.agreed(),
-            &isolation::HostSettings::detect(),
-        )
+    /// `private` lists the state directories and key files that programs must not read.
+    pub fn admission(&self, flags: IsolationFlags, private: &[PathBuf]) -> IsolationDecision {
+        let host = HostSettings::detect(&self.interpreter().executable, private);
+        isolation::admit(&self.containment, flags.agreed(), &host)
     }
 
     /// The interpreter that runs Python programs.

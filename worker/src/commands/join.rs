@@ -241,6 +241,14 @@ async fn join(
     let served = ServedModel::new(&args.serve, print_message).context("find a free port")?;
     let models = models(args, served.as_ref(), console)?;
     let data_dir = data_dir(args, &access, known).await?;
+    // Check the host first, because the server may take minutes to load its model.
+    let judging = match slots.get(&Role::Eval) {
+        None => None,
+        Some(slots) => match start_judging(args, *slots)? {
+            Ok(judging) => Some(Arc::new(judging)),
+            Err(code) => return Ok(code),
+        },
+    };
     let served = served.map(Arc::new);
     if let Some((served, model)) = served.clone().zip(args.model.clone()) {
         let log = data_dir.path.join(SERVER_LOG);
@@ -250,13 +258,6 @@ async fn join(
             _ = signals.next() => return Ok(ExitCode::SUCCESS),
         }
     }
-    let judging = match slots.get(&Role::Eval) {
-        None => None,
-        Some(slots) => match start_judging(args, *slots)? {
-            Ok(judging) => Some(Arc::new(judging)),
-            Err(code) => return Ok(code),
-        },
-    };
     let limits = OutboxLimits::with_capacity(args.spool_limit);
     let outbox = Arc::new(Outbox::open(data_dir.spool(), limits)?);
     let name = args.name.clone();
@@ -529,7 +530,15 @@ fn start_judging(args: &JoinArgs, slots: u32) -> anyhow::Result<Result<JudgingRe
     let toolchains = Toolchain::find_all(args.languages.as_deref().unwrap_or(Language::all()));
     let pool = SandboxPool::start(entry, interpreter, toolchains, sandboxes_for(slots));
     let pool = pool.context("create the sandboxes")?;
-    if !super::is_admitted(&pool, args.isolation) {
+    let state = args
+        .blobs
+        .as_ref()
+        .and_then(|blobs| blobs.parent())
+        .map(PathBuf::from);
+    let private = [&state, &args.data_dir, &args.at.access, &args.at.credential_file];
+    let keys = args.endpoints.key_files.iter().map(|file| &file.value);
+    let private = Vec::from_iter(private.into_iter().flatten().chain(keys).cloned());
+    if !super::is_admitted(&pool, args.isolation, &private) {
         return Ok(Err(EXIT_REFUSED.into()));
     }
     Ok(Ok(JudgingResources::new(pool, args.blobs.as_deref())))

@@ -87,7 +87,10 @@ impl JudgeArgs {
             Interpreter::resolve(self.python.as_deref())?.with_network(self.isolation.network());
         let toolchains = Toolchain::find_all(languages);
         let pool = SandboxPool::start(THIS_EXECUTABLE.into(), interpreter, toolchains, sandboxes)?;
-        Ok(super::is_admitted(&pool, self.isolation).then_some(pool))
+        Ok(
+            super::is_admitted(&pool, self.isolation, self.service.credential_file.as_slice())
+                .then_some(pool),
+        )
     }
 }
 

@@ -21,9 +21,11 @@ use roundhouse_results::run_dir::name::safe_name;
 use roundhouse_storage::data_dir::STATE_DIR;
 use roundhouse_worker::llm::served::ServedModel;
 
-use super::{checkpoints, confirm_cost, cores, endpoints, run_once, served, servers_of};
+use super::{checkpoints, confirm_cost, cores, endpoints, proof, run_once, served, servers_of};
+use crate::client::block_on;
 use crate::client::table::print;
 use crate::commands::compare::print_table;
+use crate::commands::host_check::HostRefused;
 use crate::commands::submit::{id_of, templates};
 use crate::console::exit_code::{INCOMPLETE, INTERRUPTED, NOTHING_TO_DO, nothing_to_do, usage};
 use crate::console::messages::{self, hint, note, warning};
@@ -66,6 +68,7 @@ pub(super) fn run(path: &Path, args: &RunArgs) -> anyhow::Result<ExitCode> {
         .parent()
         .filter(|it| !it.as_os_str().is_empty() && !args.config.given.contains_key("serve"));
     for run in &mut runs {
+        (run.dry_run, run.data_dir) = (args.dry_run, None);
         run.serve.directory = directory.map(Path::to_owned);
     }
     let ignores_model = |run: &RunArgs| run.serve.serve.as_ref().is_some_and(|it| !it.has_model());
@@ -109,7 +112,7 @@ pub(super) fn run(path: &Path, args: &RunArgs) -> anyhow::Result<ExitCode> {
                 unfinished_n += usize::from(code != ExitCode::SUCCESS && code != NOTHING_TO_DO.into());
             }
             // One unreachable model must not keep the others from running.
-            Err(error) if runs.len() > 1 && !error.is::<super::local_workers::WorkerRefused>() => {
+            Err(error) if runs.len() > 1 && !error.is::<HostRefused>() => {
                 messages::error(&error);
                 failed_n += 1;
             }
@@ -177,7 +180,10 @@ fn plan(args: RunArgs, dir: &Path) -> anyhow::Result<PlannedRun> {
     };
     let inputs = RunInputs::of_machine(&args.spec, &endpoints)?;
     let templates = templates(args.spec.prompts.as_deref())?;
-    inputs.check_before_download(&args.spec)?;
+    let servers = servers_of(&inputs, &endpoints);
+    if inputs.check_before_download(&args.spec)? && !args.dry_run {
+        block_on(proof::before_download(&args, &servers))?;
+    }
     let (loaded, source) = inputs.load()?;
     let plan = RunPlan::of(&args.spec, &inputs, templates, (&loaded, &source), None)?;
     let statements = plan.statement_lengths().repeat(plan.samples() as usize);
@@ -204,7 +210,7 @@ fn plan(args: RunArgs, dir: &Path) -> anyhow::Result<PlannedRun> {
         name: name_of(id),
         id,
         changes,
-        servers: servers_of(&inputs, &endpoints),
+        servers,
         estimate: (spec.model_at != ModelAt::Offline).then_some(estimate),
         args,
     })
@@ -259,7 +265,6 @@ fn continue_run(
     }
     let mut args = RunArgs {
         output_dir: dir.to_owned(),
-        data_dir: None,
         confirm_cost: false,
         resume: run_dir.exists().then_some(run_dir),
         experiment: Some(ExperimentPart {

@@ -515,7 +515,7 @@ fn counts_of(spec: &RunSpec, state: &PersistentState) -> ProgressCounts {
 }
 
 /// Returns the languages of a run's programs and of its checker.
-fn languages_of(spec: &RunSpec) -> Vec<Language> {
+pub(super) fn languages_of(spec: &RunSpec) -> Vec<Language> {
     let checker = spec
         .comparators()
         .find_map(roundhouse_proto::Comparator::language);

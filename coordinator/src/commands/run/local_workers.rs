@@ -13,6 +13,7 @@ use roundhouse_worker::external::InstalledMethod;
 use tokio::process::{Child, Command};
 use tokio::sync::watch;
 
+use crate::commands::host_check::HostRefused;
 use crate::console::messages::warning;
 use crate::spec::endpoints::EndpointArgs;
 use crate::spec::model_servers::ModelServers;
@@ -52,11 +53,6 @@ pub struct LocalWorkers {
     pub method: Option<InstalledMethod>,
 }
 
-/// The worker with this role cannot run on this machine. The worker has already printed the reason to stderr.
-#[derive(Debug, thiserror::Error)]
-#[error("the {0} worker cannot run on this machine; see its message above")]
-pub struct WorkerRefused(Role);
-
 impl LocalWorkers {
     /// Keeps one worker of each role running until `stop` becomes true, then shuts them down.
     ///
@@ -83,7 +79,8 @@ impl LocalWorkers {
                 status = child.wait() => {
                     let status = status.with_context(failed)?;
                     if status.code() == Some(i32::from(EXIT_REFUSED)) {
-                        bail!(WorkerRefused(role));
+                        let text = format!("the {role} worker cannot run on this machine; see its message above");
+                        bail!(HostRefused(text));
                     }
                     deaths = if started.elapsed() < EARLY { deaths + 1 } else { 1 };
                     warning!("the {role} worker exited with {status}; restarting it");

@@ -100,8 +100,9 @@ pub struct HostArgs {
     /// Run programs even if this host supports only a weaker sandbox (isolation `partial`)
     #[arg(long)]
     pub allow_weak_isolation: bool,
-    /// Run programs with resource limits but no sandbox (isolation `none`) if this host supports nothing better; not
-    /// allowed as root
+    /// Run programs with resource limits but no sandbox (isolation `none`) if this host supports nothing better
+    ///
+    /// Root may use this only where programs get a user of their own and a system-call filter.
     #[arg(long)]
     pub i_know_this_is_unsafe: bool,
     /// Give Python programs and their tests a private loopback device

@@ -1,13 +1,15 @@
 //! Decides whether this host isolates programs well enough to run them, and builds the related messages.
 //!
-//! This check is used by `worker join`, `worker judge` and `coordinator dataset verify`, and therefore also by the
-//! workers that `coordinator run` starts.
+//! This check is used by `worker join`, `worker judge`, and every command of the coordinator that runs programs.
 
-use std::path::Path;
+pub(crate) mod host;
 
 use clap::Args;
 use roundhouse_proto::Isolation;
+use roundhouse_proto::shell::shell_path;
 use roundhouse_sandbox::{Containment, ContainmentGrade, ContainmentLevel, NetworkAccess, SandboxLayer};
+
+use self::host::HostSettings;
 
 /// The exit code of a command that is not allowed to run programs on this host. A service manager should not restart
 /// the command.
@@ -19,8 +21,9 @@ pub struct IsolationFlags {
     /// Run programs even if this host supports only a weaker sandbox (isolation `partial`)
     #[arg(long, help_heading = "Sandbox")]
     pub allow_weak_isolation: bool,
-    /// Run programs with resource limits but no sandbox (isolation `none`) if this host supports nothing better; not
-    /// allowed as root
+    /// Run programs with resource limits but no sandbox (isolation `none`) if this host supports nothing better
+    ///
+    /// Root may use this only where programs get a user of their own and a system-call filter.
     #[arg(long, help_heading = "Sandbox")]
     pub i_know_this_is_unsafe: bool,
     /// Give Python programs and their tests a private loopback device
@@ -79,96 +82,6 @@ pub(crate) fn isolation_of(containment: &Containment) -> Isolation {
     }
 }
 
-/// The host settings that explain why a sandbox is weak and indicate how to strengthen it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct HostSettings {
-    /// Whether programs would run as root.
-    pub(crate) is_root: bool,
-    /// Whether the worker runs in a container.
-    pub(crate) is_container: bool,
-    /// Whether programs may create user namespaces.
-    pub(crate) user_namespaces: UserNamespaces,
-}
-
-/// Whether programs may create user namespaces.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum UserNamespaces {
-    /// User namespaces are not restricted.
-    Allowed,
-    /// `user.max_user_namespaces` is 0.
-    None,
-    /// `kernel.unprivileged_userns_clone` is 0.
-    ForRootOnly,
-    /// AppArmor restricts user namespaces to programs that have a profile.
-    ForProfilesOnly,
-}
-
-impl HostSettings {
-    /// Reads the settings of this host.
-    pub(crate) fn detect() -> Self {
-        let setting = |path: &str| {
-            let text = std::fs::read_to_string(path).ok()?;
-            text.trim().parse::<u64>().ok()
-        };
-        let is_root = rustix::process::geteuid().is_root();
-        let user_namespaces = if setting("/proc/sys/user/max_user_namespaces") == Some(0) {
-            UserNamespaces::None
-        } else if !is_root && setting("/proc/sys/kernel/unprivileged_userns_clone") == Some(0) {
-            UserNamespaces::ForRootOnly
-        } else if !is_root && setting("/proc/sys/kernel/apparmor_restrict_unprivileged_userns") == Some(1) {
-            UserNamespaces::ForProfilesOnly
-        } else {
-            UserNamespaces::Allowed
-        };
-        let marks = ["/.dockerenv", "/run/.containerenv"];
-        Self {
-            is_root,
-            is_container: marks.iter().any(|mark| Path::new(mark).exists()),
-            user_namespaces,
-        }
-    }
-
-    /// Returns one hint for each way to get a stronger sandbox.
-    fn hints(&self, containment: &Containment) -> Vec<&'static str> {
-        let mut hints = Vec::new();
-        if containment.level == ContainmentLevel::Limits {
-            match self.user_namespaces {
-                UserNamespaces::None => {
-                    hints.push("allow user namespaces: `sudo sysctl user.max_user_namespaces=10000`");
-                }
-                UserNamespaces::ForRootOnly => {
-                    hints.push("allow user namespaces: `sudo sysctl kernel.unprivileged_userns_clone=1`");
-                }
-                UserNamespaces::ForProfilesOnly if self.is_container => hints.push(
-                    "AppArmor restricts user namespaces; to allow them, run this on the host: `sudo sysctl \
-                     kernel.apparmor_restrict_unprivileged_userns=0`",
-                ),
-                UserNamespaces::ForProfilesOnly => hints.push(
-                    "AppArmor restricts user namespaces for programs without a profile; install one for the \
-                     worker: `sudo cp deploy/apparmor/roundhouse-worker /etc/apparmor.d/ && sudo \
-                     apparmor_parser -r /etc/apparmor.d/roundhouse-worker`",
-                ),
-                UserNamespaces::Allowed if self.is_container => {}
-                UserNamespaces::Allowed => {
-                    hints.push(
-                        "allow the worker to call `clone`, `unshare` and `mount`; something on this host \
-                         blocks them",
-                    );
-                }
-            }
-        }
-        let lacks_proc = !containment.layers.contains(&SandboxLayer::AllProcessesWatched);
-        if self.is_container && (containment.level == ContainmentLevel::Limits || lacks_proc) {
-            hints.push(
-                "in Docker, start the container with `--security-opt seccomp=deploy/seccomp-worker.json \
-                 --security-opt apparmor=unconfined --security-opt systempaths=unconfined`; without a \
-                 checkout, `docker run --rm roundhouse seccomp-profile` prints that file",
-            );
-        }
-        hints
-    }
-}
-
 /// The decision on whether programs may run on this host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum IsolationDecision {
@@ -185,29 +98,27 @@ pub(crate) fn admit(
     host: &HostSettings,
 ) -> IsolationDecision {
     let (isolation, lack) = (isolation_of(containment), lack(containment));
-    let with_hints = |first: String, last: Option<&str>| {
-        let hints = host.hints(containment).into_iter().chain(last);
-        hints.fold(first, |text, hint| format!("{text}\nhint: {hint}"))
-    };
-    let refuse = |hint| {
+    let refuse = |last: &[String]| {
         let first = format!("error: isolation is `{isolation}` on this host: {lack}");
-        IsolationDecision::Refused(with_hints(first, Some(hint)))
+        let hints = [&host.hints(containment)[..], last].concat();
+        IsolationDecision::Refused(with_hints(first, &hints))
     };
+    let has_own_user = has_own_user_on_host(containment);
+    let obstacles = obstacles(containment, agreed, host);
     let warn = |meaning: &str| {
         let text = format!("warning: ISOLATION IS `{isolation}`: {lack}\nwarning: {meaning}");
         IsolationDecision::Granted(Some(banner(&text)))
     };
     match (isolation, agreed) {
         (Isolation::Full, _) => IsolationDecision::Granted(None),
-        (Isolation::FullNocg, _) => {
-            IsolationDecision::Granted(Some(with_hints(no_control_group_warning(containment), None)))
-        }
+        (Isolation::FullNocg, _) => IsolationDecision::Granted(Some(with_hints(
+            no_control_group_warning(containment),
+            &host.hints(containment),
+        ))),
+        _ if !obstacles.is_empty() => refuse(&obstacles),
         (_, AcceptedIsolation::OursOnly) => IsolationDecision::Granted(Some(format!(
             "warning: isolation is `{isolation}`; running only programs that are part of this project"
         ))),
-        (Isolation::Partial, AcceptedIsolation::Full) => {
-            refuse("to run programs anyway, in a weaker sandbox, use `--allow-weak-isolation`")
-        }
         (Isolation::Partial, _) => warn(match containment.level {
             ContainmentLevel::Limits => {
                 "only Landlock and a system-call filter keep programs away from this host's files, network \
@@ -218,16 +129,61 @@ pub(crate) fn admit(
                  should"
             }
         }),
-        (Isolation::None, AcceptedIsolation::Nothing) if !host.is_root => {
-            warn("programs can read and change everything that this user can")
-        }
-        (Isolation::None, AcceptedIsolation::Nothing) => {
-            refuse("`--i-know-this-is-unsafe` is not available to root; start this as an ordinary user")
-        }
-        (Isolation::None, _) => {
-            refuse("to run programs anyway, use `--i-know-this-is-unsafe`, but only if you trust them")
-        }
+        (Isolation::None, _) if has_own_user => warn(
+            "programs run as a user of their own, and can read and change everything that is open to all users",
+        ),
+        (Isolation::None, _) => warn("programs can read and change everything that this user can"),
     }
+}
+
+/// Returns a hint for each thing that the user must do before programs may run in this sandbox, if it is weak.
+fn obstacles(containment: &Containment, agreed: AcceptedIsolation, host: &HostSettings) -> Vec<String> {
+    let (isolation, has_own_user) = (isolation_of(containment), has_own_user_on_host(containment));
+    let mut hints = Vec::new();
+    if isolation == Isolation::None && host.is_root && agreed != AcceptedIsolation::OursOnly {
+        if !has_own_user || !containment.layers.contains(&SandboxLayer::SystemCallFilter) {
+            let how = match has_own_user {
+                true => "`setpriv --reuid 1000 --regid 1000 --clear-groups COMMAND`",
+                false => "leave out `unshare -r` or `--fakeroot`",
+            };
+            return vec![format!(
+                "no flag lets root run programs here; start this as an ordinary user: {how}"
+            )];
+        }
+        hints.extend(host.exposed.iter().map(|path| {
+            let path = shell_path(path);
+            format!("programs could read `{path}`; close it to other users: `chmod o-rwx {path}`")
+        }));
+    }
+    if let Some(dir) = host.closed_python_dir.as_ref().filter(|_| has_own_user) {
+        hints.push(format!(
+            "without namespaces, programs run as a user who cannot reach the Python below `{}`; choose one outside \
+             that directory, such as `--python /usr/bin/python3`",
+            dir.display()
+        ));
+    }
+    let consent = match (isolation, agreed) {
+        (Isolation::Partial, AcceptedIsolation::Full) => "in a weaker sandbox, use `--allow-weak-isolation`",
+        (Isolation::None, AcceptedIsolation::Full | AcceptedIsolation::Partial) => {
+            "use `--i-know-this-is-unsafe`, but only if you trust them"
+        }
+        _ => return hints,
+    };
+    hints.push(format!("to run programs anyway, {consent}"));
+    hints
+}
+
+/// Whether programs see the host's files, as a user who owns nothing and is in no group.
+pub(crate) fn has_own_user_on_host(containment: &Containment) -> bool {
+    containment.level == ContainmentLevel::Limits
+        && containment.layers.contains(&SandboxLayer::InitOutOfReach)
+}
+
+/// Appends a line for each hint to a message.
+pub(crate) fn with_hints(message: String, hints: &[String]) -> String {
+    hints
+        .iter()
+        .fold(message, |text, hint| format!("{text}\nhint: {hint}"))
 }
 
 /// Lists the layers that a sandbox lacks, and explains why they are missing.

@@ -167,6 +167,12 @@ pub(crate) enum SandboxKind {
 }
 
 impl HostSandboxes {
+    /// Tries again after a failed start, and returns whether that fails too. A timeout shows only that the host is busy.
+    pub(crate) fn is_refused(&self) -> bool {
+        Sandbox::start(&self.config(None, None).0)
+            .is_err_and(|error| !matches!(error, SandboxError::TimedOut(..)))
+    }
+
     /// Returns the sandbox configuration, and the file name under which programs are loaded.
     fn config(&self, cpu: Option<usize>, harness: Option<&Harness>) -> (SandboxConfig, String) {
         let bare = |room: SandboxContents| SandboxConfig {

@@ -41,7 +41,7 @@ const PARENT_POLL_INTERVAL: Duration = Duration::from_millis(200);
 pub(super) struct ListenArgs {
     /// File with the secret that every request must present: 32 to 512 characters, without spaces
     #[arg(long, value_name = "FILE")]
-    credential_file: Option<PathBuf>,
+    pub(super) credential_file: Option<PathBuf>,
     /// Number of programs to run at once, up to the number of cores [default: all cores]
     #[arg(long, value_name = "N")]
     slots: Option<NonZeroUsize>,

@@ -2,6 +2,7 @@
 
 use strum::VariantArray;
 
+use super::host::UserNamespaces;
 use super::*;
 
 fn found(level: ContainmentLevel, missing: &[SandboxLayer], reason: Option<&str>) -> Containment {
@@ -21,11 +22,16 @@ fn found(level: ContainmentLevel, missing: &[SandboxLayer], reason: Option<&str>
     }
 }
 
-const PLAIN: HostSettings = HostSettings {
-    is_root: false,
-    is_container: false,
-    user_namespaces: UserNamespaces::Allowed,
-};
+fn plain() -> HostSettings {
+    HostSettings {
+        is_root: false,
+        is_container: false,
+        user_namespaces: UserNamespaces::Allowed,
+        program: "/home/a b/.venv[1]/bin/coordinator".into(),
+        closed_python_dir: None,
+        exposed: Vec::new(),
+    }
+}
 
 const NAMESPACES: [SandboxLayer; 5] = [
     SandboxLayer::MountNamespace,
@@ -72,7 +78,7 @@ fn admission(found: &Containment, agreed: AcceptedIsolation, host: &HostSettings
 fn programs_may_run_if_user_accepts_isolation_level() {
     let root = HostSettings {
         is_root: true,
-        ..PLAIN
+        ..plain()
     };
     let granted = |found: &Containment, host: &HostSettings| {
         [
@@ -83,20 +89,39 @@ fn programs_may_run_if_user_accepts_isolation_level() {
         ]
         .map(|agreed| admission(found, agreed, host).0)
     };
-    for host in [&PLAIN, &root] {
+    for host in [&plain(), &root] {
         assert_eq!(granted(&full(), host), [true, true, true, true]);
         assert_eq!(granted(&without_group(), host), [true, true, true, true]);
         assert_eq!(granted(&partial(), host), [false, true, true, true]);
     }
-    assert_eq!(granted(&none(), &PLAIN), [false, false, true, true]);
-    assert_eq!(granted(&none(), &root), [false, false, false, true]);
+    assert_eq!(granted(&none(), &plain()), [false, false, true, true]);
+    assert_eq!(granted(&none(), &root), [false, false, true, true]);
+    for layer in [SandboxLayer::InitOutOfReach, SandboxLayer::SystemCallFilter] {
+        let mut weaker = none();
+        weaker.layers.remove(&layer);
+        assert_eq!(granted(&weaker, &root), [false, false, false, true]);
+        let (_, text) = admission(&weaker, AcceptedIsolation::Full, &root);
+        assert!(!text.contains("--i-know-this-is-unsafe"), "{text}");
+    }
+    let careless = HostSettings {
+        exposed: vec!["key".into()],
+        ..root.clone()
+    };
+    assert_eq!(granted(&none(), &careless), [false, false, false, true]);
+    assert_eq!(granted(&partial(), &careless), [false, true, true, true]);
+    let with_private_python = HostSettings {
+        closed_python_dir: Some("/root".into()),
+        ..root
+    };
+    assert_eq!(granted(&partial(), &with_private_python), [false; 4]);
+    assert_eq!(granted(&full(), &with_private_python), [true; 4]);
 }
 
 #[test]
 fn missing_control_group_gives_one_warning() {
-    assert_eq!(admission(&full(), AcceptedIsolation::Full, &PLAIN).1, "");
+    assert_eq!(admission(&full(), AcceptedIsolation::Full, &plain()).1, "");
     assert_eq!(
-        admission(&without_group(), AcceptedIsolation::Full, &PLAIN).1,
+        admission(&without_group(), AcceptedIsolation::Full, &plain()).1,
         "warning: isolation is `full-nocg`; the kernel does not limit the total memory of a program with \
          several processes"
     );
@@ -104,20 +129,22 @@ fn missing_control_group_gives_one_warning() {
 
 #[test]
 fn refusal_lists_layers_reason_and_hints() {
-    let (_, text) = admission(&partial(), AcceptedIsolation::Full, &PLAIN);
+    let (_, text) = admission(&partial(), AcceptedIsolation::Full, &plain());
     assert_eq!(
         text,
         "error: isolation is `partial` on this host: there is no mount namespace, no pid namespace, no \
          network namespace, no ipc namespace, no read-only root; refused: make a user namespace: no\n\
-         hint: allow the worker to call `clone`, `unshare` and `mount`; something on this host blocks them\n\
+         hint: something on this host blocks `clone`, `unshare` or `mount`; start this outside any container or \
+         restricted service, where `unshare --map-root-user --mount true` succeeds\n\
          hint: to run programs anyway, in a weaker sandbox, use `--allow-weak-isolation`"
     );
-    let (_, text) = admission(&none(), AcceptedIsolation::Partial, &PLAIN);
+    let (_, text) = admission(&none(), AcceptedIsolation::Partial, &plain());
     assert_eq!(
         text,
         "error: isolation is `none` on this host: there is no mount namespace, no pid namespace, no network \
          namespace, no ipc namespace, no read-only root, no Landlock; this kernel has no Landlock\n\
-         hint: allow the worker to call `clone`, `unshare` and `mount`; something on this host blocks them\n\
+         hint: something on this host blocks `clone`, `unshare` or `mount`; start this outside any container or \
+         restricted service, where `unshare --map-root-user --mount true` succeeds\n\
          hint: to run programs anyway, use `--i-know-this-is-unsafe`, but only if you trust them"
     );
 }
@@ -128,7 +155,7 @@ fn hint_matches_host_settings() {
         let host = HostSettings {
             user_namespaces,
             is_container,
-            ..PLAIN
+            ..plain()
         };
         let (_, text) = admission(&partial(), AcceptedIsolation::Full, &host);
         let hints: Vec<_> = text
@@ -147,7 +174,10 @@ fn hint_matches_host_settings() {
         "sysctl kernel.unprivileged_userns_clone=1",
         hint(UserNamespaces::ForRootOnly, false),
     );
-    of("apparmor_parser -r", hint(UserNamespaces::ForProfilesOnly, false));
+    of(
+        r#" "/home/a b/.venv\[1\]/bin/coordinator" flags=(unconfined) { userns, }' | sudo tee "#,
+        hint(UserNamespaces::ForProfilesOnly, false),
+    );
     let in_container = hint(UserNamespaces::Allowed, true);
     of(
         "--security-opt seccomp=deploy/seccomp-worker.json",
@@ -158,7 +188,7 @@ fn hint_matches_host_settings() {
 
 #[test]
 fn accepting_weak_isolation_shows_a_warning_banner() {
-    let (_, text) = admission(&partial(), AcceptedIsolation::Partial, &PLAIN);
+    let (_, text) = admission(&partial(), AcceptedIsolation::Partial, &plain());
     let lines: Vec<_> = text.lines().collect();
     assert_eq!(lines.len(), 4, "{text}");
     assert!(
@@ -170,7 +200,7 @@ fn accepting_weak_isolation_shows_a_warning_banner() {
         "{text}"
     );
     assert_eq!(
-        admission(&none(), AcceptedIsolation::OursOnly, &PLAIN).1,
+        admission(&none(), AcceptedIsolation::OursOnly, &plain()).1,
         "warning: isolation is `none`; running only programs that are part of this project"
     );
 }

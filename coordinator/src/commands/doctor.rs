@@ -1,0 +1,161 @@
+//! `coordinator doctor`: reports whether this host can judge programs, and what would help if it cannot.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::Args;
+use roundhouse_judge::isolation::{EXIT_REFUSED, IsolationFlags};
+use roundhouse_judge::language::{PythonInstallation, Toolchain};
+use roundhouse_judge::{SandboxFeatures, memory_limit_bytes};
+use roundhouse_proto::{Isolation, Language};
+use roundhouse_worker::commands::cores;
+use serde::Serialize;
+
+use super::{host_check, print_json_or};
+
+/// Arguments of `coordinator doctor`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+A run makes the same check before it calls a model. Nothing is contacted.
+
+Exit codes: 0 this host can judge with the given flags · 78 it cannot")]
+pub struct DoctorArgs {
+    /// Run a small program in each of these languages
+    #[arg(
+        long,
+        value_name = "LANGUAGE,...",
+        value_delimiter = ',',
+        default_value = "python3"
+    )]
+    language: Vec<Language>,
+    /// Python 3 interpreter that runs the programs [default: `python3` on the PATH]
+    #[arg(long, value_name = "PATH", env = "ROUNDHOUSE_PYTHON")]
+    python: Option<PathBuf>,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    isolation: IsolationFlags,
+}
+
+/// What the command found.
+#[derive(Default, Serialize)]
+struct HostReport {
+    can_judge: bool,
+    kernel: String,
+    cores: u32,
+    memory_bytes: u64,
+    /// `None` if no sandbox could be created.
+    isolation: Option<Isolation>,
+    #[serde(flatten)]
+    features: SandboxFeatures,
+    /// The interpreter or compiler of each language, or `None` if this host has none.
+    languages: BTreeMap<String, Option<String>>,
+    /// Why this host cannot judge, or else the warnings about its sandbox.
+    findings: Vec<String>,
+    remedies: Vec<String>,
+}
+
+/// Examines this host and prints the result.
+pub async fn run(args: &DoctorArgs) -> anyhow::Result<ExitCode> {
+    let mut report = HostReport::of_machine();
+    let checked = report.check(args).await;
+    report.can_judge = checked.is_ok();
+    let message = checked.unwrap_or_else(|error| format!("{error:#}"));
+    // A warning about weak isolation stands between two rules.
+    for line in message.lines().filter(|line| !line.starts_with("==")) {
+        match line.strip_prefix("hint: ") {
+            Some(remedy) => report.remedies.push(remedy.to_owned()),
+            None => report
+                .findings
+                .push(line.trim_start_matches("warning: ").to_owned()),
+        }
+    }
+    print_json_or(args.json, &report, &report.text(&args.language))?;
+    Ok(if report.can_judge { 0 } else { EXIT_REFUSED }.into())
+}
+
+impl HostReport {
+    /// Collects the facts that need no sandbox.
+    fn of_machine() -> Self {
+        let (system, memory) = (rustix::system::uname(), rustix::system::sysinfo());
+        let installed_bytes = memory.totalram.saturating_mul(memory.mem_unit.into());
+        let mut languages = BTreeMap::from_iter(
+            Language::all()
+                .iter()
+                .map(|language| (language.to_string(), None)),
+        );
+        for toolchain in Toolchain::find_all(Language::all()) {
+            languages.insert(
+                toolchain.language().to_string(),
+                Some(toolchain.name().to_owned()),
+            );
+        }
+        Self {
+            kernel: [system.sysname(), system.release(), system.machine()]
+                .map(|word| word.to_string_lossy())
+                .join(" "),
+            cores: cores(),
+            memory_bytes: installed_bytes.min(memory_limit_bytes().unwrap_or(u64::MAX)),
+            languages,
+            ..Self::default()
+        }
+    }
+
+    /// Makes the check of a run, and records what it finds. Returns the warning about the sandbox, which may be empty.
+    async fn check(&mut self, args: &DoctorArgs) -> anyhow::Result<String> {
+        let python = PythonInstallation::find(args.python.as_deref())?;
+        self.languages
+            .insert(Language::Python3.to_string(), Some(python.name.clone()));
+        let pool = host_check::start(&python, &args.language, args.isolation)?;
+        (self.isolation, self.features) = (Some(pool.isolation()), pool.features().clone());
+        let warning = host_check::prove(&pool, &args.language, args.isolation, &[]).await?;
+        Ok(warning.unwrap_or_default())
+    }
+
+    fn text(&self, tried: &[Language]) -> String {
+        let mut lines = vec![
+            format!("Kernel: {}", self.kernel),
+            format!("Usable cores: {}", self.cores),
+            format!(
+                "Usable memory: {:.1} GiB",
+                self.memory_bytes as f64 / f64::from(1 << 30)
+            ),
+            format!(
+                "\nIsolation: {}",
+                self.isolation.map_or("no sandbox was created", Into::into)
+            ),
+        ];
+        for layer in &self.features.layers {
+            lines.push(format!(
+                "  {:8} {}",
+                if layer.present { "ok" } else { "missing" },
+                layer.title
+            ));
+        }
+        lines.extend(
+            self.features
+                .unsupported
+                .iter()
+                .map(|feature| format!("Programs cannot use {feature}.")),
+        );
+        lines.push("\nLanguages:".to_owned());
+        for (language, version) in &self.languages {
+            lines.push(format!(
+                "  {language:11} {}",
+                version.as_deref().unwrap_or("not found")
+            ));
+        }
+        let tried = Vec::from_iter(tried.iter().map(Language::as_str)).join(", ");
+        let (verb, level) = if self.can_judge {
+            ("can", "warning")
+        } else {
+            ("cannot", "cause")
+        };
+        lines.push(format!("\nThis host {verb} judge programs in {tried}."));
+        lines.extend(self.findings.iter().map(|finding| format!("{level}: {finding}")));
+        lines.extend(self.remedies.iter().map(|remedy| format!("hint: {remedy}")));
+        lines.join("\n") + "\n"
+    }
+}

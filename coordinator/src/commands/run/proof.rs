@@ -1,0 +1,41 @@
+//! Proves that this host can judge a run, before that run pays for a call, downloads data or loads a model.
+//!
+//! A run that does none of these leaves the check to its evaluation worker.
+
+use std::path::Path;
+
+use roundhouse_judge::language::PythonInstallation;
+use roundhouse_proto::Language;
+use roundhouse_proto::endpoint::KeySource;
+
+use super::isolation_of;
+use crate::commands::host_check;
+use crate::spec::args::RunArgs;
+use crate::spec::model_servers::ModelServers;
+
+/// Proves that programs in `languages` can be judged. `state` is the run's data directory, unless the run will create
+/// a private one.
+pub(super) async fn of_run(
+    args: &RunArgs,
+    interpreter: &PythonInstallation,
+    languages: &[Language],
+    servers: &ModelServers,
+    state: Option<&Path>,
+) -> anyhow::Result<()> {
+    let keys = servers.as_slice().iter().filter_map(|server| match &server.key {
+        Some(KeySource::File(path)) => Some(path.as_path()),
+        Some(_) | None => None,
+    });
+    let private = Vec::from_iter(keys.chain(state).map(Path::to_owned));
+    let pool = host_check::start(interpreter, languages, isolation_of(args))?;
+    // The evaluation worker prints any warning.
+    host_check::prove(&pool, languages, isolation_of(args), &private).await?;
+    Ok(())
+}
+
+/// Proves as much as is known without the problems, which may still need another language or environment.
+pub(super) async fn before_download(args: &RunArgs, servers: &ModelServers) -> anyhow::Result<()> {
+    let interpreter = PythonInstallation::find(args.host.python.as_deref())?;
+    let language = args.spec.language.unwrap_or(Language::Python3);
+    of_run(args, &interpreter, &[language], servers, args.data_dir.as_deref()).await
+}

@@ -1,0 +1,74 @@
+//! Runs a language's example program, to prove that a pool can judge that language.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use roundhouse_proto::{
+    Case, Comparator, Digest, EvaluateWork, Execution, Language, Limits, Payload, TaskType, TestSet, Tier,
+    Verdict,
+};
+
+use super::SandboxPool;
+use super::evaluation::LoadedEvaluation;
+use crate::sandboxes::isolation::has_own_user_on_host;
+
+/// The example's wall-clock limit. It is long, so that a busy host is not refused.
+const WALL_MS: u64 = 120_000;
+
+impl SandboxPool {
+    /// Builds and runs the example program of `language`.
+    ///
+    /// # Errors
+    /// Returns the reason and a hint if the program does not run.
+    pub async fn run_example(&self, language: Language) -> Result<(), String> {
+        let reason = match self.evaluate(evaluation(language)).await {
+            Err(failure) => failure.message,
+            // An example may print anything.
+            Ok(report) => match report
+                .deciding_failure()
+                .filter(|case| case.verdict != Verdict::WrongAnswer)
+            {
+                Some(case) => format!("{} {}", case.verdict, case.stderr_tail),
+                None => return Ok(()),
+            },
+        };
+        let hint = match language {
+            _ if has_own_user_on_host(&self.containment) => {
+                "without namespaces, programs run as a user who cannot enter private directories such as `/root`; \
+                 install the language where all users can read it"
+            }
+            Language::Python3 => "choose another interpreter with `--python PATH`",
+            _ => "put another installation of the language first on the PATH",
+        };
+        Err(format!(
+            "a correct `{language}` program fails in the sandbox on this host: {}\nhint: {hint}",
+            reason.trim_end()
+        ))
+    }
+}
+
+fn evaluation(language: Language) -> LoadedEvaluation {
+    let program = Bytes::from(language.definition().example.clone());
+    let cases = vec![Case {
+        tier: Tier::Public,
+        input: Bytes::new(),
+        expected: Bytes::new(),
+    }];
+    let work = EvaluateWork {
+        program: Payload::Inline(program.clone()),
+        language,
+        tests: Digest::of(b""),
+        limits: Limits {
+            wall_ms: WALL_MS,
+            ..Limits::default()
+        },
+        comparator: Comparator::Tokens,
+        ignore_exit_status: false,
+        timeouts_max: 0,
+        stop_on_first_failure: false,
+        output_chars: 1_000,
+        task: TaskType::Stdio,
+        execution: Execution::default(),
+    };
+    LoadedEvaluation::new(work, program, Arc::new(TestSet { cases }))
+}
