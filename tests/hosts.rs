@@ -1,6 +1,7 @@
 //! Tests commands on hosts that cannot judge, or only with weak isolation. System calls that fail imitate these hosts.
 
 mod doctor;
+mod generating;
 mod refusals;
 
 use std::fs;

@@ -52,7 +52,7 @@ pub enum CoordinatorCommand {
     /// Judge existing programs, such as a `samples.jsonl` from EvalPlus
     #[command(short_help = &[
         "benchmark", "problems", "samples", "limit", "ids", "partial", "language", "model", "output-dir", "lang",
-        "time-limit", "python", "coordinator",
+        "time-limit", "python", "coordinator", "run",
     ])]
     Evaluate(Box<evaluate::EvaluateArgs>),
     /// Check whether this machine can judge programs
@@ -176,13 +176,18 @@ fn parse() -> CoordinatorCli {
         command = CoordinatorCli::command().mut_subcommand(name, without_variable);
         matches = command.get_matches_mut();
     }
-    if let Some(("run", given)) = matches.subcommand()
-        && let Some(run) = command.find_subcommand("run")
+    if let Some((name @ ("run" | "evaluate"), given)) = matches.subcommand()
+        && let Some(run) = command.find_subcommand(name)
         && let Some(flag) = args::flag_against_resume(run, given)
     {
-        let text = format!("the argument '--resume <RUN_DIR>' cannot be used with '{flag}'");
+        let resume = if name == "run" {
+            "--resume <RUN_DIR>"
+        } else {
+            "--run <RUN_DIR>"
+        };
+        let text = format!("the argument '{resume}' cannot be used with '{flag}'");
         run.clone()
-            .override_usage("coordinator run --resume <RUN_DIR>")
+            .override_usage(format!("coordinator {name} {resume}"))
             .error(ErrorKind::ArgumentConflict, text)
             .exit();
     }

@@ -19,7 +19,7 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use roundhouse_core::run::{RunFileSet, RunSpec};
-use roundhouse_core::views::status::RunState;
+use roundhouse_core::views::status::{PauseCause, RunState};
 use roundhouse_core::views::summary::RunTimes;
 use roundhouse_proto::{Failure, GenerationMethod, SessionSettings};
 
@@ -209,32 +209,9 @@ impl<W: Write> RunConsole<W> {
         let share = |part: u64| format!("{:.1}", percent(part as f64, times.total_cs as f64));
         self.heading(texts.counting);
         self.heading(texts.results);
-        let pass_at_1 = format!("{:.2}", figures.pass_at_1());
-        self.fill(texts.pass_at_1, &[&pass_at_1, &figures.passed, &figures.total]);
-        if let Some(range) = figures.score_range() {
-            self.line(&texts.score_range(&range, figures.problems));
-        }
-        if let Some(line) = texts.unsupported(&figures.unsupported) {
-            self.line(&format!("  ⚠️ {line}"));
-        }
-        for pass_at in figures.pass_at_shown() {
-            self.line(&texts.pass_at(pass_at));
-        }
-        if let Some(judgeable) = &figures.judgeable {
-            let rate = format!("{:.1}", judgeable.rate);
-            self.fill(texts.judgeable, &[&rate, &judgeable.passed, &judgeable.total]);
-        }
-        for line in texts.suites(figures.suites.as_ref()) {
-            self.line(&line);
-        }
-        if let Some(line) = texts.harness_idioms(figures.harness_idioms.as_ref(), figures.total) {
-            self.line(&line);
-        }
-        if figures.problems_joined > 0 {
-            self.fill(texts.problems_joined, &[&figures.problems_joined]);
-        }
-        if figures.samples_uncopied > 0 {
-            self.fill(texts.samples_uncopied, &[&figures.samples_uncopied]);
+        match figures.is_unjudged {
+            true => self.line(texts.unjudged),
+            false => self.scores(figures),
         }
         self.fill(texts.total_time, &[&seconds(times.total_cs)]);
         for (template, part) in [
@@ -269,6 +246,37 @@ impl<W: Write> RunConsole<W> {
         self.rule();
     }
 
+    fn scores(&mut self, figures: &RunStatistics) {
+        let texts = self.texts;
+        let pass_at_1 = format!("{:.2}", figures.pass_at_1());
+        self.fill(texts.pass_at_1, &[&pass_at_1, &figures.passed, &figures.total]);
+        if let Some(range) = figures.score_range() {
+            self.line(&texts.score_range(&range, figures.problems));
+        }
+        if let Some(line) = texts.unsupported(&figures.unsupported) {
+            self.line(&format!("  ⚠️ {line}"));
+        }
+        for pass_at in figures.pass_at_shown() {
+            self.line(&texts.pass_at(pass_at));
+        }
+        if let Some(judgeable) = &figures.judgeable {
+            let rate = format!("{:.1}", judgeable.rate);
+            self.fill(texts.judgeable, &[&rate, &judgeable.passed, &judgeable.total]);
+        }
+        for line in texts.suites(figures.suites.as_ref()) {
+            self.line(&line);
+        }
+        if let Some(line) = texts.harness_idioms(figures.harness_idioms.as_ref(), figures.total) {
+            self.line(&line);
+        }
+        if figures.problems_joined > 0 {
+            self.fill(texts.problems_joined, &[&figures.problems_joined]);
+        }
+        if figures.samples_uncopied > 0 {
+            self.fill(texts.samples_uncopied, &[&figures.samples_uncopied]);
+        }
+    }
+
     /// Prints step 5, which lists where the output was saved. It shows the run directory as the user specified it, and
     /// the path of summary.json. If that file was copied, the copy's path is shown instead.
     pub fn saved(&mut self, run_dir: &str, copy: Option<&str>, files: RunFileSet) {
@@ -291,6 +299,10 @@ impl<W: Write> RunConsole<W> {
         self.rule();
         self.line(match state {
             RunState::Complete => self.texts.finished,
+            RunState::Paused {
+                cause: PauseCause::Unjudged,
+                ..
+            } => self.texts.generated,
             _ => self.texts.unfinished,
         });
         self.rule();

@@ -118,6 +118,7 @@ pub(crate) fn event(event: &Event) -> String {
         | Event::CancelRequested { .. }
         | Event::DeleteRequested { .. }
         | Event::StopRequested { .. }
+        | Event::JudgingDeferred { .. }
         | Event::PauseRequested { .. }
         | Event::ResumeRequested { .. }
         | Event::PriorityRequested { .. }

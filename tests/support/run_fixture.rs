@@ -70,6 +70,7 @@ impl Fixture {
             ..RunSpec::new(id, STARTED, session, data_set)
         };
         let run = RunSummary {
+            is_unjudged: false,
             rooms: Vec::new(),
             cost_may_be_incomplete: false,
             spec: Arc::new(spec),

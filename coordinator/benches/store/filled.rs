@@ -157,6 +157,7 @@ fn run_record(spec: Digest) -> RunRecord {
         limits: None,
         rooms: Vec::new(),
         is_restored: false,
+        defers_judging: false,
         continued_group: None,
         owner: None,
         run: RUN,

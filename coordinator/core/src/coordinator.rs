@@ -249,6 +249,7 @@ impl Coordinator {
             }
             Event::UndrainRequested { worker } => self.undrain_requested(worker, effects),
             Event::DeleteRequested { run } => self.delete_requested(now, run, effects),
+            Event::JudgingDeferred { run } => self.judging_deferred(run, effects),
             Event::StopRequested { run } => self.stop_requested(run, effects),
             Event::Joined { link, hello } => {
                 self.fleet.note_activity(link, now.monotonic_ms);

@@ -74,6 +74,8 @@ pub enum Event {
     /// The user deletes a run and everything stored for it. This also works for a run that could not be loaded at
     /// startup. Ignored for a run that is still in progress.
     DeleteRequested { run: RunId },
+    /// The user wants a run only to generate. It is suspended once its sessions have ended. Ignored if it is over.
+    JudgingDeferred { run: RunId },
     /// The user stops a run: leased jobs finish, nothing new starts.
     StopRequested { run: RunId },
     /// A worker connected, and the protocol version has been negotiated.

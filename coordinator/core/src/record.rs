@@ -78,6 +78,9 @@ pub struct RunRecord {
     /// the database. Calls made after that state are in no record.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_restored: bool,
+    /// Whether the run's final programs wait to be judged on another machine. Older releases ignore this, and judge them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub defers_judging: bool,
     /// Who submitted the run. None for `coordinator run`, for a run of an older release, and for a client that has
     /// neither a credential nor a user name.
     #[serde(default, skip_serializing_if = "Option::is_none")]

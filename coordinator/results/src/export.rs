@@ -62,6 +62,12 @@ pub enum ExportError {
         path: PathBuf,
         source: serde_json::Error,
     },
+    /// The format needs verdicts, and the run has none.
+    #[error(
+        "the run is not judged yet, so only `--to samples` can export it\n\
+         hint: judge it with `coordinator evaluate --run RUN_DIR`"
+    )]
+    Unjudged,
     /// The table cannot be written.
     #[error("write the table")]
     Parquet(#[from] parquet::errors::ParquetError),
@@ -126,6 +132,7 @@ pub fn export(run_dir: &Path, request: ExportRequest<'_>) -> Result<ExportOutput
     let rows = || RunData::parse(&bytes, &ledger()).map(|data| data.rows);
     let mut exported = match request.format {
         ExportFormat::Samples => samples::export(&run),
+        _ if run.summary.unjudged => return Err(ExportError::Unjudged),
         ExportFormat::Csv => ExportOutput::file("results.csv", table::csv(&run, &rows()?)),
         ExportFormat::Parquet => ExportOutput::file("results.parquet", table::parquet(&run, &rows()?)?),
         ExportFormat::Inspect => inspect::export(&run)?,

@@ -54,7 +54,11 @@ impl RunPair {
     /// Compares two runs. Returns `None` if either has no results.
     pub fn of((a, run_a): KeyedRun<'_>, (b, run_b): KeyedRun<'_>) -> Option<Self> {
         let runs = [run_a, run_b];
-        let [summary_a, summary_b] = runs.map(|run| run.summary.as_deref().filter(|_| !run.rows.is_empty()));
+        let [summary_a, summary_b] = runs.map(|run| {
+            run.summary
+                .as_deref()
+                .filter(|_| !run.rows.is_empty() && !run.is_unjudged())
+        });
         let (summaries, id) = ([summary_a?, summary_b?], problem_id(&runs));
         let mut differing = Vec::new();
         // Other programs do not record their settings, and name their problems differently.

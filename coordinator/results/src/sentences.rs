@@ -125,6 +125,8 @@ words! {
         counting "[步骤 4/5] 统计结果..." "[Step 4/5] Computing the results...",
         results "📊 最终结果" "📊 Results",
         pass_at_1 "✅ Pass@1: {}% ({}/{})" "✅ Pass@1: {}% ({}/{})",
+        /// Replaces the scores of a run that only generated. Also used in REPORT.txt and in the pages.
+        unjudged "没有分数: 程序尚未评测" "No score: the programs are not judged yet",
         /// Follows the Pass@1 line for an unfinished run. Also used in REPORT.txt.
         score_range "  ⚠️ 运行未完成: {}/{} {}没有判定结果, 最终得分将在 {}% 到 {}% 之间" "  ⚠️ Unfinished run: no verdict for {} of {} {}; the final score will lie between {}% and {}%",
         /// What `score_range` counts: problems, or samples if there are several per problem.
@@ -161,6 +163,7 @@ words! {
         saved_logs "✅ 每个问题的详细日志: {}/{}" "✅ Log of each problem: {}/{}",
         saved_report "✅ 可读报告已保存到: {}/REPORT.txt" "✅ Readable report saved to: {}/REPORT.txt",
         finished "🎉 所有任务完成！" "🎉 All tasks finished!",
+        generated "✅ 生成已结束，程序等待评测" "✅ Generation has ended, and the programs are ready to be judged",
         unfinished "⚠️  运行未完成，以上结果不是最终结果" "⚠️  The run is unfinished, and these results are not final",
         compare_generation "⏱️  生成耗时: {} 秒 (~{} 分钟)" "⏱️  Generation time: {} s (~{} min)",
         compare_evaluation "⏱️  评估耗时: {} 秒 (~{} 分钟)" "⏱️  Evaluation time: {} s (~{} min)",

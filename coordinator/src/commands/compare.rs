@@ -166,7 +166,14 @@ fn read(path: &Path) -> anyhow::Result<RunData> {
             file.display()
         )
     })?;
-    RunData::parse(&bytes, &[]).with_context(|| format!("read `{}` as a summary", file.display()))
+    let run =
+        RunData::parse(&bytes, &[]).with_context(|| format!("read `{}` as a summary", file.display()))?;
+    anyhow::ensure!(
+        !run.is_unjudged(),
+        "`{}` is not judged yet, so it has no score\nhint: judge it with `coordinator evaluate --run RUN_DIR`",
+        shown(path)
+    );
+    Ok(run)
 }
 
 #[cfg(test)]

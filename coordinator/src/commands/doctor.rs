@@ -62,7 +62,8 @@ pub async fn run(args: &DoctorArgs) -> anyhow::Result<ExitCode> {
     let mut report = HostReport::of_machine();
     let checked = report.check(args).await;
     report.can_judge = checked.is_ok();
-    let message = checked.unwrap_or_else(|error| format!("{error:#}"));
+    let message =
+        checked.unwrap_or_else(|error| format!("{error:#}\nhint: {}", host_check::GENERATE_ONLY_HINT));
     // A warning about weak isolation stands between two rules.
     for line in message.lines().filter(|line| !line.starts_with("==")) {
         match line.strip_prefix("hint: ") {

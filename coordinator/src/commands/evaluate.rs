@@ -1,7 +1,9 @@
 //! `coordinator evaluate`: judges existing programs the same way that `coordinator run` judges generated ones, and
 //! writes the same files.
 
-use std::path::PathBuf;
+use std::fs::File;
+use std::io::BufReader;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::Context as _;
@@ -9,13 +11,15 @@ use clap::{Args, Parser};
 use roundhouse_dataset::LoadedDataset;
 use roundhouse_dataset::samples::SampleSet;
 use roundhouse_proto::address::AddressList;
+use roundhouse_proto::shell::shell_path;
 use roundhouse_proto::{GenerationMethod, Language};
 use roundhouse_results::export::samples::rows_of_summary;
+use roundhouse_results::report::summary::{SUMMARY_FILE, SummaryDocument};
 
 use crate::client::block_on;
 use crate::commands::submit;
 use crate::commands::submit::SubmitArgs;
-use crate::console::messages::warning;
+use crate::console::messages::{hint, warning};
 use crate::spec::args::judging::{HostArgs, JudgingArgs};
 use crate::spec::args::method::MethodChoice;
 use crate::spec::args::selection::SelectionArgs;
@@ -51,14 +55,29 @@ pub struct EvaluateArgs {
         long,
         value_name = "PATH",
         num_args = 1..,
-        required_unless_present = "benchmark",
+        required_unless_present_any = ["benchmark", "resume"],
         env = "ROUNDHOUSE_PROBLEMS",
         help_heading = "Problems and samples"
     )]
     problems: Vec<PathBuf>,
     /// The programs to judge: a samples file, a directory of samples, or a run directory
-    #[arg(long, value_name = "FILE|DIR", help_heading = "Problems and samples")]
-    samples: PathBuf,
+    #[arg(
+        long,
+        value_name = "FILE|DIR",
+        required_unless_present = "resume",
+        help_heading = "Problems and samples"
+    )]
+    samples: Option<PathBuf>,
+    /// Judge the directory that `run --generate-only` wrote, in place
+    ///
+    /// The directory contains the tests and the settings. The run keeps its model, tokens and cost.
+    #[arg(
+        long = "run",
+        value_name = "RUN_DIR",
+        conflicts_with_all = ["partial", "coordinator", "access"],
+        help_heading = "Problems and samples"
+    )]
+    resume: Option<PathBuf>,
     /// Model name to show in the reports [default: the name of the samples file]
     #[arg(long, value_name = "NAME", help_heading = "Output")]
     model: Option<String>,
@@ -123,11 +142,38 @@ struct DefaultFlags<T: Args> {
 
 /// Judges the programs.
 pub fn run(args: &EvaluateArgs) -> anyhow::Result<ExitCode> {
+    let mut run = DefaultFlags::<RunArgs>::parse_from(["evaluate"]).flags;
+    run.fail_under = args.fail_under;
+    run.host = args.host.clone();
+    run.spec.output = args.output.clone();
+    run.data_dir = None;
+    if let Some(samples) = &args.samples {
+        return judge_samples(args, samples, run);
+    }
+    (run.resume, run.judge_only) = (args.resume.clone(), true);
+    #[cfg(feature = "local")]
+    return super::run::judge_generated(run);
+    #[cfg(not(feature = "local"))]
+    Err(super::without_judge(
+        "evaluate --run",
+        "use `--samples` with `--coordinator ADDRESS`",
+    ))
+}
+
+/// Judges the samples at `path` in a new run.
+fn judge_samples(args: &EvaluateArgs, path: &Path, mut run: RunArgs) -> anyhow::Result<ExitCode> {
+    let summary = File::open(path.join(SUMMARY_FILE)).map(BufReader::new);
+    if summary.is_ok_and(|file| SummaryDocument::read(file).is_ok_and(|summary| summary.unjudged)) {
+        hint!(
+            "to keep this run's model, tokens and cost, use `coordinator evaluate --run {}`",
+            shell_path(path)
+        );
+    }
     let benchmark = BenchmarkChoice::of_flag(args.benchmark.as_deref())?;
     let protocol = benchmark.as_ref().and_then(BenchmarkChoice::protocol);
     let given = |loaded: &LoadedDataset| {
         let language = args.language.or(loaded.info.language);
-        let samples = SampleSet::read(&args.samples, loaded, language, |text| Ok(rows_of_summary(text)?))?;
+        let samples = SampleSet::read(path, loaded, language, |text| Ok(rows_of_summary(text)?))?;
         for text in samples.warnings() {
             warning!("{text}");
         }
@@ -137,26 +183,20 @@ pub fn run(args: &EvaluateArgs) -> anyhow::Result<ExitCode> {
         }))
     };
     let args = args.clone();
-    let name = args.samples.file_name().map(|name| name.to_string_lossy());
+    let name = path.file_name().map(|name| name.to_string_lossy());
     let model = args
         .model
         .unwrap_or_else(|| name.map_or("samples".to_owned(), String::from));
     if let Some(choice) = &benchmark
         && choice.needs_download(&args.problems)
     {
-        args.samples
-            .metadata()
-            .with_context(|| format!("read `{}`", args.samples.display()))?;
+        path.metadata()
+            .with_context(|| format!("read `{}`", path.display()))?;
     }
     let inputs = RunInputs::given(model, benchmark, args.problems);
-    let mut run = DefaultFlags::<RunArgs>::parse_from(["evaluate"]).flags;
     run.output_dir = args.output_dir;
-    run.fail_under = args.fail_under;
-    run.host = args.host;
-    run.data_dir = None;
     run.spec.method.choice = Some(MethodChoice::BuiltIn(GenerationMethod::Direct));
     run.spec.selection = args.selection;
-    run.spec.output = args.output;
     run.spec.judging = args.judging;
     run.spec.judging.no_patch |= protocol.is_some_and(|protocol| !protocol.patch);
     if args.coordinator.is_some() || args.access.is_some() {

@@ -9,6 +9,10 @@ use roundhouse_judge::isolation::{EXIT_REFUSED, IsolationDecision, IsolationFlag
 use roundhouse_judge::language::{PythonInstallation, Toolchain};
 use roundhouse_proto::Language;
 
+/// The way out for every host that cannot judge.
+pub(super) const GENERATE_ONLY_HINT: &str =
+    "to ask the model here and judge on another machine, use `coordinator run --generate-only`";
+
 /// This host cannot judge programs. Any lines after the first are hints.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]

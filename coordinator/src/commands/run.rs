@@ -1,6 +1,7 @@
 //! `coordinator run`: runs a benchmark on this machine, from a problems file to the report.
 
 mod checkpoints;
+mod deferred;
 mod experiment;
 pub mod foreground;
 mod interpreter;
@@ -9,36 +10,33 @@ mod method_file;
 pub mod model_check;
 mod proof;
 mod references;
+mod resumed;
 mod served;
 
-use std::collections::BTreeSet;
 use std::io::Stdout;
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
 use anyhow::Context;
-use roundhouse_core::record::{JobOutcome, JobRecord};
 use roundhouse_core::run::{ModelAt, RunSpec};
 use roundhouse_core::{Event, WallTimestamp};
 use roundhouse_judge::isolation::IsolationFlags;
 use roundhouse_judge::language::{PythonInstallation, Toolchain};
-use roundhouse_proto::endpoint::{ApiFormat, BASE_URL_ENDPOINT};
 use roundhouse_proto::run::benchmark::LocalEnvironment;
-use roundhouse_proto::{Digest, ExternalMethod, JobKind, Language};
+use roundhouse_proto::{Digest, ExternalMethod, Language, SessionSettings};
 
 use crate::client::table::print;
 use crate::client::{block_on, block_on_with};
+use crate::commands::host_check::{GENERATE_ONLY_HINT, HostRefused};
 use crate::commands::run::foreground::ForegroundRun;
 use crate::commands::submit::templates;
 use crate::console::exit_code;
-use crate::console::messages;
-use crate::console::messages::{hint, note, warning};
+use crate::console::messages::{hint, note};
 use crate::console::{self, RunConsole};
 use crate::server::PersistentState;
 use crate::server::driver::stamp;
 use crate::spec::args::RunArgs;
-use crate::spec::args::method::MethodChoice;
 use crate::spec::build::{GivenSamples, RunPlan};
 use crate::spec::endpoints::ConfiguredEndpoints;
 use crate::spec::environment;
@@ -53,7 +51,7 @@ use roundhouse_results::recording;
 use roundhouse_results::run_dir::RunDir;
 use roundhouse_results::sentences::Texts;
 use roundhouse_storage::blobs::BlobStore;
-use roundhouse_storage::data_dir::{STATE_DIR, state_dir_of, write_state_link};
+use roundhouse_storage::data_dir::{STATE_DIR, write_state_link};
 use roundhouse_worker::commands::{cores, judging_runtime};
 
 /// The number of concurrent evaluations per core. Writing a result to disk usually takes longer than running the
@@ -64,6 +62,15 @@ const SLOTS_MAX: u32 = 4096;
 
 /// Starts or resumes a run, and follows it to completion.
 pub fn run(args: &RunArgs) -> anyhow::Result<ExitCode> {
+    run_all(args).map_err(|error| match error.downcast_ref::<HostRefused>() {
+        Some(refusal) if !args.generate_only => {
+            HostRefused(format!("{refusal}\nhint: {GENERATE_ONLY_HINT}")).into()
+        }
+        Some(_) | None => error,
+    })
+}
+
+fn run_all(args: &RunArgs) -> anyhow::Result<ExitCode> {
     if let Some(path) = &args.config.config {
         return experiment::run(path, args);
     }
@@ -80,22 +87,32 @@ pub fn run(args: &RunArgs) -> anyhow::Result<ExitCode> {
 }
 
 fn run_once(args: &RunArgs) -> anyhow::Result<ExitCode> {
-    let interpreter = &find_interpreter(args)?;
     match &args.resume {
-        Some(run_dir) => block_on(resume(args, run_dir, interpreter)),
-        None => block_on(start(args, interpreter)),
+        Some(run_dir) => block_on(resumed::run(args, run_dir)),
+        None => block_on(start(args)),
     }
+}
+
+/// Judges the programs that `--generate-only` left in the directory `args.resume`.
+pub(super) fn judge_generated(args: RunArgs) -> anyhow::Result<ExitCode> {
+    run_once(&with_judging_slots(args))
+}
+
+/// Gives a run that only judges enough slots for all cores, unless the user has chosen a number.
+fn with_judging_slots(mut args: RunArgs) -> RunArgs {
+    let slots = cores().saturating_mul(SLOTS_PER_CORE).min(SLOTS_MAX);
+    args.eval_workers = args.eval_workers.or(Some(slots));
+    args
 }
 
 /// Starts a run that judges the programs returned by `given`, and follows it to completion.
 pub(super) fn judge_given(
-    mut args: RunArgs,
+    args: RunArgs,
     inputs: &RunInputs,
     given: impl FnOnce(&LoadedDataset) -> anyhow::Result<Option<GivenSamples>>,
 ) -> anyhow::Result<ExitCode> {
-    let slots = cores().saturating_mul(SLOTS_PER_CORE).min(SLOTS_MAX);
-    args.eval_workers = args.eval_workers.or(Some(slots));
-    let interpreter = &find_interpreter(&args)?;
+    let args = with_judging_slots(args);
+    let interpreter = Some(find_interpreter(&args)?);
     let judging = begin(&args, interpreter, inputs, ModelServers::default(), given);
     block_on_with(judging_runtime(cores() as usize), judging)
 }
@@ -113,19 +130,22 @@ fn find_interpreter(args: &RunArgs) -> anyhow::Result<PythonInstallation> {
 
 /// Returns the flags and the interpreter for a run that needs the Python environment `id`. If that environment is
 /// installed and the user did not pass `--python`, both refer to the environment's interpreter.
+/// There is no interpreter if this machine runs no programs. `usual` is the one without an environment, if it is known.
 fn resolve_environment(
     id: Option<&str>,
     args: &RunArgs,
-    usual: &PythonInstallation,
-) -> anyhow::Result<(RunArgs, PythonInstallation)> {
-    let python = environment::python(args.host.python.as_deref(), id);
-    let interpreter = match python == args.host.python {
-        true => usual.clone(),
-        false => PythonInstallation::find(python.as_deref())?,
-    };
-    let mut args = args.clone();
-    args.host.python = python;
-    Ok((args, interpreter))
+    session: &SessionSettings,
+    usual: Option<PythonInstallation>,
+) -> anyhow::Result<(RunArgs, Option<PythonInstallation>)> {
+    let mut resolved = args.clone();
+    if !deferred::needs_sandbox(args, session) {
+        return Ok((resolved, None));
+    }
+    deferred::explain_sandbox(args, session);
+    resolved.host.python = environment::python(args.host.python.as_deref(), id);
+    let usual = usual.filter(|_| resolved.host.python == args.host.python);
+    let interpreter = usual.map_or_else(|| find_interpreter(&resolved), Ok)?;
+    Ok((resolved, Some(interpreter)))
 }
 
 /// Extracts the sandbox isolation flags from the arguments.
@@ -161,7 +181,13 @@ fn servers_of(inputs: &RunInputs, endpoints: &ConfiguredEndpoints) -> ModelServe
     }
 }
 
-async fn start(args: &RunArgs, interpreter: &PythonInstallation) -> anyhow::Result<ExitCode> {
+async fn start(args: &RunArgs) -> anyhow::Result<ExitCode> {
+    if args.generate_only && args.data_dir.is_some() {
+        note!("the machine that judges this run also needs its `--data-dir`, under the same path");
+    }
+    let interpreter = (!args.generate_only)
+        .then(|| find_interpreter(args))
+        .transpose()?;
     let spec = &args.spec;
     let endpoints = endpoints(args)?;
     let inputs = RunInputs::of_machine(spec, &endpoints)?;
@@ -183,7 +209,7 @@ async fn start(args: &RunArgs, interpreter: &PythonInstallation) -> anyhow::Resu
 /// Fails if the run cannot start or continue.
 async fn begin(
     args: &RunArgs,
-    interpreter: &PythonInstallation,
+    usual: Option<PythonInstallation>,
     inputs: &RunInputs,
     servers: ModelServers,
     given: impl FnOnce(&LoadedDataset) -> anyhow::Result<Option<GivenSamples>>,
@@ -192,25 +218,31 @@ async fn begin(
     check_recording(args, spec.method.external().as_ref())?;
     let templates = templates(spec.prompts.as_deref())?;
     if inputs.check_before_download(spec)? && !args.dry_run {
-        proof::before_download(args, &servers).await?;
+        proof::before_download(args, inputs, &servers).await?;
         check_models(args, inputs, &servers).await?;
     }
     let (loaded, mut source) = inputs.load()?;
     let id = loaded.info.layout.environment.as_ref().map(PythonEnvironment::id);
-    let (args, interpreter) = &resolve_environment(id.as_deref(), args, interpreter)?;
-    check_environment(args, interpreter, &loaded, &mut source)?;
+    let session = inputs.choices(spec, (&loaded, &source));
+    let (args, interpreter) = &resolve_environment(id.as_deref(), args, &session, usual)?;
+    check_environment(args, interpreter.as_ref(), &loaded, &mut source)?;
     let given = given(&loaded)?;
     let mut console = RunConsole::new(std::io::stdout(), Texts::of(spec.output.lang.unwrap_or_default()));
     if !args.dry_run {
-        let session = given.is_none().then(|| inputs.choices(spec, (&loaded, &source)));
-        console.header(&loaded.info.layout.title, session.as_ref());
+        console.header(&loaded.info.layout.title, given.is_none().then_some(&session));
     }
     let mut started = stamp();
     let mut plan = RunPlan::of(spec, inputs, templates, (&loaded, &source), given.as_ref())?;
     plan.workers = if given.is_some() { 0 } else { args.workers(cores()) };
     plan.eval_workers = args.eval_workers(cores());
-    let _package_check = check_tools(args, interpreter, &plan)?;
-    if plan.model_at != ModelAt::Offline && !args.dry_run {
+    let _package_check = interpreter
+        .as_ref()
+        .map(|python| check_tools(args, python, &plan))
+        .transpose()?;
+    if let Some(interpreter) = interpreter
+        && plan.model_at != ModelAt::Offline
+        && !args.dry_run
+    {
         let languages = Vec::from_iter([plan.language()].into_iter().chain(plan.survey.checker_language));
         proof::of_run(args, interpreter, &languages, &servers, args.data_dir.as_deref()).await?;
     }
@@ -225,7 +257,10 @@ async fn begin(
         loopback: args.host.allow_loopback,
         failing_references: None,
     };
-    if loaded.info.layout.checks_references && !args.host.skip_references {
+    if let Some(interpreter) = interpreter
+        && loaded.info.layout.checks_references
+        && !args.host.skip_references
+    {
         local.failing_references = references::failing(&plan, interpreter, isolation_of(args)).await?;
         started = stamp();
     }
@@ -233,7 +268,8 @@ async fn begin(
     let name = args.experiment.as_ref().map(|part| part.dir_name.clone());
     let name = name.unwrap_or_else(|| RunDir::name_at(started));
     let (run_dir, (spec, spec_blob)) = RunDir::create_named(&args.output_dir, &name, |dir| {
-        let stored = store_run(plan, &servers, interpreter, dir, elsewhere.as_ref(), started)?;
+        let python = interpreter.as_ref().filter(|_| !args.generate_only);
+        let stored = store_run(plan, &servers, python, dir, elsewhere.as_ref(), started)?;
         experiment::check_planned(args, &stored.0).map(|()| stored)
     })?;
     drop((loaded, given));
@@ -285,13 +321,15 @@ async fn check_models(args: &RunArgs, inputs: &RunInputs, servers: &ModelServers
 /// Checks the Python environment that the benchmark needs, and records any resulting warning in `source`.
 fn check_environment(
     args: &RunArgs,
-    interpreter: &PythonInstallation,
+    interpreter: Option<&PythonInstallation>,
     loaded: &LoadedDataset,
     source: &mut ProblemOrigin,
 ) -> anyhow::Result<()> {
     let layout = &loaded.info.layout;
     if let Some(needed) = layout.environment.as_ref().filter(|_| !args.dry_run) {
-        environment::check(interpreter, needed, source, &layout.format)?;
+        if let Some(interpreter) = interpreter {
+            environment::check(interpreter, needed, source, &layout.format)?;
+        }
         let warning = environment::warn_of_sockets(needed, isolation_of(args));
         source.benchmark.warning = source.benchmark.warning.take().or(warning.map(str::to_owned));
     }
@@ -325,11 +363,11 @@ fn toolchain(language: Language) -> anyhow::Result<Option<Toolchain>> {
 }
 
 /// Stores a new run's state in the run directory `dir`. If `elsewhere` is given, stores the state there instead, and
-/// writes a link to that location in `dir`.
+/// writes a link to that location in `dir`. `python` is `None` if another machine will judge the run.
 fn store_run(
     plan: RunPlan<'_>,
     servers: &ModelServers,
-    python: &PythonInstallation,
+    python: Option<&PythonInstallation>,
     dir: &Path,
     elsewhere: Option<&PersistentState>,
     started: WallTimestamp,
@@ -346,7 +384,10 @@ fn store_run(
         }
     };
     servers.store(data_dir)?;
-    interpreter::store(&python.executable, data_dir)?;
+    match python {
+        Some(python) => interpreter::store(&python.executable, data_dir)?,
+        None => deferred::store_needs(&plan, data_dir)?,
+    }
     if let Some(method) = plan.args.method.file() {
         method_file::store(method, data_dir)?;
     }
@@ -358,144 +399,6 @@ fn print_loaded(console: &mut RunConsole<Stdout>, spec: &RunSpec, run_dir: &RunD
     console.loaded(spec.problems_n(), &run_dir.shown());
     let copied = console.copy_to(run_dir.path());
     copied.with_context(|| format!("write `{}`", console::LOG_FILE))
-}
-
-async fn resume(args: &RunArgs, path: &Path, interpreter: &PythonInstallation) -> anyhow::Result<ExitCode> {
-    let run_dir = RunDir::open(path)?;
-    let data_dir = state_dir_of(path)?;
-    let mut state = PersistentState::open(&data_dir)?;
-    for record in &mut state.stored.runs {
-        // Resuming a run unpauses it. This change is not stored until the record is next updated, so until then it must
-        // be reapplied on every resume.
-        record.pause = None;
-        if let Some(budget) = args.spec.calls.budget() {
-            record.budget = Some(budget.or(record.budget.unwrap_or_default()));
-        }
-        record.limits = args.spec.calls.limits().or(record.limits);
-    }
-    run_dir.remove_leftovers()?;
-    let specs = state.specs()?;
-    let (spec, first) = match specs.values().next().cloned() {
-        Some(spec) => (Arc::clone(&spec), Event::RetryRequested { run: spec.run }),
-        // The run was killed before its first record was written, but its specification is stored.
-        None => {
-            let (spec, spec_blob) = single_run::submitted(&data_dir, &state.blobs)?;
-            let spec = Arc::new(spec);
-            (
-                Arc::clone(&spec),
-                Event::Submitted {
-                    spec,
-                    spec_blob,
-                    owner: None,
-                },
-            )
-        }
-    };
-    experiment::check_planned(args, &spec)?;
-    check_recording(args, spec.session.external.as_ref())?;
-    if args.spec.method.choice.is_some()
-        && (spec.session.external.is_none() || args.spec.method.file().is_none())
-    {
-        return Err(exit_code::usage(
-            "`--method` cannot be used with `--resume`, except for the new path of an executable method\n\
-             hint: leave out `--method`; a resumed run keeps its method",
-        ));
-    }
-    let record = state.stored.runs.iter().find(|record| record.run == spec.run);
-    let is_finished = record.is_some_and(|record| record.finished.is_some());
-    let is_error = |job: &JobRecord| matches!(job.state.outcome(), Some(JobOutcome::Error(_)));
-    let has_errors = state.stored.jobs.iter().any(is_error);
-    if is_finished && !has_errors && state.stored.pending.is_empty() {
-        if let Some(file) = &args.record {
-            messages::recorded(recording::write(path, file)?, file);
-            return Ok(ExitCode::SUCCESS);
-        }
-        return Ok(exit_code::nothing_to_do(format!(
-            "`{}` is complete",
-            path.display()
-        )));
-    }
-    let servers = match &args.experiment {
-        Some(part) => part.servers.clone(),
-        None => servers_of_resumed(args, &spec, &data_dir)?,
-    };
-    let has_price = |model: &str| spec.calls.prices.contains_key(model);
-    if args.spec.calls.budget.is_some() && !spec.session.models().into_iter().all(has_price) {
-        return Err(exit_code::usage(
-            "`--budget` needs prices, and the run was started without them\n\
-             hint: limit its tokens with `--budget-tokens`",
-        ));
-    }
-    let local = spec.data_set.rules().environment.clone().unwrap_or_default();
-    if local.loopback != args.host.allow_loopback {
-        let (how, remedy) = match local.loopback {
-            true => ("with", "add"),
-            false => ("without", "leave out"),
-        };
-        return Err(exit_code::usage(format!(
-            "the run was started {how} `--allow-loopback`, and verdicts depend on that\nhint: {remedy} the flag"
-        )));
-    }
-    let (mut args, interpreter) = resolve_environment(local.id.as_deref(), args, interpreter)?;
-    let toolchain = toolchain(spec.session.language)?;
-    let version = toolchain.as_ref().map_or(&*interpreter.name, Toolchain::name);
-    interpreter::check_version(&spec, record, version)?;
-    if spec.session.language == Language::Python3 || spec.comparators().any(|rule| rule.checker().is_some()) {
-        let resume = foreground::resume_command(&args, path, &servers);
-        interpreter::check_path(&args, &spec, &interpreter.executable, &data_dir, &resume)?;
-    }
-    // The reports keep the run's language.
-    let lang = args.spec.output.lang.unwrap_or(spec.lang);
-    let mut console = RunConsole::new(std::io::stdout(), Texts::of(lang));
-    console.header(
-        &spec.data_set.name,
-        (!spec.only_judges()).then_some(&spec.session),
-    );
-    console::protocol::announce(&spec.data_set);
-    print_loaded(&mut console, &spec, &run_dir)?;
-    let is_open = |job: &JobRecord| job.state.outcome().is_none() || is_error(job);
-    let is_session = |job: &&JobRecord| job.job.kind == JobKind::Generate;
-    let mut sessions = state.stored.jobs.iter().filter(is_session);
-    // If only judging is left, no model is needed.
-    if !spec.only_judges() && (sessions.clone().count() < spec.problems.len() || sessions.any(is_open)) {
-        if let Some(external) = &spec.session.external {
-            let method = method_file::resumed(&external.id, args.spec.method.file(), &data_dir)?;
-            method_file::store(&method, &data_dir)?;
-            note!("running the method `{}`", method.path.display());
-            args.spec.method.choice = Some(MethodChoice::File(method));
-        }
-        served::check_resumed(&args, &spec)?;
-        if spec.model_at != ModelAt::Offline {
-            proof::of_run(
-                &args,
-                &interpreter,
-                &foreground::languages_of(&spec),
-                &servers,
-                Some(&data_dir),
-            )
-            .await?;
-        }
-        served::wait(&args, &spec.session.model)?;
-        let completion = spec.session.completion.as_ref();
-        let api = (
-            completion.map(|_| ApiFormat::Completions),
-            completion.map(|it| &*it.infill),
-        );
-        let checked =
-            model_check::check(&servers, &BTreeSet::from(spec.session.models()), api, variable).await;
-        let is_unjudged = |job: &JobRecord| job.job.kind == JobKind::Evaluate && is_open(job);
-        match checked {
-            Err(error) if state.stored.jobs.iter().any(is_unjudged) => {
-                warning!("{error:#}");
-                note!("finished programs are still judged");
-            }
-            checked => checked?,
-        }
-    }
-    servers.store(&data_dir)?;
-    ForegroundRun::new(&args, run_dir, spec, &state, console, servers)
-        .follow_to_the_end(state, first)
-        .await
 }
 
 /// Prints the run's cost estimate and returns whether the run should start.
@@ -521,31 +424,6 @@ fn confirm_cost(estimate: &str) -> anyhow::Result<bool> {
             "`--confirm-cost` needs a terminal to ask on\nhint: print the estimate with `--dry-run`",
         )
     })
-}
-
-/// Returns the model servers for a resumed run: the stored servers, unless flags override them.
-fn servers_of_resumed(args: &RunArgs, spec: &RunSpec, data_dir: &Path) -> anyhow::Result<ModelServers> {
-    let name = match &spec.model_at {
-        ModelAt::Endpoint { name } => name.as_deref().unwrap_or(BASE_URL_ENDPOINT),
-        ModelAt::Offline if endpoints(args)?.is_flagged() => {
-            return Err(exit_code::usage(format!(
-                "`{}` does not use an endpoint\nhint: leave out `--base-url` and `--endpoint`",
-                spec.session.model
-            )));
-        }
-        ModelAt::Offline => return Ok(ModelServers::default()),
-    };
-    let is_of_base_model = spec.session.completion.is_some();
-    let changes_prompts = |api| (api == ApiFormat::Completions) != is_of_base_model;
-    if args.spec.api.is_some_and(changes_prompts) {
-        return Err(exit_code::usage(
-            "a resumed run cannot change between `--api completions` and a conversation, because the prompts differ\n\
-             hint: leave out `--api`, or start a new run",
-        ));
-    }
-    let name = name.parse().context("read the endpoint of the run")?;
-    let stored = ModelServers::read(data_dir)?;
-    ModelServers::resumed(stored.as_ref(), &name, &args.endpoints, args.spec.api, variable)
 }
 
 /// Opens the state in a user-specified directory, which must not already contain a run.

@@ -49,6 +49,8 @@ pub struct RunPrinter<W: Write> {
     has_begun: bool,
     has_generated: bool,
     has_results: bool,
+    /// Whether the run leaves its judging to another machine.
+    only_generates: bool,
     /// Whether the warning about early failures has been printed.
     has_warned: bool,
     /// Whether the line for a problem without a program has been explained.
@@ -73,12 +75,18 @@ impl<W: Write> RunPrinter<W> {
             has_begun: false,
             has_generated: false,
             has_results: false,
+            only_generates: false,
             has_warned: false,
             has_explained: false,
             started: BTreeSet::new(),
             generated: BTreeSet::new(),
             judged: BTreeSet::new(),
         }
+    }
+
+    /// Leaves out the evaluation step, and the warning about early failures, which is a share of the verdicts.
+    pub fn omit_evaluation(&mut self) {
+        (self.only_generates, self.has_warned) = (true, true);
     }
 
     /// Prints a line to stderr.
@@ -109,6 +117,12 @@ impl<W: Write> RunPrinter<W> {
         ProgressCounts {
             generated: done(self.reported.generated, self.before.generated, &self.generated),
             settled: done(self.reported.settled, self.before.settled, &self.judged),
+            // Errors alone would make a score of 0 % so far.
+            errors: if self.only_generates {
+                0
+            } else {
+                self.reported.errors
+            },
             ..self.reported
         }
     }
@@ -188,7 +202,9 @@ impl<W: Write> RunPrinter<W> {
         self.begin();
         if !std::mem::replace(&mut self.has_generated, true) {
             self.console.generation_done(times, self.spec.problems_n());
-            self.console.evaluation_heading(self.capacity.evaluation_slots);
+            if !self.only_generates {
+                self.console.evaluation_heading(self.capacity.evaluation_slots);
+            }
         }
     }
 
@@ -211,7 +227,7 @@ impl<W: Write> RunPrinter<W> {
         state: &RunState,
     ) {
         match figures.open {
-            0 => self.results(times, figures),
+            0 if !self.only_generates => self.results(times, figures),
             _ => self.console.results(figures),
         }
         self.console.saved(run_dir, copy, self.spec.files);

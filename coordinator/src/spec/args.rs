@@ -35,8 +35,8 @@ use roundhouse_text::or_none::OrNone;
 /// If there are fewer concurrent sessions than this, the machine spends most of its time waiting for the model.
 const FEW_SESSIONS: u32 = 8;
 
-/// Returns the first flag of `coordinator run` that conflicts with `--resume`. Only the command line counts, because a
-/// value in an environment variable is assumed to be meant for other runs.
+/// Returns the first flag that conflicts with `run --resume` or `evaluate --run`. Only the command line counts, because
+/// a value in an environment variable is assumed to be meant for other runs.
 pub fn flag_against_resume<'c>(run: &'c Command, matches: &ArgMatches) -> Option<&'c Arg> {
     let is_given = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
     let is_kept = |flag: &&Arg| flag.get_long().and_then(resume_rule) == Some(ResumeRule::Kept);
@@ -59,7 +59,7 @@ With a key in OPENAI_API_KEY, ANTHROPIC_API_KEY or DEEPSEEK_API_KEY and problems
 flags. To try it without a key or a network, run the bundled problems: `coordinator run --model reference`.
 
 Exit codes: 0 done · 1 error · 2 usage · 3 finished or paused, but some problems have no verdict · 4 nothing \
-to do · 100 below --fail-under · 130 interrupted (the state is saved, and the command to resume is printed)")]
+to do · 78 this host cannot judge · 100 below --fail-under · 130 interrupted (the state is saved, and the command to resume is printed)")]
 pub struct RunArgs {
     /// The specification of the run.
     #[command(flatten)]
@@ -119,6 +119,14 @@ pub struct RunArgs {
     /// The interpreter and the sandbox.
     #[command(flatten)]
     pub host: HostArgs,
+    /// Generate the programs, and leave their judging to `coordinator evaluate --run` on another machine
+    ///
+    /// This needs no sandbox, unless the method runs tests between its rounds. `--method direct` runs none.
+    #[arg(long, conflicts_with = "fail_under", help_heading = "Judging")]
+    pub generate_only: bool,
+    /// Set by `evaluate --run`, which resumes a run but never calls its model.
+    #[arg(skip)]
+    pub judge_only: bool,
 
     /// Estimate calls, tokens, time and cost without starting the run
     ///

@@ -178,6 +178,16 @@ impl RunInputs {
         choices
     }
 
+    /// Returns the session settings as far as they are known without the problems.
+    pub fn choices_before_download(&self, args: &SpecArgs) -> SessionSettings {
+        let recorded = self.playback.as_ref().map(LoadedRecording::settings);
+        presets::session(
+            args,
+            recorded,
+            self.benchmark.as_ref().and_then(BenchmarkChoice::protocol),
+        )
+    }
+
     /// Prints the warnings about replaying the recording in this run.
     pub fn warn_of_playback(&self, spec: &RunSpec) {
         for warning in self.playback.iter().flat_map(|playback| playback.warnings(spec)) {

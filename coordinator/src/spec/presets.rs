@@ -12,6 +12,7 @@ use roundhouse_proto::{Completion, GenerationMethod, RepeatRules, Sampling, Sess
 
 pub use self::checks::{
     check, check_infill, check_prefill, check_protocol, check_round_tests, check_stop, check_tagged_prompt,
+    runs_tests,
 };
 use crate::spec::args::SpecArgs;
 use roundhouse_results::recording::RecordedSettings;

@@ -22,7 +22,7 @@ pub struct ProblemSurvey {
     /// The language of the tasks whose tests run in the program's process, if there are any.
     pub joined: Option<Language>,
     /// The libraries needed by the tasks whose tests run in the program's process.
-    libraries: BTreeSet<&'static str>,
+    pub libraries: BTreeSet<&'static str>,
     problems_n: usize,
     functions_n: usize,
     warnings: Vec<RowWarning>,

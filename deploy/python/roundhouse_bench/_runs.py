@@ -38,7 +38,9 @@ class Run:
 
     def rows(self) -> list[dict[str, Any]]:
         """Returns a row for each sample, with the columns of `coordinator export --to csv`."""
-        of_run = {"run_finished": self.finished, **_subject_of(self.summary)}
+        of_run: dict[str, Any] = {"run_finished": self.finished, **_subject_of(self.summary)}
+        if self.summary.get("unjudged"):
+            of_run.update(passed=None, accuracy=None)
         return [
             {**_row_of(result), **of_run, **_details_of(result, self._calls.get(result["instance_id"], []))}
             for result in self.results
@@ -87,8 +89,8 @@ def load_run(path: str | os.PathLike[str]) -> Run:
 def load_runs(*directories: str | os.PathLike[str]) -> Any:
     """Returns one `pandas.DataFrame` of the runs in and below the directories.
 
-    It has the columns of `Run.rows()`, then the run's directory as `run`. A run that cannot be read, or that
-    only retries the failed samples of another run, is left out with a warning.
+    It has the columns of `Run.rows()`, then the run's directory as `run`. A run that cannot be read, is not
+    judged yet, or only retries the failed samples of another run, is left out with a warning.
 
     Raises:
         FileNotFoundError: A directory does not exist, or there is no run with results.
@@ -105,6 +107,8 @@ def load_runs(*directories: str | os.PathLike[str]) -> Any:
             run = load_run(path)
             if (run.summary.get("provenance") or {}).get("parent"):
                 raise ValueError("it only retries the failed samples of another run")
+            if run.summary.get("unjudged"):
+                raise ValueError("it is not judged yet")
             rows += ({**row, "run": str(path)} for row in run.rows())
         except (OSError, ValueError) as error:
             warnings.warn(f"left out `{path}`: {error}", RuntimeWarning, stacklevel=2)

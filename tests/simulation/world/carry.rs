@@ -55,6 +55,7 @@ impl World {
             | Event::CancelRequested { .. }
             | Event::DeleteRequested { .. }
             | Event::StopRequested { .. }
+            | Event::JudgingDeferred { .. }
             | Event::PauseRequested { .. }
             | Event::ResumeRequested { .. }
             | Event::PriorityRequested { .. }

@@ -1,4 +1,4 @@
-//! Changes that users make to a run in progress: pause, resume, priority, budget.
+//! Changes that users make to a run in progress: pause, resume, priority, budget, deferred judging.
 //!
 //! A pause is stored and takes effect immediately. Once the run has no leased jobs, it is suspended and its reports are
 //! written. This condition is checked after every event. Runs whose model is unavailable are suspended by
@@ -41,6 +41,16 @@ impl Coordinator {
         effects.notify(id, ProgressEvent::Notice("the run resumes".to_owned()));
         effects.write(StoreWrite::Run(run.record.clone()));
         self.paused.remove(&id);
+        self.sort_jobs(id);
+    }
+
+    /// Keeps the evaluations of a run's final programs out of the queue. Tests between rounds still run.
+    pub(crate) fn judging_deferred(&mut self, id: RunId, effects: &mut Effects) {
+        let Some(run) = self.runs.get_mut(&id).filter(|run| !run.is_over()) else {
+            return;
+        };
+        run.record.defers_judging = true;
+        effects.write(StoreWrite::Run(run.record.clone()));
         self.sort_jobs(id);
     }
 
@@ -88,8 +98,9 @@ impl Coordinator {
             match (&run.idle, is_leased) {
                 (Some(IdleReason::Paused), true) => run.resume(now),
                 (Some(IdleReason::Paused), false)
-                | (None | Some(IdleReason::NoModel(_) | IdleReason::Budget), true) => {}
-                (None | Some(IdleReason::NoModel(_) | IdleReason::Budget), false) => {
+                | (None | Some(IdleReason::NoModel(_) | IdleReason::Budget | IdleReason::Unjudged), true) => {
+                }
+                (None | Some(IdleReason::NoModel(_) | IdleReason::Budget | IdleReason::Unjudged), false) => {
                     run.suspend(IdleReason::Paused, now);
                     self.write_files(PendingFile::Reports { run: id }, effects);
                 }

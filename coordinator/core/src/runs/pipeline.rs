@@ -55,6 +55,8 @@ pub(crate) enum IdleReason {
     Paused,
     /// The run's budget is exhausted.
     Budget,
+    /// Every session has ended, and judging is deferred. See [`RunRecord::defers_judging`].
+    Unjudged,
 }
 
 /// A resource that a run is pinned to once its first job has used it.
@@ -389,6 +391,11 @@ impl Run {
         self.generation_open == 0
     }
 
+    /// Whether nothing is left but the judging that the user has deferred.
+    pub(crate) fn awaits_judging(&self) -> bool {
+        self.record.defers_judging && self.generation_is_over()
+    }
+
     /// Whether all of the run's jobs are settled.
     pub(crate) fn is_settled(&self) -> bool {
         self.problems_open == 0 && self.rounds_open == 0
@@ -552,7 +559,7 @@ impl Run {
     }
 
     /// Whether a job is blocked regardless of any pause. This applies if the run is cancelled, if the job runs tests
-    /// for a session that has ended, or if a staged run is still generating.
+    /// for a session that has ended, if judging is deferred, or if a staged run is still generating.
     pub(crate) fn is_blocked(&self, id: &JobId) -> bool {
         if self.record.cancelled.is_some() {
             return true;
@@ -561,7 +568,8 @@ impl Run {
             JobKind::Generate => false,
             JobKind::RoundTests { .. } => self.is_abandoned(id),
             JobKind::Evaluate | JobKind::EvaluateRound { .. } => {
-                self.spec.staged && !self.generation_is_over() && !self.judges_early
+                self.record.defers_judging
+                    || (self.spec.staged && !self.generation_is_over() && !self.judges_early)
             }
         }
     }

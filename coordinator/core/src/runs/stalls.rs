@@ -136,7 +136,8 @@ impl Coordinator {
         }
     }
 
-    /// Reports runs that have stalled or recovered, and suspends runs whose model is unavailable.
+    /// Reports runs that have stalled or recovered, and suspends runs whose model is unavailable or whose judging
+    /// is deferred.
     pub(crate) fn check_stalls(&mut self, now: EventTime, effects: &mut Effects) {
         let open = self.runs.iter().filter(|(_, run)| !run.is_over());
         let open: Vec<RunId> = open.map(|(id, _)| *id).collect();
@@ -170,7 +171,10 @@ impl Coordinator {
                 // although the run still has no key.
                 Some(IdleReason::NoModel(_)) if !reasons.iter().any(is_about_sessions) => run.resume(now),
                 Some(IdleReason::Budget) if run.budget_reached().is_none() => run.resume(now),
-                Some(IdleReason::NoModel(_) | IdleReason::Paused | IdleReason::Budget) => {}
+                Some(
+                    IdleReason::NoModel(_) | IdleReason::Paused | IdleReason::Budget | IdleReason::Unjudged,
+                ) => {}
+                None if run.awaits_judging() => self.pause_if_idle(now, id, IdleReason::Unjudged, effects),
                 None if run.budget_reached().is_some() && !run.generation_is_over() => {
                     self.pause_if_idle(now, id, IdleReason::Budget, effects);
                 }

@@ -29,6 +29,7 @@ impl Coordinator {
         let record = RunRecord {
             rooms: Vec::new(),
             is_restored: false,
+            defers_judging: false,
             continued_group: self.continued_group(&spec, owner.as_ref()),
             owner,
             limits: None,

@@ -192,6 +192,8 @@ pub enum PauseCause {
     NoModel,
     /// The run's budget in the given unit is exhausted.
     Budget(BudgetUnit),
+    /// The run has generated its programs, and another machine will judge them.
+    Unjudged,
 }
 
 /// A snapshot of a run's status and counts.

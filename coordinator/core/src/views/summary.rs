@@ -121,6 +121,8 @@ pub struct RunSummary {
     /// The endpoint that served the run's calls. None until one is chosen, and for offline models.
     pub endpoint: Option<String>,
     pub status: RunState,
+    /// Whether the run has no score, because its judging is deferred.
+    pub is_unjudged: bool,
     /// Set while the run is paused by a user.
     pub pause: Option<UserPause>,
     /// The recorded decreases in the endpoint's concurrency limit.

@@ -238,6 +238,7 @@ pub(crate) fn run_record(spec: &RunSpec) -> RunRecord {
         limits: None,
         rooms: Vec::new(),
         is_restored: false,
+        defers_judging: false,
         continued_group: None,
         owner: None,
         run: spec.run,

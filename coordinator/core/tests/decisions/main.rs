@@ -4,6 +4,7 @@ mod adoption;
 mod budgets;
 mod calls;
 mod cancelling;
+mod deferring;
 mod deleting;
 mod details;
 mod disk;

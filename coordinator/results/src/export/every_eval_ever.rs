@@ -130,7 +130,7 @@ fn record(run: &ExportedRun, model: &ModelIdentity, now_s: u64) -> Value {
 fn results(run: &ExportedRun) -> Vec<Value> {
     if let Some(unfinished) = run.unfinished() {
         let score = json!({
-            "score": run.summary.pass_at_1 / 100.0,
+            "score": run.summary.pass_at_1.map(|rate| rate / 100.0),
             "details": {"status": "unfinished", "samples_without_verdict": run.without_verdict().to_string()},
         });
         let description = format!("lower bound of pass@1, since {unfinished}");

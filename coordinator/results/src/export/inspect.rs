@@ -75,7 +75,7 @@ fn header(run: &ExportedRun) -> Value {
             "scores": [{
                 "name": SCORER,
                 "scorer": SCORER,
-                "metrics": {"accuracy": {"name": "accuracy", "value": head.pass_at_1 / 100.0}},
+                "metrics": {"accuracy": {"name": "accuracy", "value": head.pass_at_1.map(|rate| rate / 100.0)}},
             }],
         },
         "stats": {

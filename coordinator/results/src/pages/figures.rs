@@ -50,7 +50,8 @@ pub(super) fn section(lang: ReportLanguage, run: &RunData) -> Result<String, Pag
         categories::plot(words.by_tag, &categories::tags(&run.rows)),
     ];
     let subject = run.subject().heading().unwrap_or_default();
-    let plots = Vec::from_iter(plots.iter().flatten().map(|plot| plot.shown(lang, &subject)));
+    let plots = plots.iter().flatten().filter(|_| !run.is_unjudged());
+    let plots = Vec::from_iter(plots.map(|plot| plot.shown(lang, &subject)));
     let values = context! {
         spending => of(&run.spending),
         plots,
@@ -66,6 +67,7 @@ fn totals(lang: ReportLanguage, summary: &SummaryDocument) -> Result<String, Pag
         range => of(&summary.score_range()),
         window => summary.rules().window.as_ref().map(|window| texts.window_of_run(window, summary.problems.unwrap_or(summary.total))),
         unsupported => texts.unsupported(&summary.judge.unsupported),
+        unjudged => texts.unjudged,
         about_problems => texts.about_problems(&summary.rules()),
         departures => of(&summary.departures.as_ref().map(|all| texts.departures(all))),
         failures => of(&(texts.failures.heading, texts.failures.causes(&summary.failures))),

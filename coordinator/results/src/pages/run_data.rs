@@ -150,6 +150,11 @@ impl RunData {
         self.is_interim || self.summary.is_some()
     }
 
+    /// Whether the run has no score, because it only generated its programs.
+    pub fn is_unjudged(&self) -> bool {
+        self.summary.as_ref().is_some_and(|summary| summary.unjudged)
+    }
+
     /// Whether a problem has several samples.
     pub(super) fn has_samples(&self) -> bool {
         self.rows.iter().any(|row| row.problem() != row.id)

@@ -331,7 +331,7 @@ fn malformed_summary_does_not_hide_other_runs() {
 fn statistics_reader_skips_results_and_checks_version() {
     let read = |text: &str| SummaryDocument::read(text.as_bytes());
     let found = read("{\"a\": [1], \"summary\": {\"passed\": 1, \"total\": 4}, \"results\": [").unwrap();
-    assert_eq!((found.passed, found.total, found.pass_at_1), (1, 4, 25.0));
+    assert_eq!((found.passed, found.total, found.pass_at_1), (1, 4, Some(25.0)));
     let newer = read("{\"summary\": {\"schema_version\": 99}}").unwrap_err();
     assert!(newer.to_string().contains("schema version 99"));
     for other in ["", "[]", "{}", "{\"summary\": ", "{\"summary\": {\"total\": 1}}"] {

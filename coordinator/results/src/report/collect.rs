@@ -88,6 +88,9 @@ impl<'a> ReportBuilder<'a> {
             summary: summary(run, run_dir, judging, HarnessIdioms::of(run, blobs)?),
             results: Vec::new(),
         };
+        if run.is_unjudged {
+            remove_scores(&mut file.summary);
+        }
         let summary = JsonList::begin(SUMMARY_FILE, &file, "results")?;
         file.summary.token_usage.per_problem_details = Vec::new();
         let figures = Arc::new(read_back(&json(SUMMARY_FILE, &file.summary)?)?);
@@ -331,7 +334,8 @@ fn summary(
     };
     let events = run.problems.iter().flat_map(|problem| &problem.events);
     SummaryDocument {
-        pass_at_1: figures.pass_at_1(),
+        pass_at_1: Some(figures.pass_at_1()),
+        unjudged: run.is_unjudged,
         passed: figures.passed,
         total: figures.total,
         time_cost: TimeCost {
@@ -413,6 +417,14 @@ fn summary(
     }
 }
 
+/// Removes every figure that would count an unjudged program as failed.
+fn remove_scores(summary: &mut SummaryDocument) {
+    (summary.pass_at_1, summary.suites, summary.judgeable) = (None, None, None);
+    (summary.rounds, summary.harness_idioms, summary.failures.warning) = (None, None, None);
+    summary.pass_at_k.clear();
+    summary.tiers.clear();
+}
+
 fn status(status: &RunState) -> String {
     match status {
         RunState::Active => "running".to_owned(),
@@ -420,7 +432,7 @@ fn status(status: &RunState) -> String {
         RunState::Paused { cause, reason } => match cause {
             PauseCause::User => format!("incomplete (paused {reason})"),
             PauseCause::NoModel => format!("incomplete (paused: {reason})"),
-            PauseCause::Budget(_) => format!("incomplete ({reason})"),
+            PauseCause::Budget(_) | PauseCause::Unjudged => format!("incomplete ({reason})"),
         },
         RunState::Incomplete { reason } => format!("incomplete ({reason})"),
         RunState::Cancelled { reason } => format!("cancelled ({reason})"),

@@ -21,6 +21,8 @@ use roundhouse_text::number::{percent, ratio};
 /// A run's statistics.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RunStatistics {
+    /// Whether the run has no score, because it only generated its programs.
+    pub is_unjudged: bool,
     /// The total number of samples, which is the denominator of Pass@1.
     pub total: usize,
     /// The number of samples that passed.
@@ -89,6 +91,7 @@ impl RunStatistics {
             .fold(TokenTotals::default(), TokenTotals::plus);
         let slots = |served: u32, asked: u32| if served > 0 { served } else { asked };
         Self {
+            is_unjudged: run.is_unjudged,
             total: run.problems.len(),
             passed: run.passed(),
             problems: run.spec.problems_n(),

@@ -153,8 +153,13 @@ impl ReportText {
     fn add_figures(&mut self, summary: &SummaryDocument) {
         let texts = Texts::of(summary.lang);
         let words = &texts.report;
-        let pass_at_1 = format!("{:.2}", summary.pass_at_1);
-        self.fill(words.pass_at_1, &[&pass_at_1, &summary.passed, &summary.total]);
+        match summary.pass_at_1 {
+            Some(rate) => self.fill(
+                words.pass_at_1,
+                &[&format!("{rate:.2}"), &summary.passed, &summary.total],
+            ),
+            None => self.line(&format!("  - {}", texts.unjudged)),
+        }
         if let Some(range) = summary.score_range() {
             self.line(&texts.score_range(&range, summary.problems.unwrap_or(summary.total)));
         }

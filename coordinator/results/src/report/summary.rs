@@ -99,17 +99,17 @@ impl SummaryDocument {
         if let Some(key) = ["passed", "total"].into_iter().find(|key| summary[key].is_null()) {
             return Err(SummaryError::Shape(de::Error::missing_field(key)));
         }
-        let lacks_rate = summary["pass_at_1"].is_null();
         let mut summary: Self = serde_json::from_value(summary)?;
-        if lacks_rate {
-            summary.pass_at_1 = percent(summary.passed as f64, summary.total as f64);
+        if summary.pass_at_1.is_none() && !summary.unjudged {
+            summary.pass_at_1 = Some(percent(summary.passed as f64, summary.total as f64));
         }
         Ok(summary)
     }
 
-    /// Returns the range of the final score, or `None` if every sample has a verdict.
+    /// Returns the range of the final score, or `None` if every sample has a verdict or the run is unjudged.
     pub fn score_range(&self) -> Option<ScoreRange> {
         ScoreRange::of(self.passed, self.errors.saturating_add(self.open), self.total)
+            .filter(|_| !self.unjudged)
     }
 
     /// Returns when the run began. The earliest files have only the time of its end.
@@ -193,8 +193,8 @@ impl<T: Copy> MaybeKnown<T> {
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SummaryDocument {
-    /// The Pass@1 score as a percentage, like every rate in this file.
-    pub(crate) pass_at_1: f64,
+    /// The Pass@1 score as a percentage, like every rate in this file. `None` if the run is `unjudged`.
+    pub(crate) pass_at_1: Option<f64>,
     pub passed: usize,
     pub total: usize,
     pub time_cost: TimeCost,
@@ -207,6 +207,9 @@ pub struct SummaryDocument {
     pub(crate) status: String,
     /// The name of the run's state, as in `status --json`. `None` in files of older releases.
     pub(crate) state: Option<String>,
+    /// Present only if the run has no score, because it only generated its programs.
+    #[serde(skip_serializing_if = "is_default")]
+    pub unjudged: bool,
     pub(crate) errors: usize,
     pub(crate) open: usize,
     /// The number of distinct problems. `None` in files that have one sample per problem.
@@ -569,6 +572,7 @@ impl SummaryDocument {
         });
         let lost = self.token_usage.lost;
         let figures = RunStatistics {
+            is_unjudged: self.unjudged,
             total: self.total,
             passed: self.passed,
             problems: self.problems.unwrap_or(self.total),

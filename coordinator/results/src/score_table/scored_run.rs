@@ -38,7 +38,10 @@ impl ScoredRun {
             run: key.to_owned(),
             reason,
         };
-        let summary = run.summary.as_ref().filter(|_| !run.rows.is_empty());
+        let summary = run
+            .summary
+            .as_ref()
+            .filter(|_| !run.rows.is_empty() && !run.is_unjudged());
         let summary = summary.ok_or_else(|| left_out(LeftOutReason::NoResults))?;
         let provenance = summary.provenance.as_ref();
         if provenance.is_some_and(|run| run.parent.is_some()) {

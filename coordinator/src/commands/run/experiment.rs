@@ -122,7 +122,7 @@ pub(super) fn run(path: &Path, args: &RunArgs) -> anyhow::Result<ExitCode> {
     drop(server);
     let dirs = runs.iter().map(|planned| dir.join(&planned.name));
     let dirs: Vec<PathBuf> = dirs.filter(|dir| dir.join(SUMMARY_FILE).exists()).collect();
-    if !dirs.is_empty() {
+    if !dirs.is_empty() && !args.generate_only {
         print_table(&dirs, lang.unwrap_or_default())?;
     }
     warn_of_earlier(&runs, &dir);
@@ -182,7 +182,7 @@ fn plan(args: RunArgs, dir: &Path) -> anyhow::Result<PlannedRun> {
     let templates = templates(args.spec.prompts.as_deref())?;
     let servers = servers_of(&inputs, &endpoints);
     if inputs.check_before_download(&args.spec)? && !args.dry_run {
-        block_on(proof::before_download(&args, &servers))?;
+        block_on(proof::before_download(&args, &inputs, &servers))?;
     }
     let (loaded, source) = inputs.load()?;
     let plan = RunPlan::of(&args.spec, &inputs, templates, (&loaded, &source), None)?;

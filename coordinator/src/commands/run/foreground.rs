@@ -20,8 +20,8 @@ use roundhouse_proto::{JobKind, Language, RunId};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use super::cores;
 use super::local_workers::LocalWorkers;
+use super::{cores, deferred};
 use crate::commands::observer::{ServerObserver, follow};
 use crate::console::messages::{
     from_unmarked_reasoning, hint, key_hint, name_of_copy, note, recorded, retry_hint, state_text,
@@ -90,13 +90,21 @@ pub(super) fn resume_command(args: &RunArgs, run_dir: &Path, servers: &ModelServ
     if let Some(part) = &args.experiment {
         return part.command.clone();
     }
+    if args.judge_only {
+        return deferred::evaluate_command(args, run_dir);
+    }
     let loopback = args.host.allow_loopback.then_some(" --allow-loopback");
     let address = match &args.serve.serve {
         Some(command) => format!(" --serve {}", shell_word(&command.to_string())),
         None => servers.flags(),
     };
     let flags = address + &args.endpoints.unstored_flags() + loopback.unwrap_or_default();
-    format!("coordinator run --resume {}{flags}", shell_path(run_dir))
+    let mode = if args.generate_only {
+        " --generate-only"
+    } else {
+        ""
+    };
+    format!("coordinator run --resume {}{mode}{flags}", shell_path(run_dir))
 }
 
 impl<'a, W: Write> ForegroundRun<'a, W> {
@@ -120,6 +128,9 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
             evaluation_slots: args.eval_workers.unwrap_or(spec.eval_workers),
             cores: cores(),
         };
+        if args.generate_only {
+            printer.omit_evaluation();
+        }
         let mut resume = resume_command(args, run_dir.path(), &servers);
         if let (Some(python), None) = (&args.host.python, &args.experiment) {
             resume += &format!(" --python {}", shell_path(python));
@@ -158,12 +169,28 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
         let (mut server, socket) =
             CoordinatorServer::start(state, &self.run_dir, Arc::clone(&copy), pace).await?;
         server.events.send(first).await;
+        if self.args.generate_only {
+            server
+                .events
+                .send(Event::JudgingDeferred { run: self.spec.run })
+                .await;
+        }
+        let capacity = self.printer.capacity;
+        let needs_sandbox = deferred::needs_sandbox(self.args, &self.spec.session);
         let local = LocalWorkers {
             socket,
             data_dir: workers_dir,
             blobs,
-            generation_slots: self.printer.capacity.generation_slots,
-            evaluation_slots: self.printer.capacity.evaluation_slots,
+            generation_slots: if self.args.judge_only {
+                0
+            } else {
+                capacity.generation_slots
+            },
+            evaluation_slots: if needs_sandbox {
+                capacity.evaluation_slots
+            } else {
+                0
+            },
             languages: languages_of(&self.spec),
             python: self.args.host.python.clone(),
             isolation: IsolationFlags {
@@ -205,10 +232,10 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
                 Ok(code)
             }
             Ok(RunEnd::Paused(summary)) => {
-                self.print_end(&summary, name_of_copy(&copy));
-                self.explain_pause(&summary);
+                let figures = self.print_end(&summary, name_of_copy(&copy));
+                let code = self.explain_pause(&summary, figures.errors);
                 self.record(Some(&summary))?;
-                Ok(exit_code::INCOMPLETE.into())
+                Ok(code)
             }
             Ok(RunEnd::Interrupted) => {
                 if let Err(error) = self.record(None) {
@@ -237,7 +264,7 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
         if reason.is_pause() {
             // If no programs are left to judge, the run is about to end, and the reason will be printed then.
             let counts = self.printer.counts();
-            if counts.generated > counts.settled {
+            if counts.generated > counts.settled && !self.args.generate_only {
                 self.is_blocked = true;
                 self.printer.print_line(Message::warning(format!(
                     "{why}; finished programs are still judged"
@@ -279,8 +306,8 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
         Ok(())
     }
 
-    /// Prints why a run is paused, and how to resume it.
-    fn explain_pause(&self, summary: &RunSummary) {
+    /// Prints why a run is paused, and how to resume it. Returns the exit code.
+    fn explain_pause(&self, summary: &RunSummary, errors_n: usize) -> ExitCode {
         let (cause, reason) = match &summary.status {
             RunState::Paused { cause, reason } => (*cause, one_line(reason, MESSAGE_CHARS_MAX)),
             // The run is no longer paused, although it was when the reports were requested.
@@ -311,7 +338,19 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
                 };
                 hint!("{next}");
             }
+            PauseCause::Unjudged => {
+                let evaluate = deferred::evaluate_command(self.args, self.run_dir.path());
+                hint!("copy the whole run directory to a machine that can judge, and there run `{evaluate}`");
+                if errors_n == 0 {
+                    return ExitCode::SUCCESS;
+                }
+                hint!(
+                    "before that, retry {} with `{resume}`",
+                    counted(errors_n, "error")
+                );
+            }
         }
+        exit_code::INCOMPLETE.into()
     }
 
     /// Prints the results and where they are saved. Returns the run's statistics.
@@ -334,7 +373,11 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
                 shell_word(&self.run_dir.shown())
             );
         }
-        let unfinished = unfinished(&summary.status, &self.resume);
+        // A retry may need the model, which `evaluate` never calls.
+        let retry = self
+            .resume
+            .replacen("coordinator evaluate --run", "coordinator run --resume", 1);
+        let unfinished = unfinished(&summary.status, &retry);
         Ok(exit_code::of_run(
             unfinished,
             figures.pass_at_1(),
@@ -595,7 +638,7 @@ mod tests {
         foreground
             .printer
             .end(&run.times, &RunStatistics::of(&run), saved, &run.status);
-        foreground.explain_pause(&run);
+        foreground.explain_pause(&run, 0);
         drop(foreground);
         let out = String::from_utf8(out).unwrap();
         let has = |text: &str| out.contains(text);

@@ -102,6 +102,7 @@ mod tests {
             limits: None,
             rooms: Vec::new(),
             is_restored: false,
+            defers_judging: false,
             continued_group: None,
             owner: None,
             run: spec.run,

@@ -37,7 +37,7 @@ pub struct LocalWorkers {
     pub blobs: PathBuf,
     /// The number of generation slots, which is 0 for a run that only judges.
     pub generation_slots: u32,
-    /// The number of evaluation slots.
+    /// The number of evaluation slots, which is 0 if this machine runs no programs.
     pub evaluation_slots: u32,
     /// The languages of the programs and of the checker.
     pub languages: Vec<Language>,
@@ -61,6 +61,9 @@ impl LocalWorkers {
     pub async fn keep(&self, stop: watch::Receiver<bool>) -> anyhow::Result<()> {
         if self.generation_slots == 0 {
             return self.keep_one(Role::Eval, stop).await;
+        }
+        if self.evaluation_slots == 0 {
+            return self.keep_one(Role::Gen, stop).await;
         }
         let generate = self.keep_one(Role::Gen, stop.clone());
         let evaluate = self.keep_one(Role::Eval, stop);

@@ -8,9 +8,10 @@ use roundhouse_judge::language::PythonInstallation;
 use roundhouse_proto::Language;
 use roundhouse_proto::endpoint::KeySource;
 
-use super::isolation_of;
+use super::{deferred, isolation_of};
 use crate::commands::host_check;
 use crate::spec::args::RunArgs;
+use crate::spec::inputs::RunInputs;
 use crate::spec::model_servers::ModelServers;
 
 /// Proves that programs in `languages` can be judged. `state` is the run's data directory, unless the run will create
@@ -34,8 +35,17 @@ pub(super) async fn of_run(
 }
 
 /// Proves as much as is known without the problems, which may still need another language or environment.
-pub(super) async fn before_download(args: &RunArgs, servers: &ModelServers) -> anyhow::Result<()> {
+pub(super) async fn before_download(
+    args: &RunArgs,
+    inputs: &RunInputs,
+    servers: &ModelServers,
+) -> anyhow::Result<()> {
+    let session = inputs.choices_before_download(&args.spec);
+    if !deferred::needs_sandbox(args, &session) {
+        return Ok(());
+    }
     let interpreter = PythonInstallation::find(args.host.python.as_deref())?;
     let language = args.spec.language.unwrap_or(Language::Python3);
-    of_run(args, &interpreter, &[language], servers, args.data_dir.as_deref()).await
+    let proved = of_run(args, &interpreter, &[language], servers, args.data_dir.as_deref()).await;
+    proved.inspect_err(|_| deferred::explain_sandbox(args, &session))
 }

@@ -202,6 +202,7 @@ fn backlog() -> (Arc<RunSpec>, Vec<StoreWrite>) {
         limits: None,
         rooms: Vec::new(),
         is_restored: false,
+        defers_judging: false,
         continued_group: None,
         owner: None,
         run,

@@ -135,6 +135,12 @@ pub fn check_round_tests(choices: &SessionSettings, has_joined: bool) -> anyhow:
     )))
 }
 
+/// Whether sessions may run programs before their final one is judged. An external method always may.
+pub fn runs_tests(choices: &SessionSettings) -> bool {
+    let only_reads = (choices.tester, choices.final_choice) == (TesterMode::Review, FinalChoice::Last);
+    choices.external.is_some() || (has_rounds(choices.method) && choices.max_rounds > 1 && !only_reads)
+}
+
 /// If only the text inside answer tags is judged, checks that a chat model's prompt asks for those tags. `templates`
 /// override the built-in templates.
 ///

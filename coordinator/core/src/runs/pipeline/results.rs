@@ -121,6 +121,8 @@ impl Run {
         for (spec, problem) in self.spec.problems.iter().zip(&self.problems) {
             match ProblemState::from(&problem.outcome(spec)) {
                 ProblemState::Open => {}
+                // Samples without a program would otherwise make a score of 0 % so far.
+                ProblemState::Failed if self.record.defers_judging && !self.is_over() => {}
                 ProblemState::Error => view.errors_n += 1,
                 ProblemState::Passed => view.passed_n += 1,
                 ProblemState::Failed => view.failed_n += 1,
@@ -159,7 +161,10 @@ impl Run {
 
     /// What suspended the run, with the details as text.
     fn suspension(&self) -> Option<(PauseCause, String)> {
-        Some(match self.idle.as_ref()? {
+        // This follows from the records, so that regenerated reports equal the first ones.
+        let unjudged = self.awaits_judging().then_some(&IdleReason::Unjudged);
+        Some(match unjudged.or(self.idle.as_ref())? {
+            IdleReason::Unjudged => (PauseCause::Unjudged, "not judged yet".to_owned()),
             IdleReason::NoModel(reason) => (PauseCause::NoModel, reason.clone()),
             IdleReason::Paused => {
                 let reason = self.record.pause.as_ref().map(UserPause::to_string);
@@ -272,6 +277,7 @@ impl Run {
             spec: Arc::clone(&self.spec),
             endpoint: self.record.endpoint.clone(),
             status: self.status(&problems),
+            is_unjudged: self.record.defers_judging && self.state_as_counted() != RunState::Complete,
             pause: self.record.pause.clone(),
             rooms: self.record.rooms.clone(),
             cost_may_be_incomplete: self.cost_may_be_incomplete(),

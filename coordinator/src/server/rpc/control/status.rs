@@ -71,7 +71,7 @@ fn pause_cause(state: &RunState) -> v1::PauseCause {
         return v1::PauseCause::Unspecified;
     };
     match cause {
-        PauseCause::User => v1::PauseCause::User,
+        PauseCause::User | PauseCause::Unjudged => v1::PauseCause::User,
         PauseCause::NoModel => v1::PauseCause::NoModel,
         PauseCause::Budget(BudgetUnit::Dollars) => v1::PauseCause::BudgetDollars,
         PauseCause::Budget(BudgetUnit::Tokens) => v1::PauseCause::BudgetTokens,

@@ -261,6 +261,7 @@ fn largest_run_record_fits() {
             limits: None,
             rooms: Vec::new(),
             is_restored: false,
+            defers_judging: false,
             continued_group: None,
             owner: None,
             run: RunId(Uuid::from_u128(1)),

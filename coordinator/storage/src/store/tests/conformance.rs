@@ -70,6 +70,7 @@ pub(in crate::store) fn run_record(n: u128, slots: u32) -> RunRecord {
         limits: None,
         rooms: Vec::new(),
         is_restored: false,
+        defers_judging: false,
         continued_group: None,
         owner: None,
         run: run(n),
