@@ -1,26 +1,43 @@
 #!/usr/bin/env bash
-# Runs a command as root under an emulated arm64 kernel: `tests/deploy/arm64-vm.sh COMMAND...`. Cargo can use this script
-# as a runner. The machine has Debian, Python and no network, and sees the checkout and the build directory read-only.
+# Runs a command as root under the emulated kernel of a Debian release: `tests/deploy/vm.sh ARCHITECTURE RELEASE COMMAND...`.
+# The architecture is amd64 or arm64. bullseye has Linux 5.10, and bookworm has 6.1. Cargo can use this script as a runner.
+# The machine has bookworm's Python and Node.js, has no network, and sees the checkout and the build directory read-only.
 #
-# It needs root, and Debian's packages qemu-system-arm, qemu-user-static, mmdebstrap, arch-test, e2fsprogs, kmod and cpio. The
-# first call prepares the system in the build directory, which takes about ten minutes.
+# It needs root, and Debian's packages mmdebstrap, e2fsprogs, kmod, cpio, and qemu-system-x86 or qemu-system-arm. A foreign
+# architecture also needs qemu-user-static and arch-test. The first call prepares the system in the build directory, which
+# takes up to ten minutes.
 set -euo pipefail
 caller="$PWD"
 cd "$(dirname "$0")/../.."
 . deploy/script.sh
 
-mkdir -p "$target_dir/arm64-vm"
-machine="$(realpath "$target_dir/arm64-vm")"
+usage="\`tests/deploy/vm.sh amd64|arm64 RELEASE COMMAND...\`"
+[[ $# -ge 3 ]] || fail "too few arguments" "$usage"
+architecture="$1" suite="$2"
+shift 2
+case $architecture in
+  amd64) emulator=(qemu-system-x86_64 -machine q35 -cpu Nehalem) console=ttyS0 ;;
+  arm64) emulator=(qemu-system-aarch64 -machine virt -cpu cortex-a72) console=ttyAMA0 ;;
+  *) fail "invalid architecture \`$architecture\`" "$usage" ;;
+esac
+
+mkdir -p "$target_dir/vm-$architecture"
+machine="$(realpath "$target_dir/vm-$architecture")"
 scratch="$(mktemp -d -p "$machine")"
 trap 'rm -rf --one-file-system "$scratch"' EXIT
 seconds_max=3600
 
-prepare() {
-  local root="$scratch/root" boot="$scratch/boot" initrd="$scratch/initrd" release
-  mmdebstrap --quiet --arch=arm64 --variant=apt --include=mount,procps,python3,python3-pip,python3-venv bookworm "$root"
-  mmdebstrap --quiet --arch=arm64 --variant=extract --include=busybox-static,linux-image-arm64 bookworm "$boot"
+prepare_disk() {
+  mmdebstrap --quiet --arch="$architecture" --variant=apt --include=mount,nodejs,procps,python3,python3-pip,python3-venv \
+    bookworm "$scratch/root"
+  mke2fs -q -t ext4 -d "$scratch/root" "$scratch/disk" 8G >/dev/null
+  mv "$scratch/disk" "$machine/disk"
+}
+
+prepare_kernel() {
+  local boot="$scratch/boot" initrd="$scratch/initrd" release
+  mmdebstrap --quiet --arch="$architecture" --variant=extract --include="busybox-static,linux-image-$architecture" "$suite" "$boot"
   release="$(ls "$boot/lib/modules")"
-  cp "$boot/boot/vmlinuz-$release" "$machine/kernel"
 
   # The initial file system has just enough to mount the disk and the shared directories.
   depmod --basedir "$boot" "$release"
@@ -40,13 +57,12 @@ mount -t 9p -o trans=virtio exchange /root/mnt
 ip link set lo up
 exec switch_root /root /bin/bash /mnt/init
 INIT
-  (cd "$initrd" && find . | cpio --quiet --create --format=newc) >"$machine/initrd"
-  mke2fs -q -t ext4 -d "$root" "$scratch/disk" 8G >/dev/null
-  mv "$scratch/disk" "$machine/disk"
+  (cd "$initrd" && find . | cpio --quiet --create --format=newc) >"$machine/initrd-$suite"
+  mv "$boot/boot/vmlinuz-$release" "$machine/kernel-$suite"
 }
 
-[[ $# != 0 ]] || fail "no command given" "\`tests/deploy/arm64-vm.sh COMMAND...\`"
-[[ -e $machine/disk ]] || prepare
+[[ -e $machine/disk ]] || prepare_disk
+[[ -e $machine/kernel-$suite ]] || prepare_kernel
 
 # Each directory appears at its own path, because test programs have those paths built in.
 mkdir "$scratch/exchange"
@@ -64,8 +80,8 @@ shares=(-virtfs "local,path=$scratch/exchange,mount_tag=exchange,security_model=
   echo "${*@Q} </dev/null 2>&1 | cat; echo \${PIPESTATUS[0]} >/mnt/status; echo o >/proc/sysrq-trigger; sleep 60"
 } >"$scratch/exchange/init"
 
-timeout --foreground "$seconds_max" qemu-system-aarch64 -machine virt -cpu cortex-a72 -smp "$(nproc)" -m 8G -no-reboot \
-  -nodefaults -display none -serial stdio -kernel "$machine/kernel" -initrd "$machine/initrd" -append 'loglevel=1 panic=-1' \
+timeout --foreground "$seconds_max" "${emulator[@]}" -smp "$(nproc)" -m 8G -no-reboot -nodefaults -display none -serial stdio \
+  -kernel "$machine/kernel-$suite" -initrd "$machine/initrd-$suite" -append "console=$console loglevel=1 panic=-1 mitigations=off" \
   -drive "file=$machine/disk,format=raw,if=virtio,snapshot=on" "${shares[@]}" </dev/null
 [[ -s $scratch/exchange/status ]] || fail "the machine stopped before the command ended" "its output is above"
 exit "$(<"$scratch/exchange/status")"
