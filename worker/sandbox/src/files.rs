@@ -8,7 +8,6 @@ use std::os::fd::{AsFd, OwnedFd};
 
 use rustix::fs::{Mode, OFlags, RawDir, SeekFrom, openat, seek};
 use rustix::path::Arg;
-use rustix::process::{Pid, PidfdFlags, pidfd_open};
 
 /// The flags for opening a directory in order to list it.
 pub(crate) const DIRECTORY: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY);
@@ -22,12 +21,6 @@ pub(crate) fn open_at(directory: impl AsFd, path: impl Arg, flags: OFlags) -> ru
 pub(crate) fn create_at(directory: impl AsFd, path: impl Arg, mode: u32) -> io::Result<File> {
     let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
     Ok(openat(directory, path, flags, Mode::from_raw_mode(mode))?.into())
-}
-
-/// Opens a pidfd, which becomes readable when the process exits.
-pub(crate) fn open_pidfd(pid: i32) -> io::Result<OwnedFd> {
-    let pid = Pid::from_raw(pid).ok_or(io::ErrorKind::NotFound)?;
-    Ok(pidfd_open(pid, PidfdFlags::empty())?)
 }
 
 /// Writes a setting to an existing file with a single `write` call, as kernel interface files require.

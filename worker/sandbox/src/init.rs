@@ -9,6 +9,7 @@
 
 mod cgroup;
 mod confinement;
+mod mounts;
 mod oom_score;
 mod own_proc;
 mod privileges;
@@ -39,15 +40,16 @@ use std::os::fd::{AsFd, OwnedFd};
 
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::fs::{CWD, Mode, OFlags};
-use rustix::io::Errno;
-use rustix::process::{PidfdFlags, chdir, getppid, pidfd_open, setsid, umask};
+use rustix::io::retry_on_intr;
+use rustix::process::{chdir, setsid, umask};
 use rustix::thread::{CpuSet, sched_setaffinity};
 
 use cgroup::Cgroup;
 
 use crate::channel::{self, MessageChannel};
-use crate::files::{open_at, open_pidfd};
+use crate::files::open_at;
 use crate::message::{InitReply, InitRequest, SandboxSetup, SetupStrategy};
+use crate::process_end::ProcessEnd;
 use crate::sys;
 
 /// The value of the first command-line argument that marks a process as a sandbox.
@@ -86,18 +88,14 @@ fn supervise() -> io::Result<()> {
     // Cache the page size early. Before Linux 6.4 it is read from `/proc`, which the sandbox does not have.
     let _ = rustix::param::page_size();
     // Stdin is the socket to the worker. All other file descriptors inherited from the worker must be closed.
-    sys::close_from(3)?;
+    sys::close_inherited()?;
     let mut channel = MessageChannel::new(io::stdin().as_fd().try_clone_to_owned()?);
     let null = open_at(CWD, "/dev/null", OFlags::RDWR)?;
     (0..3).try_for_each(|number| sys::put_at(null.as_fd(), number))?;
     drop(null);
 
-    let worker = getppid().ok_or(io::ErrorKind::NotFound)?;
     // `PR_SET_PDEATHSIG` is unsuitable: it fires when the spawning thread exits, and a sandbox can outlive that thread.
-    let worker_end = pidfd_open(worker, PidfdFlags::empty())?;
-    if getppid() != Some(worker) {
-        return Ok(());
-    }
+    let worker_end = ProcessEnd::of_parent()?;
     sys::reset_signals();
     // Start a new session, so that Ctrl-C in the worker's terminal does not reach the sandbox.
     setsid()?;
@@ -136,7 +134,7 @@ fn supervise_namespaces(
     channel: MessageChannel,
     setup: &SandboxSetup,
     server_files: Option<OwnedFd>,
-    worker_end: &OwnedFd,
+    worker_end: &ProcessEnd,
     cgroup: &mut Cgroup,
 ) -> io::Result<()> {
     let prepared = privileges::prepare(setup.attempt)
@@ -162,19 +160,19 @@ fn supervise_namespaces(
         }
     })?;
     let Some(requests) = requests else { return Ok(()) };
-    let init_end = open_pidfd(init)?;
+    let init_end = ProcessEnd::of_child(init)?;
 
     supervisor_requests::serve(requests, &proc, init, setup.attempt)?;
     drop(proc);
     privileges::seal_supervisor(setup.attempt)?;
 
-    let mut ends = [
-        PollFd::new(worker_end, PollFlags::IN),
-        PollFd::new(&init_end, PollFlags::IN),
-    ];
-    while let Err(error) = poll(&mut ends, None) {
-        if error != Errno::INTR {
-            return Err(error.into());
+    let mut has_ended = false;
+    while !has_ended {
+        let ends = [worker_end, &init_end];
+        let mut events = ends.map(|end| PollFd::new(end, PollFlags::IN));
+        retry_on_intr(|| poll(&mut events, None))?;
+        for (end, event) in ends.iter().zip(&events) {
+            has_ended |= !event.revents().is_empty() && end.confirm()?;
         }
     }
     // The kernel kills every process in the namespace before the init process can be reaped.

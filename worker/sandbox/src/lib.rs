@@ -48,6 +48,7 @@ mod laps;
 mod memfd;
 mod message;
 mod overtime;
+mod process_end;
 mod run;
 mod sandbox;
 mod sys;

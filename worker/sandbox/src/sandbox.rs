@@ -18,11 +18,11 @@ use serde::{Deserialize, Serialize};
 use crate::channel::{self, MessageChannel, wait_readable};
 use crate::containment::{Containment, ContainmentLevel};
 use crate::error::SandboxError;
-use crate::files::open_pidfd;
 use crate::init::{SANDBOX_ARGUMENT, is_plain, is_reserved, is_root, remove_shared};
 use crate::memfd;
 use crate::message::{InitReply, InitRequest, ProcessOrigin, SandboxSetup, SetupStrategy};
 use crate::overtime;
+use crate::process_end::ProcessEnd;
 use crate::run::{
     OutputRedirects, PauseSwitch, ProcessStart, RUNNING, RunContinuation, RunEnd, RunParameters, StartedRun,
     follow, pipes,
@@ -122,7 +122,7 @@ pub enum CollectedFile {
 pub struct Sandbox {
     channel: MessageChannel,
     supervisor: Child,
-    supervisor_end: OwnedFd,
+    supervisor_end: ProcessEnd,
     containment: Containment,
     buffer: Vec<u8>,
     runs: u64,
@@ -417,7 +417,7 @@ impl Sandbox {
             .map_err(|source| SandboxError::Spawn(config.entry.clone(), source))?;
         let mut sandbox = Self {
             channel: MessageChannel::new(socket),
-            supervisor_end: open_pidfd(supervisor.id().cast_signed()).map_err(system)?,
+            supervisor_end: ProcessEnd::of_child(supervisor.id().cast_signed()).map_err(system)?,
             supervisor,
             containment: Containment {
                 level: match attempt {
@@ -514,7 +514,7 @@ impl Drop for Sandbox {
         // Closing the socket makes the init exit, which kills every process. The supervisor then reaps the init and
         // exits.
         let _ = rustix::net::shutdown(self.channel.fd(), rustix::net::Shutdown::Both);
-        if !matches!(wait_readable(&self.supervisor_end, END_WITHIN), Ok(true)) {
+        if !matches!(self.supervisor_end.wait(END_WITHIN), Ok(true)) {
             // The kernel kills the init when its parent dies.
             let _ = self.supervisor.kill();
         }

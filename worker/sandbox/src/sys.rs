@@ -4,6 +4,7 @@
 //! ([`crate::enter_if_sandbox`] is the first call in `main`), so running Rust code after a fork is sound. The
 //! multithreaded worker calls nothing here except [`landlock_version`].
 
+mod descriptors;
 mod landlock;
 mod loopback;
 
@@ -12,10 +13,12 @@ use std::ffi::{CStr, CString};
 use std::io;
 use std::mem::MaybeUninit;
 use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
+use std::path::Path;
 use std::ptr;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use libc::{c_char, c_int};
+use rustix::mount::MountFlags;
 use rustix::process::{Gid, Signal, Uid, set_parent_process_death_signal, setsid};
 use rustix::thread::{
     CapabilitySet, CapabilitySets, LinkNameSpaceType, move_into_link_name_space, set_thread_res_gid,
@@ -23,6 +26,7 @@ use rustix::thread::{
 };
 use serde::{Deserialize, Serialize};
 
+pub(crate) use descriptors::{DESCRIPTORS_MAX, close_inherited, close_others};
 pub(crate) use landlock::{LandlockScope, landlock_allow, landlock_ruleset, landlock_version};
 pub(crate) use loopback::enable_loopback;
 
@@ -53,6 +57,23 @@ pub(crate) fn fork_into(child: impl FnOnce() -> c_int) -> io::Result<ProcessId> 
     }
 }
 
+/// Runs `work` in a new process, and waits for its result. Only the number of an error is passed back.
+pub(crate) fn in_child(work: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    let errno = |error: io::Error| error.raw_os_error().unwrap_or(libc::EINVAL);
+    let child = fork_into(|| work().err().map_or(0, errno))?;
+    match wait_for(child, WaitMode::UntilOneEnds)? {
+        WaitOutcome::Reaped(child) if libc::WIFEXITED(child.status) => {
+            match libc::WEXITSTATUS(child.status) {
+                0 => Ok(()),
+                errno => Err(io::Error::from_raw_os_error(errno)),
+            }
+        }
+        other => Err(io::Error::other(format!(
+            "a helper process was killed: {other:?}"
+        ))),
+    }
+}
+
 /// Resets all signals to their default action and unblocks them, because an executed program inherits both settings.
 pub(crate) fn reset_signals() {
     for signal in 1..=64 {
@@ -67,89 +88,32 @@ pub(crate) fn reset_signals() {
     }
 }
 
-/// Closes all file descriptors from `first` upwards.
-pub(crate) fn close_from(first: c_int) -> io::Result<()> {
-    close_between(first, c_int::MAX)
-}
-
-/// Closes all file descriptors above 2 except those in `kept`.
-///
-/// Call this only in a forked process that never returns to its parent's code, so that the Rust values that own the
-/// closed descriptors are never used or dropped.
-pub(crate) fn close_others(kept: &[BorrowedFd<'_>]) -> io::Result<()> {
-    let mut kept: Vec<_> = kept.iter().map(AsRawFd::as_raw_fd).collect();
-    kept.sort_unstable();
-    let mut from = 3;
-    for number in kept {
-        if from < number {
-            close_between(from, number - 1)?;
-        }
-        from = from.max(number + 1);
-    }
-    close_from(from)
-}
-
-fn close_between(first: c_int, last: c_int) -> io::Result<()> {
-    // SAFETY: the arguments are plain integers, and this process never again uses the values that own these
-    // descriptors.
-    check(unsafe {
-        libc::syscall(
-            libc::SYS_close_range,
-            first as libc::c_uint,
-            last as libc::c_uint,
-            0u32,
-        )
-    })
-}
-
 /// Duplicates `fd` onto descriptor `number`, which stays open across `exec`.
 pub(crate) fn put_at(fd: BorrowedFd<'_>, number: c_int) -> io::Result<()> {
     // SAFETY: the arguments are plain integers, and nothing in this process owns descriptors 0, 1 or 2.
     check(unsafe { libc::dup2(fd.as_raw_fd(), number) }.into())
 }
 
-/// Adds attributes (`MOUNT_ATTR_*`) to a mount.
-pub(crate) fn add_mount_attributes(
-    mount: BorrowedFd<'_>,
-    attributes: u64,
-    below: SubmountPolicy,
-) -> io::Result<()> {
-    #[repr(C)]
-    struct MountAttributes {
-        set: u64,
-        clear: u64,
-        propagation: u64,
-        user_namespace: u64,
-    }
-    let wanted = MountAttributes {
-        set: attributes,
-        clear: 0,
+/// Adds the restrictions in `flags` to a mount and to all mounts below it. This needs Linux 5.12.
+pub(crate) fn restrict_mount_tree(place: &Path, flags: MountFlags) -> io::Result<()> {
+    let place = CString::new(place.as_os_str().as_encoded_bytes())?;
+    let wanted = libc::mount_attr {
+        attr_set: flags.bits().into(),
+        attr_clr: 0,
         propagation: 0,
-        user_namespace: 0,
+        userns_fd: 0,
     };
-    let flags = match below {
-        SubmountPolicy::Included => libc::AT_EMPTY_PATH | libc::AT_RECURSIVE,
-        SubmountPolicy::Excluded => libc::AT_EMPTY_PATH,
-    };
-    // SAFETY: the path is an empty C string, and the struct has the layout of `struct mount_attr` and is passed with
-    // its size.
+    // SAFETY: the path is a C string, and the struct is passed with its size.
     check(unsafe {
         libc::syscall(
             libc::SYS_mount_setattr,
-            mount.as_raw_fd(),
-            c"".as_ptr(),
-            flags,
+            libc::AT_FDCWD,
+            place.as_ptr(),
+            libc::AT_RECURSIVE,
             &raw const wanted,
-            size_of::<MountAttributes>(),
+            size_of_val(&wanted),
         )
     })
-}
-
-/// Whether a change also applies to submounts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum SubmountPolicy {
-    Included,
-    Excluded,
 }
 
 /// Moves this process into new namespaces of the kinds in `flags` (`CLONE_NEW*`).
@@ -611,7 +575,7 @@ fn become_program(execution: &ExecParameters<'_>) -> Result<Infallible, (StartSt
             4
         }
     };
-    close_from(first_unused).map_err(failed_at(StartStep::Files))?;
+    descriptors::close_from(first_unused);
     // SAFETY: the path is a C string, both lists are null-terminated, and all three outlive the call.
     unsafe {
         libc::execve(

@@ -1,8 +1,7 @@
 //! Makes the kernel's OOM killer choose a program rather than the sandbox's init process.
 //!
 //! A child inherits its parent's OOM score, so the init raises its own score before it forks and restores the score
-//! afterwards. A program cannot lower its score, because `/proc` is read-only in the sandbox and Landlock blocks
-//! opening any file there.
+//! afterwards. A program cannot lower its score, because `/proc` is read-only in the sandbox.
 
 use std::os::fd::OwnedFd;
 

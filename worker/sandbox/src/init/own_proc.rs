@@ -3,19 +3,23 @@
 //! Mounts a read-only `/proc` for the programs' pid namespace into the sandbox's mount namespace. This `/proc` shows no
 //! system-wide files, and only those processes that the reading process may trace.
 //!
-//! Some files in `/proc` reveal host paths, so Landlock normally forbids opening any file there. The links in
-//! `/proc/self/fd` still work because their targets are outside `/proc`. Without Landlock, programs get no `/proc`.
+//! Some of a process's own files reveal the host paths of the mounts, so Landlock, where the kernel has it, normally
+//! forbids opening any file there. The links in `/proc/self/fd` still work because their targets are outside `/proc`.
+//!
+//! Three mounts are stacked on `/proc`: the init's, an empty one that hides it, and the programs'. The first one stays,
+//! because a user namespace may mount a `/proc` only while its mount namespace contains a complete one.
 
 use std::io;
-use std::os::fd::{AsFd, BorrowedFd};
+use std::os::fd::{BorrowedFd, OwnedFd};
+use std::path::Path;
 
 use rustix::fs::CWD;
-use rustix::mount::MountAttrFlags;
+use rustix::mount::{MountFlags, UnmountFlags, mount_bind, unmount};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-use super::tree;
-use crate::message::SetupStrategy;
-use crate::sys::{self, WaitMode, WaitOutcome};
+use super::mounts::{PLAIN, READ_ONLY, hide_directory, mount_new};
+use crate::files::{DIRECTORY, open_at};
+use crate::sys;
 
 /// The mount point.
 pub(super) const MOUNT_POINT: &str = "/proc";
@@ -27,42 +31,55 @@ pub(super) const LINKS: [(&str, &str); 4] = [
     ("dev/stderr", "/proc/self/fd/2"),
 ];
 
-/// Mounts a `/proc` for the pid namespace `programs` into the mount namespace `tree`. Called in the supervisor, which
-/// is privileged in both. The supervisor forks a child to enter the namespaces.
+/// Mounts and opens a complete `/proc` for the caller's pid namespace.
 ///
 /// # Errors
 /// Fails if the kernel rejects the mount, as it does when parts of the host's `/proc` are masked.
-pub(super) fn mount(
-    programs: BorrowedFd<'_>,
-    tree: BorrowedFd<'_>,
-    attempt: SetupStrategy,
-) -> io::Result<()> {
-    let child = sys::fork_into(|| match mount_here(programs, tree, attempt) {
-        Ok(()) => 0,
-        Err(error) => error.raw_os_error().unwrap_or(libc::EINVAL),
-    })?;
-    // The child reports an errno as its exit status. Every errno fits in an exit status.
-    match sys::wait_for(child, WaitMode::UntilOneEnds)? {
-        WaitOutcome::Reaped(child) if libc::WIFEXITED(child.status) => {
-            match libc::WEXITSTATUS(child.status) {
-                0 => Ok(()),
-                errno => Err(io::Error::from_raw_os_error(errno)),
-            }
-        }
-        other => Err(io::Error::other(format!("the child that mounts it: {other:?}"))),
-    }
+pub(super) fn mount_for_init(place: &Path) -> io::Result<OwnedFd> {
+    mount_new("proc", place, PLAIN | MountFlags::NOEXEC, "")?;
+    Ok(open_at(CWD, place, DIRECTORY)?)
 }
 
-fn mount_here(programs: BorrowedFd<'_>, tree: BorrowedFd<'_>, attempt: SetupStrategy) -> io::Result<()> {
-    if attempt == SetupStrategy::Unprivileged {
-        // An unprivileged user may mount only in a mount namespace that it owns. The kernel also requires the host's
-        // `/proc` to be visible there. A copy of the current namespace meets both conditions.
-        sys::unshare(libc::CLONE_NEWNS)?;
+/// Mounts a `/proc` for the pid namespace `programs` into the mount namespace `tree`. Called in the supervisor, which
+/// is privileged in both.
+///
+/// # Errors
+/// Fails like [`mount_for_init`].
+pub(super) fn mount(programs: BorrowedFd<'_>, tree: BorrowedFd<'_>) -> io::Result<()> {
+    sys::in_child(|| {
+        move_into_link_name_space(tree, Some(LinkNameSpaceType::Mount))?;
+        // A `/proc` shows the pid namespace of the process that mounts it, and only children can enter one.
+        move_into_link_name_space(programs, Some(LinkNameSpaceType::ProcessID))?;
+        sys::in_child(mount_here)
+    })
+}
+
+fn mount_here() -> io::Result<()> {
+    let (place, flags) = (Path::new(MOUNT_POINT), READ_ONLY | MountFlags::NOEXEC);
+    // These options need Linux 5.8.
+    if mount_new("proc", place, flags, "subset=pid,hidepid=ptraceable").is_err() {
+        mount_new("proc", place, flags, "hidepid=2")?;
     }
-    // A new `/proc` shows the pid namespace in which this process's children are created.
-    move_into_link_name_space(programs, Some(LinkNameSpaceType::ProcessID))?;
-    let flags = tree::PLAIN | MountAttrFlags::MOUNT_ATTR_RDONLY | MountAttrFlags::MOUNT_ATTR_NOEXEC;
-    let mount = tree::new_mount("proc", &[("subset", "pid"), ("hidepid", "ptraceable")], flags)?;
-    move_into_link_name_space(tree, Some(LinkNameSpaceType::Mount))?;
-    tree::attach(mount.as_fd(), CWD, MOUNT_POINT.as_ref())
+    hide_system_files().or_else(|error| {
+        unmount(place, UnmountFlags::DETACH)?;
+        Err(error)
+    })
+}
+
+/// Hides every entry that describes the host rather than a process.
+fn hide_system_files() -> io::Result<()> {
+    for entry in std::fs::read_dir(MOUNT_POINT)? {
+        let entry = entry?;
+        let is_process = entry
+            .file_name()
+            .as_encoded_bytes()
+            .iter()
+            .all(u8::is_ascii_digit);
+        match entry.file_type()? {
+            kind if is_process || kind.is_symlink() => {}
+            kind if kind.is_dir() => hide_directory(&entry.path())?,
+            _ => mount_bind("/dev/null", entry.path())?,
+        }
+    }
+    Ok(())
 }

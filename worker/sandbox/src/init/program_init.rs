@@ -170,7 +170,7 @@ fn exited_error() -> io::Error {
 
 /// The main loop of the program init. Runs until the sandbox's init closes the socket.
 fn serve(socket: &OwnedFd, usage: SharedUsage) -> io::Result<()> {
-    sys::close_others(&[socket.as_fd()])?;
+    sys::close_others(&[socket.as_fd()]);
     let kept = rustix::thread::capabilities(None)?.permitted & CapabilitySet::KILL;
     sys::set_capabilities(kept)?;
     rustix::process::chdir("/")?;

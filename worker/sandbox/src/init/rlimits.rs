@@ -6,7 +6,7 @@
 
 use crate::overtime::{FACTOR_MAX, OvertimePolicy};
 use crate::run::RunLimits;
-use crate::sys::ResourceLimit;
+use crate::sys::{DESCRIPTORS_MAX, ResourceLimit};
 
 /// Address space allowed beyond the memory limit. It covers the mappings of the interpreter and libraries, which are
 /// mostly not resident.
@@ -17,8 +17,6 @@ const STACK_BYTES_MIN: u64 = 1 << 20;
 const CPU_SLACK_S: u64 = 1;
 /// Maximum number of open files for a program.
 const FILES_MAX: u64 = 256;
-/// Maximum number of open files for the init.
-const INIT_FILES_MAX: u64 = 1024;
 
 /// The core file size limit that prevents core dumps. With a limit of one byte, no core file is ever written. Some
 /// hosts pipe dumps to a handler that runs as root. In that case the kernel ignores a limit of 0, but skips the dump if
@@ -75,7 +73,7 @@ pub(super) fn of_init() -> [ResourceLimit; 3] {
     [
         fixed(libc::RLIMIT_CORE, NO_CORE_BYTES),
         fixed(libc::RLIMIT_MSGQUEUE, 0),
-        fixed(libc::RLIMIT_NOFILE, INIT_FILES_MAX),
+        fixed(libc::RLIMIT_NOFILE, DESCRIPTORS_MAX as u64),
     ]
 }
 

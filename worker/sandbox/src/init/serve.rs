@@ -24,9 +24,9 @@ use super::server_pool::{ForkRequest, ServerPool};
 use super::setup::GrantedLayers;
 use super::watch::{FatalInitError, MainProcess, RunControl, RunWatchdog};
 use crate::channel::{MessageChannel, wait_readable};
-use crate::files::open_pidfd;
 use crate::laps::LapTracker;
 use crate::message::{InitReply, InitRequest, ProcessOrigin};
+use crate::process_end::ProcessEnd;
 use crate::run::{ProcessTermination, RunContinuation, RunEnd, RunLimits};
 use crate::sys::{self, ExecParameters, ProcessParent, ResourceLimit, StartReport, StringList, UnixIdentity};
 
@@ -233,7 +233,7 @@ impl InitState {
                 return Ok(not_started("start it", &error));
             }
         };
-        let end = open_pidfd(pid)?;
+        let end = ProcessEnd::of_child(pid)?;
         self.processes
             .set_own(self.server_pool.iter().flat_map(ServerPool::processes));
         let main = MainProcess::Child { pid, end: &end };

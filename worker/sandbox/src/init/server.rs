@@ -58,11 +58,10 @@ use std::time::{Duration, Instant};
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
 use rustix::net::{RecvFlags, recv};
-use rustix::process::{Signal, pidfd_send_signal};
 
 use super::watch::{FatalInitError, RunControl};
-use crate::channel::{self, timespec, wait_readable};
-use crate::files::open_pidfd;
+use crate::channel::{self, timespec};
+use crate::process_end::ProcessEnd;
 use crate::run::RunLimits;
 use crate::sys::{self, ProcessId, StartReport, WaitMode, WaitOutcome};
 
@@ -139,7 +138,7 @@ pub(super) struct ForkServerProcess {
     /// The process limit most recently set for the server's user. The server itself counts against this limit.
     process_limit: u64,
     socket: OwnedFd,
-    end: OwnedFd,
+    pub(super) end: ProcessEnd,
     output: OwnedFd,
     report: StartReport,
     reaped: Cell<bool>,
@@ -189,7 +188,7 @@ impl ForkServerProcess {
             ready: false,
             process_limit: 0,
             socket,
-            end: open_pidfd(pid)?,
+            end: ProcessEnd::of_child(pid)?,
             output,
             report,
             reaped: Cell::new(false),
@@ -258,6 +257,7 @@ impl ForkServerProcess {
             if worker_sent {
                 control.receive()?;
             }
+            let ended = ended && self.end.confirm()?;
             if !replied && !ended {
                 continue;
             }
@@ -273,8 +273,7 @@ impl ForkServerProcess {
 
     /// Kills the server. Use [`ForkServerProcess::end`] to reap it.
     pub(super) fn kill(&self) {
-        // The server may already have exited.
-        let _ = pidfd_send_signal(&self.end, Signal::KILL);
+        self.end.kill();
     }
 
     pub(super) fn is_reaped(&self) -> bool {
@@ -290,7 +289,7 @@ impl ForkServerProcess {
             return Ok(None);
         }
         self.kill();
-        if !wait_readable(&self.end, END_WITHIN)? {
+        if !self.end.wait(END_WITHIN)? {
             return Err(io::Error::other("a killed fork server does not end"));
         }
         Ok(match sys::wait_for(self.pid, WaitMode::NotAtAll)? {

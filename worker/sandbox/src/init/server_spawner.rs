@@ -87,8 +87,8 @@ impl ServerSpawner {
                 .chain(confinement.confinement.ruleset)
                 .chain(confinement.groups.iter().map(AsFd::as_fd))
                 .collect();
-            let served = sys::close_others(&kept)
-                .and_then(|()| serve(requests, &commands, stdin.as_fd(), confinement, &report));
+            sys::close_others(&kept);
+            let served = serve(requests, &commands, stdin.as_fd(), confinement, &report);
             i32::from(served.is_err())
         })?;
         Ok(Self {

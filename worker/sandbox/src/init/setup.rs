@@ -23,7 +23,7 @@ use super::serve::{InitState, OtherProcesses};
 use super::server_pool::ServerPool;
 use super::server_spawner::{ServerConfinement, ServerSpawner};
 use super::supervisor_requests::SupervisorHandle;
-use super::tree::{self, ScratchDirectories};
+use super::tree::{self, EnteredTree, ScratchDirectories};
 use super::{SetupRefusal, StepContext, privileges, rlimits};
 use crate::channel::MessageChannel;
 use crate::containment::SandboxLayer;
@@ -93,7 +93,12 @@ pub(super) fn within_namespaces(
     let controls = limit_group(setup, cgroup, &mut granted);
     rustix::system::sethostname(b"sandbox").step("name the host")?;
 
-    let proc = match tree::detached_proc().step("watch all processes") {
+    let EnteredTree {
+        scratch: directories,
+        proc,
+    } = tree::enter(setup, server_files)?;
+    granted.layers.insert(SandboxLayer::ReadOnlyRoot);
+    let proc = match proc.step("watch all processes") {
         Ok(proc) => {
             granted.layers.insert(SandboxLayer::AllProcessesWatched);
             Some(proc)
@@ -110,8 +115,6 @@ pub(super) fn within_namespaces(
         prepare_loopback(proc.as_ref()).step("switch on the loopback device")?;
     }
 
-    let directories = tree::enter(setup, server_files)?;
-    granted.layers.insert(SandboxLayer::ReadOnlyRoot);
     if setup.attempt != SetupStrategy::Unprivileged {
         give_to_init(&directories).step("give the scratch to the init")?;
         rustix::thread::set_thread_groups(&[]).step("leave the groups")?;
@@ -179,12 +182,9 @@ pub(super) fn within_namespaces(
     let program_init = ProgramInit::fork(listing).step("fork the programs' init")?;
     let namespace = |name: &str| open_at(&own_namespaces, name, OFlags::RDONLY);
     let programs = namespace("pid_for_children").step("open the programs' pid namespace")?;
-    // Without Landlock, programs could read files in `/proc` that describe the host.
-    if granted.layers.contains(&SandboxLayer::Landlock) {
-        let tree = namespace("mnt").step("open the mount namespace")?;
-        let mounted = supervisor.mount_proc(programs.as_fd(), tree.as_fd());
-        granted.record(SandboxLayer::OwnProc, mounted);
-    }
+    let tree = namespace("mnt").step("open the mount namespace")?;
+    let mounted = supervisor.mount_proc(programs.as_fd(), tree.as_fd());
+    granted.record(SandboxLayer::OwnProc, mounted);
     // Closing the connection makes the supervisor drop its privileges too.
     drop((supervisor, own_namespaces));
     let server_pool = spawner.map(|spawner| ServerPool::new(spawner, programs, setup));

@@ -67,7 +67,7 @@ pub(super) fn serve(
         let done = match (request, files.as_slice()) {
             (SupervisorRequest::WriteIdMaps, []) => privileges::write_id_maps(proc, init, attempt),
             (SupervisorRequest::MountProc, [programs, tree]) => {
-                own_proc::mount(programs.as_fd(), tree.as_fd(), attempt)
+                own_proc::mount(programs.as_fd(), tree.as_fd())
             }
             _ => Err(io::ErrorKind::InvalidData.into()),
         };

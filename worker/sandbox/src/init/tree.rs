@@ -10,25 +10,21 @@ use std::collections::BTreeSet;
 use std::ffi::CString;
 use std::fs::File;
 use std::io::{self, Read, Write};
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
 
 use rustix::fs::{CWD, FileType, Mode, OFlags, mkdirat, openat, statat, symlinkat};
 use rustix::io::Errno;
-use rustix::mount::{
-    FsMountFlags, FsOpenFlags, MountAttrFlags, MountPropagationFlags, MoveMountFlags, OpenTreeFlags,
-    UnmountFlags, fsconfig_create, fsconfig_set_string, fsmount, fsopen, mount_change, move_mount, open_tree,
-    unmount,
-};
+use rustix::mount::{MountFlags, MountPropagationFlags, UnmountFlags, mount_bind, mount_change, unmount};
 
 mod merge;
 
+use super::mounts::{self, BindMounts, READ_ONLY, mount_tmpfs};
 use super::{SetupRefusal, StepContext, own_proc};
 use crate::files::{DIRECTORY, create_at, open_at};
 use crate::message::SandboxSetup;
 use crate::sandbox::NetworkAccess;
-use crate::sys::{self, SubmountPolicy};
 
 /// The work directory.
 pub(super) const WORK: &str = "/w";
@@ -50,9 +46,6 @@ const COVER_INODES: u64 = 4096;
 const HOMES_MAX: u32 = 100;
 /// Maximum number of inodes in the root file system.
 const ROOT_INODES: u64 = 16_384;
-/// The attributes of a mount that allows neither set-user-id programs nor devices.
-pub(super) const PLAIN: MountAttrFlags =
-    MountAttrFlags::MOUNT_ATTR_NOSUID.union(MountAttrFlags::MOUNT_ATTR_NODEV);
 
 /// Devices that programs may use.
 pub(super) const DEVICES: [&str; 5] = ["null", "zero", "full", "random", "urandom"];
@@ -91,55 +84,48 @@ pub(super) struct ScratchDirectories {
     pub(super) mounted_on: Vec<CString>,
 }
 
+/// The parts of the tree that the init keeps open.
+pub(super) struct EnteredTree {
+    pub(super) scratch: ScratchDirectories,
+    /// The `/proc` of the init's pid namespace, or the reason why the host refused it. No path reaches it.
+    pub(super) proc: io::Result<OwnedFd>,
+}
+
 /// Builds the tree, makes it the root of this mount namespace and detaches the host's tree. `server_files` holds the
 /// concatenated contents of the fork servers' files.
 pub(super) fn enter(
     setup: &SandboxSetup,
     server_files: Option<OwnedFd>,
-) -> Result<ScratchDirectories, SetupRefusal> {
+) -> Result<EnteredTree, SetupRefusal> {
     mount_change("/", MountPropagationFlags::PRIVATE | MountPropagationFlags::REC)
         .step("make mounts private")?;
 
     let plan = MountPlan::of(&setup.runtime)?;
-    let runtime = PLAIN | MountAttrFlags::MOUNT_ATTR_RDONLY;
-    let device = MountAttrFlags::MOUNT_ATTR_NOSUID | MountAttrFlags::MOUNT_ATTR_NOEXEC;
-    let mut mounts = Vec::new();
-    for path in &plan.mounts {
-        let clone = clone_tree(path, runtime).step(&format!("show `{}`", path.display()))?;
-        mounts.push((path.clone(), clone));
-    }
-    for name in DEVICES {
-        let path = Path::new("/dev").join(name);
-        match clone_tree(&path, device) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            clone => {
-                let clone = clone.step(&format!("show `{}`", path.display()))?;
-                mounts.push((path, clone));
-            }
-        }
-    }
-
-    for path in &plan.covers {
-        let cover = new_tmpfs(COVER_BYTES, COVER_INODES).step("make a cover")?;
-        mounts.push((path.clone(), cover));
-    }
-    // Sort so that parents are mounted before their children.
-    mounts.sort_by(|(path, _), (other, _)| path.cmp(other));
+    let mut binds = BindMounts::new().step("open the table of mounts")?;
     // A tmpfs allocates whole pages.
     let files = setup.server_files.iter();
     let bytes = files.fold(ROOT_BYTES, |sum, (_, length)| {
         sum.saturating_add(length.saturating_add(rustix::param::page_size() as u64))
     });
-    let root = new_tmpfs(bytes, ROOT_INODES).step("make the root file system")?;
-    attach(root.as_fd(), CWD, Path::new(STAGE)).step("attach the root file system")?;
+    mount_tmpfs(Path::new(STAGE), bytes, ROOT_INODES).step("make the root file system")?;
+    let root = open_at(CWD, STAGE, DIRECTORY).step("open the new root")?;
     // Attach the scratch space before the runtime, because parts of the runtime may be in `/tmp`.
     let mut scratch = attach_scratch(&root, setup).step("make the scratch")?;
     scratch.mounted_on = plan.entries_of_temporary().step("name the runtime in `/tmp`")?;
     let mut made = CreatedDirectories::default();
-    for (path, clone) in &mounts {
-        let place = mount_point(&root, path, clone, &mut made)
-            .step(&format!("make a place for `{}`", path.display()))?;
-        attach(clone.as_fd(), root.as_fd(), &place).step(&format!("attach `{}`", path.display()))?;
+    let devices = DEVICES.map(|name| Path::new("/dev").join(name));
+    let present = devices.iter().filter(|device| device.exists());
+    // The set's order mounts parents before their children.
+    for path in BTreeSet::from_iter(plan.mounts.iter().chain(&plan.covers).chain(present)) {
+        make_mount_point(&root, path, &mut made).step(&format!("make a place for `{}`", path.display()))?;
+        let mounted = if plan.covers.contains(path) {
+            mount_tmpfs(&staged(path), COVER_BYTES, COVER_INODES)
+        } else if devices.contains(path) {
+            binds.bind(path, &staged(path), MountFlags::NOSUID | MountFlags::NOEXEC)
+        } else {
+            binds.bind(path, &staged(path), READ_ONLY)
+        };
+        mounted.step(&format!("show `{}`", path.display()))?;
     }
     for (link, target) in &plan.links {
         let name = inside(link);
@@ -153,19 +139,18 @@ pub(super) fn enter(
     // towards the size limit of the scratch space.
     make_directory(&root, Path::new("dev")).step("make `/dev`")?;
     symlinkat(TEMPORARY, &root, "dev/shm").step("link `/dev/shm`")?;
-    // This directory stays empty until `own_proc` mounts `/proc` on it.
     make_directory(&root, inside(Path::new(own_proc::MOUNT_POINT))).step("make `/proc`")?;
+    let proc = own_proc::mount_for_init(&staged(own_proc::MOUNT_POINT));
+    mounts::hide_directory(&staged(own_proc::MOUNT_POINT)).step("hide the init's `/proc`")?;
     for (link, target) in own_proc::LINKS {
         symlinkat(target, &root, link).step(&format!("link `/{link}`"))?;
     }
 
-    for (path, cover) in &mounts {
-        // A cover (a tmpfs that hides a directory) can be made read-only only after its mount points have been created.
-        if plan.covers.contains(path) {
-            sys::add_mount_attributes(cover.as_fd(), runtime.bits().into(), SubmountPolicy::Excluded)
-                .step(&format!("cover `{}`", path.display()))?;
-        }
+    // A cover can be made read-only only after its mount points have been created.
+    for path in &plan.covers {
+        mounts::restrict(&staged(path), READ_ONLY).step(&format!("cover `{}`", path.display()))?;
     }
+    binds.finish().step("make the runtime read-only")?;
 
     if setup.network == NetworkAccess::OwnLoopback {
         write_hosts(&root).step("write `/etc/hosts`")?;
@@ -174,17 +159,15 @@ pub(super) fn enter(
         write_server_files(&root, setup, server_files).step(&format!("fill `{SERVERS}`"))?;
     }
 
-    let here = open_at(CWD, STAGE, OFlags::PATH | OFlags::DIRECTORY).step("open the new root")?;
-    rustix::process::fchdir(&here).step("enter the new root")?;
+    rustix::process::fchdir(&root).step("enter the new root")?;
     rustix::process::pivot_root(".", ".").step("change the root")?;
     unmount(".", UnmountFlags::DETACH).step("detach the host's tree")?;
     rustix::process::chdir("/").step("enter the new root")?;
-    sys::add_mount_attributes(root.as_fd(), runtime.bits().into(), SubmountPolicy::Excluded)
-        .step("make the root read-only")?;
+    mounts::restrict(Path::new("/"), READ_ONLY).step("make the root read-only")?;
     // Reopen the work directory through the new tree. The old descriptor belongs to a mount that is now detached, so a
     // program started there would have no path to its working directory.
     scratch.work = open_at(CWD, WORK, DIRECTORY).step(&format!("open `{WORK}`"))?;
-    Ok(scratch)
+    Ok(EnteredTree { scratch, proc })
 }
 
 fn write_hosts(root: &OwnedFd) -> io::Result<()> {
@@ -206,28 +189,17 @@ fn write_server_files(root: &OwnedFd, setup: &SandboxSetup, texts: OwnedFd) -> i
     Ok(())
 }
 
-/// Creates a `/proc` for the init's pid namespace. The mount is not attached to the file tree, so only the init can use
-/// it.
-pub(super) fn detached_proc() -> io::Result<OwnedFd> {
-    let mount = new_mount("proc", &[], PLAIN | MountAttrFlags::MOUNT_ATTR_NOEXEC)?;
-    // The open directory keeps the mount alive.
-    Ok(open_at(&mount, ".", DIRECTORY)?)
-}
-
 fn attach_scratch(root: &OwnedFd, setup: &SandboxSetup) -> io::Result<ScratchDirectories> {
-    let scratch = new_tmpfs(setup.scratch_bytes, setup.scratch_inodes)?;
-    // The scratch space is mounted here temporarily, until two of its directories have been cloned as mounts.
+    // The scratch space is mounted here temporarily, until two of its directories have been bound elsewhere.
     let hidden = Path::new(".scratch");
     make_directory(root, hidden)?;
-    attach(scratch.as_fd(), root.as_fd(), hidden)?;
-    let directories = make_scratch_directories(&scratch, Path::new("."))?;
-    for (name, place) in [("work", inside(Path::new(WORK))), ("temporary", Path::new("tmp"))] {
-        make_directory(root, place)?;
-        let flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC;
-        let clone = open_tree(&scratch, name, flags)?;
-        attach(clone.as_fd(), root.as_fd(), place)?;
+    mount_tmpfs(&staged(hidden), setup.scratch_bytes, setup.scratch_inodes)?;
+    let directories = make_scratch_directories(root, hidden)?;
+    for (name, place) in [("work", WORK), ("temporary", TEMPORARY)] {
+        make_directory(root, inside(Path::new(place)))?;
+        mount_bind(staged(hidden).join(name), staged(place))?;
     }
-    unmount(Path::new(STAGE).join(hidden), UnmountFlags::DETACH)?;
+    unmount(staged(hidden), UnmountFlags::DETACH)?;
     rustix::fs::unlinkat(root, hidden, rustix::fs::AtFlags::REMOVEDIR)?;
     Ok(directories)
 }
@@ -377,23 +349,22 @@ fn inside(path: &Path) -> &Path {
     path.strip_prefix("/").unwrap_or(path)
 }
 
-/// Creates the directory or empty file that `mount` will be attached to. Returns that path, relative to the root.
-fn mount_point(
-    root: &OwnedFd,
-    path: &Path,
-    mount: &OwnedFd,
-    made: &mut CreatedDirectories,
-) -> io::Result<PathBuf> {
+/// Returns where a path of the new tree is until that tree becomes the root.
+fn staged(path: impl AsRef<Path>) -> PathBuf {
+    Path::new(STAGE).join(inside(path.as_ref()))
+}
+
+/// Creates the directory or empty file on which the host's `path` will be mounted.
+fn make_mount_point(root: &OwnedFd, path: &Path, made: &mut CreatedDirectories) -> io::Result<()> {
     let place = inside(path);
-    let kind = FileType::from_raw_mode(rustix::fs::fstat(mount)?.st_mode);
     make_parents(root, place, made)?;
-    if kind == FileType::Directory {
+    if path.is_dir() {
         make_directory(root, place)?;
     } else {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::CLOEXEC;
         openat(root, place, flags, Mode::from_raw_mode(0o444))?;
     }
-    Ok(place.to_owned())
+    Ok(())
 }
 
 /// The directories that [`make_parents`] has created.
@@ -427,44 +398,6 @@ fn make_directory(root: &OwnedFd, path: &Path) -> io::Result<()> {
         }
         Err(error) => Err(error.into()),
     }
-}
-
-fn new_tmpfs(bytes: u64, inodes: u64) -> io::Result<OwnedFd> {
-    let (bytes, inodes) = (bytes.to_string(), inodes.to_string());
-    new_mount(
-        "tmpfs",
-        &[("size", &bytes), ("nr_inodes", &inodes), ("mode", "0755")],
-        PLAIN,
-    )
-}
-
-/// Creates a file system of type `kind`, and returns a detached mount of it.
-pub(super) fn new_mount(kind: &str, options: &[(&str, &str)], flags: MountAttrFlags) -> io::Result<OwnedFd> {
-    let context = fsopen(kind, FsOpenFlags::FSOPEN_CLOEXEC)?;
-    for (key, value) in options {
-        fsconfig_set_string(&context, *key, *value)?;
-    }
-    fsconfig_create(&context)?;
-    Ok(fsmount(&context, FsMountFlags::FSMOUNT_CLOEXEC, flags)?)
-}
-
-/// Returns a detached clone of a path and all mounts below it.
-fn clone_tree(path: &Path, flags: MountAttrFlags) -> io::Result<OwnedFd> {
-    let clone = open_tree(
-        CWD,
-        path,
-        OpenTreeFlags::OPEN_TREE_CLONE
-            | OpenTreeFlags::OPEN_TREE_CLOEXEC
-            | OpenTreeFlags::AT_RECURSIVE
-            | OpenTreeFlags::AT_SYMLINK_NOFOLLOW,
-    )?;
-    sys::add_mount_attributes(clone.as_fd(), flags.bits().into(), SubmountPolicy::Included)?;
-    Ok(clone)
-}
-
-pub(super) fn attach(mount: BorrowedFd<'_>, directory: BorrowedFd<'_>, path: &Path) -> io::Result<()> {
-    let flags = MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH;
-    Ok(move_mount(mount, "", directory, path, flags)?)
 }
 
 /// Creates the host directory that holds the scratch space when a sandbox has no file tree of its own.

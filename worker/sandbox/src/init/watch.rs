@@ -6,7 +6,7 @@
 
 use std::cell::Cell;
 use std::io;
-use std::os::fd::{BorrowedFd, OwnedFd};
+use std::os::fd::BorrowedFd;
 use std::time::{Duration, Instant};
 
 use rustix::event::{PollFd, PollFlags, poll};
@@ -21,6 +21,7 @@ use crate::channel::{MessageChannel, timespec};
 use crate::laps::{CpuAndWallTime, LapClock, LapTracker};
 use crate::message::InitRequest;
 use crate::overtime::{CpuSpeed, FACTOR_MAX, HostLoad, MemoryFootprint, OvertimePolicy, WATCH_LOAD_AFTER_US};
+use crate::process_end::ProcessEnd;
 use crate::run::{CrossedLimit, ProcessTermination, RunContinuation, RunEnd, RunLimits};
 use crate::sys::{self, ProcessId, ReapedChild, WaitMode, WaitOutcome};
 
@@ -110,8 +111,8 @@ pub(super) struct RunWatchdog<'a> {
 
 /// The main process of a run.
 pub(super) enum MainProcess<'a> {
-    /// A child of this process. `end` becomes readable when the child exits.
-    Child { pid: ProcessId, end: &'a OwnedFd },
+    /// A child of this process.
+    Child { pid: ProcessId, end: &'a ProcessEnd },
     /// A child of a fork server. The server reaps the child and reports its exit.
     Forked {
         pid: ProcessId,
@@ -293,10 +294,14 @@ impl RunWatchdog<'_> {
             Err(error) => return Err(error.into()),
         }
         let is_ready = |at: usize| events.get(at).is_some_and(|event| !event.revents().is_empty());
+        let (main, server) = match &self.main {
+            MainProcess::Child { end, .. } => (is_ready(1) && end.confirm()?, false),
+            MainProcess::Forked { server, .. } => (is_ready(1), is_ready(2) && server.end.confirm()?),
+        };
         Ok(ReadyEvents {
             worker: is_ready(0),
-            main: is_ready(1),
-            server: is_ready(2),
+            main,
+            server,
         })
     }
 

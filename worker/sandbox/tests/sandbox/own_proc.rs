@@ -13,7 +13,6 @@ use crate::fixture::{Fixture, LIMITS, NOTHING, PROGRAM, fixture, fork_fixture, h
 fn allows_proc() -> bool {
     let mount_proc = "unshare --user --map-root-user --pid --fork --mount-proc true";
     host::has_sandbox()
-        && has_landlock(1)
         && Need::HOST.check(
             host::succeeds(mount_proc.split(' ')),
             "the host does not allow a new `/proc`",
@@ -51,7 +50,7 @@ fn standard_streams_can_be_opened_by_path() {
 
 #[test]
 fn proc_files_cannot_be_opened() {
-    let Some(mut fixture) = with_proc() else {
+    let Some(mut fixture) = with_proc().filter(|_| has_landlock(2)) else {
         return;
     };
     let files = [
@@ -176,8 +175,8 @@ fn output_under(taken: &str, user: &str, command: &[&str]) -> String {
 }
 
 #[test]
-fn proc_is_mounted_only_with_landlock() {
-    if !(allows_proc() && host::is_root() && host::has_sandbox_for_ordinary_user()) {
+fn proc_shows_only_the_program_in_every_sandbox_kind() {
+    if !(allows_proc() && has_landlock(2) && host::is_root() && host::has_sandbox_for_ordinary_user()) {
         return;
     }
     for (taken, user) in [("nothing", "0"), ("nothing", "1234"), ("users", "0")] {
@@ -199,7 +198,7 @@ fn proc_is_mounted_only_with_landlock() {
         );
     }
     for user in ["0", "1234"] {
-        let output = output_under("landlock", user, &["see", "/proc/self", "/dev/fd/0"]);
-        assert!(output.contains("\n[]\n"), "{user}: {output}");
+        let output = output_under("landlock", user, &["see", "/proc/1", "/proc/sys", "/dev/fd/0"]);
+        assert!(output.contains("\n[\"/dev/fd/0\"]\n"), "{user}: {output}");
     }
 }

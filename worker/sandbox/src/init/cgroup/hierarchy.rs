@@ -8,6 +8,8 @@ use std::path::{Component, Path, PathBuf};
 
 use strum::{AsRefStr, Display, VariantArray};
 
+use crate::init::mounts::unescape;
+
 /// A cgroup controller, which limits one kind of resource. Its string form is the kernel's name for the controller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, AsRefStr, Display, VariantArray)]
 #[strum(serialize_all = "snake_case")]
@@ -97,9 +99,9 @@ pub(super) fn hierarchy_of(
         if !has_it {
             continue;
         }
-        match below(&unescape(mount.root), membership.path) {
+        match below(&unescape(mount.root.as_bytes()), membership.path) {
             Some(rest) => {
-                let mount = PathBuf::from(unescape(mount.point));
+                let mount = unescape(mount.point.as_bytes());
                 // Rebuilding the path from its components avoids a trailing slash when `rest` is empty.
                 let own = mount.join(&rest).components().collect();
                 return Ok(CgroupHierarchy {
@@ -117,13 +119,13 @@ pub(super) fn hierarchy_of(
 
 /// Returns the path of a group relative to a mount's root. Returns `None` if the group is not under that root, or is
 /// outside this process's cgroup namespace (which the kernel shows as `..`).
-fn below(root: &str, group: &str) -> Option<PathBuf> {
+fn below(root: &Path, group: &str) -> Option<PathBuf> {
     let rest = Path::new(group).strip_prefix(root).ok()?;
     let plain = |path: &Path| {
         path.components()
             .all(|component| component != Component::ParentDir)
     };
-    (plain(rest) && plain(Path::new(root))).then(|| rest.to_owned())
+    (plain(rest) && plain(root)).then(|| rest.to_owned())
 }
 
 /// One line of `/proc/self/cgroup`: `hierarchy:controllers:path`.
@@ -164,28 +166,6 @@ impl<'a> MountEntry<'a> {
             options: after.nth(1)?,
         })
     }
-}
-
-/// Decodes the kernel's octal escapes for spaces, tabs, newlines and backslashes.
-fn unescape(text: &str) -> String {
-    let mut plain = String::with_capacity(text.len());
-    let mut rest = text;
-    while let Some((before, after)) = rest.split_once('\\') {
-        plain.push_str(before);
-        let code = after.get(..3).and_then(|code| u8::from_str_radix(code, 8).ok());
-        match code {
-            Some(code) => {
-                plain.push(char::from(code));
-                rest = &after[3..];
-            }
-            None => {
-                plain.push('\\');
-                rest = after;
-            }
-        }
-    }
-    plain.push_str(rest);
-    plain
 }
 
 #[cfg(test)]
