@@ -13,6 +13,7 @@ mod mounts;
 mod oom_score;
 mod own_proc;
 mod privileges;
+mod process_limit;
 mod processes;
 mod program_init;
 mod rlimits;

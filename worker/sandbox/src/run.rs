@@ -230,6 +230,8 @@ pub enum CrossedLimit {
     Cpu,
     /// The wall limit.
     Wall,
+    /// The limit on processes and threads, where the kernel cannot refuse the one that is too many.
+    Processes,
     /// No limit was exceeded, but the host was too busy. Either the program ran for [`RunLimits::elapsed_max`] without
     /// reaching a limit, or its output could not be read in time.
     Starved,
@@ -402,7 +404,13 @@ impl OutputCollector<'_> {
     }
 
     /// Completes the init's result with the information that only the worker has.
-    fn complete(self, end: RunEnd) -> RunEnd {
+    fn complete(mut self, end: RunEnd) -> RunEnd {
+        if end.crossed == Some(CrossedLimit::Processes) {
+            keep_tail(
+                &mut self.stderr_tail,
+                b"\nsandbox: too many processes or threads\n",
+            );
+        }
         RunEnd {
             crossed: end.crossed.into_iter().chain(self.crossed).min(),
             has_slept: end.has_slept && self.stdout_bytes.max(self.stderr_bytes) < PIPE_BYTES_MIN,

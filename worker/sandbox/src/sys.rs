@@ -249,7 +249,7 @@ pub(crate) enum WaitMode {
     NotAtAll,
 }
 
-/// Sends a signal to the process `pid`.
+/// Sends a signal to the process `pid`, or to a process group if `pid` is negative.
 pub(crate) fn signal(pid: ProcessId, signal: Signal) {
     // SAFETY: the arguments are plain integers. It is fine if the process no longer exists.
     unsafe { libc::kill(pid, signal.as_raw()) };

@@ -252,7 +252,7 @@ fn build_outcome(end: RunEnd, bytes: Vec<u8>) -> Result<BuildOutcome, String> {
         (Some(CrossedLimit::Wall | CrossedLimit::Starved), _) => {
             Err("the compiler did not end in time".to_owned())
         }
-        (Some(CrossedLimit::Stopped | CrossedLimit::HostMemory), _) => {
+        (Some(CrossedLimit::Stopped | CrossedLimit::HostMemory | CrossedLimit::Processes), _) => {
             Err("the compiler was stopped".to_owned())
         }
         (None, ProcessTermination::Signal(signal)) => Err(format!("signal {signal} ended the compiler")),

@@ -26,6 +26,7 @@ use rustix::thread::{
     set_no_new_privs, set_thread_groups, set_thread_res_gid, set_thread_res_uid,
 };
 
+use super::process_limit::counts_per_namespace;
 use super::{SetupRefusal, StepContext};
 use crate::files::write_at;
 use crate::message::SetupStrategy;
@@ -52,7 +53,7 @@ pub(super) const HOST_INIT: UnixIdentity = UnixIdentity {
     group: 65533,
 };
 
-/// The first host UID for programs that run without a user namespace. Each sandbox adds its supervisor's pid to get a
+/// The first host UID for programs that need a user of their own. Each sandbox adds its supervisor's pid to get a
 /// unique UID. The resulting range is above the UIDs that systems assign to containers, and fits in a signed integer.
 const OWN_FIRST: u32 = 0x7000_0000;
 /// The start of the programs' UID range on hosts that have only the usual 65,536 UIDs. The range is unused by
@@ -77,8 +78,9 @@ const INIT_CAPABILITIES: [CapabilitySet; 7] = [
 /// result depends on the caller's pid.
 pub(super) fn program_identity(attempt: SetupStrategy) -> UnixIdentity {
     match attempt {
-        SetupStrategy::Privileged | SetupStrategy::Unprivileged => HOST_PROGRAM,
-        SetupStrategy::WithoutUsers | SetupStrategy::Limits => {
+        SetupStrategy::Unprivileged => HOST_PROGRAM,
+        SetupStrategy::Privileged if counts_per_namespace() => HOST_PROGRAM,
+        SetupStrategy::Privileged | SetupStrategy::WithoutUsers | SetupStrategy::Limits => {
             let supervisor = std::process::id();
             let own = [
                 OWN_FIRST.saturating_add(supervisor),
@@ -151,15 +153,16 @@ pub(super) fn prepare(attempt: SetupStrategy) -> Result<(), SetupRefusal> {
 /// Writes the id maps of the init's innermost user namespace. Runs in the supervisor. `proc` is the host's `/proc`.
 pub(super) fn write_id_maps(proc: &OwnedFd, init: ProcessId, attempt: SetupStrategy) -> io::Result<()> {
     let write = |name: &str, text: &str| write_at(proc, format!("{init}/{name}"), text);
+    let program = program_identity(attempt);
     let (users, groups) = match attempt {
         SetupStrategy::Privileged => (
             format!(
                 "{} {} 1\n{} {} 1",
-                INIT.user, HOST_INIT.user, PROGRAM.user, HOST_PROGRAM.user
+                INIT.user, HOST_INIT.user, PROGRAM.user, program.user
             ),
             format!(
                 "{} {} 1\n{} {} 1",
-                INIT.group, HOST_INIT.group, PROGRAM.group, HOST_PROGRAM.group
+                INIT.group, HOST_INIT.group, PROGRAM.group, program.group
             ),
         ),
         SetupStrategy::Unprivileged | SetupStrategy::WithoutUsers | SetupStrategy::Limits => {
@@ -207,6 +210,11 @@ pub(super) fn become_init(attempt: SetupStrategy) -> io::Result<()> {
 pub(super) fn become_init_of_host() -> io::Result<()> {
     let kept: CapabilitySet = INIT_CAPABILITIES.into_iter().collect();
     let had = rustix::thread::capabilities(None)?.permitted;
+    if !had.contains(CapabilitySet::KILL) {
+        return Err(io::Error::other(
+            "without `CAP_KILL`, another user's programs could not be stopped",
+        ));
+    }
     empty_bounding_set();
     rustix::thread::set_keep_capabilities(true)?;
     become_identity(HOST_INIT)?;

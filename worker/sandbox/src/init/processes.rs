@@ -5,6 +5,7 @@
 //! Without `/proc`, only the main process can be measured during the run, and its children are counted only after they
 //! exit.
 
+use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::os::fd::OwnedFd;
 use std::time::{Duration, Instant};
@@ -33,6 +34,9 @@ const BLOCKED: char = 'D';
 const ZOMBIE: char = 'Z';
 /// Maximum number of processes counted in one scan. A program's process limit is far lower.
 const PROCESSES_MAX: usize = 65_536;
+const MEASURE_EVERY: Duration = Duration::from_millis(10);
+/// The measurement interval when every process on the host must be scanned.
+const MEASURE_EVERY_BY_SCAN: Duration = Duration::from_millis(100);
 /// Timeout for reaping killed processes.
 const REAP_WITHIN: Duration = Duration::from_secs(5);
 /// Delay between attempts to reap killed processes.
@@ -60,6 +64,7 @@ pub(super) struct ProgramProcesses {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct ProcessUsage {
     pub(super) pids: Vec<ProcessId>,
+    pub(super) threads: u64,
     /// Total CPU time of the processes, including the children that they reaped.
     pub(super) cpu_us: u64,
     /// The process with the largest resident size, and that size.
@@ -76,6 +81,7 @@ pub(super) struct ProcessUsage {
 struct ProcessStat {
     state: char,
     parent: ProcessId,
+    group: ProcessId,
     faults: u64,
     waited_us: u64,
     threads: u64,
@@ -83,8 +89,8 @@ struct ProcessStat {
 }
 
 impl ProgramProcesses {
-    /// Measures the program whose first process is `main`.
-    pub(super) fn count(&self, main: ProcessId) -> ProcessUsage {
+    /// Measures the program whose first process is `main`. Stops early once it has counted more than `threads_max`.
+    pub(super) fn count(&self, main: ProcessId, threads_max: u64) -> ProcessUsage {
         let mut count = ProcessUsage::default();
         if self.proc.is_none() {
             count.pids.push(main);
@@ -101,26 +107,21 @@ impl ProgramProcesses {
             }
             count.sum_bytes += resident;
             count.faults += stat.faults;
+            count.threads += stat.threads;
+            if count.threads > threads_max {
+                break;
+            }
         }
         count
     }
 
     /// Returns the current activity of the threads of `pids`.
     pub(super) fn activity(&self, pids: &[ProcessId]) -> ThreadActivity {
-        let Some(proc) = &self.proc else {
+        if self.proc.is_none() {
             return ThreadActivity::Unknown;
-        };
-        let mut states = Vec::new();
-        for pid in pids {
-            // Skip any process or thread that has exited in the meantime.
-            let _ = open_at(proc, format!("{pid}/task"), DIRECTORY).map(|threads| {
-                for_each_entry(threads, |thread| {
-                    let line = self.read(&format!("{pid}/task/{}/stat", thread.to_string_lossy()));
-                    states.extend(line.and_then(|line| Some(ProcessStat::parse(&line)?.state)));
-                    Ok(())
-                })
-            });
         }
+        let lines = pids.iter().flat_map(|pid| self.read_of_threads(*pid, "stat"));
+        let mut states = Vec::from_iter(lines.filter_map(|line| Some(ProcessStat::parse(&line)?.state)));
         states.retain(|state| *state != ZOMBIE);
         // With several processes, a blocked thread does not count as runnable, because it may just be waiting for a
         // sleeping child.
@@ -153,27 +154,19 @@ impl ProgramProcesses {
         busy_ticks(&self.read("stat")?).map(|ticks| ticks * TICK_US)
     }
 
-    /// Counts the threads of all of `user`'s processes on the system. Without a user namespace, every such thread
-    /// counts against the user's process limit.
-    pub(super) fn threads_of_user(&self, user: u32) -> u64 {
-        let owned = |pid: ProcessId| {
-            let proc = self.proc.as_ref()?;
-            rustix::fs::statat(proc, pid.to_string(), rustix::fs::AtFlags::empty())
-                .ok()
-                .filter(|stat| stat.st_uid == user)
-        };
-        self.all(&[])
-            .into_iter()
-            .filter(|(pid, _)| owned(*pid).is_some())
-            .map(|(_, stat)| stat.threads)
-            .sum()
+    /// Returns how often a program should be measured.
+    pub(super) fn measure_every(&self) -> Duration {
+        match self.scope {
+            ProcessScope::Descendants if !self.lists_children() => MEASURE_EVERY_BY_SCAN,
+            _ => MEASURE_EVERY,
+        }
     }
 
     /// Sets the list of the sandbox's own processes. The sandbox's init and the program init are always included.
     pub(super) fn set_own(&mut self, processes: impl Iterator<Item = ProcessId>) {
         if let ProcessScope::Namespace { program_init, own } = &mut self.scope {
             own.clear();
-            own.extend([std::process::id() as ProcessId, program_init.pid]);
+            own.extend([own_pid(), program_init.pid]);
             own.extend(processes);
         }
     }
@@ -225,10 +218,12 @@ impl ProgramProcesses {
                 Ok(())
             }
             ProcessScope::Descendants => loop {
-                self.signal_all(Signal::KILL)?;
-                match sys::wait_any(WaitMode::UntilOneEnds)? {
+                match sys::wait_any(WaitMode::NotAtAll)? {
                     WaitOutcome::Reaped(child) => reaped(child),
-                    WaitOutcome::NoneEnded => {}
+                    WaitOutcome::NoneEnded => {
+                        self.signal_all(Signal::KILL)?;
+                        poll(&mut [], Some(&timespec(REAP_EVERY)))?;
+                    }
                     WaitOutcome::NoChildren => return Ok(()),
                 }
             },
@@ -240,35 +235,79 @@ impl ProgramProcesses {
         match &self.scope {
             ProcessScope::Namespace { program_init, .. } => program_init.signal_all(signal),
             ProcessScope::Descendants => {
-                self.programs()
-                    .into_iter()
-                    .for_each(|(pid, _)| sys::signal(pid, signal));
+                // A signal to a group also reaches the children that are being forked. Each program has a session of
+                // its own, so its groups contain no other process.
+                let mut groups = BTreeSet::new();
+                for (pid, stat) in self.programs() {
+                    if stat.group > 1 && groups.insert(stat.group) && stat.group != own_pid() {
+                        sys::signal(-stat.group, signal);
+                    }
+                    sys::signal(pid, signal);
+                }
                 Ok(())
             }
         }
     }
 
-    fn programs(&self) -> Vec<(ProcessId, ProcessStat)> {
+    /// Lists the program's processes lazily, so that a program that forks without end is stopped early.
+    fn programs(&self) -> Box<dyn Iterator<Item = (ProcessId, ProcessStat)> + '_> {
         match &self.scope {
-            ProcessScope::Namespace { own, .. } => self.all(own),
-            ProcessScope::Descendants => descendants(&self.all(&[]), std::process::id() as ProcessId),
+            ProcessScope::Namespace { own, .. } => Box::new(self.all(own)),
+            ProcessScope::Descendants if self.lists_children() => Box::new(self.walk_children()),
+            ProcessScope::Descendants => {
+                Box::new(descendants(&Vec::from_iter(self.all(&[])), own_pid()).into_iter())
+            }
         }
     }
 
-    /// Returns every process in `proc` that is not listed in `except`.
-    fn all(&self, except: &[ProcessId]) -> Vec<(ProcessId, ProcessStat)> {
-        let mut all = Vec::new();
-        let Some(proc) = &self.proc else { return all };
-        // On error, return the processes found so far.
-        let _ = for_each_entry(proc, |name| {
-            let pid = name.to_str().ok().and_then(|name| name.parse().ok());
-            if let Some(pid) = pid.filter(|pid| !except.contains(pid) && all.len() < PROCESSES_MAX) {
-                let line = self.read(&format!("{pid}/stat"));
-                all.extend(line.and_then(|line| Some((pid, ProcessStat::parse(&line)?))));
+    /// Whether the kernel was built with lists of each thread's children.
+    fn lists_children(&self) -> bool {
+        self.read("thread-self/children").is_some()
+    }
+
+    /// Finds the descendants of this process without reading about the host's other processes.
+    fn walk_children(&self) -> impl Iterator<Item = (ProcessId, ProcessStat)> {
+        let children = move |parent: ProcessId| {
+            let lists = Vec::from_iter(self.read_of_threads(parent, "children")).join(&b' ');
+            let lists = String::from_utf8_lossy(&lists);
+            Vec::from_iter(
+                lists
+                    .split(' ')
+                    .filter_map(|child| Some((parent, child.parse().ok()?))),
+            )
+        };
+        let mut pending = VecDeque::from(children(own_pid()));
+        std::iter::from_fn(move || {
+            loop {
+                let (parent, pid) = pending.pop_front()?;
+                // The list may have been cut off within a number, or that number may have been reused.
+                if let Some(stat) = self.stat(pid).filter(|stat| stat.parent == parent) {
+                    pending.extend(children(pid));
+                    return Some((pid, stat));
+                }
             }
-            Ok(())
-        });
-        all
+        })
+    }
+
+    /// Returns every process in `proc` that is not listed in `except`.
+    fn all(&self, except: &[ProcessId]) -> impl Iterator<Item = (ProcessId, ProcessStat)> {
+        let pids = self.proc.iter().flat_map(numbered_entries);
+        pids.filter(|pid| !except.contains(pid))
+            .filter_map(|pid| Some((pid, self.stat(pid)?)))
+    }
+
+    fn stat(&self, pid: ProcessId) -> Option<ProcessStat> {
+        ProcessStat::parse(&self.read(&format!("{pid}/stat"))?)
+    }
+
+    /// Reads a file of each thread of a process. Skips any thread that has exited in the meantime.
+    fn read_of_threads(&self, pid: ProcessId, name: &str) -> impl Iterator<Item = Vec<u8>> {
+        let directory = self
+            .proc
+            .iter()
+            .flat_map(move |proc| open_at(proc, format!("{pid}/task"), DIRECTORY));
+        let threads = directory.flat_map(|directory| numbered_entries(&directory));
+        threads.filter_map(move |thread| self.read(&format!("{pid}/task/{thread}/{name}")))
     }
 
     fn read(&self, path: &str) -> Option<Vec<u8>> {
@@ -278,6 +317,21 @@ impl ProgramProcesses {
         text.truncate(length);
         Some(text)
     }
+}
+
+fn own_pid() -> ProcessId {
+    std::process::id().cast_signed()
+}
+
+/// Returns the processes or threads in a directory of `/proc`. On error, returns those found so far.
+fn numbered_entries(directory: &OwnedFd) -> Vec<ProcessId> {
+    let mut pids = Vec::new();
+    let _ = for_each_entry(directory, |name| {
+        let pid = name.to_str().ok().and_then(|name| name.parse::<ProcessId>().ok());
+        pids.extend(pid.filter(|_| pids.len() < PROCESSES_MAX));
+        Ok(())
+    });
+    pids
 }
 
 impl ProcessStat {
@@ -291,6 +345,7 @@ impl ProcessStat {
         Some(Self {
             state: fields.first()?.chars().next()?,
             parent: number(4)?.try_into().ok()?,
+            group: number(5)?.try_into().ok()?,
             faults: number(10)? + number(11)?,
             waited_us: (number(16)? + number(17)?) * TICK_US,
             threads: number(20)?,
@@ -335,6 +390,7 @@ mod tests {
         ProcessStat {
             state: 'R',
             parent,
+            group: 2,
             faults: 0,
             waited_us: 0,
             threads: 1,
@@ -351,6 +407,7 @@ mod tests {
             Some(ProcessStat {
                 state: ASLEEP,
                 parent: 3,
+                group: 7,
                 faults: 3,
                 waited_us: 150_000,
                 threads: 2,

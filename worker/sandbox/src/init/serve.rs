@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 use super::cgroup::{CgroupControls, WorkerMemory};
 use super::confinement::OwnedConfinement;
 use super::oom_score::OomScore;
+use super::process_limit::ProcessCount;
 use super::processes::{ProcessScope, ProgramProcesses};
 use super::rlimits;
 use super::scratch::ScratchSpace;
@@ -42,7 +43,7 @@ pub(super) struct InitState {
     pub(super) scratch_bytes: u64,
     /// The user that programs run as, if different from the init's.
     pub(super) identity: Option<UnixIdentity>,
-    pub(super) other_processes: OtherProcesses,
+    pub(super) process_count: ProcessCount,
     pub(super) confinement: OwnedConfinement,
     pub(super) report: StartReport,
     pub(super) processors: u32,
@@ -52,15 +53,6 @@ pub(super) struct InitState {
     pub(super) controls: Option<CgroupControls>,
     pub(super) worker_memory: WorkerMemory,
     pub(super) oom_score: OomScore,
-}
-
-/// Processes that do not belong to the program but count against its process limit.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum OtherProcesses {
-    /// A fixed number of processes, plus the fork servers.
-    Fixed(u64),
-    /// All of this user's processes on the host. They are counted each time a program starts.
-    OfUser(u32),
 }
 
 impl InitState {
@@ -183,7 +175,7 @@ impl InitState {
         let Some((server, limits)) = self.server_pool.as_ref().and_then(ServerPool::lacks_spare) else {
             return Ok(());
         };
-        let resources = self.resource_limits(&limits);
+        let resources = self.limits_of_server(&limits);
         match &mut self.server_pool {
             Some(server_pool) => server_pool.start_spare(server, limits, &resources),
             None => Ok(()),
@@ -209,7 +201,7 @@ impl InitState {
         let program = arguments.first().cloned();
         let program = program.ok_or_else(|| io::Error::other("a run needs a program"))?;
         let started = Instant::now();
-        let resources = self.resource_limits(&of_all_laps(limits, laps));
+        let resources = self.resource_limits(&of_all_laps(limits, laps), self.process_limit(&limits));
         self.limit_group(&limits)?;
         let execution = ExecParameters {
             program: &program,
@@ -255,8 +247,8 @@ impl InitState {
         server: usize,
         files: &[OwnedFd; 3],
     ) -> Result<RunEnd, ServerError> {
-        let resources = self.resource_limits(&limits);
-        let processes = self.processes_besides_servers(&limits);
+        let resources = self.limits_of_server(&limits);
+        let processes = self.process_count.kernel_limit(limits.processes);
         self.limit_group(&limits)?;
         let Some(server_pool) = &mut self.server_pool else {
             let reason = match self.processes.scope {
@@ -333,6 +325,7 @@ impl InitState {
             limits,
             laps,
             started,
+            threads_max: self.process_count.watched_limit(limits.processes),
             processors: self.processors,
             best_pace: &self.best_pace,
             controls: self.controls.as_ref(),
@@ -340,27 +333,29 @@ impl InitState {
         }
     }
 
-    /// Returns the process limit for the program's user, not counting the fork servers.
-    fn processes_besides_servers(&self, limits: &RunLimits) -> u64 {
-        let others = match self.other_processes {
-            OtherProcesses::Fixed(count) => count,
-            OtherProcesses::OfUser(user) => self.processes.threads_of_user(user),
-        };
-        u64::from(limits.processes).saturating_add(others)
-    }
-
     /// Returns the total process limit for the program's user.
     fn process_limit(&self, limits: &RunLimits) -> u64 {
         let servers = self.server_pool.iter().flat_map(ServerPool::servers).count() as u64;
-        self.processes_besides_servers(limits).saturating_add(servers)
+        self.process_count
+            .kernel_limit(limits.processes)
+            .saturating_add(servers)
     }
 
-    fn resource_limits(&self, limits: &RunLimits) -> Vec<ResourceLimit> {
+    fn limits_of_server(&self, limits: &RunLimits) -> Vec<ResourceLimit> {
+        let processes = match self.process_count {
+            ProcessCount::Own { .. } => self.process_limit(limits),
+            // A hard limit cannot be raised when the user starts more threads. Each fork sets its own limit.
+            ProcessCount::Shared => libc::RLIM_INFINITY,
+        };
+        self.resource_limits(limits, processes)
+    }
+
+    fn resource_limits(&self, limits: &RunLimits, processes: u64) -> Vec<ResourceLimit> {
         let memory = match self.processes.proc {
             Some(_) => rlimits::MemoryMonitoring::Watched,
             None => rlimits::MemoryMonitoring::Unwatched,
         };
-        rlimits::of_program(limits, self.process_limit(limits), self.scratch_bytes, memory)
+        rlimits::of_program(limits, processes, self.scratch_bytes, memory)
     }
 }
 

@@ -16,10 +16,11 @@ use rustix::thread::sched_getaffinity;
 use super::cgroup::{CgroupControls, CgroupHandle, GroupLimits, WorkerMemory};
 use super::confinement::{AccessPolicy, OwnedConfinement, SignalIsolation};
 use super::oom_score::OomScore;
+use super::process_limit::{ProcessCount, counts_per_namespace};
 use super::processes::{ProcessScope, ProgramProcesses};
 use super::program_init::ProgramInit;
 use super::scratch::ScratchSpace;
-use super::serve::{InitState, OtherProcesses};
+use super::serve::InitState;
 use super::server_pool::ServerPool;
 use super::server_spawner::{ServerConfinement, ServerSpawner};
 use super::supervisor_requests::SupervisorHandle;
@@ -189,7 +190,7 @@ pub(super) fn within_namespaces(
     drop((supervisor, own_namespaces));
     let server_pool = spawner.map(|spawner| ServerPool::new(spawner, programs, setup));
 
-    let own_processes = match identity {
+    let helpers = match identity {
         Some(program) if setup.attempt == SetupStrategy::WithoutUsers && server_pool.is_some() => {
             privileges::share_real_identity(program).step("change the real user")?;
             1
@@ -198,6 +199,8 @@ pub(super) fn within_namespaces(
         // The sandbox's init, the program init and the server spawner all run under the programs' UID.
         None => 2 + u64::from(server_pool.is_some()),
     };
+    let has_own_count = program != privileges::HOST_PROGRAM
+        || (granted.layers.contains(&SandboxLayer::UserNamespace) && counts_per_namespace());
     let init = InitState {
         processes: ProgramProcesses {
             proc,
@@ -211,7 +214,10 @@ pub(super) fn within_namespaces(
         environment: StringList::of_variables(setup.environment.iter()).step("read the environment")?,
         scratch_bytes: setup.scratch_bytes,
         identity,
-        other_processes: OtherProcesses::Fixed(own_processes),
+        process_count: match has_own_count {
+            true => ProcessCount::Own { helpers },
+            false => ProcessCount::Shared,
+        },
         confinement,
         report: StartReport::new().step("map a page")?,
         processors: processors(),
@@ -269,7 +275,6 @@ fn init_on_host(
         privileges::become_init_of_host().step("change the user")?;
         granted.layers.insert(SandboxLayer::InitOutOfReach);
     }
-    let user = identity.map_or_else(|| rustix::process::geteuid().as_raw(), |program| program.user);
     privileges::empty_bounding_set();
     rustix::process::set_child_subreaper(Pid::from_raw(1)).step("adopt lost processes")?;
     let oom_score = OomScore::open(Some(&proc));
@@ -304,7 +309,10 @@ fn init_on_host(
         environment: StringList::of_variables(environment.iter()).step("read the environment")?,
         scratch_bytes: setup.scratch_bytes,
         identity,
-        other_processes: OtherProcesses::OfUser(user),
+        process_count: match identity {
+            None | Some(privileges::HOST_PROGRAM) => ProcessCount::Shared,
+            Some(_) => ProcessCount::Own { helpers: 0 },
+        },
         confinement,
         report: StartReport::new().step("map a page")?,
         processors: processors(),

@@ -25,16 +25,12 @@ use crate::process_end::ProcessEnd;
 use crate::run::{CrossedLimit, ProcessTermination, RunContinuation, RunEnd, RunLimits};
 use crate::sys::{self, ProcessId, ReapedChild, WaitMode, WaitOutcome};
 
-/// The measurement interval for a program in its own pid namespace.
-const MEASURE_EVERY: Duration = Duration::from_millis(10);
 /// The longest measurement interval for a steady program: one that has neither changed its size nor begun a new lap or step for
 /// [`STEADY_AFTER`]. At the usual interval, measuring takes about 3 % of the program's CPU.
 const MEASURE_STEADY_EVERY: Duration = Duration::from_millis(40);
 const STEADY_AFTER: Duration = Duration::from_millis(200);
 /// A steady program is measured at least this many times within its CPU limit, since a lap is noticed that much later.
 const STEADY_MEASUREMENTS_MIN: u32 = 200;
-/// The measurement interval when every process on the host must be scanned.
-const MEASURE_EVERY_ON_HOST: Duration = Duration::from_millis(100);
 /// The minimum measurement interval, used as a program approaches its CPU limit.
 const MEASURE_PAUSE_MIN: Duration = Duration::from_millis(2);
 /// The interval between measurements of proportional memory, which counts shared pages once.
@@ -102,6 +98,8 @@ pub(super) struct RunWatchdog<'a> {
     pub(super) laps: Option<LapTracker<'a>>,
     /// The start of the run. A pause moves it forward, so that it counts towards no limit.
     pub(super) started: Instant,
+    /// The number of threads above which the program is ended.
+    pub(super) threads_max: u64,
     /// The number of CPUs that the program can use simultaneously.
     pub(super) processors: u32,
     pub(super) best_pace: &'a Cell<u64>,
@@ -201,10 +199,7 @@ impl RunWatchdog<'_> {
         seen: &mut RunObservations,
         control: &mut RunControl<'_>,
     ) -> Result<(), ServerError> {
-        let every = match self.processes.scope {
-            ProcessScope::Namespace { .. } => MEASURE_EVERY,
-            ProcessScope::Descendants => MEASURE_EVERY_ON_HOST,
-        };
+        let every = self.processes.measure_every();
         // Only a control group stops a program that suddenly grows.
         let steady_every = match self.controls.is_some_and(CgroupControls::counts_oom_kills) {
             true => (self.lap_limits().cpu / STEADY_MEASUREMENTS_MIN)
@@ -348,7 +343,11 @@ impl RunWatchdog<'_> {
         // Read the orphans' usage before measuring the running processes. An orphan that is reaped between the two
         // reads is then missed until the next measurement. In the opposite order, it would be counted twice.
         let (cpu_us, memory_bytes) = self.processes.usage_of_orphans();
-        let count = self.processes.count(self.pid());
+        let count = self.processes.count(self.pid(), self.threads_max);
+        if count.threads > self.threads_max {
+            seen.limit = Some(CrossedLimit::Processes);
+            return;
+        }
         let total_us = seen.reaped_cpu_us + cpu_us + count.cpu_us;
         seen.measured_cpu_us = seen.measured_cpu_us.max(total_us);
         let (elapsed, cpu) = (now - self.started, Duration::from_micros(seen.measured_cpu_us));
