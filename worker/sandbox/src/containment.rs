@@ -8,6 +8,10 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use strum::{AsRefStr, Display, IntoStaticStr, VariantArray};
 
+/// The first version of Landlock that lets a program move a file to another directory. Version 1 (Linux 5.13 to 5.18)
+/// would make right programs fail, so it is used only where there are no namespaces.
+pub(crate) const LANDLOCK_VERSION_OF_MOVES: u32 = 2;
+
 /// Whether a program runs in its own namespaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -71,6 +75,9 @@ pub enum SandboxLayer {
     /// Landlock restricts file access, even without a mount namespace.
     #[strum(serialize = "Landlock")]
     Landlock,
+    /// The program can signal only its own processes.
+    #[strum(serialize = "restriction on signals")]
+    RestrictedSignals,
     /// The kernel enforces memory and process limits across all of the program's processes.
     #[strum(serialize = "control group")]
     ControlGroup,
@@ -78,6 +85,9 @@ pub enum SandboxLayer {
     /// convenience and does not affect the isolation grade.
     #[strum(serialize = "a `/proc` of its own")]
     OwnProc,
+    /// The program's semaphores and shared memory are in its scratch space. This does not affect the grade either.
+    #[strum(serialize = "a `/dev/shm` of its own")]
+    OwnSharedMemory,
 }
 
 /// The overall strength of a sandbox, considering all of its layers.
@@ -96,7 +106,7 @@ pub enum ContainmentGrade {
 
 impl SandboxLayer {
     /// The layers that full isolation requires.
-    const ISOLATION: [Self; 9] = [
+    const ISOLATION: [Self; 10] = [
         Self::MountNamespace,
         Self::PidNamespace,
         Self::NetworkNamespace,
@@ -106,15 +116,17 @@ impl SandboxLayer {
         Self::NoNewPrivileges,
         Self::SystemCallFilter,
         Self::Landlock,
+        Self::RestrictedSignals,
     ];
     /// The layers that limit the combined resource usage of all processes.
     const JOINT_LIMITS: [Self; 2] = [Self::AllProcessesWatched, Self::ControlGroup];
     /// The layers that partial isolation requires when there are no namespaces.
-    const ISOLATION_ON_HOST: [Self; 4] = [
+    const ISOLATION_ON_HOST: [Self; 5] = [
         Self::NoCapabilities,
         Self::NoNewPrivileges,
         Self::SystemCallFilter,
         Self::Landlock,
+        Self::RestrictedSignals,
     ];
 }
 
@@ -169,7 +181,8 @@ impl Containment {
     }
 
     fn missing_isolation(&self) -> impl Iterator<Item = SandboxLayer> {
-        let needs_landlock = self.landlock_version > 0 || self.level == ContainmentLevel::Limits;
+        let needs_landlock =
+            self.landlock_version >= LANDLOCK_VERSION_OF_MOVES || self.level == ContainmentLevel::Limits;
         self.lacks(&SandboxLayer::ISOLATION)
             .filter(move |layer| *layer != SandboxLayer::Landlock || needs_landlock)
     }
@@ -220,6 +233,7 @@ mod tests {
             ContainmentGrade::FullWithoutControlGroup
         );
         assert_eq!(namespaces(&[Landlock], 7), ContainmentGrade::Partial);
+        assert_eq!(namespaces(&[Landlock], 1), ContainmentGrade::Full);
         assert_eq!(namespaces(&[Landlock], 0), ContainmentGrade::Full);
         assert_eq!(namespaces(&[SystemCallFilter], 7), ContainmentGrade::Partial);
         assert_eq!(namespaces(&[NetworkNamespace], 7), ContainmentGrade::Partial);
@@ -229,6 +243,7 @@ mod tests {
             host(&[MountNamespace, ControlGroup], 7),
             ContainmentGrade::Partial
         );
+        assert_eq!(host(&[RestrictedSignals], 5), ContainmentGrade::None);
         assert_eq!(host(&[Landlock], 0), ContainmentGrade::None);
         assert_eq!(host(&[SystemCallFilter], 7), ContainmentGrade::None);
     }

@@ -8,6 +8,7 @@
 //! instead.
 
 mod calls;
+mod on_host;
 
 use std::collections::BTreeMap;
 
@@ -16,8 +17,6 @@ use libc::{
 };
 
 use calls::{ArgumentCheck, GROUPS, LOOPBACK, OLDER, SyscallAction, SyscallGroup};
-
-use crate::sandbox::NetworkAccess;
 
 /// The kernel's identifier for this architecture, or `None` if `calls` has no table for it.
 const MACHINE: Option<u32> = if cfg!(target_arch = "x86_64") {
@@ -41,6 +40,19 @@ const X32_RANGE: Option<(u32, u32)> = if cfg!(target_arch = "x86_64") {
     None
 };
 
+/// Selects the rules that override the standard ones.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum FilterKind {
+    #[default]
+    Standard,
+    /// For a sandbox with a loopback device of its own.
+    Loopback,
+    /// For a sandbox with Landlock but without namespaces.
+    OnHost,
+    /// Like `OnHost`, but the init decides some calls.
+    Brokered,
+}
+
 /// A seccomp filter in the format that the kernel accepts.
 #[derive(Debug)]
 pub(crate) struct SeccompFilter {
@@ -49,7 +61,7 @@ pub(crate) struct SeccompFilter {
 
 impl SeccompFilter {
     /// Builds the filter for this architecture. Returns `None` if the architecture has no system call table.
-    pub(crate) fn new(network: NetworkAccess) -> Option<Self> {
+    pub(crate) fn new(kind: FilterKind) -> Option<Self> {
         let machine = MACHINE?;
         let mut program = vec![
             load(MACHINE_AT),
@@ -57,8 +69,11 @@ impl SeccompFilter {
             answer(libc::SECCOMP_RET_KILL_PROCESS),
             load(NUMBER_AT),
         ];
-        let mut search = ReverseAssembler::default();
-        search.tree(&ranges(network));
+        let mut search = ReverseAssembler {
+            kind,
+            ..Default::default()
+        };
+        search.tree(&ranges(kind));
         program.extend(search.program.into_iter().rev());
         Some(Self { program })
     }
@@ -70,11 +85,12 @@ impl SeccompFilter {
 }
 
 /// Returns the ranges of system call numbers that share a rule. Each range is given as its first number and its rule.
-fn ranges(network: NetworkAccess) -> Vec<(u32, SyscallAction)> {
+fn ranges(kind: FilterKind) -> Vec<(u32, SyscallAction)> {
     // The exceptions are applied last, so they override the default rules.
-    let exceptions: &[SyscallGroup] = match network {
-        NetworkAccess::None => &[],
-        NetworkAccess::OwnLoopback => LOOPBACK,
+    let exceptions: &[SyscallGroup] = match kind {
+        FilterKind::Standard => &[],
+        FilterKind::Loopback => LOOPBACK,
+        FilterKind::OnHost | FilterKind::Brokered => on_host::ON_HOST,
     };
     let listed = || {
         GROUPS.iter().chain(OLDER).chain(exceptions).flat_map(|group| {
@@ -97,6 +113,7 @@ fn ranges(network: NetworkAccess) -> Vec<(u32, SyscallAction)> {
 /// Positions are counted in instructions from the end of the program.
 #[derive(Default)]
 struct ReverseAssembler {
+    kind: FilterKind,
     program: Vec<sock_filter>,
     /// The position of each rule's instructions. All ranges with the same rule share those instructions.
     leaves: Vec<(SyscallAction, usize)>,
@@ -121,7 +138,7 @@ impl ReverseAssembler {
         if let Some((_, place)) = self.leaves.iter().find(|(known, _)| *known == rule) {
             return *place;
         }
-        self.program.extend(leaf(rule).into_iter().rev());
+        self.program.extend(leaf(rule, self.kind).into_iter().rev());
         self.leaves.push((rule, self.program.len()));
         self.program.len()
     }
@@ -138,13 +155,21 @@ impl ReverseAssembler {
     }
 }
 
-fn leaf(rule: SyscallAction) -> Vec<sock_filter> {
+fn leaf(rule: SyscallAction, kind: FilterKind) -> Vec<sock_filter> {
     let error = |errno: i32| answer(libc::SECCOMP_RET_ERRNO | errno as u32);
     match rule {
         SyscallAction::Allow => vec![answer(libc::SECCOMP_RET_ALLOW)],
         SyscallAction::Refuse => vec![error(libc::EPERM)],
         SyscallAction::Unknown => vec![error(libc::ENOSYS)],
         SyscallAction::Kill => vec![answer(libc::SECCOMP_RET_KILL_PROCESS)],
+        SyscallAction::Fail(errno) => vec![error(errno)],
+        SyscallAction::Ask(_) if kind == FilterKind::Brokered => vec![answer(libc::SECCOMP_RET_USER_NOTIF)],
+        SyscallAction::Ask(otherwise) => leaf(*otherwise, kind),
+        SyscallAction::If(check, then, otherwise) => {
+            let then = leaf(*then, kind);
+            let skip = jump(BPF_JA, then.len() as u32, 0, 0);
+            [compile_check(&check, skip), then, leaf(*otherwise, kind)].concat()
+        }
         SyscallAction::When(checks, errno) => {
             let mut program: Vec<_> = checks
                 .iter()
@@ -238,7 +263,7 @@ mod tests {
     }
 
     fn action_for(number: i64, arguments: [u64; 6]) -> u32 {
-        let filter = SeccompFilter::new(NetworkAccess::None).unwrap();
+        let filter = SeccompFilter::new(FilterKind::Standard).unwrap();
         evaluate(
             &filter,
             MACHINE.unwrap(),
@@ -249,7 +274,7 @@ mod tests {
 
     #[test]
     fn each_syscall_has_exactly_one_rule() {
-        let filter = SeccompFilter::new(NetworkAccess::None).unwrap();
+        let filter = SeccompFilter::new(FilterKind::Standard).unwrap();
         let machine = MACHINE.unwrap();
         for number in (0..1024).chain([u32::MAX, u32::MAX - 1]) {
             let rules: Vec<_> = GROUPS
@@ -274,7 +299,7 @@ mod tests {
 
     #[test]
     fn syscalls_of_other_architectures_kill_the_process() {
-        let filter = SeccompFilter::new(NetworkAccess::None).unwrap();
+        let filter = SeccompFilter::new(FilterKind::Standard).unwrap();
         // On i386, system call 1 is `exit`.
         assert_eq!(evaluate(&filter, 0x4000_0003, 1, [0; 6]), KILL);
         if X32_RANGE.is_some() {
@@ -339,7 +364,7 @@ mod tests {
     #[test]
     fn loopback_mode_allows_only_tcp_and_udp() {
         use libc::*;
-        let filter = SeccompFilter::new(NetworkAccess::OwnLoopback).unwrap();
+        let filter = SeccompFilter::new(FilterKind::Loopback).unwrap();
         for (call, [first, second, third], expected) in [
             (SYS_socket, [AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0], ALLOW),
             (SYS_socket, [AF_INET6, SOCK_DGRAM, IPPROTO_UDP], ALLOW),
@@ -360,8 +385,36 @@ mod tests {
     }
 
     #[test]
+    fn filter_on_host_covers_what_older_landlock_does_not() {
+        use libc::*;
+        const ASK: u32 = SECCOMP_RET_USER_NOTIF;
+        let error = |errno: i32| [SECCOMP_RET_ERRNO | errno as u32; 2];
+        let filters =
+            [FilterKind::Brokered, FilterKind::OnHost].map(|kind| SeccompFilter::new(kind).unwrap());
+        for (call, [second, third], expected) in [
+            (SYS_openat, [0, O_RDONLY | O_CLOEXEC], [ALLOW; 2]),
+            (SYS_openat, [0, O_WRONLY | O_CREAT | O_TRUNC], [ALLOW; 2]),
+            (SYS_openat, [0, O_RDWR | O_TRUNC], [ASK, ALLOW]),
+            (SYS_openat, [0, O_RDONLY | O_TRUNC], error(EACCES)),
+            (SYS_openat, [0, O_ACCMODE | O_TRUNC], error(EACCES)),
+            (SYS_openat2, [0, 0], [UNKNOWN; 2]),
+            (SYS_truncate, [0, 0], [ASK, REFUSE]),
+            (SYS_kill, [SIGKILL, 0], [ASK, ALLOW]),
+            (SYS_pidfd_send_signal, [SIGKILL, 0], [UNKNOWN; 2]),
+            (SYS_fcntl, [F_SETOWN, 1], error(EINVAL)),
+            (SYS_fcntl, [F_SETFL, O_NONBLOCK], [ALLOW; 2]),
+        ] {
+            let arguments = [1, second, third, 0, 0, 0].map(|argument| argument as u64);
+            let found = filters
+                .each_ref()
+                .map(|filter| evaluate(filter, MACHINE.unwrap(), call as u32, arguments));
+            assert_eq!(found, expected, "syscall {call} with {arguments:?}");
+        }
+    }
+
+    #[test]
     fn filter_stays_under_512_instructions() {
-        let length = SeccompFilter::new(NetworkAccess::None).unwrap().program().len();
+        let length = SeccompFilter::new(FilterKind::Standard).unwrap().program().len();
         assert!(length < 512, "{length} instructions");
     }
 }

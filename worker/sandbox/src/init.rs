@@ -7,6 +7,7 @@
 //! (`supervisor_requests`). The supervisor then drops its privileges and waits for the init process or the worker to
 //! exit. `setup` builds the sandbox step by step.
 
+mod broker;
 mod cgroup;
 mod confinement;
 mod mounts;

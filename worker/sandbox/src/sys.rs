@@ -7,12 +7,13 @@
 mod descriptors;
 mod landlock;
 mod loopback;
+mod notifications;
 
 use std::convert::Infallible;
 use std::ffi::{CStr, CString};
 use std::io;
 use std::mem::MaybeUninit;
-use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 use std::path::Path;
 use std::ptr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -29,6 +30,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) use descriptors::{DESCRIPTORS_MAX, close_inherited, close_others};
 pub(crate) use landlock::{LandlockScope, landlock_allow, landlock_ruleset, landlock_version};
 pub(crate) use loopback::enable_loopback;
+pub(crate) use notifications::{CallOutcome, access_files_as, answer_call, give_file, receive_call};
 
 use crate::filter::SeccompFilter;
 
@@ -134,11 +136,13 @@ pub(crate) fn set_capabilities(kept: CapabilitySet) -> io::Result<()> {
 
 /// The restrictions that apply to a program in addition to namespaces and resource limits. Each restriction is present
 /// only if the host supports it.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(crate) struct BorrowedConfinement<'a> {
     /// The Landlock ruleset.
     pub(crate) ruleset: Option<BorrowedFd<'a>>,
     pub(crate) filter: Option<&'a SeccompFilter>,
+    /// The socket through which the init receives the filter's listener, if the init decides some calls.
+    pub(crate) broker: Option<BorrowedFd<'a>>,
 }
 
 /// Confines this process irrevocably. The process must already have `no_new_privs` set.
@@ -150,26 +154,40 @@ pub(crate) fn confine(confinement: BorrowedConfinement<'_>) -> Result<(), (Start
             return Err((StartStep::Landlock, errno()));
         }
     }
-    if let Some(filter) = confinement.filter {
-        let program = filter.program();
-        let program = libc::sock_fprog {
-            len: program.len() as libc::c_ushort,
-            filter: program.as_ptr().cast_mut(),
-        };
-        // SAFETY: the kernel copies the instructions and writes nothing.
-        let done = unsafe {
-            libc::syscall(
-                libc::SYS_seccomp,
-                libc::SECCOMP_SET_MODE_FILTER,
-                0u32,
-                &raw const program,
-            )
-        };
-        if done != 0 {
-            return Err((StartStep::Filter, errno()));
-        }
+    match (confinement.filter, confinement.broker) {
+        (None, _) => Ok(()),
+        (Some(filter), None) => install_filter(filter, 0).map(drop),
+        (Some(filter), Some(broker)) => install_brokered_filter(filter, broker),
     }
-    Ok(())
+    .map_err(failed_at(StartStep::Filter))
+}
+
+fn install_brokered_filter(filter: &SeccompFilter, broker: BorrowedFd<'_>) -> io::Result<()> {
+    let flags = libc::SECCOMP_FILTER_FLAG_NEW_LISTENER;
+    // From Linux 5.19 on, a signal need not interrupt a call that the init is already performing.
+    let listener = install_filter(filter, flags | libc::SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV)
+        .or_else(|_| install_filter(filter, flags))?;
+    // SAFETY: the descriptor is new and has no other owner.
+    let listener = unsafe { OwnedFd::from_raw_fd(listener) };
+    crate::channel::send(broker, b"null", &[listener.as_fd()])
+}
+
+fn install_filter(filter: &SeccompFilter, flags: libc::c_ulong) -> io::Result<c_int> {
+    let program = filter.program();
+    let program = libc::sock_fprog {
+        len: program.len() as libc::c_ushort,
+        filter: program.as_ptr().cast_mut(),
+    };
+    // SAFETY: the kernel copies the instructions and writes nothing.
+    let result = unsafe {
+        libc::syscall(
+            libc::SYS_seccomp,
+            libc::SECCOMP_SET_MODE_FILTER,
+            flags,
+            &raw const program,
+        )
+    };
+    check(result).map(|()| result as c_int)
 }
 
 /// Returns the total CPU time of a process's threads in microseconds, or `None` if the process does not exist.

@@ -21,6 +21,12 @@ pub(super) enum SyscallAction {
     Unknown,
     /// The call is allowed if every check passes. Otherwise it fails with the given errno.
     When(&'static [ArgumentCheck], i32),
+    /// The call fails with this errno.
+    Fail(i32),
+    /// The first action applies if the check passes, and the second if it does not.
+    If(ArgumentCheck, &'static Self, &'static Self),
+    /// The init decides the call (`init::broker`). Where it cannot, the given action applies.
+    Ask(&'static Self),
     /// The process is killed with SIGSYS.
     Kill,
 }
@@ -43,9 +49,9 @@ pub(super) struct SyscallGroup {
 }
 
 /// A mask that selects all bits of an argument.
-const ALL_BITS: u32 = u32::MAX;
+pub(super) const ALL_BITS: u32 = u32::MAX;
 
-const fn check(argument: u32, mask: u32, wanted: &'static [u32]) -> ArgumentCheck {
+pub(super) const fn check(argument: u32, mask: u32, wanted: &'static [u32]) -> ArgumentCheck {
     ArgumentCheck {
         argument,
         mask,
@@ -71,7 +77,7 @@ const NON_DEVICE_TYPES: &[u32] = &[0, S_IFREG, S_IFIFO, S_IFSOCK, S_IFDIR, S_IFL
 
 // System call numbers that the `libc` crate lacks on some architectures. Numbers from 424 upwards are the same on all
 // architectures.
-const FCHMODAT2: c_long = 452;
+pub(super) const FCHMODAT2: c_long = 452;
 const FUTEX_WAKE: c_long = 454;
 const FUTEX_WAIT: c_long = 455;
 const FUTEX_REQUEUE: c_long = 456;
@@ -150,8 +156,7 @@ pub(super) const GROUPS: &[SyscallGroup] = &[
         rule: SyscallAction::Unknown,
         calls: &[SYS_clone3],
     },
-    // Signals. The pid namespace restricts which processes can be signalled. Without a pid namespace, Landlock and the
-    // user id provide that restriction.
+    // Signals. The pid namespace restricts which processes can be signalled. Without one, see `on_host`.
     SyscallGroup {
         rule: SyscallAction::Allow,
         calls: &[

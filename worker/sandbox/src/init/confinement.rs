@@ -9,6 +9,7 @@
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use rustix::fs::{CWD, FileType, OFlags, fstat};
 use rustix::io::Errno;
@@ -17,12 +18,13 @@ use rustix::net::{AddressFamily, SocketType, socket};
 use super::own_proc;
 use super::setup::GrantedLayers;
 use super::tree::{DEVICES, WORK};
-use crate::containment::SandboxLayer;
+use crate::channel::{self, MessageChannel, wait_readable};
+use crate::containment::{ContainmentLevel, LANDLOCK_VERSION_OF_MOVES, SandboxLayer};
 use crate::files::open_at;
-use crate::filter::SeccompFilter;
+use crate::filter::{FilterKind, SeccompFilter};
 use crate::message::SandboxSetup;
 use crate::sandbox::NetworkAccess;
-use crate::sys::{self, LandlockScope, WaitMode, WaitOutcome};
+use crate::sys::{self, LandlockScope};
 
 // Landlock's file access rights, ordered by the version that introduced them.
 const EXECUTE: u64 = 1 << 0;
@@ -52,10 +54,12 @@ const USE_DEVICE: u64 = READ_FILE | WRITE_FILE | TRUNCATE | DEVICE_CONTROL;
 const WRITE: u64 = (OF_VERSION_1 | REFER | TRUNCATE) & !(MAKE_CHAR_DEVICE | MAKE_BLOCK_DEVICE);
 
 /// The restrictions that every program in a sandbox applies to itself.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct OwnedConfinement {
     ruleset: Option<OwnedFd>,
     filter: Option<SeccompFilter>,
+    /// The init's and the programs' ends of the socket for listeners, if the init decides some calls.
+    listeners: Option<(MessageChannel, OwnedFd)>,
 }
 
 /// The paths that a program may use.
@@ -67,17 +71,8 @@ pub(super) struct AccessPolicy {
     read: Vec<PathBuf>,
     /// Paths that may be written.
     write: Vec<PathBuf>,
-    signals: SignalIsolation,
+    level: ContainmentLevel,
     network: NetworkAccess,
-}
-
-/// The mechanism that prevents a program from signalling processes outside the sandbox.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum SignalIsolation {
-    /// A pid namespace or a separate user already blocks signals to outside processes.
-    HeldAnyway,
-    /// Only Landlock blocks signals to outside processes.
-    HeldByLandlock,
 }
 
 impl AccessPolicy {
@@ -99,19 +94,19 @@ impl AccessPolicy {
             list: vec!["/".into()],
             read,
             write: vec![WORK.into(), "/tmp".into()],
-            signals: SignalIsolation::HeldAnyway,
+            level: ContainmentLevel::Namespaces,
             network: setup.network,
         })
     }
 
     /// Returns the policy for a sandbox that uses the host's file tree. Only the runtime and the scratch directory are
     /// accessible.
-    pub(super) fn of_host(read: Vec<PathBuf>, write: Vec<PathBuf>, signals: SignalIsolation) -> Self {
+    pub(super) fn of_host(read: Vec<PathBuf>, write: Vec<PathBuf>) -> Self {
         Self {
             list: Vec::new(),
             read,
             write,
-            signals,
+            level: ContainmentLevel::Limits,
             network: NetworkAccess::None,
         }
     }
@@ -126,25 +121,42 @@ impl OwnedConfinement {
         let ruleset = ruleset(reach).and_then(|ruleset| {
             try_on_child(sys::BorrowedConfinement {
                 ruleset: ruleset.as_ref().map(AsFd::as_fd),
-                filter: None,
+                ..Default::default()
             })?;
             Ok(ruleset)
         });
-        let filter = SeccompFilter::new(reach.network)
-            .ok_or_else(|| io::Error::other("the calls of this machine are not listed"));
-        let filter = filter.and_then(|filter| {
-            try_on_child(sys::BorrowedConfinement {
-                ruleset: None,
-                filter: Some(&filter),
-            })?;
-            Ok(filter)
-        });
+        let ruleset = ruleset
+            .transpose()
+            .and_then(|ruleset| granted.record(SandboxLayer::Landlock, ruleset));
+        let filtered = match (reach.network, reach.level) {
+            (NetworkAccess::OwnLoopback, _) => Self::with_filter(FilterKind::Loopback),
+            // A process can have only one listener, and a container engine may have taken it.
+            (_, ContainmentLevel::Limits) if ruleset.is_some() => {
+                Self::with_filter(FilterKind::Brokered).or_else(|_| Self::with_filter(FilterKind::OnHost))
+            }
+            _ => Self::with_filter(FilterKind::Standard),
+        };
         Self {
-            ruleset: ruleset
-                .transpose()
-                .and_then(|ruleset| granted.record(SandboxLayer::Landlock, ruleset)),
-            filter: granted.record(SandboxLayer::SystemCallFilter, filter),
+            ruleset,
+            ..granted
+                .record(SandboxLayer::SystemCallFilter, filtered)
+                .unwrap_or_default()
         }
+    }
+
+    /// Builds and tests a confinement that has only a filter.
+    fn with_filter(kind: FilterKind) -> io::Result<Self> {
+        let filter = SeccompFilter::new(kind)
+            .ok_or_else(|| io::Error::other("the calls of this machine are not listed"))?;
+        let listeners = (kind == FilterKind::Brokered).then(channel::pair).transpose()?;
+        let mut confinement = Self {
+            ruleset: None,
+            filter: Some(filter),
+            listeners: listeners.map(|(init, programs)| (MessageChannel::new(init), programs)),
+        };
+        try_on_child(confinement.as_sys())?;
+        confinement.take_listener()?;
+        Ok(confinement)
     }
 
     /// Borrows the restrictions for use in a child that is about to execute a program.
@@ -152,21 +164,41 @@ impl OwnedConfinement {
         sys::BorrowedConfinement {
             ruleset: self.ruleset.as_ref().map(AsFd::as_fd),
             filter: self.filter.as_ref(),
+            broker: self.listeners.as_ref().map(|(_, programs)| programs.as_fd()),
         }
+    }
+
+    pub(super) fn is_brokered(&self) -> bool {
+        self.listeners.is_some()
+    }
+
+    /// Whether programs are kept from signalling other processes of their own user.
+    pub(super) fn restricts_signals(&self) -> bool {
+        let has_scopes = sys::landlock_version().is_ok_and(|version| version >= VERSION_OF_SCOPES);
+        self.is_brokered() || (self.ruleset.is_some() && has_scopes)
+    }
+
+    /// Returns the listener of the process that has just confined itself, if it has sent one.
+    pub(super) fn take_listener(&mut self) -> io::Result<Option<OwnedFd>> {
+        let Some((channel, _)) = &mut self.listeners else {
+            return Ok(None);
+        };
+        if !wait_readable(channel.fd(), Duration::ZERO)? {
+            return Ok(None);
+        }
+        Ok(channel.receive()?.and_then(|((), mut files)| files.pop()))
     }
 }
 
-/// Builds the Landlock ruleset. Returns `None` if the kernel lacks Landlock.
+/// Builds the Landlock ruleset. Returns `None` if the kernel lacks a version of Landlock that is of use.
 fn ruleset(reach: &AccessPolicy) -> io::Result<Option<OwnedFd>> {
     let version = match sys::landlock_version() {
         Ok(version) => version,
         Err(error) if is_landlock_unavailable(&error) => return Ok(None),
         Err(error) => return Err(error),
     };
-    if reach.signals == SignalIsolation::HeldByLandlock && version < VERSION_OF_SCOPES {
-        return Err(io::Error::other(format!(
-            "version {version} does not restrict signals to other processes of this user; version {VERSION_OF_SCOPES} is needed"
-        )));
+    if reach.level == ContainmentLevel::Namespaces && version < LANDLOCK_VERSION_OF_MOVES {
+        return Ok(None);
     }
     let mut scope = scope(version);
     if reach.network == NetworkAccess::OwnLoopback {
@@ -196,7 +228,10 @@ fn ruleset(reach: &AccessPolicy) -> io::Result<Option<OwnedFd>> {
 fn scope(version: u32) -> LandlockScope {
     let since = |first: u32, bits: u64| if version >= first { bits } else { 0 };
     LandlockScope {
-        files: OF_VERSION_1 | since(2, REFER) | since(3, TRUNCATE) | since(5, DEVICE_CONTROL),
+        files: OF_VERSION_1
+            | since(LANDLOCK_VERSION_OF_MOVES, REFER)
+            | since(3, TRUNCATE)
+            | since(5, DEVICE_CONTROL),
         network: since(4, TCP),
         scoped: since(VERSION_OF_SCOPES, OUTSIDE),
     }
@@ -217,24 +252,13 @@ pub(super) fn is_landlock_unavailable(error: &io::Error) -> bool {
 /// Applies the confinement in a short-lived child process. Returns an error if the confinement cannot be applied or has
 /// no effect.
 fn try_on_child(confinement: sys::BorrowedConfinement<'_>) -> io::Result<()> {
-    const DOES_NOT_HOLD: i32 = 255;
     let can_make_socket = || socket(AddressFamily::UNIX, SocketType::STREAM, None).is_ok();
-    sys::fork_into(|| match sys::confine(confinement) {
-        Err((_, errno)) => errno.clamp(1, DOES_NOT_HOLD - 1),
-        Ok(()) if confinement.filter.is_some() && can_make_socket() => DOES_NOT_HOLD,
-        Ok(()) => 0,
-    })?;
-    // This process has no other children, so it is safe to wait for any child.
-    match sys::wait_any(WaitMode::UntilOneEnds)? {
-        WaitOutcome::Reaped(child) if libc::WIFEXITED(child.status) => {
-            match libc::WEXITSTATUS(child.status) {
-                0 => Ok(()),
-                DOES_NOT_HOLD => Err(io::Error::other("the kernel accepted it but does not apply it")),
-                errno => Err(io::Error::from_raw_os_error(errno)),
-            }
-        }
-        other => Err(io::Error::other(format!("the child that tested it: {other:?}"))),
-    }
+    sys::in_child(|| match sys::confine(confinement) {
+        Err((_, errno)) => Err(io::Error::from_raw_os_error(errno.max(1))),
+        // The kernel has accepted the filter, but does not apply it.
+        Ok(()) if confinement.filter.is_some() && can_make_socket() => Err(Errno::OPNOTSUPP.into()),
+        Ok(()) => Ok(()),
+    })
 }
 
 #[cfg(test)]

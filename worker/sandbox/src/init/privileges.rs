@@ -22,8 +22,9 @@ use rustix::process::{
     DumpableBehavior, Signal, getegid, geteuid, set_dumpable_behavior, set_parent_process_death_signal,
 };
 use rustix::thread::{
-    CapabilitySet, Gid, Uid, clear_ambient_capability_set, remove_capability_from_bounding_set,
-    set_no_new_privs, set_thread_groups, set_thread_res_gid, set_thread_res_uid,
+    CapabilitySet, CapabilitySets, Gid, Uid, clear_ambient_capability_set,
+    remove_capability_from_bounding_set, set_no_new_privs, set_thread_groups, set_thread_res_gid,
+    set_thread_res_uid,
 };
 
 use super::process_limit::counts_per_namespace;
@@ -250,6 +251,24 @@ pub(super) fn share_real_identity(program: UnixIdentity) -> io::Result<()> {
     let (user, group) = (geteuid(), getegid());
     set_thread_res_gid(Gid::from_raw(program.group), group, group)?;
     Ok(set_thread_res_uid(Uid::from_raw(program.user), user, user)?)
+}
+
+/// Calls `work` with no more rights to files than `program` has. If that is `None`, the init already is that user.
+pub(super) fn with_file_rights_of<T>(
+    program: Option<UnixIdentity>,
+    work: impl FnOnce() -> T,
+) -> io::Result<T> {
+    let Some(program) = program else { return Ok(work()) };
+    let own = rustix::thread::capabilities(None)?;
+    sys::access_files_as(program);
+    let effective = CapabilitySet::empty();
+    rustix::thread::set_capabilities(None, CapabilitySets { effective, ..own })?;
+    let result = work();
+    rustix::thread::set_capabilities(None, own)?;
+    sys::access_files_as(HOST_INIT);
+    // A change of user resets this flag to the host's default.
+    set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
+    Ok(result)
 }
 
 fn become_identity(identity: UnixIdentity) -> io::Result<()> {

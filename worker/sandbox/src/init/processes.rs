@@ -154,6 +154,19 @@ impl ProgramProcesses {
         busy_ticks(&self.read("stat")?).map(|ticks| ticks * TICK_US)
     }
 
+    /// Whether `target` is a descendant of this process, a thread of one, or the negated number of a group of them.
+    pub(super) fn includes(&self, target: ProcessId) -> bool {
+        if target < 0 {
+            return self
+                .programs()
+                .any(|(_, stat)| stat.group > 1 && -stat.group == target);
+        }
+        let line = std::iter::successors(Some(target), |pid| Some(self.stat(*pid)?.parent));
+        line.skip(1)
+            .take(PROCESSES_MAX)
+            .any(|ancestor| ancestor == own_pid())
+    }
+
     /// Returns how often a program should be measured.
     pub(super) fn measure_every(&self) -> Duration {
         match self.scope {

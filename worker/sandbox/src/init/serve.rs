@@ -13,6 +13,7 @@ use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::time::{Duration, Instant};
 
+use super::broker::{BrokeredRun, CallBroker};
 use super::cgroup::{CgroupControls, WorkerMemory};
 use super::confinement::OwnedConfinement;
 use super::oom_score::OomScore;
@@ -45,6 +46,7 @@ pub(super) struct InitState {
     pub(super) identity: Option<UnixIdentity>,
     pub(super) process_count: ProcessCount,
     pub(super) confinement: OwnedConfinement,
+    pub(super) broker: Option<CallBroker>,
     pub(super) report: StartReport,
     pub(super) processors: u32,
     /// The highest CPU speed measured on this host, in benchmark loop iterations per second.
@@ -228,7 +230,14 @@ impl InitState {
         let end = ProcessEnd::of_child(pid)?;
         self.processes
             .set_own(self.server_pool.iter().flat_map(ServerPool::processes));
-        let main = MainProcess::Child { pid, end: &end };
+        let listener = self.confinement.take_listener()?;
+        let brokered = self.broker.as_ref().zip(listener.as_ref().map(OwnedFd::as_fd));
+        let brokered = brokered.map(|(broker, listener)| BrokeredRun { broker, listener });
+        let main = MainProcess::Child {
+            pid,
+            end: &end,
+            brokered,
+        };
         // The caller keeps the run's files open until the run ends. Otherwise the worker would wake up each time one of
         // them was closed.
         let ending = self.watch(main, (limits, laps), started).until_end(control);

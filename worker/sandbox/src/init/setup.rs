@@ -9,12 +9,13 @@ use std::collections::BTreeSet;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 
-use rustix::fs::{CWD, Gid, OFlags, Uid, fchown};
+use rustix::fs::{CWD, Gid, Mode, OFlags, Uid, fchmod, fchown};
 use rustix::process::{DumpableBehavior, Pid, set_dumpable_behavior};
 use rustix::thread::sched_getaffinity;
 
+use super::broker::CallBroker;
 use super::cgroup::{CgroupControls, CgroupHandle, GroupLimits, WorkerMemory};
-use super::confinement::{AccessPolicy, OwnedConfinement, SignalIsolation};
+use super::confinement::{AccessPolicy, OwnedConfinement};
 use super::oom_score::OomScore;
 use super::process_limit::{ProcessCount, counts_per_namespace};
 use super::processes::{ProcessScope, ProgramProcesses};
@@ -86,6 +87,8 @@ pub(super) fn within_namespaces(
         SandboxLayer::NetworkNamespace,
         SandboxLayer::IpcNamespace,
         SandboxLayer::UtsNamespace,
+        SandboxLayer::RestrictedSignals,
+        SandboxLayer::OwnSharedMemory,
     ]);
     granted.record(SandboxLayer::CgroupNamespace, sys::unshare(libc::CLONE_NEWCGROUP));
     // Set the limits after entering the cgroup namespace, because a write that the kernel allows outside the namespace
@@ -211,6 +214,7 @@ pub(super) fn within_namespaces(
         },
         scratch,
         server_pool,
+        broker: None,
         environment: StringList::of_variables(setup.environment.iter()).step("read the environment")?,
         scratch_bytes: setup.scratch_bytes,
         identity,
@@ -272,6 +276,7 @@ fn init_on_host(
     let identity = privileges::is_root().then_some(program);
     if identity.is_some() {
         give_to_init(scratch.directories()).step("give the scratch to the init")?;
+        open_to_group(&scratch.directories().root, program).step("give the scratch to the programs")?;
         privileges::become_init_of_host().step("change the user")?;
         granted.layers.insert(SandboxLayer::InitOutOfReach);
     }
@@ -283,16 +288,22 @@ fn init_on_host(
     let reach = AccessPolicy::of_host(
         setup.runtime.clone(),
         vec![home.join("work"), home.join("temporary")],
-        match identity {
-            Some(_) => SignalIsolation::HeldAnyway,
-            None => SignalIsolation::HeldByLandlock,
-        },
     );
     let confinement = OwnedConfinement::new(&reach, granted);
     if granted.layers.contains(&SandboxLayer::SystemCallFilter) {
         granted
             .layers
             .extend([SandboxLayer::NoSystemVIpc, SandboxLayer::NoNestedNamespaces]);
+    }
+    if identity.is_some() || confinement.restricts_signals() {
+        granted.layers.insert(SandboxLayer::RestrictedSignals);
+    }
+    let broker = confinement
+        .is_brokered()
+        .then(|| CallBroker::new(scratch.directories(), setup.scratch_bytes, identity));
+    let broker = broker.transpose().step("find the scratch")?;
+    if broker.is_some() && CallBroker::can_read_paths() {
+        granted.layers.insert(SandboxLayer::OwnSharedMemory);
     }
     let mut environment = setup.environment.clone();
     if environment.iter().all(|(name, _)| name != "TMPDIR") {
@@ -306,6 +317,7 @@ fn init_on_host(
         },
         scratch,
         server_pool: None,
+        broker,
         environment: StringList::of_variables(environment.iter()).step("read the environment")?,
         scratch_bytes: setup.scratch_bytes,
         identity,
@@ -360,6 +372,12 @@ fn give_to_init(directories: &ScratchDirectories) -> io::Result<()> {
         fchown(directory, Some(Uid::from_raw(user)), Some(Gid::from_raw(group)))?;
     }
     Ok(())
+}
+
+/// Lets `program`, but no other user of the host, pass through a directory.
+fn open_to_group(directory: &OwnedFd, program: UnixIdentity) -> io::Result<()> {
+    fchown(directory, None, Some(Gid::from_raw(program.group)))?;
+    Ok(fchmod(directory, Mode::RWXU | Mode::XGRP)?)
 }
 
 /// Enables and configures the loopback device. The settings apply only to the new network namespace.

@@ -12,6 +12,7 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Component, Path, PathBuf};
 
 use rustix::fs::{CWD, FileType, Mode, OFlags, mkdirat, openat, statat, symlinkat};
@@ -400,13 +401,13 @@ fn make_directory(root: &OwnedFd, path: &Path) -> io::Result<()> {
     }
 }
 
-/// Creates the host directory that holds the scratch space when a sandbox has no file tree of its own.
+/// Creates the private directory that holds the scratch space when a sandbox has no file tree of its own.
 pub(super) fn home_on_host() -> io::Result<PathBuf> {
     let process = std::process::id();
     for try_n in 0..HOMES_MAX {
         // Never reuse an existing directory, because it must have been left behind by a sandbox that was killed.
         let home = std::env::temp_dir().join(format!("roundhouse-sandbox-{process}-{try_n}"));
-        match std::fs::create_dir(&home) {
+        match std::fs::DirBuilder::new().mode(0o700).create(&home) {
             Ok(()) => return Ok(home),
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
             Err(error) => return Err(error),

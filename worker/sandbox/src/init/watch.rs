@@ -13,6 +13,7 @@ use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
 use rustix::process::Signal;
 
+use super::broker::BrokeredRun;
 use super::cgroup::{CgroupControls, WorkerMemory};
 use super::processes::{ProcessScope, ProgramProcesses};
 use super::server::{ForkServerProcess, ServerError, ServerMessage};
@@ -110,7 +111,11 @@ pub(super) struct RunWatchdog<'a> {
 /// The main process of a run.
 pub(super) enum MainProcess<'a> {
     /// A child of this process.
-    Child { pid: ProcessId, end: &'a ProcessEnd },
+    Child {
+        pid: ProcessId,
+        end: &'a ProcessEnd,
+        brokered: Option<BrokeredRun<'a>>,
+    },
     /// A child of a fork server. The server reaps the child and reports its exit.
     Forked {
         pid: ProcessId,
@@ -277,16 +282,26 @@ impl RunWatchdog<'_> {
         }
     }
 
-    /// Waits for a process to exit, a message to arrive, or the timeout to expire.
+    /// Waits for a process to exit, a message to arrive, or the timeout to expire. Answers a brokered call.
     fn wait(&self, worker: BorrowedFd<'_>, time: Duration) -> io::Result<ReadyEvents> {
         let mut events = vec![PollFd::new(&worker, PollFlags::IN)];
         match &self.main {
-            MainProcess::Child { end, .. } => events.push(PollFd::new(end, PollFlags::IN)),
+            MainProcess::Child { end, brokered, .. } => {
+                events.push(PollFd::new(end, PollFlags::IN));
+                events.extend(brokered.map(|run| PollFd::from_borrowed_fd(run.listener, PollFlags::IN)));
+            }
             MainProcess::Forked { server, .. } => events.extend(server.events()),
         }
         match poll(&mut events, Some(&timespec(time))) {
             Ok(_) | Err(Errno::INTR) => {}
             Err(error) => return Err(error.into()),
+        }
+        if let MainProcess::Child {
+            brokered: Some(run), ..
+        } = self.main
+            && events[2].revents().contains(PollFlags::IN)
+        {
+            run.answer(self.processes)?;
         }
         let is_ready = |at: usize| events.get(at).is_some_and(|event| !event.revents().is_empty());
         let (main, server) = match &self.main {

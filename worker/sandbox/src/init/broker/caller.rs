@@ -1,0 +1,74 @@
+//! Reads the arguments of a suspended system call from the calling thread. All that it returns is untrusted.
+
+use std::ffi::{CStr, OsStr};
+use std::fs::File;
+use std::io;
+use std::os::fd::OwnedFd;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+
+use libc::c_int;
+use rustix::fs::{CWD, OFlags, Timespec, UTIME_NOW};
+use rustix::io::Errno;
+
+use crate::files::open_at;
+
+/// The thread with this id, which waits for the broker's answer.
+#[derive(Clone, Copy)]
+pub(super) struct Caller(pub(super) u32);
+
+/// A file, as calls such as `utimensat` name it.
+pub(super) struct FileArgument {
+    pub(super) directory: c_int,
+    /// The address of the path, or 0 if `directory` is the file itself.
+    pub(super) path: u64,
+    pub(super) flags: c_int,
+}
+
+impl Caller {
+    pub(super) fn path(self, address: u64) -> io::Result<PathBuf> {
+        let mut bytes = [0; libc::PATH_MAX as usize];
+        // The read ends early at a page that is not mapped.
+        let length = File::open(self.entry("mem"))?.read_at(&mut bytes, address)?;
+        let path = CStr::from_bytes_until_nul(&bytes[..length]).map_err(|_| Errno::NAMETOOLONG)?;
+        Ok(OsStr::from_bytes(path.to_bytes()).into())
+    }
+
+    /// Reads the times that `utimensat` takes.
+    pub(super) fn times(self, address: u64) -> io::Result<[Timespec; 2]> {
+        let mut times = [[0, UTIME_NOW].map(i64::to_ne_bytes); 2];
+        if address != 0 {
+            File::open(self.entry("mem"))?
+                .read_exact_at(times.as_flattened_mut().as_flattened_mut(), address)?;
+        }
+        let times = times.map(|time| time.map(i64::from_ne_bytes));
+        Ok(times.map(|[tv_sec, tv_nsec]| Timespec { tv_sec, tv_nsec }))
+    }
+
+    /// Finds a file as the caller would. The descriptor gives no access to the file's content.
+    pub(super) fn open(self, file: &FileArgument) -> io::Result<OwnedFd> {
+        let directory = match file.directory {
+            libc::AT_FDCWD => self.entry("cwd"),
+            number => self.entry(&format!("fd/{number}")),
+        };
+        let path = match file.path {
+            0 => return Ok(open_at(CWD, directory, OFlags::PATH)?),
+            address => self.path(address)?,
+        };
+        let has = |flag: c_int| file.flags & flag != 0;
+        let path = match path.strip_prefix("/proc/self") {
+            Ok(rest) => self.entry("").join(rest),
+            Err(_) if !path.as_os_str().is_empty() => directory.join(path),
+            Err(_) if has(libc::AT_EMPTY_PATH) => directory,
+            Err(_) => return Err(Errno::NOENT.into()),
+        };
+        let mut flags = OFlags::PATH;
+        flags.set(OFlags::NOFOLLOW, has(libc::AT_SYMLINK_NOFOLLOW));
+        Ok(open_at(CWD, path, flags)?)
+    }
+
+    fn entry(self, name: &str) -> PathBuf {
+        format!("/proc/{}/{name}", self.0).into()
+    }
+}
