@@ -173,11 +173,25 @@ impl Containment {
 
     /// Returns what a correct program cannot use in this sandbox, as noun phrases.
     pub fn unsupported(&self) -> Vec<&'static str> {
-        let mut features = Vec::new();
-        if self.level == ContainmentLevel::Namespaces && !self.layers.contains(&SandboxLayer::OwnProc) {
-            features.push("`/dev/stdin`");
-        }
-        features
+        let has = |layer| self.layers.contains(&layer);
+        let has_namespaces = self.level == ContainmentLevel::Namespaces;
+        let relies_on_landlock = !has_namespaces && has(SandboxLayer::Landlock);
+        let lacks_broker = relies_on_landlock && !has(SandboxLayer::OwnSharedMemory);
+        let features = [
+            ("`/dev/stdin`", has_namespaces && !has(SandboxLayer::OwnProc)),
+            ("`/tmp` outside `$TMPDIR`", relies_on_landlock),
+            ("`multiprocessing`", lacks_broker),
+            ("`chmod`", lacks_broker),
+            (
+                "`rename` between directories",
+                relies_on_landlock && self.landlock_version < LANDLOCK_VERSION_OF_MOVES,
+            ),
+        ];
+        Vec::from_iter(
+            features
+                .into_iter()
+                .filter_map(|(name, is_lost)| is_lost.then_some(name)),
+        )
     }
 
     fn missing_isolation(&self) -> impl Iterator<Item = SandboxLayer> {

@@ -51,6 +51,14 @@ pub(crate) enum FilterKind {
     OnHost,
     /// Like `OnHost`, but the init decides some calls.
     Brokered,
+    /// Like `Brokered`, and the init also decides each signal.
+    BrokeredWithSignals,
+}
+
+impl FilterKind {
+    pub(crate) fn is_brokered(self) -> bool {
+        matches!(self, Self::Brokered | Self::BrokeredWithSignals)
+    }
 }
 
 /// A seccomp filter in the format that the kernel accepts.
@@ -87,16 +95,21 @@ impl SeccompFilter {
 /// Returns the ranges of system call numbers that share a rule. Each range is given as its first number and its rule.
 fn ranges(kind: FilterKind) -> Vec<(u32, SyscallAction)> {
     // The exceptions are applied last, so they override the default rules.
-    let exceptions: &[SyscallGroup] = match kind {
+    let exceptions: &[&[SyscallGroup]] = match kind {
         FilterKind::Standard => &[],
-        FilterKind::Loopback => LOOPBACK,
-        FilterKind::OnHost | FilterKind::Brokered => on_host::ON_HOST,
+        FilterKind::Loopback => &[LOOPBACK],
+        FilterKind::OnHost | FilterKind::Brokered => &[on_host::ON_HOST],
+        FilterKind::BrokeredWithSignals => &[on_host::ON_HOST, on_host::SIGNALS],
     };
     let listed = || {
-        GROUPS.iter().chain(OLDER).chain(exceptions).flat_map(|group| {
-            let numbers = group.calls.iter();
-            numbers.map(|number| (u32::try_from(*number).unwrap_or(u32::MAX), group.rule))
-        })
+        GROUPS
+            .iter()
+            .chain(OLDER)
+            .chain(exceptions.iter().copied().flatten())
+            .flat_map(|group| {
+                let numbers = group.calls.iter();
+                numbers.map(|number| (u32::try_from(*number).unwrap_or(u32::MAX), group.rule))
+            })
     };
     let mut starts = BTreeMap::from([(0, SyscallAction::Unknown)]);
     starts.extend(listed().map(|(number, _)| (number.saturating_add(1), SyscallAction::Unknown)));
@@ -163,7 +176,7 @@ fn leaf(rule: SyscallAction, kind: FilterKind) -> Vec<sock_filter> {
         SyscallAction::Unknown => vec![error(libc::ENOSYS)],
         SyscallAction::Kill => vec![answer(libc::SECCOMP_RET_KILL_PROCESS)],
         SyscallAction::Fail(errno) => vec![error(errno)],
-        SyscallAction::Ask(_) if kind == FilterKind::Brokered => vec![answer(libc::SECCOMP_RET_USER_NOTIF)],
+        SyscallAction::Ask(_) if kind.is_brokered() => vec![answer(libc::SECCOMP_RET_USER_NOTIF)],
         SyscallAction::Ask(otherwise) => leaf(*otherwise, kind),
         SyscallAction::If(check, then, otherwise) => {
             let then = leaf(*then, kind);
@@ -389,8 +402,8 @@ mod tests {
         use libc::*;
         const ASK: u32 = SECCOMP_RET_USER_NOTIF;
         let error = |errno: i32| [SECCOMP_RET_ERRNO | errno as u32; 2];
-        let filters =
-            [FilterKind::Brokered, FilterKind::OnHost].map(|kind| SeccompFilter::new(kind).unwrap());
+        let filters = [FilterKind::BrokeredWithSignals, FilterKind::OnHost]
+            .map(|kind| SeccompFilter::new(kind).unwrap());
         for (call, [second, third], expected) in [
             (SYS_openat, [0, O_RDONLY | O_CLOEXEC], [ALLOW; 2]),
             (SYS_openat, [0, O_WRONLY | O_CREAT | O_TRUNC], [ALLOW; 2]),
@@ -400,7 +413,7 @@ mod tests {
             (SYS_openat2, [0, 0], [UNKNOWN; 2]),
             (SYS_truncate, [0, 0], [ASK, REFUSE]),
             (SYS_kill, [SIGKILL, 0], [ASK, ALLOW]),
-            (SYS_pidfd_send_signal, [SIGKILL, 0], [UNKNOWN; 2]),
+            (SYS_pidfd_send_signal, [SIGKILL, 0], [UNKNOWN, ALLOW]),
             (SYS_fcntl, [F_SETOWN, 1], error(EINVAL)),
             (SYS_fcntl, [F_SETFL, O_NONBLOCK], [ALLOW; 2]),
         ] {

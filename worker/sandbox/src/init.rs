@@ -10,6 +10,7 @@
 mod broker;
 mod cgroup;
 mod confinement;
+mod kernel;
 mod mounts;
 mod oom_score;
 mod own_proc;

@@ -235,6 +235,9 @@ pub enum CrossedLimit {
     /// No limit was exceeded, but the host was too busy. Either the program ran for [`RunLimits::elapsed_max`] without
     /// reaching a limit, or its output could not be read in time.
     Starved,
+    /// No limit of the run was exceeded, but the user's other processes left it too few. The result says nothing about
+    /// the program.
+    HostProcesses,
     /// The output limit, on standard output or standard error.
     Output,
     /// No limit was exceeded. The caller stopped the program.

@@ -37,6 +37,9 @@ use crate::filter::SeccompFilter;
 /// Stack size for a child process until it calls `exec`. This is many times more than the child needs.
 const CHILD_STACK_BYTES: usize = 64 << 10;
 
+/// Before Linux 5.16, a filter without this flag slows its process down, to protect that process from side channels.
+const FULL_SPEED: libc::c_ulong = libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW;
+
 /// A process id in the caller's pid namespace.
 pub(crate) type ProcessId = libc::pid_t;
 
@@ -156,14 +159,17 @@ pub(crate) fn confine(confinement: BorrowedConfinement<'_>) -> Result<(), (Start
     }
     match (confinement.filter, confinement.broker) {
         (None, _) => Ok(()),
-        (Some(filter), None) => install_filter(filter, 0).map(drop),
+        // gVisor refuses the flag.
+        (Some(filter), None) => install_filter(filter, FULL_SPEED)
+            .or_else(|_| install_filter(filter, 0))
+            .map(drop),
         (Some(filter), Some(broker)) => install_brokered_filter(filter, broker),
     }
     .map_err(failed_at(StartStep::Filter))
 }
 
 fn install_brokered_filter(filter: &SeccompFilter, broker: BorrowedFd<'_>) -> io::Result<()> {
-    let flags = libc::SECCOMP_FILTER_FLAG_NEW_LISTENER;
+    let flags = FULL_SPEED | libc::SECCOMP_FILTER_FLAG_NEW_LISTENER;
     // From Linux 5.19 on, a signal need not interrupt a call that the init is already performing.
     let listener = install_filter(filter, flags | libc::SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV)
         .or_else(|_| install_filter(filter, flags))?;
@@ -553,10 +559,7 @@ extern "C" fn child(execution: *mut libc::c_void) -> c_int {
 
 /// Sets up this process and executes the program. Returns only if a step fails.
 fn become_program(execution: &ExecParameters<'_>) -> Result<Infallible, (StartStep, c_int)> {
-    for group in execution.groups {
-        // Writing zero adds the calling process to the group.
-        rustix::io::write(group, b"0").map_err(failed_at(StartStep::Group))?;
-    }
+    join_groups(execution.groups).map_err(failed_at(StartStep::Group))?;
     setsid().map_err(failed_at(StartStep::Session))?;
     if let Some(service) = &execution.service {
         // Join the pid namespace while the process still has the necessary privileges.
@@ -566,9 +569,6 @@ fn become_program(execution: &ExecParameters<'_>) -> Result<Infallible, (StartSt
     for (number, file) in (0..).zip(execution.files) {
         put_at(file, number).map_err(failed_at(StartStep::Files))?;
     }
-    for limit in execution.limits {
-        limit.set().map_err(failed_at(StartStep::Limits))?;
-    }
     if let Some(identity) = execution.identity {
         identity.assume().map_err(failed_at(StartStep::Identity))?;
     }
@@ -577,6 +577,11 @@ fn become_program(execution: &ExecParameters<'_>) -> Result<Infallible, (StartSt
     set_parent_process_death_signal(Some(Signal::KILL)).map_err(failed_at(StartStep::Capabilities))?;
     // Confine the process after the steps that confinement would block, but before the ruleset's descriptor is closed.
     confine(execution.confinement)?;
+    // The limit on open files also bounds the descriptors that all of the user's processes have sent. If it were set
+    // earlier, another program could keep this one from sending its listener.
+    for limit in execution.limits {
+        limit.set().map_err(failed_at(StartStep::Limits))?;
+    }
     let first_unused = match &execution.service {
         None => 3,
         Some(service) => {
@@ -603,6 +608,13 @@ fn become_program(execution: &ExecParameters<'_>) -> Result<Infallible, (StartSt
         )
     };
     Err((StartStep::Execute, errno()))
+}
+
+/// Moves this process into the cgroups with these process lists.
+pub(crate) fn join_groups(lists: &[OwnedFd]) -> io::Result<()> {
+    Ok(lists
+        .iter()
+        .try_for_each(|list| rustix::io::write(list, b"0").map(drop))?)
 }
 
 /// Pairs a step with its errno. This does not allocate, so it is safe in a child that shares its parent's memory.

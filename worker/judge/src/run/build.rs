@@ -252,9 +252,15 @@ fn build_outcome(end: RunEnd, bytes: Vec<u8>) -> Result<BuildOutcome, String> {
         (Some(CrossedLimit::Wall | CrossedLimit::Starved), _) => {
             Err("the compiler did not end in time".to_owned())
         }
-        (Some(CrossedLimit::Stopped | CrossedLimit::HostMemory | CrossedLimit::Processes), _) => {
-            Err("the compiler was stopped".to_owned())
-        }
+        (
+            Some(
+                CrossedLimit::Stopped
+                | CrossedLimit::HostMemory
+                | CrossedLimit::HostProcesses
+                | CrossedLimit::Processes,
+            ),
+            _,
+        ) => Err("the compiler was stopped".to_owned()),
         (None, ProcessTermination::Signal(signal)) => Err(format!("signal {signal} ended the compiler")),
         (None, ProcessTermination::Exit(_)) if was_killed(&end.stderr_tail) => {
             Err("the host killed the compiler".to_owned())

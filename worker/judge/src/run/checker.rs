@@ -277,6 +277,7 @@ fn answer(end: &RunEnd) -> Result<OutputMatch, SandboxFailure> {
             format!("took more than {} ms", Limits::wall_for_cpu_ms(CPU_MS))
         }
         (Some(CrossedLimit::Processes), _) => "started too many processes or threads".to_owned(),
+        (Some(CrossedLimit::HostProcesses), _) => "got too few processes on this host".to_owned(),
         (Some(CrossedLimit::Starved), _) => "got too little CPU time on this overloaded host".to_owned(),
         (Some(CrossedLimit::HostMemory), _) => "got too little memory on this host".to_owned(),
         (Some(CrossedLimit::Memory), _) => format!("took more than {MEMORY_BYTES} bytes of memory"),

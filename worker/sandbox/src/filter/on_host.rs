@@ -1,7 +1,7 @@
 //! Overrides for the rules in `calls`, used where Landlock stands in for namespaces.
 //!
 //! A program then sees the host's files and processes, often as their owner. These rules cover what it could do to them
-//! in spite of Landlock. They are the same for every version of Landlock.
+//! in spite of Landlock.
 
 use libc::*;
 
@@ -19,17 +19,26 @@ const fn truncates_only_to_write(argument: u32) -> ArgumentCheck {
     check(argument, (O_ACCMODE | O_TRUNC) as u32, wanted)
 }
 
-/// For calls that are safe without the broker, as long as something else restricts signals.
+/// For calls that are safe without the broker.
 const ASK_OR_ALLOW: SyscallAction = Ask(&Allow);
 const ASK_OR_REFUSE: SyscallAction = Ask(&Refuse);
 
+/// Further overrides for Landlock before version 6, which cannot restrict signals.
 #[rustfmt::skip]
-pub(super) const ON_HOST: &[SyscallGroup] = &[
-    // Landlock restricts signals only from version 6 on.
+pub(super) const SIGNALS: &[SyscallGroup] = &[
     SyscallGroup {
-        rule: ASK_OR_ALLOW,
+        rule: ASK_OR_REFUSE,
         calls: &[SYS_kill, SYS_tkill, SYS_tgkill, SYS_rt_sigqueueinfo, SYS_rt_tgsigqueueinfo],
     },
+    // Another thread could replace the descriptor after the init has checked it.
+    SyscallGroup {
+        rule: Unknown,
+        calls: &[SYS_pidfd_send_signal],
+    },
+];
+
+#[rustfmt::skip]
+pub(super) const ON_HOST: &[SyscallGroup] = &[
     // The init kills a program group by group. It gives no answers meanwhile, so no process escapes into a new group.
     SyscallGroup {
         rule: ASK_OR_ALLOW,
@@ -52,7 +61,7 @@ pub(super) const ON_HOST: &[SyscallGroup] = &[
     // Newer forms of the calls above, from which libraries fall back.
     SyscallGroup {
         rule: Unknown,
-        calls: &[SYS_openat2, FCHMODAT2, SYS_pidfd_send_signal],
+        calls: &[SYS_openat2, FCHMODAT2],
     },
     // Extended attributes can hold data, and Landlock lets a program read those of any file.
     SyscallGroup {
@@ -80,7 +89,7 @@ pub(super) const ON_HOST: &[SyscallGroup] = &[
     #[cfg(target_arch = "x86_64")]
     SyscallGroup {
         rule: ASK_OR_REFUSE,
-        calls: &[SYS_chmod, SYS_chown, SYS_lchown],
+        calls: &[SYS_chmod, SYS_chown, SYS_lchown, SYS_utime, SYS_utimes, SYS_futimesat],
     },
     #[cfg(target_arch = "x86_64")]
     SyscallGroup {
@@ -91,10 +100,5 @@ pub(super) const ON_HOST: &[SyscallGroup] = &[
     SyscallGroup {
         rule: ASK_OR_ALLOW,
         calls: &[SYS_link, SYS_unlink],
-    },
-    #[cfg(target_arch = "x86_64")]
-    SyscallGroup {
-        rule: Unknown,
-        calls: &[SYS_utime, SYS_utimes, SYS_futimesat],
     },
 ];

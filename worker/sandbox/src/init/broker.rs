@@ -6,6 +6,8 @@
 //! - The mode, times and length of a file may change only in the scratch space. The init opens the file, checks where it
 //!   is, and changes it through that descriptor, so the program cannot swap the file after the check.
 //! - POSIX semaphores and shared memory, which are files in `/dev/shm`, are redirected to the scratch space.
+//!
+//! A signal handler can interrupt a suspended call, which then fails with `EINTR`. That is why `fork` is not among them.
 
 mod caller;
 
@@ -19,7 +21,7 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 
-use self::caller::{Caller, FileArgument};
+use self::caller::{Caller, FileArgument, TimeUnit};
 use super::privileges;
 use super::processes::ProgramProcesses;
 use super::tree::ScratchDirectories;
@@ -70,7 +72,7 @@ enum FileChange {
     Mode(u32),
     Owner([u32; 2]),
     /// The address of the two times, or 0 for the current time.
-    Times(u64),
+    Times(u64, TimeUnit),
     Length(u64),
 }
 
@@ -101,7 +103,7 @@ impl Request {
             libc::SYS_fchmodat => Self::Change(at(second, 0), Mode(third as u32)),
             libc::SYS_fchown => Self::Change(at(0, 0), owner(second, third)),
             libc::SYS_fchownat => Self::Change(at(second, fifth), owner(third, fourth)),
-            libc::SYS_utimensat => Self::Change(at(second, fourth), Times(third)),
+            libc::SYS_utimensat => Self::Change(at(second, fourth), Times(third, TimeUnit::Nanosecond)),
             libc::SYS_truncate => Self::Change(by_path(0), Length(second)),
             libc::SYS_openat => Self::Open {
                 path: second,
@@ -116,6 +118,9 @@ impl Request {
                 libc::SYS_chmod => Self::Change(by_path(0), Mode(second as u32)),
                 libc::SYS_chown => Self::Change(by_path(0), owner(second, third)),
                 libc::SYS_lchown => Self::Change(by_path(libc::AT_SYMLINK_NOFOLLOW), owner(second, third)),
+                libc::SYS_utime => Self::Change(by_path(0), Times(second, TimeUnit::Second)),
+                libc::SYS_utimes => Self::Change(by_path(0), Times(second, TimeUnit::Microsecond)),
+                libc::SYS_futimesat => Self::Change(at(second, 0), Times(third, TimeUnit::Microsecond)),
                 libc::SYS_open => Self::Open {
                     path: first,
                     flags: second as c_int,
@@ -165,8 +170,8 @@ impl CallBroker {
         }
         Ok(match change {
             FileChange::Mode(mode) => chmod(link, Mode::from_raw_mode(mode & MODE_BITS)),
-            FileChange::Times(address) => {
-                let [last_access, last_modification] = caller.times(address)?;
+            FileChange::Times(address, unit) => {
+                let [last_access, last_modification] = caller.times(address, unit)?;
                 utimensat(
                     CWD,
                     link,

@@ -15,9 +15,9 @@ use rustix::fs::{CWD, FileType, OFlags, fstat};
 use rustix::io::Errno;
 use rustix::net::{AddressFamily, SocketType, socket};
 
-use super::own_proc;
 use super::setup::GrantedLayers;
 use super::tree::{DEVICES, WORK};
+use super::{kernel, own_proc};
 use crate::channel::{self, MessageChannel, wait_readable};
 use crate::containment::{ContainmentLevel, LANDLOCK_VERSION_OF_MOVES, SandboxLayer};
 use crate::files::open_at;
@@ -132,7 +132,11 @@ impl OwnedConfinement {
             (NetworkAccess::OwnLoopback, _) => Self::with_filter(FilterKind::Loopback),
             // A process can have only one listener, and a container engine may have taken it.
             (_, ContainmentLevel::Limits) if ruleset.is_some() => {
-                Self::with_filter(FilterKind::Brokered).or_else(|_| Self::with_filter(FilterKind::OnHost))
+                let kind = match has_scopes() {
+                    true => FilterKind::Brokered,
+                    false => FilterKind::BrokeredWithSignals,
+                };
+                Self::with_filter(kind).or_else(|_| Self::with_filter(FilterKind::OnHost))
             }
             _ => Self::with_filter(FilterKind::Standard),
         };
@@ -148,7 +152,7 @@ impl OwnedConfinement {
     fn with_filter(kind: FilterKind) -> io::Result<Self> {
         let filter = SeccompFilter::new(kind)
             .ok_or_else(|| io::Error::other("the calls of this machine are not listed"))?;
-        let listeners = (kind == FilterKind::Brokered).then(channel::pair).transpose()?;
+        let listeners = kind.is_brokered().then(channel::pair).transpose()?;
         let mut confinement = Self {
             ruleset: None,
             filter: Some(filter),
@@ -174,8 +178,7 @@ impl OwnedConfinement {
 
     /// Whether programs are kept from signalling other processes of their own user.
     pub(super) fn restricts_signals(&self) -> bool {
-        let has_scopes = sys::landlock_version().is_ok_and(|version| version >= VERSION_OF_SCOPES);
-        self.is_brokered() || (self.ruleset.is_some() && has_scopes)
+        self.is_brokered() || (self.ruleset.is_some() && has_scopes())
     }
 
     /// Returns the listener of the process that has just confined itself, if it has sent one.
@@ -188,6 +191,11 @@ impl OwnedConfinement {
         }
         Ok(channel.receive()?.and_then(|((), mut files)| files.pop()))
     }
+}
+
+/// Whether Landlock restricts signals. The kernel's version counts too, because tests can lower that, but not Landlock's.
+fn has_scopes() -> bool {
+    kernel::is_at_least([6, 12]) && sys::landlock_version().is_ok_and(|version| version >= VERSION_OF_SCOPES)
 }
 
 /// Builds the Landlock ruleset. Returns `None` if the kernel lacks a version of Landlock that is of use.

@@ -14,7 +14,7 @@ use std::os::fd::{BorrowedFd, OwnedFd};
 use std::path::Path;
 
 use rustix::fs::CWD;
-use rustix::mount::{MountFlags, UnmountFlags, mount_bind, unmount};
+use rustix::mount::{MountFlags, UnmountFlags, mount_bind, mount_remount, unmount};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use super::mounts::{PLAIN, READ_ONLY, hide_directory, mount_new};
@@ -59,6 +59,10 @@ fn mount_here() -> io::Result<()> {
     // These options need Linux 5.8.
     if mount_new("proc", place, flags, "subset=pid,hidepid=ptraceable").is_err() {
         mount_new("proc", place, flags, "hidepid=2")?;
+    }
+    if place.join("stat").exists() {
+        // Before Linux 5.7, only a remount applies options. If it fails, programs also see the program init.
+        let _ = mount_remount(place, flags, "hidepid=2");
     }
     hide_system_files().or_else(|error| {
         unmount(place, UnmountFlags::DETACH)?;

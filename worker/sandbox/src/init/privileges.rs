@@ -27,7 +27,7 @@ use rustix::thread::{
     set_thread_res_uid,
 };
 
-use super::process_limit::counts_per_namespace;
+use super::kernel;
 use super::{SetupRefusal, StepContext};
 use crate::files::write_at;
 use crate::message::SetupStrategy;
@@ -57,6 +57,9 @@ pub(super) const HOST_INIT: UnixIdentity = UnixIdentity {
 /// The first host UID for programs that need a user of their own. Each sandbox adds its supervisor's pid to get a
 /// unique UID. The resulting range is above the UIDs that systems assign to containers, and fits in a signed integer.
 const OWN_FIRST: u32 = 0x7000_0000;
+const PID_BITS: u32 = 22;
+/// How many ranges of pids fit above [`OWN_FIRST`].
+const OWN_RANGES: u64 = 61;
 /// The start of the programs' UID range on hosts that have only the usual 65,536 UIDs. The range is unused by
 /// convention. If pids are large, two sandboxes can get the same UID, but Landlock still isolates them.
 const OWN_FIRST_OF_FEW: u32 = 20_000;
@@ -80,11 +83,14 @@ const INIT_CAPABILITIES: [CapabilitySet; 7] = [
 pub(super) fn program_identity(attempt: SetupStrategy) -> UnixIdentity {
     match attempt {
         SetupStrategy::Unprivileged => HOST_PROGRAM,
-        SetupStrategy::Privileged if counts_per_namespace() => HOST_PROGRAM,
+        SetupStrategy::Privileged if kernel::counts_processes_per_namespace() => HOST_PROGRAM,
         SetupStrategy::Privileged | SetupStrategy::WithoutUsers | SetupStrategy::Limits => {
             let supervisor = std::process::id();
+            // Containers on one host repeat each other's pids.
+            let namespace = rustix::fs::stat("/proc/self/ns/pid");
+            let container = namespace.map_or(0, |namespace| (namespace.st_ino % OWN_RANGES) as u32);
             let own = [
-                OWN_FIRST.saturating_add(supervisor),
+                OWN_FIRST + (container << PID_BITS) + supervisor,
                 OWN_FIRST_OF_FEW + supervisor % OWN_OF_FEW,
             ];
             let exists = |id: &u32| {

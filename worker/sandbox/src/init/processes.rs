@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use rustix::event::poll;
 use rustix::fs::OFlags;
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, getpgid};
 
 use super::program_init::{ProgramInit, RemainingProcesses};
 use super::wall_clock::ThreadActivity;
@@ -77,7 +77,7 @@ pub(super) struct ProcessUsage {
 }
 
 /// The relevant fields of `/proc/<pid>/stat`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct ProcessStat {
     state: char,
     parent: ProcessId,
@@ -281,20 +281,26 @@ impl ProgramProcesses {
     /// Finds the descendants of this process without reading about the host's other processes.
     fn walk_children(&self) -> impl Iterator<Item = (ProcessId, ProcessStat)> {
         let children = move |parent: ProcessId| {
-            let lists = Vec::from_iter(self.read_of_threads(parent, "children")).join(&b' ');
-            let lists = String::from_utf8_lossy(&lists);
-            Vec::from_iter(
-                lists
-                    .split(' ')
-                    .filter_map(|child| Some((parent, child.parse().ok()?))),
-            )
+            let mut children = Vec::new();
+            for list in self.read_of_threads(parent, "children") {
+                // A number without a space after it has been cut off.
+                let list = String::from_utf8_lossy(&list);
+                let numbers = list
+                    .split_inclusive(' ')
+                    .filter_map(|word| word.strip_suffix(' ')?.parse().ok());
+                children.extend(numbers.map(|child| (parent, child)));
+            }
+            children
         };
         let mut pending = VecDeque::from(children(own_pid()));
         std::iter::from_fn(move || {
             loop {
                 let (parent, pid) = pending.pop_front()?;
-                // The list may have been cut off within a number, or that number may have been reused.
-                if let Some(stat) = self.stat(pid).filter(|stat| stat.parent == parent) {
+                let stat = self
+                    .stat(pid)
+                    .or_else(|| (parent == own_pid()).then(|| ProcessStat::of_hidden_child(pid)));
+                // The number may have been reused since the list was read.
+                if let Some(stat) = stat.filter(|stat| stat.parent == parent) {
                     pending.extend(children(pid));
                     return Some((pid, stat));
                 }
@@ -348,6 +354,17 @@ fn numbered_entries(directory: &OwnedFd) -> Vec<ProcessId> {
 }
 
 impl ProcessStat {
+    /// Describes a child that has hidden itself in a `/proc` with `hidepid`, so that it can still be timed and killed.
+    fn of_hidden_child(pid: ProcessId) -> Self {
+        let group = getpgid(Pid::from_raw(pid)).map_or(0, |group| group.as_raw_nonzero().get());
+        Self {
+            parent: own_pid(),
+            group,
+            threads: 1,
+            ..Self::default()
+        }
+    }
+
     /// Parses a line in the format described in proc(5). The command name in parentheses can contain any character, so
     /// parsing starts after the last closing parenthesis.
     fn parse(line: &[u8]) -> Option<Self> {

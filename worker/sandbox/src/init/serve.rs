@@ -121,6 +121,7 @@ impl InitState {
                 let files = <[OwnedFd; 3]>::try_from(files);
                 let files = files.map_err(|_| io::Error::other("a run needs three files"))?;
                 self.processes.reset_usage();
+                self.process_count.update();
                 let mut control = RunControl {
                     channel,
                     seq,
@@ -334,7 +335,7 @@ impl InitState {
             limits,
             laps,
             started,
-            threads_max: self.process_count.watched_limit(limits.processes),
+            process_count: self.process_count,
             processors: self.processors,
             best_pace: &self.best_pace,
             controls: self.controls.as_ref(),
@@ -354,7 +355,7 @@ impl InitState {
         let processes = match self.process_count {
             ProcessCount::Own { .. } => self.process_limit(limits),
             // A hard limit cannot be raised when the user starts more threads. Each fork sets its own limit.
-            ProcessCount::Shared => libc::RLIM_INFINITY,
+            ProcessCount::Shared { .. } => libc::RLIM_INFINITY,
         };
         self.resource_limits(limits, processes)
     }

@@ -17,7 +17,7 @@ use super::broker::CallBroker;
 use super::cgroup::{CgroupControls, CgroupHandle, GroupLimits, WorkerMemory};
 use super::confinement::{AccessPolicy, OwnedConfinement};
 use super::oom_score::OomScore;
-use super::process_limit::{ProcessCount, counts_per_namespace};
+use super::process_limit::ProcessCount;
 use super::processes::{ProcessScope, ProgramProcesses};
 use super::program_init::ProgramInit;
 use super::scratch::ScratchSpace;
@@ -26,7 +26,7 @@ use super::server_pool::ServerPool;
 use super::server_spawner::{ServerConfinement, ServerSpawner};
 use super::supervisor_requests::SupervisorHandle;
 use super::tree::{self, EnteredTree, ScratchDirectories};
-use super::{SetupRefusal, StepContext, privileges, rlimits};
+use super::{SetupRefusal, StepContext, kernel, privileges, rlimits};
 use crate::channel::MessageChannel;
 use crate::containment::SandboxLayer;
 use crate::files::{DIRECTORY, open_at, write_at};
@@ -142,6 +142,7 @@ pub(super) fn within_namespaces(
     granted
         .layers
         .extend([SandboxLayer::NoCapabilities, SandboxLayer::NoNewPrivileges]);
+    let controls = controls.filter(|controls| can_join(controls, &mut granted));
     let reach = AccessPolicy::of_tree(setup).step("list the tree")?;
     let confinement = OwnedConfinement::new(&reach, &mut granted);
     if setup.network == NetworkAccess::OwnLoopback
@@ -202,8 +203,7 @@ pub(super) fn within_namespaces(
         // The sandbox's init, the program init and the server spawner all run under the programs' UID.
         None => 2 + u64::from(server_pool.is_some()),
     };
-    let has_own_count = program != privileges::HOST_PROGRAM
-        || (granted.layers.contains(&SandboxLayer::UserNamespace) && counts_per_namespace());
+    let has_own_count = identity.is_some() || kernel::counts_processes_per_namespace();
     let init = InitState {
         processes: ProgramProcesses {
             proc,
@@ -220,7 +220,7 @@ pub(super) fn within_namespaces(
         identity,
         process_count: match has_own_count {
             true => ProcessCount::Own { helpers },
-            false => ProcessCount::Shared,
+            false => ProcessCount::SHARED,
         },
         confinement,
         report: StartReport::new().step("map a page")?,
@@ -285,6 +285,7 @@ fn init_on_host(
     let oom_score = OomScore::open(Some(&proc));
     rustix::thread::set_no_new_privs(true).step("give up privileges")?;
     set_dumpable_behavior(DumpableBehavior::NotDumpable).step("give up privileges")?;
+    let controls = controls.filter(|controls| can_join(controls, granted));
     let reach = AccessPolicy::of_host(
         setup.runtime.clone(),
         vec![home.join("work"), home.join("temporary")],
@@ -322,7 +323,7 @@ fn init_on_host(
         scratch_bytes: setup.scratch_bytes,
         identity,
         process_count: match identity {
-            None | Some(privileges::HOST_PROGRAM) => ProcessCount::Shared,
+            None => ProcessCount::SHARED,
             Some(_) => ProcessCount::Own { helpers: 0 },
         },
         confinement,
@@ -352,6 +353,21 @@ fn limit_group(
         granted.layers.insert(SandboxLayer::ControlGroup);
     }
     Some(controls)
+}
+
+/// Whether a program can still join its cgroups, now that the init has dropped its privileges.
+fn can_join(controls: &CgroupControls, granted: &mut GrantedLayers) -> bool {
+    if kernel::checks_cgroup_rights_at_open() {
+        return true;
+    }
+    let Err(refusal) =
+        sys::in_child(|| sys::join_groups(controls.process_lists())).step("join the control group")
+    else {
+        return true;
+    };
+    granted.layers.remove(&SandboxLayer::ControlGroup);
+    granted.refusals.push(refusal);
+    false
 }
 
 /// Sets the working directory and the resource limits that programs inherit.

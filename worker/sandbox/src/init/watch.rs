@@ -15,6 +15,7 @@ use rustix::process::Signal;
 
 use super::broker::BrokeredRun;
 use super::cgroup::{CgroupControls, WorkerMemory};
+use super::process_limit::ProcessCount;
 use super::processes::{ProcessScope, ProgramProcesses};
 use super::server::{ForkServerProcess, ServerError, ServerMessage};
 use super::wall_clock::WallClock;
@@ -99,8 +100,7 @@ pub(super) struct RunWatchdog<'a> {
     pub(super) laps: Option<LapTracker<'a>>,
     /// The start of the run. A pause moves it forward, so that it counts towards no limit.
     pub(super) started: Instant,
-    /// The number of threads above which the program is ended.
-    pub(super) threads_max: u64,
+    pub(super) process_count: ProcessCount,
     /// The number of CPUs that the program can use simultaneously.
     pub(super) processors: u32,
     pub(super) best_pace: &'a Cell<u64>,
@@ -164,6 +164,8 @@ struct RunObservations {
     /// Whether the program has reached a CPU limit. If so, it may not start another test (lap) or another step of a
     /// test.
     is_late: bool,
+    /// Whether the user's other processes have left the program too few.
+    was_crowded: bool,
     /// The time up to which the current pause has been left out of the run's elapsed time.
     paused_until: Option<Instant>,
 }
@@ -183,6 +185,7 @@ impl RunWatchdog<'_> {
         self.processes
             .end_all(|child| seen.add(self.pid(), child, self.started))?;
         let (cpu_us, memory_bytes) = self.processes.usage_of_orphans();
+        seen.was_crowded |= self.process_count.is_crowded(0);
         seen.reaped_cpu_us += cpu_us;
         seen.memory_bytes = seen.memory_bytes.max(memory_bytes);
         if seen.limit.is_none() {
@@ -358,11 +361,13 @@ impl RunWatchdog<'_> {
         // Read the orphans' usage before measuring the running processes. An orphan that is reaped between the two
         // reads is then missed until the next measurement. In the opposite order, it would be counted twice.
         let (cpu_us, memory_bytes) = self.processes.usage_of_orphans();
-        let count = self.processes.count(self.pid(), self.threads_max);
-        if count.threads > self.threads_max {
+        let threads_max = self.process_count.watched_limit(self.limits.processes);
+        let count = self.processes.count(self.pid(), threads_max);
+        if count.threads > threads_max {
             seen.limit = Some(CrossedLimit::Processes);
             return;
         }
+        seen.was_crowded |= self.process_count.is_crowded(count.threads);
         let total_us = seen.reaped_cpu_us + cpu_us + count.cpu_us;
         seen.measured_cpu_us = seen.measured_cpu_us.max(total_us);
         let (elapsed, cpu) = (now - self.started, Duration::from_micros(seen.measured_cpu_us));
@@ -496,6 +501,8 @@ impl RunWatchdog<'_> {
             },
             crossed: if self.exceeds_memory(seen) {
                 Some(CrossedLimit::Memory)
+            } else if seen.was_crowded && seen.limit != Some(CrossedLimit::Processes) {
+                Some(CrossedLimit::HostProcesses)
             } else if (seen.is_late || cpu_us > self.cpu_us()) && seen.limit != Some(CrossedLimit::Overtime) {
                 Some(CrossedLimit::Cpu)
             } else {

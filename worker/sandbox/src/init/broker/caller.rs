@@ -26,6 +26,18 @@ pub(super) struct FileArgument {
     pub(super) flags: c_int,
 }
 
+/// The precision of the times that a call takes.
+#[derive(Clone, Copy)]
+#[cfg_attr(
+    not(target_arch = "x86_64"),
+    expect(dead_code, reason = "only x86-64 has the older calls")
+)]
+pub(super) enum TimeUnit {
+    Second,
+    Microsecond,
+    Nanosecond,
+}
+
 impl Caller {
     pub(super) fn path(self, address: u64) -> io::Result<PathBuf> {
         let mut bytes = [0; libc::PATH_MAX as usize];
@@ -35,15 +47,25 @@ impl Caller {
         Ok(OsStr::from_bytes(path.to_bytes()).into())
     }
 
-    /// Reads the times that `utimensat` takes.
-    pub(super) fn times(self, address: u64) -> io::Result<[Timespec; 2]> {
-        let mut times = [[0, UTIME_NOW].map(i64::to_ne_bytes); 2];
-        if address != 0 {
-            File::open(self.entry("mem"))?
-                .read_exact_at(times.as_flattened_mut().as_flattened_mut(), address)?;
-        }
-        let times = times.map(|time| time.map(i64::from_ne_bytes));
-        Ok(times.map(|[tv_sec, tv_nsec]| Timespec { tv_sec, tv_nsec }))
+    /// Reads a file's times of access and modification.
+    pub(super) fn times(self, address: u64, unit: TimeUnit) -> io::Result<[Timespec; 2]> {
+        let memory = File::open(self.entry("mem"))?;
+        let word = |index: u64| {
+            let mut bytes = [0; 8];
+            memory
+                .read_exact_at(&mut bytes, address.saturating_add(8 * index))
+                .map(|()| i64::from_ne_bytes(bytes))
+        };
+        let time = |index: u64| {
+            let (tv_sec, tv_nsec) = match unit {
+                _ if address == 0 => (0, UTIME_NOW),
+                TimeUnit::Second => (word(index)?, 0),
+                TimeUnit::Microsecond => (word(2 * index)?, word(2 * index + 1)?.saturating_mul(1000)),
+                TimeUnit::Nanosecond => (word(2 * index)?, word(2 * index + 1)?),
+            };
+            io::Result::Ok(Timespec { tv_sec, tv_nsec })
+        };
+        Ok([time(0)?, time(1)?])
     }
 
     /// Finds a file as the caller would. The descriptor gives no access to the file's content.
