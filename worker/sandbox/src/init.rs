@@ -44,7 +44,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::fs::{CWD, Mode, OFlags};
 use rustix::io::retry_on_intr;
-use rustix::process::{chdir, setsid, umask};
+use rustix::process::{chdir, umask};
 use rustix::thread::{CpuSet, sched_setaffinity};
 
 use cgroup::Cgroup;
@@ -101,7 +101,7 @@ fn supervise() -> io::Result<()> {
     let worker_end = ProcessEnd::of_parent()?;
     sys::reset_signals();
     // Start a new session, so that Ctrl-C in the worker's terminal does not reach the sandbox.
-    setsid()?;
+    sys::start_session()?;
     chdir("/")?;
     // Programs must be able to read the files that the init process creates for them, regardless of the worker's umask.
     umask(Mode::from_raw_mode(0o022));

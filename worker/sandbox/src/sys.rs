@@ -20,7 +20,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use libc::{c_char, c_int};
 use rustix::mount::MountFlags;
-use rustix::process::{Gid, Signal, Uid, set_parent_process_death_signal, setsid};
+use rustix::process::{Gid, Signal, Uid, set_parent_process_death_signal};
 use rustix::thread::{
     CapabilitySet, CapabilitySets, LinkNameSpaceType, move_into_link_name_space, set_thread_res_gid,
     set_thread_res_uid,
@@ -77,6 +77,12 @@ pub(crate) fn in_child(work: impl FnOnce() -> io::Result<()>) -> io::Result<()> 
             "a helper process was killed: {other:?}"
         ))),
     }
+}
+
+/// Starts a new session. gVisor returns 0 instead of its id, which the safe wrapper does not allow for.
+pub(crate) fn start_session() -> io::Result<()> {
+    // SAFETY: the call has no arguments.
+    check(unsafe { libc::setsid() }.into())
 }
 
 /// Resets all signals to their default action and unblocks them, because an executed program inherits both settings.
@@ -560,7 +566,7 @@ extern "C" fn child(execution: *mut libc::c_void) -> c_int {
 /// Sets up this process and executes the program. Returns only if a step fails.
 fn become_program(execution: &ExecParameters<'_>) -> Result<Infallible, (StartStep, c_int)> {
     join_groups(execution.groups).map_err(failed_at(StartStep::Group))?;
-    setsid().map_err(failed_at(StartStep::Session))?;
+    start_session().map_err(failed_at(StartStep::Session))?;
     if let Some(service) = &execution.service {
         // Join the pid namespace while the process still has the necessary privileges.
         move_into_link_name_space(service.children, Some(LinkNameSpaceType::ProcessID))

@@ -373,7 +373,13 @@ fn can_join(controls: &CgroupControls, granted: &mut GrantedLayers) -> bool {
 /// Sets the working directory and the resource limits that programs inherit.
 fn enter_work_directory(scratch: &ScratchSpace) -> io::Result<()> {
     rustix::process::fchdir(scratch.work())?;
-    rlimits::of_init().into_iter().try_for_each(|limit| limit.set())
+    rlimits::of_init()
+        .into_iter()
+        .try_for_each(|limit| match limit.set() {
+            // gVisor lacks this limit. The filter blocks message queues too.
+            Err(_) if limit.resource == libc::RLIMIT_MSGQUEUE => Ok(()),
+            set => set,
+        })
 }
 
 /// Makes the init the owner of the scratch directories, so that a program can only remove files that it created.
