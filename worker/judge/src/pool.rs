@@ -48,7 +48,9 @@ use crate::sandboxes::features::SandboxFeatures;
 use crate::sandboxes::gate::{EntryMode, HostSharing};
 use crate::sandboxes::isolation::host::{HostSettings, is_root_without_capabilities};
 use crate::sandboxes::isolation::{self, IsolationDecision, IsolationFlags, isolation_of};
-use crate::sandboxes::runner::{HostSandboxes, ProgramText, SandboxFailure, SandboxKind, SandboxSource};
+use crate::sandboxes::runner::{
+    HostResource, HostSandboxes, ProgramText, SandboxFailure, SandboxKind, SandboxSource,
+};
 use crate::sandboxes::{ThreadSandboxes, ToolchainSandboxes};
 use crate::user_cache::cache_directory;
 
@@ -80,8 +82,8 @@ struct PoolState {
     reports: ReportCache,
     /// Set if the pool takes turns on the cores with the pools of other processes.
     cores: OnceLock<CoreLocks>,
-    /// Every step holds this lock. A step that ran out of memory holds it exclusively for its second attempt.
-    memory: RwLock<()>,
+    /// Every step holds this lock. A step that met a shortage holds it exclusively for its second attempt.
+    steps: RwLock<()>,
 }
 
 /// The pool's data for a queued program.
@@ -197,7 +199,7 @@ impl SandboxPool {
             normal_permits: Arc::new(Semaphore::new(QUEUE_MAX)),
             reports: ReportCache::default(),
             cores: OnceLock::new(),
-            memory: RwLock::new(()),
+            steps: RwLock::new(()),
         });
         // If one sandbox fails to start, stop the threads of the other sandboxes.
         let containment = shared.start_threads(source).inspect_err(|_| shared.close())?;
@@ -514,7 +516,7 @@ impl PoolState {
                 slot.pin(cpu.filter(|_| !shares_host));
                 let began = Instant::now();
                 let result = (
-                    self.execute_within_memory(&mut slot, &task, turn.step, cores),
+                    self.execute_within_resources(&mut slot, &task, turn.step, cores),
                     began.elapsed(),
                 );
                 // Dropping the last reference frees the test set, which must not happen while the lock is held.
@@ -566,8 +568,8 @@ impl PoolState {
         }
     }
 
-    /// Executes a step. If the worker runs out of memory, repeats the step while no other step is running.
-    fn execute_within_memory(
+    /// Executes a step. If memory or processes run out, repeats the step while no other step is running.
+    fn execute_within_resources(
         &self,
         slot: &mut ThreadSandboxes,
         task: &ProgramContext,
@@ -575,25 +577,26 @@ impl PoolState {
         cores: Vec<HeldCore<'_>>,
     ) -> Result<StepResult, Failure> {
         let _within = task.span.enter();
-        let shared = self.memory.read();
-        if let Some(result) = self.execute(slot, task, step)? {
-            return Ok(result);
-        }
+        let shared = self.steps.read();
+        let resource = match self.execute(slot, task, step)? {
+            Ok(result) => return Ok(result),
+            Err(resource) => resource,
+        };
         drop(shared);
-        info!(target: LOG_TARGET, case = step.case, "memory is short, so a case is repeated alone");
+        info!(target: LOG_TARGET, case = step.case, ?resource, "a resource is short, so a case is repeated alone");
         let _cores = self.lock_all_cores(cores);
-        let _exclusive = self.memory.write();
+        let _exclusive = self.steps.write();
         let result = self.execute(slot, task, step)?;
-        Ok(result.unwrap_or_else(|| CaseRunOutcome::Failed(out_of_memory(task)).into()))
+        Ok(result.unwrap_or_else(|resource| CaseRunOutcome::Failed(shortage(resource, task)).into()))
     }
 
-    /// Executes a step once. Returns `None` if the worker or its host ran out of memory.
+    /// Executes a step once. The inner error is what the worker or its host ran out of.
     fn execute(
         &self,
         slot: &mut ThreadSandboxes,
         task: &ProgramContext,
         step: RunStep,
-    ) -> Result<Option<StepResult>, Failure> {
+    ) -> Result<Result<StepResult, HostResource>, Failure> {
         let (evaluation, cancellation) = (&task.evaluation, &task.evaluation.cancellation);
         let judge = JudgeTask {
             work: &evaluation.work,
@@ -617,8 +620,8 @@ impl PoolState {
                 .map_or(Err(StepInterruption::Cancelled), |_| judge.run(slot, step))
         };
         match std::panic::catch_unwind(AssertUnwindSafe(judge)) {
-            Ok(Ok(outcome)) => Ok(Some(outcome)),
-            Ok(Err(StepInterruption::OutOfMemory)) => Ok(None),
+            Ok(Ok(outcome)) => Ok(Ok(outcome)),
+            Ok(Err(StepInterruption::Shortage(resource))) => Ok(Err(resource)),
             Ok(Err(StepInterruption::Cancelled)) => Err(Failure::new(
                 FailureClass::Cancelled,
                 "the evaluation was cancelled",
@@ -641,8 +644,13 @@ fn closed() -> Failure {
     Failure::new(FailureClass::Cancelled, "the evaluation pool is closed")
 }
 
-/// Describes the infrastructure error for a program that does not fit into memory even when it runs alone.
-fn out_of_memory(task: &ProgramContext) -> SandboxFailure {
+/// Describes the infrastructure error for a program that lacks a resource even when it runs alone.
+fn shortage(resource: HostResource, task: &ProgramContext) -> SandboxFailure {
+    if resource == HostResource::Processes {
+        return SandboxFailure(
+            "other processes of the worker's user left the program too few threads".to_owned(),
+        );
+    }
     let limit = task.evaluation.work.limits.memory_bytes >> 20;
     let of_worker = roundhouse_sandbox::memory_limit_bytes();
     let of_worker = of_worker.map(|bytes| format!(", which may use {} MiB,", bytes >> 20));

@@ -48,7 +48,7 @@ use crate::output::{OutputReader, ReadResult};
 use crate::plan::step::{CaseRunOutcome, CompletedRun, FailureCause, RunPurpose, RunStep, StepResult};
 use crate::sandboxes::files::ProgramFiles;
 use crate::sandboxes::gate::{EntryMode, ExclusiveRunGate, RunOverlap};
-use crate::sandboxes::runner::{ProgramText, RunError, SandboxSlot, flow, unjudged};
+use crate::sandboxes::runner::{HostResource, ProgramText, RunError, SandboxSlot, flow, unjudged};
 use crate::sandboxes::{ThreadSandboxes, ToolchainSandboxes};
 
 const LOG_TARGET: &str = "roundhouse_worker::evaluate::judge";
@@ -145,8 +145,8 @@ impl SandboxResources {
 pub(crate) enum StepInterruption {
     /// The evaluation was cancelled, so there is no report.
     Cancelled,
-    /// The worker or its host ran out of memory. The step may succeed when no other step is running.
-    OutOfMemory,
+    /// The worker or its host ran out of something. The step may succeed when no other step is running.
+    Shortage(HostResource),
 }
 
 /// A program to judge.
@@ -216,7 +216,7 @@ impl JudgeTask<'_> {
                 Err(RunError::Unjudged(failure)) => {
                     return Ok(self.explained(CaseRunOutcome::Failed(failure)).into());
                 }
-                Err(RunError::OutOfMemory) => return Err(StepInterruption::OutOfMemory),
+                Err(RunError::Shortage(resource)) => return Err(StepInterruption::Shortage(resource)),
                 Err(RunError::Failed(failure)) => {
                     sandboxes.clear();
                     if tries == SANDBOX_TRIES {

@@ -497,7 +497,7 @@ async fn case_without_memory_is_repeated_alone() {
         others += running.fetch_sub(1, Ordering::SeqCst) - 1;
         match others {
             0 => wrote(asked.input),
-            _ => Err(RunError::OutOfMemory),
+            _ => Err(RunError::Shortage(HostResource::Memory)),
         }
     });
     let pool = pool(&sandboxes, 2);
@@ -510,7 +510,7 @@ async fn case_without_memory_is_repeated_alone() {
 #[tokio::test]
 async fn case_that_never_fits_is_an_infrastructure_error() {
     let sandboxes = FakeSandboxes::new(|asked| match asked.input {
-        "large" => Err(RunError::OutOfMemory),
+        "large" => Err(RunError::Shortage(HostResource::Memory)),
         input => wrote(input),
     });
     let judged = pool(&sandboxes, 1);

@@ -57,8 +57,15 @@ pub(crate) enum RunError {
     NotServed(String),
     /// The program finished, but the checker or the test itself failed. The sandbox can be reused.
     Unjudged(SandboxFailure),
-    /// The worker or its host ran out of memory before the program reached its own limit.
-    OutOfMemory,
+    /// The worker or its host ran out of something before the program reached its own limit.
+    Shortage(HostResource),
+}
+
+/// Something that all sandboxes of a host share.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum HostResource {
+    Memory,
+    Processes,
 }
 
 /// Builds the error for a run that got no verdict even though the sandbox is working.
@@ -254,7 +261,7 @@ impl SandboxRunner for HostSandbox {
         run: &RunParameters<'_>,
         stdout: &mut dyn FnMut(&[u8]) -> RunContinuation,
     ) -> Result<RunEnd, RunError> {
-        reject_out_of_memory(self.sandbox.run(run, stdout)?)
+        reject_shortage(self.sandbox.run(run, stdout)?)
     }
 
     fn run_and_collect(
@@ -269,7 +276,7 @@ impl SandboxRunner for HostSandbox {
         }
         let bytes_max = run.limits.output_bytes;
         let (end, collected) = self.sandbox.run_and_collect(run, wanted, bytes_max, stdout)?;
-        Ok((reject_out_of_memory(end)?, collected))
+        Ok((reject_shortage(end)?, collected))
     }
 
     fn begin<'l>(
@@ -286,14 +293,15 @@ impl SandboxRunner for HostSandbox {
         is_stopped: &dyn Fn() -> bool,
     ) -> Result<(RunEnd, Vec<u8>), RunError> {
         let (end, collected) = self.sandbox.finish(begun, &mut |_| flow(is_stopped))?;
-        Ok((reject_out_of_memory(end)?, collected))
+        Ok((reject_shortage(end)?, collected))
     }
 }
 
-/// Keeps a lack of memory from becoming a verdict, whether it ended a program, a compiler, a checker or a test.
-fn reject_out_of_memory(end: RunEnd) -> Result<RunEnd, RunError> {
+/// Keeps the host's shortage from becoming a verdict, whether it ended a program, a compiler, a checker or a test.
+fn reject_shortage(end: RunEnd) -> Result<RunEnd, RunError> {
     match end.crossed {
-        Some(CrossedLimit::HostMemory) => Err(RunError::OutOfMemory),
+        Some(CrossedLimit::HostMemory) => Err(RunError::Shortage(HostResource::Memory)),
+        Some(CrossedLimit::HostProcesses) => Err(RunError::Shortage(HostResource::Processes)),
         _ => Ok(end),
     }
 }
