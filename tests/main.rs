@@ -9,6 +9,7 @@ mod deploy;
 mod differential;
 mod fitting;
 mod hosts;
+mod kernels;
 mod python_package;
 mod real_data;
 mod real_model;

@@ -1,0 +1,49 @@
+#!/usr/bin/env bash
+# Tests the sandbox under the real kernels of older Debian releases: `tests/deploy/kernels.sh [RELEASE...]`.
+# It runs the bundled problems, the hostile programs and the cheats as root and as an ordinary user, with namespaces and
+# without. It needs what vm.sh needs, an amd64 host, and the shared data in ROUNDHOUSE_SHARED.
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+. deploy/script.sh
+
+# Runs in the machine. The arguments are the test programs of the sandbox, of the worker, and of the whole system.
+inside() {
+  local failed=() account namespaces
+  check() {
+    printf '\n== Linux %s, user %s, %s namespaces: %s\n' "$(uname -r)" "$account" "$namespaces" "$*"
+    local home
+    home="$(mktemp -d)" && chown "$account" "$home"
+    setpriv --reuid "$account" --regid "$account" --clear-groups env --chdir "$home" HOME="$home" "$@" ||
+      failed+=("user $account, $namespaces namespaces: $*")
+  }
+  for namespaces in with without; do
+    [[ $namespaces == with ]] || sysctl --quiet user.max_user_namespaces=0 user.max_pid_namespaces=0
+    for account in 0 4321; do
+      # shellcheck disable=SC2016
+      check sh -c '"$0" run --model reference >/dev/null && python3 "$1" baseline_results.json' \
+        "$ROUNDHOUSE_PROGRAMS/coordinator" "$PWD/deploy/release/check_first_run.py"
+      [[ $namespaces == without ]] || check "$1" --quiet
+      check "$2" --quiet judging::hostile functions::cheats
+      [[ $namespaces == without || $account != 0 ]] || check "$3" --quiet --include-ignored kernels::
+    done
+  done
+  [[ ${#failed[@]} == 0 ]] || fail "these checks failed:$(printf '\n  %s' "${failed[@]}")" "their output is above"
+}
+
+if [[ ${1:-} == --inside ]]; then
+  inside "${@:2}"
+  exit
+fi
+
+[[ -d ${ROUNDHOUSE_SHARED:-} ]] || fail "the hostile programs are missing" "set ROUNDHOUSE_SHARED, as CONTRIBUTING.md describes"
+[[ $# != 0 ]] || set -- bullseye bookworm
+built="$(cargo build --workspace --locked --tests --bins --message-format json-render-diagnostics)"
+programs=()
+for source in worker/sandbox/tests/sandbox/main.rs worker/tests/main.rs tests/main.rs; do
+  programs+=("$(grep -F "\"$PWD/$source\"" <<<"$built" | grep -oP '"executable":"\K[^"]*')")
+done
+ROUNDHOUSE_PROGRAMS="$(realpath "$target_dir/debug")"
+export ROUNDHOUSE_PROGRAMS ROUNDHOUSE_DISPOSABLE_HOST=1
+for release in "$@"; do
+  tests/deploy/vm.sh amd64 "$release" tests/deploy/kernels.sh --inside "${programs[@]}"
+done
