@@ -74,7 +74,7 @@ fn broken_language_is_found_before_calls() {
     fs::write(place.path().join("languages.toml"), language).unwrap();
     let command = format!("{} --language broken", run_command(&model));
     let ran = expect(78, &place, "ROUNDHOUSE_LANGUAGE_FILE=languages.toml", &command);
-    assert_has(&ran.stderr, "a correct `broken` program fails");
+    assert_has(&ran.stderr, "the trial program in `broken` failed");
     assert_eq!(model.calls_n(), 0);
 }
 

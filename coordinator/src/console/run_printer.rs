@@ -117,12 +117,6 @@ impl<W: Write> RunPrinter<W> {
         ProgressCounts {
             generated: done(self.reported.generated, self.before.generated, &self.generated),
             settled: done(self.reported.settled, self.before.settled, &self.judged),
-            // Errors alone would make a score of 0 % so far.
-            errors: if self.only_generates {
-                0
-            } else {
-                self.reported.errors
-            },
             ..self.reported
         }
     }

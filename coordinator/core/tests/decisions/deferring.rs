@@ -7,6 +7,18 @@ use crate::expected::*;
 use crate::spec::*;
 
 #[test]
+fn deferred_run_has_no_score_so_far() {
+    let mut bench = TestBench::serving(&spec(2, |_| {}), 1, 0);
+    bench.on(Event::JudgingDeferred { run: run() });
+    bench.fail(1, lease(1));
+    let view = bench.view();
+    assert_eq!(
+        (view.generated_n, view.passed_n + view.failed_n + view.errors_n),
+        (1, 0)
+    );
+}
+
+#[test]
 fn deferred_run_is_not_judged_after_a_restart() {
     let spec = spec(1, |_| {});
     let mut bench = TestBench::serving(&spec, 1, 1);

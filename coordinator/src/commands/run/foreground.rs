@@ -194,8 +194,10 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
             languages: languages_of(&self.spec),
             python: self.args.host.python.clone(),
             isolation: IsolationFlags {
-                // True when running the bundled problems with their reference solutions.
-                programs_are_ours: self.spec.data_set.path == BUNDLED
+                // True when running the bundled problems with their reference solutions. Programs from another
+                // machine are never trusted.
+                programs_are_ours: !self.args.judge_only
+                    && self.spec.data_set.path == BUNDLED
                     && self.spec.session.model == REFERENCE_MODEL
                     && self.spec.session.external.is_none(),
                 ..super::isolation_of(self.args)

@@ -205,7 +205,8 @@ fn check_mode(args: &RunArgs, spec: &RunSpec, jobs: &[JobRecord], path: &Path) -
         )),
         false if args.judge_only && ended_n < all_n => Err(exit_code::usage(format!(
             "the run has generated only {ended_n} of {all_n} samples\n\
-             hint: finish it where the model is, with `coordinator run --resume {}`",
+             hint: finish it where the model is, with `coordinator run --resume {}`\n\
+             hint: to judge only these samples, in a new run, use `--samples RUN_DIR --partial`",
             shell_path(path)
         ))),
         true | false => Ok(()),

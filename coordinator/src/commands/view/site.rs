@@ -227,7 +227,11 @@ impl SiteData {
         let page = match &*pair {
             Some(pair) => comparison::page(frame, [(&a.key, &of_a), (&b.key, &of_b)], pair, &files),
             None => {
-                let without = if of_a.summary.is_none() { a } else { b };
+                let without = if of_a.summary.is_none() || of_a.is_unjudged() {
+                    a
+                } else {
+                    b
+                };
                 comparison::without_results(frame, &without.key)
             }
         };

@@ -28,6 +28,7 @@ impl SandboxPool {
                 .deciding_failure()
                 .filter(|case| case.verdict != Verdict::WrongAnswer)
             {
+                Some(case) if case.verdict == Verdict::InternalError => case.stderr_tail.clone(),
                 Some(case) => format!("{} {}", case.verdict, case.stderr_tail),
                 None => return Ok(()),
             },
@@ -41,7 +42,7 @@ impl SandboxPool {
             _ => "put another installation of the language first on the PATH",
         };
         Err(format!(
-            "a correct `{language}` program fails in the sandbox on this host: {}\nhint: {hint}",
+            "the trial program in `{language}` failed: {}\nhint: {hint}",
             reason.trim_end()
         ))
     }

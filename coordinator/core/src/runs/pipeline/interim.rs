@@ -3,18 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use roundhouse_proto::{SessionEvent, Speaker, Usage};
+use roundhouse_proto::{ProblemSpec, SessionEvent, Speaker, Usage};
 
 use super::Run;
 use super::problem::ProblemState;
 use crate::views::details::{CallTotals, FirstSamples, InterimProblem, InterimResults};
+use crate::views::summary::ProblemOutcome;
 
 impl Run {
     pub(crate) fn interim_results(&self) -> InterimResults {
         let mut spending = BTreeMap::new();
         let problems = self.spec.problems.iter().zip(&self.problems);
         let problems = problems.map(|(spec, problem)| InterimProblem {
-            outcome: problem.outcome(spec),
+            outcome: self.interim_outcome(spec, problem),
             rounds_n: problem.rounds_ended().count(),
             calls: self.add_calls(problem, &mut spending),
             evaluation_ms: problem.final_evaluation().map_or(0, |job| job.busy_ms),
@@ -23,6 +24,15 @@ impl Run {
             spec: Arc::clone(&self.spec),
             problems: problems.collect(),
             spending,
+        }
+    }
+
+    /// Returns the outcome that counts toward the score so far. While judging is deferred, no sample can pass, so those
+    /// without a program would make a score of 0 %.
+    pub(super) fn interim_outcome(&self, spec: &ProblemSpec, problem: &ProblemState) -> ProblemOutcome {
+        match self.record.defers_judging && !self.is_over() {
+            true => ProblemOutcome::Open,
+            false => problem.outcome(spec),
         }
     }
 

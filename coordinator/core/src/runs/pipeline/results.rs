@@ -119,10 +119,8 @@ impl Run {
             reports_written: self.reports_written,
         };
         for (spec, problem) in self.spec.problems.iter().zip(&self.problems) {
-            match ProblemState::from(&problem.outcome(spec)) {
+            match ProblemState::from(&self.interim_outcome(spec, problem)) {
                 ProblemState::Open => {}
-                // Samples without a program would otherwise make a score of 0 % so far.
-                ProblemState::Failed if self.record.defers_judging && !self.is_over() => {}
                 ProblemState::Error => view.errors_n += 1,
                 ProblemState::Passed => view.passed_n += 1,
                 ProblemState::Failed => view.failed_n += 1,
