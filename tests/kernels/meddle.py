@@ -16,7 +16,7 @@ pipe, _ = os.pipe()
 
 def checked(result):
     if result == -1:
-        raise OSError(ctypes.get_errno())
+        raise OSError(ctypes.get_errno(), "failed")
 
 
 ON_FILE = {

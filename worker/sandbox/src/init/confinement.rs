@@ -101,7 +101,9 @@ impl AccessPolicy {
 
     /// Returns the policy for a sandbox that uses the host's file tree. Only the runtime and the scratch directory are
     /// accessible.
-    pub(super) fn of_host(read: Vec<PathBuf>, write: Vec<PathBuf>) -> Self {
+    pub(super) fn of_host(mut read: Vec<PathBuf>, write: Vec<PathBuf>) -> Self {
+        // Python's `mimetypes` fails if this file exists but cannot be read.
+        read.push("/etc/mime.types".into());
         Self {
             list: Vec::new(),
             read,

@@ -307,9 +307,14 @@ fn init_on_host(
         granted.layers.insert(SandboxLayer::OwnSharedMemory);
     }
     let mut environment = setup.environment.clone();
-    if environment.iter().all(|(name, _)| name != "TMPDIR") {
-        let temporary = home.join("temporary").display().to_string();
-        environment.push(("TMPDIR".to_owned(), temporary));
+    // Node.js does not start if OpenSSL's settings exist but cannot be read.
+    for (name, path) in [
+        ("TMPDIR", home.join("temporary")),
+        ("OPENSSL_CONF", "/dev/null".into()),
+    ] {
+        if environment.iter().all(|(known, _)| known != name) {
+            environment.push((name.to_owned(), path.display().to_string()));
+        }
     }
     Ok(InitState {
         processes: ProgramProcesses {
