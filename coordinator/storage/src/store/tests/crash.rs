@@ -97,6 +97,7 @@ fn commit_and_kill(dir: &Path, acks: u64, delay: Duration) -> u64 {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn sled_keeps_acknowledged_commits_after_kill() {
     let dir = tempfile::tempdir().unwrap();
     survives_kills(dir.path(), || {
