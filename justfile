@@ -16,7 +16,7 @@ lint:
 
 # Regenerates the wire code after a change to proto/schema.
 wire:
-    cargo run -p roundhouse-proto --features codegen --bin generate-wire
+    cargo run -p roundhouse-generator --features codegen
 
 # Builds portable Linux binaries for this architecture in dist/.
 dist:

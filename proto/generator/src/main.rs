@@ -1,4 +1,4 @@
-//! Generates `src/generated` from `schema/`. With `--check`, only reports whether the generated code is out of date.
+//! Generates `proto/src/generated` from `proto/schema`. With `--check`, only reports whether that code is out of date.
 //!
 //! The output is checked in, so that a build needs neither this program nor `protoc`. Messages and services are in
 //! separate files, because the services need the `rpc` feature and the messages do not.
@@ -11,7 +11,7 @@ use std::{env, fs};
 const PACKAGE: &str = "roundhouse.v1";
 const MESSAGES_FILE: &str = "roundhouse.v1.rs";
 const SERVICES_FILE: &str = "roundhouse.v1.rpc.rs";
-const WRITE_COMMAND: &str = "cargo run -p roundhouse-proto --features codegen --bin generate-wire";
+const WRITE_COMMAND: &str = "cargo run -p roundhouse-generator --features codegen";
 
 enum GeneratorMode {
     Write,
@@ -62,8 +62,8 @@ fn print_error(line: &str) {
 /// Writes or checks the generated files. Returns the list of outdated files, which is always empty when writing.
 fn run(task: &GeneratorMode) -> Result<Vec<PathBuf>, Box<dyn Error>> {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let generated = here.join("src/generated");
-    let files = generate(&here.join("schema"))?.map(|(name, text)| (generated.join(name), text));
+    let generated = here.with_file_name("src").join("generated");
+    let files = generate(&here.with_file_name("schema"))?.map(|(name, text)| (generated.join(name), text));
     let mut stale = Vec::new();
     for (path, text) in files {
         match task {
