@@ -1,6 +1,7 @@
 //! Source tree rules that the compiler cannot check.
 
 mod benchmarks;
+mod gate;
 mod layers;
 mod manual;
 mod operations;
