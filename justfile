@@ -8,7 +8,7 @@ quick:
 
 # Runs the slow tier of tests, which `cargo test` leaves out.
 slow:
-    cargo test --workspace -- --ignored --skip ::child_
+    bash .ci/slow
 
 # Checks the links in the API docs, which needs a separate compile pass.
 lint:
