@@ -44,8 +44,11 @@ fn run_command(model: &ModelServer) -> String {
 
 /// Returns the prefix of a command for which these system calls fail.
 fn without(calls: &str) -> String {
-    let script = workspace().join("tests/hosts/without_calls.py");
-    format!("{SYSTEM_PYTHON} '{}' {calls}", script.display())
+    let script = workspace().join("tests/support/imitate.py");
+    let calls = calls
+        .replace("unshare", "unshare=EPERM")
+        .replace("capset", "capset=EPERM");
+    format!("{SYSTEM_PYTHON} -I '{}' {calls}", script.display())
 }
 
 /// Runs a command after the prefix `host`, and checks its exit code.

@@ -77,7 +77,7 @@ impl ImitatedHost {
     /// Returns a command that runs `program` on this host.
     pub(super) fn command(&self, program: &Path) -> Command {
         let mut command = self.place.command(Path::new(SYSTEM_PYTHON));
-        command.args(["-I", "-c", include_str!("imitate.py"), self.kind.lacks]);
+        command.args(["-I", "-c", include_str!("../support/imitate.py"), self.kind.lacks]);
         if let Account::Ordinary = self.account {
             command.args(AS_OTHER_USER);
         }

@@ -12,6 +12,7 @@ import sys
 IS_X86 = os.uname().machine == "x86_64"
 CALLS = {
     "unshare": 272 if IS_X86 else 97,
+    "capset": 126 if IS_X86 else 91,
     "mount_setattr": 442,
     "landlock": 444,
 }
