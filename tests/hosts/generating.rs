@@ -131,6 +131,13 @@ fn judging_machine_needs_the_packages_of_tests() {
     let row = json!({"task_id": "a", "prompt": "def f():\n", "entry_point": "f", "test": test});
     fs::write(place.path().join("problems.jsonl"), row.to_string()).unwrap();
     expect(0, &place, "", &format!("{} --generate-only", run_command(&model)));
-    let ran = expect(1, &place, "", "coordinator evaluate --run baseline_outputs/run_*");
+    // The search for packages runs outside the sandbox, so it must import nothing from the run's directory.
+    fs::write(place.run_dir().join("importlib.py"), "raise SystemExit(1)").unwrap();
+    let ran = expect(
+        1,
+        &place,
+        "env -C baseline_outputs/run_*",
+        "coordinator evaluate --run .",
+    );
     assert_has(&ran.stderr, "the tests need `absent_package`");
 }

@@ -15,9 +15,12 @@ use crate::console::messages::warning;
 use crate::spec::benchmark::split;
 use crate::spec::inputs::ProblemOrigin;
 
-/// Returns the default install directory for an environment, or `None` if the user has no home directory.
+/// Returns the default install directory for an environment, or `None` if the user has no home directory or
+/// `id` is a path.
 pub fn default_directory(id: &str) -> Option<PathBuf> {
-    Some(cache_directory()?.join("environments").join(id))
+    // A stored run may come from another user, and must not choose an interpreter that this machine then starts.
+    let name = Path::new(id).file_name().filter(|name| *name == id)?;
+    Some(cache_directory()?.join("environments").join(name))
 }
 
 /// Returns the path of the interpreter in an environment directory.
@@ -90,4 +93,16 @@ pub fn warn_of_sockets(environment: &PythonEnvironment, flags: IsolationFlags) -
         warning!("{text}");
         text
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_id_cannot_leave_the_cache() {
+        for id in ["/tmp/run/own", "../../run/own", "..", ""] {
+            assert_eq!(default_directory(id), None, "{id}");
+        }
+    }
 }

@@ -34,6 +34,7 @@ const ANSWER_CHARS_MAX: usize = 300;
 /// starting the interpreter.
 const IDENTIFY: &str = r#"
 import os, sys
+sys.path = [path for path in sys.path if path]
 is_cpython = hasattr(sys, "implementation") and sys.implementation.name == "cpython"
 print("CPython" if is_cpython else __import__("platform").python_implementation())
 print(sys.version.split()[0])
@@ -284,6 +285,8 @@ impl Interpreter {
             return Ok(BTreeMap::new());
         }
         let mut question = Command::new(&self.executable);
+        // Python imports from its working directory, which may be a run directory from another user.
+        question.current_dir("/");
         let answer = query(question.args(["-c", LOCATE]).args(missing), &self.executable)?;
         let absences = answer
             .lines()
