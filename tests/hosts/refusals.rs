@@ -2,6 +2,7 @@
 
 use std::os::unix::fs::PermissionsExt;
 
+use roundhouse_tests::hub::MockHub;
 use roundhouse_tests::{json, printed_command};
 
 use super::*;
@@ -66,16 +67,42 @@ fn resumed_run_is_refused_before_calls() {
 }
 
 #[test]
-fn broken_language_is_found_before_calls() {
-    let (Some(place), model) = (place(), model()) else {
-        return;
-    };
+fn broken_language_is_found_before_calls_and_verdicts() {
+    let Some(place) = place() else { return };
+    let model = ModelServer::start(|_| ScriptedResponse::text("```\necho 1\n```"));
+    let host = "ROUNDHOUSE_LANGUAGE_FILE=languages.toml";
     let language = "[broken]\nextension = 'sh'\ncommand = 'sh'\nprobe = 'VERSION=1'\nrun = ['/nowhere']\nexample = ':'\n";
     fs::write(place.path().join("languages.toml"), language).unwrap();
     let command = format!("{} --language broken", run_command(&model));
-    let ran = expect(78, &place, "ROUNDHOUSE_LANGUAGE_FILE=languages.toml", &command);
+    let ran = expect(78, &place, host, &command);
     assert_has(&ran.stderr, "the trial program in `broken` failed");
     assert_eq!(model.calls_n(), 0);
+
+    expect(0, &place, host, &format!("{command} --generate-only"));
+    expect(
+        78,
+        &place,
+        host,
+        "coordinator evaluate --run baseline_outputs/run_*",
+    );
+    let report = expect(0, &place, "", "coordinator report baseline_outputs/run_*");
+    assert_has(&report.stdout, "No score");
+}
+
+#[test]
+fn downloaded_problems_are_checked_before_serving() {
+    let Some(place) = place() else { return };
+    let test = "import absent_package\ndef check(candidate):\n    assert candidate() == 1\n";
+    let row = json!({"task_id": "HumanEval/0", "prompt": "def f():\n", "entry_point": "f", "test": test});
+    let hub = MockHub::start();
+    hub.put("evalplus/humanevalplus", "test.jsonl", row.to_string());
+    let host = format!("HF_HUB_OFFLINE=0 HF_ENDPOINT={}", hub.url());
+    let command = "coordinator run --benchmark humaneval+:hub --model m --serve 'touch served {port}'";
+    assert_has(
+        &expect(1, &place, &host, command).stderr,
+        "the tests need `absent_package`",
+    );
+    assert!(!place.path().join("served").exists());
 }
 
 #[test]
@@ -88,6 +115,11 @@ fn worker_without_any_sandbox_is_not_restarted() {
         let ran = expect(78, &place, "setpriv --bounding-set=-all --inh-caps=-all", command);
         assert_has(&ran.stderr, "hint: start this as an ordinary user");
         assert!(!ran.stderr.contains("restarting"), "{}", ran.stderr);
+        let host = format!(
+            "{} setpriv --bounding-set=-kill --inh-caps=-all",
+            without("unshare")
+        );
+        assert_has(&expect(78, &place, &host, command).stderr, "--cap-add KILL");
     }
 }
 

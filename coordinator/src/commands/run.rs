@@ -219,7 +219,10 @@ async fn begin(
     let templates = templates(spec.prompts.as_deref())?;
     if inputs.check_before_download(spec)? && !args.dry_run {
         proof::before_download(args, inputs, &servers).await?;
-        check_models(args, inputs, &servers).await?;
+        // `--serve` loads its model only after the proof in the problems' own language and environment.
+        if args.served.is_none() {
+            check_models(args, inputs, &servers).await?;
+        }
     }
     let (loaded, mut source) = inputs.load()?;
     let id = loaded.info.layout.environment.as_ref().map(PythonEnvironment::id);

@@ -1,6 +1,7 @@
 //! Proves that this host can judge a run, before that run pays for a call, downloads data or loads a model.
 //!
-//! A run that does none of these leaves the check to its evaluation worker.
+//! `evaluate --run` needs the proof too, because it settles paid programs in place. Any other run leaves the check to
+//! its evaluation worker.
 
 use std::path::Path;
 

@@ -23,7 +23,7 @@ use super::{
     check_recording, deferred, endpoints, experiment, interpreter, method_file, model_check, print_loaded,
     proof, resolve_environment, served, toolchain, variable,
 };
-use crate::console::messages::{self, note, warning};
+use crate::console::messages::{self, hint, note, warning};
 use crate::console::{self, RunConsole, exit_code};
 use crate::server::PersistentState;
 use crate::spec::args::RunArgs;
@@ -93,11 +93,18 @@ pub(super) async fn run(args: &RunArgs, path: &Path) -> anyhow::Result<ExitCode>
             return Ok(ExitCode::SUCCESS);
         }
         let state = if has_errors {
-            "has no program left to judge"
+            "has ended with errors"
         } else {
             "is complete"
         };
-        return Ok(exit_code::nothing_to_do(format!("`{}` {state}", path.display())));
+        let code = exit_code::nothing_to_do(format!("`{}` {state}", path.display()));
+        if has_errors {
+            hint!(
+                "retry them with `coordinator run --resume {}`, which may call the model",
+                shell_path(path)
+            );
+        }
+        return Ok(code);
     }
     let servers = match &args.experiment {
         Some(part) => part.servers.clone(),
@@ -133,6 +140,10 @@ pub(super) async fn run(args: &RunArgs, path: &Path) -> anyhow::Result<ExitCode>
             interpreter::check_path(&args, &spec, &interpreter.executable, &data_dir, &resume)?;
         }
         deferred::check_needs(&spec, interpreter, toolchain.as_ref(), &data_dir)?;
+        if args.judge_only || spec.model_at != ModelAt::Offline {
+            let languages = foreground::languages_of(&spec);
+            proof::of_run(&args, interpreter, &languages, &servers, Some(&data_dir)).await?;
+        }
     }
     // The reports keep the run's language.
     let lang = args.spec.output.lang.unwrap_or(spec.lang);
@@ -158,18 +169,6 @@ pub(super) async fn run(args: &RunArgs, path: &Path) -> anyhow::Result<ExitCode>
             args.spec.method.choice = Some(MethodChoice::File(method));
         }
         served::check_resumed(&args, &spec)?;
-        if let Some(interpreter) = &interpreter
-            && spec.model_at != ModelAt::Offline
-        {
-            proof::of_run(
-                &args,
-                interpreter,
-                &foreground::languages_of(&spec),
-                &servers,
-                Some(&data_dir),
-            )
-            .await?;
-        }
         served::wait(&args, &spec.session.model)?;
         let completion = spec.session.completion.as_ref();
         let api = (

@@ -14,7 +14,8 @@ pub enum PoolError {
     /// Programs would have to run as root, because root lacks the capabilities to change the user.
     #[error(
         "programs are never run as root, and this root lacks the capabilities to give them another user\n\
-         hint: start this as an ordinary user, as with `docker run --user 1000:1000`, or leave out `--cap-drop`"
+         hint: start this as an ordinary user, as with `docker run --user 1000:1000`, or grant them: \
+         `--cap-add CHOWN --cap-add DAC_OVERRIDE --cap-add FOWNER --cap-add KILL --cap-add SETGID --cap-add SETUID`"
     )]
     CannotChangeUser,
     /// The host allows no sandbox at all. Contains the reason and hints.

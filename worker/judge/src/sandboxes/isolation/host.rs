@@ -108,9 +108,14 @@ impl HostSettings {
     }
 }
 
-/// Whether this process is root, but lacks a capability that it needs to give programs another user.
+/// Whether this process is root, but lacks a capability that it needs to run and stop programs as another user.
 pub(crate) fn is_root_without_capabilities() -> bool {
-    let needed = CapabilitySet::SETUID | CapabilitySet::SETGID | CapabilitySet::CHOWN;
+    let needed = CapabilitySet::SETUID
+        | CapabilitySet::SETGID
+        | CapabilitySet::CHOWN
+        | CapabilitySet::KILL
+        | CapabilitySet::FOWNER
+        | CapabilitySet::DAC_OVERRIDE;
     rustix::process::geteuid().is_root()
         && rustix::thread::capabilities(None).is_ok_and(|own| !own.effective.contains(needed))
 }
