@@ -28,7 +28,7 @@ pub fn state_dir_of(run_dir: &Path) -> anyhow::Result<PathBuf> {
         ),
         Err(_) => bail!(
             "`{}` is not a run directory that can be resumed: expected `{}` in it\n\
-             hint: run directories are named `OUTPUT_DIR/run_YYYYmmdd_HHMMSS`",
+             hint: run directories are named `OUTPUT_DIR/run_YYYYmmdd_HHMMSS`; a copy must include its hidden files",
             run_dir.display(),
             STATE_DIR
         ),
