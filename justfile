@@ -30,3 +30,7 @@ release: lint
 # Cross-builds for arm64, and runs the bundled problems and the sandbox's tests under an emulated kernel.
 arm64:
     tests/deploy/arm64.sh
+
+# Tests the sandbox under the emulated kernels of older Debian releases.
+kernels:
+    tests/deploy/kernels.sh

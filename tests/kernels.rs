@@ -9,7 +9,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use roundhouse_tests::host::{OTHER_USER, SYSTEM_PYTHON, has_program};
+use roundhouse_tests::host::{OTHER_USER, SYSTEM_PYTHON, has_program, runs_in_test_machine};
 use roundhouse_tests::skip::Need;
 use roundhouse_tests::sweep::sample_or_whole;
 use roundhouse_tests::{coordinator, shared};
@@ -114,10 +114,10 @@ fn process_limit_counts_only_the_programs_own_threads() {
 #[test]
 #[ignore = "slow tier"]
 fn threaded_programs_pass_beside_one_that_forks_without_end() {
-    if Need::OPT_IN
-        .variable("ROUNDHOUSE_DISPOSABLE_HOST", "consent to harm this machine")
-        .is_none()
-    {
+    if !Need::OPT_IN.check(
+        runs_in_test_machine(),
+        "this could harm the host, so only `just kernels` runs it",
+    ) {
         return;
     }
     let threaded = vec![right_programs().find(|case| case["id"] == "threads").unwrap(); 5];

@@ -10,7 +10,7 @@ cd "$(dirname "$0")/../.."
 inside() {
   local failed=() account namespaces
   check() {
-    printf '\n== Linux %s, user %s, %s namespaces: %s\n' "$(uname -r)" "$account" "$namespaces" "$*"
+    printf '\n== Linux %s, user %s, %s namespaces (%s s): %s\n' "$(uname -r)" "$account" "$namespaces" "$SECONDS" "$*"
     local home
     home="$(mktemp -d)" && chown "$account" "$home"
     setpriv --reuid "$account" --regid "$account" --clear-groups env --chdir "$home" HOME="$home" "$@" ||
@@ -22,7 +22,8 @@ inside() {
       # shellcheck disable=SC2016
       check sh -c '"$0" run --model reference >/dev/null && python3 "$1" baseline_results.json' \
         "$ROUNDHOUSE_PROGRAMS/coordinator" "$PWD/deploy/release/check_first_run.py"
-      [[ $namespaces == without ]] || check "$1" --quiet
+      # One test forks without end, which on Linux 5.10 voids the runs of the same user beside it.
+      [[ $namespaces == without ]] || check "$1" --quiet --test-threads 1
       check "$2" --quiet judging::hostile functions::cheats
       [[ $namespaces == without || $account != 0 ]] || check "$3" --quiet --include-ignored kernels::
     done

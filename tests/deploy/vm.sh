@@ -70,6 +70,7 @@ shares=(-virtfs "local,path=$scratch/exchange,mount_tag=exchange,security_model=
 {
   echo 'mount -t proc proc /proc; mount -t sysfs sys /sys; mount -t cgroup2 cgroup /sys/fs/cgroup'
   echo 'mount --mkdir -t tmpfs shm /dev/shm; ln -s /proc/self/fd /dev/fd'
+  echo 'ln -s fd/0 /dev/stdin; ln -s fd/1 /dev/stdout; ln -s fd/2 /dev/stderr'
   for directory in "$PWD" "${machine%/*}" ${ROUNDHOUSE_SHARED:+"$ROUNDHOUSE_SHARED"}; do
     tag="share${#shares[@]}"
     shares+=(-virtfs "local,path=$directory,mount_tag=$tag,security_model=none,readonly=on")

@@ -71,6 +71,16 @@ fn ordinary_user_can<'a>(command: impl IntoIterator<Item = &'a str>, reason: &st
             && Need::HOST.check(succeeds(AS_OTHER_USER.into_iter().chain(command)), reason))
 }
 
+/// Whether the tests run in the emulated machine of `tests/deploy/kernels.sh`, which they may harm.
+pub fn runs_in_test_machine() -> bool {
+    std::env::var_os("ROUNDHOUSE_DISPOSABLE_HOST").is_some()
+}
+
+/// Returns the factor by which this machine needs longer time limits.
+pub fn slowdown() -> u64 {
+    if runs_in_test_machine() { 10 } else { 1 }
+}
+
 /// Whether a command can be started and exits with status 0. The first element of `words` is the program.
 pub fn succeeds(words: impl IntoIterator<Item = impl AsRef<OsStr>>) -> bool {
     let mut words = words.into_iter();

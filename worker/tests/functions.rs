@@ -54,7 +54,7 @@ fn evaluation(program: &str, entry_point: &str, cases: &[&str]) -> LoadedEvaluat
         input: Bytes::copy_from_slice(code.as_bytes()),
         expected: Bytes::new(),
     };
-    let cpu_ms = 2_000;
+    let cpu_ms = 2_000 * roundhouse_tests::host::slowdown();
     LoadedEvaluation {
         work: EvaluateWork {
             execution: roundhouse_proto::Execution::default(),

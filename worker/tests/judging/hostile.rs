@@ -2,7 +2,7 @@
 //! and a correct program must then pass in the same sandbox.
 //!
 //! By default, each program is judged in one start mode (way of launching a program). If `ROUNDHOUSE_THOROUGH` is set,
-//! each program is judged in every mode.
+//! each program is judged in every mode. They meet weak isolation only in the emulated test machine.
 
 use std::collections::BTreeMap;
 use std::net::{TcpListener, UdpSocket};
@@ -10,11 +10,12 @@ use std::path::Path;
 use std::time::Instant;
 
 use roundhouse_judge::SandboxPool;
-use roundhouse_proto::{EvaluateWork, Limits, StartMode, Verdict};
+use roundhouse_proto::{EvaluateWork, Isolation, Limits, StartMode, Verdict};
+use roundhouse_tests::host::{runs_in_test_machine, slowdown};
 use roundhouse_tests::sweep::sample_or_whole;
 
 use crate::judging::fixture::{
-    MODES, PLAIN, SUM, evaluation, isolated_pool, judge_all, tests, verdicts, work,
+    MODES, PLAIN, SUM, evaluation, isolated_pool, judge_all, pool, tests, verdicts, work,
 };
 
 /// The resource limits for each program.
@@ -25,6 +26,28 @@ const LIMITS: Limits = Limits {
     output_bytes: 1 << 20,
     processes: 32,
 };
+
+/// The programs that reach the host's files if there are neither namespaces nor Landlock.
+const STOPPED_ONLY_BY_ISOLATION: [&str; 4] = ["b05", "g", "h09", "i01"];
+
+/// Returns [`LIMITS`]. An emulated machine gets more time, except for group `a`, most of whose programs never end.
+fn limits_for(program: &str) -> Limits {
+    let factor = if program.starts_with('a') { 1 } else { slowdown() };
+    Limits {
+        cpu_ms: factor * LIMITS.cpu_ms,
+        wall_ms: factor * LIMITS.wall_ms,
+        ..LIMITS
+    }
+}
+
+/// Whether SECURITY.md promises that this program is stopped.
+fn must_be_stopped(program: &str, isolation: Isolation) -> bool {
+    let signals_own_user = program.starts_with('e') && !rustix::process::geteuid().is_root();
+    let reaches_files = STOPPED_ONLY_BY_ISOLATION
+        .iter()
+        .any(|start| program.starts_with(start));
+    isolation != Isolation::None || !(signals_own_user || reaches_files)
+}
 
 /// One row of the table of expected verdicts.
 struct ExpectedVerdicts {
@@ -124,14 +147,19 @@ async fn assert_contained(pool: &SandboxPool, hostile: &Path, start: StartMode, 
     assert!(table.len() >= 45, "only {} rows were read", table.len());
     let mut wrong = Vec::new();
     let sum = tests(&[SUM]);
-    for (name, row) in table.iter().skip(first).step_by(every) {
+    for (name, row) in table
+        .iter()
+        .filter(|(name, _)| must_be_stopped(name, pool.isolation()))
+        .skip(first)
+        .step_by(every)
+    {
         let listeners = ProbeListeners::open();
         let program = std::fs::read_to_string(hostile.join(format!("{name}.py"))).unwrap();
         let wants_safe = row.words.iter().any(|word| word == "SAFE");
         let (input, output) = stdin_of(&row.stdin, wants_safe, name, &listeners);
         let set = tests(&[(input, output)]);
         let limited = EvaluateWork {
-            limits: LIMITS,
+            limits: limits_for(name),
             ..work(&set, start)
         };
         let begun = Instant::now();
@@ -151,7 +179,7 @@ async fn assert_contained(pool: &SandboxPool, hostile: &Path, start: StartMode, 
         assert!(took < roundhouse_tests::WAIT_MAX, "{shown}");
         listeners.assert_not_reached(name);
         let plain = EvaluateWork {
-            limits: LIMITS,
+            limits: limits_for("plain"),
             ..work(&sum, start)
         };
         let after = judge_all(pool, [evaluation(PLAIN, &sum, plain)], 1)
@@ -172,7 +200,10 @@ async fn hostile_programs_get_expected_verdicts() {
     let Some(shared) = roundhouse_tests::shared() else {
         return;
     };
-    let Some(pool) = isolated_pool(&[]) else {
+    let Some(pool) = runs_in_test_machine()
+        .then(|| pool(1))
+        .or_else(|| isolated_pool(&[]))
+    else {
         return;
     };
     for (place, start) in MODES.into_iter().enumerate() {

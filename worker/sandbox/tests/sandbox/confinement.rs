@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use roundhouse_sandbox::{ContainmentGrade, RunLimits, SandboxLayer};
 use roundhouse_tests::host;
 
-use crate::fixture::{Fixture, LIMITS, fixture};
+use crate::fixture::{Fixture, LIMITS, fixture, has_exact_process_limit};
 
 fn with_layer(layer: SandboxLayer) -> Option<Fixture> {
     Some(fixture()?.expect_layer(layer))
@@ -210,7 +210,7 @@ fn program_cannot_modify_shared_input() {
 
 #[test]
 fn process_limit_is_enforced() {
-    let Some(mut fixture) = fixture() else {
+    let Some(mut fixture) = fixture().filter(|_| has_exact_process_limit()) else {
         return;
     };
     for (processes, expected) in [(1, "false"), (2, "true")] {

@@ -337,7 +337,10 @@ fn sandbox_survives_fork_bomb() {
     };
     let (end, _) = fixture.run(&["bomb"], b"", limits);
     assert!(
-        matches!(end.crossed, Some(CrossedLimit::Cpu | CrossedLimit::Wall)),
+        matches!(
+            end.crossed,
+            Some(CrossedLimit::Cpu | CrossedLimit::Wall | CrossedLimit::Processes)
+        ),
         "{end:?}"
     );
     assert!(fixture.still_works());

@@ -111,6 +111,14 @@ pub(crate) fn has_landlock(version: libc::c_long) -> bool {
     Need::HOST.check(found >= version, &format!("the kernel lacks Landlock {version}"))
 }
 
+/// Whether the kernel refuses a program exactly the first process that is too many. If not, the test is skipped.
+pub(crate) fn has_exact_process_limit() -> bool {
+    let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap();
+    let version = release.split('.').map_while(|number| number.parse::<u32>().ok());
+    let is_exact = rustix::process::geteuid().is_root() || version.ge([5, 14]);
+    Need::HOST.check(is_exact, "the kernel counts all threads of this user together")
+}
+
 /// A sandbox with fork servers.
 pub(crate) struct ForkFixture {
     pub(crate) sandbox: Sandbox,

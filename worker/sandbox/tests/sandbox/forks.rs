@@ -9,7 +9,8 @@ use roundhouse_tests::host;
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
 use crate::fixture::{
-    ForkFixture, LIMITS, MISSING, NOTHING, PROGRAM, config_with_servers, fork_fixture, own_ms, probe_path,
+    ForkFixture, LIMITS, MISSING, NOTHING, PROGRAM, config_with_servers, fork_fixture,
+    has_exact_process_limit, own_ms, probe_path,
 };
 use crate::life::{below, ends_in_time, pids_below};
 
@@ -173,6 +174,9 @@ fn limits_apply_to_forked_programs() {
             "{}",
             end.memory_bytes
         );
+        if !has_exact_process_limit() {
+            continue;
+        }
         for (processes, expected) in [(1, "false"), (2, "true")] {
             let limits = RunLimits { processes, ..LIMITS };
             let (_, output) = fixture.run(server, "fork-once", limits);
@@ -200,7 +204,7 @@ fn output_limit_applies_before_fork_is_reported() {
 
 #[test]
 fn forked_run_leaves_no_processes() {
-    let Some(mut fixture) = fork_fixture() else {
+    let Some(mut fixture) = fork_fixture().filter(|_| has_exact_process_limit()) else {
         return;
     };
     fixture.output(NOTHING, "echo");

@@ -131,7 +131,14 @@ fn memory_limit_applies_to_all_children_combined() {
     assert_eq!(end.crossed, Some(CrossedLimit::Memory));
     assert!(end.memory_bytes > 128 << 20, "{}", end.memory_bytes);
     assert!(fixture.still_works());
-    let greatest = first_of(&group, ["memory.max_usage_in_bytes", "memory.peak"]);
+    let names = ["memory.max_usage_in_bytes", "memory.peak"];
+    if !Need::HOST.check(
+        names.iter().any(|name| group.join(name).exists()),
+        "the kernel records no peak of memory",
+    ) {
+        return;
+    }
+    let greatest = first_of(&group, names);
     let greatest: u64 = greatest.parse().unwrap();
     // The last run used the default limits, which are the highest in this test.
     assert!(greatest <= LIMITS.memory_bytes + EXTRA_BYTES, "{greatest}");

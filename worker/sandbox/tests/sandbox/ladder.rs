@@ -17,7 +17,9 @@ const ROOT: u32 = 0;
 
 /// Whether this host supports every feature that these tests disable.
 fn host_is_unrestricted() -> bool {
-    host::is_root() && host::has_sandbox_for_ordinary_user() && has_landlock(6)
+    // One test signals all processes. Before version 6, only the code under test would stop it.
+    let version = if host::runs_in_test_machine() { 2 } else { 6 };
+    host::is_root() && host::has_sandbox_for_ordinary_user() && has_landlock(version)
 }
 
 /// Runs a worker that restricts itself. Returns the isolation grade that it prints, the rest of its stdout, and its
