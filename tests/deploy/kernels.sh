@@ -20,8 +20,7 @@ inside() {
     [[ $namespaces == with ]] || sysctl --quiet user.max_user_namespaces=0 user.max_pid_namespaces=0
     for account in 0 4321; do
       # shellcheck disable=SC2016
-      check sh -c '"$0" run --model reference >/dev/null && python3 "$1" baseline_results.json' \
-        "$ROUNDHOUSE_PROGRAMS/coordinator" "$PWD/deploy/release/check_first_run.py"
+      check sh -c '"$0" run --model reference --lang en | grep "Pass@1.*(13/14)"' "$ROUNDHOUSE_PROGRAMS/coordinator"
       # One test forks without end, which on Linux 5.10 voids the runs of the same user beside it.
       [[ $namespaces == without ]] || check "$1" --quiet --test-threads 1
       check "$2" --quiet judging::hostile functions::cheats

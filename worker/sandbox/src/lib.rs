@@ -33,6 +33,8 @@
 //! host allows them), the permanent removal of all capabilities, Landlock rules, a seccomp filter, resource limits, and
 //! a cgroup for all of the program's processes (if the host has a writable cgroup; see `init::cgroup`).
 //!
+//! Without namespaces, the init also decides the calls that Landlock does not cover (`init::broker`).
+//!
 //! The sandbox tries to apply each layer. A [`Containment`] lists the layers that took effect and gives an overall
 //! [`ContainmentGrade`].
 //!

@@ -17,6 +17,7 @@ use rustix::fs::CWD;
 use rustix::mount::{MountFlags, UnmountFlags, mount_bind, mount_remount, unmount};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
+use super::kernel;
 use super::mounts::{PLAIN, READ_ONLY, hide_directory, mount_new};
 use crate::files::{DIRECTORY, open_at};
 use crate::sys;
@@ -56,10 +57,11 @@ pub(super) fn mount(programs: BorrowedFd<'_>, tree: BorrowedFd<'_>) -> io::Resul
 
 fn mount_here() -> io::Result<()> {
     let (place, flags) = (Path::new(MOUNT_POINT), READ_ONLY | MountFlags::NOEXEC);
-    // These options need Linux 5.8.
-    if mount_new("proc", place, flags, "subset=pid,hidepid=ptraceable").is_err() {
-        mount_new("proc", place, flags, "hidepid=2")?;
-    }
+    let options = match kernel::is_at_least([5, 8]) {
+        true => "subset=pid,hidepid=ptraceable",
+        false => "hidepid=2",
+    };
+    mount_new("proc", place, flags, options)?;
     if place.join("stat").exists() {
         // Before Linux 5.7, only a remount applies options. If it fails, programs also see the program init.
         let _ = mount_remount(place, flags, "hidepid=2");

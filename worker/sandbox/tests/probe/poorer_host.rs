@@ -113,6 +113,7 @@ fn restrict_system_calls(taken: &str) {
             0x7e02_0000,
         ),
         "landlock" => (absent(&landlock), 0),
+        "newer-calls" => ([absent(&landlock), absent(&[SYS_mount_setattr])].concat(), 0),
         "seccomp" => (refused(&[SYS_seccomp]), 0),
         "docker-and-landlock" => (
             [refused(&namespaces), refused(&mounts), absent(&landlock)].concat(),

@@ -7,9 +7,11 @@
 use std::process::Command;
 
 use roundhouse_tests::host;
+use roundhouse_tests::skip::Need;
 
 use crate::confinement::FILTERED;
 use crate::fixture::{has_landlock, probe_path};
+use crate::own_proc::allows_proc;
 
 /// An unprivileged user that owns no files.
 const USER: u32 = 1234;
@@ -203,6 +205,46 @@ fn missing_layer_lowers_the_isolation_grade() {
             format!("done\n{STILL_WORKS}"),
             "{taken} as {user}: {reason}"
         );
+    }
+}
+
+#[test]
+fn older_kernel_gets_read_only_submounts_and_no_system_files_in_proc() {
+    if !(host::is_root() && host::has_sandbox_for_ordinary_user() && allows_proc()) {
+        return;
+    }
+    // A user namespace may not lift the host's `noexec`, and the table of mounts escapes the space.
+    let (outer, inner) = ("/usr/lib/locale", "/usr/lib/locale/a b");
+    if !Need::HOST.check(
+        std::path::Path::new(outer).is_dir(),
+        &format!("`{outer}` is missing"),
+    ) {
+        return;
+    }
+    let script = format!(
+        "mount -t tmpfs none {outer} && mkdir '{inner}' && mount -t tmpfs -o noexec,noatime none '{inner}' && \
+         exec setarch --uname-2.6 \"$0\" under newer-calls \"$@\""
+    );
+    for user in [ROOT, USER] {
+        for (command, expected) in [
+            (&["write", outer, inner, "/", "."][..], r#"["."]"#),
+            (
+                &["see", inner, "/proc/1", "/proc/sys/kernel", "/dev/fd/0"],
+                r#"["/usr/lib/locale/a b", "/dev/fd/0"]"#,
+            ),
+            (&["read", "/proc/version"], ""),
+        ] {
+            let mut worker = Command::new("unshare");
+            worker.args(["--mount", "sh", "-c", &script, probe_path(), &user.to_string()]);
+            let ended = worker.args(command).output().unwrap();
+            let output = String::from_utf8_lossy(&ended.stdout);
+            assert!(output.starts_with(FULL), "{user}: {ended:?}");
+            assert_eq!(
+                Vec::from_iter(output.lines().skip(1)),
+                [expected, STILL_WORKS],
+                "{user}: {ended:?}"
+            );
+        }
     }
 }
 

@@ -10,7 +10,7 @@ use roundhouse_tests::skip::Need;
 use crate::fixture::{Fixture, LIMITS, NOTHING, PROGRAM, fixture, fork_fixture, has_landlock, probe_path};
 
 /// Whether the host supports giving programs a `/proc`. If not, the test is skipped.
-fn allows_proc() -> bool {
+pub(crate) fn allows_proc() -> bool {
     let mount_proc = "unshare --user --map-root-user --pid --fork --mount-proc true";
     host::has_sandbox()
         && Need::HOST.check(
