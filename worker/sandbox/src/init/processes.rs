@@ -293,6 +293,8 @@ impl ProgramProcesses {
             children
         };
         let mut pending = VecDeque::from(children(own_pid()));
+        // gVisor lists each thread of a child.
+        let mut seen_threads = BTreeSet::new();
         std::iter::from_fn(move || {
             loop {
                 let (parent, pid) = pending.pop_front()?;
@@ -300,7 +302,9 @@ impl ProgramProcesses {
                     .stat(pid)
                     .or_else(|| (parent == own_pid()).then(|| ProcessStat::of_hidden_child(pid)));
                 // The number may have been reused since the list was read.
-                if let Some(stat) = stat.filter(|stat| stat.parent == parent) {
+                if let Some(stat) = stat.filter(|stat| stat.parent == parent && !seen_threads.contains(&pid))
+                {
+                    seen_threads.extend(self.threads(pid));
                     pending.extend(children(pid));
                     return Some((pid, stat));
                 }
@@ -321,12 +325,16 @@ impl ProgramProcesses {
 
     /// Reads a file of each thread of a process. Skips any thread that has exited in the meantime.
     fn read_of_threads(&self, pid: ProcessId, name: &str) -> impl Iterator<Item = Vec<u8>> {
-        let directory = self
-            .proc
+        self.threads(pid)
+            .filter_map(move |thread| self.read(&format!("{pid}/task/{thread}/{name}")))
+    }
+
+    fn threads(&self, pid: ProcessId) -> impl Iterator<Item = ProcessId> {
+        let open = move |proc| open_at(proc, format!("{pid}/task"), DIRECTORY);
+        self.proc
             .iter()
-            .flat_map(move |proc| open_at(proc, format!("{pid}/task"), DIRECTORY));
-        let threads = directory.flat_map(|directory| numbered_entries(&directory));
-        threads.filter_map(move |thread| self.read(&format!("{pid}/task/{thread}/{name}")))
+            .flat_map(open)
+            .flat_map(|directory| numbered_entries(&directory))
     }
 
     fn read(&self, path: &str) -> Option<Vec<u8>> {
