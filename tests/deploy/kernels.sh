@@ -21,10 +21,10 @@ inside() {
     for account in 0 4321; do
       # shellcheck disable=SC2016
       check sh -c '"$0" run --model reference --lang en | grep "Pass@1.*(13/14)"' "$ROUNDHOUSE_PROGRAMS/coordinator"
-      # One test forks without end, which on Linux 5.10 voids the runs of the same user beside it.
+      # Some tests fork without end, which would starve the tests beside them.
       [[ $namespaces == without ]] || check "$1" --quiet --test-threads 1
       check "$2" --quiet judging::hostile functions::cheats
-      [[ $namespaces == without || $account != 0 ]] || check "$3" --quiet --include-ignored kernels::
+      [[ $namespaces == without || $account != 0 ]] || check "$3" --quiet --test-threads 1 --include-ignored kernels::
     done
   done
   [[ ${#failed[@]} == 0 ]] || fail "these checks failed:$(printf '\n  %s' "${failed[@]}")" "their output is above"
