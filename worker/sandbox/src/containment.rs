@@ -141,6 +141,10 @@ pub struct Containment {
     pub reason: Option<String>,
     /// The kernel's Landlock version, or 0 if Landlock is unavailable.
     pub landlock_version: u32,
+    /// Whether another user can be allowed to open a pipe by its path, which gVisor refuses.
+    pub host_shares_pipes: bool,
+    /// Whether every user can write to the host's `/dev/shm`.
+    pub host_shares_memory: bool,
 }
 
 impl Containment {
@@ -180,7 +184,14 @@ impl Containment {
         let features = [
             ("`/dev/stdin`", has_namespaces && !has(SandboxLayer::OwnProc)),
             ("`/tmp` outside `$TMPDIR`", relies_on_landlock),
-            ("`multiprocessing`", lacks_broker),
+            (
+                "`/dev/stdout`",
+                has(SandboxLayer::InitOutOfReach) && !self.host_shares_pipes,
+            ),
+            (
+                "`multiprocessing`",
+                lacks_broker || !(has(SandboxLayer::OwnSharedMemory) || self.host_shares_memory),
+            ),
             ("`chmod`", lacks_broker),
             (
                 "`rename` between directories",
@@ -224,6 +235,8 @@ mod tests {
             layers: kept.collect(),
             reason: None,
             landlock_version,
+            host_shares_pipes: true,
+            host_shares_memory: true,
         }
     }
 
@@ -260,6 +273,35 @@ mod tests {
         assert_eq!(host(&[RestrictedSignals], 5), ContainmentGrade::None);
         assert_eq!(host(&[Landlock], 0), ContainmentGrade::None);
         assert_eq!(host(&[SystemCallFilter], 7), ContainmentGrade::None);
+    }
+
+    #[test]
+    fn what_right_programs_cannot_use_is_named() {
+        use ContainmentLevel::{Limits, Namespaces};
+        use SandboxLayer::*;
+        let temporary = "`/tmp` outside `$TMPDIR`";
+        let only_filter = without(Limits, &[Landlock, OwnSharedMemory], 0);
+        let gvisor = Containment {
+            host_shares_pipes: false,
+            host_shares_memory: false,
+            ..only_filter.clone()
+        };
+        for (containment, expected) in [
+            (without(Namespaces, &[Landlock], 1), &[][..]),
+            (without(Namespaces, &[OwnProc], 7), &["`/dev/stdin`"]),
+            (
+                without(Limits, &[], 1),
+                &[temporary, "`rename` between directories"],
+            ),
+            (
+                without(Limits, &[OwnSharedMemory], 7),
+                &[temporary, "`multiprocessing`", "`chmod`"],
+            ),
+            (only_filter, &[]),
+            (gvisor, &["`/dev/stdout`", "`multiprocessing`"]),
+        ] {
+            assert_eq!(containment.unsupported(), expected, "{containment:?}");
+        }
     }
 
     #[test]

@@ -13,6 +13,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
+use rustix::fs::Mode;
 use serde::{Deserialize, Serialize};
 
 use crate::channel::{self, MessageChannel, wait_readable};
@@ -429,6 +430,10 @@ impl Sandbox {
                 layers: BTreeSet::new(),
                 reason: None,
                 landlock_version: sys::landlock_version().unwrap_or(0),
+                host_shares_pipes: io::pipe()
+                    .is_ok_and(|(_, end)| rustix::fs::fchmod(end, Mode::WOTH).is_ok()),
+                host_shares_memory: rustix::fs::stat("/dev/shm")
+                    .is_ok_and(|found| Mode::from_raw_mode(found.st_mode).contains(Mode::WOTH)),
             },
             buffer: Vec::new(),
             runs: 0,

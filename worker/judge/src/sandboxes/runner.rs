@@ -542,6 +542,8 @@ mod tests {
                 layers: [].into(),
                 reason: None,
                 landlock_version: 0,
+                host_shares_pipes: true,
+                host_shares_memory: true,
             }
         }
 

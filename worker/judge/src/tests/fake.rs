@@ -103,6 +103,8 @@ impl SandboxRunner for FakeSandbox {
             layers: [].into(),
             reason: None,
             landlock_version: 0,
+            host_shares_pipes: true,
+            host_shares_memory: true,
         }
     }
 

@@ -14,6 +14,8 @@ fn found(level: ContainmentLevel, missing: &[SandboxLayer], reason: Option<&str>
         level,
         layers: kept.collect(),
         reason: reason.map(str::to_owned),
+        host_shares_pipes: true,
+        host_shares_memory: true,
         landlock_version: if missing.contains(&SandboxLayer::Landlock) {
             0
         } else {
