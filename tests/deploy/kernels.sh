@@ -23,7 +23,8 @@ inside() {
       check sh -c '"$0" run --model reference --lang en | grep "Pass@1.*(13/14)"' "$ROUNDHOUSE_PROGRAMS/coordinator"
       # Some tests fork without end, which would starve the tests beside them.
       [[ $namespaces == without ]] || check "$1" --quiet --test-threads 1
-      check "$2" --quiet judging::hostile functions::cheats
+      check "$2" --quiet judging::hostile
+      check python3 "$PWD/tests/deploy/cheats.py"
       [[ $namespaces == without || $account != 0 ]] || check "$3" --quiet --test-threads 1 --include-ignored kernels::
     done
   done
