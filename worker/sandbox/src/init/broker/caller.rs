@@ -79,11 +79,15 @@ impl Caller {
             address => self.path(address)?,
         };
         let has = |flag: c_int| file.flags & flag != 0;
-        let path = match path.strip_prefix("/proc/self") {
-            Ok(rest) => self.entry("").join(rest),
-            Err(_) if !path.as_os_str().is_empty() => directory.join(path),
-            Err(_) if has(libc::AT_EMPTY_PATH) => directory,
-            Err(_) => return Err(Errno::NOENT.into()),
+        // The broker would find its own files under these names.
+        let callers_own = [("/proc/self", ""), ("/proc/thread-self", ""), ("/dev/fd", "fd")]
+            .into_iter()
+            .find_map(|(prefix, entry)| Some(self.entry(entry).join(path.strip_prefix(prefix).ok()?)));
+        let path = match callers_own {
+            Some(path) => path,
+            None if !path.as_os_str().is_empty() => directory.join(path),
+            None if has(libc::AT_EMPTY_PATH) => directory,
+            None => return Err(Errno::NOENT.into()),
         };
         let mut flags = OFlags::PATH;
         flags.set(OFlags::NOFOLLOW, has(libc::AT_SYMLINK_NOFOLLOW));
