@@ -8,6 +8,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::os::fd::OwnedFd;
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use rustix::event::poll;
@@ -275,7 +276,8 @@ impl ProgramProcesses {
 
     /// Whether the kernel was built with lists of each thread's children.
     fn lists_children(&self) -> bool {
-        self.read("thread-self/children").is_some()
+        static LISTS_CHILDREN: OnceLock<bool> = OnceLock::new();
+        *LISTS_CHILDREN.get_or_init(|| self.read("thread-self/children").is_some())
     }
 
     /// Finds the descendants of this process without reading about the host's other processes.
