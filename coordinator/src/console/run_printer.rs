@@ -42,7 +42,7 @@ pub struct RunPrinter<W: Write> {
     console: RunConsole<W>,
     bars: Bars,
     spec: Arc<RunSpec>,
-    /// [`RunSpec::only_judges`], which takes linear time.
+    /// Whether all programs exist already.
     only_judges: bool,
     /// Counts of the problems that were already done before the first progress event.
     before: ProgressCounts,
@@ -87,6 +87,11 @@ impl<W: Write> RunPrinter<W> {
     /// Leaves out the evaluation step, and the warning about early failures, which is a share of the verdicts.
     pub fn omit_evaluation(&mut self) {
         (self.only_generates, self.has_warned) = (true, true);
+    }
+
+    /// Leaves out the generation step, which has taken place elsewhere.
+    pub fn omit_generation(&mut self) {
+        self.only_judges = true;
     }
 
     /// Prints a line to stderr.

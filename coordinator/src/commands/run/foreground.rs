@@ -130,6 +130,8 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
         };
         if args.generate_only {
             printer.omit_evaluation();
+        } else if args.judge_only {
+            printer.omit_generation();
         }
         let mut resume = resume_command(args, run_dir.path(), &servers);
         if let (Some(python), None) = (&args.host.python, &args.experiment) {
