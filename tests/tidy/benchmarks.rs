@@ -12,9 +12,10 @@ use roundhouse_tests::workspace;
 use super::layers::{is, modules, without_tests};
 
 /// The source directories of the crates to check.
-const CRATES: [&str; 5] = [
+const CRATES: [&str; 6] = [
     "proto/src",
     "worker/src",
+    "worker/answers/src",
     "worker/judge/src",
     "worker/sandbox/src",
     "coordinator/results/src",

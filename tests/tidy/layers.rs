@@ -10,12 +10,13 @@ use proc_macro2::{Delimiter, TokenStream, TokenTree};
 use roundhouse_tests::workspace;
 
 /// The crates' directories, from the highest layer to the lowest.
-const CRATES: [&str; 11] = [
+const CRATES: [&str; 12] = [
     "coordinator",
     "coordinator/results",
     "coordinator/storage",
     "coordinator/core",
     "worker",
+    "worker/answers",
     "worker/judge",
     "worker/sandbox",
     "proto/dataset",

@@ -4,26 +4,16 @@
 //! events that the coordinator stores. [`session`] makes the decisions without any I/O, and [`driver`] performs the
 //! actions that the session requests. This module never runs programs.
 
-pub mod assembly;
 pub mod asserts;
 pub mod cases;
 pub mod driver;
-pub mod extraction;
-mod fence;
-mod first_rules;
-pub mod joined;
 mod messages;
 mod method;
-pub mod patch;
 pub mod prompts;
-mod python;
 pub mod reference;
 pub mod report_text;
 pub mod review;
 pub mod session;
-pub mod signature;
-mod tagged;
-mod top_level;
 
 pub use driver::{SessionPort, run_session};
 pub use session::{

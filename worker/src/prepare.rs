@@ -6,13 +6,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use roundhouse_answers::assembly::CodeAssembler;
 use roundhouse_dataset::judging::{self, ProblemRule};
 use roundhouse_judge::LoadedEvaluation;
 use roundhouse_proto::{
     AssemblyRules, Digest, EvaluationSettings, FinishReason, Payload, Problem, ProblemSpec, TestSet, Tier,
 };
-
-use crate::generate::assembly::CodeAssembler;
 
 /// A problem with the tests that its programs must pass.
 #[derive(Debug)]

@@ -26,6 +26,7 @@ use crate::spec::inputs::{ProblemOrigin, RunInputs};
 use crate::spec::presets;
 use crate::spec::survey::ProblemSurvey;
 use crate::spec::{estimate, protocol, single_run};
+use roundhouse_answers::assembly::CodeAssembler;
 use roundhouse_dataset::judging::{self, JudgingChoices, ProblemRule};
 use roundhouse_dataset::quarantine::QuarantineFile;
 use roundhouse_dataset::samples::{ProgramSample, SampleSet};
@@ -37,7 +38,6 @@ use roundhouse_results::recording::REFERENCE_MODEL;
 use roundhouse_results::recording::playback::LoadedRecording;
 use roundhouse_results::run_dir::name::{SAMPLE_PREFIX, safe_names};
 use roundhouse_storage::blobs::BlobStore;
-use roundhouse_worker::generate::assembly::CodeAssembler;
 
 /// The maximum number of hidden test cases that the `reference` model returns as its tests when a problem has no public
 /// cases.

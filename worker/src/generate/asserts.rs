@@ -8,13 +8,12 @@
 use std::collections::HashSet;
 
 use bytes::Bytes;
+use roundhouse_answers::fence::{self, OpeningFence};
+use roundhouse_answers::signature::RequestedFunction;
+use roundhouse_answers::{patch, python};
 use roundhouse_proto::{Case, FinishReason, Tier};
 
 use crate::generate::cases::{CASE_BYTES_MAX, CASES_MAX, GatheredCases};
-use crate::generate::fence::{self, OpeningFence};
-use crate::generate::patch;
-use crate::generate::python;
-use crate::generate::signature::RequestedFunction;
 
 /// Maximum number of assertions accepted from one reply.
 pub const ASSERTIONS_MAX: usize = 5;

@@ -7,10 +7,9 @@ use std::collections::HashSet;
 use std::fmt;
 
 use bytes::Bytes;
+use roundhouse_answers::fence::{self, OpeningFence};
+use roundhouse_answers::python::is_listed;
 use roundhouse_proto::{Case, FinishReason, Tier};
-
-use crate::generate::fence::{self, OpeningFence};
-use crate::generate::python::is_listed;
 
 /// Maximum number of tester-written cases in one session, across all rounds.
 pub const CASES_MAX: usize = 20;

@@ -3,9 +3,9 @@
 //! Every role's first message starts with the same bytes, so that a server can cache the prefix. The messages are
 //! rebuilt from the session's history for each call, so that a resumed session sends identical bytes.
 
+use roundhouse_answers::fence;
 use roundhouse_proto::{Speaker, TesterMode};
 
-use crate::generate::fence;
 use crate::generate::prompts::{Prompt, PromptError, PromptValues};
 use crate::generate::session::GenerationSession;
 use crate::llm::ConversationMessage;

@@ -4,9 +4,10 @@
 //! If the session allows the coder to repair its program, the first program is deliberately wrong, so that the session
 //! includes a failing round.
 
+use roundhouse_answers::{fence, tagged};
 use roundhouse_proto::{ExtractionRule, Language, ReferenceMaterial, SessionSettings, Speaker, TesterMode};
 
-use crate::generate::{asserts, cases, fence, method, tagged};
+use crate::generate::{asserts, cases, method};
 use crate::llm::{CallError, CallKind, LanguageModel, ModelCall, ModelReply};
 
 const PLAN: &str = r#"{

@@ -19,20 +19,19 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use repeats::{CallAttempt, tokens_of_reasoning};
+use roundhouse_answers::extraction::UNSEPARATED;
+use roundhouse_answers::patch::PatchedProgram;
 use roundhouse_proto::{
     Case, CaseResult, Digest, EvaluationReport, FinalChoice, FinishReason, GenerationOutcome, Payload,
     SessionEvent, SessionSettings, Speaker, StopReason, TaskType, TestSet, TesterMode, Verdict,
 };
 use strum::VariantArray;
 
-use crate::generate::asserts;
-use crate::generate::cases;
-use crate::generate::extraction::UNSEPARATED;
 use crate::generate::messages::{self, TurnHistory};
-use crate::generate::method;
-use crate::generate::patch::PatchedProgram;
 use crate::generate::prompts::PromptTemplates;
 use crate::generate::report_text::{self, CaseLabels};
+use crate::generate::{asserts, cases, method};
 use crate::llm::{CallKind, ModelCall, ModelReply};
 
 mod completion;
@@ -47,7 +46,6 @@ mod turns;
 
 pub use completion::CompletionTask;
 pub use error::SessionError;
-use repeats::{CallAttempt, tokens_of_reasoning};
 pub use replay::{ReplayFault, blobs_needed};
 
 /// The problem and the settings of a session.

@@ -10,6 +10,7 @@ mod reply;
 mod request;
 
 use bytes::Bytes;
+use roundhouse_answers::extraction::{UNSEPARATED, without_thinking};
 use roundhouse_dataset::benchmark::protocol::BenchmarkProtocol;
 use roundhouse_dataset::judging::{self, ProblemRule};
 use roundhouse_dataset::sent::{self, SentRow};
@@ -26,7 +27,6 @@ use self::request::JudgeRequest;
 use super::field::RequestField;
 use super::refusal::ServiceRefusal;
 use super::request::{RequestItems, ServiceCapabilities, TESTS_MAX, TIMEOUT_MAX};
-use crate::generate::extraction::{UNSEPARATED, without_thinking};
 use crate::prepare::{PreparedProblem, PreparedProgram, ProgramInput};
 
 /// The request field that contains the benchmark row.

@@ -2,10 +2,10 @@
 //! `ROUNDHOUSE_SHARED`. Every fourth task is judged by default. If `ROUNDHOUSE_THOROUGH` is set, all tasks are judged.
 
 use futures_util::StreamExt;
+use roundhouse_answers::extraction::program;
+use roundhouse_answers::signature::{ProvidedSignature, RequestedFunction};
 use roundhouse_proto::FinishReason;
 use roundhouse_tests::sweep::sample_or_whole;
-use roundhouse_worker::generate::extraction::program;
-use roundhouse_worker::generate::signature::{ProvidedSignature, RequestedFunction};
 use serde_json::Value;
 
 use super::*;

@@ -1,9 +1,10 @@
 //! Tests for parsing assertions from replies.
 #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
+use roundhouse_answers::signature::ProvidedSignature;
+
 use super::*;
 use crate::generate::cases::DroppedCounts;
-use crate::generate::signature::ProvidedSignature;
 
 const STATEMENT: &str =
     "import math\n\n\ndef helper(x):\n    return x\n\n\ndef wanted(x):\n    \"\"\" Wanted. \"\"\"\n";

@@ -1,12 +1,12 @@
 //! Extracts and patches programs using the rules that were in effect when the run started.
 
+use roundhouse_answers::assembly::CodeAssembler;
+use roundhouse_answers::extraction::{self, SplitReply, earlier};
+use roundhouse_answers::first_rules;
+use roundhouse_answers::patch::PatchedProgram;
 use roundhouse_proto::{AssemblyRules, ExtractionRule, ExtractionVersion, FinishReason, ProgramRules};
 
 use super::{GenerationSession, SessionTask};
-use crate::generate::assembly::CodeAssembler;
-use crate::generate::extraction::{self, SplitReply, earlier};
-use crate::generate::first_rules;
-use crate::generate::patch::PatchedProgram;
 
 impl SessionTask {
     /// Returns the rules for extracting and completing this task's programs.

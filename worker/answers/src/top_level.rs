@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use roundhouse_proto::language::{Lexer, words};
 
-use crate::generate::python::{self, is_name};
-use crate::generate::signature::defined;
+use crate::python::{self, is_name};
+use crate::signature::defined;
 
 /// Identifiers that write output, or that run code which is not visible in the source.
 const WRITERS: &str = "\

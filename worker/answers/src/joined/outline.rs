@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use roundhouse_proto::language::{LanguageSpec as LanguageDefinition, Lexer, is_word, words};
 
-use crate::generate::python::{is_listed, is_name, places_of};
+use crate::python::{is_listed, is_name, places_of};
 
 /// Keywords that precede the name in a type or module definition.
 const CONTAINERS: &str = "class, enum, impl, interface, mod, namespace, record, struct, trait";

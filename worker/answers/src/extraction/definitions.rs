@@ -11,8 +11,8 @@ use roundhouse_proto::language::words;
 use super::function::is_stub;
 use super::statements::{self, TopLevelStatement};
 use super::syntax::ExtractionSyntax;
-use crate::generate::python::{self, is_name};
-use crate::generate::signature::{RequestedFunction, defined};
+use crate::python::{self, is_name};
+use crate::signature::{RequestedFunction, defined};
 
 /// Returns the imports in `code` and the functions, classes and variables that `function` needs, in their original
 /// order. If a name is defined twice, the first definition wins. Code that contains neither the function nor its body
@@ -104,7 +104,7 @@ fn names(statement: &TopLevelStatement) -> Vec<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::generate::signature::ProvidedSignature;
+    use crate::signature::ProvidedSignature;
 
     fn of(code: &str) -> String {
         let signature = ProvidedSignature::of("def given(): pass\ndef f(x):\n", "f");

@@ -12,14 +12,14 @@
 
 use roundhouse_proto::{FinishReason, Language};
 
-use crate::generate::joined::JoinedTask;
-use crate::generate::patch;
-use crate::generate::signature::RequestedFunction;
+use crate::joined::JoinedTask;
+use crate::patch;
+use crate::signature::RequestedFunction;
 
 mod blocks;
 mod cut;
 pub(crate) mod definitions;
-pub(crate) mod earlier;
+pub mod earlier;
 mod function;
 mod marks;
 mod prose;
@@ -319,7 +319,7 @@ mod tests {
     use roundhouse_tests::fuzz::{fuzz, texts};
 
     use super::*;
-    use crate::generate::signature::ProvidedSignature;
+    use crate::signature::ProvidedSignature;
 
     fn without_thinking(reply: &str) -> SplitReply {
         super::without_thinking(reply, roundhouse_proto::ExtractionVersion::CURRENT)

@@ -5,11 +5,11 @@
 
 use roundhouse_proto::{AssemblyRules, CodeGap, ExtractionRule, ExtractionVersion, FinishReason, TaskType};
 
-use crate::generate::extraction::{self, definitions};
-use crate::generate::joined::JoinedTask;
-use crate::generate::patch::{self, PatchedProgram};
-use crate::generate::signature::{ProvidedSignature, RequestedFunction};
-use crate::generate::tagged;
+use crate::extraction::{self, definitions};
+use crate::joined::JoinedTask;
+use crate::patch::{self, PatchedProgram};
+use crate::signature::{ProvidedSignature, RequestedFunction};
+use crate::tagged;
 
 /// The rules for extracting code from the answers to one problem, and for completing that code.
 #[derive(Debug)]
@@ -17,7 +17,7 @@ pub struct CodeAssembler<'a> {
     rules: AssemblyRules<'a>,
     statement: &'a str,
     /// The details of the task, if the program shares one source file with its tests (a joined task).
-    pub(crate) joined: Option<JoinedTask<'a>>,
+    pub joined: Option<JoinedTask<'a>>,
     /// For a function task, the name of the requested function and its signature from the problem statement.
     function: Option<(&'a str, ProvidedSignature)>,
     /// The code around the answer, if the problem is one of infilling.
@@ -43,7 +43,7 @@ impl<'a> CodeAssembler<'a> {
     }
 
     /// The requested function, or `None` for a program that reads stdin.
-    pub(crate) fn function(&self) -> Option<RequestedFunction<'_>> {
+    pub fn function(&self) -> Option<RequestedFunction<'_>> {
         let (name, signature) = self.function.as_ref()?;
         Some(RequestedFunction { name, signature })
     }

@@ -8,8 +8,8 @@ use roundhouse_proto::language::{JoinedTestRules, words};
 use super::outline::{CodeDefinition, SourceOutline};
 use super::statements::{TopStatement, without_examples};
 use super::{JoinedTask, is_main, is_test, modules};
-use crate::generate::patch::PatchedProgram;
-use crate::generate::python::{mentions, places_of};
+use crate::patch::PatchedProgram;
+use crate::python::{mentions, places_of};
 
 const PRIVATE: &str = "private";
 /// The number of test definitions that are checked for a use by the function. The others are kept.

@@ -5,8 +5,8 @@
 //! one of the program's strings is ordinary text.
 
 use super::syntax::ExtractionSyntax;
-use crate::generate::fence::{dedent, leading_marks};
-use crate::generate::python::is_listed;
+use crate::fence::{dedent, leading_marks};
+use crate::python::is_listed;
 
 /// Fence tags that mark plain text rather than a program.
 const TEXT: &str = "\

@@ -5,8 +5,8 @@
 //! runs that program with the model's completion appended. [`ProvidedSignature::complete`] builds the program in the
 //! same way. A problem statement that is not the start of a program yields an empty [`ProvidedSignature`].
 
-use crate::generate::patch;
-use crate::generate::python;
+use crate::patch;
+use crate::python;
 
 /// The parts of a program that a problem statement provides.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

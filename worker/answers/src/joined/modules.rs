@@ -6,7 +6,7 @@ use roundhouse_proto::language::{JoinedTestRules, is_word, words};
 
 use super::outline::SourceOutline;
 use super::statements::TopStatement;
-use crate::generate::python::places_of;
+use crate::python::places_of;
 
 const NAMESPACE: &str = "namespace ";
 /// The number of places at which a name is examined, where each takes time in proportion to the code.

@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use super::syntax::ExtractionSyntax;
-use crate::generate::python::{self, first_word, is_listed, is_name, last_word};
-use crate::generate::signature;
+use crate::python::{self, first_word, is_listed, is_name, last_word};
+use crate::signature;
 
 /// Keywords that continue the previous statement even though their line is not indented.
 const CONTINUATIONS: &str = "catch, done, elif, else, elseif, elsif, end, esac, except, fi, finally";

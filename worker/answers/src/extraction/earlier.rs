@@ -7,11 +7,11 @@ use roundhouse_proto::{ExtractionVersion, FinishReason, Language};
 
 use super::syntax::ExtractionSyntax;
 use super::{blocks, groups_of, of_function, script, with_line_feeds, with_newline, without_thinking};
-use crate::generate::fence::{self, OpeningFence};
-use crate::generate::signature::RequestedFunction;
+use crate::fence::{self, OpeningFence};
+use crate::signature::RequestedFunction;
 
 /// Extracts the program from a reply. If the reply was truncated, only closed blocks are considered.
-pub(crate) fn program(
+pub fn program(
     reply: &str,
     language: Language,
     finish: FinishReason,

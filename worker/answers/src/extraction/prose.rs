@@ -4,8 +4,8 @@
 use roundhouse_proto::language::is_word;
 
 use super::syntax::ExtractionSyntax;
-use crate::generate::python::line::is_list_item;
-use crate::generate::python::{first_word, is_listed};
+use crate::python::line::is_list_item;
+use crate::python::{first_word, is_listed};
 
 /// Line prefixes that indicate Markdown, or the closing tags that some models put after their code.
 const MARKUP: [&str; 7] = ["**", "##", "---", "===", "> ", "[/", "</"];

@@ -8,12 +8,12 @@ use roundhouse_proto::language::{Lexer, is_word, tokens};
 /// Replaces each character of every comment and string with a space.
 ///
 /// f-strings are kept, because they can reference names.
-pub(crate) fn without_text(program: &str) -> String {
+pub fn without_text(program: &str) -> String {
     Lexer::python().mask(program, |before| (!is_formatted(before)).then_some(' '))
 }
 
 /// Replaces each character of every comment with a space.
-pub(crate) fn without_comments(program: &str) -> String {
+pub fn without_comments(program: &str) -> String {
     Lexer::python().mask(program, |_| None)
 }
 
@@ -42,19 +42,19 @@ pub(crate) fn places_of<'a>(text: &'a str, name: &'a str) -> impl Iterator<Item 
 }
 
 /// Counts the whole-word occurrences of `name`.
-pub(crate) fn mentions(text: &str, name: &str) -> usize {
+pub fn mentions(text: &str, name: &str) -> usize {
     places_of(text, name).count()
 }
 
 /// Counts the whole-word occurrences of `name` that are not attribute accesses.
-pub(crate) fn uses(text: &str, name: &str) -> usize {
+pub fn uses(text: &str, name: &str) -> usize {
     places_of(text, name)
         .filter(|at| !text[..*at].ends_with('.'))
         .count()
 }
 
 /// Replaces whole-word occurrences of `from` with `to`, including inside strings.
-pub(crate) fn with_name(code: &str, from: &str, to: &str) -> String {
+pub fn with_name(code: &str, from: &str, to: &str) -> String {
     let mut written = String::with_capacity(code.len());
     let mut end = 0;
     for at in places_of(code, from) {
@@ -66,7 +66,7 @@ pub(crate) fn with_name(code: &str, from: &str, to: &str) -> String {
 }
 
 /// Whether `text` is an item in `list`, which is comma-separated, as in `a, b, c`.
-pub(crate) fn is_listed(list: &str, text: &str) -> bool {
+pub fn is_listed(list: &str, text: &str) -> bool {
     list.split(", ").any(|item| item == text)
 }
 
@@ -76,7 +76,7 @@ pub(crate) fn is_name(word: &str) -> bool {
 }
 
 /// Returns every name that the code uses, excluding attributes and keyword argument names.
-pub(crate) fn names_used(code: &str) -> Vec<String> {
+pub fn names_used(code: &str) -> Vec<String> {
     let shown = without_text(code);
     let quoted = Lexer::python().mask(code, |before| (!is_formatted(before)).then_some('"'));
     let (mut names, mut before) = (Vec::new(), "");
@@ -93,12 +93,12 @@ pub(crate) fn names_used(code: &str) -> Vec<String> {
 }
 
 /// Whether a line begins an import.
-pub(crate) fn is_import_statement(line: &str) -> bool {
+pub fn is_import_statement(line: &str) -> bool {
     starts_statement(&[line]) && (line.starts_with("import ") || line.starts_with("from "))
 }
 
 /// The names that an import statement binds.
-pub(crate) fn names_imported(statement: &str) -> Vec<&str> {
+pub fn names_imported(statement: &str) -> Vec<&str> {
     let list = match statement.split_once("import") {
         Some((_, list)) => list.trim().trim_matches(['(', ')']),
         None => return Vec::new(),

@@ -20,8 +20,8 @@ use roundhouse_proto::language::words;
 use roundhouse_proto::{ExtractionVersion, Language};
 
 use self::outline::{CodeDefinition, SourceOutline, change_of_depth};
-use crate::generate::patch::PatchedProgram;
-use crate::generate::python::{last_word, mentions, places_of};
+use crate::patch::PatchedProgram;
+use crate::python::{last_word, mentions, places_of};
 
 /// The name of the module that holds Rust tests.
 const TESTS_MODULE: &str = "tests";

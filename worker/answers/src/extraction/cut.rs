@@ -16,8 +16,8 @@ use super::blocks::{AnswerParts, BlockKind};
 use super::statements::{self, TopLevelStatement};
 use super::syntax::ExtractionSyntax;
 use super::{function, unfenced};
-use crate::generate::python::{self, first_word, is_listed, last_word};
-use crate::generate::signature::{self, RequestedFunction};
+use crate::python::{self, first_word, is_listed, last_word};
+use crate::signature::{self, RequestedFunction};
 
 /// Maximum number of prose lines before unfenced code. Code that appears later may be a draft within the model's
 /// reasoning.

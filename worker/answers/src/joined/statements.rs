@@ -6,7 +6,7 @@ use std::ops::Range;
 use roundhouse_proto::language::{is_word, words};
 
 use super::outline::SourceOutline;
-use crate::generate::python::{is_listed, places_of};
+use crate::python::{is_listed, places_of};
 
 /// Words that continue the statement before them, even if they are not indented.
 const CONTINUATIONS: &str = "catch, do, done, elif, else, elseif, esac, fi, finally, then, where";

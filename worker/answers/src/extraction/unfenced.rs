@@ -2,7 +2,7 @@
 
 use super::blocks::visible;
 use super::syntax::ExtractionSyntax;
-use crate::generate::fence::MARKS_MIN;
+use crate::fence::MARKS_MIN;
 
 /// Returns the code snippets in `text`, in order.
 pub(super) fn pieces(text: &str, syntax: ExtractionSyntax) -> Vec<String> {

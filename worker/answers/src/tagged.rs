@@ -37,7 +37,7 @@ pub(crate) fn text(reply: &str, version: ExtractionVersion) -> &str {
 }
 
 /// Wraps `text` in answer tags to form a reply.
-pub(crate) fn reply(text: &str) -> String {
+pub fn reply(text: &str) -> String {
     format!("{OPENING}\n{text}\n{CLOSING}\n")
 }
 

@@ -2,17 +2,17 @@
 //!
 //! A resumed session replays its decisions from stored replies, and a run must apply the same rules to all its
 //! programs. Do not change these rules as long as runs that use them can be resumed. The rules for new runs are in
-//! [`crate::generate::extraction`] and [`crate::generate::patch`].
+//! [`crate::extraction`] and [`crate::patch`].
 
 use roundhouse_proto::{FinishReason, Language};
 
-use crate::generate::extraction::SplitReply;
-use crate::generate::fence::{self, OpeningFence};
-use crate::generate::patch::{
+use crate::extraction::SplitReply;
+use crate::fence::{self, OpeningFence};
+use crate::patch::{
     self, PatchedProgram, defines, is_bound, joined_imports, with_imports, with_inserted_at_top,
 };
-use crate::generate::python;
-use crate::generate::signature::ProvidedSignature;
+use crate::python;
+use crate::signature::ProvidedSignature;
 
 const THINK: &str = "<think>";
 const THINK_END: &str = "</think>";
@@ -21,7 +21,7 @@ const THINK_END: &str = "</think>";
 ///
 /// Tags only count at the beginning of a line, because a program may contain a tag inside a string. Some servers omit
 /// the first opening tag, so text before an unmatched closing tag also counts as reasoning.
-pub(crate) fn without_thinking(reply: &str) -> SplitReply {
+pub fn without_thinking(reply: &str) -> SplitReply {
     let mut text = String::new();
     let mut reasoning = Vec::new();
     let mut rest = reply;
@@ -64,7 +64,7 @@ fn tag_at_line_start(text: &str, tag: &str) -> Option<usize> {
 ///
 /// Picks the last closed block tagged with the language, or else the last closed untagged block. If the reply has no
 /// fence and was not truncated, picks everything from the first line of code (one that starts a statement) to the end.
-pub(crate) fn program(reply: &str, language: Language, finish: FinishReason) -> Option<String> {
+pub fn program(reply: &str, language: Language, finish: FinishReason) -> Option<String> {
     let answer = without_thinking(reply).text.replace("\r\n", "\n");
     let blocks = fence::blocks(&answer, |line| {
         let at_end = || OpeningFence::opened_at_end_of(line).filter(|fence| language.has_tag(&fence.tag));
@@ -95,7 +95,7 @@ fn unfenced(answer: &str) -> Option<String> {
 }
 
 /// Adds missing imports and a missing call of `main()` or `solve()` to a Python program.
-pub(crate) fn patch(program: &str) -> PatchedProgram {
+pub fn patch(program: &str) -> PatchedProgram {
     let mut patched = with_imports(program);
     let shown = python::without_text(program);
     let mut calls = patch::ENTRY_POINTS.iter();
@@ -108,11 +108,7 @@ pub(crate) fn patch(program: &str) -> PatchedProgram {
 /// Completes the program for a function task. Copies any missing imports and helper functions from the problem
 /// statement. Also copies the signature if the reply contains only the body. Then adds any other missing imports. No
 /// call is added, because the test cases call the function.
-pub(crate) fn patch_function(
-    program: &str,
-    entry_point: &str,
-    signature: &ProvidedSignature,
-) -> PatchedProgram {
+pub fn patch_function(program: &str, entry_point: &str, signature: &ProvidedSignature) -> PatchedProgram {
     let mut added = Vec::new();
     let mut whole = program.to_owned();
     let is_indented = program

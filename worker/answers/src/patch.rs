@@ -7,9 +7,9 @@
 
 use roundhouse_proto::language::is_word;
 
-use crate::generate::python;
-use crate::generate::signature::defined;
-use crate::generate::top_level;
+use crate::python;
+use crate::signature::defined;
+use crate::top_level;
 
 /// The imports that can be added. Each entry has the import line, its module, and the name whose use requires the
 /// import.
@@ -35,7 +35,7 @@ pub struct PatchedProgram {
 
 impl PatchedProgram {
     /// Wraps a program that has no additions.
-    pub(crate) fn unchanged(program: String) -> Self {
+    pub fn unchanged(program: String) -> Self {
         let added = Vec::new();
         Self { program, added }
     }
@@ -68,7 +68,7 @@ pub fn patch(program: &str) -> PatchedProgram {
 }
 
 /// Adds missing imports to Python code.
-pub(crate) fn with_imports(code: &str) -> PatchedProgram {
+pub fn with_imports(code: &str) -> PatchedProgram {
     let shown = python::without_text(code);
     let missing = IMPORTS
         .iter()

@@ -10,8 +10,8 @@ use roundhouse_proto::{FinishReason, Language};
 use roundhouse_tests::fuzz::fuzz;
 
 use super::{program, without_thinking};
-use crate::generate::extraction::syntax::ExtractionSyntax;
-use crate::generate::signature::{ProvidedSignature, RequestedFunction};
+use crate::extraction::syntax::ExtractionSyntax;
+use crate::signature::{ProvidedSignature, RequestedFunction};
 
 fn program_in(
     reply: &str,
@@ -19,7 +19,7 @@ fn program_in(
     finish: FinishReason,
     function: Option<RequestedFunction<'_>>,
 ) -> Option<String> {
-    crate::generate::extraction::program_in(&without_thinking(reply).text, syntax, finish, function)
+    crate::extraction::program_in(&without_thinking(reply).text, syntax, finish, function)
 }
 
 /// An example program that adds two numbers, written in one language. It consists of `imports`, `helper` and `main`.

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 
 use roundhouse_proto::language::{Lexer, is_word};
 
-use crate::generate::patch::{defines, is_bound, joined_imports};
-use crate::generate::python;
-use crate::generate::signature::{RequestedFunction, defined, top_level};
+use crate::patch::{defines, is_bound, joined_imports};
+use crate::python;
+use crate::signature::{RequestedFunction, defined, top_level};
 
 /// Maximum number of definitions to consider from the answer's other snippets.
 const DEFINITIONS_MAX: usize = 200;
@@ -152,7 +152,7 @@ fn indented(code: &str, indent: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::generate::signature::ProvidedSignature;
+    use crate::signature::ProvidedSignature;
 
     fn signature() -> ProvidedSignature {
         ProvidedSignature::of("def f(x):\n    \"\"\" Doc.\n    \"\"\"\n", "f")

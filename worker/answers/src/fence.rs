@@ -1,13 +1,13 @@
 //! Parses fenced Markdown blocks in a reply, and wraps arbitrary text in a block.
 //!
-//! [`extraction`](crate::generate::extraction) has a more lenient parser for programs.
+//! [`extraction`](crate::extraction) has a more lenient parser for programs.
 
 /// Minimum number of backticks or tildes in a fence.
 pub(crate) const MARKS_MIN: usize = 3;
 
 /// The line that opens a block.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct OpeningFence {
+pub struct OpeningFence {
     mark: char,
     marks: usize,
     /// The number of whitespace characters before the fence. The block's lines may be indented by the same amount.
@@ -18,7 +18,7 @@ pub(crate) struct OpeningFence {
 
 impl OpeningFence {
     /// Returns the fence with which `line` opens a block, if any.
-    pub(crate) fn opened_by(line: &str) -> Option<Self> {
+    pub fn opened_by(line: &str) -> Option<Self> {
         let text = line.trim_start();
         let (mark, marks) = leading_marks(text)?;
         let info = &text[marks..];
@@ -49,13 +49,13 @@ impl OpeningFence {
     }
 
     /// Whether `line` ends the block.
-    pub(crate) fn is_closed_by(&self, line: &str) -> bool {
+    pub fn is_closed_by(&self, line: &str) -> bool {
         let text = line.trim();
         text.chars().all(|mark| mark == self.mark) && text.len() >= self.marks
     }
 
     /// Strips the fence's indentation from a line of the block.
-    pub(crate) fn dedent<'a>(&self, line: &'a str) -> &'a str {
+    pub fn dedent<'a>(&self, line: &'a str) -> &'a str {
         dedent(line, self.indent, char::is_whitespace)
     }
 }
@@ -74,17 +74,17 @@ pub(crate) fn dedent(line: &str, indent: usize, is_margin: fn(char) -> bool) -> 
 }
 
 /// A fenced block.
-pub(crate) struct FencedBlock {
-    /// The tag of the opening fence. See [`OpeningFence::tag`].
-    pub(crate) tag: String,
+pub struct FencedBlock {
+    /// The tag of the opening fence.
+    pub tag: String,
     /// The block's lines, without the fence's indentation.
-    pub(crate) code: String,
+    pub code: String,
     pub(crate) is_closed: bool,
 }
 
 /// Returns the fenced blocks in `text`, in order of appearance. The callback `opened_by` recognizes a line that opens a
 /// block.
-pub(crate) fn blocks(text: &str, opened_by: impl Fn(&str) -> Option<OpeningFence>) -> Vec<FencedBlock> {
+pub fn blocks(text: &str, opened_by: impl Fn(&str) -> Option<OpeningFence>) -> Vec<FencedBlock> {
     let mut blocks = Vec::new();
     let mut open: Option<(OpeningFence, String)> = None;
     let end = |(fence, code): (OpeningFence, String), is_closed| FencedBlock {
@@ -109,7 +109,7 @@ pub(crate) fn blocks(text: &str, opened_by: impl Fn(&str) -> Option<OpeningFence
 }
 
 /// Wraps `text` in a block whose fence is longer than any run of backticks inside it.
-pub(crate) fn block(tag: &str, text: &str) -> String {
+pub fn block(tag: &str, text: &str) -> String {
     let longest = text
         .split(|mark| mark != '`')
         .map(str::len)

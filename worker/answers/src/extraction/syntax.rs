@@ -7,7 +7,7 @@
 use roundhouse_proto::language::{LanguageSpec, Lexer};
 
 use super::prose;
-use crate::generate::python;
+use crate::python;
 
 /// Keywords that can start a statement in a Python function body, in addition to those allowed at the top level.
 const BODY: &str = "\

@@ -1,0 +1,16 @@
+//! Turns a model's reply into the program that is judged.
+//!
+//! A reply and the rules of its task enter, and the text of a program leaves. [`extraction`] finds the code, [`patch`]
+//! and [`joined`] fit it to its tests, and [`assembly`] combines these steps. All of them are pure functions of text:
+//! this crate never calls a model, reads a file or runs a program.
+
+pub mod assembly;
+pub mod extraction;
+pub mod fence;
+pub mod first_rules;
+pub mod joined;
+pub mod patch;
+pub mod python;
+pub mod signature;
+pub mod tagged;
+mod top_level;
