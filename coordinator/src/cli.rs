@@ -207,12 +207,12 @@ fn parse() -> CoordinatorCli {
 
 /// Initialises logging. By default only errors are logged.
 fn start_log() -> anyhow::Result<()> {
-    roundhouse_proto::log::start("error", std::io::stderr)
+    roundhouse_runtime::log::start("error", std::io::stderr)
         .map_err(|error| exit_code::usage(error.to_string()))
 }
 
 fn run(command: CoordinatorCommand) -> anyhow::Result<ExitCode> {
-    roundhouse_proto::open_files::raise_limit();
+    roundhouse_runtime::open_files::raise_limit();
     let success = |()| ExitCode::SUCCESS;
     match command {
         #[cfg(feature = "local")]

@@ -25,13 +25,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-pub use roundhouse_proto::access::CoordinatorArgs;
-use roundhouse_proto::access::{AccessError, AuthenticatedChannel, refusal};
-use roundhouse_proto::backoff::Backoff;
-use roundhouse_proto::wire::v1::blobs_client::BlobsClient;
-pub use roundhouse_proto::wire::v1::control_client::ControlClient;
+use roundhouse_proto::RunId;
 use roundhouse_proto::wire::{WireError, v1};
-use roundhouse_proto::{CoordinatorAccess, RunId};
+use roundhouse_runtime::CoordinatorAccess;
+pub use roundhouse_runtime::access::CoordinatorArgs;
+use roundhouse_runtime::access::{AccessError, AuthenticatedChannel, refusal};
+use roundhouse_runtime::backoff::Backoff;
+use roundhouse_runtime::rpc::blobs_client::BlobsClient;
+pub use roundhouse_runtime::rpc::control_client::ControlClient;
 use tonic::{Code, Response, Status};
 
 use crate::console::messages::warning;

@@ -3,39 +3,23 @@
 //! The types do not depend on disks, networks or clocks. The wire format ([`wire`]) is used only at process boundaries.
 //! A failed conversion reports which field was invalid.
 
-#[cfg(feature = "rpc")]
-pub mod access;
-#[cfg(feature = "rpc")]
-pub mod address;
 pub mod amounts;
 pub mod api_format;
-#[cfg(feature = "rpc")]
-pub mod backoff;
 pub mod checker;
 pub mod comparator;
 pub mod completion;
 pub mod digest;
-#[cfg(feature = "rpc")]
-pub mod endpoint;
 pub mod evaluation;
 pub mod external_method;
 pub mod extraction;
 pub mod feature;
 mod gap;
-#[cfg(feature = "rpc")]
-pub mod http_server;
 pub mod ids;
 pub mod language;
 pub mod limits;
 pub mod link;
-#[cfg(feature = "rpc")]
-pub mod log;
 pub mod lru_cache;
-#[cfg(feature = "rpc")]
-pub mod monitoring;
 pub mod names;
-#[cfg(feature = "rpc")]
-pub mod open_files;
 pub mod problem;
 pub mod recording;
 pub mod release;
@@ -48,10 +32,6 @@ pub mod verdict;
 pub mod wire;
 pub mod work;
 
-#[cfg(feature = "rpc")]
-pub use access::CoordinatorAccess;
-#[cfg(feature = "rpc")]
-pub use address::CoordinatorAddress;
 pub use api_format::ApiFormat;
 pub use comparator::Comparator;
 pub use completion::{Completion, CompletionPrompt, Prefill};

@@ -12,8 +12,6 @@
 #[macro_use]
 mod tables;
 
-#[cfg(feature = "rpc")]
-mod blobs;
 mod bounds;
 mod case_stream;
 mod completion;
@@ -41,7 +39,7 @@ use crate::problem::{ReferenceMaterial, TestSet};
 use crate::recording::Recording;
 use crate::work::PromptSet;
 
-/// The generated message types and, if the `rpc` feature is enabled, the service clients and servers.
+/// The generated message types.
 pub mod v1 {
     #![allow(
         clippy::all,
@@ -52,8 +50,6 @@ pub mod v1 {
         reason = "generated"
     )]
     include!("generated/roundhouse.v1.rs");
-    #[cfg(feature = "rpc")]
-    include!("generated/roundhouse.v1.rpc.rs");
 }
 
 /// The error for undecodable bytes or an invalid message. Retrying does not help.
@@ -81,14 +77,6 @@ pub enum WireError {
         #[source]
         source: prost::DecodeError,
     },
-}
-
-/// Reports an invalid request with the gRPC status `INVALID_ARGUMENT`.
-#[cfg(feature = "rpc")]
-impl From<WireError> for tonic::Status {
-    fn from(error: WireError) -> Self {
-        Self::invalid_argument(error.to_string())
-    }
 }
 
 fn place(message: &str, field: &str) -> String {

@@ -12,8 +12,9 @@ use roundhouse_tests::workspace;
 use super::layers::{is, modules, without_tests};
 
 /// The source directories of the crates to check.
-const CRATES: [&str; 6] = [
+const CRATES: [&str; 7] = [
     "proto/src",
+    "proto/runtime/src",
     "worker/src",
     "worker/answers/src",
     "worker/judge/src",

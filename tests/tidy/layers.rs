@@ -10,7 +10,7 @@ use proc_macro2::{Delimiter, TokenStream, TokenTree};
 use roundhouse_tests::workspace;
 
 /// The crates' directories, from the highest layer to the lowest.
-const CRATES: [&str; 12] = [
+const CRATES: [&str; 13] = [
     "coordinator",
     "coordinator/results",
     "coordinator/storage",
@@ -20,6 +20,7 @@ const CRATES: [&str; 12] = [
     "worker/judge",
     "worker/sandbox",
     "proto/dataset",
+    "proto/runtime",
     "proto/text",
     "proto",
     "proto/commit",

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use clap::{CommandFactory, Parser, Subcommand};
-use roundhouse_proto::log::Message;
+use roundhouse_runtime::log::Message;
 
 use crate::commands::completions::{self, CompletionsArgs};
 use crate::commands::health::HealthArgs;
@@ -81,7 +81,7 @@ pub fn main() -> ExitCode {
 
 /// Initializes logging, which shows warnings and errors by default, and runs a command.
 pub fn start(command: WorkerCommand) -> ExitCode {
-    if let Err(error) = roundhouse_proto::log::start("warn", || crate::log::LogWriter) {
+    if let Err(error) = roundhouse_runtime::log::start("warn", || crate::log::LogWriter) {
         crate::log::print_message(Message::error(error.to_string()));
         crate::log::flush();
         return ExitCode::from(EXIT_USAGE);
@@ -91,7 +91,7 @@ pub fn start(command: WorkerCommand) -> ExitCode {
 
 /// Runs a command.
 pub fn run(command: WorkerCommand) -> ExitCode {
-    roundhouse_proto::open_files::raise_limit();
+    roundhouse_runtime::open_files::raise_limit();
     let result = match command {
         WorkerCommand::Join(args) => join::run(&args),
         #[cfg(feature = "judge")]

@@ -37,7 +37,7 @@ fn is_admitted(
     private: &[std::path::PathBuf],
 ) -> bool {
     use roundhouse_judge::isolation::IsolationDecision;
-    use roundhouse_proto::log::{Level, Message};
+    use roundhouse_runtime::log::{Level, Message};
 
     let (is_granted, level, text) = match pool.admission(flags, private) {
         IsolationDecision::Granted(None) => return true,
@@ -51,7 +51,7 @@ fn is_admitted(
 /// Tells the user that `what` is not part of this build, and returns the exit code.
 #[cfg(not(feature = "judge"))]
 pub(crate) fn refuse_without_judge(what: &str) -> std::process::ExitCode {
-    crate::log::print_message(roundhouse_proto::log::Message::error(format!(
+    crate::log::print_message(roundhouse_runtime::log::Message::error(format!(
         "`{what}` runs programs, but this worker was built without the judge\n\
          hint: use `worker join --role gen`, or build the worker without `--no-default-features`"
     )));

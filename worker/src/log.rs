@@ -1,4 +1,4 @@
-//! Writes user-facing messages and the [`roundhouse_proto::log`] output to stderr.
+//! Writes user-facing messages and the [`roundhouse_runtime::log`] output to stderr.
 //!
 //! Writing can block on a terminal that was paused with Ctrl-S, or on a pipe with a slow reader. A separate thread
 //! therefore does the printing. The process waits for that thread only at exit, and only briefly.
@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 use roundhouse_proto::amounts::counted;
-use roundhouse_proto::log::{self, Message};
+use roundhouse_runtime::log::{self, Message};
 
 /// The maximum number of queued messages. Further messages are dropped and counted.
 const WAITING_MAX: usize = 1_024;

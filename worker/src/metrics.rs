@@ -2,7 +2,7 @@
 
 use prometheus_client::metrics::counter::ConstCounter;
 use roundhouse_proto::Role;
-use roundhouse_proto::monitoring::{self, HealthStatus, MetricLabels, MetricsSnapshot};
+use roundhouse_runtime::monitoring::{self, HealthStatus, MetricLabels, MetricsSnapshot};
 
 use crate::link::LinkState;
 use crate::llm::remote::EndpointMetrics;

@@ -26,8 +26,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use roundhouse_proto::link::WorkerMsg;
-use roundhouse_proto::log::Message;
 use roundhouse_proto::{JobId, LeaseId};
+use roundhouse_runtime::log::Message;
 use tokio::sync::watch;
 
 use crate::log::print_message;

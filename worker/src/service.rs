@@ -31,7 +31,7 @@ use hyper::body::{Body, Incoming};
 use hyper::http::request::Parts;
 use hyper::{Method, Request, Response, StatusCode};
 use roundhouse_proto::EvaluationReport;
-use roundhouse_proto::access::Credential;
+use roundhouse_runtime::access::Credential;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::timeout;

@@ -14,12 +14,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use roundhouse_proto::link::{JobGrant, JobResult, WorkerMsg};
-use roundhouse_proto::log::Message;
 use roundhouse_proto::wire::{EVENTS_MAX, WIRE_INLINE_MAX};
 use roundhouse_proto::{
     Digest, EvaluationReport, Failure, FailureClass, GenerateWork, JobId, LeaseId, MethodId, Payload,
     PromptSet, Recording, ReferenceMaterial, SessionEvent, SessionSettings, TestSet, Work,
 };
+use roundhouse_runtime::log::Message;
 use tokio::sync::{mpsc, watch};
 use tracing::Instrument;
 

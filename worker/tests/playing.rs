@@ -108,7 +108,7 @@ async fn run_sessions(server: &ModelServer) -> (Vec<StopReason>, Usage, u32) {
         name: "test".parse().unwrap(),
         url: server.url().parse().unwrap(),
         key: None,
-        api: roundhouse_proto::endpoint::ApiFormat::Chat,
+        api: roundhouse_runtime::endpoint::ApiFormat::Chat,
     };
     let retries = RetryLimits {
         wait_first: Duration::from_millis(1),

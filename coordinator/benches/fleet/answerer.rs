@@ -5,16 +5,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use roundhouse_proto::access::CoordinatorAccess;
 use roundhouse_proto::link::{
     CoordMsg, Hello, JobGrant, JobResult, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, WorkerMsg,
 };
 use roundhouse_proto::wire::v1;
-use roundhouse_proto::wire::v1::link_client::LinkClient;
 use roundhouse_proto::{
     Audit, CaseResult, Clip, EvaluationReport, GenerationOutcome, Isolation, Language, Payload, Role,
     SessionEvent, StopReason, Verdict, Work, WorkerId,
 };
+use roundhouse_runtime::access::CoordinatorAccess;
+use roundhouse_runtime::rpc::link_client::LinkClient;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;

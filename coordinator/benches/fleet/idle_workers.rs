@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roundhouse_proto::Role;
-use roundhouse_proto::access::CoordinatorAccess;
+use roundhouse_runtime::access::CoordinatorAccess;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::answerer::{AckCounter, JobEffort, run_fake_worker};

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use roundhouse_proto::Role;
-use roundhouse_proto::access::CoordinatorAccess;
+use roundhouse_runtime::access::CoordinatorAccess;
 use roundhouse_tests::postgres::PostgresServer;
 
 use crate::answerer::{AckCounter, JobEffort, run_fake_worker};

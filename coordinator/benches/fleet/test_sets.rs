@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use roundhouse_proto::Role;
-use roundhouse_proto::access::CoordinatorAccess;
+use roundhouse_runtime::access::CoordinatorAccess;
 use roundhouse_tests::postgres::PostgresServer;
 use roundhouse_tests::wait_until;
 use tokio::sync::oneshot;

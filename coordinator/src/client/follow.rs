@@ -12,8 +12,8 @@ use anyhow::Context;
 use bytes::Bytes;
 use roundhouse_core::ProgressEvent;
 use roundhouse_core::views::status::RunState;
-use roundhouse_proto::log::Message;
 use roundhouse_proto::wire::v1;
+use roundhouse_runtime::log::Message;
 use tonic::Streaming;
 
 use crate::client::run_files::fetch_summary;

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use roundhouse_proto::CoordinatorAddress;
+use roundhouse_runtime::CoordinatorAddress;
 use roundhouse_storage::identity::ID_FILE;
 
 /// The kernel's list of Unix sockets.

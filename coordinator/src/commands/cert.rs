@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::SystemTime;
 
 use clap::{Args, Subcommand};
-use roundhouse_proto::access::AccessFile;
+use roundhouse_runtime::access::AccessFile;
 
 use crate::client::table::print;
 use crate::server::auth::{

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use anyhow::bail;
 use clap::{Args, Subcommand};
 use jiff::{SignedDuration, Timestamp};
-use roundhouse_proto::access::CredentialRole;
-use roundhouse_proto::address::AddressList;
+use roundhouse_runtime::access::CredentialRole;
+use roundhouse_runtime::address::AddressList;
 use serde::Serialize;
 
 use crate::client::table::{print, print_json};

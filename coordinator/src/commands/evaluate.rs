@@ -10,11 +10,11 @@ use anyhow::Context as _;
 use clap::{Args, Parser};
 use roundhouse_dataset::LoadedDataset;
 use roundhouse_dataset::samples::SampleSet;
-use roundhouse_proto::address::AddressList;
 use roundhouse_proto::shell::shell_path;
 use roundhouse_proto::{GenerationMethod, Language};
 use roundhouse_results::export::samples::rows_of_summary;
 use roundhouse_results::report::summary::{SUMMARY_FILE, SummaryDocument};
+use roundhouse_runtime::address::AddressList;
 
 use crate::client::block_on;
 use crate::commands::submit;

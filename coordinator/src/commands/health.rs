@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use clap::Args;
-use roundhouse_proto::monitoring::HealthStatus;
 use roundhouse_proto::wire::v1;
+use roundhouse_runtime::monitoring::HealthStatus;
 use tokio::time::timeout;
 
 use crate::client::table::{print, print_json};

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use roundhouse_core::ProgressEvent;
 use roundhouse_proto::RunId;
-use roundhouse_proto::log::Message;
+use roundhouse_runtime::log::Message;
 use tokio::task::{JoinError, JoinHandle};
 use tokio::time::{Instant, sleep_until};
 

@@ -19,12 +19,12 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 use clap::Args;
 use roundhouse_core::CoordinatorTimeouts;
-use roundhouse_proto::access::CredentialRole;
 use roundhouse_proto::amounts::plural;
-use roundhouse_proto::log;
-use roundhouse_proto::log::Message;
-use roundhouse_proto::monitoring::MonitoringArgs;
 use roundhouse_proto::shell::{own_arguments, shell_path};
+use roundhouse_runtime::access::CredentialRole;
+use roundhouse_runtime::log;
+use roundhouse_runtime::log::Message;
+use roundhouse_runtime::monitoring::MonitoringArgs;
 use roundhouse_worker::log::LogPrinter;
 
 use self::monitor::{CoordinatorMonitor, RunEnd};

@@ -8,8 +8,9 @@ use std::time::Duration;
 use anyhow::Context;
 use clap::Args;
 use roundhouse_core::views::status::{PauseCause, RunState};
+use roundhouse_proto::Role;
 use roundhouse_proto::amounts::{counted, usd};
-use roundhouse_proto::{CoordinatorAccess, Role};
+use roundhouse_runtime::CoordinatorAccess;
 use serde::Serialize;
 
 use super::{hint_next_step, print_json_or};
@@ -486,7 +487,7 @@ hint: `worker join --role eval`
         asked.reason = "by anna: too dear".to_owned();
         let seen: SeenRun = asked.clone().try_into().unwrap();
         assert_eq!(state(&seen), "paused (by anna: too [2J dear)");
-        let client = CoordinatorConnection::by(roundhouse_proto::CoordinatorAccess::to(
+        let client = CoordinatorConnection::by(roundhouse_runtime::CoordinatorAccess::to(
             "http://127.0.0.1:7717".parse().unwrap(),
         ));
         let hint = "resume the run with `coordinator resume 1b4e28ba`";

@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, anyhow};
 use clap::Args;
-use roundhouse_proto::access::CoordinatorArgs;
+use roundhouse_runtime::access::CoordinatorArgs;
 use tokio::net::TcpListener;
 
 use self::library::RunLibrary;

@@ -8,9 +8,9 @@ use std::path::Path;
 use roundhouse_core::views::status::{RunState, StallReason};
 use roundhouse_core::views::summary::{ProblemOutcome, RunSummary};
 use roundhouse_proto::amounts::{counted, plural};
-use roundhouse_proto::endpoint::ApiFormat;
-use roundhouse_proto::log::{self, Message};
 use roundhouse_proto::{Audit, FinishReason, Language, StopReason};
+use roundhouse_runtime::endpoint::ApiFormat;
+use roundhouse_runtime::log::{self, Message};
 
 use roundhouse_dataset::quarantine::QuarantineError;
 use roundhouse_dataset::samples::SamplesError;
@@ -41,7 +41,7 @@ macro_rules! note {
 
 /// Prints a non-fatal warning. Accepts the same arguments as [`format!`].
 macro_rules! warning {
-    ($($text:tt)*) => { $crate::console::messages::print(roundhouse_proto::log::Message::warning(format!($($text)*))) };
+    ($($text:tt)*) => { $crate::console::messages::print(roundhouse_runtime::log::Message::warning(format!($($text)*))) };
 }
 
 /// Prints a hint on what the user can do next. Accepts the same arguments as [`format!`].

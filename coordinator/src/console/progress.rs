@@ -11,7 +11,7 @@ use roundhouse_core::limits::pricing::Money;
 use roundhouse_core::run::ReportLanguage;
 use roundhouse_core::views::summary::RunTimes;
 use roundhouse_proto::amounts::{counted, usd};
-use roundhouse_proto::log::{self, Message};
+use roundhouse_runtime::log::{self, Message};
 
 use super::terminal::TerminalProperties;
 use roundhouse_results::sentences::Texts;

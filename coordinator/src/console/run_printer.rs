@@ -13,7 +13,7 @@ use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::status::RunState;
 use roundhouse_core::views::summary::RunTimes;
 use roundhouse_proto::Failure;
-use roundhouse_proto::log::Message;
+use roundhouse_runtime::log::Message;
 
 use super::messages::{audited, failure_warning, note, print, repeated};
 use super::progress::tail_note;

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use reqwest::header::{ACCEPT_ENCODING, AUTHORIZATION, HeaderValue, RANGE};
 use reqwest::{Method, Response, StatusCode, Url, redirect};
-use roundhouse_proto::backoff::Backoff;
+use roundhouse_runtime::backoff::Backoff;
 use roundhouse_text::line::one_line;
 use roundhouse_text::quote::quoted;
 use serde::Deserialize;

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use roundhouse_proto::backoff::Backoff;
+use roundhouse_runtime::backoff::Backoff;
 use roundhouse_tests::entries;
 use roundhouse_tests::hub::{DownloadFault, HeaderRewrite, MockHub};
 

@@ -15,7 +15,7 @@ use std::time::Duration;
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use roundhouse_proto::open_files;
+use roundhouse_runtime::open_files;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, UnixListener};
 use tokio::task::JoinSet;
@@ -208,8 +208,8 @@ mod tests {
     #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
     use roundhouse_proto::wire::v1;
-    use roundhouse_proto::wire::v1::blobs_client::BlobsClient;
-    use roundhouse_proto::wire::v1::blobs_server::BlobsServer;
+    use roundhouse_runtime::rpc::blobs_client::BlobsClient;
+    use roundhouse_runtime::rpc::blobs_server::BlobsServer;
     use roundhouse_storage::blobs::BlobStore;
     use tokio::io::AsyncReadExt;
     use tokio::net::TcpStream;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use roundhouse_core::Coordinator;
 use roundhouse_core::views::figures::{CoordinatorMetrics as CoreFigures, LifetimeCounters, RoleFigures};
-use roundhouse_proto::monitoring::{self, HealthStatus, MetricsSnapshot};
+use roundhouse_runtime::monitoring::{self, HealthStatus, MetricsSnapshot};
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinHandle;
 
@@ -401,7 +401,7 @@ fn add_tally(page: &mut MetricsSnapshot, tally: &LifetimeCounters) {
 
 #[cfg(test)]
 mod tests {
-    use roundhouse_proto::monitoring::MonitoredProcess as _;
+    use roundhouse_runtime::monitoring::MonitoredProcess as _;
 
     use super::*;
     use crate::server::driver::DriverChannels;

@@ -17,21 +17,23 @@ use roundhouse_core::{Event, LinkId};
 use roundhouse_proto::link::{CoordMsg, Hello, JobResult, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, WorkerMsg};
 use roundhouse_proto::wire::{GRANTS_MAX, WIRE_INLINE_MAX, v1};
 use roundhouse_proto::{CoordinatorId, EvaluationReport, GenerationOutcome, Payload, SessionEvent, Work};
+use roundhouse_runtime::rpc::{invalid, link_server};
+use roundhouse_storage::blobs::{BlobError, BlobStore, fits_record};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 use tracing::Instrument;
 
 use self::blobs::PartialUploads;
+use crate::server::ConnectionGuard;
+use crate::server::auth::AuthenticatedCaller;
+use crate::server::driver::{DriverHandle, WorkerLinks};
+
 pub use self::blobs::{BlobService, BlobTraffic};
 pub use self::control::{
     ControlService, RUN_DIR_PREFIX, RequestTracker, RunSubmitter, SPEC_BYTES_MAX, finish_deletion, warning,
 };
 pub(crate) use self::control::{blobs_of, of_damaged, of_run, remove_results};
-use crate::server::ConnectionGuard;
-use crate::server::auth::AuthenticatedCaller;
-use crate::server::driver::{DriverHandle, WorkerLinks};
-use roundhouse_storage::blobs::{BlobError, BlobStore, fits_record};
 
 /// The timeout for the first message on a link.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
@@ -78,7 +80,7 @@ pub struct LinkService {
 type OutgoingStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 #[tonic::async_trait]
-impl v1::link_server::Link for LinkService {
+impl link_server::Link for LinkService {
     type LinkStream = OutgoingStream<v1::CoordMsg>;
 
     async fn link(
@@ -100,7 +102,7 @@ impl v1::link_server::Link for LinkService {
                 v1::CoordMsg::from(reject),
             )))));
         }
-        let WorkerMsg::Hello(hello) = WorkerMsg::try_from(first)? else {
+        let WorkerMsg::Hello(hello) = WorkerMsg::try_from(first).map_err(invalid)? else {
             return Err(Status::invalid_argument("expected a hello message first"));
         };
         let (link, outgoing, closed) = self.links.open();

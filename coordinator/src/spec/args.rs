@@ -15,8 +15,8 @@ use std::sync::{Arc, OnceLock};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, Command, ValueEnum};
 use roundhouse_core::run::{ReportLanguage, RunFileSet};
-use roundhouse_proto::endpoint::ApiFormat;
 use roundhouse_proto::{ExtractionRule, FinalChoice, Language, RunId, Speaker, TesterMode};
+use roundhouse_runtime::endpoint::ApiFormat;
 use roundhouse_worker::llm::served::{ServeArgs, ServedModel};
 use serde_json::{Map, Value};
 

@@ -1,6 +1,6 @@
 //! Lists the model endpoints configured on this machine, and chooses one for a run.
 //!
-//! The endpoints and the choice come from flags and environment variables, which [`roundhouse_proto::endpoint`] parses.
+//! The endpoints and the choice come from flags and environment variables, which [`roundhouse_runtime::endpoint`] parses.
 //! API keys are not read here.
 
 use std::collections::BTreeSet;
@@ -8,11 +8,11 @@ use std::path::PathBuf;
 
 use clap::Args;
 use roundhouse_core::limits::endpoint::named_after;
-use roundhouse_proto::endpoint::{
+use roundhouse_proto::shell::shell_word;
+use roundhouse_runtime::endpoint::{
     ANTHROPIC_ENDPOINT, ApiFormat, BASE_URL_ENDPOINT, BaseUrl, EndpointFlag, EndpointName, EndpointSetting,
     GatherError, KeyFileFlag, ModelServer, NamedUrl, gather, vendor,
 };
-use roundhouse_proto::shell::shell_word;
 
 /// The endpoint flags. They configure this machine, not the run.
 #[derive(Clone, Debug, Default, Args)]

@@ -7,10 +7,10 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use roundhouse_proto::endpoint::{
+use roundhouse_proto::shell::shell_word;
+use roundhouse_runtime::endpoint::{
     ApiFormat, BaseUrl, EndpointName, KeySource, ModelServer, NamedUrl, gather,
 };
-use roundhouse_proto::shell::shell_word;
 use serde::{Deserialize, Serialize};
 
 use crate::console::exit_code;

@@ -7,8 +7,8 @@ mod checks;
 
 use clap::ValueEnum;
 use roundhouse_dataset::benchmark::protocol::BenchmarkProtocol;
-use roundhouse_proto::endpoint::ApiFormat;
 use roundhouse_proto::{Completion, GenerationMethod, RepeatRules, Sampling, SessionSettings, TesterMode};
+use roundhouse_runtime::endpoint::ApiFormat;
 
 pub use self::checks::{
     check, check_infill, check_prefill, check_protocol, check_round_tests, check_stop, check_tagged_prompt,

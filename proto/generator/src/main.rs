@@ -1,7 +1,7 @@
-//! Generates `proto/src/generated` from `proto/schema`. With `--check`, only reports whether that code is out of date.
+//! Generates the wire code from `proto/schema`. With `--check`, only reports whether that code is out of date.
 //!
 //! The output is checked in, so that a build needs neither this program nor `protoc`. Messages and services are in
-//! separate files, because the services need the `rpc` feature and the messages do not.
+//! separate crates, because the services need an async runtime and the messages do not.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
@@ -9,8 +9,8 @@ use std::process::ExitCode;
 use std::{env, fs};
 
 const PACKAGE: &str = "roundhouse.v1";
-const MESSAGES_FILE: &str = "roundhouse.v1.rs";
-const SERVICES_FILE: &str = "roundhouse.v1.rpc.rs";
+const MESSAGES_FILE: &str = "src/generated/roundhouse.v1.rs";
+const SERVICES_FILE: &str = "runtime/src/generated/roundhouse.v1.rpc.rs";
 const WRITE_COMMAND: &str = "cargo run -p roundhouse-generator --features codegen";
 
 enum GeneratorMode {
@@ -62,13 +62,13 @@ fn print_error(line: &str) {
 /// Writes or checks the generated files. Returns the list of outdated files, which is always empty when writing.
 fn run(task: &GeneratorMode) -> Result<Vec<PathBuf>, Box<dyn Error>> {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let generated = here.with_file_name("src").join("generated");
-    let files = generate(&here.with_file_name("schema"))?.map(|(name, text)| (generated.join(name), text));
+    let files =
+        generate(&here.with_file_name("schema"))?.map(|(name, text)| (here.with_file_name(name), text));
     let mut stale = Vec::new();
     for (path, text) in files {
         match task {
             GeneratorMode::Write => {
-                fs::create_dir_all(&generated)?;
+                fs::create_dir_all(path.with_file_name(""))?;
                 fs::write(&path, text).map_err(|error| format!("write `{}`: {error}", path.display()))?;
             }
             GeneratorMode::Check => {
@@ -82,7 +82,7 @@ fn run(task: &GeneratorMode) -> Result<Vec<PathBuf>, Box<dyn Error>> {
     Ok(stale)
 }
 
-/// Returns the name and content of each generated file.
+/// Returns the path below `proto/` and the content of each generated file.
 fn generate(schema: &Path) -> Result<[(&'static str, String); 2], Box<dyn Error>> {
     let folder = schema.join("roundhouse/v1");
     let mut sources = Vec::new();

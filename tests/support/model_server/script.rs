@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use roundhouse_proto::endpoint::ApiFormat;
+use roundhouse_runtime::endpoint::ApiFormat;
 use serde_json::{Value, json};
 
 /// A received request.

@@ -6,8 +6,8 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::Args;
-use roundhouse_proto::log::Message;
-use roundhouse_proto::monitoring::condition_at;
+use roundhouse_runtime::log::Message;
+use roundhouse_runtime::monitoring::condition_at;
 
 use super::EXIT_USAGE;
 use crate::log::print_message;

@@ -10,16 +10,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use futures_util::future::OptionFuture;
-use roundhouse_proto::access::{CoordinatorAccess, CoordinatorArgs};
 use roundhouse_proto::amounts::plural;
-use roundhouse_proto::endpoint::{NamedUrl, gather};
 use roundhouse_proto::link::{
     CpuLimits, ENDPOINT_NAME_BYTES_MAX, EndpointOffer, Hello, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN,
 };
-use roundhouse_proto::log::Message;
-use roundhouse_proto::monitoring::MonitoringArgs;
 use roundhouse_proto::wire::TRAITS_MAX;
 use roundhouse_proto::{CoordinatorId, Language, ProcessId, Role, amounts};
+use roundhouse_runtime::access::{CoordinatorAccess, CoordinatorArgs};
+use roundhouse_runtime::endpoint::{NamedUrl, gather};
+use roundhouse_runtime::log::Message;
+use roundhouse_runtime::monitoring::MonitoringArgs;
 use strum::VariantArray;
 use tokio::sync::mpsc;
 use uuid::Uuid;

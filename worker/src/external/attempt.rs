@@ -2,12 +2,12 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use roundhouse_proto::log::Message;
 use roundhouse_proto::text::last_chars;
 use roundhouse_proto::{
     ExternalMethod, Failure, FailureClass, FinishReason, GenerationOutcome, Payload, SessionEvent, Speaker,
     StopReason,
 };
+use roundhouse_runtime::log::Message;
 use serde_json::{Map, Value, json};
 use tokio::sync::watch;
 

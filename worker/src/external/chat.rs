@@ -1,11 +1,11 @@
 //! The route `/v1/chat/completions`: turns a method's request into model calls, and their answers into a reply.
 
 use hyper::StatusCode;
-use roundhouse_proto::http_server::{HttpReply, http_reply};
 use roundhouse_proto::{
     Digest, ExternalMethod, FinishReason, REASONING_MAX_TOKENS, RepeatRules, Sampling, SessionSettings,
     Speaker, Usage,
 };
+use roundhouse_runtime::http_server::{HttpReply, http_reply};
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};

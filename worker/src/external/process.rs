@@ -208,7 +208,7 @@ fn is_withheld(name: &OsStr) -> bool {
     name.split('_').any(|word| SECRET_WORDS.contains(&word))
         || name.ends_with("_BASE_URL")
         || name.ends_with("_API_BASE")
-        || roundhouse_proto::access::VARIABLES.contains(&name.as_str())
+        || roundhouse_runtime::access::VARIABLES.contains(&name.as_str())
 }
 
 #[cfg(test)]

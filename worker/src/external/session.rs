@@ -8,10 +8,10 @@ use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use hyper::StatusCode;
-use roundhouse_proto::http_server::HttpReply;
 use roundhouse_proto::{
     Digest, EvaluationReport, ExternalMethod, Failure, FailureClass, FinishReason, Payload, SessionEvent,
 };
+use roundhouse_runtime::http_server::HttpReply;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 

@@ -1,11 +1,11 @@
 //! The route `/v1/run_tests`, and the JSON form of tests.
 
 use bytes::Bytes;
-use roundhouse_proto::http_server::HttpReply;
 use roundhouse_proto::wire::CASES_MAX;
 use roundhouse_proto::{
     Case, Digest, EvaluationReport, ExtractionRule, FinishReason, TestSet, Tier, Verdict,
 };
+use roundhouse_runtime::http_server::HttpReply;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
-use roundhouse_proto::access::AuthenticatedChannel;
 use roundhouse_proto::amounts::plural;
-use roundhouse_proto::backoff::Backoff;
 use roundhouse_proto::lru_cache::LruCache;
-use roundhouse_proto::wire::v1::blobs_client::BlobsClient;
 use roundhouse_proto::wire::v1::{Chunk, ReadRequest};
 use roundhouse_proto::{Digest, Failure, FailureClass, Payload};
+use roundhouse_runtime::access::AuthenticatedChannel;
+use roundhouse_runtime::backoff::Backoff;
+use roundhouse_runtime::rpc::blobs_client::BlobsClient;
 use tonic::Code;
 
 /// The maximum total size of the cached blobs.

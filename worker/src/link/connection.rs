@@ -11,12 +11,12 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use roundhouse_proto::access::{CoordinatorAccess, refusal};
-use roundhouse_proto::backoff::{Backoff, random};
 use roundhouse_proto::link::{CoordMsg, EndpointOffer, JobGrant, WorkerMsg};
 use roundhouse_proto::wire::TRAITS_MAX;
 use roundhouse_proto::wire::v1;
-use roundhouse_proto::wire::v1::link_client::LinkClient;
+use roundhouse_runtime::access::{CoordinatorAccess, refusal};
+use roundhouse_runtime::backoff::{Backoff, random};
+use roundhouse_runtime::rpc::link_client::LinkClient;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Interval, MissedTickBehavior};
 use tokio_stream::StreamExt;

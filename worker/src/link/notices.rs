@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use roundhouse_proto::amounts::counted;
-use roundhouse_proto::log::Message;
+use roundhouse_runtime::log::Message;
 
 use crate::log::print_message;
 use crate::outbox::size_text;

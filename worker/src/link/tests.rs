@@ -9,15 +9,16 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use bytes::Bytes;
-use roundhouse_proto::access::CoordinatorAccess;
 use roundhouse_proto::link::{CoordMsg, JobResult, RunningLease};
 use roundhouse_proto::wire::v1;
-use roundhouse_proto::wire::v1::link_server::{Link as LinkService, LinkServer};
 use roundhouse_proto::work::Priority;
 use roundhouse_proto::{
-    Comparator, CoordinatorAddress, Digest, EvaluateWork, FailureClass, JobId, JobKind, Language, Limits,
-    Role, RunId, TaskType, Work, WorkerId,
+    Comparator, Digest, EvaluateWork, FailureClass, JobId, JobKind, Language, Limits, Role, RunId, TaskType,
+    Work, WorkerId,
 };
+use roundhouse_runtime::CoordinatorAddress;
+use roundhouse_runtime::access::CoordinatorAccess;
+use roundhouse_runtime::rpc::link_server::{Link as LinkService, LinkServer};
 use tokio::net::UnixListener;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinHandle;

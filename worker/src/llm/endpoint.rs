@@ -1,6 +1,6 @@
 //! A worker's model endpoints and their API keys.
 //!
-//! [`roundhouse_proto::endpoint`] parses the flags and the environment, and this module reads the keys. An endpoint's
+//! [`roundhouse_runtime::endpoint`] parses the flags and the environment, and this module reads the keys. An endpoint's
 //! address and key are never sent anywhere but to that endpoint.
 
 use std::collections::BTreeMap;
@@ -8,8 +8,8 @@ use std::path::PathBuf;
 
 use reqwest::RequestBuilder;
 use reqwest::header::AUTHORIZATION;
-pub use roundhouse_proto::endpoint::EndpointName;
-use roundhouse_proto::endpoint::{
+pub use roundhouse_runtime::endpoint::EndpointName;
+use roundhouse_runtime::endpoint::{
     ApiFormat, BaseUrl, EndpointSetting, KeyFileFlag, KeySource, ModelServer, NamedUrl,
 };
 

@@ -4,8 +4,8 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use reqwest::header::HeaderValue;
-use roundhouse_proto::access::OpenToOthers;
 use roundhouse_proto::text::decode;
+use roundhouse_runtime::access::OpenToOthers;
 
 /// The maximum size of a key file, in bytes.
 const FILE_BYTES_MAX: u64 = 64 << 10;

@@ -14,9 +14,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use reqwest::Client;
 use roundhouse_proto::Usage;
-use roundhouse_proto::endpoint::{ApiFormat, BaseUrl};
 use roundhouse_proto::link::endpoint_of;
-use roundhouse_proto::log::Message;
+use roundhouse_runtime::endpoint::{ApiFormat, BaseUrl};
+use roundhouse_runtime::log::Message;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -78,7 +78,7 @@ impl CallOptions {
             delivery,
             patience: TryTimeouts::DEFAULT,
             retries: RetryLimits::DEFAULT,
-            roll: roundhouse_proto::backoff::random,
+            roll: roundhouse_runtime::backoff::random,
         }
     }
 }

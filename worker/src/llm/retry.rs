@@ -5,7 +5,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use roundhouse_proto::backoff::Backoff;
+use roundhouse_runtime::backoff::Backoff;
 
 /// The retry limits for one call.
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -14,8 +14,8 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
-use roundhouse_proto::endpoint::BaseUrl;
-use roundhouse_proto::log::Message;
+use roundhouse_runtime::endpoint::BaseUrl;
+use roundhouse_runtime::log::Message;
 
 pub use self::command::{ServeArgs, ServeCommand, with_home};
 use self::process::{ServerLaunch, ServerProcess};

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use roundhouse_proto::http_server::{HttpServer, HttpSettings};
+use roundhouse_runtime::http_server::{HttpServer, HttpSettings};
 use rustix::process::{Resource, getrlimit};
 use tokio::net::{TcpListener, TcpSocket};
 

@@ -6,8 +6,8 @@ use base64::engine::general_purpose::STANDARD;
 use hyper::HeaderMap;
 use hyper::header::{AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, HOST, HeaderName, ORIGIN};
 use roundhouse_proto::Digest;
-use roundhouse_proto::access::Credential;
-use roundhouse_proto::address::is_loopback_host;
+use roundhouse_runtime::access::Credential;
+use roundhouse_runtime::address::is_loopback_host;
 
 use super::refusal::ServiceRefusal;
 

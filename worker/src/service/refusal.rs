@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use hyper::StatusCode;
 use hyper::header::{ALLOW, CONNECTION, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS};
-use roundhouse_proto::http_server::{HttpReply, http_reply};
+use roundhouse_runtime::http_server::{HttpReply, http_reply};
 
 /// The cause under which an infrastructure error is counted, whether it affects a request or an item of a batch.
 pub(super) const NOT_JUDGED: &str = "not_judged";

@@ -13,10 +13,10 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use roundhouse_judge::{CancellationHandle, LoadedEvaluation, SandboxPool, record_checker_warnings};
 use roundhouse_proto::link::{Hello, JobResult};
-use roundhouse_proto::monitoring::MetricsSnapshot;
 use roundhouse_proto::wire::DIGESTS_MAX;
 use roundhouse_proto::work::Priority;
 use roundhouse_proto::{EvaluateWork, Harness, JobId, LeaseId, Payload, TestSet, Verdict};
+use roundhouse_runtime::monitoring::MetricsSnapshot;
 use tokio::sync::{Semaphore, watch};
 
 use self::metrics::JudgingMetrics;

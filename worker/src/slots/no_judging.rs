@@ -1,9 +1,9 @@
 //! A stub that replaces `judging.rs` in builds without the `judge` feature.
 
 use roundhouse_proto::link::Hello;
-use roundhouse_proto::monitoring::MetricsSnapshot;
 use roundhouse_proto::work::Priority;
 use roundhouse_proto::{EvaluateWork, JobId, LeaseId};
+use roundhouse_runtime::monitoring::MetricsSnapshot;
 use tokio::sync::watch;
 
 use super::{JobResources, JobStop};

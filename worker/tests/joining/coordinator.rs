@@ -9,12 +9,12 @@ use bytes::Bytes;
 use futures_util::Stream;
 use roundhouse_proto::link::{CoordMsg, Hello, JobGrant, RunningLease, WorkerMsg};
 use roundhouse_proto::wire::v1;
-use roundhouse_proto::wire::v1::blobs_server::{Blobs, BlobsServer};
-use roundhouse_proto::wire::v1::link_server::{Link, LinkServer};
 use roundhouse_proto::work::Priority;
 use roundhouse_proto::{
     CoordinatorId, Digest, GenerateWork, JobId, JobKind, LeaseId, RunId, SessionSettings, TaskType, Work,
 };
+use roundhouse_runtime::rpc::blobs_server::{Blobs, BlobsServer};
+use roundhouse_runtime::rpc::link_server::{Link, LinkServer};
 
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;

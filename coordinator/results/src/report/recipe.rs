@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use roundhouse_core::run::DataSet;
-use roundhouse_proto::endpoint::ApiFormat;
 use roundhouse_proto::{Digest, RepeatRules};
+use roundhouse_runtime::endpoint::ApiFormat;
 use serde::Serialize;
 use serde_json::{Map, Value};
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use roundhouse_core::views::summary::RunSummary;
 use roundhouse_proto::SessionEvent;
-use roundhouse_proto::endpoint::ApiFormat;
+use roundhouse_runtime::endpoint::ApiFormat;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 

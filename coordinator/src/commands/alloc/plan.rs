@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use roundhouse_proto::backoff::Backoff;
+use roundhouse_runtime::backoff::Backoff;
 
 /// The limit on consecutive allocations that end without running a job, even though jobs are waiting.
 const FRUITLESS_MAX: u32 = 3;

@@ -4,10 +4,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
-use roundhouse_proto::access::{AccessFile, VARIABLES};
-use roundhouse_proto::address::DEFAULT_ADDRESS;
+use roundhouse_proto::Role;
 use roundhouse_proto::shell::shell_word;
-use roundhouse_proto::{CoordinatorAddress, Role};
+use roundhouse_runtime::CoordinatorAddress;
+use roundhouse_runtime::access::{AccessFile, VARIABLES};
+use roundhouse_runtime::address::DEFAULT_ADDRESS;
 
 use super::SlurmArgs;
 use super::demand::LABEL;

@@ -14,9 +14,9 @@ use roundhouse_core::views::summary::{ProblemOutcome, RunSummary};
 use roundhouse_core::{Event, ProgressEvent};
 use roundhouse_judge::isolation::IsolationFlags;
 use roundhouse_proto::amounts::counted;
-use roundhouse_proto::log::Message;
 use roundhouse_proto::shell::{shell_path, shell_word};
 use roundhouse_proto::{JobKind, Language, RunId};
+use roundhouse_runtime::log::Message;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 

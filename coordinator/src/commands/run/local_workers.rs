@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use roundhouse_judge::isolation::{EXIT_REFUSED, IsolationFlags};
-use roundhouse_proto::endpoint::{ApiFormat, KeySource, ModelServer};
 use roundhouse_proto::{Language, Role};
+use roundhouse_runtime::endpoint::{ApiFormat, KeySource, ModelServer};
 use roundhouse_worker::external::InstalledMethod;
 use tokio::process::{Child, Command};
 use tokio::sync::watch;
@@ -140,7 +140,7 @@ impl LocalWorkers {
             .process_group(0)
             .kill_on_drop(true);
         // Remove variables that configure access to other coordinators.
-        for name in roundhouse_proto::access::VARIABLES {
+        for name in roundhouse_runtime::access::VARIABLES {
             command.env_remove(name);
         }
         let variables: Vec<OsString> = variables.collect();
@@ -310,7 +310,7 @@ mod tests {
             ..EndpointArgs::default()
         };
         let model = (servers, endpoints);
-        let access = roundhouse_proto::access::VARIABLES;
+        let access = roundhouse_runtime::access::VARIABLES;
         let removed = |others: &[&str]| -> Vec<String> {
             let mut names: Vec<String> = others
                 .iter()

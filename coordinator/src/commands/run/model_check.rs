@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use roundhouse_proto::Completion;
-use roundhouse_proto::endpoint::{ANTHROPIC_ENDPOINT, ApiFormat, BASE_URL_ENDPOINT, EndpointName};
+use roundhouse_runtime::endpoint::{ANTHROPIC_ENDPOINT, ApiFormat, BASE_URL_ENDPOINT, EndpointName};
 use roundhouse_worker::llm::CallKind;
 use roundhouse_worker::llm::endpoint::{Endpoint, EndpointError, with_keys};
 use roundhouse_worker::llm::models::{self, ModelClients};

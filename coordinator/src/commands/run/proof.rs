@@ -7,7 +7,7 @@ use std::path::Path;
 
 use roundhouse_judge::language::PythonInstallation;
 use roundhouse_proto::Language;
-use roundhouse_proto::endpoint::KeySource;
+use roundhouse_runtime::endpoint::KeySource;
 
 use super::{deferred, isolation_of};
 use crate::commands::host_check;

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use anyhow::{Context, anyhow};
-use roundhouse_proto::address::DEFAULT_PORT;
+use roundhouse_runtime::address::DEFAULT_PORT;
 use tokio::net::TcpListener;
 
 use crate::console::exit_code;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use roundhouse_core::views::status::WorkerView;
 use roundhouse_proto::WorkerId;
 use roundhouse_proto::amounts::counted;
-use roundhouse_proto::log::Message;
+use roundhouse_runtime::log::Message;
 
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 

@@ -9,8 +9,8 @@ use roundhouse_core::ProgressEvent;
 use roundhouse_core::views::status::{PauseCause, RunState};
 use roundhouse_core::views::summary::RunSummary;
 use roundhouse_proto::RunId;
-use roundhouse_proto::access::CredentialRole;
-use roundhouse_proto::log::Message;
+use roundhouse_runtime::access::CredentialRole;
+use roundhouse_runtime::log::Message;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 

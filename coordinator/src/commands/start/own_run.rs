@@ -8,8 +8,8 @@ use clap::{ArgMatches, Args, Command};
 use roundhouse_core::views::status::RunState;
 use roundhouse_core::{Owner, OwnerKind};
 use roundhouse_proto::RunId;
-use roundhouse_proto::access::CredentialRole;
 use roundhouse_proto::wire::v1;
+use roundhouse_runtime::access::CredentialRole;
 
 use super::StartArgs;
 use crate::client::find::brief;

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use clap::Args;
 use roundhouse_proto::amounts::counted;
-use roundhouse_proto::log::Message;
-use roundhouse_proto::monitoring::MetricsServer;
+use roundhouse_runtime::log::Message;
+use roundhouse_runtime::monitoring::MetricsServer;
 use roundhouse_storage::store::postgres::{LeaseAttempt, SharedDataDir, StoreAddress, StoreLease};
 use roundhouse_storage::store::{PostgresStore, StoreError};
 use tokio::net::TcpListener;

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use roundhouse_proto::MethodId;
-use roundhouse_proto::access::CoordinatorArgs;
+use roundhouse_runtime::access::CoordinatorArgs;
 
 use crate::client::CoordinatorConnection;
 use crate::client::seen::SeenWorkerState;

@@ -8,8 +8,8 @@ use axum::http::header::{
 use axum::http::{HeaderMap, StatusCode};
 use axum::middleware::{Next, from_fn, map_response};
 use axum::response::{IntoResponse, Response};
-use roundhouse_proto::address::is_loopback_host;
 use roundhouse_results::pages::POLICY;
+use roundhouse_runtime::address::is_loopback_host;
 
 /// The headers added to every response.
 const HEADERS: [(HeaderName, &str); 5] = [

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use roundhouse_core::limits::pricing::Money;
-use roundhouse_proto::access::CoordinatorArgs;
+use roundhouse_proto::RunId;
 use roundhouse_proto::wire::v1;
-use roundhouse_proto::{CoordinatorAccess, CoordinatorAddress, RunId};
+use roundhouse_runtime::access::CoordinatorArgs;
+use roundhouse_runtime::{CoordinatorAccess, CoordinatorAddress};
 use roundhouse_storage::data_dir::STATE_DIR;
 use tokio::sync::Mutex;
 use tokio::time::timeout;

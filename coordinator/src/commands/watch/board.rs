@@ -5,8 +5,9 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use roundhouse_proto::RunId;
 use roundhouse_proto::wire::v1;
-use roundhouse_proto::{CoordinatorAccess, RunId};
+use roundhouse_runtime::CoordinatorAccess;
 
 use crate::client::find::pick;
 use crate::client::listing::RunScope;

@@ -67,7 +67,7 @@ fn small_screen_shows_all_sections_and_selection() {
 async fn runs_stay_visible_during_outage() {
     let fake = Fake::start().await;
     fake.known().runs.push(status(1 << 96));
-    let at = |address: roundhouse_proto::address::CoordinatorAddress| {
+    let at = |address: roundhouse_runtime::address::CoordinatorAddress| {
         PollTargets::new(&CoordinatorArgs {
             coordinator: Some(address.into()),
             ..Default::default()

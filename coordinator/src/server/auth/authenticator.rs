@@ -10,7 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
 use roundhouse_core::Owner;
 use roundhouse_proto::Digest;
-use roundhouse_proto::access::Credential;
+use roundhouse_runtime::access::Credential;
 use tokio::sync::watch;
 use tonic::Status;
 
@@ -206,7 +206,7 @@ impl FileVersion {
 mod tests {
     #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
-    use roundhouse_proto::access::CredentialRole;
+    use roundhouse_runtime::access::CredentialRole;
     use strum::VariantArray;
     use tonic::Code;
 

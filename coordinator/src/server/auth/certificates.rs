@@ -13,7 +13,7 @@ use rcgen::{
     KeyPair, KeyUsagePurpose,
 };
 use roundhouse_proto::Digest;
-use roundhouse_proto::access::{ALPN, ClientIdentity};
+use roundhouse_runtime::access::{ALPN, ClientIdentity};
 use rustls::RootCertStore;
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::pki_types::pem::PemObject;

@@ -7,8 +7,8 @@ use std::path::Path;
 
 use jiff::Timestamp;
 use roundhouse_core::{Owner, OwnerKind};
-use roundhouse_proto::access::{Credential, CredentialRole};
 use roundhouse_proto::{Digest, is_default};
+use roundhouse_runtime::access::{Credential, CredentialRole};
 use serde::{Deserialize, Serialize};
 use subtle::{Choice, ConditionallySelectable, ConstantTimeEq};
 

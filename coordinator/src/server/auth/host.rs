@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 
-use roundhouse_proto::access::ADDRESSES_MAX;
+use roundhouse_runtime::access::ADDRESSES_MAX;
 use rustls::pki_types::ServerName;
 
 /// The names and addresses of this host.

@@ -1,7 +1,7 @@
 //! The roles that may call each gRPC method. Unlisted methods cannot be called.
 
 use roundhouse_core::OwnerKind;
-use roundhouse_proto::access::CredentialRole;
+use roundhouse_runtime::access::CredentialRole;
 use strum::Display;
 
 use super::CredentialEntry;

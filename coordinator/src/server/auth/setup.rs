@@ -7,9 +7,9 @@ use std::time::SystemTime;
 
 use clap::Args;
 use jiff::Timestamp;
-use roundhouse_proto::CoordinatorAddress;
-use roundhouse_proto::access::{AccessFile, Credential, CredentialRole, SECRET_BYTES};
-use roundhouse_proto::log::Message;
+use roundhouse_runtime::CoordinatorAddress;
+use roundhouse_runtime::access::{AccessFile, Credential, CredentialRole, SECRET_BYTES};
+use roundhouse_runtime::log::Message;
 use serde::{Deserialize, Serialize};
 use strum::VariantArray;
 

@@ -14,15 +14,17 @@ use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use roundhouse_proto::Digest;
 use roundhouse_proto::wire::{CHUNK_MAX_BYTES, FieldReader, v1};
+use roundhouse_runtime::rpc::{blobs_server, invalid};
+use roundhouse_storage::blobs::{BlobError, BlobReader, BlobStore};
+use roundhouse_storage::disk::cannot;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use self::partial_uploads::PartialUpload;
-pub(super) use self::partial_uploads::PartialUploads;
 use super::OutgoingStream;
 use super::uploads::UploadLimiter;
 use crate::server::ConnectionGuard;
-use roundhouse_storage::blobs::{BlobError, BlobReader, BlobStore};
-use roundhouse_storage::disk::cannot;
+
+pub(super) use self::partial_uploads::PartialUploads;
 
 /// The minimum interval between log messages about a failing disk.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
@@ -147,13 +149,15 @@ fn put_all(blobs: &BlobStore, parts: &[(Digest, Bytes)]) -> Result<(), Status> {
 }
 
 #[tonic::async_trait]
-impl v1::blobs_server::Blobs for BlobService {
+impl blobs_server::Blobs for BlobService {
     type ReadStream = OutgoingStream<v1::Chunk>;
 
     async fn stat(&self, request: Request<v1::StatRequest>) -> Result<Response<v1::StatReply>, Status> {
         let (blobs, partial_uploads) = (self.blobs.clone(), self.partial_uploads.clone());
         // Limit the number of digests, because each one needs a disk access.
-        let digests = FieldReader::of("StatRequest").digests("digests", &request.get_ref().digests)?;
+        let digests = FieldReader::of("StatRequest")
+            .digests("digests", &request.get_ref().digests)
+            .map_err(invalid)?;
         let blobs = blocking(move || {
             let mut found = Vec::new();
             for digest in digests {

@@ -28,6 +28,11 @@ use roundhouse_core::views::status::{RunState, RunView};
 use roundhouse_core::{Coordinator, Event, EventTime, OwnerKind, RunAction};
 use roundhouse_proto::wire::{FieldReader, NAME_MAX_BYTES, REASON_MAX_BYTES, v1};
 use roundhouse_proto::{RunId, WorkerId};
+use roundhouse_results::writer::WriteErrors;
+use roundhouse_runtime::rpc::{control_server, invalid};
+use roundhouse_storage::blobs::BlobStore;
+use roundhouse_storage::registry::{ResultRetention, RunRegistry};
+use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch as watch_channel};
 use tokio::task::JoinHandle;
 use tonic::{Request, Response, Status};
@@ -40,10 +45,6 @@ use crate::server::failure_watch::FailureWarnings;
 use crate::server::metrics::ServerMetrics;
 use crate::server::watchers::RunWatchers;
 use crate::server::{CoordinatorServer, CoordinatorUrl};
-use roundhouse_results::writer::WriteErrors;
-use roundhouse_storage::blobs::BlobStore;
-use roundhouse_storage::registry::{ResultRetention, RunRegistry};
-use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 
 pub use self::activity::RequestTracker;
 pub use self::deletion::finish_deletion;
@@ -231,11 +232,11 @@ fn unknown(run: RunId) -> Status {
 }
 
 fn run_of(fields: FieldReader, run: &bytes::Bytes) -> Result<RunId, Status> {
-    Ok(RunId(fields.uuid("run", run)?))
+    Ok(RunId(fields.uuid("run", run).map_err(invalid)?))
 }
 
 #[tonic::async_trait]
-impl v1::control_server::Control for ControlService {
+impl control_server::Control for ControlService {
     type WatchRunStream = OutgoingStream<v1::RunUpdate>;
     type FetchStream = OutgoingStream<v1::FileChunk>;
 
@@ -305,7 +306,9 @@ impl v1::control_server::Control for ControlService {
         let run = run_of(fields, &request.get_ref().run)?;
         self.authorize(&request, run, RunAction::Control)?;
         let reason = request.into_inner().reason;
-        fields.bounded("reason", reason.len(), REASON_MAX_BYTES, "bytes")?;
+        fields
+            .bounded("reason", reason.len(), REASON_MAX_BYTES, "bytes")
+            .map_err(invalid)?;
         let reason = one_line(&reason, REASON_CHARS_MAX);
         self.change(run, Event::CancelRequested { run, reason }).await
     }
@@ -332,10 +335,15 @@ impl v1::control_server::Control for ControlService {
         let v1::Pause { by, reason } = request
             .into_inner()
             .pause
-            .ok_or_else(|| fields.refuse("pause", "the name of the user", "nothing"))?;
+            .ok_or_else(|| fields.refuse("pause", "the name of the user", "nothing"))
+            .map_err(invalid)?;
         let fields = FieldReader::of("Pause");
-        fields.bounded("by", by.len(), NAME_MAX_BYTES, "bytes")?;
-        fields.bounded("reason", reason.len(), REASON_MAX_BYTES, "bytes")?;
+        fields
+            .bounded("by", by.len(), NAME_MAX_BYTES, "bytes")
+            .map_err(invalid)?;
+        fields
+            .bounded("reason", reason.len(), REASON_MAX_BYTES, "bytes")
+            .map_err(invalid)?;
         let pause = UserPause {
             by: person.map_or_else(|| one_line(&by, NAME_CHARS_MAX), |person| person.name.to_string()),
             reason: one_line(&reason, REASON_CHARS_MAX),
@@ -371,7 +379,7 @@ impl v1::control_server::Control for ControlService {
         let fields = FieldReader::of("SetPriorityRequest");
         let run = run_of(fields, &request.run)?;
         let allowed = (-PRIORITY_MAX).into()..=PRIORITY_MAX.into();
-        in_range(fields, "priority", request.priority, allowed)?;
+        in_range(fields, "priority", request.priority, allowed).map_err(invalid)?;
         let priority = i8::try_from(request.priority).expect("the range is one of `i8`");
         self.change(run, Event::PriorityRequested { run, priority }).await
     }
@@ -403,7 +411,11 @@ impl v1::control_server::Control for ControlService {
     async fn drain(&self, request: Request<v1::DrainRequest>) -> Result<Response<v1::WorkerStatus>, Status> {
         let _busy = self.activity.begin();
         let request = request.into_inner();
-        let worker = WorkerId(FieldReader::of("DrainRequest").uuid("worker", &request.worker)?);
+        let worker = WorkerId(
+            FieldReader::of("DrainRequest")
+                .uuid("worker", &request.worker)
+                .map_err(invalid)?,
+        );
         let before = self.worker_status(worker).await?;
         let event = match request.undo {
             false => Event::DrainRequested { worker },
@@ -439,7 +451,11 @@ impl v1::control_server::Control for ControlService {
     ) -> Result<Response<v1::RemoveWorkerReply>, Status> {
         let _busy = self.activity.begin();
         let request = request.into_inner();
-        let worker = WorkerId(FieldReader::of("RemoveWorkerRequest").uuid("worker", &request.worker)?);
+        let worker = WorkerId(
+            FieldReader::of("RemoveWorkerRequest")
+                .uuid("worker", &request.worker)
+                .map_err(invalid)?,
+        );
         let status = self.worker_status(worker).await?;
         if status.state() == v1::WorkerState::Joined {
             return Err(Status::failed_precondition(format!(

@@ -13,18 +13,18 @@ use roundhouse_core::record::{
 };
 use roundhouse_proto::link::JobGrant;
 use roundhouse_proto::wire::DIGESTS_MAX;
-use roundhouse_proto::wire::v1::blobs_server::{Blobs as _, BlobsServer};
 use roundhouse_proto::work::Priority;
 use roundhouse_proto::{
     Digest, Failure, FailureClass, FinishReason, GenerateWork, JobId, JobKind, LeaseId, Payload, RunId,
     SessionSettings, Speaker, StopReason, TaskType, Usage, Work,
 };
-
+use roundhouse_runtime::rpc::blobs_client;
+use roundhouse_runtime::rpc::blobs_server::{Blobs as _, BlobsServer};
+use roundhouse_storage::store::{MemoryStore, RecordStore};
 use uuid::Uuid;
 
 use super::*;
 use crate::server::driver::DriverChannels;
-use roundhouse_storage::store::{MemoryStore, RecordStore};
 
 fn grant(seq: u64, resume: Vec<SessionEvent>) -> JobGrant {
     JobGrant {
@@ -289,14 +289,14 @@ async fn storing_large_value_is_retried_until_disk_recovers() {
 async fn blob_client(
     blobs: BlobStore,
     dir: &std::path::Path,
-) -> v1::blobs_client::BlobsClient<roundhouse_proto::access::AuthenticatedChannel> {
+) -> blobs_client::BlobsClient<roundhouse_runtime::access::AuthenticatedChannel> {
     let socket = dir.join("s");
     let listener = tokio::net::UnixListener::bind(&socket).unwrap();
     let service = BlobsServer::new(BlobService::new(blobs));
     let server = tonic::transport::Server::builder().add_service(service);
     tokio::spawn(server.serve_with_incoming(tokio_stream::wrappers::UnixListenerStream::new(listener)));
-    let address = roundhouse_proto::CoordinatorAddress::Unix(socket);
-    v1::blobs_client::BlobsClient::new(address.channel())
+    let address = roundhouse_runtime::CoordinatorAddress::Unix(socket);
+    blobs_client::BlobsClient::new(address.channel())
 }
 
 async fn read(blobs: &BlobStore, digest: &[u8], offset: u64) -> Result<Vec<v1::Chunk>, tonic::Code> {
@@ -359,7 +359,7 @@ async fn stat_rejects_too_many_digests() {
 /// Starts an upload with the chunk `first`, then aborts the upload. Repeats this until the server has received the
 /// chunk.
 async fn upload_first_chunk(
-    client: &mut v1::blobs_client::BlobsClient<roundhouse_proto::access::AuthenticatedChannel>,
+    client: &mut blobs_client::BlobsClient<roundhouse_runtime::access::AuthenticatedChannel>,
     digest: &Digest,
     first: v1::Chunk,
 ) {

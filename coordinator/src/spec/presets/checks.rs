@@ -2,12 +2,12 @@
 
 use roundhouse_dataset::InfillFormat;
 use roundhouse_dataset::benchmark::protocol::{BenchmarkProtocol, CODER};
-use roundhouse_proto::endpoint::ApiFormat;
 use roundhouse_proto::wire::STOPS_MAX;
 use roundhouse_proto::{
     ExtractionRule, FinalChoice, GenerationMethod, PromptSet, SessionSettings, Speaker, TesterMode,
 };
 use roundhouse_results::recording::{REFERENCE_MODEL, RecordedSettings};
+use roundhouse_runtime::endpoint::ApiFormat;
 
 use crate::console::exit_code;
 use crate::spec::args::SpecArgs;

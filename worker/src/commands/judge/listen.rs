@@ -12,9 +12,9 @@ use std::time::Duration;
 use anyhow::Context;
 use roundhouse_judge::isolation::EXIT_REFUSED;
 use roundhouse_judge::sandboxes_for;
-use roundhouse_proto::access::Credential;
-use roundhouse_proto::log::Message;
 use roundhouse_proto::{Language, amounts};
+use roundhouse_runtime::access::Credential;
+use roundhouse_runtime::log::Message;
 
 use super::JudgeArgs;
 use crate::commands::{EXIT_USAGE, judging_runtime};

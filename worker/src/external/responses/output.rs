@@ -1,8 +1,8 @@
 //! Formats a model's answer as a response of the Responses API, whole or as a stream of events.
 
 use hyper::StatusCode;
-use roundhouse_proto::http_server::{HttpReply, http_reply};
 use roundhouse_proto::{FinishReason, Usage};
+use roundhouse_runtime::http_server::{HttpReply, http_reply};
 use serde_json::{Value, json};
 
 use super::input::VendorFields;

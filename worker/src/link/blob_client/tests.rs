@@ -5,9 +5,9 @@
 use std::collections::VecDeque;
 use std::pin::Pin;
 
-use roundhouse_proto::CoordinatorAddress;
 use roundhouse_proto::wire::v1;
-use roundhouse_proto::wire::v1::blobs_server::{Blobs, BlobsServer};
+use roundhouse_runtime::CoordinatorAddress;
+use roundhouse_runtime::rpc::blobs_server::{Blobs, BlobsServer};
 use tokio::net::UnixListener;
 use tokio_stream::Stream;
 use tokio_stream::wrappers::UnixListenerStream;

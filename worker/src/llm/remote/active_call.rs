@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use roundhouse_proto::amounts::plural;
-use roundhouse_proto::endpoint::ApiFormat;
 use roundhouse_proto::link::CallEnd;
 use roundhouse_proto::{Failure, FailureClass, FinishReason, Usage};
+use roundhouse_runtime::endpoint::ApiFormat;
 use tokio::time::Instant;
 
 use super::adaptation::OptionalParameter;

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use roundhouse_proto::endpoint::ApiFormat;
+use roundhouse_runtime::endpoint::ApiFormat;
 use serde_json::{Map, Value};
 
 use super::adaptation::OptionalParameter;

@@ -10,8 +10,8 @@ mod waits;
 
 use std::sync::Arc;
 
-use roundhouse_proto::endpoint::ApiFormat;
 use roundhouse_proto::{FailureClass, FinishReason, Usage};
+use roundhouse_runtime::endpoint::ApiFormat;
 use roundhouse_tests::model_server::{
     ModelServer, Reply as Scripted, ScriptedResponse, Tokens, UsageDialect,
 };

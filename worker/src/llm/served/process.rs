@@ -77,7 +77,7 @@ impl ServerProcess {
             .stdout(log.try_clone()?)
             .stderr(log)
             .process_group(process.watchdog.id().cast_signed());
-        for name in roundhouse_proto::access::VARIABLES {
+        for name in roundhouse_runtime::access::VARIABLES {
             command.env_remove(name);
         }
         process.server = Some(command.spawn()?);

@@ -14,6 +14,7 @@ use roundhouse_proto::wire::{FieldReader, REASON_MAX_BYTES, v1};
 use roundhouse_proto::{Digest, EvaluationReport, Payload, ProblemSpec, Verdict};
 use roundhouse_results::report::evaluation::evaluation_view;
 use roundhouse_results::report::summary::NOT_JUDGEABLE;
+use roundhouse_runtime::rpc::invalid;
 use roundhouse_storage::blobs::BlobStore;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 use tonic::Status;
@@ -34,12 +35,14 @@ pub(super) async fn of_run(
 ) -> Result<v1::RunDetails, Status> {
     let fields = FieldReader::of("GetRunDetailsRequest");
     let run = run_of(fields, &request.run)?;
-    fields.bounded(
-        "evaluation_of",
-        request.evaluation_of.len(),
-        REASON_MAX_BYTES,
-        "bytes",
-    )?;
+    fields
+        .bounded(
+            "evaluation_of",
+            request.evaluation_of.len(),
+            REASON_MAX_BYTES,
+            "bytes",
+        )
+        .map_err(invalid)?;
     let needs_results = request.with_results || !request.evaluation_of.is_empty();
     let found = control.read(move |core, now| {
         let results = needs_results.then(|| core.interim_results(run));

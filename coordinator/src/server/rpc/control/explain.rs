@@ -4,11 +4,12 @@ use roundhouse_core::views::explanation::JobDiagnosis;
 use roundhouse_core::views::status::{ProblemState, ProblemView};
 use roundhouse_proto::wire::{FieldReader, NAME_MAX_BYTES, v1};
 use roundhouse_proto::{JobKind, ProblemSpec};
+use roundhouse_runtime::rpc::invalid;
+use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 use tonic::Status;
 
 use super::status::cut;
 use super::{ControlService, query, run_of, unknown};
-use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 
 pub(super) fn of_state(state: ProblemState) -> v1::ProblemState {
     match state {
@@ -33,7 +34,9 @@ pub(super) async fn explain(
 ) -> Result<v1::ExplainReply, Status> {
     let fields = FieldReader::of("ExplainRequest");
     let run = run_of(fields, &request.run)?;
-    fields.bounded("problem", request.problem.len(), NAME_MAX_BYTES, "bytes")?;
+    fields
+        .bounded("problem", request.problem.len(), NAME_MAX_BYTES, "bytes")
+        .map_err(invalid)?;
     let asked = request.problem.clone();
     let found = query(&control.events, move |core, now| {
         let spec = core.run_view(now, run)?.spec;

@@ -10,11 +10,12 @@ use std::path::{Path, PathBuf};
 
 use futures_util::{Stream, stream};
 use roundhouse_proto::wire::{CHUNK_MAX_BYTES, FieldReader, v1};
+use roundhouse_results::run_dir::name;
+use roundhouse_runtime::rpc::invalid;
 use rustix::fs::{Mode, OFlags};
 use tonic::Status;
 
 use crate::server::rpc::blobs::blocking;
-use roundhouse_results::run_dir::name;
 
 /// The maximum directory depth. A run directory has three levels.
 const LEVELS_MAX: usize = 8;
@@ -103,7 +104,9 @@ struct WalkEntry {
 impl DirectoryTransfer {
     fn below(root: PathBuf, under: &str) -> Result<Self, Status> {
         let fields = FieldReader::of("FetchRequest");
-        fields.bounded("under", under.len(), UNDER_MAX_BYTES, "bytes")?;
+        fields
+            .bounded("under", under.len(), UNDER_MAX_BYTES, "bytes")
+            .map_err(invalid)?;
         let parts: Vec<&str> = match under {
             "" => Vec::new(),
             under => under.split('/').collect(),
@@ -111,7 +114,7 @@ impl DirectoryTransfer {
         if parts.iter().any(|part| name::check(part).is_err()) || parts.len() > LEVELS_MAX {
             let expected = "a path in the run directory, such as `problem_001/round_0`";
             let got = format!("`{}`", under.escape_debug());
-            return Err(fields.refuse("under", expected, got).into());
+            return Err(invalid(fields.refuse("under", expected, got)));
         }
         let missing = || Status::not_found(format!("the run directory has no `{under}`"));
         let mut at = WalkEntry {

@@ -1,6 +1,7 @@
 //! Lists the runs, one page at a time.
 
 use roundhouse_proto::wire::{FieldReader, v1};
+use roundhouse_runtime::rpc::invalid;
 use tonic::{Request, Status};
 
 use super::spec::in_range;
@@ -20,7 +21,7 @@ pub(super) async fn page(
         open_only,
         ..
     } = request.into_inner();
-    in_range(fields, "limit", limit, 1..=RUNS_MAX)?;
+    in_range(fields, "limit", limit, 1..=RUNS_MAX).map_err(invalid)?;
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);
     let listed = control.read(move |core, now| {
         let mut runs = core.numbered_runs();

@@ -3,6 +3,7 @@
 use roundhouse_core::{Owner, OwnerKind, RunAction};
 use roundhouse_proto::RunId;
 use roundhouse_proto::wire::{FieldReader, NAME_MAX_BYTES, v1};
+use roundhouse_runtime::rpc::invalid;
 use roundhouse_text::line::one_line;
 use tonic::{Request, Status};
 
@@ -25,7 +26,9 @@ pub(super) fn caller<T>(
     fields: FieldReader,
     user: &str,
 ) -> Result<Option<Owner>, Status> {
-    fields.bounded("user", user.len(), NAME_MAX_BYTES, "bytes")?;
+    fields
+        .bounded("user", user.len(), NAME_MAX_BYTES, "bytes")
+        .map_err(invalid)?;
     let user = one_line(user, USER_CHARS_MAX);
     let unverified = (!user.is_empty()).then(|| Owner::new(&user, OwnerKind::Unverified));
     Ok(authenticated(request).or(unverified))

@@ -2,10 +2,10 @@
 
 use roundhouse_core::limits::pricing::{BudgetUnit, Money};
 use roundhouse_core::views::status::{PauseCause, RunState, RunView, StallReason, WorkerView};
-use roundhouse_proto::access::CredentialRole;
-use roundhouse_proto::endpoint::ApiFormat;
 use roundhouse_proto::wire::{REASON_MAX_BYTES, split_languages, v1};
 use roundhouse_proto::{Language, Role};
+use roundhouse_runtime::access::CredentialRole;
+use roundhouse_runtime::endpoint::ApiFormat;
 
 use super::owners::of_owner;
 use crate::server::CoordinatorUrl;

@@ -12,6 +12,12 @@ use roundhouse_core::run::{PRIORITY_MAX, RunSpec};
 use roundhouse_core::{Event, Owner, OwnerKind};
 use roundhouse_proto::wire::{DIGESTS_MAX, FieldReader, v1};
 use roundhouse_proto::{Digest, RunId};
+use roundhouse_results::run_dir::RunDirError;
+use roundhouse_results::run_dir::{RunDir, name};
+use roundhouse_runtime::rpc::invalid;
+use roundhouse_storage::blobs::{BlobError, BlobStore};
+use roundhouse_storage::registry::{RegistryEntry, RegistryError, RunRegistry};
+use roundhouse_storage::store::format_error_chain;
 use tokio::sync::{Mutex, MutexGuard};
 use tonic::Status;
 
@@ -19,10 +25,6 @@ use super::{joined, query, run_of, send, spec};
 use crate::client::find::brief;
 use crate::server::driver::DriverHandle;
 use crate::server::rpc::blobs::{blocking, refuse as refuse_blob};
-use roundhouse_results::run_dir::{RunDir, RunDirError, name};
-use roundhouse_storage::blobs::{BlobError, BlobStore};
-use roundhouse_storage::registry::{RegistryEntry, RegistryError, RunRegistry};
-use roundhouse_storage::store::format_error_chain;
 
 /// The maximum size of a specification, in bytes. This is enough for 100,000 problems.
 pub const SPEC_BYTES_MAX: usize = 256 << 20;
@@ -76,14 +78,14 @@ impl RunSubmitter {
     ) -> Result<v1::SubmitReply, Status> {
         let fields = FieldReader::of("SubmitRequest");
         let run = run_of(fields, &request.run)?;
-        let spec = fields.digest("spec", &request.spec)?;
+        let spec = fields.digest("spec", &request.spec).map_err(invalid)?;
         let name = request.name;
         if !name.is_empty() && (name::check(&name).is_err() || name.starts_with(RUN_DIR_PREFIX)) {
             let expected = format!(
                 "one part of a path that does not begin with `.` or `{RUN_DIR_PREFIX}`, such as `nightly`"
             );
             let got = format!("`{}`", name.escape_debug());
-            return Err(fields.refuse("name", expected, got).into());
+            return Err(invalid(fields.refuse("name", expected, got)));
         }
         let priority_max = match owner.as_ref().map(|owner| owner.kind) {
             Some(OwnerKind::Shared | OwnerKind::Personal) => 0,
@@ -232,7 +234,7 @@ fn read(blobs: &BlobStore, run: RunId, digest: &Digest) -> Result<SpecAvailabili
     }
     let text = blobs.read(digest).map_err(|error| refuse_blob(&error))?;
     let spec = spec::read(&text)?;
-    spec::check(&spec, run)?;
+    spec::check(&spec, run).map_err(invalid)?;
     let mut missing = Vec::new();
     for digest in spec::blobs_of(&spec) {
         match blobs.len(&digest) {

@@ -2,7 +2,7 @@
 //!
 //! Nearly every server supports this API, but servers differ in where they put usage and reasoning.
 
-use roundhouse_proto::endpoint::DEEPSEEK_ENDPOINT;
+use roundhouse_runtime::endpoint::DEEPSEEK_ENDPOINT;
 use serde_json::{Value, json};
 
 use super::{JsonFields, WireFormat, items, message_of, set, text};

@@ -3,7 +3,7 @@
 //! Base URLs for this API usually omit `/v1`, because Anthropic's own clients append it.
 
 use reqwest::RequestBuilder;
-use roundhouse_proto::endpoint::ANTHROPIC_ENDPOINT;
+use roundhouse_runtime::endpoint::ANTHROPIC_ENDPOINT;
 use serde_json::{Value, json};
 
 use super::{JsonFields, WireFormat, items, message_of, relay, set, text};

@@ -2,7 +2,7 @@
 //!
 //! For each row of the table, `tests::documented` has at least one example from a vendor's documentation.
 
-use roundhouse_proto::endpoint::ApiFormat;
+use roundhouse_runtime::endpoint::ApiFormat;
 
 use super::RefusalKind;
 

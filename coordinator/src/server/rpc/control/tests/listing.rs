@@ -1,6 +1,6 @@
 //! Tests for the pages of the list of runs.
 
-use roundhouse_proto::CoordinatorAccess;
+use roundhouse_runtime::CoordinatorAccess;
 
 use super::*;
 use crate::client::find::find;

@@ -1,6 +1,6 @@
 //! Test data for the table in `rules`: the error responses that vendors document, each with its expected meaning.
 
-use roundhouse_proto::endpoint::ApiFormat;
+use roundhouse_runtime::endpoint::ApiFormat;
 
 use super::OptionalParameter;
 use super::RefusalKind::{self, *};

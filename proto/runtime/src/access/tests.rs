@@ -5,13 +5,13 @@
 use std::time::SystemTime;
 
 use rcgen::{CertificateParams, Issuer, KeyPair};
+use roundhouse_proto::wire::v1::ListWorkersRequest;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
 use super::*;
-use crate::wire::v1::ListWorkersRequest;
-use crate::wire::v1::control_client::ControlClient;
+use crate::rpc::control_client::ControlClient;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::RwLock;
+use roundhouse_proto::shell::{shell_path, shell_word};
 use rustls::ClientConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -24,6 +25,8 @@ use tonic::transport::{self, Endpoint, Uri};
 use tonic::{Request, Status};
 
 use self::connector::FailoverConnector;
+use crate::address::{AddressList, CoordinatorAddress, DEFAULT_ADDRESS};
+
 pub use self::credential::{
     Credential, CredentialRole, ParseCredentialError, ParseCredentialRoleError, SECRET_BYTES,
 };
@@ -31,8 +34,6 @@ pub use self::fault::{ConnectFailure, refusal};
 pub use self::file::{
     ADDRESSES_MAX, AccessFile, ClientIdentity, FileError, OpenToOthers, ParseAccessFileError,
 };
-use crate::address::{AddressList, CoordinatorAddress, DEFAULT_ADDRESS};
-use crate::shell::{shell_path, shell_word};
 
 /// The interval between HTTP/2 keepalive pings to a remote host, and the timeout for each reply.
 const KEEPALIVE: Duration = Duration::from_secs(5);

@@ -3,11 +3,10 @@
 
 use std::fmt;
 
+use roundhouse_proto::Digest;
 use serde::{Deserialize, Serialize};
 use strum::{AsRefStr, Display, EnumString, VariantArray};
 use tonic::metadata::{Ascii, MetadataValue};
-
-use crate::Digest;
 
 /// Prefix of generated credentials, so that a leaked one can be recognised.
 const PREFIX: &str = "rh_";
@@ -69,7 +68,7 @@ pub struct ParseCredentialError;
 impl Credential {
     /// Creates a credential from `secret`, which must come from a cryptographically secure random number generator.
     pub fn of_secret(secret: &[u8; SECRET_BYTES]) -> Self {
-        Self(format!("{PREFIX}{}", crate::digest::hex(secret)))
+        Self(format!("{PREFIX}{}", roundhouse_proto::digest::hex(secret)))
     }
 
     /// Parses a credential, ignoring surrounding whitespace.

@@ -100,7 +100,8 @@ impl HttpServer {
             let timeout = settings.connection_timeout.unwrap_or(Duration::MAX);
             self.connections.spawn(async move {
                 if let Ok(Err(error)) = tokio::time::timeout(timeout, serving).await {
-                    tracing::debug!(%error, "a connection ended");
+                    // Log filters name this target, so it does not follow the module's path.
+                    tracing::debug!(target: "roundhouse_proto::http_server", %error, "a connection ended");
                 }
             });
         }

@@ -10,15 +10,15 @@ use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
+use roundhouse_proto::is_default;
+use roundhouse_proto::link::{ENDPOINT_NAME_BYTES_MAX, endpoint_of, is_endpoint_name};
 use serde::{Deserialize, Serialize};
 use url::Url;
 
 use crate::address::is_this_host;
-use crate::is_default;
-use crate::link::{ENDPOINT_NAME_BYTES_MAX, endpoint_of, is_endpoint_name};
 
-pub use crate::api_format::ApiFormat;
 pub use gather::{GatherError, gather};
+pub use roundhouse_proto::api_format::ApiFormat;
 
 /// The name of the endpoint that `--base-url` configures.
 pub const BASE_URL_ENDPOINT: &str = "openai";

@@ -1,0 +1,21 @@
+//! What a running coordinator and a running worker both need: the gRPC stubs, access to a coordinator, the addresses of
+//! model servers, an HTTP server, logs and metrics.
+//!
+//! Flags, variables and access files enter. Connections, log lines and metrics leave. This crate never decides anything
+//! about a run or a job.
+
+pub mod access;
+pub mod address;
+pub mod backoff;
+pub mod endpoint;
+pub mod http_server;
+pub mod log;
+pub mod monitoring;
+pub mod open_files;
+pub mod rpc;
+
+// The generated stubs find their messages in `crate::wire`.
+use roundhouse_proto::wire;
+
+pub use access::CoordinatorAccess;
+pub use address::CoordinatorAddress;
