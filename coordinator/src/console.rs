@@ -24,10 +24,10 @@ use roundhouse_core::views::summary::RunTimes;
 use roundhouse_proto::{Failure, GenerationMethod, SessionSettings};
 
 pub use progress::{ProgressCounts, ProgressDisplay};
-use roundhouse_results::report::figures::{RoundedTimes, RunStatistics};
-use roundhouse_results::report::summary::SUMMARY_FILE;
-use roundhouse_results::run_dir::ARCHIVE_FILE;
-use roundhouse_results::sentences::{Texts, fill, rule};
+use roundhouse_results::analysis::figures::{RoundedTimes, RunStatistics};
+use roundhouse_results::files::run_dir::name::ARCHIVE_FILE;
+use roundhouse_results::files::summary::SUMMARY_FILE;
+use roundhouse_results::output::sentences::{Texts, fill, rule};
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, NAME_CHARS_MAX, one_line};
 use roundhouse_text::number::{percent, seconds, seconds_per, thousands};
 pub use terminal::TerminalProperties;

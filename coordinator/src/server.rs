@@ -57,7 +57,8 @@ use crate::server::rpc::{
     BlobService, ControlService, LinkService, RequestTracker, RunSubmitter, finish_deletion,
 };
 use crate::server::watchers::RunWatchers;
-use roundhouse_results::run_dir::{ResultsCopy, RunDir};
+use roundhouse_results::files::results_copy::ResultsCopy;
+use roundhouse_results::files::run_dir::RunDir;
 use roundhouse_results::writer::WriteErrors;
 use roundhouse_storage::identity::identity_of;
 use roundhouse_storage::registry::RunRegistry;

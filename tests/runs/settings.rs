@@ -88,7 +88,7 @@ impl Bench {
 
 /// Returns the paths of the table at which two runs differ, or all of its paths.
 fn paths_that_differ(runs: Option<(&Value, &Value)>) -> BTreeSet<String> {
-    let table = fs::read_to_string(workspace().join("coordinator/results/src/settings.toml")).unwrap();
+    let table = fs::read_to_string(workspace().join("coordinator/results/src/model/settings.toml")).unwrap();
     let paths = table
         .split(" path = \"")
         .skip(1)

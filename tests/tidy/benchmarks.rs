@@ -34,7 +34,7 @@ const EXCEPTIONS: [&str; 3] = [
     "proto/src/comparator.rs",
     "worker/judge/src/output/comparator",
     // Summaries stored by the earliest releases do not name their data set, because those releases supported only one.
-    "coordinator/results/src/report/readable.rs",
+    "coordinator/results/src/output/readable.rs",
 ];
 
 #[test]

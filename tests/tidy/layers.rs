@@ -1,5 +1,5 @@
-//! Checks the layering of the crates, and of the top-level modules in the coordinator, the worker and the judge. A layer
-//! may import only from the layers below it.
+//! Checks the layering of the crates, and of the top-level modules in the coordinator, its results, the worker and the
+//! judge. A layer may import only from the layers below it.
 //!
 //! The check of the modules scans Rust tokens, so comments and strings are ignored. Test code may import from any layer.
 
@@ -29,10 +29,14 @@ const CRATES: [&str; 13] = [
 const FORBIDDEN: [(&str, &str); 1] = [("coordinator/results", "proto/dataset")];
 
 /// Each crate's top-level modules, from the highest layer to the lowest.
-const LAYERS: [(&str, &[&str]); 3] = [
+const LAYERS: [(&str, &[&str]); 4] = [
     (
         "coordinator/src",
         &["cli", "commands", "server", "spec", "hub", "client", "console"],
+    ),
+    (
+        "coordinator/results/src",
+        &["writer", "output", "analysis", "files", "model", "statistics"],
     ),
     (
         "worker/src",

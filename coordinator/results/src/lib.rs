@@ -2,16 +2,14 @@
 //!
 //! This crate turns a run's summary, and the blobs that the summary references, into files and console text. The files
 //! depend only on the stored records. Nothing here makes decisions about a run, and no decision depends on reading a
-//! file back. [`pages`] renders HTML from the files.
+//! file back.
+//!
+//! Each layer imports only from those after it: [`writer`], [`output`], [`analysis`], [`files`], [`model`],
+//! [`statistics`].
 
-pub mod export;
-pub mod moment;
-pub mod pages;
-pub mod recording;
-pub mod report;
-pub mod run_dir;
-pub mod run_pair;
-pub mod score_table;
-pub mod sentences;
-pub mod settings;
+pub mod analysis;
+pub mod files;
+pub mod model;
+pub mod output;
+pub mod statistics;
 pub mod writer;

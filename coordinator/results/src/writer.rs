@@ -6,6 +6,8 @@
 //! system delays the files of all runs, but nothing else.
 
 mod backlog;
+pub(crate) mod report_builder;
+mod reports;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -18,14 +20,16 @@ use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary};
 use roundhouse_core::{Event, RunFiles};
 use roundhouse_proto::{ProblemSpec, RunId};
-use tokio::sync::{mpsc, watch};
-
-use self::backlog::{RETRY_PAUSE_MIN, RunBacklog, WriteBacklog};
-use crate::report::session::{round_files, session_files};
-use crate::run_dir::{ResultsCopy, RunDir, RunDirError};
 use roundhouse_storage::blobs::BlobStore;
 use roundhouse_storage::registry::RunRegistry;
 use roundhouse_storage::store::format_error_chain;
+use tokio::sync::{mpsc, watch};
+
+use self::backlog::{RETRY_PAUSE_MIN, RunBacklog, WriteBacklog};
+use crate::files::results_copy::ResultsCopy;
+use crate::files::run_dir::RunDir;
+use crate::files::run_dir::error::RunDirError;
+use crate::files::session::{round_files, session_files};
 
 /// The runs whose files currently cannot be written, each with its latest error.
 pub type WriteErrors = BTreeMap<RunId, String>;

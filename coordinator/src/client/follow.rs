@@ -22,7 +22,7 @@ use crate::client::transfer::FetchError;
 use crate::client::{ClientError, CoordinatorConnection, PAUSE_MAX};
 use crate::console::ProgressCounts;
 use crate::console::run_printer::{RunCapacity, RunPrinter};
-use roundhouse_results::report::summary::RunFigures;
+use roundhouse_results::analysis::saved_figures::RunFigures;
 
 /// How often the run's state is polled while the stream is open. Warnings must appear within ten seconds.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);

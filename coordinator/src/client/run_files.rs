@@ -11,7 +11,7 @@ use roundhouse_proto::wire::v1;
 use self::incoming::IncomingRunDir;
 use super::transfer::{FetchError, repeat_transfer};
 use super::{ControlClient, CoordinatorConnection};
-use roundhouse_results::report::summary::SUMMARY_FILE;
+use roundhouse_results::files::summary::SUMMARY_FILE;
 
 /// The maximum size of a summary.
 const SUMMARY_BYTES_MAX: u64 = 1 << 30;

@@ -14,13 +14,15 @@ pub use self::scores::print_table;
 use crate::client::table::{print, print_json};
 use crate::console::exit_code::usage;
 use crate::console::messages::{note, warning};
-use roundhouse_results::pages::run_data::RunData;
-use roundhouse_results::report::figures::ScoreRange;
-use roundhouse_results::report::speedup::speedup_line;
-use roundhouse_results::report::summary::{SUMMARY_FILE, SummaryDocument};
-use roundhouse_results::run_pair::{self, RunPair};
-use roundhouse_results::score_table::CellMeasure;
-use roundhouse_results::sentences::Texts;
+use roundhouse_results::analysis::run_pair::RunPair;
+use roundhouse_results::analysis::score_table::CellMeasure;
+use roundhouse_results::files::summary::SUMMARY_FILE;
+use roundhouse_results::model::run_data::RunData;
+use roundhouse_results::model::summary::SummaryDocument;
+use roundhouse_results::output::run_pair;
+use roundhouse_results::output::sentences::Texts;
+use roundhouse_results::output::speedup::speedup_line;
+use roundhouse_results::statistics::score_range::ScoreRange;
 
 /// Arguments of `coordinator compare`.
 #[derive(Debug, Args)]

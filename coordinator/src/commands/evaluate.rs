@@ -12,8 +12,9 @@ use roundhouse_dataset::LoadedDataset;
 use roundhouse_dataset::samples::SampleSet;
 use roundhouse_proto::shell::shell_path;
 use roundhouse_proto::{GenerationMethod, Language};
-use roundhouse_results::export::samples::rows_of_summary;
-use roundhouse_results::report::summary::{SUMMARY_FILE, SummaryDocument};
+use roundhouse_results::files::summary::SUMMARY_FILE;
+use roundhouse_results::model::summary::SummaryDocument;
+use roundhouse_results::output::export::samples::rows_of_summary;
 use roundhouse_runtime::address::AddressList;
 
 use crate::client::block_on;

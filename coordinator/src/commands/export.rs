@@ -7,7 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use anyhow::Context;
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use roundhouse_results::export::{ExportFormat, ExportRequest, export};
+use roundhouse_results::output::export::{ExportFormat, ExportRequest, export};
 use strum::VariantNames;
 
 use crate::client::table::print_bytes;

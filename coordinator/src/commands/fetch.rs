@@ -19,9 +19,10 @@ use crate::client::{CoordinatorArgs, CoordinatorConnection};
 use crate::console::messages::note;
 use place::PlacementOutcome;
 use roundhouse_proto::amounts::counted;
-use roundhouse_results::recording;
-use roundhouse_results::report::summary::SUMMARY_FILE;
-use roundhouse_results::run_dir::{ResultsCopy, name};
+use roundhouse_results::files::recording;
+use roundhouse_results::files::results_copy::ResultsCopy;
+use roundhouse_results::files::run_dir::name;
+use roundhouse_results::files::summary::SUMMARY_FILE;
 use roundhouse_storage::disk::if_found;
 
 /// Arguments of `coordinator fetch`.

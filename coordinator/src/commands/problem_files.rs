@@ -5,10 +5,10 @@ use roundhouse_proto::Language;
 use roundhouse_proto::shell::shell_path;
 use serde_json::Value;
 
-use roundhouse_results::pages::problem::{ProblemFiles, RoundFiles};
-use roundhouse_results::report::evaluation::{EVALUATION_FILE, FAILED_TEST_FILE};
-use roundhouse_results::report::session::{STATEMENT_FILE, TRANSCRIPT_FILE};
-use roundhouse_results::run_dir::ProblemReader;
+use roundhouse_results::files::evaluation::{EVALUATION_FILE, FAILED_TEST_FILE};
+use roundhouse_results::files::run_dir::ProblemReader;
+use roundhouse_results::files::session::{STATEMENT_FILE, TRANSCRIPT_FILE};
+use roundhouse_results::output::pages::problem::{ProblemFiles, RoundFiles};
 
 /// How much of a statement is read for a list of problems, in bytes.
 const BEGINNING_BYTES: usize = 2 << 10;

@@ -7,6 +7,14 @@ use anyhow::{Context, anyhow};
 use clap::Args;
 use roundhouse_core::run::{ReportLanguage, RunFileSet};
 use roundhouse_proto::amounts::counted;
+use roundhouse_results::files::run_dir::name::HTML_REPORT_FILE;
+use roundhouse_results::files::run_dir::{ProblemReader, RunDir};
+use roundhouse_results::files::summary::SUMMARY_FILE;
+use roundhouse_results::output::pages::report as html;
+use roundhouse_results::output::readable::{REPORT_FILE, report_of_bytes};
+use roundhouse_storage::data_dir::{STATE_DIR, state_dir_of};
+use roundhouse_storage::disk::if_found;
+use roundhouse_storage::store::StoreError;
 
 use super::problem_files;
 use super::saved_runs::{read_results, read_summary};
@@ -14,13 +22,6 @@ use crate::client::table::print;
 use crate::console::messages::{note, warning};
 use crate::server::PersistentState;
 use crate::server::driver::CoreClock;
-use roundhouse_results::pages::report as html;
-use roundhouse_results::report::readable::{REPORT_FILE, report_of_bytes};
-use roundhouse_results::report::summary::SUMMARY_FILE;
-use roundhouse_results::run_dir::{ProblemReader, RunDir};
-use roundhouse_storage::data_dir::{STATE_DIR, state_dir_of};
-use roundhouse_storage::disk::if_found;
-use roundhouse_storage::store::StoreError;
 
 /// Arguments of `coordinator report`.
 #[derive(Debug, Args)]
@@ -72,7 +73,7 @@ fn write_html(path: &Path, lang: Option<ReportLanguage>) -> anyhow::Result<()> {
         &details?,
         &statement,
     )?)?;
-    note!("wrote `{}`", path.join(html::HTML_REPORT_FILE).display());
+    note!("wrote `{}`", path.join(HTML_REPORT_FILE).display());
     Ok(())
 }
 

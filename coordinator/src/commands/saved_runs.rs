@@ -8,13 +8,15 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 
 use crate::server::rpc::RUN_DIR_PREFIX;
-use roundhouse_results::pages::overview::{self, OVERVIEW_FILE};
-use roundhouse_results::pages::run_data::RunData;
-use roundhouse_results::report::ledger::LEDGER_FILE;
-use roundhouse_results::report::session::STATEMENT_FILE;
-use roundhouse_results::report::summary::{SUMMARY_FILE, SummaryDocument};
-use roundhouse_results::run_dir::ProblemReader;
-use roundhouse_results::score_table::{LeftOutReason, LeftOutRun, ScoredRun};
+use roundhouse_results::analysis::score_table::scored_run::ScoredRun;
+use roundhouse_results::analysis::score_table::scored_run::{LeftOutReason, LeftOutRun};
+use roundhouse_results::files::ledger::LEDGER_FILE;
+use roundhouse_results::files::overview::{self, OVERVIEW_FILE};
+use roundhouse_results::files::run_dir::ProblemReader;
+use roundhouse_results::files::session::STATEMENT_FILE;
+use roundhouse_results::files::summary::SUMMARY_FILE;
+use roundhouse_results::model::run_data::RunData;
+use roundhouse_results::model::summary::SummaryDocument;
 use roundhouse_storage::data_dir::STATE_DIR;
 
 /// How many levels of directories are searched.

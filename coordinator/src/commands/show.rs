@@ -14,12 +14,13 @@ use serde::Serialize;
 
 use super::{print_json_or, problem_files};
 use crate::console::exit_code;
-use roundhouse_results::pages::run_data::{RunData, SampleTableRow};
-use roundhouse_results::report::evaluation::{EvaluationView, TestOutcome};
-use roundhouse_results::report::failures::FailureCause;
-use roundhouse_results::report::summary::{SUMMARY_FILE, SampleOutcome};
-use roundhouse_results::run_dir::{ProblemReader, name};
-use roundhouse_results::sentences::EN;
+use roundhouse_results::files::evaluation::{EvaluationView, TestOutcome};
+use roundhouse_results::files::run_dir::{ProblemReader, name};
+use roundhouse_results::files::summary::SUMMARY_FILE;
+use roundhouse_results::model::failures::FailureCause;
+use roundhouse_results::model::run_data::{RunData, SampleTableRow};
+use roundhouse_results::model::summary::SampleOutcome;
+use roundhouse_results::output::sentences::EN;
 use roundhouse_text::line::one_line;
 use roundhouse_worker::generate::report_text;
 

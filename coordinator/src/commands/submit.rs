@@ -42,9 +42,10 @@ use crate::spec::args::{SpecArgs, percent};
 use crate::spec::build::GivenSamples;
 use crate::spec::inputs::RunInputs;
 use roundhouse_dataset::{BlobSpool, LoadedDataset};
-use roundhouse_results::report::summary::RunFigures;
-use roundhouse_results::run_dir::{ResultsCopy, name};
-use roundhouse_results::sentences::Texts;
+use roundhouse_results::analysis::saved_figures::RunFigures;
+use roundhouse_results::files::results_copy::ResultsCopy;
+use roundhouse_results::files::run_dir::name;
+use roundhouse_results::output::sentences::Texts;
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 
 /// The maximum number of times to upload blobs if some stay missing, or if other runs take the id.

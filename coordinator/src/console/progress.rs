@@ -14,7 +14,7 @@ use roundhouse_proto::amounts::{counted, usd};
 use roundhouse_runtime::log::{self, Message};
 
 use super::terminal::TerminalProperties;
-use roundhouse_results::sentences::Texts;
+use roundhouse_results::output::sentences::Texts;
 use roundhouse_text::number::{percent, thousands};
 
 /// The minimum interval between progress lines. The first line also waits this long, so a short run prints none.

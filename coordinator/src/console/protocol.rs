@@ -1,7 +1,7 @@
 //! Notices printed before a run starts: which problems it has, and how it departs from the benchmark's protocol.
 
 use roundhouse_core::run::DataSet;
-use roundhouse_results::sentences::EN;
+use roundhouse_results::output::sentences::EN;
 
 use super::messages::{line, note};
 

@@ -18,8 +18,8 @@ use roundhouse_runtime::log::Message;
 use super::messages::{audited, failure_warning, note, print, repeated};
 use super::progress::tail_note;
 use super::{ConcurrencyMode, ProgressCounts, ProgressDisplay as Bars, RunConsole};
-use roundhouse_results::report::figures::RunStatistics;
-use roundhouse_results::sentences::Texts;
+use roundhouse_results::analysis::figures::RunStatistics;
+use roundhouse_results::output::sentences::Texts;
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 
 /// The slots and CPU cores available to a run.

@@ -9,8 +9,9 @@ use roundhouse_core::views::summary::RunSummary;
 use roundhouse_proto::FailureClass;
 
 use super::*;
-use roundhouse_results::report::figures::{CallCost, JudgeableCounts};
-use roundhouse_results::sentences::ZH;
+use roundhouse_results::analysis::figures::CallCost;
+use roundhouse_results::model::scores::JudgeableCounts;
+use roundhouse_results::output::sentences::ZH;
 use roundhouse_tests::run_fixture::Fixture;
 
 const RUN_DIR: &str = "baseline_outputs/run_20260209_153045";

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use roundhouse_proto::RunId;
-use roundhouse_results::report::failures::FailureTally;
+use roundhouse_results::analysis::failures::FailureTally;
 use roundhouse_storage::blobs::BlobStore;
 use tokio::sync::watch;
 

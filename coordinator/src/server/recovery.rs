@@ -14,7 +14,7 @@ use roundhouse_proto::{Digest, RunId, is_default};
 use super::PersistentState;
 use crate::server::driver::CoreClock;
 use crate::spec::single_run;
-use roundhouse_results::report::summary::SUMMARY_FILE;
+use roundhouse_results::files::summary::SUMMARY_FILE;
 use roundhouse_storage::registry::RunRegistry;
 use roundhouse_storage::store::{RecordStore, StoreError};
 

@@ -29,7 +29,7 @@ use crate::spec::endpoints::EndpointArgs;
 use crate::spec::model_servers::ModelServers;
 use crate::spec::presets::Preset;
 use roundhouse_dataset::samples::SAMPLES_MAX;
-use roundhouse_results::settings::{ResumeRule, resume_rule};
+use roundhouse_results::model::settings::{ResumeRule, resume_rule};
 use roundhouse_text::or_none::OrNone;
 
 /// If there are fewer concurrent sessions than this, the machine spends most of its time waiting for the model.
@@ -515,7 +515,7 @@ mod tests {
         let unclassified = Vec::from_iter(flags.filter(|flag| resume_rule(flag).is_none()));
         assert_eq!(
             unclassified, [""; 0],
-            "add these flags to coordinator/results/src/settings.toml"
+            "add these flags to coordinator/results/src/model/settings.toml"
         );
     }
 

@@ -34,9 +34,10 @@ use roundhouse_dataset::{
     BasePrompt, BlobSpool, HashedBlob, InfillFormat, LoadedDataset, ProblemHead, ProblemSelection,
     UnpackedProblem,
 };
-use roundhouse_results::recording::REFERENCE_MODEL;
-use roundhouse_results::recording::playback::LoadedRecording;
-use roundhouse_results::run_dir::name::{SAMPLE_PREFIX, safe_names};
+use roundhouse_results::files::recording::playback::LoadedRecording;
+use roundhouse_results::files::run_dir::name::safe_names;
+use roundhouse_results::model::provenance::REFERENCE_MODEL;
+use roundhouse_results::model::run_data::SAMPLE_PREFIX;
 use roundhouse_storage::blobs::BlobStore;
 
 /// The maximum number of hidden test cases that the `reference` model returns as its tests when a problem has no public

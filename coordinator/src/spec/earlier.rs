@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 
 use roundhouse_core::run::{ModelAt, RunSpec};
 use roundhouse_proto::{Comparator, CompletionPrompt, ExtractionRule, Limits};
-use roundhouse_results::settings::{ProgramOrigin, RunSettings};
+use roundhouse_results::model::provenance::ProgramOrigin;
+use roundhouse_results::model::settings::RunSettings;
 
 use super::build::{RunPlan, choices_of};
 use crate::console::messages::{hint, line, warning};

@@ -14,7 +14,7 @@ use std::path::Path;
 
 use anyhow::Context;
 use clap::{Args, Command, FromArgMatches};
-use roundhouse_results::run_dir::name::safe_name;
+use roundhouse_results::files::run_dir::name::safe_name;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 use toml::{Table, Value};
 

@@ -24,8 +24,8 @@ use roundhouse_dataset::benchmark::protocol::BenchmarkProtocol;
 use roundhouse_dataset::bundled;
 use roundhouse_dataset::bundled::BUNDLED;
 use roundhouse_dataset::{Benchmark, LoadedDataset, ProblemSelection, RowPurpose};
-use roundhouse_results::recording::REFERENCE_MODEL;
-use roundhouse_results::recording::playback::LoadedRecording;
+use roundhouse_results::files::recording::playback::LoadedRecording;
+use roundhouse_results::model::provenance::REFERENCE_MODEL;
 
 /// The model and the problems of a run.
 pub struct RunInputs {

@@ -9,8 +9,8 @@ use crate::console::exit_code;
 use crate::console::messages::in_backticks;
 use crate::spec::args::SpecArgs;
 use crate::spec::endpoints::{ConfiguredEndpoints, EndpointChoiceError, conversation_api};
-use roundhouse_results::recording::RECORDED_PREFIX;
-use roundhouse_results::recording::REFERENCE_MODEL;
+use roundhouse_results::model::provenance::RECORDED_PREFIX;
+use roundhouse_results::model::provenance::REFERENCE_MODEL;
 
 /// The default problem files, in search order: the path that Roundhouse's predecessors used, then the smaller splits
 /// that `dataset fetch code_contests` downloads.

@@ -15,7 +15,7 @@ pub use self::checks::{
     runs_tests,
 };
 use crate::spec::args::SpecArgs;
-use roundhouse_results::recording::RecordedSettings;
+use roundhouse_results::files::recording::RecordedSettings;
 
 /// A named set of settings that reproduces a known experiment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

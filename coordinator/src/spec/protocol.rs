@@ -10,7 +10,8 @@ use roundhouse_dataset::judging::JudgingChoices;
 use roundhouse_dataset::{LoadedDataset, ProblemSelection};
 use roundhouse_proto::run::benchmark::ProtocolDeparture;
 use roundhouse_proto::{GenerationMethod, Language, PromptSet};
-use roundhouse_results::settings::{ProgramOrigin, RunSettings};
+use roundhouse_results::model::provenance::ProgramOrigin;
+use roundhouse_results::model::settings::RunSettings;
 use roundhouse_text::escapes::escape;
 use roundhouse_worker::generate::prompts::PromptTemplates;
 

@@ -11,7 +11,7 @@ use roundhouse_proto::wire::v1::run_update::What;
 use super::*;
 use crate::client::fake::{Fake, Watch, file, status};
 use crate::console::{self, RunConsole};
-use roundhouse_results::sentences::ZH;
+use roundhouse_results::output::sentences::ZH;
 use roundhouse_tests::run_fixture::Fixture;
 
 /// The timeout for an expected update.
@@ -302,7 +302,7 @@ async fn followed_at(fake: &Fake) -> (anyhow::Result<Bytes>, String) {
     let followed = to_the_end(&client, &mut follower);
     let fetched = tokio::time::timeout(PATIENCE, followed).await.unwrap();
     if let Ok(bytes) = &fetched {
-        let read = roundhouse_results::report::summary::RunFigures::from_summary(bytes).unwrap();
+        let read = roundhouse_results::analysis::saved_figures::RunFigures::from_summary(bytes).unwrap();
         follower.finish(&read, Some("baseline_results.json"));
     }
     drop(follower);

@@ -11,7 +11,7 @@ use roundhouse_proto::wire::{CHUNK_MAX_BYTES, v1};
 use uuid::Uuid;
 
 use crate::client::transfer::FetchError;
-use roundhouse_results::run_dir::{name, remove_unfinished};
+use roundhouse_results::files::run_dir::{name, remove_unfinished};
 
 /// The name prefix of the hidden directory.
 const HIDDEN_PREFIX: &str = ".fetching-";

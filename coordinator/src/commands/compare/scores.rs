@@ -10,7 +10,7 @@ use super::{ComparisonFormat, shown};
 use crate::client::table::{print, print_json};
 use crate::console::exit_code::usage;
 use crate::console::messages::{note, warning};
-use roundhouse_results::score_table::{CellMeasure, ScoreTable};
+use roundhouse_results::analysis::score_table::{CellMeasure, ScoreTable};
 
 /// Prints the table of the runs in and below `dirs` as text.
 ///

@@ -10,8 +10,10 @@ use roundhouse_proto::RunId;
 use rustix::io::Errno;
 
 use crate::client::run_files::incoming::IncomingRunDir;
-use roundhouse_results::report::summary::{SUMMARY_FILE, SummaryDocument};
-use roundhouse_results::run_dir::{RunDirError, rename_unless_taken};
+use roundhouse_results::files::run_dir::error::RunDirError;
+use roundhouse_results::files::run_dir::rename_unless_taken;
+use roundhouse_results::files::summary::SUMMARY_FILE;
+use roundhouse_results::model::summary::SummaryDocument;
 
 /// The marker file that records the run id in a downloaded directory.
 const MARKER: &str = ".fetched";

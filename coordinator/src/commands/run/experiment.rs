@@ -16,8 +16,8 @@ use roundhouse_core::views::status::RunState;
 use roundhouse_proto::RunId;
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::shell::shell_word;
-use roundhouse_results::report::summary::SUMMARY_FILE;
-use roundhouse_results::run_dir::name::safe_name;
+use roundhouse_results::files::run_dir::name::safe_name;
+use roundhouse_results::files::summary::SUMMARY_FILE;
 use roundhouse_storage::data_dir::STATE_DIR;
 use roundhouse_worker::llm::served::ServedModel;
 

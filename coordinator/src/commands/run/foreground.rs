@@ -35,12 +35,14 @@ use crate::server::{CoordinatorServer, PersistentState, ServerPace};
 use crate::spec::args::RunArgs;
 use crate::spec::model_servers::ModelServers;
 use roundhouse_dataset::bundled::BUNDLED;
-use roundhouse_results::recording::{self, REFERENCE_MODEL, RecordingError};
-use roundhouse_results::report::failures::FailureSummary;
-use roundhouse_results::report::figures::{RunStatistics, samples_uncopied, unsupported};
-use roundhouse_results::report::harness::HarnessIdioms;
-use roundhouse_results::report::suites;
-use roundhouse_results::run_dir::{ResultsCopy, RunDir};
+use roundhouse_results::analysis::figures::{RunStatistics, samples_uncopied, unsupported};
+use roundhouse_results::analysis::suites;
+use roundhouse_results::files::recording::{self, RecordingError};
+use roundhouse_results::files::results_copy::ResultsCopy;
+use roundhouse_results::files::run_dir::RunDir;
+use roundhouse_results::model::failures::FailureSummary;
+use roundhouse_results::model::provenance::REFERENCE_MODEL;
+use roundhouse_results::model::scores::HarnessIdioms;
 use roundhouse_storage::blobs::BlobStore;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
@@ -576,8 +578,8 @@ mod tests {
     use clap::Parser;
 
     use super::*;
-    use roundhouse_results::run_dir::RunDirError;
-    use roundhouse_results::sentences::Texts;
+    use roundhouse_results::files::run_dir::error::RunDirError;
+    use roundhouse_results::output::sentences::Texts;
     use roundhouse_tests::run_fixture::{Fixture, STARTED};
 
     #[derive(Debug, Parser)]

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use anyhow::Context;
 use roundhouse_core::run::{ModelAt, RunSpec};
 use roundhouse_proto::Digest;
-use roundhouse_results::run_dir::name::safe_name;
+use roundhouse_results::files::run_dir::name::safe_name;
 use roundhouse_runtime::endpoint::{BaseUrl, EndpointFlag, NamedUrl};
 use roundhouse_storage::data_dir::state_dir_of;
 use roundhouse_storage::private_file;

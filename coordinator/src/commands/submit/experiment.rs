@@ -14,8 +14,8 @@ use roundhouse_dataset::BlobSpool;
 use roundhouse_proto::RunId;
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::wire::v1;
-use roundhouse_results::report::summary::SUMMARY_FILE;
-use roundhouse_results::sentences::Texts;
+use roundhouse_results::files::summary::SUMMARY_FILE;
+use roundhouse_results::output::sentences::Texts;
 
 use super::{SubmitArgs, SubmitOutput, follow, load_run_spec, method, upload_and_submit};
 use crate::client::find::brief;

@@ -8,7 +8,7 @@ use axum::http::header::{
 use axum::http::{HeaderMap, StatusCode};
 use axum::middleware::{Next, from_fn, map_response};
 use axum::response::{IntoResponse, Response};
-use roundhouse_results::pages::POLICY;
+use roundhouse_results::output::pages::POLICY;
 use roundhouse_runtime::address::is_loopback_host;
 
 /// The headers added to every response.

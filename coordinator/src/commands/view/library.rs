@@ -10,10 +10,13 @@ use std::time::SystemTime;
 use parking_lot::Mutex;
 
 use super::super::saved_runs::{self, RunPath};
-use roundhouse_results::pages::run_data::RunData;
-use roundhouse_results::report::summary::{SUMMARY_FILE, SummaryDocument};
-use roundhouse_results::run_pair::RunPair;
-use roundhouse_results::score_table::{LeftOutRun, ScoreTable, ScoredRun};
+use roundhouse_results::analysis::run_pair::RunPair;
+use roundhouse_results::analysis::score_table::ScoreTable;
+use roundhouse_results::analysis::score_table::scored_run::LeftOutRun;
+use roundhouse_results::analysis::score_table::scored_run::ScoredRun;
+use roundhouse_results::files::summary::SUMMARY_FILE;
+use roundhouse_results::model::run_data::RunData;
+use roundhouse_results::model::summary::SummaryDocument;
 use roundhouse_storage::data_dir::STATE_DIR;
 
 /// The maximum number of runs to list. The newest are kept.

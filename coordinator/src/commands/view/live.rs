@@ -19,7 +19,7 @@ use crate::client::local_runs::{SOCKET_FILE, SOCKET_PATH_MAX};
 use crate::client::seen::{SeenRun, SeenWorker};
 use crate::client::snapshot::CoordinatorSnapshot;
 use crate::client::{ClientError, CoordinatorConnection, local_runs};
-use roundhouse_results::pages::run::LiveProgress;
+use roundhouse_results::output::pages::progress::LiveProgress;
 
 /// How long a response is cached. Pages poll every two seconds.
 const FRESH: Duration = Duration::from_secs(1);

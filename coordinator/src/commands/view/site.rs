@@ -17,11 +17,11 @@ use super::super::saved_runs::RunPath;
 use super::super::{live_tables, problem_files};
 use super::library::RunLibrary;
 use super::live::{LivePoller, LiveRun, LiveStatus};
-use roundhouse_results::pages::run_data::RunData;
-use roundhouse_results::pages::runs::ListedRun;
-use roundhouse_results::pages::{self, PageContext, SCRIPT, STYLE, comparison, problem};
-use roundhouse_results::report::summary::SUMMARY_FILE;
-use roundhouse_results::sentences::Texts;
+use roundhouse_results::files::summary::SUMMARY_FILE;
+use roundhouse_results::model::run_data::RunData;
+use roundhouse_results::output::pages::runs::ListedRun;
+use roundhouse_results::output::pages::{self, PageContext, SCRIPT, STYLE, comparison, problem};
+use roundhouse_results::output::sentences::Texts;
 
 /// The maximum number of pages rendered concurrently. Further requests wait.
 const CONCURRENT_RENDERS_MAX: usize = 4;

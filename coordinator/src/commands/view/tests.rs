@@ -9,7 +9,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
 use http_body_util::BodyExt as _;
-use roundhouse_results::pages::overview;
+use roundhouse_results::files::overview;
 use roundhouse_runtime::access::CoordinatorArgs;
 use serde_json::json;
 use tower::ServiceExt as _;

@@ -6,11 +6,11 @@ use ratatui::style::Stylize;
 use ratatui::text::{Line, Span};
 use roundhouse_core::run::ReportLanguage;
 use roundhouse_proto::amounts::usd;
-use roundhouse_results::pages::table::ColumnType::{Number, Text};
-use roundhouse_results::pages::table::DisplayTable;
-use roundhouse_results::report::pass_at::{PassAt, so_far};
-use roundhouse_results::sentences::pages::PageTexts;
-use roundhouse_results::sentences::{Texts, fill};
+use roundhouse_results::output::pages::table::ColumnType::{Number, Text};
+use roundhouse_results::output::pages::table::DisplayTable;
+use roundhouse_results::output::sentences::pages::PageTexts;
+use roundhouse_results::output::sentences::{Texts, fill};
+use roundhouse_results::statistics::pass_at::{PassAt, so_far};
 use roundhouse_text::number::thousands;
 
 use super::super::live_tables::{self, time};

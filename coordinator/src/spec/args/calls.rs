@@ -13,7 +13,7 @@ use roundhouse_core::run::{CallLimits, CallSettings};
 
 use crate::console::exit_code;
 use crate::console::messages::note;
-use roundhouse_results::report::figures::USD_PER_MILLION_TOKENS;
+use roundhouse_results::analysis::figures::USD_PER_MILLION_TOKENS;
 
 /// The largest dollar amount accepted in a flag or a file.
 const DOLLARS_MAX: f64 = 1e9;

@@ -6,7 +6,8 @@ use roundhouse_proto::wire::STOPS_MAX;
 use roundhouse_proto::{
     ExtractionRule, FinalChoice, GenerationMethod, PromptSet, SessionSettings, Speaker, TesterMode,
 };
-use roundhouse_results::recording::{REFERENCE_MODEL, RecordedSettings};
+use roundhouse_results::files::recording::RecordedSettings;
+use roundhouse_results::model::provenance::REFERENCE_MODEL;
 use roundhouse_runtime::endpoint::ApiFormat;
 
 use crate::console::exit_code;

@@ -7,8 +7,8 @@ use roundhouse_proto::amounts::counted;
 use roundhouse_proto::shell::{own_arguments, shell_word};
 use roundhouse_proto::task::{PROGRAM_LINE, code_of};
 use roundhouse_proto::{CaseResult, TaskType, Verdict};
-use roundhouse_results::report::evaluation::TestOutcome;
-use roundhouse_results::report::failures::messages::{form_of, of_compiler, of_crash};
+use roundhouse_results::analysis::failures::messages::{form_of, of_compiler, of_crash};
+use roundhouse_results::files::evaluation::TestOutcome;
 use roundhouse_text::line::one_line;
 use roundhouse_text::quote::plain;
 

@@ -12,8 +12,8 @@ use roundhouse_core::views::details::{CallTotals, InterimProblem, InterimResults
 use roundhouse_core::views::summary::ProblemOutcome;
 use roundhouse_proto::wire::{FieldReader, REASON_MAX_BYTES, v1};
 use roundhouse_proto::{Digest, EvaluationReport, Payload, ProblemSpec, Verdict};
-use roundhouse_results::report::evaluation::evaluation_view;
-use roundhouse_results::report::summary::NOT_JUDGEABLE;
+use roundhouse_results::files::evaluation::evaluation_view;
+use roundhouse_results::model::summary::NOT_JUDGEABLE;
 use roundhouse_runtime::rpc::invalid;
 use roundhouse_storage::blobs::BlobStore;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};

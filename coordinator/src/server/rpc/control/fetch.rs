@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use futures_util::{Stream, stream};
 use roundhouse_proto::wire::{CHUNK_MAX_BYTES, FieldReader, v1};
-use roundhouse_results::run_dir::name;
+use roundhouse_results::files::run_dir::name;
 use roundhouse_runtime::rpc::invalid;
 use rustix::fs::{Mode, OFlags};
 use tonic::Status;

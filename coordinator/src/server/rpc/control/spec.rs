@@ -27,7 +27,7 @@ use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
 use tonic::Status;
 
-use roundhouse_results::run_dir::name;
+use roundhouse_results::files::run_dir::name;
 use roundhouse_text::line::one_line;
 
 /// The maximum number of problems in a run.

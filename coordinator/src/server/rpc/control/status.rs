@@ -9,7 +9,7 @@ use roundhouse_runtime::endpoint::ApiFormat;
 
 use super::owners::of_owner;
 use crate::server::CoordinatorUrl;
-use roundhouse_results::moment;
+use roundhouse_results::model::moment;
 use roundhouse_storage::registry::UnreadableRun;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 

@@ -499,12 +499,12 @@ async fn single_run_coordinator_rejects_submissions() {
     let run_dir = dir.path().join("run_1");
     std::fs::create_dir(&run_dir).unwrap();
     std::fs::write(run_dir.join("console.log"), "hello\n").unwrap();
-    let run_dir = roundhouse_results::run_dir::RunDir::open(&run_dir).unwrap();
+    let run_dir = roundhouse_results::files::run_dir::RunDir::open(&run_dir).unwrap();
     let state = PersistentState::open(&dir.path().join("data")).unwrap();
     for blob in blobs() {
         state.blobs.put(&blob).unwrap();
     }
-    let copy = Arc::new(roundhouse_results::run_dir::ResultsCopy::new(
+    let copy = Arc::new(roundhouse_results::files::results_copy::ResultsCopy::new(
         dir.path().to_owned(),
     ));
     let (mut server, socket) =

@@ -1,0 +1,20 @@
+//! Scores, causes of failure, results by round, and comparisons of runs.
+//!
+//! A run's records or its parsed files enter, and figures leave. This layer never writes a file or translates a
+//! sentence.
+
+pub(crate) mod categories;
+mod departures;
+pub mod failures;
+pub mod figures;
+mod harness;
+mod provenance;
+pub mod recipe;
+mod repeats;
+mod requests;
+mod rounds;
+pub mod run_pair;
+pub mod saved_figures;
+pub mod score_table;
+pub mod suites;
+pub(crate) mod summary;

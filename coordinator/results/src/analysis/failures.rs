@@ -1,0 +1,190 @@
+//! Divides a run's failed samples by cause, and notices when unusually many failed before a test could judge their logic.
+//! Such an *early failure* is often the fault of a setting, the server or the extraction rather than of the model.
+
+pub mod messages;
+mod sample;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use roundhouse_core::run::RunSpec;
+use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary, RunSummary};
+use roundhouse_proto::{EvaluationReport, ProblemSpec};
+use roundhouse_text::number::percent;
+
+use crate::files::blobs::BlobReader;
+use crate::files::judged::report_of;
+use crate::model::failures::{ExceptionCount, FailureCause, FailureSummary, FailureWarning};
+use crate::statistics::pass_at::so_far;
+
+pub use self::sample::{SampleFailure, last_answer_of_coder};
+
+/// The percentage of early failures that causes the warning. Published answers of ordinary models, all in Python,
+/// had at most 8 % on HumanEval, CRUXEval, LiveCodeBench and APPS, and 18 % on CodeContests.
+const UNUSUAL_PERCENT: f64 = 100.0 / 3.0;
+/// The same for compile errors in a language with static types, where they are an ordinary way to fail.
+const UNUSUAL_PERCENT_WITH_TYPES: f64 = 75.0;
+/// The number of problems that must have an early failure, unless the run has fewer.
+const PROBLEMS_MIN: usize = 5;
+/// The number of samples that must have one.
+const SAMPLES_MIN: usize = 3;
+/// The number of exceptions that are listed.
+const EXCEPTIONS_MAX: usize = 5;
+
+impl FailureSummary {
+    /// Summarises a run. Skips samples whose evaluation report cannot be read.
+    pub fn of(run: &RunSummary, blobs: &dyn BlobReader) -> Self {
+        let mut tally = FailureTally::default();
+        for (spec, problem) in run.spec.problems.iter().zip(&run.problems) {
+            tally.read(&run.spec, spec, problem, blobs);
+        }
+        tally.summary(&run.spec)
+    }
+}
+
+/// Counts failures, one sample at a time.
+#[derive(Debug, Default)]
+pub struct FailureTally {
+    /// The number of samples that passed or failed.
+    total: usize,
+    causes: BTreeMap<FailureCause, usize>,
+    exceptions: BTreeMap<String, usize>,
+    /// The failures that may be early, keyed by the form of their message.
+    groups: BTreeMap<String, FailureGroup>,
+}
+
+/// Failures with the same form of message.
+#[derive(Debug)]
+struct FailureGroup {
+    first: SampleFailure,
+    example: String,
+    samples: usize,
+    /// The rows of their problems in the data set.
+    rows: BTreeSet<u32>,
+}
+
+impl FailureTally {
+    /// Adds a sample, unless it has no verdict or its evaluation report cannot be read.
+    pub fn read(
+        &mut self,
+        run: &RunSpec,
+        spec: &ProblemSpec,
+        problem: &ProblemSummary,
+        blobs: &dyn BlobReader,
+    ) {
+        if problem.outcome.is_pass() {
+            self.add(run, spec, problem, None);
+        } else if let Ok(report) = report_of(spec, problem, blobs) {
+            self.add(run, spec, problem, report.as_ref());
+        }
+    }
+
+    pub(super) fn add(
+        &mut self,
+        run: &RunSpec,
+        spec: &ProblemSpec,
+        problem: &ProblemSummary,
+        report: Option<&EvaluationReport>,
+    ) {
+        self.total += usize::from(!matches!(
+            problem.outcome,
+            ProblemOutcome::Open | ProblemOutcome::Error(_)
+        ));
+        let Some(failure) = SampleFailure::of(run, spec, problem, report) else {
+            return;
+        };
+        *self.causes.entry(failure.cause).or_default() += 1;
+        if failure.cause == FailureCause::Crash {
+            let name = messages::exception_name(&failure.message);
+            *self.exceptions.entry(name.to_owned()).or_default() += 1;
+        }
+        if failure.remedy.is_some() {
+            let group = self.groups.entry(messages::form_of(&failure.message));
+            let group = group.or_insert_with(|| FailureGroup {
+                first: failure,
+                example: spec.name.clone(),
+                samples: 0,
+                rows: BTreeSet::new(),
+            });
+            group.samples += 1;
+            group.rows.insert(run.data_set.row_of(spec));
+        }
+    }
+
+    /// Returns the summary of the samples so far.
+    pub fn summary(&self, run: &RunSpec) -> FailureSummary {
+        let count = |(name, samples): (&String, &usize)| ExceptionCount {
+            name: name.clone(),
+            samples: *samples,
+        };
+        let mut exceptions = Vec::from_iter(self.exceptions.iter().map(count));
+        exceptions.sort_by_key(|exception| std::cmp::Reverse(exception.samples));
+        exceptions.truncate(EXCEPTIONS_MAX);
+        let early = samples_of(&self.early());
+        FailureSummary {
+            causes: self.causes.clone(),
+            exceptions,
+            early,
+            warning: self.warning(run, percent(early as f64, self.total as f64)),
+        }
+    }
+
+    /// Returns the warning for a run in progress, once the share is unusual with 95 % confidence. The samples must belong
+    /// to different problems. `generated` also counts the samples whose programs still wait for their verdicts.
+    pub fn warning_so_far(&self, run: &RunSpec, generated: usize) -> Option<FailureWarning> {
+        let at_least =
+            |part: usize, all: usize| so_far(part as u64, all as u64).map_or(0.0, |share| share.low);
+        let mut early = self.early();
+        let of_generated = at_least(samples_of(&early), generated);
+        // A sample without a program needs no judge, so such samples are too frequent among the first verdicts.
+        early.retain(|group| group.first.has_program);
+        self.warning(run, of_generated.max(at_least(samples_of(&early), self.total)))
+    }
+
+    /// Returns the early failures. An ordinary exception counts only if, with one message, it outnumbers all of them.
+    fn early(&self) -> Vec<&FailureGroup> {
+        let (early, others): (Vec<_>, Vec<_>) = self.groups.values().partition(|group| group.first.is_early);
+        let is_unusual = |group: &&FailureGroup| {
+            group.samples > samples_of(&early)
+                && percent(group.samples as f64, self.total as f64) >= UNUSUAL_PERCENT
+        };
+        let commonest = others
+            .into_iter()
+            .max_by_key(|group| group.samples)
+            .filter(is_unusual);
+        early.into_iter().chain(commonest).collect()
+    }
+
+    fn warning(&self, run: &RunSpec, early_percent: f64) -> Option<FailureWarning> {
+        let early = self.early();
+        let commonest = early.iter().max_by_key(|group| group.samples)?;
+        let language = run.session.language;
+        let has_types = !language.definition().entry_points.is_empty() || language.has_tag("typescript");
+        let not_compiled = self.causes.get(&FailureCause::CompileError).copied().unwrap_or(0);
+        let others = percent(
+            samples_of(&early).saturating_sub(not_compiled) as f64,
+            self.total as f64,
+        );
+        let unusual = match has_types && others < UNUSUAL_PERCENT {
+            true => UNUSUAL_PERCENT_WITH_TYPES,
+            false => UNUSUAL_PERCENT,
+        };
+        let rows = BTreeSet::from_iter(early.iter().flat_map(|group| &group.rows));
+        let is_enough = rows.len() >= PROBLEMS_MIN.min(run.problems_n()) && samples_of(&early) >= SAMPLES_MIN;
+        let warning = FailureWarning {
+            early: samples_of(&early),
+            total: self.total,
+            message: commonest.first.message.clone(),
+            with_message: commonest.samples,
+            example: commonest.example.clone(),
+            remedy: commonest.first.remedy?,
+        };
+        (is_enough && early_percent >= unusual).then_some(warning)
+    }
+}
+
+fn samples_of(groups: &[&FailureGroup]) -> usize {
+    groups.iter().map(|group| group.samples).sum()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,163 @@
+//! Finds out why one sample failed.
+
+use roundhouse_core::run::RunSpec;
+use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary};
+use roundhouse_proto::{
+    Clip, EvaluationReport, ExtractionRule, FinishReason, Payload, ProblemSpec, SessionEvent, Speaker,
+    StopReason, Verdict,
+};
+
+use super::messages;
+use crate::model::failures::{FailureCause, FailureRemedy};
+
+/// Parts of the messages which show that a program's names or text could not be resolved.
+const UNRESOLVED: [&str; 9] = [
+    "NameError",
+    "SyntaxError",
+    "IndentationError",
+    "TabError",
+    "ReferenceError",
+    "NoSuchMethodError",
+    "undefined function",
+    "command not found",
+    "does not define",
+];
+/// Parts of the messages about a missing library.
+const NO_LIBRARY: [&str; 4] = [
+    "ModuleNotFoundError",
+    "ImportError",
+    "Cannot find module",
+    "NoClassDefFoundError",
+];
+
+impl FailureRemedy {
+    /// Returns the remedy for a session that ended without a program, unless the user's budget ended it.
+    pub fn of_missing_program(run: &RunSpec, reason: StopReason) -> Option<Self> {
+        Some(match (reason, &run.session.completion) {
+            (StopReason::Budget, _) => return None,
+            (StopReason::Truncated, _) => Self::MoreTokens,
+            (StopReason::ContextLimit, _) => Self::LargerContext,
+            (StopReason::Refused, _) => Self::ReadRefusals,
+            (_, Some(completion)) if !completion.trim_prompt => Self::TrimPrompt,
+            (_, Some(_)) => Self::CompareWithAnswer,
+            (_, None) if run.session.extraction == ExtractionRule::Tagged => Self::AskForTags,
+            (_, None) => Self::AskForCode,
+        })
+    }
+
+    fn of_message(run: &RunSpec, spec: &ProblemSpec, message: &str) -> Self {
+        match () {
+            () if NO_LIBRARY.iter().any(|part| message.contains(part)) => Self::InstallLibrary,
+            () if spec.given.is_some() => Self::CheckSamples,
+            () if run.session.extraction == ExtractionRule::Tagged => Self::AskForTags,
+            () if run.session.completion.is_some() && message.contains("indent") => Self::RestoreIndentation,
+            () => Self::CompareWithAnswer,
+        }
+    }
+}
+
+/// The failure of one sample.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SampleFailure {
+    /// Why it failed.
+    pub cause: FailureCause,
+    /// One line about the failure, or empty. It may be the program's output.
+    pub message: String,
+    /// What would help if many samples failed in this way. `None` if a test has judged the program's logic.
+    pub(super) remedy: Option<FailureRemedy>,
+    /// Whether it certainly failed before that. Other crashes are suspect only if many have the same message.
+    pub(super) is_early: bool,
+    pub(super) has_program: bool,
+}
+
+impl SampleFailure {
+    /// Returns `None` unless the sample counts as failed.
+    pub fn of(
+        run: &RunSpec,
+        spec: &ProblemSpec,
+        problem: &ProblemSummary,
+        report: Option<&EvaluationReport>,
+    ) -> Option<Self> {
+        let has_program = !matches!(problem.outcome, ProblemOutcome::NoProgram(_));
+        let failure = |cause, message: &str, remedy| Self {
+            cause,
+            message: message.to_owned(),
+            remedy,
+            is_early: true,
+            has_program,
+        };
+        let cut_off = failure(
+            FailureCause::CutOff,
+            "the answer was cut off",
+            Some(FailureRemedy::MoreTokens),
+        );
+        let has_passed_none = match problem.outcome {
+            ProblemOutcome::Open | ProblemOutcome::Error(_) => return None,
+            ProblemOutcome::NoProgram(StopReason::Truncated) => return Some(cut_off),
+            ProblemOutcome::NoProgram(reason) => {
+                let remedy = FailureRemedy::of_missing_program(run, reason);
+                return Some(failure(
+                    FailureCause::NoProgram,
+                    &format!("no program ({reason})"),
+                    remedy,
+                ));
+            }
+            ProblemOutcome::Judged { .. } if problem.outcome.is_pass() || spec.lacks_interactor => {
+                return None;
+            }
+            ProblemOutcome::Judged { passed, .. } => passed == 0,
+        };
+        let Some(test) = report.and_then(EvaluationReport::deciding_failure) else {
+            return Some(failure(FailureCause::Other, "", None));
+        };
+        let remedy = |message: &str| has_passed_none.then(|| FailureRemedy::of_message(run, spec, message));
+        Some(match test.verdict {
+            Verdict::CompileError
+                if matches!(last_answer_of_coder(problem), Some((FinishReason::Length, _))) =>
+            {
+                cut_off
+            }
+            Verdict::CompileError => {
+                let message = messages::of_compiler(&test.stderr_tail);
+                failure(FailureCause::CompileError, &message, remedy(&message))
+            }
+            Verdict::RuntimeError => {
+                let message = messages::of_crash(test, run.session.language);
+                Self {
+                    is_early: UNRESOLVED
+                        .iter()
+                        .chain(&NO_LIBRARY)
+                        .any(|part| message.contains(part)),
+                    ..failure(FailureCause::Crash, &message, remedy(&message))
+                }
+            }
+            Verdict::WrongAnswer
+                if has_passed_none
+                    && spec.task.is_stdio()
+                    && !run.comparator_of(spec).is_interactive()
+                    && test.stdout == Clip::default() =>
+            {
+                let remedy = Some(FailureRemedy::UseStandardStreams);
+                failure(FailureCause::WrongResult, "the program printed nothing", remedy)
+            }
+            Verdict::WrongAnswer => failure(FailureCause::WrongResult, "", None),
+            Verdict::TimeLimit | Verdict::MemoryLimit | Verdict::OutputLimit => {
+                failure(FailureCause::Limit, "", None)
+            }
+            Verdict::Accepted | Verdict::InternalError => failure(FailureCause::Other, "", None),
+        })
+    }
+}
+
+/// Returns how the coder's last answer ended, and its reasoning.
+pub fn last_answer_of_coder(problem: &ProblemSummary) -> Option<(FinishReason, Option<&Payload>)> {
+    problem.events.iter().rev().find_map(|event| match event {
+        SessionEvent::Said {
+            speaker: Speaker::Coder,
+            finish,
+            reasoning,
+            ..
+        } => Some((*finish, reasoning.as_ref())),
+        _ => None,
+    })
+}

@@ -1,0 +1,422 @@
+//! A run's statistics, computed once and shared by the console, summary.json and REPORT.txt.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use roundhouse_core::record::LostCalls;
+use roundhouse_core::run::{ModelAt, RunSpec};
+use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary, RunSummary, RunTimes};
+use roundhouse_proto::{Audit, EvaluationReport, SessionEvent, Usage};
+use roundhouse_text::number::{percent, ratio};
+
+use crate::files::blobs::BlobReader;
+use crate::files::judged::report_of;
+use crate::files::ledger::{self, PaidTotals};
+use crate::model::failures::FailureSummary;
+use crate::model::scores::{HarnessIdioms, JudgeableCounts, SuiteScores};
+use crate::model::summary::RepeatedCalls;
+use crate::statistics::pass_at::{PassAt, SampleCounts, of_problems, shown};
+use crate::statistics::score_range::ScoreRange;
+
+/// A run's statistics.
+#[derive(Clone, Debug, PartialEq)]
+pub struct RunStatistics {
+    /// Whether the run has no score, because it only generated its programs.
+    pub is_unjudged: bool,
+    /// The total number of samples, which is the denominator of Pass@1.
+    pub total: usize,
+    /// The number of samples that passed.
+    pub passed: usize,
+    /// The number of distinct problems.
+    pub problems: usize,
+    /// The number of problems whose tests run in the program's process.
+    pub problems_joined: usize,
+    /// The result of [`samples_uncopied`]. [`Self::of`] leaves this at 0, because it requires the evaluation reports.
+    pub samples_uncopied: usize,
+    /// The result of [`unsupported`]. [`Self::of`] leaves this empty, because it requires the evaluation reports.
+    pub unsupported: BTreeSet<String>,
+    /// Why the samples failed. [`Self::of`] leaves this empty, because it requires the evaluation reports.
+    pub failures: FailureSummary,
+    /// pass@k for each k, starting at 1.
+    pub pass_at: Vec<PassAt>,
+    /// Problems without a verdict because of an infrastructure error.
+    pub errors: usize,
+    /// Problems that have not finished.
+    pub open: usize,
+    /// Counts for the problems that can be judged. `None` if there is no quarantine file and every problem can be
+    /// judged.
+    pub judgeable: Option<JudgeableCounts>,
+    /// The benchmark's named scores. [`Self::of`] leaves this unset, because it requires the evaluation reports.
+    pub suites: Option<SuiteScores>,
+    /// Counts of programs that might fail under the benchmark's own harness, if the benchmark opts in. [`Self::of`]
+    /// leaves this unset, because counting requires the programs' source code.
+    pub harness_idioms: Option<HarnessIdioms>,
+    /// The audit results.
+    pub audit: Audit,
+    /// The run's durations.
+    pub times: RoundedTimes,
+    /// The run's call and token counts.
+    pub tokens: TokenTotals,
+    /// Calls that were repeated after an unusable response.
+    pub repeated: RepeatedCalls,
+    /// The cost of the calls, including late responses. `None` if no tokens were counted.
+    pub cost: Option<CallCost>,
+    /// Whether a restored backup or a failover of the database may have lost some of the run's calls and their cost.
+    pub cost_may_be_incomplete: bool,
+    /// Calls that might have been billed but whose tokens are not in any total.
+    pub calls_unaccounted: u64,
+    /// Calls whose responses arrived too late to be used.
+    pub lost: LostCalls,
+    /// The peak number of generation slots available to the run, or the requested number if the run has had no slots
+    /// yet.
+    pub workers: u32,
+    /// The peak number of evaluation slots available to the run, or the requested number if the run has had no slots
+    /// yet.
+    pub eval_workers: u32,
+}
+
+impl RunStatistics {
+    /// Computes the statistics for a run.
+    pub fn of(run: &RunSummary) -> Self {
+        let count = |test: fn(&ProblemOutcome) -> bool| {
+            run.problems
+                .iter()
+                .filter(|problem| test(&problem.outcome))
+                .count()
+        };
+        let tokens = run
+            .problems
+            .iter()
+            .map(TokenTotals::of)
+            .fold(TokenTotals::default(), TokenTotals::plus);
+        let slots = |served: u32, asked: u32| if served > 0 { served } else { asked };
+        Self {
+            is_unjudged: run.is_unjudged,
+            total: run.problems.len(),
+            passed: run.passed(),
+            problems: run.spec.problems_n(),
+            problems_joined: problems_joined(&run.spec),
+            samples_uncopied: 0,
+            unsupported: BTreeSet::new(),
+            failures: FailureSummary::default(),
+            pass_at: pass_at(run),
+            errors: count(|outcome| matches!(outcome, ProblemOutcome::Error(_))),
+            open: count(|outcome| matches!(outcome, ProblemOutcome::Open)),
+            judgeable: JudgeableCounts::of(run),
+            suites: None,
+            harness_idioms: None,
+            audit: run.audit,
+            times: RoundedTimes::of(&run.times),
+            tokens,
+            repeated: RepeatedCalls::of(run),
+            cost: CallCost::of(ledger::paid(run), tokens.total()),
+            cost_may_be_incomplete: run.cost_may_be_incomplete,
+            calls_unaccounted: tokens.calls_unaccounted(&run.spec.model_at),
+            lost: (run.problems.iter().map(|problem| problem.lost))
+                .fold(LostCalls::default(), LostCalls::plus),
+            workers: slots(run.generation_slots, run.spec.workers),
+            eval_workers: slots(run.evaluation_slots, run.spec.eval_workers),
+        }
+    }
+
+    /// Returns the percentage of samples that passed, or 0 if there are no samples.
+    pub fn pass_at_1(&self) -> f64 {
+        percent(self.passed as f64, self.total as f64)
+    }
+
+    /// Returns the possible range of the final score, or `None` if every sample has a verdict.
+    pub fn score_range(&self) -> Option<ScoreRange> {
+        ScoreRange::of(self.passed, self.errors + self.open, self.total)
+    }
+
+    /// Returns the pass@k values that reports print. There are none if each problem has one sample.
+    pub fn pass_at_shown(&self) -> impl Iterator<Item = &PassAt> {
+        shown(&self.pass_at)
+    }
+
+    /// Returns the price in dollars per million tokens, or `None` if it cannot be derived from the cost. The price is
+    /// rounded to the fewest digits that still reproduce the cost to a hundredth of a cent.
+    pub fn usd_per_million_tokens(&self) -> Option<f64> {
+        let (total, usd) = (self.tokens.total()?, self.cost?.usd);
+        if total == 0 {
+            return (usd == 0.0).then_some(USD_PER_MILLION_TOKENS);
+        }
+        let exact = usd / total as f64 * 1e6;
+        let rounded = |decimals: i32| {
+            let unit = 10_f64.powi(decimals);
+            (exact * unit).round() / unit
+        };
+        let shown = |usd: f64| format!("{usd:.4}");
+        let is_enough = |rate: &f64| shown(usd_of(total, *rate)) == shown(usd);
+        Some(
+            (2..=RATE_DECIMALS_MAX)
+                .map(rounded)
+                .find(is_enough)
+                .unwrap_or(exact),
+        )
+    }
+
+    /// Returns the average number of tokens per problem, or `None` if token counts are unknown.
+    pub fn tokens_per_problem(&self) -> Option<f64> {
+        self.tokens
+            .total()
+            .map(|total| ratio(total as f64, self.problems as f64))
+    }
+}
+
+/// Counts the samples that may have failed a test only because a value could not be copied between the processes. Skips
+/// evaluation reports that cannot be read.
+pub fn samples_uncopied(run: &RunSummary, blobs: &dyn BlobReader) -> usize {
+    (run.spec.problems.iter().zip(&run.problems))
+        .filter(|(spec, problem)| spec.task.is_separate() && !problem.outcome.is_pass())
+        .filter_map(|(spec, problem)| report_of(spec, problem, blobs).ok()?)
+        .filter(EvaluationReport::has_uncopied)
+        .count()
+}
+
+/// Lists what a correct program could not use in the run's sandboxes. Skips evaluation reports that cannot be read.
+pub fn unsupported(run: &RunSummary, blobs: &dyn BlobReader) -> BTreeSet<String> {
+    (run.spec.problems.iter().zip(&run.problems))
+        .filter_map(|(spec, problem)| report_of(spec, problem, blobs).ok()?)
+        .flat_map(|report| report.unsupported)
+        .collect()
+}
+
+/// Counts the problems whose tests run in the program's process. Each counts once, however many samples it has.
+fn problems_joined(run: &RunSpec) -> usize {
+    let joined = run
+        .problems
+        .iter()
+        .filter(|problem| !problem.task.is_stdio() && !problem.task.is_separate());
+    let rows: BTreeSet<u32> = joined.map(|problem| run.data_set.row_of(problem)).collect();
+    rows.len()
+}
+
+impl JudgeableCounts {
+    /// Counts the judgeable problems. Returns `None` if the run has no quarantine file and all its problems can be
+    /// judged.
+    fn of(run: &RunSummary) -> Option<Self> {
+        let quarantined = run.spec.not_judgeable();
+        let problems = run.spec.problems.iter().zip(&run.problems);
+        let others = problems.filter(|(spec, _)| !quarantined.contains_key(&spec.position));
+        let passed = others
+            .clone()
+            .filter(|(_, problem)| problem.outcome.is_pass())
+            .count();
+        let total = others.count();
+        let rate = percent(passed as f64, total as f64);
+        (run.spec.quarantine.is_some() || !quarantined.is_empty()).then_some(Self { total, passed, rate })
+    }
+}
+
+/// Durations in hundredths of a second, which is the precision used in reports. Evaluation time is defined as the total
+/// minus generation time, so the parts always add up.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RoundedTimes {
+    /// The time from the start of the first generation to the last verdict.
+    pub total_cs: u64,
+    /// The time from the start of the first generation to the end of the last one.
+    pub generation_cs: u64,
+}
+
+impl RoundedTimes {
+    /// Rounds a run's durations.
+    pub fn of(times: &RunTimes) -> Self {
+        let rounded = |ms: u64| ms.saturating_add(5) / 10;
+        let total_cs = rounded(times.total_ms);
+        Self {
+            total_cs,
+            generation_cs: rounded(times.generation_ms).min(total_cs),
+        }
+    }
+
+    /// Returns how long the run continued after generation ended.
+    pub fn evaluation_cs(&self) -> u64 {
+        self.total_cs - self.generation_cs
+    }
+}
+
+/// Call and token counts for a session or a run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TokenTotals {
+    /// Calls whose response was accepted.
+    pub calls: u64,
+    /// The subset of `calls` for which the endpoint reported token counts.
+    pub calls_counted: u64,
+    /// Additional calls and retries that might have been billed but returned no response.
+    pub calls_broken: u64,
+    /// The reported token usage.
+    pub usage: Usage,
+    /// The number of `calls` whose response was reused instead of being paid for again, and their share of `usage`.
+    pub reused: LostCalls,
+}
+
+impl TokenTotals {
+    /// Counts a session's calls and tokens.
+    pub fn of(problem: &ProblemSummary) -> Self {
+        let mut tokens = Self {
+            calls_broken: problem.calls_unaccounted.into(),
+            ..Self::default()
+        };
+        for event in &problem.events {
+            if let SessionEvent::Said {
+                usage,
+                unaccounted,
+                reused,
+                ..
+            } = event
+            {
+                let of_call = LostCalls {
+                    calls: 1,
+                    usage: usage.unwrap_or_default(),
+                };
+                tokens = tokens.plus(Self {
+                    calls: 1,
+                    calls_counted: u64::from(usage.is_some() || *reused),
+                    calls_broken: (*unaccounted).into(),
+                    usage: of_call.usage,
+                    reused: if *reused { of_call } else { LostCalls::default() },
+                });
+            }
+        }
+        tokens
+    }
+
+    /// Returns the total number of tokens, or `None` if no call reported a count.
+    pub fn total(&self) -> Option<u64> {
+        (self.calls_counted > 0).then(|| self.usage.total())
+    }
+
+    /// Counts the calls that might have been billed but whose tokens are not in any total, because they have no
+    /// response or no token count.
+    ///
+    /// Offline responses are free. An offline call that has no token count is included only if other calls do have one,
+    /// because the token total is then incomplete.
+    pub fn calls_unaccounted(&self, model_at: &ModelAt) -> u64 {
+        let without_count = match model_at {
+            ModelAt::Offline if self.calls_counted == 0 => 0,
+            ModelAt::Offline | ModelAt::Endpoint { .. } => self.calls - self.calls_counted,
+        };
+        without_count + self.calls_broken
+    }
+
+    fn plus(self, other: Self) -> Self {
+        Self {
+            calls: self.calls + other.calls,
+            calls_counted: self.calls_counted + other.calls_counted,
+            calls_broken: self.calls_broken + other.calls_broken,
+            usage: self.usage.plus(other.usage),
+            reused: self.reused.plus(other.reused),
+        }
+    }
+}
+
+/// The assumed price, in US dollars per million tokens, for a model with no known price.
+pub const USD_PER_MILLION_TOKENS: f64 = 0.27;
+
+/// The maximum number of decimal places in a price. This is enough to reproduce the cost of any number of tokens.
+const RATE_DECIMALS_MAX: i32 = 12;
+
+fn usd_of(tokens: u64, usd_per_million: f64) -> f64 {
+    tokens as f64 * usd_per_million / 1e6
+}
+
+/// The cost of calls.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct CallCost {
+    /// The amount in US dollars.
+    pub usd: f64,
+    /// Whether every model's price is known. If not, [`USD_PER_MILLION_TOKENS`] is used for the missing prices.
+    pub is_exact: bool,
+}
+
+impl CallCost {
+    /// Computes the cost. If no price is known, it is estimated from the token total, including reused responses.
+    fn of(paid: PaidTotals, total: Option<u64>) -> Option<Self> {
+        match paid.priced {
+            Some(priced) => Some(Self {
+                usd: priced.dollars() + usd_of(paid.unpriced_tokens, USD_PER_MILLION_TOKENS),
+                is_exact: paid.unpriced_tokens == 0,
+            }),
+            None => total.map(Self::without_prices),
+        }
+    }
+
+    /// Estimates the cost of `total` tokens when no price is known.
+    pub(super) fn without_prices(total: u64) -> Self {
+        Self {
+            usd: usd_of(total, USD_PER_MILLION_TOKENS),
+            is_exact: false,
+        }
+    }
+}
+
+/// Returns a run's pass@k for every k up to the smallest number of samples per problem. Samples that are unfinished or
+/// ended with an infrastructure error are excluded.
+pub fn pass_at(run: &RunSummary) -> Vec<PassAt> {
+    let mut problems = BTreeMap::<u32, SampleCounts>::new();
+    for (spec, problem) in run.spec.problems.iter().zip(&run.problems) {
+        if matches!(problem.outcome, ProblemOutcome::Open | ProblemOutcome::Error(_)) {
+            continue;
+        }
+        let samples = problems.entry(run.spec.data_set.row_of(spec)).or_default();
+        samples.n += 1;
+        samples.passed += u32::from(problem.outcome.is_pass());
+    }
+    of_problems(&problems.into_values().collect::<Vec<_>>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use roundhouse_tests::run_fixture::Fixture;
+
+    #[test]
+    fn rounded_times_add_up_to_total() {
+        for (total_ms, generation_ms) in [(0, 0), (10, 5), (14, 5), (1_045_770, 900_450), (7, 9)] {
+            let times = RoundedTimes::of(&RunTimes {
+                total_ms,
+                generation_ms,
+                ..RunTimes::default()
+            });
+            assert_eq!(times.total_cs, times.generation_cs + times.evaluation_cs());
+        }
+        let times = RoundedTimes::of(&RunTimes {
+            total_ms: 1_045_770,
+            generation_ms: 900_450,
+            ..RunTimes::default()
+        });
+        assert_eq!(
+            (times.total_cs, times.generation_cs, times.evaluation_cs()),
+            (104_577, 90_045, 14_532)
+        );
+    }
+
+    fn with_cost(total: u64, usd: f64) -> RunStatistics {
+        let mut figures = RunStatistics::of(&Fixture::empty().run);
+        figures.tokens.calls_counted = 1;
+        figures.tokens.usage.input = total;
+        figures.cost = Some(CallCost { usd, is_exact: true });
+        figures
+    }
+
+    #[test]
+    fn price_reproduces_cost_with_fewest_digits() {
+        let rate = |total, usd| with_cost(total, usd).usd_per_million_tokens();
+        assert_eq!(
+            rate(1_234_567, CallCost::without_prices(1_234_567).usd),
+            Some(0.27)
+        );
+        assert_eq!(rate(6_000, 0.033), Some(5.5));
+        assert_eq!(rate(6_000, 0.032_96), Some(5.493));
+        assert_eq!(rate(6_000, 0.0), Some(0.0), "all answers were reused");
+        assert_eq!(rate(0, 0.0), Some(0.27));
+        assert_eq!(rate(0, 1.0), None, "only late answers were paid for");
+        for total in [1, 999, 12_345, 9_876_543_210, u64::from(u32::MAX) * 1_000] {
+            for price in [0.012_345_678, 0.27, 3.249_592_65, 75.0] {
+                let usd = total as f64 * price / 1e6;
+                let found = usd_of(total, rate(total, usd).expect("there are tokens"));
+                assert_eq!(format!("{found:.4}"), format!("{usd:.4}"), "{total} at {price}");
+            }
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! Completes a run's provenance with the facts that only its calls and evaluations show.
+
+use std::collections::BTreeSet;
+
+use roundhouse_core::views::summary::RunSummary;
+use roundhouse_proto::Isolation;
+
+use super::requests::RequestSummary;
+use crate::model::provenance::Provenance;
+
+/// The maximum number of remarks (notes about model calls) to list. The rest are only counted, because an endpoint can
+/// send a new remark with every response.
+const REMARKS_MAX: usize = 100;
+
+impl Provenance {
+    /// Builds the provenance of the run in `run_dir`. `isolation` is the weakest isolation level that any program had.
+    pub(super) fn of(
+        run: &RunSummary,
+        run_dir: &str,
+        requests: RequestSummary,
+        isolation: Option<Isolation>,
+        interpreters: BTreeSet<String>,
+    ) -> Self {
+        let (remarks, remarks_left_out) = remarks(run);
+        Self {
+            output: run_dir.to_owned(),
+            endpoint: run.endpoint.clone(),
+            api: requests.api,
+            sampling_changed: Some(requests.changed)
+                .filter(|_| !requests.has_unknown && !requests.listed.is_empty()),
+            requests: requests.listed,
+            calls_left_out: requests.calls_left_out,
+            remarks,
+            remarks_left_out,
+            cores: run.cores,
+            isolation,
+            interpreters,
+            ..Self::of_spec(&run.spec)
+        }
+    }
+}
+
+/// Returns up to `REMARKS_MAX` distinct notes about a run's model calls, and the number of notes omitted.
+fn remarks(run: &RunSummary) -> (Vec<String>, usize) {
+    let mut known = BTreeSet::new();
+    let mut listed = Vec::new();
+    for event in run.problems.iter().flat_map(|problem| &problem.events) {
+        let remarks = run.spec.session.remarks_of(event).iter();
+        listed.extend(remarks.filter(|remark| known.insert(remark.as_str())).cloned());
+        listed.truncate(REMARKS_MAX);
+    }
+    let left_out = known.len() - listed.len();
+    (listed, left_out)
+}

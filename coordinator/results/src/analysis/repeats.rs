@@ -1,0 +1,24 @@
+//! Counts the calls that were repeated after an unusable response, since each repeat gave the model a second chance.
+
+use roundhouse_core::views::summary::RunSummary;
+use roundhouse_proto::{FinishReason, RepeatRules, SessionEvent};
+
+use crate::model::summary::RepeatedCalls;
+
+impl RepeatedCalls {
+    pub(super) fn of(run: &RunSummary) -> Self {
+        let may_raise_limit = run.spec.session.repeat_rules != RepeatRules::FixedLimit;
+        let mut repeated = Self::default();
+        for pair in run.problems.iter().flat_map(|problem| problem.events.windows(2)) {
+            if let [
+                SessionEvent::Said { finish, .. },
+                SessionEvent::Said { ask: 1.., .. },
+            ] = pair
+            {
+                repeated.total += 1;
+                repeated.with_more_tokens += u64::from(may_raise_limit && *finish == FinishReason::Length);
+            }
+        }
+        repeated
+    }
+}

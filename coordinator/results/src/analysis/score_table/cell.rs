@@ -1,0 +1,62 @@
+//! A cell of the table of scores, which holds one run's results.
+
+use roundhouse_proto::run::benchmark::ProtocolDeparture;
+use serde::Serialize;
+
+use super::settings::RunSetting;
+use crate::model::scores::SuiteScores;
+use crate::statistics::pass_at::PassAt;
+use crate::statistics::score_range::ScoreRange;
+
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct ScoreCell {
+    /// An index into the rows.
+    pub(crate) row: usize,
+    /// An index into the columns.
+    pub(crate) column: usize,
+    /// The run directory, as the user would type it.
+    pub(crate) run: String,
+    /// The number of samples of all problems.
+    pub(crate) samples: usize,
+    /// Pass@1. `None` for an unfinished run.
+    pub(crate) score: Option<PassAt>,
+    pub(crate) unfinished: Option<ScoreRange>,
+    pub(crate) rank: Option<ScoreRank>,
+    /// The p-value of the paired test against the best score, corrected for the number of comparisons.
+    pub(crate) p_value: Option<f64>,
+    /// `None` if the benchmark has no protocol.
+    pub(crate) departures: Option<Vec<ProtocolDeparture>>,
+    /// Whether the run called no model.
+    pub(crate) offline: bool,
+    /// As in summary.json. `None` for an unfinished run.
+    pub(crate) pass_at_k: Option<Vec<PassAt>>,
+    pub(super) suites: Option<SuiteScores>,
+    /// `None` for an unfinished run, and if a model has no price.
+    pub(crate) cost_usd: Option<f64>,
+    #[serde(skip)]
+    pub(crate) tokens: Option<u64>,
+    /// Pass@1 by month, with the months counted from the year 0.
+    #[serde(skip)]
+    pub(crate) by_month: Vec<(f64, PassAt)>,
+    /// The settings that the runs on one line of a plot must share.
+    #[serde(skip)]
+    pub(crate) settings: Vec<RunSetting>,
+}
+
+impl ScoreCell {
+    /// Returns the departures that get a mark. Our own wording of a prompt is the same for every model, so it gets none.
+    pub(crate) fn marked_departures(&self) -> impl Iterator<Item = &ProtocolDeparture> {
+        let all = self.departures.iter().flatten();
+        all.filter(|departure| departure.setting != ProtocolDeparture::WORDING)
+    }
+}
+
+/// How a score compares with the best one of its column.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum ScoreRank {
+    Best,
+    /// The paired test cannot tell the score from the best one.
+    Tied,
+    Worse,
+}

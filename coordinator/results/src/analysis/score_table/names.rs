@@ -1,0 +1,37 @@
+//! Orders names by the numbers in them, and shortens them to one line.
+
+use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
+
+/// The maximum length of a number in a model's name. Longer ones are text.
+const NUMBER_CHARS_MAX: usize = 15;
+
+/// Returns a key that sorts `step-500` before `step-1000`.
+pub(super) fn natural_order(name: &str) -> String {
+    let padded = |(text, number): (&str, Option<f64>)| match number {
+        Some(number) => format!("{number:030.10}"),
+        None => text.to_owned(),
+    };
+    parts(name).into_iter().map(padded).collect()
+}
+
+/// Splits a name into texts and numbers, such as `500` or `1.5`. Each number has its value.
+pub(crate) fn parts(name: &str) -> Vec<(&str, Option<f64>)> {
+    let is_digit = |at: usize| name.as_bytes().get(at).is_some_and(u8::is_ascii_digit);
+    let is_in_number = |at: usize| {
+        is_digit(at) || name.as_bytes()[at] == b'.' && at > 0 && is_digit(at - 1) && is_digit(at + 1)
+    };
+    let (mut parts, mut start) = (Vec::new(), 0);
+    for end in 1..=name.len() {
+        if end == name.len() || is_in_number(end) != is_in_number(start) {
+            let text = &name[start..end];
+            let is_number = is_digit(start) && text.len() <= NUMBER_CHARS_MAX;
+            parts.push((text, text.parse().ok().filter(|_| is_number)));
+            start = end;
+        }
+    }
+    parts
+}
+
+pub(crate) fn line(text: &str) -> String {
+    one_line(text, NAME_CHARS_MAX)
+}

@@ -1,0 +1,84 @@
+//! Chooses and labels the settings that tell the rows and the columns of the table apart.
+
+use std::collections::BTreeMap;
+
+use roundhouse_proto::Digest;
+
+/// A longer value is shown as a hash.
+const VALUE_CHARS_MAX: usize = 60;
+/// The number of hexadecimal digits that are shown of a hash.
+const HASH_CHARS: usize = 8;
+/// The name of the setting that numbers runs which differ in nothing else.
+const REPETITION: &str = "run";
+/// The name of the number of problems, which the heading of a column always shows.
+const PROBLEMS: &str = "problems";
+
+/// A setting of a run.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct RunSetting {
+    pub(super) name: &'static str,
+    /// `None` if the setting has its default value, does not apply to the run, or is unknown.
+    pub(super) value: Option<String>,
+}
+
+impl RunSetting {
+    /// Numbers a run among those with the same settings, from 1.
+    pub(super) fn repetition(number: usize) -> Self {
+        Self {
+            name: REPETITION,
+            value: Some(number.to_string()),
+        }
+    }
+
+    /// Whether a label from [`distinguishing`] numbers a run.
+    pub(crate) fn is_repetition(label: &str) -> bool {
+        label.split('=').next() == Some(REPETITION)
+    }
+
+    pub(super) fn label(&self) -> Option<String> {
+        let value = self.value.as_ref()?;
+        let hash = match value.chars().count() {
+            // Commas separate the labels.
+            _ if self.name == "tests" => return Some(format!("tests={}", value.replace(',', "+"))),
+            ..=VALUE_CHARS_MAX => return Some(format!("{}={value}", self.name)),
+            _ if value.bytes().all(|digit| digit.is_ascii_hexdigit()) => value.clone(),
+            _ => Digest::of(value.as_bytes()).to_string(),
+        };
+        Some(format!("{}={}", self.name, &hash[..HASH_CHARS]))
+    }
+}
+
+/// Returns the labels, such as `language=cpp`, that tell each row or column from the others with the same name. A
+/// setting is shown only if the settings before it are not enough.
+pub(crate) fn distinguishing<'s, N: Ord>(
+    named: impl Iterator<Item = (N, &'s Vec<RunSetting>)>,
+) -> Vec<Vec<String>> {
+    let named: Vec<_> = named.collect();
+    let mut labels = vec![Vec::new(); named.len()];
+    for n in 0..named.first().map_or(0, |(_, settings)| settings.len()) {
+        for alike in grouped(0..named.len(), |at| (&named[at].0, labels[at].clone())).into_values() {
+            let setting = |at: usize| &named[at].1[n];
+            if alike.iter().any(|at| setting(*at) != setting(alike[0])) {
+                for at in alike {
+                    labels[at].extend(setting(at).label());
+                }
+            }
+        }
+    }
+    for labels in &mut labels {
+        labels.retain(|label| label.split('=').next() != Some(PROBLEMS));
+    }
+    labels
+}
+
+/// Groups indices by key. Each group keeps their order.
+pub(crate) fn grouped<K: Ord>(
+    indices: impl Iterator<Item = usize>,
+    key: impl Fn(usize) -> K,
+) -> BTreeMap<K, Vec<usize>> {
+    let mut groups = BTreeMap::<K, Vec<usize>>::new();
+    for at in indices {
+        groups.entry(key(at)).or_default().push(at);
+    }
+    groups
+}

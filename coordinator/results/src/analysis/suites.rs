@@ -1,0 +1,56 @@
+//! A benchmark's named scores. Each score counts the programs that pass all tests in a given set of tiers.
+
+use std::collections::BTreeMap;
+
+use roundhouse_core::run::RunSpec;
+use roundhouse_core::views::summary::RunSummary;
+use roundhouse_proto::run::benchmark::ScoreTiers;
+use roundhouse_proto::{CaseResult, ProblemSpec};
+use roundhouse_text::number::percent;
+
+use crate::files::blobs::BlobReader;
+use crate::files::judged::report_of;
+use crate::model::scores::{SuiteScore, SuiteScores};
+
+/// Computes a run's named scores. Returns `None` if the run has none or an evaluation report cannot be read.
+pub fn of(run: &RunSummary, blobs: &dyn BlobReader) -> Option<SuiteScores> {
+    let mut count = Some(SuitesCount::new(&run.spec)).filter(|count| !count.scores.is_empty())?;
+    for (spec, problem) in run.spec.problems.iter().zip(&run.problems) {
+        let report = report_of(spec, problem, blobs).ok()?;
+        count.add(spec, report.as_ref().map_or(&[], |report| &report.cases));
+    }
+    count.finish(run.problems.len())
+}
+
+/// Accumulates the number of passing programs per score as reports are read.
+#[derive(Default)]
+pub(super) struct SuitesCount {
+    scores: ScoreTiers,
+    passed: BTreeMap<String, usize>,
+}
+
+impl SuitesCount {
+    pub(super) fn new(spec: &RunSpec) -> Self {
+        Self {
+            scores: spec.scores(),
+            passed: BTreeMap::new(),
+        }
+    }
+
+    /// Counts one program. `cases` come from its evaluation report, and are empty if there is no report.
+    pub(super) fn add(&mut self, spec: &ProblemSpec, cases: &[CaseResult]) {
+        for (name, tiers) in &self.scores {
+            *self.passed.entry(name.clone()).or_default() += usize::from(spec.passes(tiers, cases));
+        }
+    }
+
+    /// Returns the scores out of `total` programs, or `None` if the benchmark defines no named scores.
+    pub(super) fn finish(&self, total: usize) -> Option<SuiteScores> {
+        let suite = |name: &String| {
+            let passed = self.passed.get(name).copied().unwrap_or(0);
+            let rate = percent(passed as f64, total as f64);
+            (name.clone(), SuiteScore { passed, total, rate })
+        };
+        (!self.scores.is_empty()).then(|| self.scores.keys().map(suite).collect())
+    }
+}

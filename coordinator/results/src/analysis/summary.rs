@@ -1,0 +1,339 @@
+//! Computes the content of summary.json from a run's records and the blobs that they reference.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use roundhouse_core::views::status::{PauseCause, RunState};
+use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary, RunSummary};
+use roundhouse_proto::run::judging::ProblemLimits;
+use roundhouse_proto::{
+    EvaluationReport, EvaluationSettings, FinishReason, Isolation, LimitsRule, ProblemSpec, SessionEvent,
+    Speaker, Tier, Verdict,
+};
+use roundhouse_text::number::{ratio, seconds_value};
+
+use super::failures::FailureTally;
+use super::figures::{RunStatistics, TokenTotals, USD_PER_MILLION_TOKENS};
+use super::requests::RequestSummary;
+use super::suites::SuitesCount;
+use crate::files::blobs::{BlobReader, text};
+use crate::files::error::ReportError;
+use crate::files::judged::report_of;
+use crate::files::ledger;
+use crate::files::session::{final_solution, history};
+use crate::model::moment;
+use crate::model::provenance::Provenance;
+use crate::model::scores::{HarnessIdioms, RoundResult, RoundStatistics};
+use crate::model::summary::{
+    BusyTimes, ConcurrencyConfig, JudgeSummary, ModelWindow, ProblemResult, ProblemTokens, RunCost,
+    SCHEMA_VERSION, SampleOutcome, SummaryDocument, TestEntry, TestLimits, TierFigures, TimeCost, TokenUsage,
+};
+
+/// Computes the statistics of a whole run.
+///
+/// # Errors
+/// Fails if a blob is missing or malformed.
+pub(crate) fn document(
+    run: &RunSummary,
+    run_dir: &str,
+    blobs: &dyn BlobReader,
+) -> Result<SummaryDocument, ReportError> {
+    let mut judging = EvaluationTotals {
+        suites: SuitesCount::new(&run.spec),
+        ..EvaluationTotals::default()
+    };
+    for (spec, problem) in run.spec.problems.iter().zip(&run.problems) {
+        let report = report_of(spec, problem, blobs)?;
+        judging.add(spec, report.as_ref());
+        judging.failures.add(&run.spec, spec, problem, report.as_ref());
+    }
+    let mut document = summary(run, run_dir, judging, HarnessIdioms::of(run, blobs)?);
+    if run.is_unjudged {
+        remove_scores(&mut document);
+    }
+    Ok(document)
+}
+
+/// Totals over the evaluation reports of a run.
+#[derive(Default)]
+struct EvaluationTotals {
+    tiers: BTreeMap<Tier, TierFigures>,
+    suites: SuitesCount,
+    /// The weakest isolation level in any report.
+    isolation: Option<Isolation>,
+    missing_layers: BTreeSet<String>,
+    unsupported: BTreeSet<String>,
+    interpreters: BTreeSet<String>,
+    reused: usize,
+    uncopied: usize,
+    failures: FailureTally,
+}
+
+impl EvaluationTotals {
+    fn add(&mut self, spec: &ProblemSpec, report: Option<&EvaluationReport>) {
+        let cases = report.map_or(&[][..], |report| &report.cases);
+        self.suites.add(spec, cases);
+        let mut verdicts = cases.iter();
+        for (tier, cases) in spec.tiers.iter().filter(|(_, cases)| *cases > 0) {
+            let passed = verdicts
+                .by_ref()
+                .take(*cases as usize)
+                .filter(|case| case.verdict == Verdict::Accepted)
+                .count() as u64;
+            let cases = u64::from(*cases);
+            let figures = self.tiers.entry(*tier).or_default();
+            figures.cases += cases;
+            figures.cases_passed += passed;
+            figures.problems += 1;
+            figures.problems_passed += u64::from(passed == cases);
+        }
+        if let Some(report) = report {
+            self.reused += usize::from(report.reused);
+            self.uncopied += usize::from(report.has_uncopied());
+            let weakest = self.isolation.unwrap_or(report.isolation);
+            self.isolation = Some(weakest.min(report.isolation));
+            self.missing_layers.extend(report.missing_layers.iter().cloned());
+            self.unsupported.extend(report.unsupported.iter().cloned());
+            self.interpreters.insert(report.interpreter.clone());
+        }
+    }
+}
+
+pub(crate) fn result(
+    run: &RunSummary,
+    run_dir: &str,
+    spec: &ProblemSpec,
+    problem: &ProblemSummary,
+    test_results: Vec<TestEntry>,
+    blobs: &dyn BlobReader,
+) -> Result<ProblemResult, ReportError> {
+    let is_pass = problem.outcome.is_pass();
+    let (outcome, passed_tests, test_count) = match &problem.outcome {
+        ProblemOutcome::Open => (SampleOutcome::Open, 0, spec.cases_n()),
+        ProblemOutcome::Judged { passed, total, .. } if is_pass => (SampleOutcome::Passed, *passed, *total),
+        ProblemOutcome::Judged { passed, total, .. } if spec.lacks_interactor => {
+            (SampleOutcome::NotJudgeable, *passed, *total)
+        }
+        ProblemOutcome::Judged { passed, total, .. } => (SampleOutcome::Failed, *passed, *total),
+        ProblemOutcome::NoProgram(_) => (SampleOutcome::Failed, 0, spec.cases_n()),
+        ProblemOutcome::Error(_) => (SampleOutcome::Error, 0, spec.cases_n()),
+    };
+    let error = match &problem.outcome {
+        ProblemOutcome::Error(failure) => Some(failure.clone()),
+        ProblemOutcome::Open | ProblemOutcome::Judged { .. } | ProblemOutcome::NoProgram(_) => None,
+    };
+    let generation = problem.generation.as_ref();
+    let stop_reason = match (&problem.outcome, generation) {
+        (_, Some(generation)) => Some(generation.stop_reason),
+        (ProblemOutcome::NoProgram(stop_reason), None) => Some(*stop_reason),
+        (ProblemOutcome::Open | ProblemOutcome::Judged { .. } | ProblemOutcome::Error(_), None) => None,
+    };
+    let code = final_solution(run.spec.session.language, &spec.name, problem, blobs)?;
+    let rounds = problem
+        .events
+        .iter()
+        .filter(|event| matches!(event, SessionEvent::RoundEnd { .. }));
+    let category = run.spec.category_of(spec);
+    Ok(ProblemResult {
+        instance_id: spec.name.clone(),
+        problem_dir: format!("{run_dir}/{}", spec.name),
+        code: Some(text(&code)),
+        accuracy: ratio(f64::from(passed_tests), f64::from(test_count)),
+        passed: is_pass,
+        tokens_used: TokenTotals::of(problem).total().unwrap_or(0),
+        test_results,
+        session_history: history(&spec.name, &problem.events, blobs)?,
+        source_id: spec.source_id.clone(),
+        entry_point: spec.task.entry_point().map(str::to_owned),
+        joined: (!spec.task.is_stdio()).then(|| !spec.task.is_separate()),
+        name: spec.name.clone(),
+        position: run.spec.data_set.row_of(spec),
+        sample: spec.sample,
+        outcome: Some(outcome),
+        failure_cause: None,
+        failure_message: String::new(),
+        test_count,
+        passed_tests,
+        stop_reason: stop_reason.map(|reason| reason.to_string()),
+        patched: generation.map_or_else(Vec::new, |generation| generation.patched.clone()),
+        notes: generation.map_or_else(Vec::new, |generation| generation.notes.clone()),
+        rounds: rounds.count(),
+        round_results: problem.rounds.iter().map(RoundResult::of).collect(),
+        attempts: problem.attempts,
+        error,
+        limits: test_limits(&run.spec.evaluation, spec),
+        quarantined: None,
+        difficulty: category.difficulty,
+        tags: category.tags,
+        date: category.date,
+    })
+}
+
+fn test_limits(settings: &EvaluationSettings, spec: &ProblemSpec) -> Option<TestLimits> {
+    let of_problem = ProblemLimits::of(settings, spec);
+    (settings.limits_rule != LimitsRule::default()).then_some(TestLimits {
+        cpu_ms: of_problem.limits.cpu_ms,
+        wall_ms: of_problem.limits.wall_ms,
+        memory_bytes: of_problem.limits.memory_bytes,
+        time_from: of_problem.time_from,
+        memory_from: of_problem.memory_from,
+    })
+}
+
+fn summary(
+    run: &RunSummary,
+    run_dir: &str,
+    judging: EvaluationTotals,
+    harness_idioms: Option<HarnessIdioms>,
+) -> SummaryDocument {
+    let spec = &*run.spec;
+    let figures = RunStatistics::of(run);
+    let (tokens, requests) = (figures.tokens, RequestSummary::of(run));
+    // An unfinished run has no end time, so add its active time so far to its start time.
+    let timestamp = run
+        .finished
+        .unwrap_or_else(|| moment::later(spec.started, run.times.total_ms));
+    let is_patched = |problem: &&ProblemSummary| {
+        let generation = problem.generation.as_ref();
+        generation.is_some_and(|generation| !generation.patched.is_empty())
+    };
+    let is_cut_off = |event: &&SessionEvent| {
+        let length = FinishReason::Length;
+        matches!(event, SessionEvent::Said { finish, .. } if *finish == length)
+    };
+    let events = run.problems.iter().flat_map(|problem| &problem.events);
+    SummaryDocument {
+        pass_at_1: Some(figures.pass_at_1()),
+        unjudged: run.is_unjudged,
+        passed: figures.passed,
+        total: figures.total,
+        time_cost: TimeCost {
+            total: seconds_value(figures.times.total_cs),
+            generation: seconds_value(figures.times.generation_cs),
+            evaluation: seconds_value(figures.times.evaluation_cs()),
+        },
+        token_usage: TokenUsage {
+            total: tokens.total().into(),
+            average_per_problem: figures.tokens_per_problem().into(),
+            per_problem_details: per_problem(run),
+            usage: Some(tokens.usage),
+            calls: tokens.calls,
+            calls_unaccounted: figures.calls_unaccounted,
+            by_speaker: ledger::by_speaker(run),
+            reused: tokens.reused.into(),
+            lost: figures.lost.into(),
+        },
+        config: ConcurrencyConfig {
+            parallel: spec.parallel,
+            workers: figures.workers,
+            eval_workers: figures.eval_workers,
+        },
+        timestamp: moment::iso(timestamp),
+        schema_version: SCHEMA_VERSION,
+        run_id: spec.run.to_string(),
+        status: status(&run.status),
+        state: Some(<&str>::from(&run.status).to_owned()),
+        errors: figures.errors,
+        open: figures.open,
+        problems: Some(figures.problems),
+        problems_joined: figures.problems_joined,
+        samples_uncopied: judging.uncopied,
+        failures: judging.failures.summary(spec),
+        started: Some(moment::iso(spec.started)),
+        lang: spec.lang,
+        model: spec.session.model.clone(),
+        models: models(run),
+        cost: Some(RunCost {
+            usd_per_million_tokens: figures.usd_per_million_tokens().unwrap_or(USD_PER_MILLION_TOKENS),
+            estimate_usd: figures.cost.map(|cost| cost.usd).into(),
+            exact_usd: figures.cost.filter(|cost| cost.is_exact).map(|cost| cost.usd),
+            may_be_incomplete: figures.cost_may_be_incomplete,
+        }),
+        tiers: judging.tiers,
+        suites: judging.suites.finish(figures.total),
+        harness_idioms,
+        busy_s: Some(BusyTimes {
+            generation: run.times.generation_busy_ms as f64 / 1_000.0,
+            evaluation: run.times.evaluation_busy_ms as f64 / 1_000.0,
+        }),
+        departures: super::departures::of(run, &requests),
+        rounds: RoundStatistics::of(run),
+        judge: JudgeSummary {
+            audit: figures.audit,
+            reused: judging.reused,
+            missing_layers: judging.missing_layers,
+            unsupported: judging.unsupported,
+        },
+        model_rooms: (run.rooms.iter())
+            .map(|window| ModelWindow {
+                at_s: window.at_ms as f64 / 1_000.0,
+                model: window.model.clone(),
+                calls: window.calls,
+            })
+            .collect(),
+        judgeable: figures.judgeable,
+        programs_patched: run.problems.iter().filter(is_patched).count(),
+        answers_cut_off: events.filter(is_cut_off).count(),
+        calls_repeated: figures.repeated,
+        provenance: Some(Provenance::of(
+            run,
+            run_dir,
+            requests,
+            judging.isolation,
+            judging.interpreters,
+        )),
+        pass_at_k: figures.pass_at,
+    }
+}
+
+/// Removes every figure that would count an unjudged program as failed.
+fn remove_scores(summary: &mut SummaryDocument) {
+    (summary.pass_at_1, summary.suites, summary.judgeable) = (None, None, None);
+    (summary.rounds, summary.harness_idioms, summary.failures.warning) = (None, None, None);
+    summary.pass_at_k.clear();
+    summary.tiers.clear();
+}
+
+fn status(status: &RunState) -> String {
+    match status {
+        RunState::Active => "running".to_owned(),
+        RunState::Complete => "complete".to_owned(),
+        RunState::Paused { cause, reason } => match cause {
+            PauseCause::User => format!("incomplete (paused {reason})"),
+            PauseCause::NoModel => format!("incomplete (paused: {reason})"),
+            PauseCause::Budget(_) | PauseCause::Unjudged => format!("incomplete ({reason})"),
+        },
+        RunState::Incomplete { reason } => format!("incomplete ({reason})"),
+        RunState::Cancelled { reason } => format!("cancelled ({reason})"),
+    }
+}
+
+fn models(run: &RunSummary) -> BTreeMap<Speaker, String> {
+    let session = &run.spec.session;
+    if session.model_for.is_empty() {
+        return BTreeMap::new();
+    }
+    let events = run.problems.iter().flat_map(|problem| &problem.events);
+    events
+        .filter_map(|event| match event {
+            SessionEvent::Said { speaker, .. } => Some((*speaker, session.model_of(*speaker).to_owned())),
+            SessionEvent::CallsInFlight { .. }
+            | SessionEvent::TestRequest { .. }
+            | SessionEvent::RoundEnd { .. }
+            | SessionEvent::Finished(_) => None,
+        })
+        .collect()
+}
+
+fn per_problem(run: &RunSummary) -> Vec<ProblemTokens> {
+    let problems = run.spec.problems.iter().zip(&run.problems);
+    problems
+        .map(|(spec, problem)| {
+            let tokens = TokenTotals::of(problem);
+            ProblemTokens {
+                instance_id: spec.name.clone(),
+                tokens_used: tokens.total().unwrap_or(0),
+                calls: tokens.calls,
+            }
+        })
+        .collect()
+}

@@ -1,0 +1,139 @@
+//! Reads a program's evaluation report from the store, and converts its tests to entries for summary.json.
+
+use roundhouse_core::run::RunSpec;
+use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary};
+use roundhouse_proto::evaluation::view::{EvaluationView, TestOutcome};
+use roundhouse_proto::{Case, CaseResult, Clip, EvaluationReport, ProblemSpec, TestSet, WireError};
+
+use super::blobs::{BlobReader, content};
+use super::error::ReportError;
+use crate::model::summary::TestEntry;
+
+/// The maximum length, in characters, of an input or output in `test_results`.
+const TEST_TEXT_CHARS_MAX: usize = 100;
+
+/// What the reports show of a program's tests.
+pub(crate) struct JudgedProblem {
+    pub(super) evaluation: EvaluationView,
+    /// One entry for each test, in the order of the evaluation report.
+    pub(crate) entries: Vec<TestEntry>,
+    /// The first test that failed.
+    pub(super) failed: Option<Case>,
+}
+
+impl JudgedProblem {
+    /// Matches the results with the problem's tests. Only the first failed test stays in memory.
+    ///
+    /// # Errors
+    /// Fails if the test set is missing or malformed.
+    pub(crate) fn of(
+        run: &RunSpec,
+        spec: &ProblemSpec,
+        report: &EvaluationReport,
+        blobs: &dyn BlobReader,
+    ) -> Result<Self, ReportError> {
+        let (results, comparator) = (&report.cases, run.comparator_of(spec));
+        let describe = |result: &CaseResult, case: Option<&Case>| {
+            (
+                TestOutcome::of(&spec.task, comparator, result, case),
+                TestEntry::of(result, case),
+            )
+        };
+        let first_failed = report.deciding_failure();
+        let mut by_case = Vec::from_iter(results.iter().enumerate());
+        by_case.sort_by_key(|(_, result)| result.case);
+        let mut by_case = by_case.into_iter().peekable();
+        let (mut described, mut failed) = (Vec::with_capacity(results.len()), None);
+        let visit = |number, case| {
+            while let Some((at, result)) = by_case.next_if(|(_, result)| result.case == number) {
+                described.push((at, describe(result, Some(&case))));
+            }
+            if first_failed.is_some_and(|result| result.case == number) {
+                failed = Some(case);
+            }
+        };
+        if let Some(digest) = &spec.tests {
+            let read = blobs
+                .stream_blob(digest)
+                .and_then(|blob| TestSet::read_cases(blob, visit));
+            let read = read.map_err(|source| ReportError::Blob {
+                problem: spec.name.clone(),
+                what: "test set",
+                source,
+            });
+            read?.map_err(|err| decode(spec, "test set", err))?;
+        }
+        described.extend(by_case.map(|(at, result)| (at, describe(result, None))));
+        described.sort_by_key(|(at, _)| *at);
+        let (tests, entries) = described.into_iter().map(|(_, both)| both).unzip();
+        Ok(Self {
+            evaluation: EvaluationView::of(report, tests),
+            entries,
+            failed,
+        })
+    }
+}
+
+/// Reads a problem's evaluation report, if it has one.
+///
+/// # Errors
+/// Fails if the report's blob is missing or malformed.
+pub(crate) fn report_of(
+    spec: &ProblemSpec,
+    problem: &ProblemSummary,
+    blobs: &dyn BlobReader,
+) -> Result<Option<EvaluationReport>, ReportError> {
+    let ProblemOutcome::Judged {
+        report: Some(report), ..
+    } = &problem.outcome
+    else {
+        return Ok(None);
+    };
+    let bytes = content(report, &spec.name, "evaluation report", blobs)?;
+    let report = EvaluationReport::from_bytes(bytes);
+    report
+        .map(Some)
+        .map_err(|err| decode(spec, "evaluation report", err))
+}
+
+fn decode(spec: &ProblemSpec, what: &'static str, source: WireError) -> ReportError {
+    ReportError::Decode {
+        problem: spec.name.clone(),
+        what,
+        source: Box::new(source),
+    }
+}
+
+impl TestEntry {
+    fn of(result: &CaseResult, case: Option<&Case>) -> Self {
+        Self {
+            status: result.verdict.to_string(),
+            time_cost: result.wall_ms as f64 / 1_000.0,
+            stdin: case.map(|case| cut_bytes(&case.input)).unwrap_or_default(),
+            stdout: cut_clip(&result.stdout),
+            expected: case.map(|case| cut_bytes(&case.expected)).unwrap_or_default(),
+            not_run: result.not_run,
+            uncopied: result.uncopied.as_deref().map(cut),
+        }
+    }
+}
+
+/// Decodes and truncates `bytes`, reading no more bytes than the truncated text could need.
+fn cut_bytes(bytes: &[u8]) -> String {
+    const BYTES_A_CHAR_MAX: usize = 4;
+    // Allow for one extra character, since the last one may be incomplete.
+    let looked_at = bytes.len().min((TEST_TEXT_CHARS_MAX + 1) * BYTES_A_CHAR_MAX);
+    cut(&String::from_utf8_lossy(&bytes[..looked_at]))
+}
+
+fn cut_clip(clip: &Clip) -> String {
+    let (head, tail) = (cut(&clip.head), cut(&clip.tail));
+    match clip.left_out {
+        0 => cut(&format!("{head}{tail}")),
+        left_out => cut(&format!("{head}({left_out} characters left out){tail}")),
+    }
+}
+
+fn cut(text: &str) -> String {
+    text.chars().take(TEST_TEXT_CHARS_MAX).collect()
+}

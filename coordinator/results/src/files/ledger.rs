@@ -1,0 +1,249 @@
+//! Accounts for a run's calls and their cost. Produces ledger.jsonl, with one line per call, and the totals in
+//! summary.json.
+//!
+//! Together, the ledger's lines cover all usage that the endpoint reported.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use roundhouse_core::limits::pricing::Money;
+use roundhouse_core::record::AnswerOrigin;
+use roundhouse_core::run::RunSpec;
+use roundhouse_core::views::summary::{ProblemSummary, RunSummary};
+use roundhouse_proto::{SessionEvent, Speaker, Usage, is_default};
+use serde::Serialize;
+
+use super::error::ReportError;
+use super::json::push_json_line;
+use crate::model::summary::SpeakerTotals;
+
+/// The file name of the ledger.
+pub const LEDGER_FILE: &str = "ledger.jsonl";
+
+/// A ledger line for one response, or for all late responses of one session.
+#[derive(Default, Serialize)]
+struct LedgerEntry<'a> {
+    problem: &'a str,
+    speaker: Option<Speaker>,
+    round: Option<u32>,
+    ask: Option<u32>,
+    model: &'a str,
+    calls: u32,
+    /// Whether the responses arrived too late to be used.
+    lost: bool,
+    /// Whether the response was reused instead of being paid for again.
+    reused: bool,
+    usage: Option<Usage>,
+    usd: Option<Money>,
+    duration_ms: Option<u64>,
+    #[serde(flatten)]
+    caller: Option<AnswerOrigin>,
+}
+
+/// Returns a ledger line for each accepted response in a session, with its speaker (analyst, coder or tester).
+fn answers<'a>(
+    spec: &'a RunSpec,
+    problem: &'a ProblemSummary,
+) -> impl Iterator<Item = (Speaker, LedgerEntry<'a>)> + 'a {
+    let mut callers = problem.callers.iter();
+    problem.events.iter().filter_map(move |event| match event {
+        SessionEvent::Said {
+            speaker,
+            round,
+            ask,
+            usage,
+            duration_ms,
+            reused,
+            ..
+        } => {
+            let model = spec.session.model_of(*speaker);
+            let caller = callers.next().copied().flatten();
+            let line = LedgerEntry {
+                speaker: Some(*speaker),
+                round: Some(*round),
+                ask: Some(*ask),
+                model,
+                calls: 1,
+                usage: *usage,
+                reused: *reused,
+                usd: if *reused {
+                    Some(Money::default())
+                } else {
+                    cost(spec, model, *usage, caller)
+                },
+                duration_ms: Some(*duration_ms),
+                caller,
+                ..LedgerEntry::default()
+            };
+            Some((*speaker, line))
+        }
+        SessionEvent::CallsInFlight { .. }
+        | SessionEvent::TestRequest { .. }
+        | SessionEvent::RoundEnd { .. }
+        | SessionEvent::Finished(_) => None,
+    })
+}
+
+fn cost(spec: &RunSpec, model: &str, usage: Option<Usage>, caller: Option<AnswerOrigin>) -> Option<Money> {
+    let price = spec.calls.prices.get(model)?;
+    let answered = caller.and_then(|caller| caller.answered_unix_s);
+    usage.map(|usage| price.of(usage, answered))
+}
+
+/// The cost of the responses that have token counts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct PaidTotals {
+    /// The total cost for models with a known price, or `None` if there are no such models.
+    pub(crate) priced: Option<Money>,
+    /// The tokens used by models without a known price.
+    pub(crate) unpriced_tokens: u64,
+}
+
+/// Adds up the cost of all responses. Late responses are attributed to the session's default model.
+pub(crate) fn paid(run: &RunSummary) -> PaidTotals {
+    let spec = &*run.spec;
+    let mut paid = PaidTotals::default();
+    for problem in &run.problems {
+        let lost = (!is_default(&problem.lost)).then(|| late(spec, problem));
+        for line in answers(spec, problem).map(|(_, line)| line).chain(lost) {
+            match (line.usd, line.usage) {
+                (Some(usd), _) if spec.calls.prices.contains_key(line.model) => {
+                    paid.priced = Some(paid.priced.unwrap_or_default().plus(usd));
+                }
+                (None, Some(usage)) => paid.unpriced_tokens += usage.total(),
+                _ => {}
+            }
+        }
+    }
+    paid
+}
+
+/// Returns the ledger line for a session's late responses.
+fn late<'a>(spec: &'a RunSpec, problem: &ProblemSummary) -> LedgerEntry<'a> {
+    let model = spec.session.model.as_str();
+    let usage = Some(problem.lost.usage);
+    LedgerEntry {
+        model,
+        calls: problem.lost.calls,
+        lost: true,
+        usage,
+        usd: cost(spec, model, usage, None),
+        ..LedgerEntry::default()
+    }
+}
+
+/// Returns separate totals for the analyst, coder and tester, omitting any that did not respond.
+pub(crate) fn by_speaker(run: &RunSummary) -> BTreeMap<Speaker, SpeakerTotals> {
+    let mut sums = BTreeMap::<_, SpeakerTotals>::new();
+    let problems = run.problems.iter();
+    for (speaker, line) in problems.flat_map(|problem| answers(&run.spec, problem)) {
+        let sum = sums.entry(speaker).or_default();
+        sum.calls += 1;
+        sum.usage = sum.usage.plus(line.usage.unwrap_or_default());
+        if let Some(usd) = line.usd {
+            sum.usd = Some(sum.usd.unwrap_or_default().plus(usd));
+        }
+    }
+    sums
+}
+
+/// Returns the contents of ledger.jsonl.
+///
+/// # Errors
+/// Fails if a value cannot be serialised as JSON.
+pub fn ledger(run: &RunSummary) -> Result<Bytes, ReportError> {
+    let mut lines = Vec::new();
+    let spec = &*run.spec;
+    for (problem, run_outcome) in spec.problems.iter().zip(&run.problems) {
+        let problem = problem.name.as_str();
+        let lost = (run_outcome.lost.calls > 0).then(|| late(spec, run_outcome));
+        for line in answers(spec, run_outcome).map(|(_, line)| line).chain(lost) {
+            push_json_line(&mut lines, LEDGER_FILE, &LedgerEntry { problem, ..line })?;
+        }
+    }
+    Ok(lines.into())
+}
+
+#[cfg(test)]
+mod tests {
+    #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
+
+    use std::sync::Arc;
+
+    use roundhouse_core::limits::pricing::ModelPrice;
+    use roundhouse_core::record::LostCalls;
+    use roundhouse_proto::WorkerId;
+    use serde_json::{Value, json};
+
+    use super::*;
+    use roundhouse_tests::run_fixture::Fixture;
+
+    /// Returns the run from `Fixture::mixed`, with a model price, some late responses, and a known worker for the first
+    /// response.
+    fn run() -> RunSummary {
+        let mut run = Fixture::mixed().run;
+        let spec = Arc::make_mut(&mut run.spec);
+        let price = ModelPrice {
+            input: 1_000_000,
+            cached_input: 100_000,
+            output: 2_000_000,
+            ..ModelPrice::default()
+        };
+        spec.calls.prices.insert(spec.session.model.clone(), price);
+        let usage = Usage {
+            input: 1_000_000,
+            ..Usage::NONE
+        };
+        run.problems[0].lost = LostCalls { calls: 2, usage };
+        let worker = WorkerId(uuid::Uuid::from_u128(7));
+        run.problems[0].callers = vec![Some(AnswerOrigin {
+            worker,
+            attempt: 2,
+            answered_unix_s: Some(1_770_622_245),
+        })];
+        run
+    }
+
+    #[test]
+    fn ledger_lists_accepted_and_late_responses() {
+        let run = run();
+        let ledger = ledger(&run).unwrap();
+        let lines: Vec<Value> = std::str::from_utf8(&ledger)
+            .unwrap()
+            .lines()
+            .map(|line| serde_json::from_str(line).unwrap())
+            .collect();
+        assert_eq!(
+            (&lines[0]["attempt"], &lines[0]["worker"]),
+            (&json!(2), &json!("00000000-0000-0000-0000-000000000007"))
+        );
+        let late: Vec<_> = lines.iter().filter(|line| line["lost"] == true).collect();
+        assert_eq!(late.len(), 1);
+        assert_eq!(
+            (&late[0]["calls"], &late[0]["usd"], &late[0]["speaker"]),
+            (&json!(2), &json!(1.0), &Value::Null)
+        );
+        let calls: u64 = lines.iter().map(|line| line["calls"].as_u64().unwrap()).sum();
+        let responses = run.problems.iter().flat_map(|problem| &problem.events);
+        let responses = responses.filter(|event| matches!(event, SessionEvent::Said { .. }));
+        assert_eq!(calls, responses.count() as u64 + 2);
+        let usd: f64 = lines.iter().filter_map(|line| line["usd"].as_f64()).sum();
+        assert!((paid(&run).priced.unwrap().dollars() - usd).abs() < 1e-9);
+    }
+
+    #[test]
+    fn per_role_totals_add_up_to_run_cost() {
+        let mut run = run();
+        let sums = by_speaker(&run);
+        let calls: u64 = sums.values().map(|sum| sum.calls).sum();
+        let usd = sums.values().filter_map(|sum| sum.usd);
+        let usd = usd.fold(Money::default(), Money::plus);
+        assert!(calls > 0 && usd > Money::default());
+        // The late responses cost one dollar.
+        assert_eq!(paid(&run).priced, Some(usd.plus(Money::of_micros(1_000_000))));
+
+        let session = &mut Arc::make_mut(&mut run.spec).session;
+        session.model_for.insert(Speaker::Analyst, "other".to_owned());
+        assert!(paid(&run).unpriced_tokens > 0);
+    }
+}

@@ -1,0 +1,129 @@
+//! Reads a [`RunData`] from summary.json and ledger.jsonl.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use roundhouse_proto::Usage;
+use serde::Deserialize;
+
+use super::summary::{SummaryError, SummaryFile};
+use crate::model::run_data::{RunData, SampleTableRow, SpeakerSpending};
+use crate::model::summary::{ProblemResult, SummaryDocument};
+
+impl RunData {
+    /// Parses a run from the contents of summary.json and ledger.jsonl.
+    ///
+    /// # Errors
+    /// Fails if `summary` is not a valid summary.json or was written by a newer release.
+    pub fn parse(summary: &[u8], ledger: &[u8]) -> Result<Self, SummaryError> {
+        /// Converts each result as it is parsed, so that the programs never are in memory together.
+        #[derive(Deserialize)]
+        #[serde(from = "ProblemResult")]
+        struct BriefResult(SampleTableRow);
+        impl From<ProblemResult> for BriefResult {
+            fn from(result: ProblemResult) -> Self {
+                Self(result.into())
+            }
+        }
+        let SummaryFile { summary, results } = SummaryFile::parse(summary)?;
+        let mut data = RunDataBuilder::new(Arc::new(summary), ledger);
+        for BriefResult(row) in results {
+            data.add(row);
+        }
+        Ok(data.finish())
+    }
+}
+
+/// Builds [`RunData`] from the parts of summary.json.
+pub(crate) struct RunDataBuilder {
+    data: RunData,
+    calls: CallSpending,
+}
+
+impl RunDataBuilder {
+    /// Begins with the statistics and the contents of ledger.jsonl.
+    pub(crate) fn new(summary: Arc<SummaryDocument>, ledger: &[u8]) -> Self {
+        let mut calls = CallSpending::default();
+        for line in ledger.split(|byte| *byte == b'\n') {
+            // A crash can leave a partial line.
+            if let Ok(line) = serde_json::from_slice::<LedgerLine>(line) {
+                calls.add(&line);
+            }
+        }
+        let data = RunData {
+            summary: Some(summary),
+            spending: calls.spending(),
+            ..RunData::default()
+        };
+        Self { data, calls }
+    }
+
+    /// Adds a sample, with the cost and the time of its calls.
+    pub(crate) fn add(&mut self, mut row: SampleTableRow) {
+        if let Some(calls) = self.calls.by_problem.get(&row.id) {
+            row.usd = calls.usd;
+            row.seconds += calls.seconds;
+        }
+        self.data.rows.push(row);
+    }
+
+    pub(crate) fn finish(self) -> RunData {
+        self.data
+    }
+}
+
+#[derive(Deserialize)]
+struct LedgerLine {
+    problem: String,
+    speaker: Option<String>,
+    round: Option<u32>,
+    #[serde(default)]
+    calls: u64,
+    #[serde(default)]
+    lost: bool,
+    usage: Option<Usage>,
+    usd: Option<f64>,
+    duration_ms: Option<u64>,
+}
+
+impl SpeakerSpending {
+    fn add(&mut self, line: &LedgerLine) {
+        self.calls += line.calls;
+        self.tokens += line.usage.map_or(0, Usage::total);
+        self.seconds += line.duration_ms.unwrap_or(0) as f64 / 1_000.0;
+        if let Some(usd) = line.usd {
+            *self.usd.get_or_insert(0.0) += usd;
+        }
+    }
+}
+
+#[derive(Default)]
+struct CallSpending {
+    by_problem: HashMap<String, SpeakerSpending>,
+    by_speaker: BTreeMap<(Option<u32>, Option<String>), SpeakerSpending>,
+}
+
+impl CallSpending {
+    fn add(&mut self, line: &LedgerLine) {
+        let who = match line.lost {
+            true => (None, None),
+            false => (line.round, line.speaker.clone()),
+        };
+        self.by_speaker.entry(who).or_default().add(line);
+        self.by_problem.entry(line.problem.clone()).or_default().add(line);
+    }
+
+    /// Returns the totals ordered by round, with late responses last.
+    fn spending(&self) -> Vec<SpeakerSpending> {
+        let row =
+            |((round, speaker), sum): (&(Option<u32>, Option<String>), &SpeakerSpending)| SpeakerSpending {
+                speaker: speaker.clone(),
+                round: *round,
+                ..*sum
+            };
+        let mut rows: Vec<SpeakerSpending> = self.by_speaker.iter().map(row).collect();
+        let late = rows.iter().take_while(|row| row.round.is_none()).count();
+        rows.rotate_left(late);
+        rows
+    }
+}

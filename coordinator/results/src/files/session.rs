@@ -1,0 +1,312 @@
+//! Generates a session's files in its problem directory: the history, transcript, final program and rounds.
+
+use std::num::NonZeroU32;
+
+use bytes::Bytes;
+use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary};
+use roundhouse_proto::{
+    FinishReason, Language, Payload, ProblemSpec, SessionEvent, SessionSettings, Speaker, StopReason, Usage,
+};
+use roundhouse_text::line::one_line;
+use serde::Serialize;
+use serde_json::{Map, Value};
+
+use super::blobs::{BlobReader, text};
+use super::error::ReportError;
+use super::json::{json, push_json_line};
+use super::losses::content_or_note;
+use crate::model::history::{HistoryEntry, SessionHistory};
+
+/// The file name of the session history.
+pub const HISTORY_FILE: &str = "session_history.json";
+/// The file name of the transcript.
+pub const TRANSCRIPT_FILE: &str = "transcript.jsonl";
+/// The file name of the problem statement.
+pub const STATEMENT_FILE: &str = "problem_statement.txt";
+
+/// The maximum number of lines in a failure reason that is written in place of a program.
+const REASON_LINES_MAX: usize = 20;
+/// The maximum length, in characters, of each line of that failure reason.
+const REASON_LINE_CHARS_MAX: usize = 300;
+
+/// Returns the file name of the final program.
+pub fn final_solution_file(language: Language) -> String {
+    format!("final_solution.{}", language.extension())
+}
+
+/// A file's name and content.
+pub type NamedFile = (String, Bytes);
+
+/// Returns all files of a problem's directory except those of its evaluation. The name of a round's file begins with
+/// the round's directory.
+///
+/// # Errors
+/// Fails if a blob cannot be read.
+pub fn problem_files(
+    settings: &SessionSettings,
+    spec: &ProblemSpec,
+    problem: &ProblemSummary,
+    blobs: &dyn BlobReader,
+) -> Result<Vec<NamedFile>, ReportError> {
+    let statement = content_or_note(&Payload::Blob(spec.statement), &spec.name, "statement", blobs)?;
+    let mut files = vec![(STATEMENT_FILE.to_owned(), statement)];
+    for event in &problem.events {
+        if let SessionEvent::RoundEnd {
+            round,
+            code,
+            report,
+            tests_raw,
+            ..
+        } = event
+        {
+            files.extend(round_files(
+                settings.language,
+                &spec.name,
+                *round,
+                [code, report, tests_raw],
+                blobs,
+            )?);
+        }
+    }
+    if problem.generation.is_some() || problem.outcome != ProblemOutcome::Open {
+        files.extend(session_files(settings, &spec.name, problem, blobs)?);
+    }
+    Ok(files)
+}
+
+/// Returns the files of a finished session: the history, transcript and final program. `name` is the problem's name.
+///
+/// # Errors
+/// Fails if a blob cannot be read.
+pub fn session_files(
+    settings: &SessionSettings,
+    name: &str,
+    problem: &ProblemSummary,
+    blobs: &dyn BlobReader,
+) -> Result<Vec<NamedFile>, ReportError> {
+    let history = json(HISTORY_FILE, &history(name, &problem.events, blobs)?)?;
+    Ok(vec![
+        (HISTORY_FILE.to_owned(), history),
+        (
+            TRANSCRIPT_FILE.to_owned(),
+            transcript(settings, name, &problem.events, blobs)?,
+        ),
+        (
+            final_solution_file(settings.language),
+            final_solution(settings.language, name, problem, blobs)?,
+        ),
+    ])
+}
+
+/// Returns the files of a round. Their names begin with the round's directory, `round_K`.
+///
+/// # Errors
+/// Fails if a blob cannot be read.
+pub fn round_files(
+    language: Language,
+    name: &str,
+    round: u32,
+    [code, report, tests_raw]: [&Payload; 3],
+    blobs: &dyn BlobReader,
+) -> Result<Vec<NamedFile>, ReportError> {
+    let file = |file: &str, payload, what| {
+        content_or_note(payload, name, what, blobs).map(|bytes| (format!("round_{round}/{file}"), bytes))
+    };
+    Ok(vec![
+        file(
+            &format!("code_iteration.{}", language.extension()),
+            code,
+            "code of a round",
+        )?,
+        file("report_iteration.txt", report, "report of a round")?,
+        file("tests_raw.txt", tests_raw, "tests of a round")?,
+    ])
+}
+
+pub(crate) fn history(
+    name: &str,
+    events: &[SessionEvent],
+    blobs: &dyn BlobReader,
+) -> Result<SessionHistory, ReportError> {
+    let read =
+        |payload: &Payload, what| content_or_note(payload, name, what, blobs).map(|bytes| text(&bytes));
+    let mut plan = String::new();
+    let mut rounds = Vec::new();
+    for event in events {
+        match event {
+            // If the analyst responded more than once, keep the last response.
+            SessionEvent::Said {
+                speaker: Speaker::Analyst,
+                exchange: None,
+                reply,
+                ..
+            } => plan = read(reply, "plan")?,
+            SessionEvent::RoundEnd {
+                round,
+                code,
+                report,
+                tests_raw,
+                tests_used,
+                ..
+            } => {
+                let code = read(code, "code of a round")?;
+                let tests = read(tests_raw, "tests of a round")?;
+                let entry = if tests_used.is_none() && tests.is_empty() {
+                    HistoryEntry::Untested { code }
+                } else {
+                    let used = tests_used.as_ref();
+                    HistoryEntry::Tested {
+                        code,
+                        report: read(report, "report of a round")?,
+                        tests,
+                        test_report: used
+                            .map(|used| read(used, "cases of a round"))
+                            .transpose()?
+                            .unwrap_or_default(),
+                    }
+                };
+                rounds.push((format!("Round_{round}"), entry));
+            }
+            SessionEvent::Said { .. }
+            | SessionEvent::CallsInFlight { .. }
+            | SessionEvent::TestRequest { .. }
+            | SessionEvent::Finished(_) => {}
+        }
+    }
+    let mut entries = vec![("plan".to_owned(), HistoryEntry::Plan(plan))];
+    entries.append(&mut rounds);
+    Ok(SessionHistory(entries))
+}
+
+#[derive(Serialize)]
+struct TranscriptLine<'a> {
+    speaker: Speaker,
+    round: u32,
+    ask: u32,
+    /// The model that responded. Present only if the analyst, coder and tester do not all use the same model.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    model: Option<&'a str>,
+    /// The API and the parameters that were sent, if they are known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    parameters: Option<Map<String, Value>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    system: Option<String>,
+    prompt: String,
+    reply: String,
+    reasoning: Option<String>,
+    finish: FinishReason,
+    usage: Option<Usage>,
+    duration_ms: u64,
+    #[serde(skip_serializing_if = "<[String]>::is_empty")]
+    remarks: &'a [String],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unaccounted: Option<NonZeroU32>,
+    /// For a call of an external method, the complete request and any tool calls in the reply.
+    #[serde(flatten)]
+    exchange: Option<Map<String, Value>>,
+}
+
+/// Returns one JSON line per model response, in session order. The attempt number is omitted, so that a resumed session
+/// has the same transcript as an uninterrupted one.
+fn transcript(
+    settings: &SessionSettings,
+    name: &str,
+    events: &[SessionEvent],
+    blobs: &dyn BlobReader,
+) -> Result<Bytes, ReportError> {
+    let has_models = !settings.model_for.is_empty();
+    let read =
+        |payload: &Payload, what| content_or_note(payload, name, what, blobs).map(|bytes| text(&bytes));
+    let mut lines = Vec::new();
+    for event in events {
+        if let SessionEvent::Said {
+            speaker,
+            round,
+            ask,
+            prompt,
+            reply,
+            reasoning,
+            finish,
+            usage,
+            duration_ms,
+            remarks,
+            unaccounted,
+            // Reusing a response does not change the session. It only affects the cost, which the ledger records.
+            reused: _,
+            parameters,
+            system,
+            exchange,
+        } = event
+        {
+            let reasoning = reasoning.as_ref().map(|payload| read(payload, "reasoning"));
+            let system = system.as_ref().map(|payload| read(payload, "system message"));
+            let exchange = exchange.map(|blob| read(&Payload::Blob(blob), "request"));
+            let line = TranscriptLine {
+                speaker: *speaker,
+                round: *round,
+                ask: *ask,
+                model: has_models.then(|| settings.model_of(*speaker)),
+                parameters: serde_json::from_str(parameters).ok(),
+                system: system.transpose()?,
+                prompt: read(prompt, "prompt")?,
+                reply: read(reply, "reply")?,
+                reasoning: reasoning.transpose()?,
+                finish: *finish,
+                usage: *usage,
+                duration_ms: *duration_ms,
+                remarks,
+                unaccounted: NonZeroU32::new(*unaccounted),
+                exchange: exchange
+                    .transpose()?
+                    .and_then(|json| serde_json::from_str(&json).ok()),
+            };
+            push_json_line(&mut lines, TRANSCRIPT_FILE, &line)?;
+        }
+    }
+    Ok(lines.into())
+}
+
+/// Returns the final program or, if there is none, comments that explain why.
+pub(crate) fn final_solution(
+    language: Language,
+    name: &str,
+    problem: &ProblemSummary,
+    blobs: &dyn BlobReader,
+) -> Result<Bytes, ReportError> {
+    let generation = problem.generation.as_ref();
+    if let Some(program) = generation.and_then(|generation| generation.program.as_ref()) {
+        return content_or_note(program, name, "final program", blobs);
+    }
+    let stopped = |reason: StopReason| {
+        let notes = generation
+            .map(|generation| generation.notes.join("\n"))
+            .filter(|notes| !notes.is_empty());
+        let notes = notes.map(|notes| format!("notes:\n{notes}"));
+        (format!("stop reason: {reason}"), notes.unwrap_or_default())
+    };
+    let (heading, reason) = match (&problem.outcome, generation) {
+        (ProblemOutcome::Error(failure), _) => ("infrastructure error:".to_owned(), failure.message.clone()),
+        (ProblemOutcome::NoProgram(stop_reason), _) => stopped(*stop_reason),
+        (ProblemOutcome::Open | ProblemOutcome::Judged { .. }, Some(generation)) => {
+            stopped(generation.stop_reason)
+        }
+        (ProblemOutcome::Open | ProblemOutcome::Judged { .. }, None) => {
+            ("generation has not finished".to_owned(), String::new())
+        }
+    };
+    Ok(failed_program(language, &heading, &reason).into())
+}
+
+/// Builds a placeholder program that consists only of comments. `reason` may be untrusted, so each of its lines is
+/// confined to a comment. No part of `reason` goes on the first two lines, where Python looks for an encoding
+/// declaration.
+fn failed_program(language: Language, heading: &str, reason: &str) -> String {
+    let mark = &language.definition().comment;
+    let mut program = format!("{mark} Generation failed\n{mark} {heading}\n");
+    for line in reason.lines().take(REASON_LINES_MAX) {
+        let line = one_line(line, REASON_LINE_CHARS_MAX);
+        program.push_str(format!("{mark} {line}").trim_end());
+        program.push('\n');
+    }
+    program
+}

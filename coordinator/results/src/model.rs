@@ -1,0 +1,14 @@
+//! A run, its samples and its settings, as plain data.
+//!
+//! The layers above fill these types from stored records or from files, and pass them to each other. This layer never
+//! reads a file or a blob.
+
+pub mod failures;
+pub(crate) mod history;
+pub mod moment;
+pub mod provenance;
+pub mod run_data;
+pub mod scores;
+pub mod settings;
+pub mod subject;
+pub mod summary;

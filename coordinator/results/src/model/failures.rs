@@ -1,0 +1,88 @@
+//! The causes of a run's failed samples, and the warning about early failures.
+
+use std::collections::BTreeMap;
+
+use roundhouse_proto::is_default;
+use serde::{Deserialize, Serialize};
+
+/// Why a run's samples failed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FailureSummary {
+    /// The number of failed samples for each cause that occurred.
+    pub causes: BTreeMap<FailureCause, usize>,
+    /// The commonest exceptions among the crashes, in descending order.
+    pub exceptions: Vec<ExceptionCount>,
+    /// The number of early failures.
+    pub early: usize,
+    /// Present if there are unusually many of them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub warning: Option<FailureWarning>,
+}
+
+/// How many samples crashed with one exception.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the fields are what their names say")]
+pub struct ExceptionCount {
+    pub name: String,
+    pub samples: usize,
+}
+
+/// The warning that unusually many samples failed early.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FailureWarning {
+    /// The number of early failures.
+    pub early: usize,
+    /// The number of samples that were examined.
+    pub total: usize,
+    /// The commonest message, as `example` has it. It may be a program's output.
+    pub message: String,
+    /// The number of samples with that message, apart from names and numbers.
+    pub with_message: usize,
+    /// The name of the first such sample.
+    pub example: String,
+    /// What is likely to help.
+    pub remedy: FailureRemedy,
+}
+
+/// Why a sample failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(strum::IntoStaticStr)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum FailureCause {
+    /// A test found a wrong result.
+    WrongResult,
+    /// The program raised an exception, or ended with a signal or an error status.
+    Crash,
+    /// The program exceeded the limit of time, memory or output.
+    Limit,
+    /// The program does not compile.
+    CompileError,
+    /// No program was found in the answer, or there is no answer.
+    NoProgram,
+    /// The answer reached the token limit, and has no program that compiles.
+    CutOff,
+    /// The problem has no tests, or a newer release knows more causes.
+    #[serde(other)]
+    Other,
+}
+
+/// What is likely to help against an early failure. [`crate::output::sentences`] has the advice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[expect(missing_docs, reason = "the advice explains each variant")]
+pub enum FailureRemedy {
+    MoreTokens,
+    LargerContext,
+    ReadRefusals,
+    TrimPrompt,
+    RestoreIndentation,
+    InstallLibrary,
+    UseStandardStreams,
+    AskForTags,
+    AskForCode,
+    CheckSamples,
+    #[serde(other)]
+    CompareWithAnswer,
+}

@@ -1,0 +1,261 @@
+//! The provenance section of summary.json. It records everything that affects a run's result: the data set, method,
+//! model, rules and machines.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use roundhouse_core::run::{DataSet, ModelAt, RunSpec};
+use roundhouse_proto::{
+    Completion, Digest, ExternalMethod, ExtractionRule, ExtractionVersion, Isolation, Limits, Prefill,
+    RepeatRules, RunId, Sampling, is_default,
+};
+use roundhouse_text::limits::{MemoryLimit, TimeLimit};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+
+/// The name of the offline model that answers with reference solutions.
+pub const REFERENCE_MODEL: &str = "reference";
+/// The prefix added to a recorded model's name when it is replayed.
+pub const RECORDED_PREFIX: &str = "recorded:";
+
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Provenance {
+    pub(crate) version: String,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) commit: Option<String>,
+    pub(crate) output: String,
+    /// The run whose failed problems this run retries.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) parent: Option<RunId>,
+    pub(crate) data_set: Option<DataSet>,
+    pub(crate) method: String,
+    /// The hash and the limits of an external method.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) external_method: Option<ExternalMethod>,
+    pub(crate) prompts: BTreeMap<String, Digest>,
+    /// For a base model, a hash of the concatenated digests of all prompts, in problem order.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) base_prompts: Option<Digest>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) extraction: ExtractionRule,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) extraction_version: ExtractionVersion,
+    pub(crate) model: String,
+    /// The model overrides, keyed by speaker (analyst, coder or tester).
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) model_for: BTreeMap<String, String>,
+    /// The endpoint's name. `None` for offline models, or if the coordinator has not chosen an endpoint yet.
+    pub(crate) endpoint: Option<String>,
+    /// A comma-separated list of the APIs used to call the model.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) api: String,
+    /// The completion settings, present only for a base model.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) completion: Option<Completion>,
+    /// Whether the problems have code after the answer.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_gaps: bool,
+    /// Whether the responses came from stored blobs instead of a model. If so, the run does not measure a model.
+    pub(crate) offline: bool,
+    pub(crate) measured: bool,
+    /// Deduplicated notes about unusual events during model calls, ordered by problem and then by position in the
+    /// session.
+    pub(crate) remarks: Vec<String>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) remarks_left_out: usize,
+    pub(crate) sampling: Sampling,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) neutral_sampling: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) prefill: Option<Prefill>,
+    /// The keys of `sampling` that some call left out or lowered. `None` if the parameters of some call are unknown.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) sampling_changed: Option<BTreeSet<String>>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) repeat_rules: RepeatRules,
+    /// Extra fields added to each request.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) model_options: String,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) requests: Vec<RequestGroup>,
+    /// The number of calls omitted from `requests` because of that list's length limit.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) calls_left_out: u64,
+    pub(crate) max_rounds: u32,
+    pub(crate) tester: String,
+    pub(crate) final_program: String,
+    pub(crate) language: String,
+    pub(crate) patch: bool,
+    pub(crate) round_tests: RoundTests,
+    pub(crate) comparator: String,
+    /// The checkers and interactors that override `comparator`, keyed by problem id.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) checkers: BTreeMap<String, String>,
+    pub(crate) tests: Vec<String>,
+    pub(crate) limits: Limits,
+    /// The time limit, as written on the command line. If it is `problem`, each result lists its own limit.
+    pub(crate) time_limit: String,
+    pub(crate) memory_limit: String,
+    pub(crate) zygote: String,
+    /// The percentage of tests that are audited.
+    pub(crate) audit_rate: f64,
+    pub(crate) cache: bool,
+    pub(crate) ignore_exit_status: bool,
+    pub(crate) timeouts_max: u32,
+    pub(crate) stop_on_first_failure: bool,
+    pub(crate) mixed_versions: bool,
+    pub(crate) staged: bool,
+    pub(crate) workers: u32,
+    pub(crate) eval_workers: u32,
+    pub(crate) evaluate_rounds: bool,
+    pub(crate) attempts_max: u32,
+    pub(crate) cores: u32,
+    pub(crate) isolation: Option<Isolation>,
+    pub(crate) interpreters: BTreeSet<String>,
+    /// The file that lists the problems that cannot be judged.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) quarantine: Option<QuarantineFile>,
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct QuarantineFile {
+    sha256: Digest,
+    /// The number of quarantined problems in this run.
+    problems: usize,
+}
+
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct RoundTests {
+    comparator: String,
+    limits: Limits,
+}
+
+impl Provenance {
+    /// Builds the part of the provenance that is known before the run begins.
+    pub(crate) fn of_spec(spec: &RunSpec) -> Self {
+        let (session, evaluation) = (&spec.session, &spec.evaluation);
+        let is_offline = spec.model_at == ModelAt::Offline;
+        let model_for = session.model_for.iter();
+        let mut data_set = spec.data_set.clone();
+        if let Some(benchmark) = &mut data_set.benchmark {
+            // The summary already lists these protocol departures, along with those detected in the model calls.
+            benchmark.departures = None;
+        }
+        let firsts = spec.problems.iter().filter(|problem| problem.sample == 0);
+        let base_prompts = firsts.filter_map(|problem| Some(problem.completion.as_ref()?.prompt.0));
+        let base_prompts = Vec::from_iter(base_prompts.flatten());
+        let (version, commit) = roundhouse_proto::release::split(&spec.version);
+        Self {
+            version: version.to_owned(),
+            commit: commit.map(str::to_owned),
+            parent: spec.parent,
+            data_set: Some(data_set),
+            method: session.method_name().to_owned(),
+            external_method: session.external.clone(),
+            prompts: spec.prompts.clone(),
+            base_prompts: (!base_prompts.is_empty()).then(|| Digest::of(&base_prompts)),
+            extraction: session.extraction,
+            extraction_version: session.extraction_version,
+            model: session.model.clone(),
+            model_for: model_for
+                .map(|(speaker, model)| (speaker.to_string(), model.clone()))
+                .collect(),
+            completion: session.completion.clone(),
+            has_gaps: session.has_gaps,
+            offline: is_offline,
+            measured: !is_offline,
+            model_options: session.options.clone(),
+            sampling: session.sampling,
+            neutral_sampling: session.neutral_sampling,
+            prefill: session.prefill.clone(),
+            repeat_rules: session.repeat_rules,
+            max_rounds: session.max_rounds,
+            tester: session.tester.to_string(),
+            final_program: session.final_choice.to_string(),
+            language: session.language.as_str().to_owned(),
+            patch: session.patch,
+            round_tests: RoundTests {
+                comparator: session.comparator.to_string(),
+                limits: session.limits,
+            },
+            comparator: evaluation.comparator.to_string(),
+            checkers: (spec.problems.iter())
+                .filter_map(|problem| Some((problem.source_id.clone(), problem.comparator?.to_string())))
+                .collect(),
+            tests: evaluation.tiers.iter().map(ToString::to_string).collect(),
+            limits: evaluation.limits,
+            time_limit: TimeLimit::of(evaluation).to_string(),
+            memory_limit: MemoryLimit::of(evaluation).to_string(),
+            zygote: evaluation.execution.start.to_string(),
+            audit_rate: f64::from(evaluation.execution.audit_per_mille) / 10.0,
+            cache: evaluation.execution.reuse,
+            ignore_exit_status: evaluation.ignore_exit_status,
+            timeouts_max: evaluation.timeouts_max,
+            stop_on_first_failure: evaluation.stop_on_first_failure,
+            mixed_versions: evaluation.mixed_versions,
+            staged: spec.staged,
+            workers: spec.workers,
+            eval_workers: spec.eval_workers,
+            evaluate_rounds: spec.evaluate_rounds,
+            attempts_max: spec.attempts_max,
+            quarantine: spec.quarantine.as_ref().map(|quarantine| QuarantineFile {
+                sha256: quarantine.sha256,
+                problems: quarantine.problems.len(),
+            }),
+            ..Self::default()
+        }
+    }
+
+    /// Returns where the programs came from.
+    pub(crate) fn origin(&self) -> ProgramOrigin {
+        match self.offline {
+            false => ProgramOrigin::Model,
+            true if self.model == REFERENCE_MODEL || self.model.starts_with(RECORDED_PREFIX) => {
+                ProgramOrigin::Offline
+            }
+            true => ProgramOrigin::Given,
+        }
+    }
+
+    /// Returns the sampling parameters that reached the model unchanged. Omits any that the run left unset or that the
+    /// server rejected or lowered. The result is empty if no model was called, or if an external method chose them.
+    pub(crate) fn sent_sampling(&self) -> Map<String, Value> {
+        let mut sampling = json!(self.sampling).as_object().cloned().unwrap_or_default();
+        let is_changed = |name: &String| match &self.sampling_changed {
+            Some(changed) => changed.contains(name),
+            None => self.older_remarks_mention_change(name),
+        };
+        let is_ours = !self.offline && self.external_method.is_none();
+        sampling.retain(|name, value| is_ours && !value.is_null() && !is_changed(name));
+        sampling
+    }
+
+    /// Whether a parameter was left out or lowered, which older releases and their workers say only in a remark.
+    fn older_remarks_mention_change(&self, name: &str) -> bool {
+        let beginnings = [format!("`{name}` is left out"), format!("`{name}` is lowered")];
+        let mut remarks = self.remarks.iter();
+        remarks.any(|remark| beginnings.iter().any(|words| remark.starts_with(words)))
+    }
+}
+
+/// Where a run's programs come from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProgramOrigin {
+    /// They exist already, and the run only judges them.
+    Given,
+    /// The `reference` model or a recording supplies the answers.
+    Offline,
+    /// A real model writes them.
+    Model,
+}
+
+/// A group of calls that were sent with the same parameters, apart from the seed.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct RequestGroup {
+    /// The parameters that the calls share. The seed is the lowest one in the group.
+    pub(crate) parameters: Map<String, Value>,
+    /// The highest seed in the group, if the calls used more than one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) last_seed: Option<u64>,
+    pub(crate) calls: u64,
+}

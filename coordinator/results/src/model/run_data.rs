@@ -1,0 +1,240 @@
+//! A run as pages, tables and exports see it: its statistics, a brief row for each sample, and the totals of its calls.
+//! It holds no programs or outputs.
+
+mod changes;
+mod interim;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use roundhouse_core::run::ReportLanguage;
+use roundhouse_proto::{Digest, KnownFault, Verdict};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::failures::FailureCause;
+use super::provenance::{ProgramOrigin, Provenance};
+use super::settings::RunSettings;
+use super::subject::RunSubject;
+use super::summary::{ProblemResult, SampleOutcome, SummaryDocument};
+use crate::statistics::paired::SolveCounts;
+
+/// The prefix of the directory name for every sample after the first. The sample number follows the prefix.
+pub const SAMPLE_PREFIX: &str = "sample_";
+
+pub use self::changes::ProgramChange;
+
+/// The data that the pages show for one run.
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct RunData {
+    /// The statistics from summary.json, or `None` if the file does not exist.
+    pub summary: Option<Arc<SummaryDocument>>,
+    /// One row per sample, in problem order.
+    pub rows: Vec<SampleTableRow>,
+    /// Call totals by speaker (analyst, coder or tester) and round.
+    pub spending: Vec<SpeakerSpending>,
+    /// Whether the rows are interim results from the run's coordinator.
+    #[serde(skip)]
+    pub is_interim: bool,
+    /// Whether the problems have no pages, because their files are on another host or are not written yet.
+    #[serde(skip)]
+    pub lacks_files: bool,
+}
+
+/// One sample (attempt at solving a problem).
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct SampleTableRow {
+    /// The sample's directory name.
+    pub id: String,
+    /// The problem's id in the data set.
+    pub source_id: String,
+    /// The sample's outcome.
+    pub result: SampleOutcome,
+    /// The verdict of the first failed test, such as `WA`. It is `AC` if all tests passed, and empty if there is no
+    /// verdict.
+    pub verdict: String,
+    /// The reason why there is no program, or the infrastructure error message.
+    pub reason: String,
+    /// Why the sample failed. Only a summary has this, not the overview that is made from it.
+    #[serde(skip)]
+    pub cause: Option<FailureCause>,
+    /// The number of passed tests.
+    pub passed_tests: u32,
+    /// The total number of tests.
+    pub tests: u32,
+    /// The number of rounds in the session.
+    pub rounds: u32,
+    /// The tokens used by the sample's calls.
+    pub tokens: u64,
+    /// The cost of the sample's calls in dollars, if known.
+    pub usd: Option<f64>,
+    /// The total time of the sample's calls and tests, in seconds.
+    pub seconds: f64,
+    /// The problem's difficulty in the data set, or empty if unknown.
+    pub difficulty: String,
+    /// The problem's tags in the data set.
+    pub tags: Vec<String>,
+    /// The day of the problem's contest, such as `2024-08-01`, or empty if unknown.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub date: String,
+    /// Whether the tests ran in the program's process.
+    pub is_joined: bool,
+    /// How the program changed between rounds.
+    pub changes: Vec<ProgramChange>,
+}
+
+impl SampleTableRow {
+    /// Returns the problem name, which all samples of a problem share.
+    pub(crate) fn problem(&self) -> &str {
+        let sample = self
+            .id
+            .rsplit_once('/')
+            .filter(|(_, name)| name.starts_with(SAMPLE_PREFIX));
+        sample.map_or(&self.id, |(problem, _)| problem)
+    }
+
+    /// Returns the problem's id in the data set, or its name if the run has no such ids.
+    pub(crate) fn problem_id(&self) -> &str {
+        match self.source_id.as_str() {
+            "" => self.problem(),
+            id => id,
+        }
+    }
+}
+
+/// Call totals for one speaker (analyst, coder or tester) in one round.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct SpeakerSpending {
+    /// `analyst`, `coder` or `tester`. `None` for responses that arrived too late to be used.
+    pub speaker: Option<String>,
+    /// The 0-based round number.
+    pub round: Option<u32>,
+    /// Number of calls.
+    pub calls: u64,
+    /// Total tokens used.
+    pub tokens: u64,
+    /// Total known cost in dollars.
+    pub usd: Option<f64>,
+    /// Total duration in seconds.
+    pub seconds: f64,
+}
+
+impl RunData {
+    /// Returns the fault that the benchmark lists for a sample's problem.
+    pub fn fault_of(&self, row: &SampleTableRow) -> Option<KnownFault> {
+        self.summary.as_ref()?.rules().faulty.get(&row.source_id).cloned()
+    }
+
+    /// Whether the rows contain results rather than just problem names.
+    pub(crate) fn has_results(&self) -> bool {
+        self.is_interim || self.summary.is_some()
+    }
+
+    /// Whether the run has no score, because it only generated its programs.
+    pub fn is_unjudged(&self) -> bool {
+        self.summary.as_ref().is_some_and(|summary| summary.unjudged)
+    }
+
+    /// Whether a problem has several samples.
+    pub(crate) fn has_samples(&self) -> bool {
+        self.rows.iter().any(|row| row.problem() != row.id)
+    }
+
+    /// Returns the language of the run's reports.
+    pub fn lang(&self) -> ReportLanguage {
+        self.summary
+            .as_ref()
+            .map(|summary| summary.lang)
+            .unwrap_or_default()
+    }
+
+    /// Returns what the run measured.
+    pub(crate) fn subject(&self) -> RunSubject {
+        RunSubject::of(self.summary.as_deref())
+    }
+
+    /// Counts the judged and the passed samples of each problem. `id` returns the name of a sample's problem.
+    pub(crate) fn solved(&self, id: fn(&SampleTableRow) -> &str) -> BTreeMap<String, SolveCounts> {
+        let mut solved = BTreeMap::<String, SolveCounts>::new();
+        for row in &self.rows {
+            let counts = solved.entry(id(row).to_owned()).or_default();
+            counts.judged += u32::from(row.result.has_verdict());
+            counts.passed += u32::from(row.result == SampleOutcome::Passed);
+        }
+        solved
+    }
+
+    /// Returns the run's value for each setting that affects a score.
+    pub(crate) fn settings(&self) -> RunSettings {
+        let provenance = self
+            .summary
+            .as_ref()
+            .and_then(|summary| summary.provenance.as_ref());
+        let ids = BTreeSet::from_iter(self.rows.iter().map(SampleTableRow::problem_id));
+        let joined = self.rows.iter().filter(|row| row.is_joined);
+        let joined = BTreeSet::from_iter(joined.map(SampleTableRow::problem_id));
+        let digest = |ids| json!(Digest::of(json!(ids).to_string().as_bytes()));
+        let results = json!({
+            "ids": digest(&ids),
+            "problems": ids.len(),
+            "samples": self.rows.len() as f64 / ids.len() as f64,
+            "joined": if joined.is_empty() || joined == ids { json!(joined == ids) } else { digest(&joined) },
+        });
+        RunSettings::of(
+            &provenance,
+            provenance.map_or(ProgramOrigin::Model, Provenance::origin),
+            results,
+        )
+    }
+
+    /// Creates the data for a run that has no summary.json, from the names of its problem directories.
+    pub fn unfinished(problems: Vec<String>) -> Self {
+        let row = |id| SampleTableRow {
+            id,
+            ..SampleTableRow::default()
+        };
+        Self {
+            rows: problems.into_iter().map(row).collect(),
+            ..Self::default()
+        }
+    }
+}
+
+impl From<ProblemResult> for SampleTableRow {
+    fn from(result: ProblemResult) -> Self {
+        let verdict = match (result.outcome(), result.first_failed()) {
+            (SampleOutcome::Passed, _) => Verdict::Accepted.to_string(),
+            (SampleOutcome::Failed, Some((_, test))) => test.status.clone(),
+            _ => String::new(),
+        };
+        Self {
+            result: result.outcome(),
+            is_joined: result.is_joined(),
+            changes: changes::of(&result),
+            seconds: result
+                .test_results
+                .iter()
+                .fold(0.0, |sum, test| sum + test.time_cost),
+            reason: match result.error {
+                Some(failure) => failure.message,
+                None if verdict.is_empty() => result.stop_reason.unwrap_or_default(),
+                None => String::new(),
+            },
+            cause: result.failure_cause,
+            id: result.instance_id,
+            difficulty: result.difficulty,
+            tags: result.tags,
+            date: result.date,
+            source_id: result.source_id,
+            verdict,
+            passed_tests: result.passed_tests,
+            tests: result.test_count,
+            rounds: u32::try_from(result.rounds).unwrap_or(u32::MAX),
+            tokens: result.tokens_used,
+            usd: None,
+        }
+    }
+}
+
+/// A run and the key that identifies it in URLs.
+pub type KeyedRun<'r> = (&'r str, &'r RunData);

@@ -1,0 +1,88 @@
+//! A run's scores besides Pass@1: on some of its tests, on some of its problems, and after each round.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// A benchmark's scores, keyed by name.
+pub type SuiteScores = BTreeMap<String, SuiteScore>;
+
+/// One named score.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct SuiteScore {
+    pub(crate) passed: usize,
+    pub(crate) total: usize,
+    /// The pass rate as a percentage, like `pass_at_1`.
+    pub(crate) rate: f64,
+}
+
+/// Counts for the problems that can be judged.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct JudgeableCounts {
+    /// The number of judgeable problems.
+    pub total: usize,
+    /// The number of judgeable problems that passed.
+    pub passed: usize,
+    /// The pass rate of the judgeable problems, in percent.
+    pub rate: f64,
+}
+
+/// Counts of passing programs that use idioms which fail under the benchmark's harness.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct HarnessIdioms {
+    /// The number of programs that use at least one incompatible idiom.
+    pub(crate) programs: usize,
+    /// The number of programs that use each idiom. Unused idioms are omitted.
+    pub(crate) by_idiom: BTreeMap<String, usize>,
+    /// The number of passing programs that use no incompatible idiom.
+    pub(crate) passed_without: usize,
+    /// `passed_without` as a percentage of all samples, comparable to `pass_at_1`.
+    pub(crate) rate_without: f64,
+}
+
+impl HarnessIdioms {
+    /// Formats the counts by idiom, such as `global: 1, readlines: 2`.
+    pub(crate) fn listed(&self) -> String {
+        let counts = self
+            .by_idiom
+            .iter()
+            .map(|(idiom, count)| format!("{idiom}: {count}"));
+        counts.collect::<Vec<_>>().join(", ")
+    }
+}
+
+/// A run's per-round statistics.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct RoundStatistics {
+    /// For each round, starting at 0, the percentage of problems whose latest program as of that round passes every
+    /// test.
+    pub(crate) pass_by_round: Vec<f64>,
+    pub(crate) tester: TesterAccuracy,
+    /// The number of rounds without a verdict because of an infrastructure error. They are excluded from all other
+    /// counts.
+    pub(crate) round_errors: usize,
+}
+
+/// How the tester's tests or reviews compare with the actual verdicts.
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct TesterAccuracy {
+    /// The tester agreed with the verdict.
+    pub(crate) agreed: usize,
+    /// The tester rejected a program that passes.
+    pub(crate) false_alarms: usize,
+    /// The tester accepted a program that fails.
+    pub(crate) missed: usize,
+}
+
+/// The result of one round.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct RoundResult {
+    pub(crate) round: u32,
+    /// Whether the round's program passed. `None` if it has no verdict.
+    pub(crate) passed: Option<bool>,
+    pub(crate) passed_tests: Option<u32>,
+    /// Whether the tester accepted the program. `None` if there was neither a test nor a review.
+    pub(crate) tester: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) error: Option<String>,
+}

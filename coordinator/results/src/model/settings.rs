@@ -1,0 +1,193 @@
+//! The settings that affect a score. `settings.toml` lists them, and explains its keys.
+//!
+//! `compare`, the table of scores, `reproduce`, the departures from a protocol, the warnings of a replay and the
+//! conflicts of `--resume` all read that list.
+
+use std::sync::LazyLock;
+
+use roundhouse_core::run::RunSpec;
+use roundhouse_proto::{GenerationMethod, Tier};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use strum::VariantArray as _;
+
+use super::provenance::{ProgramOrigin, Provenance};
+
+static TABLE: LazyLock<SettingTable> =
+    LazyLock::new(|| toml::from_str(include_str!("settings.toml")).expect("a test reads the table"));
+
+#[derive(Deserialize)]
+struct SettingTable {
+    settings: Vec<Setting>,
+    new_run_flags: Vec<String>,
+    resume_flags: Vec<String>,
+}
+
+/// A setting that affects a score.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Setting {
+    /// The name in the table of scores and in the departures.
+    pub name: String,
+    flags: Option<Vec<String>>,
+    path: String,
+    #[serde(default)]
+    tiers: bool,
+    pub(crate) default: Option<String>,
+    applies: Option<RunKind>,
+    pub(crate) scope: SettingScope,
+    #[serde(default)]
+    pub(crate) quiet: bool,
+    heading: Option<String>,
+    /// Whether a difference from the benchmark's protocol is a departure.
+    #[serde(default)]
+    pub protocol: bool,
+    pub(crate) reproduce: FlagForm,
+    resume: Option<ResumeRule>,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum RunKind {
+    All,
+    Generation,
+    Calls,
+    BuiltIn,
+    Rounds,
+    Base,
+}
+
+/// What a difference in a setting means for the table of scores.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum SettingScope {
+    Column,
+    Row,
+    Cell,
+    None,
+}
+
+/// How `reproduce` prints a setting's flag.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum FlagForm {
+    Value,
+    Changed,
+    Switch,
+    Own,
+    None,
+}
+
+/// What `run --resume` does with a flag.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ResumeRule {
+    /// It refuses the flag, since the run keeps the value with which it began.
+    Kept,
+    /// It accepts the flag if the value fits the run.
+    Checked,
+    /// It accepts any value.
+    #[serde(skip)]
+    Free,
+}
+
+/// Returns the rule for a long flag of `coordinator run`, or `None` if the table does not have the flag.
+pub fn resume_rule(flag: &str) -> Option<ResumeRule> {
+    let is_in = |flags: &[String]| flags.iter().any(|known| known == flag);
+    match TABLE.settings.iter().find(|setting| is_in(setting.flags())) {
+        Some(setting) => setting.resume.or(Some(ResumeRule::Kept)),
+        None if is_in(&TABLE.resume_flags) => Some(ResumeRule::Free),
+        None => is_in(&TABLE.new_run_flags).then_some(ResumeRule::Kept),
+    }
+}
+
+/// One run's value for each setting, in the order of the table. A value is `None` if it is unknown or does not apply.
+#[derive(Debug)]
+pub struct RunSettings(pub(crate) Vec<(&'static Setting, Option<String>)>);
+
+impl RunSettings {
+    /// Returns the settings that are known before a run begins.
+    pub fn of_spec(spec: &RunSpec, origin: ProgramOrigin) -> Self {
+        Self::of(&Provenance::of_spec(spec), origin, Value::Null)
+    }
+
+    /// Reads the settings from a value that has the keys of `provenance` in summary.json. `results` has the values that
+    /// are computed from the results.
+    pub(crate) fn of(provenance: &impl Serialize, origin: ProgramOrigin, results: Value) -> Self {
+        let mut run = json!(provenance);
+        let is_known = run.is_object();
+        run["results"] = results;
+        let generates = origin != ProgramOrigin::Given;
+        let is_built_in = generates && run["external_method"].is_null();
+        let is_base = run["completion"].is_object();
+        let value = |setting: &Setting| {
+            let applies = match setting.applies.unwrap_or(RunKind::All) {
+                RunKind::All => true,
+                RunKind::Generation => generates,
+                RunKind::Calls => origin == ProgramOrigin::Model,
+                RunKind::BuiltIn => is_built_in,
+                RunKind::Rounds => {
+                    is_built_in && !is_base && run["method"] != <&str>::from(GenerationMethod::Direct)
+                }
+                RunKind::Base => is_base,
+            };
+            let default = || setting.default.clone().filter(|_| is_known);
+            applies.then(|| setting.text_in(&run).or_else(default))?
+        };
+        Self(
+            TABLE
+                .settings
+                .iter()
+                .map(|setting| (setting, value(setting)))
+                .collect(),
+        )
+    }
+
+    /// Returns each setting that has a value in both runs but not the same, with this run's value and the other's.
+    pub fn differences<'s>(
+        &'s self,
+        other: &'s Self,
+    ) -> impl Iterator<Item = (&'static Setting, &'s str, &'s str)> {
+        let pairs = self.0.iter().zip(&other.0);
+        let known = pairs.filter_map(|((setting, a), (_, b))| Some((*setting, a.as_deref()?, b.as_deref()?)));
+        known.filter(|(_, a, b)| a != b)
+    }
+}
+
+impl Setting {
+    fn flags(&self) -> &[String] {
+        self.flags.as_deref().unwrap_or(std::slice::from_ref(&self.name))
+    }
+
+    /// Returns the first flag with its dashes, or the name if no flag sets the setting.
+    pub(crate) fn flag(&self) -> String {
+        self.flags()
+            .first()
+            .map_or_else(|| self.name.clone(), |flag| format!("--{flag}"))
+    }
+
+    /// Returns the name in a comparison of two runs. Related settings share one.
+    pub(crate) fn heading(&self) -> String {
+        self.heading.clone().unwrap_or_else(|| self.flag())
+    }
+
+    /// Returns the value as its flag would take it, or as JSON. An empty value counts as left out.
+    fn text_in(&self, run: &Value) -> Option<String> {
+        match run.pointer(&self.path)? {
+            Value::Null => None,
+            Value::String(text) => Some(text.clone()).filter(|text| !text.is_empty()),
+            Value::Number(number) => number.as_f64().map(|number| number.to_string()),
+            Value::Array(tiers) if self.tiers => {
+                let names = Vec::from_iter(tiers.iter().filter_map(Value::as_str));
+                (1..Tier::VARIANTS.len())
+                    .contains(&names.len())
+                    .then(|| names.join(","))
+            }
+            Value::Array(items) if items.is_empty() => None,
+            other => Some(other.to_string()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,60 @@
+//! Names what a run measured. The console, the reports, the pages and the exports all use these names.
+
+use std::path::Path;
+
+use roundhouse_core::run::DataSet;
+use serde::Serialize;
+
+use super::summary::SummaryDocument;
+use crate::model::provenance::ProgramOrigin;
+
+/// What a run measured. A name is empty if the run's summary.json does not have it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct RunSubject {
+    /// The model's name.
+    pub model: String,
+    /// The method's name, or `None` if the run only judged existing programs.
+    pub method: Option<String>,
+    /// The result of [`benchmark_name`].
+    pub benchmark: String,
+}
+
+impl RunSubject {
+    /// Reads the names from a run's statistics, if it has any yet.
+    pub(crate) fn of(summary: Option<&SummaryDocument>) -> Self {
+        let provenance = summary.and_then(|summary| summary.provenance.as_ref());
+        Self {
+            model: summary.map(|summary| summary.model.clone()).unwrap_or_default(),
+            method: provenance.map_or(Some(String::new()), |run| {
+                (run.origin() != ProgramOrigin::Given).then(|| run.method.clone())
+            }),
+            benchmark: summary
+                .and_then(SummaryDocument::data_set)
+                .map(benchmark_name)
+                .unwrap_or_default(),
+        }
+    }
+
+    /// Returns the model and the benchmark as a heading, or `None` if both are unknown.
+    pub fn heading(&self) -> Option<String> {
+        let known = [&self.model, &self.benchmark].map(String::as_str);
+        let known = Vec::from_iter(known.into_iter().filter(|name| !name.is_empty()));
+        (!known.is_empty()).then(|| known.join(" · "))
+    }
+}
+
+/// Returns the name of a run's benchmark, such as `livecodebench:v6`. If the problems are not the benchmark's own
+/// files, the names of the files follow, as in `HumanEval (mine.jsonl)`.
+pub fn benchmark_name(data_set: &DataSet) -> String {
+    let rules = data_set.rules();
+    let name = rules.name.as_ref().unwrap_or(&data_set.name);
+    if rules.has_own_files {
+        return name.clone();
+    }
+    let file = Path::new(&data_set.path).file_name();
+    let file = file.map_or(data_set.path.as_str().into(), |file| file.to_string_lossy());
+    match data_set.paths.len() {
+        0 | 1 => format!("{name} ({file})"),
+        files => format!("{name} ({file} +{})", files - 1),
+    }
+}

@@ -1,0 +1,472 @@
+//! summary.json, the machine-readable statistics of a run and the result of each problem.
+//!
+//! The same types are used to write and read the file. Most keys have defaults, because files from older releases and
+//! from other programs lack them.
+//! No reader needs the fields marked `skip_deserializing`, so they are skipped regardless of their content.
+#![expect(missing_docs, reason = "a field without a doc is what its name says")]
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+
+use roundhouse_core::limits::pricing::Money;
+use roundhouse_core::record::LostCalls;
+use roundhouse_core::run::{DataSet, ReportLanguage};
+use roundhouse_proto::run::benchmark::{BenchmarkRules, ProtocolDeparture};
+use roundhouse_proto::run::judging::LimitFrom;
+use roundhouse_proto::{Audit, Failure, Speaker, StopReason, Tier, Usage, Verdict, is_default};
+use serde::{Deserialize, Serialize};
+use strum::IntoStaticStr;
+
+use super::failures::{FailureCause, FailureSummary};
+use super::history::SessionHistory;
+use super::provenance::Provenance;
+use super::scores::{HarnessIdioms, JudgeableCounts, RoundResult, RoundStatistics, SuiteScores};
+use crate::statistics::pass_at::PassAt;
+use crate::statistics::score_range::ScoreRange;
+
+/// The name of the outcome of an interactive problem that has no interactor.
+pub const NOT_JUDGEABLE: &str = "not_judgeable";
+/// The schema version of a run directory's files. This program writes this version and rejects newer ones.
+pub const SCHEMA_VERSION: u64 = 1;
+
+impl SummaryDocument {
+    /// Returns the range of the final score, or `None` if every sample has a verdict or the run is unjudged.
+    pub fn score_range(&self) -> Option<ScoreRange> {
+        ScoreRange::of(self.passed, self.errors.saturating_add(self.open), self.total)
+            .filter(|_| !self.unjudged)
+    }
+
+    /// Returns when the run began. The earliest files have only the time of its end.
+    pub(crate) fn started(&self) -> &str {
+        self.started.as_ref().unwrap_or(&self.timestamp)
+    }
+
+    pub(crate) fn data_set(&self) -> Option<&DataSet> {
+        self.provenance.as_ref()?.data_set.as_ref()
+    }
+
+    /// Returns the rules of the run's benchmark, or the defaults if its data set is unknown.
+    pub(crate) fn rules(&self) -> Cow<'_, BenchmarkRules> {
+        self.data_set().map(DataSet::rules).unwrap_or_default()
+    }
+
+    pub(crate) fn exact_usd(&self) -> Option<f64> {
+        self.cost.as_ref()?.exact_usd
+    }
+
+    /// Whether evaluation ran as a separate stage, as it always does in other programs.
+    pub fn is_staged(&self) -> bool {
+        self.provenance
+            .as_ref()
+            .is_none_or(|provenance| provenance.staged)
+    }
+}
+
+/// A number, or `"N/A"` if it is unknown.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub(crate) enum MaybeKnown<T> {
+    Known(T),
+    Unknown(String),
+}
+
+impl<T> Default for MaybeKnown<T> {
+    fn default() -> Self {
+        None.into()
+    }
+}
+
+impl<T> From<Option<T>> for MaybeKnown<T> {
+    fn from(number: Option<T>) -> Self {
+        number.map_or_else(|| Self::Unknown("N/A".to_owned()), Self::Known)
+    }
+}
+
+impl<T: Copy> MaybeKnown<T> {
+    pub(crate) fn known(&self) -> Option<T> {
+        match self {
+            Self::Known(number) => Some(*number),
+            Self::Unknown(_) => None,
+        }
+    }
+}
+
+/// The run's statistics.
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SummaryDocument {
+    /// The Pass@1 score as a percentage, like every rate in this file. `None` if the run is `unjudged`.
+    pub(crate) pass_at_1: Option<f64>,
+    pub passed: usize,
+    pub total: usize,
+    pub time_cost: TimeCost,
+    pub(crate) token_usage: TokenUsage,
+    pub(crate) config: ConcurrencyConfig,
+    pub(crate) timestamp: String,
+    // Files from the earliest releases have only the fields above.
+    pub(crate) schema_version: u64,
+    pub run_id: String,
+    pub(crate) status: String,
+    /// The name of the run's state, as in `status --json`. `None` in files of older releases.
+    pub(crate) state: Option<String>,
+    /// Present only if the run has no score, because it only generated its programs.
+    #[serde(skip_serializing_if = "is_default")]
+    pub unjudged: bool,
+    pub(crate) errors: usize,
+    pub(crate) open: usize,
+    /// The number of distinct problems. `None` in files that have one sample per problem.
+    pub(crate) problems: Option<usize>,
+    /// The number of problems whose tests run in the program's process.
+    pub(crate) problems_joined: usize,
+    /// The number of samples that have a test with `uncopied`. Present only if there are any.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) samples_uncopied: usize,
+    /// Empty in files of older releases.
+    pub(crate) failures: FailureSummary,
+    pub(crate) pass_at_k: Vec<PassAt>,
+    pub(crate) started: Option<String>,
+    pub lang: ReportLanguage,
+    pub(crate) model: String,
+    /// The model used by each speaker (analyst, coder or tester) that responded. Present only if the models differ.
+    #[serde(skip_deserializing, skip_serializing_if = "is_default")]
+    pub(crate) models: BTreeMap<Speaker, String>,
+    pub(crate) cost: Option<RunCost>,
+    #[serde(skip_deserializing)]
+    pub(crate) tiers: BTreeMap<Tier, TierFigures>,
+    /// Present only for data sets that extend another data set's tests.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) suites: Option<SuiteScores>,
+    /// Counts of the programs that might fail under the benchmark's own harness. Present only if the benchmark opts in.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) harness_idioms: Option<HarnessIdioms>,
+    pub busy_s: Option<BusyTimes>,
+    #[serde(flatten)]
+    pub(crate) rounds: Option<RoundStatistics>,
+    pub(crate) judge: JudgeSummary,
+    /// Present only if the endpoint limited the number of concurrent calls.
+    #[serde(skip_deserializing, skip_serializing_if = "is_default")]
+    pub(crate) model_rooms: Vec<ModelWindow>,
+    /// Present only if there is a quarantine file or some problems lack their interactor.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) judgeable: Option<JudgeableCounts>,
+    /// The number of judged programs that were patched by adding an import or a call.
+    pub(crate) programs_patched: usize,
+    /// The number of responses that were truncated at the token limit, including those whose call was repeated.
+    pub(crate) answers_cut_off: usize,
+    pub(crate) calls_repeated: RepeatedCalls,
+    /// How the run departs from the benchmark's protocol. Present only if the benchmark has a protocol.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) departures: Option<Vec<ProtocolDeparture>>,
+    pub(crate) provenance: Option<Provenance>,
+}
+
+/// A run's durations, in seconds.
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TimeCost {
+    pub total: f64,
+    pub generation: f64,
+    pub evaluation: f64,
+}
+
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct TokenUsage {
+    pub(crate) total: MaybeKnown<u64>,
+    pub(crate) average_per_problem: MaybeKnown<f64>,
+    #[serde(skip_deserializing)]
+    pub(crate) per_problem_details: Vec<ProblemTokens>,
+    /// The breakdown by token type. `None` in files that have only the total.
+    #[serde(flatten)]
+    pub(crate) usage: Option<Usage>,
+    pub(crate) calls: u64,
+    pub(crate) calls_unaccounted: u64,
+    #[serde(skip_deserializing)]
+    pub(crate) by_speaker: BTreeMap<Speaker, SpeakerTotals>,
+    /// Responses that were reused instead of being paid for again. They are included in the other counts.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) reused: CallTokens,
+    /// Responses that arrived too late to be used. They are excluded from all other counts.
+    pub(crate) lost: CallTokens,
+}
+
+/// The token usage of a group of calls.
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct CallTokens {
+    #[serde(flatten)]
+    pub(crate) usage: Usage,
+    pub(crate) total: u64,
+    pub(crate) calls: u32,
+}
+
+impl From<LostCalls> for CallTokens {
+    fn from(LostCalls { calls, usage }: LostCalls) -> Self {
+        let total = usage.total();
+        Self { usage, total, calls }
+    }
+}
+
+#[derive(Debug, PartialEq, Serialize)]
+pub(crate) struct ProblemTokens {
+    pub(crate) instance_id: String,
+    pub(crate) tokens_used: u64,
+    pub(crate) calls: u64,
+}
+
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct ConcurrencyConfig {
+    pub(crate) parallel: bool,
+    pub(crate) workers: u32,
+    pub(crate) eval_workers: u32,
+}
+
+/// A run's cost, in US dollars.
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct RunCost {
+    /// The average price. Multiplying it by the total number of tokens, in millions, gives the estimated cost.
+    pub(crate) usd_per_million_tokens: f64,
+    /// The estimated cost, which equals the exact cost when that is known.
+    pub(crate) estimate_usd: MaybeKnown<f64>,
+    /// Present only if every model's price is known.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) exact_usd: Option<f64>,
+    /// Present only if a restored backup or a failover of the database may have lost calls.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) may_be_incomplete: bool,
+}
+
+/// The total time that slots were busy, in seconds.
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BusyTimes {
+    pub generation: f64,
+    pub evaluation: f64,
+}
+
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct JudgeSummary {
+    #[serde(flatten)]
+    pub(crate) audit: Audit,
+    /// The number of final programs that reused the evaluation report of an identical program.
+    pub(crate) reused: usize,
+    /// The sandbox layers that any final program ran without. Present only if there are any.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) missing_layers: BTreeSet<String>,
+    /// What a correct program could not use in those sandboxes. Present only if there is anything.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) unsupported: BTreeSet<String>,
+}
+
+/// The endpoint's limit on concurrent calls to a model, in effect from `at_s` onwards.
+#[derive(Debug, PartialEq, Serialize)]
+pub(crate) struct ModelWindow {
+    /// When the limit took effect, in seconds of run time.
+    pub(crate) at_s: f64,
+    pub(crate) model: String,
+    pub(crate) calls: u32,
+}
+
+#[derive(Debug, Default, PartialEq, Serialize)]
+pub(crate) struct TierFigures {
+    pub(crate) cases: u64,
+    pub(crate) cases_passed: u64,
+    pub(crate) problems: u64,
+    pub(crate) problems_passed: u64,
+}
+
+/// The result of one sample of a problem.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ProblemResult {
+    pub(crate) instance_id: String,
+    #[serde(skip_deserializing)]
+    pub(crate) problem_dir: String,
+    pub(crate) code: Option<String>,
+    /// The fraction of tests that passed, in 0.0..=1.0.
+    #[serde(default)]
+    pub(crate) accuracy: f64,
+    pub(crate) passed: bool,
+    #[serde(default)]
+    pub(crate) tokens_used: u64,
+    #[serde(default)]
+    pub(crate) test_results: Vec<TestEntry>,
+    #[serde(default)]
+    pub(crate) session_history: SessionHistory,
+    // Files from the earliest releases have only the fields above.
+    #[serde(default)]
+    pub(crate) source_id: String,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) entry_point: Option<String>,
+    /// Whether the tests ran in the program's process. Present only for function tasks.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) joined: Option<bool>,
+    #[serde(default)]
+    pub(crate) name: String,
+    #[serde(default)]
+    pub(crate) position: u32,
+    #[serde(default)]
+    pub(crate) sample: u32,
+    pub(crate) outcome: Option<SampleOutcome>,
+    /// Present only if the sample failed.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) failure_cause: Option<FailureCause>,
+    /// The line that explains the failure, if there is one.
+    #[serde(skip_deserializing, skip_serializing_if = "is_default")]
+    pub(crate) failure_message: String,
+    /// The number of tests in the problem, whether or not they ran.
+    #[serde(default)]
+    pub(crate) test_count: u32,
+    #[serde(default)]
+    pub(crate) passed_tests: u32,
+    pub(crate) stop_reason: Option<String>,
+    #[serde(default)]
+    pub(crate) patched: Vec<String>,
+    #[serde(default)]
+    pub(crate) notes: Vec<String>,
+    #[serde(default)]
+    pub(crate) rounds: usize,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) round_results: Vec<RoundResult>,
+    #[serde(default)]
+    pub(crate) attempts: u32,
+    pub(crate) error: Option<Failure>,
+    /// Present only if the run uses per-problem limits.
+    #[serde(skip_deserializing, skip_serializing_if = "is_default")]
+    pub(crate) limits: Option<TestLimits>,
+    /// Why the problem cannot be judged.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) quarantined: Option<String>,
+    /// Present only if the data set provides a difficulty.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) difficulty: String,
+    /// Present only if the data set provides tags.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) tags: Vec<String>,
+    /// Present only if the data set provides the day of the contest.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) date: String,
+}
+
+/// The result of a sample.
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Serialize,
+    Deserialize
+)]
+#[derive(IntoStaticStr)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum SampleOutcome {
+    /// All tests passed.
+    Passed,
+    /// A test failed, or there is no program.
+    Failed,
+    /// The problem is interactive and has no interactor.
+    NotJudgeable,
+    /// An infrastructure error.
+    Error,
+    /// Not finished.
+    #[default]
+    #[serde(other)]
+    Open,
+}
+
+impl SampleOutcome {
+    pub(crate) fn has_verdict(self) -> bool {
+        !matches!(self, Self::Error | Self::Open)
+    }
+}
+
+impl ProblemResult {
+    /// Returns the outcome. The earliest files say only whether the sample passed.
+    pub(crate) fn outcome(&self) -> SampleOutcome {
+        self.outcome.unwrap_or(match self.passed {
+            true => SampleOutcome::Passed,
+            false => SampleOutcome::Failed,
+        })
+    }
+
+    /// Returns the first test that failed, with its zero-based number.
+    pub(crate) fn first_failed(&self) -> Option<(usize, &TestEntry)> {
+        let mut tests = self.test_results.iter().enumerate();
+        tests.find(|(_, test)| test.status != <&str>::from(Verdict::Accepted))
+    }
+
+    /// Whether the tests ran in the program's process. Older releases did not write `joined`, and always ran a function
+    /// task's tests in that process.
+    pub(crate) fn is_joined(&self) -> bool {
+        self.joined.unwrap_or(self.entry_point.is_some())
+    }
+
+    /// Returns the program, or `None` if generation has not ended. If generation failed, the program is just a comment,
+    /// which fails every test.
+    pub(crate) fn program(&self) -> Option<&str> {
+        self.code
+            .as_deref()
+            .filter(|_| self.outcome().has_verdict() || self.stop_reason.is_some())
+    }
+
+    /// Whether the program was given to the run instead of being generated.
+    pub(crate) fn is_given(&self) -> bool {
+        self.stop_reason.as_deref() == Some(StopReason::Given.as_ref())
+    }
+}
+
+/// A problem's per-test limits and their source. The source is normally `problem`. It is `run` if the problem has no
+/// limit, and `floor` if the problem's limit is below the minimum.
+#[derive(PartialEq, Serialize)]
+pub(crate) struct TestLimits {
+    pub(crate) cpu_ms: u64,
+    pub(crate) wall_ms: u64,
+    pub(crate) memory_bytes: u64,
+    pub(crate) time_from: LimitFrom,
+    pub(crate) memory_from: LimitFrom,
+}
+
+/// The repeated calls of a run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RepeatedCalls {
+    /// The total number of repeated calls.
+    pub total: u64,
+    /// The number of calls repeated with a higher token limit because the first response was truncated.
+    pub with_more_tokens: u64,
+}
+
+/// The call totals of one speaker (analyst, coder or tester).
+#[derive(Debug, Default, PartialEq, Serialize)]
+pub(crate) struct SpeakerTotals {
+    pub(crate) calls: u64,
+    #[serde(flatten)]
+    pub(crate) usage: Usage,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) usd: Option<Money>,
+}
+
+/// One test result. Its strings are truncated.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct TestEntry {
+    pub(crate) status: String,
+    /// Wall-clock time in seconds.
+    #[serde(default)]
+    pub(crate) time_cost: f64,
+    #[serde(skip_deserializing)]
+    pub(crate) stdin: String,
+    #[serde(skip_deserializing)]
+    pub(crate) stdout: String,
+    #[serde(skip_deserializing)]
+    pub(crate) expected: String,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) not_run: bool,
+    #[serde(skip_deserializing, skip_serializing_if = "is_default")]
+    pub(crate) uncopied: Option<String>,
+}

@@ -1,0 +1,281 @@
+//! Exports a run directory to the formats of other tools.
+//!
+//! An export reads summary.json, the ledger and each problem's statement and transcript, and never writes to the run
+//! directory. A sample without a verdict is never presented as a wrong answer, and every format indicates when the run
+//! is unfinished.
+
+mod every_eval_ever;
+mod inspect;
+pub mod samples;
+mod table;
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use roundhouse_proto::Usage;
+use roundhouse_proto::amounts::{counted, plural};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use crate::files::ledger::LEDGER_FILE;
+use crate::files::run_dir::ProblemReader;
+use crate::files::run_dir::error::RunDirError;
+use crate::files::session::{STATEMENT_FILE, TRANSCRIPT_FILE};
+use crate::files::summary::{SUMMARY_FILE, SummaryError, SummaryFile};
+use crate::model::provenance::Provenance;
+use crate::model::run_data::RunData;
+use crate::model::subject::RunSubject;
+use crate::model::summary::{ProblemResult, SummaryDocument};
+
+/// An export format.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumString, strum::VariantNames)]
+#[strum(serialize_all = "kebab-case")]
+pub enum ExportFormat {
+    /// The `samples.jsonl` format used by human-eval and EvalPlus.
+    Samples,
+    /// A table for spreadsheets.
+    Csv,
+    /// The same table as `Csv`, in a format for data frames.
+    Parquet,
+    /// Inspect's evaluation log, version 2.
+    Inspect,
+    /// The Every Eval Ever schema, version 0.3.0.
+    EveryEvalEver,
+}
+
+/// Why a run cannot be exported.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages say what the fields are")]
+pub enum ExportError {
+    /// A file cannot be read.
+    #[error("read `{}`", path.display())]
+    Read { path: PathBuf, source: io::Error },
+    /// A problem's file cannot be read.
+    #[error(transparent)]
+    Problem(#[from] RunDirError),
+    /// summary.json cannot be read.
+    #[error(transparent)]
+    Summary(#[from] SummaryError),
+    /// A file does not have the expected structure.
+    #[error("read `{}`", path.display())]
+    Shape {
+        path: PathBuf,
+        source: serde_json::Error,
+    },
+    /// The format needs verdicts, and the run has none.
+    #[error(
+        "the run is not judged yet, so only `--to samples` can export it\n\
+         hint: judge it with `coordinator evaluate --run RUN_DIR`"
+    )]
+    Unjudged,
+    /// The table cannot be written.
+    #[error("write the table")]
+    Parquet(#[from] parquet::errors::ParquetError),
+}
+
+/// A run that is being exported.
+struct ExportedRun {
+    summary: SummaryDocument,
+    results: Vec<ProblemResult>,
+    files: ProblemReader,
+}
+
+/// A call in a transcript.
+#[derive(Deserialize)]
+struct ExportedCall {
+    system: Option<String>,
+    prompt: String,
+    reply: String,
+    usage: Option<Usage>,
+}
+
+/// The output of an export: a main file, and optionally a second file that the main one refers to.
+#[derive(Debug)]
+pub struct ExportOutput {
+    /// The content of the main file.
+    pub main: Bytes,
+    /// The relative path at which the receiving tool looks for the main file.
+    pub path: PathBuf,
+    /// The name suffix and content of the second file.
+    pub second: Option<(&'static str, Bytes)>,
+    /// Warnings that the user should see before sharing the files.
+    pub warnings: Vec<String>,
+}
+
+/// The options for an export.
+#[derive(Clone, Copy, Debug)]
+pub struct ExportRequest<'a> {
+    /// The format to write.
+    pub format: ExportFormat,
+    /// The current Unix time.
+    pub now_s: u64,
+    /// The organisation that made the model, if the user specified it.
+    pub developer: Option<&'a str>,
+}
+
+/// Exports the run in `run_dir`.
+///
+/// # Errors
+/// Fails if one of the run's files cannot be read.
+pub fn export(run_dir: &Path, request: ExportRequest<'_>) -> Result<ExportOutput, ExportError> {
+    let path = run_dir.join(SUMMARY_FILE);
+    let bytes = fs::read(&path).map_err(|source| ExportError::Read { path, source })?;
+    let SummaryFile { summary, results } = SummaryFile::parse(&bytes)?;
+    let files = ProblemReader::open(run_dir)?;
+    let run = ExportedRun {
+        summary,
+        results,
+        files,
+    };
+    // Runs from older releases have no ledger.
+    let ledger = || fs::read(run_dir.join(LEDGER_FILE)).unwrap_or_default();
+    let rows = || RunData::parse(&bytes, &ledger()).map(|data| data.rows);
+    let mut exported = match request.format {
+        ExportFormat::Samples => samples::export(&run),
+        _ if run.summary.unjudged => return Err(ExportError::Unjudged),
+        ExportFormat::Csv => ExportOutput::file("results.csv", table::csv(&run, &rows()?)),
+        ExportFormat::Parquet => ExportOutput::file("results.parquet", table::parquet(&run, &rows()?)?),
+        ExportFormat::Inspect => inspect::export(&run)?,
+        ExportFormat::EveryEvalEver => every_eval_ever::export(&run, request)?,
+    };
+    exported.warnings.splice(..0, run.unfinished());
+    Ok(exported)
+}
+
+impl ExportOutput {
+    fn file(path: impl Into<PathBuf>, main: Bytes) -> Self {
+        Self {
+            main,
+            path: path.into(),
+            second: None,
+            warnings: Vec::new(),
+        }
+    }
+}
+
+impl ExportedRun {
+    fn without_verdict(&self) -> usize {
+        self.results.iter().filter(|sample| !sample.has_verdict()).count()
+    }
+
+    /// Returns a message saying that the run is unfinished, or `None` if every sample has a verdict.
+    fn unfinished(&self) -> Option<String> {
+        let (count, total) = (self.without_verdict(), self.results.len());
+        (count > 0).then(|| {
+            format!(
+                "the run is unfinished: {count} of {total} samples {} no verdict",
+                plural(count, "has", "have")
+            )
+        })
+    }
+
+    fn data_set(&self) -> &str {
+        self.summary
+            .data_set()
+            .map_or("roundhouse", |data_set| &data_set.name)
+    }
+
+    /// Returns the task name, which consists of the data set, its variant and its date range. Scores are comparable if
+    /// they have the same task name.
+    fn task(&self) -> String {
+        let rules = self.summary.rules();
+        let variant = rules.name.as_ref().and_then(|name| name.rsplit_once(':'));
+        let variant = variant.map(|(_, variant)| format!(" {variant}"));
+        let window = rules.window.as_ref().map(|window| {
+            let problems = counted(window.problems, "problem");
+            format!(" ({} to {}, {problems})", window.since, window.until)
+        });
+        let [variant, window] = [variant, window].map(Option::unwrap_or_default);
+        format!("{}{variant}{window}", self.data_set())
+    }
+
+    /// Returns the method that generated the programs, or `None` if the run only judged them.
+    fn method(&self) -> Option<&str> {
+        let method = &self.summary.provenance.as_ref()?.method;
+        (!self.results.iter().any(ProblemResult::is_given)).then_some(method)
+    }
+
+    /// Returns a text from the provenance, or an empty one if the run has no provenance.
+    fn recorded(&self, text: fn(&Provenance) -> &str) -> &str {
+        self.summary.provenance.as_ref().map_or("", text)
+    }
+
+    fn sampling(&self) -> Map<String, Value> {
+        self.summary
+            .provenance
+            .as_ref()
+            .map(Provenance::sent_sampling)
+            .unwrap_or_default()
+    }
+
+    fn subject(&self) -> RunSubject {
+        RunSubject::of(Some(&self.summary))
+    }
+}
+
+impl ProblemResult {
+    /// Returns the problem's id in the data set. Falls back to the problem's name for files written by the earliest
+    /// versions.
+    fn task(&self) -> &str {
+        match self.source_id.as_str() {
+            "" => &self.instance_id,
+            id => id,
+        }
+    }
+
+    fn has_verdict(&self) -> bool {
+        self.outcome().has_verdict()
+    }
+
+    /// Returns why the sample has no verdict, or `None` if it has one.
+    fn failure(&self) -> Option<&str> {
+        let message = self.error.as_ref().map(|error| error.message.as_str());
+        (!self.has_verdict()).then(|| message.unwrap_or("the run has not judged this sample"))
+    }
+
+    /// Returns the verdict of the first failed test, `AC` if all tests passed, or an empty string if there are no
+    /// tests.
+    fn verdict(&self) -> &str {
+        let failed = self.first_failed().map(|(_, test)| test);
+        failed
+            .or(self.test_results.first())
+            .map_or("", |test| &test.status)
+    }
+
+    fn statement(&self, run: &ExportedRun) -> Result<String, ExportError> {
+        Ok(run
+            .files
+            .text(&self.instance_id, STATEMENT_FILE)?
+            .unwrap_or_default())
+    }
+
+    fn calls(&self, run: &ExportedRun) -> Result<Vec<ExportedCall>, ExportError> {
+        let path = run.files.run_dir().join(&self.instance_id).join(TRANSCRIPT_FILE);
+        let text = run
+            .files
+            .text(&self.instance_id, TRANSCRIPT_FILE)?
+            .unwrap_or_default();
+        let calls: Result<Vec<ExportedCall>, _> = text.lines().map(serde_json::from_str).collect();
+        calls.map_err(|source| ExportError::Shape { path, source })
+    }
+}
+
+fn document(value: &impl Serialize) -> Bytes {
+    let text = serde_json::to_string_pretty(value).expect("JSON values can be written as JSON");
+    format!("{text}\n").into()
+}
+
+/// Formats `values` as JSON Lines. Also escapes three characters that JSON allows unescaped but that Python's
+/// `splitlines` treats as line breaks.
+fn json_lines(values: impl Iterator<Item = Value>) -> Bytes {
+    let mut lines: String = values.map(|value| format!("{value}\n")).collect();
+    for end in ['\u{85}', '\u{2028}', '\u{2029}'] {
+        lines = lines.replace(end, &format!("\\u{:04x}", u32::from(end)));
+    }
+    lines.into()
+}
+
+#[cfg(test)]
+mod tests;

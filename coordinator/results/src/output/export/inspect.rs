@@ -1,0 +1,151 @@
+//! Exports to Inspect's evaluation log (`inspect_ai.log.EvalLog`), which `inspect view` and `read_eval_log` can read.
+
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::{ExportError, ExportOutput, ExportedRun, ProblemResult, document};
+use crate::files::run_dir::name::safe_name;
+
+/// Version of the log format.
+const VERSION: u32 = 2;
+/// Name of the scorer.
+const SCORER: &str = "tests";
+/// The length of a timestamp such as `2026-02-09T15:30:45`.
+const TIME_CHARS: usize = 19;
+
+/// An Inspect log. Inspect stops reading the header at `samples`, so that field must come last.
+#[derive(Serialize)]
+struct InspectLog {
+    version: u32,
+    #[serde(flatten)]
+    header: Value,
+    samples: Vec<Value>,
+}
+
+pub(super) fn export(run: &ExportedRun) -> Result<ExportOutput, ExportError> {
+    let samples = run.results.iter().map(|result| sample(run, result));
+    let log = InspectLog {
+        version: VERSION,
+        header: header(run),
+        samples: samples.collect::<Result<_, _>>()?,
+    };
+    // `inspect view` lists a JSON file only if its name begins with a timestamp.
+    let time: String = run
+        .summary
+        .started()
+        .replace(':', "-")
+        .chars()
+        .take(TIME_CHARS)
+        .collect();
+    let name = safe_name(&format!("{time}_{}_{}", run.data_set(), run.summary.run_id));
+    Ok(ExportOutput::file(format!("{name}.json"), document(&log)))
+}
+
+fn header(run: &ExportedRun) -> Value {
+    let head = &run.summary;
+    let epochs = run.results.iter().map(|result| result.sample + 1).max();
+    let problems = run.results.iter().filter(|result| result.sample == 0);
+    let ids: Vec<&str> = problems.map(ProblemResult::task).collect();
+    let usage = head.token_usage.usage.zip(head.token_usage.total.known());
+    let usage = usage.map(|(usage, total)| json!({"input_tokens": usage.input, "output_tokens": usage.output, "total_tokens": total}));
+    let (name, path) = head
+        .data_set()
+        .map(|data_set| (&data_set.name, &data_set.path))
+        .unzip();
+    let mut metadata = json!(head.provenance);
+    metadata["sampling"] = run.sampling().into();
+    let steps = run.method().map(|method| json!({"solver": method, "params": {}}));
+    let mut header = json!({
+        "status": "success",
+        "eval": {
+            "run_id": head.run_id,
+            "created": run.summary.started(),
+            "task": run.task(),
+            "dataset": {
+                "name": name, "location": path, "samples": ids.len(), "sample_ids": ids,
+            },
+            "model": head.model,
+            "config": {"epochs": epochs},
+            "metadata": metadata,
+        },
+        "plan": {"name": "plan", "steps": steps.as_slice(), "config": run.sampling()},
+        "results": {
+            "total_samples": run.results.len(),
+            "completed_samples": run.results.len() - run.without_verdict(),
+            "scores": [{
+                "name": SCORER,
+                "scorer": SCORER,
+                "metrics": {"accuracy": {"name": "accuracy", "value": head.pass_at_1.map(|rate| rate / 100.0)}},
+            }],
+        },
+        "stats": {
+            "started_at": run.summary.started(),
+            "completed_at": head.timestamp,
+            "model_usage": usage.map_or_else(|| json!({}), |usage| json!({&head.model: usage})),
+        },
+    });
+    // Omit the score, as Inspect does in its own logs of unfinished runs.
+    if let Some(message) = run.unfinished() {
+        let is_cancelled = head
+            .state
+            .as_deref()
+            .unwrap_or_else(|| state_in_older_status(&head.status))
+            == "cancelled";
+        header["status"] = if is_cancelled { "cancelled" } else { "error" }.into();
+        header["error"] = error(&message);
+        header["results"]["scores"] = json!([]);
+    }
+    header
+}
+
+/// Returns a run's state, which older releases wrote only as the first word of `status`.
+fn state_in_older_status(status: &str) -> &str {
+    status.split(' ').next().unwrap_or_default()
+}
+
+fn error(message: &str) -> Value {
+    json!({"message": message, "traceback": message, "traceback_ansi": message})
+}
+
+fn sample(run: &ExportedRun, result: &ProblemResult) -> Result<Value, ExportError> {
+    let messages: Vec<Value> = result
+        .calls(run)?
+        .into_iter()
+        .flat_map(|call| {
+            let system = call.system.map(|text| json!({"role": "system", "content": text}));
+            system.into_iter().chain([
+                json!({"role": "user", "content": call.prompt}),
+                json!({"role": "assistant", "content": call.reply, "source": "generate"}),
+            ])
+        })
+        .collect();
+    let mut sample = json!({
+        "id": result.task(),
+        "epoch": result.sample + 1,
+        "input": result.statement(run)?,
+        "target": "",
+        "messages": messages,
+        "output": {
+            "model": run.summary.model,
+            "choices": [{
+                "message": {"role": "assistant", "content": result.code, "source": "generate"},
+                "stop_reason": "stop",
+            }],
+        },
+        "metadata": {
+            "outcome": result.outcome(), "verdict": result.verdict(), "rounds": result.rounds,
+            "stop_reason": result.stop_reason,
+        },
+    });
+    if let Some(message) = result.failure() {
+        sample["error"] = error(message);
+    } else {
+        let tests = format!("{} of {} tests passed", result.passed_tests, result.test_count);
+        sample["scores"] = json!({SCORER: {
+            "value": if result.passed { "C" } else { "I" },
+            "answer": result.code,
+            "explanation": tests,
+        }});
+    }
+    Ok(sample)
+}

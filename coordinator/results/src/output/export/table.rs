@@ -1,0 +1,167 @@
+//! A table with a row for each sample: CSV for spreadsheets, Parquet for data frames.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parquet::basic::{LogicalType, Repetition, Type as Physical};
+use parquet::data_type::{BoolType, ByteArray, ByteArrayType, DoubleType, Int64Type};
+use parquet::file::properties::WriterProperties;
+use parquet::file::writer::SerializedFileWriter;
+use parquet::schema::types::Type;
+use roundhouse_text::csv::row;
+
+use super::{ExportError, ExportedRun, ProblemResult};
+use crate::model::run_data::SampleTableRow;
+
+/// The values of a column, in the order of the samples.
+enum ExportColumn {
+    Text(Vec<String>),
+    Count(Vec<i64>),
+    Number(Vec<f64>),
+    /// An unknown amount is empty in CSV, and null in Parquet.
+    Amount(Vec<Option<f64>>),
+    Flag(Vec<bool>),
+}
+
+/// Returns the columns. `rows` has the cost and the time of each sample.
+fn columns(run: &ExportedRun, rows: &[SampleTableRow]) -> Vec<(&'static str, ExportColumn)> {
+    let text = |of: fn(&ProblemResult) -> &str| {
+        ExportColumn::Text(run.results.iter().map(|sample| of(sample).to_owned()).collect())
+    };
+    let count = |of: fn(&ProblemResult) -> i64| ExportColumn::Count(run.results.iter().map(of).collect());
+    let same = |name: String| ExportColumn::Text(vec![name; run.results.len()]);
+    // Sums of floating-point numbers have noise in their last digits.
+    let rounded = |sum: f64| (sum * 1e9).round() / 1e9;
+    let subject = run.subject();
+    vec![
+        ("problem", text(|sample| &sample.instance_id)),
+        ("id", text(ProblemResult::task)),
+        ("sample", count(|sample| sample.sample.into())),
+        ("outcome", text(|sample| sample.outcome().into())),
+        (
+            "passed",
+            ExportColumn::Flag(run.results.iter().map(|sample| sample.passed).collect()),
+        ),
+        ("verdict", text(ProblemResult::verdict)),
+        (
+            "accuracy",
+            ExportColumn::Number(run.results.iter().map(|sample| sample.accuracy).collect()),
+        ),
+        ("tests", count(|sample| sample.test_count.into())),
+        ("passed_tests", count(|sample| sample.passed_tests.into())),
+        (
+            "rounds",
+            count(|sample| i64::try_from(sample.rounds).unwrap_or(i64::MAX)),
+        ),
+        (
+            "stop_reason",
+            text(|sample| sample.stop_reason.as_deref().unwrap_or_default()),
+        ),
+        (
+            "tokens",
+            count(|sample| i64::try_from(sample.tokens_used).unwrap_or(i64::MAX)),
+        ),
+        (
+            "program",
+            text(|sample| sample.code.as_deref().unwrap_or_default()),
+        ),
+        (
+            "run_finished",
+            ExportColumn::Flag(vec![run.without_verdict() == 0; run.results.len()]),
+        ),
+        ("model", same(subject.model)),
+        ("method", same(subject.method.unwrap_or_default())),
+        ("benchmark", same(subject.benchmark)),
+        ("difficulty", text(|sample| &sample.difficulty)),
+        (
+            "tags",
+            ExportColumn::Text(rows.iter().map(|row| row.tags.join(";")).collect()),
+        ),
+        ("date", text(|sample| &sample.date)),
+        (
+            "cost_usd",
+            ExportColumn::Amount(rows.iter().map(|row| row.usd.map(rounded)).collect()),
+        ),
+        (
+            "seconds",
+            ExportColumn::Number(rows.iter().map(|row| rounded(row.seconds)).collect()),
+        ),
+        (
+            "failure_cause",
+            text(|sample| sample.failure_cause.map_or("", Into::into)),
+        ),
+    ]
+}
+
+impl ExportColumn {
+    fn cell(&self, index: usize) -> String {
+        match self {
+            Self::Text(values) => values[index].clone(),
+            Self::Count(values) => values[index].to_string(),
+            Self::Number(values) => values[index].to_string(),
+            Self::Amount(values) => values[index].map(|amount| amount.to_string()).unwrap_or_default(),
+            Self::Flag(values) => values[index].to_string(),
+        }
+    }
+
+    fn physical(&self) -> Physical {
+        match self {
+            Self::Text(_) => Physical::BYTE_ARRAY,
+            Self::Count(_) => Physical::INT64,
+            Self::Number(_) | Self::Amount(_) => Physical::DOUBLE,
+            Self::Flag(_) => Physical::BOOLEAN,
+        }
+    }
+}
+
+pub(super) fn csv(run: &ExportedRun, rows: &[SampleTableRow]) -> Bytes {
+    let columns = columns(run, rows);
+    let mut table = row(columns.iter().map(|(name, _)| *name));
+    for index in 0..run.results.len() {
+        let cells: Vec<String> = columns.iter().map(|(_, column)| column.cell(index)).collect();
+        table.push_str(&row(cells.iter().map(String::as_str)));
+    }
+    table.into()
+}
+
+pub(super) fn parquet(run: &ExportedRun, rows: &[SampleTableRow]) -> Result<Bytes, ExportError> {
+    let columns = columns(run, rows);
+    let fields = columns.iter().map(|(name, column)| {
+        let logical = matches!(column, ExportColumn::Text(_)).then_some(LogicalType::String);
+        let repetition = match column {
+            ExportColumn::Amount(_) => Repetition::OPTIONAL,
+            _ => Repetition::REQUIRED,
+        };
+        let field = Type::primitive_type_builder(name, column.physical())
+            .with_repetition(repetition)
+            .with_logical_type(logical)
+            .build()?;
+        Ok(Arc::new(field))
+    });
+    let fields = fields.collect::<Result<Vec<_>, parquet::errors::ParquetError>>()?;
+    let schema = Arc::new(Type::group_type_builder("run").with_fields(fields).build()?);
+    let mut writer = SerializedFileWriter::new(Vec::new(), schema, Arc::new(WriterProperties::default()))?;
+    let mut rows = writer.next_row_group()?;
+    for (_, column) in &columns {
+        let mut chunk = rows.next_column()?.expect("there is a chunk for each column");
+        match column {
+            ExportColumn::Text(values) => {
+                let values: Vec<ByteArray> = values.iter().map(|text| text.as_str().into()).collect();
+                chunk.typed::<ByteArrayType>().write_batch(&values, None, None)?
+            }
+            ExportColumn::Count(values) => chunk.typed::<Int64Type>().write_batch(values, None, None)?,
+            ExportColumn::Amount(values) => {
+                let known = Vec::from_iter(values.iter().flatten().copied());
+                let levels = Vec::from_iter(values.iter().map(|amount| i16::from(amount.is_some())));
+                chunk
+                    .typed::<DoubleType>()
+                    .write_batch(&known, Some(&levels), None)?
+            }
+            ExportColumn::Number(values) => chunk.typed::<DoubleType>().write_batch(values, None, None)?,
+            ExportColumn::Flag(values) => chunk.typed::<BoolType>().write_batch(values, None, None)?,
+        };
+        chunk.close()?;
+    }
+    rows.close()?;
+    Ok(writer.into_inner()?.into())
+}

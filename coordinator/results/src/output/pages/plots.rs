@@ -1,0 +1,129 @@
+//! Renders plots as SVG, once for a page and once as a file to save.
+//!
+//! Every shape has its colour as an attribute, so the file needs no style sheet. On a page, the style sheet overrides
+//! some colours for dark mode. A plot is 360 units wide, roughly a phone's width in pixels, so its text stays readable
+//! on a phone.
+
+pub(super) mod bars;
+pub(super) mod curves;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD_NO_PAD;
+use minijinja::value::Value;
+use minijinja::{HtmlEscape, context};
+use roundhouse_core::run::ReportLanguage;
+use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
+
+use crate::output::sentences::Texts;
+
+/// Width of a plot.
+const WIDTH: f64 = 360.0;
+/// The height of a line of text.
+const LINE: f64 = 15.0;
+/// The space around the plot in a saved file.
+const MARGIN: f64 = 10.0;
+/// The colour of text and error bars.
+const INK: &str = "#1b1f24";
+/// The maximum length of a saved file's name, without its extension.
+const FILE_NAME_CHARS_MAX: usize = 60;
+
+/// A plot that is being drawn, from top to bottom.
+pub(super) struct Plot {
+    title: String,
+    /// The values, which screen readers announce instead of the graphic.
+    description: String,
+    shapes: String,
+    height: f64,
+}
+
+impl Plot {
+    fn new(title: &str, values: impl Iterator<Item = String>) -> Self {
+        Self {
+            title: title.to_owned(),
+            description: Vec::from_iter(values.map(|value| escaped(&value))).join("; "),
+            shapes: String::new(),
+            height: 0.0,
+        }
+    }
+
+    /// Draws one line of text. `anchor` is `start`, `middle` or `end`, and `y` is the baseline.
+    fn text(&mut self, (x, y): (f64, f64), anchor: &str, text: &str) {
+        let text = escaped(text);
+        self.shapes +=
+            &format!("<text x=\"{x:.1}\" y=\"{y:.1}\" text-anchor=\"{anchor}\" fill=\"{INK}\">{text}</text>");
+    }
+
+    /// Adds text below everything else, in as many lines as it needs.
+    fn paragraph(&mut self, left: f64, text: &str) {
+        let text = one_line(text, MESSAGE_CHARS_MAX);
+        let mut rest = text.as_str();
+        while !rest.is_empty() {
+            let mut used = left;
+            let too_much = rest.find(|c: char| {
+                used += width_of(c);
+                used > WIDTH
+            });
+            let end = too_much.map_or(rest.len(), |end| {
+                rest[..end].rfind([' ', '/', '-', '_']).map_or(end, |at| at + 1)
+            });
+            self.height += LINE;
+            self.text((left, self.height - 3.0), "start", &rest[..end]);
+            rest = &rest[end..];
+        }
+    }
+
+    /// Returns the values for `plot.html`. The saved file has the title and `subject` as its heading.
+    pub(super) fn shown(&self, lang: ReportLanguage, subject: &str) -> Value {
+        let Self {
+            title,
+            description,
+            shapes,
+            height,
+        } = self;
+        let label = escaped(title);
+        let svg = format!(
+            "<svg class=\"plot\" viewBox=\"0 0 {WIDTH} {height}\" role=\"img\" aria-label=\"{label}\">\
+             <desc>{description}</desc>{shapes}</svg>"
+        );
+        let mut heading = Self::new("", std::iter::empty());
+        heading.paragraph(0.0, title);
+        heading.paragraph(0.0, subject);
+        let top = heading.height + MARGIN;
+        let (width, height) = (WIDTH + 2.0 * MARGIN, top + height + 2.0 * MARGIN);
+        let file = format!(
+            "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{width}\" height=\"{height}\" viewBox=\"0 0 {width} {height}\" \
+             font-family=\"sans-serif\" font-size=\"12\"><title>{label}</title><desc>{description}</desc>\
+             <rect width=\"{width}\" height=\"{height}\" fill=\"#fff\"/><g transform=\"translate({MARGIN} {MARGIN})\">{}\
+             <g transform=\"translate(0 {top})\">{shapes}</g></g></svg>\n",
+            heading.shapes
+        );
+        let name = format!("{title} {subject}").to_lowercase();
+        let words = name
+            .split(|c: char| !c.is_alphanumeric())
+            .filter(|word| !word.is_empty());
+        context! {
+            title => title.as_str(),
+            svg => Value::from_safe_string(svg),
+            save => Texts::of(lang).pages.save_plot,
+            name => String::from_iter(Vec::from_iter(words).join("-").chars().take(FILE_NAME_CHARS_MAX)),
+            base64 => Value::from_safe_string(STANDARD_NO_PAD.encode(file)),
+        }
+    }
+}
+
+/// Returns an upper estimate of a character's width, since the reader's font is unknown.
+fn width_of(c: char) -> f64 {
+    match c {
+        ' ' | '.' | ',' | ':' | '/' | '-' | '(' | ')' | 'f' | 'i' | 'j' | 'l' | 'r' | 't' => 5.0,
+        'm' | 'w' | 'M' | 'W' | '@' | '%' => 12.0,
+        'a'..='z' | '0'..='9' | '_' => 7.7,
+        ' '..='~' => 10.0,
+        _ => 12.5,
+    }
+}
+
+/// Escapes a text, and replaces the characters that XML does not allow.
+fn escaped(text: &str) -> String {
+    let text = one_line(text, 2 * MESSAGE_CHARS_MAX).replace(['\u{fffe}', '\u{ffff}'], " ");
+    HtmlEscape(&text).to_string()
+}

@@ -1,0 +1,203 @@
+//! Draws scores against a number. A series is a line with a confidence band, or one point with an error bar.
+
+use super::{LINE, Plot, WIDTH};
+use crate::output::score_table::series::ScoreSeries;
+use crate::output::sentences::fill;
+use crate::output::sentences::pages::PageTexts;
+use crate::statistics::pass_at::PassAt;
+
+/// The edges of the area in which the data is drawn.
+const LEFT: f64 = 40.0;
+const RIGHT: f64 = WIDTH - 30.0;
+const TOP: f64 = 14.0;
+const BOTTOM: f64 = 204.0;
+/// The maximum number of series in a plot. The legend counts the others.
+const SERIES_MAX: usize = 20;
+/// A series with more points has no markers.
+const MARKERS_MAX: usize = 40;
+/// The maximum number of intervals between the ticks of an axis.
+const INTERVALS_MAX: u32 = 5;
+/// The colours of the series. They are visible on white and on black, and series are numbered as well.
+const COLOURS: [&str; 7] = [
+    "#2f7ed8", "#d55e00", "#009e73", "#c2569b", "#b58900", "#8268d4", "#7a838c",
+];
+
+/// What the horizontal axis shows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CurveAxis {
+    /// The number in the models' names.
+    Step,
+    /// The k of pass@k, on a logarithmic scale.
+    Samples,
+    /// Months, counted from the year 0.
+    Month,
+    Dollars,
+    Tokens,
+}
+
+impl CurveAxis {
+    /// Returns the title of the plot, and the name of the axis.
+    fn words(self, words: &PageTexts) -> (&'static str, &'static str) {
+        match self {
+            Self::Step => (words.by_step, words.step),
+            Self::Samples => (words.by_k, "k"),
+            Self::Month => (words.by_month, words.month),
+            Self::Dollars => (words.cost_against_pass, words.cost),
+            Self::Tokens => (words.tokens_against_pass, words.tokens),
+        }
+    }
+
+    fn label(self, value: f64) -> String {
+        // A tick is a multiple of a step such as 0.1, which is not exact.
+        let value = (value * 1e9).round() / 1e9;
+        match self {
+            Self::Month => format!("{}-{:02}", (value / 12.0).floor(), value % 12.0 + 1.0),
+            Self::Dollars => format!("${value}"),
+            _ if value >= 1e6 && value % 1e4 == 0.0 => format!("{}M", value / 1e6),
+            _ if value >= 1e3 && value % 1e2 == 0.0 => format!("{}k", value / 1e3),
+            _ => value.to_string(),
+        }
+    }
+}
+
+/// Draws the series, with a legend if they have names. Returns `None` unless there are two points.
+pub(crate) fn curves(words: &PageTexts, axis: CurveAxis, all: &[ScoreSeries]) -> Option<Plot> {
+    let shown = &all[..all.len().min(SERIES_MAX)];
+    let points = || shown.iter().flat_map(|series| &series.points);
+    points().nth(1)?;
+    let (title, axis_name) = axis.words(words);
+    let values = shown.iter().flat_map(|series| {
+        series.points.iter().map(|(at, PassAt { rate, low, high, .. })| {
+            format!(
+                "{} {}: {rate:.1}%, {low:.0}–{high:.0}%",
+                series.name,
+                axis.label(*at)
+            )
+        })
+    });
+    let mut plot = Plot::new(title, values);
+
+    let is_logarithmic = axis == CurveAxis::Samples;
+    let scaled = |at: f64| if is_logarithmic { at.max(1.0).log2() } else { at };
+    let (mut first, last) = range(points().map(|(at, _)| scaled(*at)));
+    if matches!(axis, CurveAxis::Dollars | CurveAxis::Tokens) {
+        first = 0.0;
+    }
+    let x =
+        |at: f64| LEFT + 8.0 + (at - first) / (last - first).max(f64::MIN_POSITIVE) * (RIGHT - LEFT - 8.0);
+    let is_whole = is_logarithmic || axis != CurveAxis::Dollars && points().all(|(at, _)| at.fract() == 0.0);
+    let step = round_step(last - first).max(if is_whole { 1.0 } else { 1e-9 });
+    for tick in ticks(first, last, step) {
+        let label = axis.label(if is_logarithmic { tick.exp2() } else { tick });
+        plot.grid(&format!("M{:.1} {TOP}V{}", x(tick), BOTTOM + 4.0));
+        plot.text((x(tick), BOTTOM + 17.0), "middle", &label);
+    }
+    let (low, high) = range(points().flat_map(|(_, pass)| [pass.low, pass.high]));
+    let step = round_step(high - low).max(1.0);
+    let low = (low.max(0.0) / step).floor() * step;
+    let high = ((high.min(100.0) / step).ceil() * step).max(low + step);
+    let y = |percent: f64| BOTTOM - (percent - low) / (high - low) * (BOTTOM - TOP);
+    for tick in ticks(low, high, step) {
+        plot.grid(&format!("M{LEFT} {:.1}H{RIGHT}", y(tick)));
+        plot.text((LEFT - 4.0, y(tick) + 4.0), "end", &format!("{tick}%"));
+    }
+    plot.text(((LEFT + RIGHT) / 2.0, BOTTOM + 34.0), "middle", axis_name);
+    plot.height = BOTTOM + 42.0;
+
+    let mut numbers: Vec<(f64, f64)> = Vec::new();
+    for (n, series) in shown.iter().enumerate() {
+        let colour = COLOURS[n % COLOURS.len()];
+        let edge = |of: fn(&PassAt) -> f64| {
+            Vec::from_iter(
+                series
+                    .points
+                    .iter()
+                    .map(|(at, pass)| (x(scaled(*at)), y(of(pass)))),
+            )
+        };
+        let (line, mut band) = (edge(|pass| pass.rate), edge(|pass| pass.high));
+        band.extend(edge(|pass| pass.low).into_iter().rev());
+        plot.line(&line, colour);
+        match line.len() {
+            1 => plot.line(&band, colour),
+            // Many bands overlap, so each gets paler.
+            _ => plot.band(&band, colour, 0.2 / (shown.len() as f64).sqrt()),
+        }
+        for point in line.iter().filter(|_| line.len() <= MARKERS_MAX) {
+            plot.marker(*point, colour);
+        }
+        let mut name = series.name.clone();
+        if let Some((x, y)) = line.last().filter(|_| shown.len() > 1) {
+            // A number moves up or down until it covers no other.
+            let is_free = |y: &f64| {
+                numbers
+                    .iter()
+                    .all(|at| (at.0 - x).abs() >= LINE || (at.1 - y).abs() >= 10.0)
+            };
+            let places = [0.0, 11.0, -11.0, 22.0, -22.0, 33.0, -33.0].map(|shift| y + shift);
+            let mut inside = places.into_iter().filter(|y| (TOP - 4.0..=BOTTOM).contains(y));
+            let y = inside.find(is_free).unwrap_or(*y);
+            numbers.push((*x, y));
+            plot.text((x + 6.0, y + 4.0), "start", &(n + 1).to_string());
+            name = format!("{}. {name}", n + 1);
+        }
+        if !name.is_empty() {
+            plot.marker((5.0, plot.height + LINE / 2.0), colour);
+            plot.paragraph(14.0, &name);
+        }
+    }
+    if all.len() > shown.len() {
+        plot.paragraph(14.0, &fill(words.cut_series, &[&(all.len() - shown.len())]));
+    }
+    plot.paragraph(14.0, words.with_intervals);
+    Some(plot)
+}
+
+impl Plot {
+    fn grid(&mut self, path: &str) {
+        self.shapes += &format!("<path class=\"grid\" stroke=\"#d5dae0\" d=\"{path}\"/>");
+    }
+
+    fn line(&mut self, points: &[(f64, f64)], colour: &str) {
+        let points = listed(points);
+        self.shapes += &format!(
+            "<polyline fill=\"none\" stroke=\"{colour}\" stroke-width=\"1.5\" points=\"{points}\"/>"
+        );
+    }
+
+    fn band(&mut self, points: &[(f64, f64)], colour: &str, opacity: f64) {
+        let points = listed(points);
+        self.shapes +=
+            &format!("<polygon fill=\"{colour}\" fill-opacity=\"{opacity:.2}\" points=\"{points}\"/>");
+    }
+
+    fn marker(&mut self, (x, y): (f64, f64), colour: &str) {
+        self.shapes += &format!("<circle fill=\"{colour}\" cx=\"{x:.1}\" cy=\"{y:.1}\" r=\"3.5\"/>");
+    }
+}
+
+fn listed(points: &[(f64, f64)]) -> String {
+    Vec::from_iter(points.iter().map(|(x, y)| format!("{x:.1},{y:.1}"))).join(" ")
+}
+
+/// Returns the smallest and the largest value.
+fn range(values: impl Iterator<Item = f64>) -> (f64, f64) {
+    values.fold((f64::MAX, f64::MIN), |(low, high), value| {
+        (low.min(value), high.max(value))
+    })
+}
+
+/// Returns the smallest of 1, 2 and 5 times a power of ten that divides `span` into few enough intervals.
+fn round_step(span: f64) -> f64 {
+    let least = span / f64::from(INTERVALS_MAX);
+    let power = 10_f64.powf(least.log10().floor());
+    let mut steps = [1.0, 2.0, 5.0].into_iter().map(|factor| factor * power);
+    steps.find(|step| *step >= least).unwrap_or(10.0 * power)
+}
+
+/// Returns the multiples of `step` from `first` to `last`.
+fn ticks(first: f64, last: f64, step: f64) -> impl Iterator<Item = f64> {
+    // A range that was rounded outwards has up to two more intervals.
+    let all = (0..=INTERVALS_MAX + 2).map(move |n| ((first / step).ceil() + f64::from(n)) * step);
+    all.take_while(move |tick| *tick <= last + step * 1e-9)
+}

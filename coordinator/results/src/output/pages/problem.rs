@@ -1,0 +1,273 @@
+//! The page for one problem. It shows why the program failed, along with the program, rounds, tests, statement and
+//! transcript.
+
+use minijinja::context;
+use minijinja::value::Value;
+use roundhouse_core::run::ReportLanguage;
+use roundhouse_proto::Language;
+use serde::Serialize;
+use serde_json::Value as Json;
+
+use super::diff::{LineChange, diff};
+use super::figures::verdict;
+use super::problem_rows::sample;
+use super::{PageContext, PageError, address, of, render, run, syntax};
+use crate::files::evaluation::{EvaluationView, TestOutcome};
+use crate::model::run_data::{RunData, SampleTableRow};
+use crate::output::sentences::{Texts, fill};
+
+/// The maximum number of characters shown for each piece of text. The full text is available in the files.
+const CHARS_MAX: usize = 100_000;
+/// The maximum number of tests to show in the table, and of responses to show in the transcript.
+const ROWS_MAX: usize = 1_000;
+/// The text that precedes the program's line number in a traceback.
+const FRAME_START: &str = "main.py\", line ";
+
+/// The contents of a problem's directory. Fields for missing files are empty.
+#[derive(Debug, Default)]
+pub struct ProblemFiles {
+    /// The contents of problem_statement.txt.
+    pub statement: String,
+    /// The program that was judged.
+    pub program: String,
+    /// The language of the programs, if the extension of their files is known.
+    pub language: Option<Language>,
+    /// The contents of evaluation.json.
+    pub evaluation: Option<EvaluationView>,
+    /// The contents of failed_test.jsonl.
+    pub failed_test: Option<Json>,
+    /// The command that reruns the first failed test.
+    pub command: Option<String>,
+    /// The files of each round, in round order.
+    pub rounds: Vec<RoundFiles>,
+    /// The lines of transcript.jsonl.
+    pub transcript: Vec<Json>,
+}
+
+impl ProblemFiles {
+    fn first_failed(&self) -> Option<&TestOutcome> {
+        let evaluation = self.evaluation.as_ref()?;
+        let number = evaluation.first_failed?;
+        evaluation.tests.iter().find(|test| test.test == number)
+    }
+}
+
+/// The files of a round.
+#[derive(Debug, Default)]
+pub struct RoundFiles {
+    /// The program as the model wrote it.
+    pub program: String,
+    /// The test report that the coder received.
+    pub report: String,
+    /// The tester's response.
+    pub tests: String,
+}
+
+/// Renders a problem's page. `key` identifies the run, and `id` is the problem's directory name.
+///
+/// # Errors
+/// Fails if a template cannot be rendered.
+pub fn page(
+    frame: &PageContext,
+    (key, run): (&str, &RunData),
+    id: &str,
+    files: &ProblemFiles,
+) -> Result<String, PageError> {
+    let lang = frame.lang;
+    let texts = Texts::of(lang);
+    let at = run.rows.iter().position(|row| row.id == id);
+    let unknown = SampleTableRow::default();
+    let row = at.map_or(&unknown, |at| &run.rows[at]);
+    let url = |row: &SampleTableRow| address("/problem", &[("run", key), ("name", &row.id)]);
+    let neighbour = |at: Option<usize>| run.rows.get(at?).map(url);
+    let samples = run.rows.iter().filter(|other| other.problem() == row.problem());
+    let samples = samples.map(|other| sample(lang, other, (other.id != id).then(|| url(other))));
+    let (name, class) = verdict(lang, row);
+    let mut before = "";
+    let rounds: Vec<Value> = files
+        .rounds
+        .iter()
+        .map(|round| {
+            let old = std::mem::replace(&mut before, &round.program);
+            let changes = diff(old, &round.program);
+            let [mut old, mut new] =
+                [old, before].map(|text| syntax::lines(files.language, text).into_iter());
+            let lines = changes.iter().take(ROWS_MAX).map(|(change, _)| {
+                let text = match change {
+                    LineChange::Same => old.next().and(new.next()),
+                    LineChange::Added => new.next(),
+                    LineChange::Removed => old.next(),
+                };
+                context! { change => of(change), text }
+            });
+            context! {
+                is_changed => changes.iter().any(|(change, _)| *change != LineChange::Same),
+                lines => Vec::from_iter(lines),
+                report => TruncatedText::of(lang, &round.report),
+                tests => TruncatedText::of(lang, &round.tests),
+            }
+        })
+        .collect();
+    let values = context! {
+        id, class,
+        verdict => name,
+        row => of(row),
+        known_fault => run.fault_of(row).map(|fault| texts.known_fault(&fault)),
+        samples => Vec::from_iter(samples),
+        before => neighbour(at.and_then(|at| at.checked_sub(1))),
+        after => neighbour(at.map(|at| at + 1)),
+        failure => Value::from_safe_string(failure(lang, files, "L")?),
+        rounds,
+        tests => files.evaluation.iter().flat_map(|evaluation| &evaluation.tests).take(ROWS_MAX).map(test).collect::<Vec<_>>(),
+        tests_left_out => files.evaluation.as_ref().map_or(0, |found| found.tests.len().saturating_sub(ROWS_MAX)),
+        statement => statement(lang, files),
+        transcript => files.transcript.iter().take(ROWS_MAX).map(|line| answer(lang, line)).collect::<Vec<_>>(),
+    };
+    let trail = [
+        (texts.pages.runs.to_owned(), "/".to_owned()),
+        (key.to_owned(), run::address_of(key)),
+    ];
+    frame.page(id, &trail, render("problem.html", lang, values)?)
+}
+
+/// Renders the reason for a failure, and the program with the failing line highlighted. `anchor` is the prefix for the
+/// lines' HTML ids.
+///
+/// # Errors
+/// Fails if a template cannot be rendered.
+pub(super) fn failure(lang: ReportLanguage, files: &ProblemFiles, anchor: &str) -> Result<String, PageError> {
+    let evaluation = files.evaluation.as_ref();
+    let text_of = |key: &str| {
+        let text = files.failed_test.as_ref().and_then(|test| test[key].as_str());
+        text.map(|text| TruncatedText::of(lang, text))
+    };
+    let values = context! {
+        is_judged => evaluation.is_some(),
+        passed => evaluation.map(|evaluation| evaluation.passed),
+        total => evaluation.map(|evaluation| evaluation.total),
+        failed => files.first_failed().map(test),
+        input => text_of("input"),
+        expected => text_of("expected"),
+        command => files.command.as_deref(),
+        program => program(lang, files, anchor),
+    };
+    render("failure.html", lang, values)
+}
+
+/// Converts the program that was judged to the value that `program.html` needs.
+pub(super) fn program(lang: ReportLanguage, files: &ProblemFiles, anchor: &str) -> Value {
+    context! {
+        anchor,
+        lines => syntax::lines(files.language, TruncatedText::new(lang, &files.program).text),
+        failing_line => files.first_failed().and_then(|test| failing_line(&test.stderr)),
+    }
+}
+
+/// Converts the statement to a template value.
+pub(super) fn statement(lang: ReportLanguage, files: &ProblemFiles) -> Value {
+    TruncatedText::of(lang, &files.statement)
+}
+
+/// A text to display, with a note if it was truncated.
+#[derive(Serialize)]
+struct TruncatedText<'t> {
+    text: &'t str,
+    note: Option<String>,
+}
+
+impl<'t> TruncatedText<'t> {
+    fn of(lang: ReportLanguage, text: &'t str) -> Value {
+        of(&Self::new(lang, text))
+    }
+
+    fn new(lang: ReportLanguage, text: &'t str) -> Self {
+        match text.char_indices().nth(CHARS_MAX) {
+            None => Self { text, note: None },
+            Some((end, _)) => {
+                let left_out = text[end..].chars().count();
+                Self {
+                    text: &text[..end],
+                    note: Some(fill(Texts::of(lang).pages.cut_text, &[&left_out])),
+                }
+            }
+        }
+    }
+}
+
+/// Converts a test to a template value, splitting the expected and actual output at their first difference.
+fn test(test: &TestOutcome) -> Value {
+    let difference = test.difference.as_ref().map(|difference| {
+        let (expected, output) = (difference.expected.as_deref(), difference.output.as_deref());
+        let same = common_prefix_len(expected.unwrap_or_default(), output.unwrap_or_default());
+        let split = |line: Option<&str>| line.map(|line| [line[..same].to_owned(), line[same..].to_owned()]);
+        context! { line => difference.line, expected => split(expected), output => split(output) }
+    });
+    context! { difference, ..of(test) }
+}
+
+/// Returns the length in bytes of the common prefix of two lines.
+fn common_prefix_len(a: &str, b: &str) -> usize {
+    let same = a.chars().zip(b.chars()).take_while(|(a, b)| a == b);
+    same.map(|(c, _)| c.len_utf8()).sum()
+}
+
+/// Extracts the program's failing line number from stderr. For Python, this is the last traceback frame that is in the
+/// program. Other languages and their compilers write locations such as `main.cpp:12`, with the innermost frame first.
+fn failing_line(stderr: &str) -> Option<usize> {
+    let number = |text: &str| text.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok();
+    // In a function task, the program's file name has no directory.
+    let mut frames = stderr.rmatch_indices(FRAME_START).map(|(at, _)| at);
+    if let Some(at) = frames.find(|at| stderr[..*at].ends_with(['/', '"'])) {
+        return number(&stderr[at + FRAME_START.len()..]);
+    }
+    let stderr = stderr.to_ascii_lowercase();
+    let lines = stderr
+        .lines()
+        .filter(|line| !line.contains("warning:") && !line.contains("note:"));
+    let mut extensions = lines.flat_map(|line| line.split("main.").skip(1));
+    extensions.find_map(|text| number(text.trim_start_matches(char::is_alphabetic).strip_prefix(':')?))
+}
+
+/// Converts one transcript entry to a template value.
+fn answer(lang: ReportLanguage, line: &Json) -> Value {
+    let text = |key: &str| line[key].as_str().filter(|text| !text.is_empty());
+    context! {
+        speaker => text("speaker"),
+        round => line["round"].as_u64(),
+        model => text("model"),
+        seconds => line["duration_ms"].as_f64().map(|ms| ms / 1_000.0),
+        prompt => text("prompt").map(|text| TruncatedText::of(lang, text)),
+        reply => text("reply").map(|text| TruncatedText::of(lang, text)),
+        reasoning => text("reasoning").map(|text| TruncatedText::of(lang, text)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failing_line_comes_from_innermost_program_frame() {
+        let traceback = "Traceback (most recent call last):\n  File \"/w/main.py\", line 7, in <module>\n    f()\n  \
+                         File \"/w/main.py\", line 5, in f\n    int('x')\n  File \"/usr/lib/python3/json.py\", line 9, in g\n";
+        assert_eq!(failing_line(traceback), Some(5));
+        let of_function = "  File \"main.py\", line 2, in f\n  File \"/lib/domain.py\", line 9, in g\n";
+        assert_eq!(failing_line(of_function), Some(2));
+        assert_eq!(
+            failing_line("\tat Main.f(Main.java:4)\n\tat Main.main(Main.java:9)"),
+            Some(4)
+        );
+        assert_eq!(
+            failing_line("main.cpp: In function:\nmain.cpp:2:1: warning: a\nmain.cpp:3:5: error: b"),
+            Some(3)
+        );
+        assert_eq!(failing_line("Killed"), None);
+    }
+
+    #[test]
+    fn outputs_are_split_at_a_character_boundary() {
+        assert_eq!(common_prefix_len("aéx", "aéy"), 3);
+        assert_eq!(common_prefix_len("é", "è"), 0);
+        assert_eq!(common_prefix_len("", "a"), 0);
+    }
+}

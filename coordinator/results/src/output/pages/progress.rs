@@ -1,0 +1,74 @@
+//! The progress of a run that has not ended.
+
+use serde::Serialize;
+
+use super::table::DisplayTable;
+use crate::model::run_data::RunData;
+use crate::model::summary::SampleOutcome;
+use crate::statistics::pass_at::{PassAt, so_far};
+
+/// The progress of a run, as its coordinator reports it.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct LiveProgress {
+    /// The run's state, such as `active`.
+    pub state: String,
+    /// Whether the run has ended.
+    pub is_over: bool,
+    /// Why the run is paused.
+    pub reason: String,
+    /// The total number of problems.
+    pub problems: u64,
+    /// Problems whose generation has finished, with or without a program.
+    pub generated: u64,
+    /// Problems whose program passed.
+    pub passed: u64,
+    /// Problems whose program failed.
+    pub failed: u64,
+    /// Problems with an infrastructure error.
+    pub errors: u64,
+    /// Jobs waiting for a worker.
+    pub waiting: u64,
+    /// Jobs assigned to a worker.
+    pub working: u64,
+    /// Tokens used so far.
+    pub tokens: u64,
+    /// Cost so far in dollars, if known.
+    pub usd: Option<f64>,
+    /// The time spent working on the run, in seconds.
+    pub seconds: f64,
+    /// The model's name.
+    pub model: String,
+    /// The data set's name.
+    pub data_set: String,
+    /// When the run was submitted.
+    pub started: String,
+    /// Reasons why the run is not making progress.
+    pub warnings: Vec<String>,
+    /// Reasons why the run's jobs are waiting.
+    pub waits: Vec<String>,
+    /// Tables of the run's slowest jobs and its rate limits.
+    #[serde(skip)]
+    pub tables: Vec<DisplayTable>,
+}
+
+impl LiveProgress {
+    /// Recomputes the counts from the rows in `run`, which are more recent, so that all parts of a page agree.
+    pub fn recount(&mut self, run: &RunData) {
+        let count = |result| run.rows.iter().filter(|row| row.result == result).count() as u64;
+        [self.passed, self.failed, self.errors] =
+            [SampleOutcome::Passed, SampleOutcome::Failed, SampleOutcome::Error].map(count);
+        // Problems that cannot be judged stay in the denominator of Pass@1.
+        self.failed += count(SampleOutcome::NotJudgeable);
+        self.generated = self.generated.max(self.done());
+    }
+
+    /// Returns the number of finished problems.
+    pub(super) fn done(&self) -> u64 {
+        self.passed + self.failed + self.errors
+    }
+
+    /// Returns Pass@1 over the problems that have a verdict.
+    pub(super) fn pass_at(&self) -> Option<PassAt> {
+        so_far(self.passed, self.passed + self.failed)
+    }
+}

@@ -1,0 +1,56 @@
+//! The page for one run. It shows the run's statistics or progress, and its problems.
+
+use minijinja::context;
+use minijinja::value::Value;
+
+use super::problem_rows::StatementReader;
+use super::progress::LiveProgress;
+use super::{PageContext, PageError, address, figures, of, problems, render};
+use crate::model::run_data::RunData;
+use crate::model::subject::RunSubject;
+use crate::output::sentences::Texts;
+
+/// Renders a run's page. `key` identifies the run in URLs.
+///
+/// # Errors
+/// Fails if a template cannot be rendered.
+pub fn page(
+    frame: &PageContext,
+    key: &str,
+    owner: Option<&str>,
+    run: &RunData,
+    progress: Option<&LiveProgress>,
+    error: Option<&str>,
+    statement: StatementReader<'_>,
+) -> Result<String, PageError> {
+    let words = &Texts::of(frame.lang).pages;
+    let figures = figures::section(frame.lang, run)?;
+    let is_live = progress.is_some_and(|progress| !progress.is_over);
+    let problems = problems::section(frame, key, run, progress, statement)?;
+    let tables = progress.iter().flat_map(|progress| &progress.tables);
+    let tables = tables.map(|table| Ok(context! { title => table.title, html => table.html(frame.lang)? }));
+    let of_progress = |progress: &LiveProgress| RunSubject {
+        model: progress.model.clone(),
+        method: None,
+        benchmark: progress.data_set.clone(),
+    };
+    let subject = progress.map_or_else(|| run.subject(), of_progress);
+    let values = context! {
+        key, owner, error, is_live,
+        heading => subject.heading(),
+        tables => tables.collect::<Result<Vec<_>, PageError>>()?,
+        progress => progress.map(of),
+        pass_at => progress.and_then(LiveProgress::pass_at).map(|found| of(&found)),
+        done => progress.map(LiveProgress::done),
+        has_results => run.has_results(),
+        figures => Value::from_safe_string(figures),
+        problems => Value::from_safe_string(problems),
+    };
+    let trail = [(words.runs.to_owned(), "/".to_owned())];
+    frame.page(key, &trail, render("run.html", frame.lang, values)?)
+}
+
+/// Returns the URL of a run's page.
+pub(super) fn address_of(key: &str) -> String {
+    address("/run", &[("run", key)])
+}

@@ -1,0 +1,78 @@
+//! The list of runs.
+
+use std::sync::Arc;
+
+use minijinja::context;
+use minijinja::value::Value;
+use roundhouse_core::run::ReportLanguage;
+use serde::Serialize;
+
+use super::plots::curves::{CurveAxis, curves};
+use super::progress::LiveProgress;
+use super::{PageContext, PageError, of, render};
+use crate::analysis::score_table::ScoreTable;
+use crate::model::subject::RunSubject;
+use crate::model::summary::SummaryDocument;
+use crate::output::sentences::Texts;
+
+/// A run in the list.
+#[derive(Debug, Serialize)]
+pub struct ListedRun {
+    /// Identifies the run in URLs.
+    pub key: String,
+    /// The name of the run's owner, if known.
+    pub owner: Option<String>,
+    /// The statistics from the run's summary.json, or `None` if the file does not exist yet.
+    pub summary: Option<Arc<SummaryDocument>>,
+    /// The run's progress, while it is running.
+    pub progress: Option<LiveProgress>,
+    /// Why the run's files cannot be read.
+    pub error: Option<String>,
+    /// Whether the run directory is on this host.
+    pub is_here: bool,
+}
+
+/// Renders the page with the table of scores and the list of all runs.
+///
+/// # Errors
+/// Fails if a template cannot be rendered.
+pub fn page(frame: &PageContext, runs: &[ListedRun], scores: &ScoreTable) -> Result<String, PageError> {
+    let words = &Texts::of(frame.lang).pages;
+    let is_live = runs.iter().any(|run| {
+        run.progress
+            .as_ref()
+            .is_some_and(|progress| run.is_here || !progress.is_over)
+    });
+    let values = context! {
+        runs => of(&runs),
+        subjects => Vec::from_iter(runs.iter().map(|run| of(&RunSubject::of(run.summary.as_deref())))),
+        ranges => Vec::from_iter(runs.iter().map(|run| of(&run.summary.as_ref().and_then(|summary| summary.score_range())))),
+        existing_programs => Texts::of(frame.lang).existing_programs,
+        scores => of(&scores.worded(frame.lang)),
+        is_live,
+        benchmarks => plots(frame.lang, scores),
+    };
+    frame.page(words.runs, &[], render("runs.html", frame.lang, values)?)
+}
+
+/// Returns the heading and the plots of each column of the table that has any.
+fn plots(lang: ReportLanguage, scores: &ScoreTable) -> Vec<Value> {
+    let texts = Texts::of(lang);
+    let of_columns = scores.series(texts).into_iter().filter_map(|column| {
+        let plot = |axis, series: &[_]| curves(&texts.pages, axis, series);
+        let plots = [
+            plot(CurveAxis::Step, &column.by_step),
+            plot(CurveAxis::Samples, &column.by_k),
+            plot(CurveAxis::Month, &column.by_month),
+            plot(CurveAxis::Dollars, &column.by_cost).or_else(|| plot(CurveAxis::Tokens, &column.by_tokens)),
+        ];
+        let plots = Vec::from_iter(
+            plots
+                .iter()
+                .flatten()
+                .map(|plot| plot.shown(lang, &column.heading)),
+        );
+        (!plots.is_empty()).then(|| context! { heading => column.heading, plots })
+    });
+    of_columns.collect()
+}

@@ -1,0 +1,302 @@
+//! Generates REPORT.txt, the human-readable results of a run. It is built solely from summary.json.
+
+use std::fmt::Display;
+use std::sync::Arc;
+
+use roundhouse_core::run::ReportLanguage;
+use roundhouse_text::line::{MESSAGE_CHARS_MAX, NAME_CHARS_MAX};
+use roundhouse_text::number::{PassStatus, accuracy, seconds, thousands};
+
+use crate::files::summary::{SummaryError, SummaryFile};
+use crate::model::scores::JudgeableCounts;
+use crate::model::summary::{ProblemResult, SampleOutcome, SummaryDocument};
+use crate::output::sentences::{ReportTexts, Texts, fill, report_line, rule};
+use crate::statistics::pass_at::shown;
+
+/// The file name of the text report.
+pub const REPORT_FILE: &str = "REPORT.txt";
+
+/// The maximum length, in characters, of a verdict or a session's stop reason.
+const STATUS_CHARS_MAX: usize = 40;
+
+/// Generates REPORT.txt from the contents of summary.json, in `lang` or else in the run's language.
+///
+/// # Errors
+/// Fails if the input is not a valid summary.json or was written by a newer release.
+pub fn report_of_bytes(summary: &[u8], lang: Option<ReportLanguage>) -> Result<String, SummaryError> {
+    let SummaryFile { mut summary, results } = SummaryFile::parse(summary)?;
+    summary.lang = lang.unwrap_or(summary.lang);
+    let mut report = ReadableReport::new(Arc::new(summary));
+    for result in &results {
+        report.add(result);
+    }
+    Ok(report.finish())
+}
+
+/// Builds REPORT.txt from the parts of summary.json.
+pub(crate) struct ReadableReport {
+    summary: Arc<SummaryDocument>,
+    /// The lines about individual problems.
+    details: ReportText,
+    errors_n: u64,
+    open_n: u64,
+}
+
+impl ReadableReport {
+    pub(crate) fn new(summary: Arc<SummaryDocument>) -> Self {
+        Self {
+            summary,
+            details: ReportText::default(),
+            errors_n: 0,
+            open_n: 0,
+        }
+    }
+
+    pub(crate) fn add(&mut self, result: &ProblemResult) {
+        self.errors_n += u64::from(result.outcome() == SampleOutcome::Error);
+        self.open_n += u64::from(result.outcome() == SampleOutcome::Open);
+        self.details
+            .add_result(result, &Texts::of(self.summary.lang).report);
+    }
+
+    pub(crate) fn finish(self) -> String {
+        let words = &Texts::of(self.summary.lang).report;
+        let mut page = settings_of(&self.summary);
+        page.line("");
+        page.line(words.figures);
+        page.add_figures(&self.summary);
+        page.fill_positive(words.errors, self.errors_n);
+        if self.open_n > 0 {
+            let status = report_line(&self.summary.status, MESSAGE_CHARS_MAX);
+            page.fill(words.open, &[&self.open_n, &status]);
+        }
+        page.add_failures(&self.summary);
+        page.line("");
+        page.line(words.details);
+        page.0 + &self.details.0
+    }
+}
+
+/// Returns the beginning of the report: what was run, and with which settings.
+fn settings_of(summary: &SummaryDocument) -> ReportText {
+    let texts = Texts::of(summary.lang);
+    let words = &texts.report;
+    let mut page = ReportText::default();
+    let benchmark = summary.rules();
+    let data_set = summary
+        .data_set()
+        .map_or("CodeContests", |data_set| &data_set.name);
+    let data_set = report_line(data_set, NAME_CHARS_MAX);
+    page.line(&rule());
+    page.fill(words.title, &[&data_set]);
+    page.line(&rule());
+    page.line("");
+    page.fill(words.started, &[&to_the_second(summary.started())]);
+    page.fill(words.data_set, &[&data_set]);
+    for (line, text) in [
+        (words.benchmark, &benchmark.name),
+        (words.benchmark_warning, &benchmark.warning),
+    ] {
+        if let Some(text) = text {
+            page.fill(line, &[&report_line(text, MESSAGE_CHARS_MAX)]);
+        }
+    }
+    if let Some(window) = &benchmark.window {
+        page.line(&texts.window(window));
+    }
+    page.fill(words.problems, &[&summary.problems.unwrap_or(summary.total)]);
+    let environment = benchmark.environment.as_ref();
+    if let Some(failing) = environment.and_then(|local| local.failing_references.as_ref()) {
+        page.fill(words.failing_references, &[&failing.len()]);
+        for id in failing {
+            page.line(&format!("  - {}", report_line(id, NAME_CHARS_MAX)));
+        }
+    }
+
+    page.line("");
+    page.line(words.settings);
+    let parallel = if summary.config.parallel {
+        texts.parallel_on
+    } else {
+        texts.parallel_off
+    };
+    page.fill(words.parallel_mode, &[&parallel]);
+    page.fill(words.workers, &[&summary.config.workers]);
+    page.fill(words.eval_workers, &[&summary.config.eval_workers]);
+    if summary
+        .provenance
+        .as_ref()
+        .is_some_and(|run| run.completion.is_some())
+    {
+        page.line(words.base_model);
+    }
+    if let Some(data_set) = summary.data_set() {
+        for line in texts.subject(&summary.model, data_set) {
+            page.line(&line);
+        }
+    }
+
+    if let Some(departures) = &summary.departures {
+        let (heading, lines) = texts.departures(departures);
+        page.line("");
+        page.line(heading);
+        for line in lines {
+            page.line(&format!("  - {line}"));
+        }
+    }
+    page
+}
+
+#[derive(Default)]
+struct ReportText(String);
+
+impl ReportText {
+    fn add_figures(&mut self, summary: &SummaryDocument) {
+        let texts = Texts::of(summary.lang);
+        let words = &texts.report;
+        match summary.pass_at_1 {
+            Some(rate) => self.fill(
+                words.pass_at_1,
+                &[&format!("{rate:.2}"), &summary.passed, &summary.total],
+            ),
+            None => self.line(&format!("  - {}", texts.unjudged)),
+        }
+        if let Some(range) = summary.score_range() {
+            self.line(&texts.score_range(&range, summary.problems.unwrap_or(summary.total)));
+        }
+        if let Some(line) = texts.unsupported(&summary.judge.unsupported) {
+            self.line(&format!("  ⚠️ {line}"));
+        }
+        for pass_at in shown(&summary.pass_at_k) {
+            self.line(&texts.pass_at(pass_at));
+        }
+        if let Some(JudgeableCounts { rate, passed, total }) = &summary.judgeable {
+            self.fill(texts.judgeable, &[&format!("{rate:.1}"), passed, total]);
+        }
+        for line in texts.about_problems(&summary.rules()) {
+            self.line(&format!("  - {line}"));
+        }
+        for line in texts.suites(summary.suites.as_ref()) {
+            self.line(&line);
+        }
+        if let Some(line) = texts.harness_idioms(summary.harness_idioms.as_ref(), summary.total) {
+            self.line(&line);
+        }
+        self.fill_positive(texts.problems_joined, summary.problems_joined as u64);
+        self.fill_positive(texts.samples_uncopied, summary.samples_uncopied as u64);
+        // Compute in whole hundredths of a second, so that the parts add up to the total even for old files.
+        let total = centiseconds(summary.time_cost.total);
+        let generation = centiseconds(summary.time_cost.generation).min(total);
+        self.fill(words.total_time, &[&seconds(total)]);
+        self.fill(words.generation_time, &[&seconds(generation)]);
+        self.fill(words.evaluation_time, &[&seconds(total - generation)]);
+        let tokens = &summary.token_usage;
+        match tokens.total.known() {
+            Some(total) => self.fill(words.tokens, &[&thousands(total)]),
+            None => self.line(words.tokens_unknown),
+        }
+        if let Some(average) = tokens.average_per_problem.known() {
+            self.fill(words.tokens_per_problem, &[&format!("{average:.0}")]);
+        }
+        self.fill_positive(words.calls_unaccounted, tokens.calls_unaccounted);
+        for (template, calls) in [(words.lost, &tokens.lost), (words.reused, &tokens.reused)] {
+            if calls.calls > 0 {
+                self.fill(template, &[&thousands(calls.total), &calls.calls]);
+            }
+        }
+        if let Some(cost) = summary.exact_usd() {
+            self.fill(words.cost, &[&format!("{cost:.4}")]);
+        }
+        if summary.cost.as_ref().is_some_and(|cost| cost.may_be_incomplete) {
+            self.line(texts.cost_incomplete);
+        }
+        self.fill_positive(words.programs_patched, summary.programs_patched as u64);
+        self.fill_positive(words.answers_cut_off, summary.answers_cut_off as u64);
+        let repeated = summary.calls_repeated;
+        if repeated.total > 0 {
+            self.fill(
+                words.calls_repeated,
+                &[&repeated.total, &repeated.with_more_tokens],
+            );
+        }
+    }
+
+    fn add_failures(&mut self, summary: &SummaryDocument) {
+        let (words, failures) = (&Texts::of(summary.lang).failures, &summary.failures);
+        if !failures.causes.is_empty() {
+            self.line("");
+            self.line(words.heading);
+        }
+        for line in words.causes(failures) {
+            self.line(&format!("  - {line}"));
+        }
+        for line in failures
+            .warning
+            .iter()
+            .flat_map(|warning| words.warning_lines(warning))
+        {
+            self.line(&format!("  ⚠️ {line}"));
+        }
+    }
+
+    fn add_result(&mut self, result: &ProblemResult, words: &ReportTexts) {
+        let name = report_line(&result.instance_id, NAME_CHARS_MAX);
+        match result.outcome() {
+            SampleOutcome::Error => {
+                let message = result.error.as_ref().map_or("", |failure| &failure.message);
+                self.fill(words.error, &[&name, &report_line(message, MESSAGE_CHARS_MAX)]);
+            }
+            SampleOutcome::NotJudgeable => self.fill(words.not_judgeable, &[&name]),
+            SampleOutcome::Open => self.fill(words.unsettled, &[&name]),
+            SampleOutcome::Passed => {
+                self.fill(words.pass, &[&name, &accuracy(result.accuracy, PassStatus::Yes)]);
+            }
+            SampleOutcome::Failed => {
+                let failed = fill(words.fail, &[&name, &accuracy(result.accuracy, PassStatus::No)]);
+                self.line(&format!("{failed}{}", reason(result, words)));
+            }
+        }
+    }
+
+    /// Adds a line for `number`, unless it is 0.
+    fn fill_positive(&mut self, template: &str, number: u64) {
+        if number > 0 {
+            self.fill(template, &[&number]);
+        }
+    }
+
+    fn line(&mut self, line: &str) {
+        self.0.push_str(line);
+        self.0.push('\n');
+    }
+
+    fn fill(&mut self, template: &str, values: &[&dyn Display]) {
+        self.line(&fill(template, values));
+    }
+}
+
+/// Summarises why a program failed, briefly enough for one line. Never includes the program's output.
+fn reason(result: &ProblemResult, words: &ReportTexts) -> String {
+    let tests = &result.test_results;
+    if let Some((failed, test)) = result.first_failed() {
+        let status = report_line(&test.status, STATUS_CHARS_MAX);
+        return fill(words.failed_test, &[&status, &(failed + 1), &tests.len()]);
+    }
+    match &result.stop_reason {
+        Some(reason) if tests.is_empty() && result.test_count > 0 => {
+            fill(words.no_program, &[&report_line(reason, STATUS_CHARS_MAX)])
+        }
+        Some(_) | None => String::new(),
+    }
+}
+
+/// Formats `2026-02-09T15:30:45.705519` as `2026-02-09 15:30:45`.
+fn to_the_second(iso: &str) -> String {
+    let line = report_line(iso, MESSAGE_CHARS_MAX);
+    let second = line.split('.').next().unwrap_or_default();
+    second.replacen('T', " ", 1)
+}
+
+fn centiseconds(seconds: f64) -> u64 {
+    (seconds * 100.0).round() as u64
+}

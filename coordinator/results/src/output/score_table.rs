@@ -1,0 +1,11 @@
+//! Presents the table of scores.
+//!
+//! A finished table enters. Text, Markdown, CSV, LaTeX and the series of plots leave. This module never places or ranks
+//! a run.
+
+pub mod formats;
+mod latex;
+pub(crate) mod series;
+#[cfg(test)]
+mod tests;
+mod wording;

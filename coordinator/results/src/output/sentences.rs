@@ -1,0 +1,426 @@
+//! All messages for the console and REPORT.txt, in one table per language. Other programs search for these lines and
+//! compare them byte for byte, so any change here changes the output format.
+
+/// Declares a message table. Each entry has a name, the Chinese text and the English text. Nested tables are listed
+/// after `with`.
+macro_rules! words {
+    (
+        $(#[$attribute:meta])*
+        $table:ident { $($(#[$doc:meta])* $name:ident $zh:literal $en:literal,)* }
+        $(with { $($part:ident: $part_table:ident,)* })?
+    ) => {
+        $(#[$attribute])*
+        #[derive(Debug)]
+        #[expect(missing_docs, reason = "each field is named after its sentence")]
+        pub struct $table {
+            $($(#[$doc])* pub $name: &'static str,)*
+            $($(pub $part: $part_table,)*)?
+        }
+
+        impl $table {
+            pub(crate) const ZH: Self = Self { $($name: $zh,)* $($($part: $part_table::ZH,)*)? };
+            pub(crate) const EN: Self = Self { $($name: $en,)* $($($part: $part_table::EN,)*)? };
+        }
+    };
+}
+
+pub mod failures;
+pub mod pages;
+pub mod scores;
+
+use std::collections::BTreeSet;
+use std::fmt::Display;
+
+use roundhouse_core::run::{DataSet, ReportLanguage};
+use roundhouse_proto::KnownFault;
+use roundhouse_proto::amounts::plural;
+use roundhouse_proto::run::benchmark::{BenchmarkRules, DateWindow, PartOfProblems, ProtocolDeparture};
+use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
+
+use self::failures::FailureTexts;
+use self::pages::PageTexts;
+use self::scores::ScoreTexts;
+use crate::model::scores::{HarnessIdioms, SuiteScore, SuiteScores};
+use crate::model::subject::benchmark_name;
+use crate::statistics::pass_at::PassAt;
+use crate::statistics::score_range::ScoreRange;
+
+/// The width of a separator line, in characters.
+const RULE_CHARS: usize = 80;
+
+/// Returns the separator line between blocks.
+pub fn rule() -> String {
+    "=".repeat(RULE_CHARS)
+}
+
+/// The supported languages, each with its native name.
+pub(crate) const LANGUAGES: [(ReportLanguage, &str); 2] =
+    [(ReportLanguage::En, "English"), (ReportLanguage::Zh, "中文")];
+
+/// Replaces each `{}` in the template with the next value. Braces inside a value are not interpreted.
+///
+/// `{s}` becomes a plural "s" if the preceding value calls for one, as in `{} slot{s}`.
+pub fn fill(template: &str, values: &[&dyn Display]) -> String {
+    let mut parts = template.split("{}");
+    let mut text = parts.next().unwrap_or_default().to_owned();
+    let mut values = values.iter();
+    for part in parts {
+        let value = values.next().map(ToString::to_string).unwrap_or_default();
+        text.push_str(&value);
+        text.push_str(&part.replace("{s}", plural(&value, "", "s")));
+    }
+    text
+}
+
+/// The strings that other programs search for in REPORT.txt to find the score and the total time, in every language.
+/// Each is paired with a substitute that replaces it in untrusted text, so that no other line matches the search.
+pub(crate) const SEARCHED: [(&str, &str); 3] = [
+    ("Pass@1", "Pass @1"),
+    ("总耗时", "总 耗时"),
+    ("Total time", "Total  time"),
+];
+
+/// Like [`one_line`], but also replaces the strings that other programs search for in REPORT.txt.
+pub(crate) fn report_line(text: &str, chars_max: usize) -> String {
+    let mut line = one_line(text, chars_max);
+    for (searched, harmless) in SEARCHED {
+        line = line.replace(searched, harmless);
+    }
+    line
+}
+
+words! {
+    /// The messages for one language. `{}` is a placeholder for a value.
+    Texts {
+        title "{} Baseline - {}" "{} Baseline - {}",
+        /// Replaces the method's name in the title of a run that only judges existing programs.
+        existing_programs "评测已有程序" "existing programs",
+        loading "[步骤 1/5] 加载 {} 数据集..." "[Step 1/5] Loading the {} data set...",
+        loaded "✅ 加载完成，共 {} 个问题" "✅ Loaded: {} problem{s}",
+        output_dir "✅ 输出目录: {}" "✅ Output directory: {}",
+        settings "⚙️  配置信息:" "⚙️  Settings:",
+        parallel_mode "  - 并行模式: {}" "  - Parallel mode: {}",
+        parallel_on "开启" "on",
+        parallel_off "关闭" "off",
+        workers "  - 工作进程数: {}" "  - Generation slots: {}",
+        cores "  - CPU 核心数: {}" "  - CPU cores: {}",
+        /// The lines that name what a run measures. Also used in REPORT.txt.
+        model "  - 模型: {}" "  - Model: {}",
+        benchmark "  - 基准: {}" "  - Benchmark: {}",
+        generating "[步骤 2/5] 开始生成代码..." "[Step 2/5] Generating code...",
+        generating_parallel "🚀 使用 {} 个进程并行生成..." "🚀 Using {} slot{s} to generate in parallel...",
+        generating_sequential "⏩ 顺序生成模式..." "⏩ Generating problems one by one...",
+        problem_started "[{}/{}] 开始处理: {}" "[{}/{}] Started: {}",
+        problem_generated "[{}/{}] ✅ {} 生成成功" "[{}/{}] ✅ {} generated, not judged yet",
+        problem_failed "[{}/{}] ❌ {} 生成失败" "[{}/{}] ❌ {} got no complete program from the model",
+        problem_error "[{}/{}] ❌ {} 异常: {}" "[{}/{}] ❌ {} error: {}",
+        generation_done "✅ 代码生成完成！" "✅ Code generation finished!",
+        generation_time "⏱️  生成耗时: {} 秒" "⏱️  Generation time: {} s",
+        time_per_problem "📈 平均每题: {} 秒" "📈 Average per problem: {} s",
+        evaluating "[步骤 3/5] 最终评估所有生成结果..." "[Step 3/5] Evaluating all generated programs...",
+        evaluating_parallel "🔍 使用 {} 个进程并行评估..." "🔍 Using {} slot{s} to evaluate in parallel...",
+        evaluation_done "✅ 评估完成！" "✅ Evaluation finished!",
+        evaluation_time "⏱️  评估耗时: {} 秒" "⏱️  Evaluation time: {} s",
+        counting "[步骤 4/5] 统计结果..." "[Step 4/5] Computing the results...",
+        results "📊 最终结果" "📊 Results",
+        pass_at_1 "✅ Pass@1: {}% ({}/{})" "✅ Pass@1: {}% ({}/{})",
+        /// Replaces the scores of a run that only generated. Also used in REPORT.txt and in the pages.
+        unjudged "没有分数: 程序尚未评测" "No score: the programs are not judged yet",
+        /// Follows the Pass@1 line for an unfinished run. Also used in REPORT.txt.
+        score_range "  ⚠️ 运行未完成: {}/{} {}没有判定结果, 最终得分将在 {}% 到 {}% 之间" "  ⚠️ Unfinished run: no verdict for {} of {} {}; the final score will lie between {}% and {}%",
+        /// What `score_range` counts: problems, or samples if there are several per problem.
+        counted_problems "道题" "problems",
+        counted_samples "个样本" "samples",
+        /// The line with the pass rate among problems that can be judged. Also used in REPORT.txt.
+        judgeable "  - 可判题目通过率: {}% ({}/{})" "  - Pass rate of judgeable problems: {}% ({}/{})",
+        /// The line for one named score. Also used in REPORT.txt.
+        named_score "  - 分数 {}: {}% ({}/{})" "  - Score {}: {}% ({}/{})",
+        base_and_plus "  - 基础测试: {}% ({}/{}), 加上扩展测试: {}% ({}/{})" "  - Base tests: {}% ({}/{}), with the added tests: {}% ({}/{})",
+        harness_idioms "  - 已通过、但写法可能被基准的官方评测判错的程序: {} ({}); 不计这些程序: {}% ({}/{})" "  - Passing programs that the benchmark's own harness may fail: {} ({}); without them: {}% ({}/{})",
+        /// The line that counts the problems whose tests run in the program's process. Also used in REPORT.txt.
+        problems_joined "  - 测试与程序在同一进程中运行的题目: {} (这样的程序可以伪造判定结果)" "  - Problems whose tests ran in the program's process: {} (such a program can forge its verdict)",
+        /// The line that counts the samples with a value that could not be copied. Also used in REPORT.txt.
+        samples_uncopied "  - 有值无法在程序与测试之间精确复制的样本: {} (计为失败, 但可能是正确的; 在基准中设置 `separate = false` 可在同一进程中评测)" "  - Samples with a value that could not be copied exactly between program and tests: {} (they count as failed but may be right; `separate = false` in the benchmark judges them in one process)",
+        /// Names what the sandbox could not provide. Also used in REPORT.txt and in the pages.
+        unsupported "评测主机的沙箱不支持 {}, 用到这些功能的正确程序也会失败" "The sandbox on the judging host did not support {}, so a correct program that needs this fails",
+        /// The pass@k line. It is in lower case, so that a search for `Pass@1` matches only the main score.
+        pass_at "  - pass@{}: {}% (95% 置信区间 {}%–{}%)" "  - pass@{}: {}% (95% confidence interval {}%–{}%)",
+        total_time "⏱️  总耗时: {} 秒" "⏱️  Total time: {} s",
+        generation_share "   - 代码生成: {} 秒 ({}%)" "   - Generation: {} s ({}%)",
+        evaluation_share "   - 代码评估: {} 秒 ({}%)" "   - Evaluation: {} s ({}%)",
+        tokens "🔢 总 Token 使用量: {}" "🔢 Total tokens: {}",
+        tokens_unknown "🔢 总 Token 使用量: N/A (未能统计到 token 使用量)" "🔢 Total tokens: N/A (no token counts were reported)",
+        tokens_per_problem "📈 平均每题 Token: {}" "📈 Average tokens per problem: {}",
+        cost "💰 估算成本 (按 ${}/1M tokens): ${}" "💰 Estimated cost (at ${}/1M tokens): ${}",
+        cost_exact "💰 实际成本 (按各模型价格): ${}" "💰 Cost by the prices of the models: ${}",
+        /// The cost line for a run that paid for calls whose tokens are not included in the total.
+        cost_exact_with_lost "💰 实际成本 (按各模型价格, 含总数之外丢失的 {} Token): ${}" "💰 Cost by the prices of the models (including {} lost tokens that are not in the total): ${}",
+        cost_incomplete "  ⚠️ 成本可能不完整: 恢复备份或数据库故障转移时丢失的调用未计入" "  ⚠️ The cost may be incomplete: calls may have been lost when a backup was restored or the database failed over",
+        saving "[步骤 5/5] 保存结果..." "[Step 5/5] Saving the results...",
+        saved_details "✅ 详细结果已保存到: {}" "✅ Detailed results saved to: {}",
+        saved_summary "✅ 摘要已保存到: {}" "✅ Summary saved to: {}",
+        saved_logs "✅ 每个问题的详细日志: {}/{}" "✅ Log of each problem: {}/{}",
+        saved_report "✅ 可读报告已保存到: {}/REPORT.txt" "✅ Readable report saved to: {}/REPORT.txt",
+        finished "🎉 所有任务完成！" "🎉 All tasks finished!",
+        generated "✅ 生成已结束，程序等待评测" "✅ Generation has ended, and the programs are ready to be judged",
+        unfinished "⚠️  运行未完成，以上结果不是最终结果" "⚠️  The run is unfinished, and these results are not final",
+        compare_generation "⏱️  生成耗时: {} 秒 (~{} 分钟)" "⏱️  Generation time: {} s (~{} min)",
+        compare_evaluation "⏱️  评估耗时: {} 秒 (~{} 分钟)" "⏱️  Evaluation time: {} s (~{} min)",
+        compare_total "⏱️  总耗时: {} 秒 (~{} 分钟)" "⏱️  Total time: {} s (~{} min)",
+        compare_factor " ⚡ {}x 加速" " ⚡ {}x speed-up",
+        /// Used for a run that took longer than the baseline.
+        compare_slower " 耗时为基准的 {} 倍" " takes {}x as long as the first run",
+        /// The name for the evaluation time in notes to the user.
+        evaluation_time_name "评估耗时" "Evaluation time",
+    } with {
+        protocol: ProtocolTexts,
+        report: ReportTexts,
+        pair: PairTexts,
+        failures: FailureTexts,
+        pages: PageTexts,
+        scores: ScoreTexts,
+    }
+}
+
+impl Texts {
+    /// Returns the message table for `lang`.
+    pub fn of(lang: ReportLanguage) -> &'static Self {
+        match lang {
+            ReportLanguage::Zh => &ZH,
+            ReportLanguage::En => &EN,
+        }
+    }
+
+    /// Formats the lines that name a run's model and benchmark.
+    pub fn subject(&self, model: &str, data_set: &DataSet) -> [String; 2] {
+        let lines = [(self.model, model), (self.benchmark, &benchmark_name(data_set))];
+        lines.map(|(line, name)| fill(line, &[&report_line(name, MESSAGE_CHARS_MAX)]))
+    }
+
+    /// Formats the line that follows Pass@1 for an unfinished run with `problems` problems.
+    pub fn score_range(&self, range: &ScoreRange, problems: usize) -> String {
+        let counted = match range.total > problems {
+            true => self.counted_samples,
+            false => self.counted_problems,
+        };
+        let [low, high] = [range.low, range.high].map(|percent| format!("{percent:.2}"));
+        fill(
+            self.score_range,
+            &[&range.without_verdict, &range.total, &counted, &low, &high],
+        )
+    }
+
+    /// Formats one line per named score. The `base` and `plus` scores share a line.
+    pub fn suites(&self, suites: Option<&SuiteScores>) -> Vec<String> {
+        let Some(suites) = suites else {
+            return Vec::new();
+        };
+        let rate = |suite: &SuiteScore| format!("{:.2}", suite.rate);
+        if let (Some(base), Some(plus), 2) = (suites.get("base"), suites.get("plus"), suites.len()) {
+            return vec![fill(
+                self.base_and_plus,
+                &[
+                    &rate(base),
+                    &base.passed,
+                    &base.total,
+                    &rate(plus),
+                    &plus.passed,
+                    &plus.total,
+                ],
+            )];
+        }
+        let line = |(name, suite): (&String, &SuiteScore)| {
+            let name = report_line(name, MESSAGE_CHARS_MAX);
+            fill(
+                self.named_score,
+                &[&name, &rate(suite), &suite.passed, &suite.total],
+            )
+        };
+        suites.iter().map(line).collect()
+    }
+
+    /// Formats the line that says how many of the `total` samples might fail under the benchmark's own harness. Returns
+    /// `None` if there are no such samples.
+    pub fn harness_idioms(&self, idioms: Option<&HarnessIdioms>, total: usize) -> Option<String> {
+        let idioms = idioms.filter(|idioms| idioms.programs > 0)?;
+        let listed = report_line(&idioms.listed(), MESSAGE_CHARS_MAX);
+        let rate = format!("{:.2}", idioms.rate_without);
+        Some(fill(
+            self.harness_idioms,
+            &[&idioms.programs, &listed, &rate, &idioms.passed_without, &total],
+        ))
+    }
+
+    /// Formats the sentence about what the sandbox did not support, or returns `None` if it supported everything.
+    pub fn unsupported(&self, features: &BTreeSet<String>) -> Option<String> {
+        let listed = Vec::from_iter(features.iter().map(String::as_str)).join("; ");
+        (!listed.is_empty()).then(|| fill(self.unsupported, &[&report_line(&listed, MESSAGE_CHARS_MAX)]))
+    }
+
+    /// Formats the line that gives the range of contest dates.
+    pub fn window(&self, window: &DateWindow) -> String {
+        let [since, until] = [&window.since, &window.until].map(|day| report_line(day, MESSAGE_CHARS_MAX));
+        fill(self.protocol.window, &[&since, &until, &window.problems])
+    }
+
+    /// Formats the line about the date range for a run that has `problems` of the problems in it.
+    pub(crate) fn window_of_run(&self, window: &DateWindow, problems: usize) -> String {
+        if problems >= window.problems {
+            return self.window(window);
+        }
+        let [since, until] = [&window.since, &window.until].map(|day| report_line(day, MESSAGE_CHARS_MAX));
+        fill(
+            self.protocol.part_of_window,
+            &[&since, &until, &problems, &window.problems],
+        )
+    }
+
+    /// Formats the line that says which part of the problems a small run uses.
+    fn part(&self, part: &PartOfProblems) -> String {
+        match part.seed {
+            Some(seed) => fill(self.protocol.subset, &[&part.problems, &part.of, &seed]),
+            None => fill(self.protocol.limit, &[&part.problems, &part.of, &part.problems]),
+        }
+    }
+
+    /// Formats the lines about a run's problems that belong below its score.
+    pub fn about_problems(&self, rules: &BenchmarkRules) -> Vec<String> {
+        let ids = Vec::from_iter(rules.faulty.keys().map(String::as_str)).join(", ");
+        let ids = report_line(&ids, MESSAGE_CHARS_MAX);
+        let faulty = (!ids.is_empty()).then(|| fill(self.protocol.faulty, &[&rules.faulty.len(), &ids]));
+        faulty
+            .into_iter()
+            .chain(rules.part.map(|part| self.part(&part)))
+            .collect()
+    }
+
+    /// Formats the sentences that say that a problem is faulty.
+    pub fn known_fault(&self, fault: &KnownFault) -> String {
+        fill(self.protocol.known_fault, &[&fault.reason, &fault.source])
+    }
+
+    /// Returns the heading for a run's departures from the benchmark's protocol, and one line per departure.
+    pub fn departures(&self, all: &[ProtocolDeparture]) -> (&'static str, Vec<String>) {
+        let words = &self.protocol;
+        let line = |departure: &ProtocolDeparture| {
+            let texts = [&departure.setting, &departure.run, &departure.protocol];
+            let [setting, run, protocol] = texts.map(|text| report_line(text, MESSAGE_CHARS_MAX));
+            match setting.as_str() {
+                ProtocolDeparture::PROBLEMS => fill(words.problems, &[&run, &protocol]),
+                ProtocolDeparture::WORDING => words.wording.to_owned(),
+                ProtocolDeparture::PREFILL if run == "false" => words.prefill.to_owned(),
+                ProtocolDeparture::PROMPTS => fill(words.prompts, &[&run]),
+                ProtocolDeparture::CUT_OFF => fill(words.cut_off, &[&run]),
+                _ => fill(words.setting, &[&setting, &run, &protocol]),
+            }
+        };
+        let heading = if all.is_empty() {
+            words.followed
+        } else {
+            words.departures
+        };
+        (heading, all.iter().map(line).collect())
+    }
+
+    /// Formats the line for one pass@k value.
+    pub fn pass_at(&self, of: &PassAt) -> String {
+        let percent = [of.rate, of.low, of.high].map(|percent| format!("{percent:.1}"));
+        let [rate, low, high] = &percent;
+        fill(self.pass_at, &[&of.k, rate, low, high])
+    }
+}
+
+words! {
+    /// The messages about a benchmark's date range and protocol.
+    ProtocolTexts {
+        part_of_window "时间窗口: {} 至 {} (使用 {} 题, 共 {} 题)" "Window: {} to {} ({} of its {} problems)",
+        window "时间窗口: {} 至 {} (共 {} 题)" "Window: {} to {} ({} problem{s})",
+        followed "与基准协议的差异: 无" "Departures from the benchmark's protocol: none",
+        departures "与基准协议的差异:" "Departures from the benchmark's protocol:",
+        setting "{}: {} (协议: {})" "{}: {} (protocol: {})",
+        problems "题目数量: {} (协议: {})" "problems: {} (protocol: {})",
+        wording "提示词: 结构与基准相同, 但不是原文措辞" "prompt: has the benchmark's structure, but not its wording",
+        prompts "提示词: 已用 --prompts 替换 ({})" "prompt: replaced with --prompts ({})",
+        prefill "回答预填: 无 (基准会替开放权重的对话模型写出回答的开头; 可用 --prefill 开启)" "prefill: none (the benchmark begins the reply of an open chat model; add --prefill for that)",
+        limit "只用了前 {} 题 (共 {} 题), 因此得分不能用来估计整个基准的得分; `--subset {}` 会随机抽题" "Only the first {} of {} problems are used, so the score does not estimate the benchmark's; `--subset {}` draws them at random",
+        subset "随机子集: {} 题 (共 {} 题, 种子 {})" "Random subset: {} of {} problems (seed {})",
+        faulty "已知有缺陷、不算可判题目的题目: {} ({})" "Problems that are known to be faulty, and so not judgeable: {} ({})",
+        known_fault "此题已知有缺陷, 正确的程序也可能不通过。{} 来源: {}" "This problem is known to be faulty, so a right program may fail. {} Source: {}",
+        cut_off "因 token 上限被截断的样本: {} (可用 --max-tokens 提高上限)" "samples cut off at the token limit: {} (raise it with --max-tokens)",
+    }
+}
+
+words! {
+    /// The messages in REPORT.txt.
+    ReportTexts {
+        title "{} Baseline 运行报告" "{} Baseline Run Report",
+        started "运行时间: {}" "Started: {}",
+        data_set "数据集: {}" "Data set: {}",
+        benchmark "基准: {}" "Benchmark: {}",
+        benchmark_warning "注意: {}" "Warning: {}",
+        failing_references "参考解答在此环境中未通过的题目 (仍计入分数): {}" "Problems whose reference solution fails in this environment (they still count): {}",
+        base_model "  - 基座模型: 续写提示词 (--api completions)" "  - Base model: continues the prompt (--api completions)",
+        problems "题目数量: {}" "Problems: {}",
+        settings "配置信息:" "Settings:",
+        parallel_mode "  - 并行模式: {}" "  - Parallel mode: {}",
+        workers "  - 生成进程数: {}" "  - Generation slots: {}",
+        eval_workers "  - 评估进程数: {}" "  - Evaluation slots: {}",
+        figures "结果统计:" "Results:",
+        pass_at_1 "  - Pass@1: {}% ({}/{})" "  - Pass@1: {}% ({}/{})",
+        total_time "  - 总耗时: {} 秒" "  - Total time: {} s",
+        generation_time "  - 生成耗时: {} 秒" "  - Generation time: {} s",
+        evaluation_time "  - 评估耗时: {} 秒" "  - Evaluation time: {} s",
+        tokens "  - 总 Token: {}" "  - Total tokens: {}",
+        tokens_unknown "  - 总 Token: N/A (未能统计到 token 使用量)" "  - Total tokens: N/A (no token counts were reported)",
+        tokens_per_problem "  - 平均每题 Token: {}" "  - Average tokens per problem: {}",
+        /// This line must not contain the strings that other programs search for in REPORT.txt.
+        calls_unaccounted "  - 未计入的调用: {} (可能已计费, 未报告 token 数)" "  - Calls without a token count: {} (may have been billed)",
+        lost "  - 丢失的 Token: {} ({} 次调用, 已计费, 不在总 Token 中)" "  - Lost tokens: {} ({} call{s}, billed, not in the total)",
+        reused "  - 复用的回答: {} Token ({} 次调用, 含在总 Token 中, 未再次付费)" "  - Reused answers: {} tokens ({} call{s}, in the total, not billed again)",
+        cost "  - 实际成本: ${}" "  - Cost: ${}",
+        programs_patched "  - 补全了导入或入口调用的程序: {} (用 --no-patch 关闭)" "  - Programs with an added import or call: {} (disable with `--no-patch`)",
+        answers_cut_off "  - 因 token 上限被截断的回答: {}" "  - Answers cut off at the token limit: {}",
+        calls_repeated "  - 因回答不可用而重新发出的调用: {} (其中 {} 次提高了 token 上限)" "  - Calls repeated after an unusable answer: {} ({} with a higher token limit)",
+        errors "  - 基础设施错误: {}" "  - Infrastructure errors: {}",
+        open "  - 未完成: {} ({})" "  - Unfinished: {} ({})",
+        details "详细结果:" "Details:",
+        pass "  ✅ PASS {} (准确率: {}%)" "  ✅ PASS {} (accuracy: {}%)",
+        not_judgeable "  ➖ N/A {} (交互题缺少交互器，无法评测)" "  ➖ N/A {} (not judgeable: interactive, and there is no interactor)",
+        fail "  ❌ FAIL {} (准确率: {}%)" "  ❌ FAIL {} (accuracy: {}%)",
+        /// Appended to `fail`. Gives the verdict, the first failed test's number, and the total number of tests.
+        failed_test " {} (测试 {}/{})" " {} (test {}/{})",
+        /// Appended to `fail`. Explains why there is no program.
+        no_program " 没有程序 ({})" " no program ({})",
+        error "  ⚠️ ERROR {} (基础设施错误: {})" "  ⚠️ ERROR {} (infrastructure error: {})",
+        unsettled "  ⏳ OPEN {} (未完成)" "  ⏳ OPEN {} (unfinished)",
+    }
+}
+
+words! {
+    /// The messages that `compare` prints about two runs, `A` and `B`.
+    PairTexts {
+        differing "不同的设置" "Settings that differ",
+        nothing_in_common "两次运行没有共同的已评测题目。" "The runs have no judged problem in common.",
+        passed "通过" "passed",
+        failed "未通过" "failed",
+        left_out "未在两次运行中都得到结果的题目（不计入）" "Problems without a verdict in both runs, not counted",
+        difference "B 与 A 的 Pass@1 之差，百分点（95% 置信区间）" "Pass@1 of B minus A, in points (95 % confidence interval)",
+        detectable "差异不显著。这两次运行能以至少 80% 的概率检出约 {} 个百分点的差异。" "The difference is not significant. These runs had a chance of at least 80 % to detect one of about {} points.",
+        undetectable "差异不显著。题目太少，无法可靠地检出任何差异。" "The difference is not significant. These runs have too few problems to detect any difference reliably.",
+        needs_problems "增加样本几乎没有帮助，只有增加题目才能检出更小的差异。" "More samples would hardly help; only more problems would show a smaller one.",
+        needs_samples "增加每题的样本数最多可将其降到约 {} 个百分点，再往下只能增加题目。" "More samples per problem could lower that to about {} points at best; below that, only more problems would help.",
+        needs_either "增加题目会有帮助。每题只有一个样本，无法判断增加样本能有多大帮助。" "More problems would help. With one sample per problem, these runs cannot show whether more samples would help too.",
+        only "仅此运行通过" "Passed only in",
+        tokens "Token 数" "Tokens",
+        cost "成本" "Cost",
+    }
+}
+
+/// The Chinese messages. They are the default because existing programs that parse the files expect them.
+pub const ZH: Texts = Texts::ZH;
+
+/// The English messages. They have the same lines, order and values as the Chinese ones.
+pub const EN: Texts = Texts::EN;
+
+#[cfg(test)]
+mod tests;

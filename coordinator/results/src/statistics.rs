@@ -1,0 +1,8 @@
+//! pass@k, confidence intervals and significance tests.
+//!
+//! Counts enter, and estimates leave. This layer knows nothing about runs, files or wording.
+
+pub(crate) mod detectable;
+pub mod paired;
+pub mod pass_at;
+pub mod score_range;

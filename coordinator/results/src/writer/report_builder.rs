@@ -1,0 +1,161 @@
+//! Builds summary.json and the reports that are derived from it, one problem at a time.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use roundhouse_core::views::summary::{ProblemSummary, RunSummary};
+use roundhouse_proto::{ProblemSpec, QuarantineReason};
+use serde::de::DeserializeOwned;
+
+use crate::analysis::failures::SampleFailure;
+use crate::analysis::summary::{document, result};
+use crate::files::blobs::BlobReader;
+use crate::files::error::ReportError;
+use crate::files::evaluation::evaluation_files;
+use crate::files::json::{JsonList, json};
+use crate::files::judged::{JudgedProblem, report_of};
+use crate::files::run_data::RunDataBuilder;
+use crate::files::session::NamedFile;
+use crate::files::summary::{SUMMARY_FILE, SummaryError, SummaryFile};
+use crate::files::{checkpoint, ledger};
+use crate::model::run_data::RunData;
+use crate::model::summary::ProblemResult;
+use crate::output::readable::ReadableReport;
+
+/// Builds the reports of a run, one problem at a time.
+pub(crate) struct ReportBuilder<'a> {
+    run: &'a RunSummary,
+    run_dir: &'a str,
+    blobs: &'a dyn BlobReader,
+    quarantine: BTreeMap<u32, QuarantineReason>,
+    /// summary.json. The caller may take its text at any time, since it can be larger than the memory.
+    pub(crate) summary: JsonList,
+    /// eval_checkpoint.json, whose text may be taken too.
+    pub(crate) checkpoint: JsonList,
+    readable: ReadableReport,
+    overview: RunDataBuilder,
+    ledger: Bytes,
+}
+
+/// The contents of the reports, apart from any text that was taken earlier.
+pub(crate) struct BuiltReports {
+    pub(crate) summary: Vec<u8>,
+    pub(crate) checkpoint: Vec<u8>,
+    pub(crate) readable: String,
+    pub(crate) overview: RunData,
+    pub(crate) ledger: Bytes,
+}
+
+impl<'a> ReportBuilder<'a> {
+    /// Begins the reports with the run's statistics. `run_dir` is the run directory's path as the user typed it.
+    ///
+    /// # Errors
+    /// Fails if a blob is missing or malformed, or if the summary does not match the run's spec.
+    pub(crate) fn begin(
+        run: &'a RunSummary,
+        run_dir: &'a str,
+        blobs: &'a dyn BlobReader,
+    ) -> Result<Self, ReportError> {
+        let (wanted, found) = (run.spec.problems.len(), run.problems.len());
+        if wanted != found {
+            return Err(ReportError::Problems { wanted, found });
+        }
+        let run_dir = run_dir.trim_end_matches('/');
+        let mut file = SummaryFile::<()> {
+            summary: document(run, run_dir, blobs)?,
+            results: Vec::new(),
+        };
+        let summary = JsonList::begin(SUMMARY_FILE, &file, "results")?;
+        file.summary.token_usage.per_problem_details = Vec::new();
+        let figures = Arc::new(read_back(&json(SUMMARY_FILE, &file.summary)?)?);
+        let ledger = ledger::ledger(run)?;
+        Ok(Self {
+            run,
+            run_dir,
+            blobs,
+            quarantine: run.spec.not_judgeable(),
+            summary,
+            checkpoint: checkpoint::begin(&file.summary)?,
+            readable: ReadableReport::new(Arc::clone(&figures)),
+            overview: RunDataBuilder::new(figures, &ledger),
+            ledger,
+        })
+    }
+
+    /// Adds the run's next problem, and returns the files of its evaluation.
+    ///
+    /// # Errors
+    /// Fails if a blob is missing or malformed.
+    pub(crate) fn add(
+        &mut self,
+        spec: &ProblemSpec,
+        problem: &ProblemSummary,
+    ) -> Result<Vec<NamedFile>, ReportError> {
+        let report = report_of(spec, problem, self.blobs)?;
+        let failure = SampleFailure::of(&self.run.spec, spec, problem, report.as_ref());
+        let judged = report.map(|report| JudgedProblem::of(&self.run.spec, spec, &report, self.blobs));
+        let mut judged = judged.transpose()?;
+        let entries = judged.as_mut().map(|judged| std::mem::take(&mut judged.entries));
+        let result = ProblemResult {
+            quarantined: self.quarantine.get(&spec.position).map(ToString::to_string),
+            failure_cause: failure.as_ref().map(|failure| failure.cause),
+            failure_message: failure.map(|failure| failure.message).unwrap_or_default(),
+            ..result(
+                self.run,
+                self.run_dir,
+                spec,
+                problem,
+                entries.unwrap_or_default(),
+                self.blobs,
+            )?
+        };
+        let text = json(SUMMARY_FILE, &result)?;
+        self.summary.push(&text);
+        self.checkpoint.push(&checkpoint::entry(&result)?);
+        let written = read_back(&text)?;
+        self.readable.add(&written);
+        self.overview.add(written.into());
+        let Some(judged) = &judged else {
+            return Ok(Vec::new());
+        };
+        evaluation_files(
+            &self.run.spec,
+            spec,
+            result.code.unwrap_or_default().as_bytes(),
+            judged,
+            self.blobs,
+        )
+    }
+
+    /// Ends the reports.
+    pub(crate) fn finish(self) -> BuiltReports {
+        BuiltReports {
+            summary: self.summary.finish(),
+            checkpoint: self.checkpoint.finish(),
+            readable: self.readable.finish(),
+            overview: self.overview.finish(),
+            ledger: self.ledger,
+        }
+    }
+}
+
+/// Parses a part of summary.json. REPORT.txt and the overview are built from that text, so that they equal the ones
+/// that are later rebuilt from the file.
+fn read_back<T: DeserializeOwned>(text: &[u8]) -> Result<T, SummaryError> {
+    serde_json::from_slice(text).map_err(SummaryError::Shape)
+}
+
+/// Builds the whole reports in memory, discarding the evaluation files.
+#[cfg(test)]
+pub(crate) fn collect(
+    run: &RunSummary,
+    run_dir: &str,
+    blobs: &dyn BlobReader,
+) -> Result<BuiltReports, ReportError> {
+    let mut reports = ReportBuilder::begin(run, run_dir, blobs)?;
+    for (spec, problem) in run.spec.problems.iter().zip(&run.problems) {
+        reports.add(spec, problem)?;
+    }
+    Ok(reports.finish())
+}
