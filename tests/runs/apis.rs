@@ -8,7 +8,7 @@ use std::fs;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use roundhouse_runtime::endpoint::ApiFormat;
+use roundhouse_proto::ApiFormat;
 use roundhouse_tests::model_server::{ModelServer, Reply, Request, ScriptedResponse, ServerFault};
 use roundhouse_tests::processes::{is_alive, kill_9, tree};
 use roundhouse_tests::{ProcessOutput, TestDir, coordinator, json, wait_until};

@@ -11,7 +11,6 @@ use roundhouse_proto::{
     CaseResult, Clip, EvaluationReport, Isolation, SessionEvent, SessionSettings, StopReason, TestSet, Usage,
     Verdict,
 };
-
 use roundhouse_tests::model_server::sessions::{Sessions, answering_sessions};
 use roundhouse_tests::model_server::{ModelServer, Reply, Request, ScriptedResponse};
 use roundhouse_worker::generate::prompts::PromptTemplates;
@@ -108,7 +107,7 @@ async fn run_sessions(server: &ModelServer) -> (Vec<StopReason>, Usage, u32) {
         name: "test".parse().unwrap(),
         url: server.url().parse().unwrap(),
         key: None,
-        api: roundhouse_runtime::endpoint::ApiFormat::Chat,
+        api: roundhouse_proto::ApiFormat::Chat,
     };
     let retries = RetryLimits {
         wait_first: Duration::from_millis(1),

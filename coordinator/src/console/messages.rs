@@ -7,24 +7,21 @@ use std::path::Path;
 
 use roundhouse_core::views::status::{RunState, StallReason};
 use roundhouse_core::views::summary::{ProblemOutcome, RunSummary};
-use roundhouse_proto::amounts::{counted, plural};
-use roundhouse_proto::{Audit, FinishReason, Language, StopReason};
-use roundhouse_runtime::endpoint::ApiFormat;
-use roundhouse_runtime::log::{self, Message};
-
 use roundhouse_dataset::quarantine::QuarantineError;
 use roundhouse_dataset::samples::SamplesError;
 use roundhouse_dataset::{DatasetError, LoadedDataset, RowWarning, SelectionError};
+use roundhouse_proto::amounts::{counted, plural};
+use roundhouse_proto::{ApiFormat, Audit, FinishReason, Language, StopReason};
 use roundhouse_results::analysis::failures::last_answer_of_coder;
 use roundhouse_results::files::recording::RecordingStats;
 use roundhouse_results::files::recording::playback::PlaybackError;
 use roundhouse_results::files::results_copy::ResultsCopy;
 use roundhouse_results::files::run_dir::error::RunDirError;
-use roundhouse_results::model::failures::FailureRemedy;
-use roundhouse_results::model::failures::{FailureSummary, FailureWarning};
+use roundhouse_results::model::failures::{FailureRemedy, FailureSummary, FailureWarning};
 use roundhouse_results::model::provenance::REFERENCE_MODEL;
 use roundhouse_results::model::summary::RepeatedCalls;
 use roundhouse_results::output::sentences::EN;
+use roundhouse_runtime::log::{self, Message};
 use roundhouse_storage::store::StoreError;
 use roundhouse_text::number::percent;
 

@@ -15,8 +15,10 @@ use std::sync::{Arc, OnceLock};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, Command, ValueEnum};
 use roundhouse_core::run::{ReportLanguage, RunFileSet};
-use roundhouse_proto::{ExtractionRule, FinalChoice, Language, RunId, Speaker, TesterMode};
-use roundhouse_runtime::endpoint::ApiFormat;
+use roundhouse_dataset::samples::SAMPLES_MAX;
+use roundhouse_proto::{ApiFormat, ExtractionRule, FinalChoice, Language, RunId, Speaker, TesterMode};
+use roundhouse_results::model::settings::{ResumeRule, resume_rule};
+use roundhouse_text::or_none::OrNone;
 use roundhouse_worker::llm::served::{ServeArgs, ServedModel};
 use serde_json::{Map, Value};
 
@@ -28,9 +30,6 @@ use crate::spec::args::selection::SelectionArgs;
 use crate::spec::endpoints::EndpointArgs;
 use crate::spec::model_servers::ModelServers;
 use crate::spec::presets::Preset;
-use roundhouse_dataset::samples::SAMPLES_MAX;
-use roundhouse_results::model::settings::{ResumeRule, resume_rule};
-use roundhouse_text::or_none::OrNone;
 
 /// If there are fewer concurrent sessions than this, the machine spends most of its time waiting for the model.
 const FEW_SESSIONS: u32 = 8;

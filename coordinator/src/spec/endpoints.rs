@@ -8,10 +8,11 @@ use std::path::PathBuf;
 
 use clap::Args;
 use roundhouse_core::limits::endpoint::named_after;
+use roundhouse_proto::ApiFormat;
 use roundhouse_proto::shell::shell_word;
 use roundhouse_runtime::endpoint::{
-    ANTHROPIC_ENDPOINT, ApiFormat, BASE_URL_ENDPOINT, BaseUrl, EndpointFlag, EndpointName, EndpointSetting,
-    GatherError, KeyFileFlag, ModelServer, NamedUrl, gather, vendor,
+    ANTHROPIC_ENDPOINT, BASE_URL_ENDPOINT, BaseUrl, EndpointFlag, EndpointName, EndpointSetting, GatherError,
+    KeyFileFlag, ModelServer, NamedUrl, gather, vendor,
 };
 
 /// The endpoint flags. They configure this machine, not the run.

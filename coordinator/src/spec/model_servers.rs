@@ -7,16 +7,15 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use roundhouse_proto::ApiFormat;
 use roundhouse_proto::shell::shell_word;
-use roundhouse_runtime::endpoint::{
-    ApiFormat, BaseUrl, EndpointName, KeySource, ModelServer, NamedUrl, gather,
-};
+use roundhouse_runtime::endpoint::{BaseUrl, EndpointName, KeySource, ModelServer, NamedUrl, gather};
+use roundhouse_storage::disk::if_found;
+use roundhouse_storage::private_file;
 use serde::{Deserialize, Serialize};
 
 use crate::console::exit_code;
 use crate::spec::endpoints::{EndpointArgs, conversation_api};
-use roundhouse_storage::disk::if_found;
-use roundhouse_storage::private_file;
 
 /// The name of the file in the run's data directory.
 const FILE: &str = "model-servers.json";

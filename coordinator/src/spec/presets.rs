@@ -7,15 +7,17 @@ mod checks;
 
 use clap::ValueEnum;
 use roundhouse_dataset::benchmark::protocol::BenchmarkProtocol;
-use roundhouse_proto::{Completion, GenerationMethod, RepeatRules, Sampling, SessionSettings, TesterMode};
-use roundhouse_runtime::endpoint::ApiFormat;
+use roundhouse_proto::{
+    ApiFormat, Completion, GenerationMethod, RepeatRules, Sampling, SessionSettings, TesterMode,
+};
+use roundhouse_results::files::recording::RecordedSettings;
+
+use crate::spec::args::SpecArgs;
 
 pub use self::checks::{
     check, check_infill, check_prefill, check_protocol, check_round_tests, check_stop, check_tagged_prompt,
     runs_tests,
 };
-use crate::spec::args::SpecArgs;
-use roundhouse_results::files::recording::RecordedSettings;
 
 /// A named set of settings that reproduces a known experiment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

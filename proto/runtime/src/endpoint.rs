@@ -10,16 +10,14 @@ use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use roundhouse_proto::is_default;
 use roundhouse_proto::link::{ENDPOINT_NAME_BYTES_MAX, endpoint_of, is_endpoint_name};
+use roundhouse_proto::{ApiFormat, is_default};
 use serde::{Deserialize, Serialize};
 use url::Url;
 
 use crate::address::is_this_host;
 
 pub use gather::{GatherError, gather};
-pub use roundhouse_proto::api_format::ApiFormat;
-
 /// The name of the endpoint that `--base-url` configures.
 pub const BASE_URL_ENDPOINT: &str = "openai";
 

@@ -1,6 +1,6 @@
 //! Tests how a run's API is chosen: from the environment, on a cluster, and when the server requires a different API.
 
-use roundhouse_runtime::endpoint::ApiFormat;
+use roundhouse_proto::ApiFormat;
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::sessions::Sessions;
 use roundhouse_tests::model_server::{ModelServer, Reply, Request, ScriptedResponse};

@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 
-use roundhouse_runtime::endpoint::ApiFormat;
+use roundhouse_proto::ApiFormat;
 use roundhouse_tests::model_server::{
     ModelServer, ReasoningVisibility, Reply, ScriptedResponse, ServerFault, Tokens,
 };

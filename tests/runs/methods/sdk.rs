@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use roundhouse_runtime::endpoint::ApiFormat;
+use roundhouse_proto::ApiFormat;
 use roundhouse_tests::model_server::{ModelServer, ScriptedResponse};
 use roundhouse_tests::skip::Need;
 use roundhouse_tests::{TestDir, host, workspace};

@@ -1,6 +1,6 @@
 //! The behaviour that differs between the model APIs. The default implementations follow OpenAI.
 
-use roundhouse_runtime::endpoint::ApiFormat;
+use roundhouse_proto::ApiFormat;
 use serde_json::{Value, json};
 
 use super::{Reply, Request, ScriptedResponse, ServerFault, chat, completions, messages, responses};

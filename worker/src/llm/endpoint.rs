@@ -8,13 +8,13 @@ use std::path::PathBuf;
 
 use reqwest::RequestBuilder;
 use reqwest::header::AUTHORIZATION;
-pub use roundhouse_runtime::endpoint::EndpointName;
-use roundhouse_runtime::endpoint::{
-    ApiFormat, BaseUrl, EndpointSetting, KeyFileFlag, KeySource, ModelServer, NamedUrl,
-};
+use roundhouse_proto::ApiFormat;
+use roundhouse_runtime::endpoint::{BaseUrl, EndpointSetting, KeyFileFlag, KeySource, ModelServer, NamedUrl};
 
 use crate::llm::CallKind;
 use crate::llm::key::{ApiKey, KeyFile, KeyFileError, KeyFormat};
+
+pub use roundhouse_runtime::endpoint::EndpointName;
 
 /// A model server and its API key.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -142,7 +142,7 @@ fn http_client(endpoints: &[Endpoint]) -> Result<Client, reqwest::Error> {
 mod tests {
     #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
-    use roundhouse_runtime::endpoint::ApiFormat;
+    use roundhouse_proto::ApiFormat;
 
     use super::*;
     use crate::llm::remote::DeliveryMode;

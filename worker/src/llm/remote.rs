@@ -11,11 +11,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use active_call::ActiveCall;
+use adaptation::RequestAdaptation;
+use fault::{OutageCause, RequestFailure};
 use parking_lot::Mutex;
 use reqwest::Client;
-use roundhouse_proto::Usage;
 use roundhouse_proto::link::endpoint_of;
-use roundhouse_runtime::endpoint::{ApiFormat, BaseUrl};
+use roundhouse_proto::{ApiFormat, Usage};
+use roundhouse_runtime::endpoint::BaseUrl;
 use roundhouse_runtime::log::Message;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -40,12 +43,9 @@ mod request;
 mod tests;
 mod tool_calls;
 
-use active_call::ActiveCall;
-use adaptation::RequestAdaptation;
 pub use calls::{EndpointMetrics, RequestOutcome};
 pub use check::{ModelCheckError, check};
 pub use exchange::TryTimeouts;
-use fault::{OutageCause, RequestFailure};
 pub use request::DeliveryMode;
 
 /// The maximum number of models in an endpoint's cache of request adjustments. The cache is cleared when this number is

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use roundhouse_judge::isolation::{EXIT_REFUSED, IsolationFlags};
-use roundhouse_proto::{Language, Role};
-use roundhouse_runtime::endpoint::{ApiFormat, KeySource, ModelServer};
+use roundhouse_proto::{ApiFormat, Language, Role};
+use roundhouse_runtime::endpoint::{KeySource, ModelServer};
 use roundhouse_worker::external::InstalledMethod;
 use tokio::process::{Child, Command};
 use tokio::sync::watch;

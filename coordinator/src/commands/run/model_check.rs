@@ -2,13 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use roundhouse_proto::Completion;
-use roundhouse_runtime::endpoint::{ANTHROPIC_ENDPOINT, ApiFormat, BASE_URL_ENDPOINT, EndpointName};
-use roundhouse_worker::llm::CallKind;
+use roundhouse_proto::{ApiFormat, Completion};
+use roundhouse_runtime::endpoint::{ANTHROPIC_ENDPOINT, BASE_URL_ENDPOINT, EndpointName};
 use roundhouse_worker::llm::endpoint::{Endpoint, EndpointError, with_keys};
 use roundhouse_worker::llm::models::{self, ModelClients};
-use roundhouse_worker::llm::protocol;
 use roundhouse_worker::llm::remote::{CallOptions, DeliveryMode, ModelCheckError};
+use roundhouse_worker::llm::{CallKind, protocol};
 
 use crate::console::exit_code;
 use crate::console::messages::{BASE_MODEL_HINT, in_backticks, warning};

@@ -11,11 +11,11 @@ use roundhouse_core::record::{JobOutcome, JobRecord};
 use roundhouse_core::run::{ModelAt, RunSpec};
 use roundhouse_judge::language::Toolchain;
 use roundhouse_proto::shell::shell_path;
-use roundhouse_proto::{JobKind, Language};
+use roundhouse_proto::{ApiFormat, JobKind, Language};
 use roundhouse_results::files::recording;
 use roundhouse_results::files::run_dir::RunDir;
 use roundhouse_results::output::sentences::Texts;
-use roundhouse_runtime::endpoint::{ApiFormat, BASE_URL_ENDPOINT};
+use roundhouse_runtime::endpoint::BASE_URL_ENDPOINT;
 use roundhouse_storage::data_dir::state_dir_of;
 
 use super::foreground::{self, ForegroundRun};

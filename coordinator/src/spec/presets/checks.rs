@@ -4,11 +4,10 @@ use roundhouse_dataset::InfillFormat;
 use roundhouse_dataset::benchmark::protocol::{BenchmarkProtocol, CODER};
 use roundhouse_proto::wire::STOPS_MAX;
 use roundhouse_proto::{
-    ExtractionRule, FinalChoice, GenerationMethod, PromptSet, SessionSettings, Speaker, TesterMode,
+    ApiFormat, ExtractionRule, FinalChoice, GenerationMethod, PromptSet, SessionSettings, Speaker, TesterMode,
 };
 use roundhouse_results::files::recording::RecordedSettings;
 use roundhouse_results::model::provenance::REFERENCE_MODEL;
-use roundhouse_runtime::endpoint::ApiFormat;
 
 use crate::console::exit_code;
 use crate::spec::args::SpecArgs;

@@ -1,9 +1,11 @@
 //! Combines flags and environment variables into a list of servers. The caller supplies both, so this module performs
 //! no I/O.
 
+use roundhouse_proto::ApiFormat;
+
 use super::{
-    ApiFormat, BASE_URL_ENDPOINT, BaseUrl, EndpointName, EndpointSetting, KeyFileFlag, KeySource,
-    ModelServer, NamedUrl, ParseBaseUrlError, VENDORS, vendor,
+    BASE_URL_ENDPOINT, BaseUrl, EndpointName, EndpointSetting, KeyFileFlag, KeySource, ModelServer, NamedUrl,
+    ParseBaseUrlError, VENDORS, vendor,
 };
 
 /// An error from combining flags and environment variables into a list of servers.

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use roundhouse_proto::amounts::plural;
 use roundhouse_proto::link::CallEnd;
-use roundhouse_proto::{Failure, FailureClass, FinishReason, Usage};
-use roundhouse_runtime::endpoint::ApiFormat;
+use roundhouse_proto::{ApiFormat, Failure, FailureClass, FinishReason, Usage};
 use tokio::time::Instant;
 
 use super::adaptation::OptionalParameter;

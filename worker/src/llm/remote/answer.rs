@@ -326,7 +326,7 @@ mod tests {
     use super::*;
 
     fn chat() -> &'static dyn WireFormat {
-        super::super::format::of(roundhouse_runtime::endpoint::ApiFormat::Chat)
+        super::super::format::of(roundhouse_proto::ApiFormat::Chat)
     }
 
     fn answer(pieces: &[Value]) -> Result<ServerAnswer, RequestFailure> {

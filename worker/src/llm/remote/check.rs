@@ -7,9 +7,9 @@
 use std::time::Duration;
 
 use reqwest::{Client, RequestBuilder, Response};
-use roundhouse_proto::Sampling;
 use roundhouse_proto::amounts::counted;
-use roundhouse_runtime::endpoint::{ApiFormat, BaseUrl};
+use roundhouse_proto::{ApiFormat, Sampling};
+use roundhouse_runtime::endpoint::BaseUrl;
 use serde_json::Value;
 use tokio::time::timeout;
 

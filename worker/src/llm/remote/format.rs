@@ -13,7 +13,7 @@ mod responses;
 mod tests;
 
 use reqwest::RequestBuilder;
-use roundhouse_runtime::endpoint::ApiFormat;
+use roundhouse_proto::ApiFormat;
 use serde_json::{Map, Value};
 
 use super::RequestFailure;

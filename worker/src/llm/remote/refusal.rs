@@ -5,7 +5,8 @@
 
 use std::time::Duration;
 
-use roundhouse_runtime::endpoint::ApiFormat;
+use roundhouse_proto::ApiFormat;
+use rules::{FLEX_UNAVAILABLE, GROQ_CUT_OFF, RULES, WEB_PAGE};
 use serde_json::{Map, Value};
 
 use super::adaptation::OptionalParameter;
@@ -15,7 +16,6 @@ mod rules;
 mod tests;
 mod tokens;
 
-use rules::{FLEX_UNAVAILABLE, GROQ_CUT_OFF, RULES, WEB_PAGE};
 #[cfg(test)]
 pub(super) use tests::documented::DOCUMENTED;
 

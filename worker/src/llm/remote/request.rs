@@ -3,8 +3,8 @@
 
 use reqwest::header::{ACCEPT, CONTENT_TYPE};
 use reqwest::{Client, RequestBuilder};
+use roundhouse_proto::ApiFormat;
 use roundhouse_proto::wire::PARAMETERS_MAX_BYTES;
-use roundhouse_runtime::endpoint::ApiFormat;
 use serde_json::Value;
 
 use super::adaptation::{OptionalParameter, RequestAdaptation};

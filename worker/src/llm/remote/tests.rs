@@ -10,8 +10,7 @@ mod waits;
 
 use std::sync::Arc;
 
-use roundhouse_proto::{FailureClass, FinishReason, Usage};
-use roundhouse_runtime::endpoint::ApiFormat;
+use roundhouse_proto::{ApiFormat, FailureClass, FinishReason, Usage};
 use roundhouse_tests::model_server::{
     ModelServer, Reply as Scripted, ScriptedResponse, Tokens, UsageDialect,
 };

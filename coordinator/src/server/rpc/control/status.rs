@@ -3,15 +3,14 @@
 use roundhouse_core::limits::pricing::{BudgetUnit, Money};
 use roundhouse_core::views::status::{PauseCause, RunState, RunView, StallReason, WorkerView};
 use roundhouse_proto::wire::{REASON_MAX_BYTES, split_languages, v1};
-use roundhouse_proto::{Language, Role};
+use roundhouse_proto::{ApiFormat, Language, Role};
+use roundhouse_results::model::moment;
 use roundhouse_runtime::access::CredentialRole;
-use roundhouse_runtime::endpoint::ApiFormat;
+use roundhouse_storage::registry::UnreadableRun;
+use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
 use super::owners::of_owner;
 use crate::server::CoordinatorUrl;
-use roundhouse_results::model::moment;
-use roundhouse_storage::registry::UnreadableRun;
-use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
 /// Converts a run's status to its wire form. If `url` gives the address of a running coordinator, the result includes
 /// warnings, with hints that suggest commands to run against that coordinator.

@@ -2,7 +2,7 @@
 //!
 //! For each row of the table, `tests::documented` has at least one example from a vendor's documentation.
 
-use roundhouse_runtime::endpoint::ApiFormat;
+use roundhouse_proto::ApiFormat;
 
 use super::RefusalKind;
 

@@ -1,9 +1,10 @@
 //! Test data for the table in `rules`: the error responses that vendors document, each with its expected meaning.
 
-use roundhouse_runtime::endpoint::ApiFormat;
+use roundhouse_proto::ApiFormat;
 
 use super::OptionalParameter;
-use super::RefusalKind::{self, *};
+use super::RefusalKind;
+use super::RefusalKind::*;
 
 /// A documented refusal: the vendor, the status, the body, and the expected meaning.
 pub(in crate::llm::remote) type DocumentedRefusal = (&'static str, u16, &'static str, RefusalKind);
