@@ -13,6 +13,7 @@ mod exporting;
 mod failures;
 mod finding;
 mod host;
+mod identity;
 mod judging;
 mod languages;
 mod large_data;

@@ -43,6 +43,11 @@ impl RunId {
         id.copy_from_slice(&digest.0[..16]);
         Self(uuid::Builder::from_custom_bytes(id).into_uuid())
     }
+
+    /// Whether the id was derived from a digest, and is not a random one.
+    pub fn is_of_digest(self) -> bool {
+        self.0.get_version() == Some(uuid::Version::Custom)
+    }
 }
 
 uuid_id! {

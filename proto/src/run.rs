@@ -1,4 +1,4 @@
-//! The parts of a run's specification that both programs use. They are stored, and hashed into run ids.
+//! The parts of a run's specification that both programs use. They are stored, and hashed into fingerprints.
 
 pub mod benchmark;
 pub mod category;

@@ -186,6 +186,14 @@ pub enum GenerationMethod {
 }
 
 impl GenerationMethod {
+    /// Whether the method has rounds, in which the coder revises its program.
+    pub fn has_rounds(self) -> bool {
+        match self {
+            Self::SelfCollaboration | Self::CoderTester | Self::SelfRepair | Self::SelfDebug => true,
+            Self::Direct | Self::AnalystCoder | Self::ChainOfThought => false,
+        }
+    }
+
     /// If this method runs tests without a tester model, returns the only tester mode that the method allows.
     pub fn only_tester(self) -> Option<TesterMode> {
         match self {
@@ -339,6 +347,12 @@ impl SessionSettings {
             Language::Python3 => self.comparator.language().unwrap_or(self.language),
             language => language,
         }
+    }
+
+    /// Whether a session can run tests while it generates.
+    pub fn runs_tests(&self) -> bool {
+        let only_reads = (self.tester, self.final_choice) == (TesterMode::Review, FinalChoice::Last);
+        self.external.is_some() || (self.method.has_rounds() && self.max_rounds > 1 && !only_reads)
     }
 
     /// The name of the built-in or external method.

@@ -233,7 +233,7 @@ pub fn code_of(test: &str) -> &str {
     line.map_or(test, |at| &test[at + PROGRAM_LINE.len()..])
 }
 
-/// The JSON representation of a task type. Run ids depend on it.
+/// The JSON representation of a task type.
 ///
 /// An older release rejects newer variants, so it never judges a test without the harness or separate process that the
 /// test requires. However, an older release would ignore an unknown key in an object that also has the key `function`.

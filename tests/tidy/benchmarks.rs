@@ -129,3 +129,19 @@ fn other_files(dir: &Path, found: &mut Vec<PathBuf>) {
         }
     }
 }
+
+#[test]
+fn edits_to_harnesses_are_declared() {
+    let mut listing = std::process::Command::new("sh");
+    listing.args(["-c", "sha256sum */*.py"]).env("LC_ALL", "C");
+    let found = listing
+        .current_dir(workspace().join("proto/dataset/benchmarks"))
+        .output()
+        .unwrap();
+    assert_eq!(
+        String::from_utf8_lossy(&found.stdout),
+        include_str!("harnesses.sha256"),
+        "if the edit can change a verdict, raise `harness_revision` in each benchmark that uses the file; otherwise add it \
+         to `EDITED_HARNESSES`. Then update tests/tidy/harnesses.sha256"
+    );
+}

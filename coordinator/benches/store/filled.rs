@@ -158,6 +158,7 @@ fn run_record(spec: Digest) -> RunRecord {
         rooms: Vec::new(),
         is_restored: false,
         defers_judging: false,
+        awaits_source: false,
         continued_group: None,
         owner: None,
         run: RUN,

@@ -104,6 +104,8 @@ pub struct Coordinator {
     pub(crate) leases: LeaseTable,
     /// Runs that a user paused.
     pub(crate) paused: BTreeSet<RunId>,
+    /// Runs that have yet to copy the sessions of their sources.
+    pub(crate) awaiting_source: BTreeSet<RunId>,
     pub(crate) pending_cancels: PendingCancels,
     pub(crate) limiter: CallLimiter,
     /// The operator's limits on the calls to each model.
@@ -194,6 +196,9 @@ impl Coordinator {
                 if run.record.pause.is_some() {
                     coordinator.paused.insert(run.spec.run);
                 }
+                if run.record.awaits_source {
+                    coordinator.awaiting_source.insert(run.spec.run);
+                }
                 run.generation_end_reported = run.is_over();
                 run.verdicts_reported = run.is_over();
                 let reports = PendingFile::Reports { run: run.spec.run };
@@ -270,6 +275,7 @@ impl Coordinator {
         }
         self.send_shares(effects);
         self.check_pauses(now, effects);
+        self.check_sources(now, effects);
         self.dispatch(now, effects);
         self.answer_calls(now, effects);
     }

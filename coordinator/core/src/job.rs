@@ -162,6 +162,7 @@ impl Job {
             worker,
             attempt: self.attempts,
             answered_unix_s: Some(now.wall.unix_us.div_euclid(1_000_000)),
+            is_copied: false,
         })
     }
 

@@ -81,6 +81,9 @@ pub struct RunRecord {
     /// Whether the run's final programs wait to be judged on another machine. Older releases ignore this, and judge them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub defers_judging: bool,
+    /// Whether the run has yet to copy the sessions of [`crate::run::RunSpec::source`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub awaits_source: bool,
     /// Who submitted the run. None for `coordinator run`, for a run of an older release, and for a client that has
     /// neither a credential nor a user name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -227,6 +230,9 @@ pub struct AnswerOrigin {
     /// depend on the time of day. Absent in records from release 0.1.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub answered_unix_s: Option<i64>,
+    /// Whether the answer was copied from the run's source, which has paid for it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_copied: bool,
 }
 
 /// The stored record of a session event, numbered within its job.

@@ -1,6 +1,7 @@
 //! The specification of a run: fixed at submission, stored once, never changed.
 
 mod benchmark;
+pub mod fingerprint;
 mod tagged;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -191,6 +192,15 @@ pub struct CallSettings {
     pub budget_group: Option<String>,
 }
 
+/// The run whose answers another run judges.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RunSource {
+    /// The run's id.
+    pub run: RunId,
+    /// The name by which users know the run: its short id on a fleet, or else the name of its directory.
+    pub name: String,
+}
+
 /// The highest run priority. The lowest is `-PRIORITY_MAX`.
 pub const PRIORITY_MAX: i8 = 100;
 
@@ -251,6 +261,9 @@ pub struct RunSpec {
     /// An earlier run of the same experiment, whose budget this run shares. Older coordinators refuse this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub continues: Option<RunId>,
+    /// The run whose answers this run judges again. Older coordinators refuse this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<RunSource>,
     /// Difficulty and tags, keyed by 1-based data set row. Problems with neither are omitted.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub categories: BTreeMap<u32, ProblemCategory>,
@@ -284,6 +297,7 @@ impl RunSpec {
             calls: CallSettings::default(),
             parent: None,
             continues: None,
+            source: None,
             categories: BTreeMap::new(),
             problems: Vec::new(),
         }

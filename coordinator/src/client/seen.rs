@@ -99,6 +99,9 @@ pub struct SeenRun {
     /// The warning, with its hint, that unusually many samples of an unfinished run have failed early.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub failure_warning: String,
+    /// The `--name` of the run, or `None` if the coordinator is too old to report it.
+    #[serde(skip)]
+    pub subdirectory: Option<String>,
 }
 
 fn state_and_reason<S: Serializer>(state: &RunState, serializer: S) -> Result<S::Ok, S::Error> {
@@ -229,6 +232,7 @@ impl TryFrom<v1::RunStatus> for SeenRun {
             spec: fields.digest("spec", &status.spec)?,
             started_unix_s: status.started_unix_s,
             unwritten: reason(&status.unwritten),
+            subdirectory: status.subdirectory,
             failure_warning: hinted_lines(&status.failure_warning, REASON_CHARS_MAX),
         })
     }
@@ -256,6 +260,7 @@ fn state_of(status: &v1::RunStatus) -> Option<RunState> {
             let cause = match status.pause_cause() {
                 v1::PauseCause::User => PauseCause::User,
                 v1::PauseCause::NoModel => PauseCause::NoModel,
+                v1::PauseCause::Source => PauseCause::Source,
                 v1::PauseCause::BudgetDollars => PauseCause::Budget(BudgetUnit::Dollars),
                 v1::PauseCause::BudgetTokens => PauseCause::Budget(BudgetUnit::Tokens),
                 v1::PauseCause::Unspecified => pause_cause_of_older_coordinator(status),

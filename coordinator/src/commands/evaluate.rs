@@ -1,8 +1,6 @@
 //! `coordinator evaluate`: judges existing programs the same way that `coordinator run` judges generated ones, and
 //! writes the same files.
 
-use std::fs::File;
-use std::io::BufReader;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -10,17 +8,15 @@ use anyhow::Context as _;
 use clap::{Args, Parser};
 use roundhouse_dataset::LoadedDataset;
 use roundhouse_dataset::samples::SampleSet;
-use roundhouse_proto::shell::shell_path;
 use roundhouse_proto::{GenerationMethod, Language};
-use roundhouse_results::files::summary::SUMMARY_FILE;
-use roundhouse_results::model::summary::SummaryDocument;
 use roundhouse_results::output::export::samples::rows_of_summary;
 use roundhouse_runtime::address::AddressList;
+use roundhouse_storage::data_dir::STATE_DIR;
 
 use crate::client::block_on;
 use crate::commands::submit;
 use crate::commands::submit::SubmitArgs;
-use crate::console::messages::{hint, warning};
+use crate::console::messages::warning;
 use crate::spec::args::judging::{HostArgs, JudgingArgs};
 use crate::spec::args::method::MethodChoice;
 use crate::spec::args::selection::SelectionArgs;
@@ -79,7 +75,10 @@ pub struct EvaluateArgs {
         help_heading = "Problems and samples"
     )]
     resume: Option<PathBuf>,
-    /// Model name to show in the reports [default: the name of the samples file]
+    /// Also judge the program of each round, if `--samples` is the directory of a local run
+    #[arg(long, conflicts_with_all = ["model", "coordinator", "access"], help_heading = "Problems and samples")]
+    evaluate_rounds: bool,
+    /// Model name to show in the reports [default: a run's own model, or the name of the samples file]
     #[arg(long, value_name = "NAME", help_heading = "Output")]
     model: Option<String>,
     /// Which problems to judge.
@@ -136,9 +135,9 @@ pub struct EvaluateArgs {
 
 /// A parser for another command's flags, used to obtain their default values.
 #[derive(Debug, Parser)]
-struct DefaultFlags<T: Args> {
+pub(super) struct DefaultFlags<T: Args> {
     #[command(flatten)]
-    flags: T,
+    pub(super) flags: T,
 }
 
 /// Judges the programs.
@@ -163,13 +162,9 @@ pub fn run(args: &EvaluateArgs) -> anyhow::Result<ExitCode> {
 
 /// Judges the samples at `path` in a new run.
 fn judge_samples(args: &EvaluateArgs, path: &Path, mut run: RunArgs) -> anyhow::Result<ExitCode> {
-    let summary = File::open(path.join(SUMMARY_FILE)).map(BufReader::new);
-    if summary.is_ok_and(|file| SummaryDocument::read(file).is_ok_and(|summary| summary.unjudged)) {
-        hint!(
-            "to keep this run's model, tokens and cost, use `coordinator evaluate --run {}`",
-            shell_path(path)
-        );
-    }
+    let is_run = path.join(STATE_DIR).exists() && args.model.is_none();
+    run.source = (is_run || args.evaluate_rounds).then(|| path.to_owned());
+    run.spec.evaluate_rounds = args.evaluate_rounds;
     let benchmark = BenchmarkChoice::of_flag(args.benchmark.as_deref())?;
     let protocol = benchmark.as_ref().and_then(BenchmarkChoice::protocol);
     let given = |loaded: &LoadedDataset| {

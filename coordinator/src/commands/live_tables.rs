@@ -64,7 +64,7 @@ pub(super) fn waits(words: &PageTexts, details: &v1::RunDetails) -> Vec<String> 
         let first = jobs.first.as_ref()?;
         let why = match &*first.state {
             "queued" => words.slots_busy,
-            "awaits-all-sessions" => words.awaits_generation,
+            "awaits-all-sessions" | "awaits-source" => words.awaits_generation,
             "one-at-a-time" => words.one_at_a_time,
             _ => first
                 .details

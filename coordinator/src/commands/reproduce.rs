@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, bail};
-use clap::Args;
+use clap::{Args, Parser as _};
+use roundhouse_core::run::fingerprint::RunFingerprints;
 use roundhouse_dataset::Benchmark;
 use roundhouse_dataset::bundled::{self, BUNDLED};
 use roundhouse_proto::Digest;
@@ -16,12 +17,18 @@ use roundhouse_text::quote::quoted;
 use roundhouse_worker::external::InstalledMethod;
 use roundhouse_worker::generate::prompts;
 
+use super::evaluate::DefaultFlags;
 use super::saved_runs::read_summary;
+use super::submit::templates;
 use crate::client::table::print;
 use crate::console::exit_code::usage;
 use crate::console::messages::{note, warning};
 use crate::hub::Hub;
+use crate::server::driver::stamp;
+use crate::spec::args::SpecArgs;
 use crate::spec::benchmark::{BenchmarkChoice, has_manifest, split};
+use crate::spec::build::RunPlan;
+use crate::spec::inputs::RunInputs;
 use crate::spec::protocol;
 
 /// Arguments of `coordinator reproduce`.
@@ -179,8 +186,60 @@ fn command_args(args: &ReproduceArgs, recipe: &RunRecipe) -> anyhow::Result<Vec<
         }
     }
     command_args.extend(recipe.flags.iter().cloned());
+    if choice.is_some_and(|choice| {
+        choice.directory.is_some() && (args.run || !choice.needs_download(&args.problems))
+    }) {
+        match edited_parts(recipe, &command_args) {
+            Ok(parts) if parts.is_empty() => {}
+            Ok(parts) => warning!(
+                "these parts of the benchmark have changed since the run: {}",
+                parts.join(", ")
+            ),
+            Err(error) => note!("it is unknown whether the benchmark has changed since the run: {error:#}"),
+        }
+    }
     command_args.insert(0, command.to_owned());
     Ok(command_args)
+}
+
+/// Returns the parts of the fingerprints that no flag restores, and that `flags` now give another value.
+fn edited_parts(recipe: &RunRecipe, flags: &[String]) -> anyhow::Result<Vec<&'static str>> {
+    let recorded = recipe
+        .fingerprints
+        .as_ref()
+        .context("the release that made it recorded no fingerprints")?;
+    // The first flags say where the programs come from.
+    let flags = flags
+        .iter()
+        .map(String::as_str)
+        .skip_while(|flag| *flag != "--benchmark");
+    let args =
+        DefaultFlags::<SpecArgs>::try_parse_from(["run", "--model", "any"].into_iter().chain(flags))?.flags;
+    let inputs = RunInputs::of_fleet(&args, None)?;
+    let (loaded, origin) = inputs.load()?;
+    let plan = RunPlan::of(
+        &args,
+        &inputs,
+        templates(args.prompts.as_deref())?,
+        (&loaded, &origin),
+        None,
+    )?;
+    let current = RunFingerprints::of(&plan.build_spec(stamp())?.0);
+    let parts = [
+        "statements",
+        "base-prompts",
+        "test-cases",
+        "harness",
+        "checkers",
+        "separation",
+        "scores",
+    ];
+    let is_edited = |name: &&str| {
+        recorded
+            .part(name)
+            .is_some_and(|was| Some(was) != current.part(name))
+    };
+    Ok(parts.into_iter().filter(is_edited).collect())
 }
 
 /// Returns the path to pass to `--method`, after checking that the file is the run's external method.

@@ -12,6 +12,7 @@ mod proof;
 mod references;
 mod resumed;
 mod served;
+mod source_run;
 
 use std::io::Stdout;
 use std::path::Path;
@@ -30,6 +31,7 @@ use crate::client::table::print;
 use crate::client::{block_on, block_on_with};
 use crate::commands::host_check::{GENERATE_ONLY_HINT, HostRefused};
 use crate::commands::run::foreground::ForegroundRun;
+use crate::commands::run::source_run::SourceRun;
 use crate::commands::submit::templates;
 use crate::console::exit_code;
 use crate::console::messages::{hint, note};
@@ -37,7 +39,7 @@ use crate::console::{self, RunConsole};
 use crate::server::PersistentState;
 use crate::server::driver::stamp;
 use crate::spec::args::RunArgs;
-use crate::spec::build::{GivenSamples, RunPlan};
+use crate::spec::build::{GivenSamples, RunPlan, store_single_run};
 use crate::spec::endpoints::ConfiguredEndpoints;
 use crate::spec::environment;
 use crate::spec::estimate::RunEstimate;
@@ -250,6 +252,9 @@ async fn begin(
         proof::of_run(args, interpreter, &languages, &servers, args.data_dir.as_deref()).await?;
     }
     plan.announce(started);
+    if args.source.is_none() {
+        plan.announce_calls();
+    }
     if (args.dry_run || args.confirm_cost) && !confirmed(args, &plan)? {
         return Ok(ExitCode::SUCCESS);
     }
@@ -272,14 +277,25 @@ async fn begin(
     let name = name.unwrap_or_else(|| RunDir::name_at(started));
     let (run_dir, (spec, spec_blob)) = RunDir::create_named(&args.output_dir, &name, |dir| {
         let python = interpreter.as_ref().filter(|_| !args.generate_only);
-        let stored = store_run(plan, &servers, python, dir, elsewhere.as_ref(), started)?;
+        let stored = store_run(
+            plan,
+            &servers,
+            python,
+            args.source.as_deref(),
+            (dir, elsewhere.as_ref()),
+            started,
+        )?;
         experiment::check_planned(args, &stored.0).map(|()| stored)
     })?;
     drop((loaded, given));
     served::record(args, run_dir.path())?;
     let state = elsewhere.map_or_else(|| PersistentState::open(&run_dir.path().join(STATE_DIR)), Ok)?;
     inputs.warn_of_playback(&spec);
-    if args.runs_few_sessions(cores()) && spec.model_at != ModelAt::Offline {
+    let args = &RunArgs {
+        judge_only: spec.source.is_some(),
+        ..args.clone()
+    };
+    if args.runs_few_sessions(cores()) && spec.model_at != ModelAt::Offline && !args.judge_only {
         hint!("generation mostly waits for the network; to generate more samples at once, use `--workers N`");
     }
     print_loaded(&mut console, &spec, &run_dir)?;
@@ -308,8 +324,11 @@ fn check_recording(args: &RunArgs, external: Option<&ExternalMethod>) -> anyhow:
     }
 }
 
-/// Checks that every model of a new run is available on the model servers.
+/// Checks that every model of a new run is available on the model servers, unless the run has its answers already.
 async fn check_models(args: &RunArgs, inputs: &RunInputs, servers: &ModelServers) -> anyhow::Result<()> {
+    if args.source.is_some() {
+        return Ok(());
+    }
     let spec = &args.spec;
     served::wait(args, &inputs.model)?;
     let others = spec.model_for.iter().map(|own| own.model.as_str());
@@ -371,8 +390,8 @@ fn store_run(
     plan: RunPlan<'_>,
     servers: &ModelServers,
     python: Option<&PythonInstallation>,
-    dir: &Path,
-    elsewhere: Option<&PersistentState>,
+    source: Option<&Path>,
+    (dir, elsewhere): (&Path, Option<&PersistentState>),
     started: WallTimestamp,
 ) -> anyhow::Result<(RunSpec, Digest)> {
     let own = dir.join(STATE_DIR);
@@ -394,7 +413,17 @@ fn store_run(
     if let Some(method) = plan.args.method.file() {
         method_file::store(method, data_dir)?;
     }
-    plan.store(data_dir, &blobs, started)
+    let (mut spec, mut parts) = plan.build_spec(started)?;
+    let source = source
+        .map(|dir| SourceRun::of(dir, &mut spec, &mut parts))
+        .transpose()?;
+    let spec_blob = store_single_run(&spec, parts, data_dir, &blobs)?;
+    if let Some(source) = source.flatten() {
+        source
+            .copy_sessions(&spec, spec_blob, data_dir, &blobs)
+            .context("copy the answers")?;
+    }
+    Ok((spec, spec_blob))
 }
 
 /// Reports that loading has finished, and starts copying the console output to a log in the run directory.
@@ -432,7 +461,7 @@ fn confirm_cost(estimate: &str) -> anyhow::Result<bool> {
 /// Opens the state in a user-specified directory, which must not already contain a run.
 fn open_new_state(data_dir: &Path) -> anyhow::Result<PersistentState> {
     let state = PersistentState::open(data_dir)?;
-    if !state.stored.runs.is_empty() || single_run::submitted(data_dir, &state.blobs).is_ok() {
+    if !state.stored.runs.is_empty() || single_run::submitted(data_dir).is_ok() {
         return Err(exit_code::usage(format!(
             "`{}` contains the state of another run\n\
              hint: choose an empty or new directory with `--data-dir`",

@@ -235,9 +235,10 @@ async fn serve(args: &StartArgs) -> anyhow::Result<ExitCode> {
             .filter(|_| !args.describes_run)
             .unwrap_or_default(),
     };
-    let (blobs, mut server, mut term) = match state {
+    let (blobs, answered_n, mut server, mut term) = match state {
         StartingState::Embedded(state) => (
             state.blobs.clone(),
+            own_run::answered_n(&state.stored),
             CoordinatorServer::start_for_many(*state, setting(listener)).await?,
             None,
         ),
@@ -251,6 +252,7 @@ async fn serve(args: &StartArgs) -> anyhow::Result<ExitCode> {
             };
             (
                 state.blobs.clone(),
+                own_run::answered_n(&state.stored),
                 CoordinatorServer::start_for_many(state, setting(listener)).await?,
                 Some(term),
             )
@@ -295,7 +297,7 @@ async fn serve(args: &StartArgs) -> anyhow::Result<ExitCode> {
         ));
     }
     let own_run_id = match &mut own_run {
-        Some(own_run) => Some(own_run.identify(&server).await?),
+        Some(own_run) => Some(own_run.identify(&server, &blobs, &answered_n)?),
         None => None,
     };
     let mut submitting = match (own_run, server.submissions.clone()) {

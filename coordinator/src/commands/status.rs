@@ -399,6 +399,13 @@ pub(crate) fn next_step(client: &CoordinatorConnection, run: &SeenRun) -> Option
             let resume = client.command(&format!("resume {} {} MORE", brief(run.run), unit.flag()));
             Some(format!("to continue, raise the budget: `{resume}`"))
         }
+        RunState::Paused {
+            cause: PauseCause::Source,
+            ..
+        } => Some(format!(
+            "resume that run with `{}`, or cancel it, so that this run asks for the missing answers",
+            client.command("resume RUN")
+        )),
         // The warnings already explain what is wrong with the model or its key.
         RunState::Paused { .. } => Some(format!(
             "the run resumes automatically when a generation worker can use its model again; list the \

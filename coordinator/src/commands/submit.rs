@@ -1,10 +1,11 @@
 //! `coordinator submit`: submits a run to a coordinator. With `--wait`, it follows the run and prints the same output
 //! as `coordinator run`.
 //!
-//! The client reads and validates the problems, uploads the blobs and the specification, and then submits the run. The
-//! run id is a hash of the specification, so repeating the command refers to the same run, even if a response was lost.
+//! The client reads and validates the problems, uploads the blobs and the specification, and then submits the run. A
+//! repeated command finds its run by the fingerprints, even if a response was lost.
 
 mod experiment;
+pub(super) mod known_runs;
 mod method;
 mod progress;
 mod run_spec;
@@ -22,7 +23,8 @@ use serde::Serialize;
 use tonic::Code;
 use uuid::Uuid;
 
-pub use self::run_spec::{BuiltRun, build_run_spec, id_of, load_run_spec, templates};
+use self::known_runs::KnownRuns;
+pub use self::run_spec::{BuiltRun, build_run_spec, load_run_spec, templates};
 use crate::client::find::brief;
 use crate::client::follow::{RunFollower, to_the_end};
 use crate::client::owner::user_name;
@@ -55,7 +57,8 @@ const ROUNDS_MAX: u32 = 3;
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
 Repeating the same command does not start a second run: it finds the existing run, and follows it \
-if `--wait` is given. To start another run, use `--new`.
+if `--wait` is given. If only the judging has changed, a new run judges the same answers. To ask the model \
+again, use `--new`.
 
 
 Exit codes: 0 done · 1 error · 2 usage · 3 finished, but some problems have no verdict (with --wait) · 100 \
@@ -175,8 +178,8 @@ pub async fn submit(
     built.spec.priority = args.priority.unwrap_or(0);
     let subdirectory = args.name.as_deref().unwrap_or_default();
     if !args.new {
-        let exists = async |run| Ok(client.resolve(run).await?.known.is_some());
-        built.identify(subdirectory, "add `--new`", exists).await?;
+        let known = KnownRuns::fetch(&client, subdirectory, &[&built.spec]).await?;
+        known.identify(&mut built.spec, built.earlier, "add `--new`");
     }
     let BuiltRun { mut spec, parts, .. } = built;
     let submitted = upload_and_submit(&client, &mut spec, subdirectory, parts).await?;

@@ -14,9 +14,10 @@ use std::sync::{Arc, OnceLock};
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, Command, ValueEnum};
+use roundhouse_core::run::fingerprint::RunFingerprints;
 use roundhouse_core::run::{ReportLanguage, RunFileSet};
 use roundhouse_dataset::samples::SAMPLES_MAX;
-use roundhouse_proto::{ApiFormat, ExtractionRule, FinalChoice, Language, RunId, Speaker, TesterMode};
+use roundhouse_proto::{ApiFormat, ExtractionRule, FinalChoice, Language, Speaker, TesterMode};
 use roundhouse_results::model::settings::{ResumeRule, resume_rule};
 use roundhouse_text::or_none::OrNone;
 use roundhouse_worker::llm::served::{ServeArgs, ServedModel};
@@ -123,9 +124,12 @@ pub struct RunArgs {
     /// This needs no sandbox, unless the method runs tests between its rounds. `--method direct` runs none.
     #[arg(long, conflicts_with = "fail_under", help_heading = "Judging")]
     pub generate_only: bool,
-    /// Set by `evaluate --run`, which resumes a run but never calls its model.
+    /// Set if the run has all of its answers already, so that this command never calls its model.
     #[arg(skip)]
     pub judge_only: bool,
+    /// The directory of the run whose answers a new run judges.
+    #[arg(skip)]
+    pub source: Option<PathBuf>,
 
     /// Estimate calls, tokens, time and cost without starting the run
     ///
@@ -165,8 +169,8 @@ pub struct RunServer {
 pub struct ExperimentPart {
     /// The name of the run's directory.
     pub dir_name: String,
-    /// The hash of the settings and problems that the experiment expects the run to have.
-    pub id: RunId,
+    /// The fingerprints that the experiment expects the run to have.
+    pub fingerprints: RunFingerprints,
     /// The model's servers. They replace any that are stored, because the directory may come from another user.
     pub servers: ModelServers,
     /// The command that continues the experiment, and with it the run.

@@ -215,15 +215,17 @@ impl<'a> RunPlan<'a> {
         Ok(plan)
     }
 
-    /// Prints the range of the problems' contest dates, any departures from the benchmark's protocol, and the number of
-    /// model calls.
+    /// Prints the range of the problems' contest dates, and any departures from the benchmark's protocol.
     pub fn announce(&self, started: WallTimestamp) {
-        let spec = self.spec(started);
-        console::protocol::announce(&spec.data_set);
+        console::protocol::announce(&self.spec(started).data_set);
+    }
+
+    /// Prints the number of model calls.
+    pub fn announce_calls(&self) {
         if self.model_at != ModelAt::Offline {
             note!(
                 "{}",
-                estimate::calls(&spec.session, self.problems.len(), self.samples())
+                estimate::calls(&self.choices, self.problems.len(), self.samples())
             );
         }
     }
@@ -293,28 +295,6 @@ impl<'a> RunPlan<'a> {
             "problem `{}` {why}\nhint: leave out `--language`, or choose problems whose programs read standard input",
             unpacked.problem.source_id
         )))
-    }
-
-    /// Stores the blobs and the specification, and returns the specification with its digest. The last step writes the
-    /// digest to `data_dir`; from then on, [`submitted`] can find the run.
-    ///
-    /// # Errors
-    /// Fails if a blob cannot be stored.
-    pub fn store(
-        self,
-        data_dir: &Path,
-        blobs: &BlobStore,
-        started: WallTimestamp,
-    ) -> anyhow::Result<(RunSpec, Digest)> {
-        let (spec, mut parts) = self.build_spec(started)?;
-        if spec.only_judges() {
-            let programs = spec.problems.iter().flat_map(|problem| &problem.given);
-            let programs = programs.filter_map(|given| parts.take(&given.program));
-            blobs.put_pack(programs).context(STORE)?;
-        }
-        let spec_blob = store_with_parts(&spec, parts, blobs)?;
-        single_run::record(data_dir, spec_blob)?;
-        Ok((spec, spec_blob))
     }
 
     /// Builds the specification and its blobs. The run id is random.
@@ -541,6 +521,7 @@ impl<'a> RunPlan<'a> {
             benchmark: Some(BenchmarkRules {
                 name: named.name.clone(),
                 has_own_files: named.has_own_files,
+                has_own_harness: named.has_own_harness,
                 warning: named.warning.clone(),
                 environment: self.environment.clone(),
                 rules_of_variant: named.rules_of_variant.clone(),
@@ -590,6 +571,27 @@ impl<'a> RunPlan<'a> {
         spec.data_set.benchmark.get_or_insert_default().departures = departures;
         spec
     }
+}
+
+/// Stores the only run of `data_dir`, and returns the digest of its specification. The last step writes that digest to
+/// `data_dir`; from then on, [`single_run::submitted`] can find the run.
+///
+/// # Errors
+/// Fails if a blob cannot be stored.
+pub fn store_single_run(
+    spec: &RunSpec,
+    mut parts: BlobSpool,
+    data_dir: &Path,
+    blobs: &BlobStore,
+) -> anyhow::Result<Digest> {
+    if spec.only_judges() {
+        let programs = spec.problems.iter().flat_map(|problem| &problem.given);
+        let programs = programs.filter_map(|given| parts.take(&given.program));
+        blobs.put_pack(programs).context(STORE)?;
+    }
+    let spec_blob = store_with_parts(spec, parts, blobs)?;
+    single_run::record(data_dir, spec_blob)?;
+    Ok(spec_blob)
 }
 
 /// Stores a specification and its blobs, one at a time, and returns the specification's digest. Everything is durable

@@ -1,7 +1,7 @@
 //! Finds the run that an earlier release began for the same command.
 //!
-//! A run's id is a hash of its settings, so it changes when a benchmark's protocol is corrected. Repeating a command must
-//! not pay for its run again, so a command also looks for the id under [`BenchmarkProtocol::earlier`].
+//! A run's fingerprints change when its benchmark's protocol is corrected. Repeating a command must not pay for its run
+//! again, so a command also looks for that run under [`BenchmarkProtocol::earlier`].
 //!
 //! [`BenchmarkProtocol::earlier`]: roundhouse_dataset::benchmark::protocol::BenchmarkProtocol::earlier
 
@@ -42,7 +42,7 @@ impl EarlierSettings {
         })
     }
 
-    /// Returns the run that an earlier release made of the same flags as `current`. The caller computes its id.
+    /// Returns the run that an earlier release made of the same flags as `current`.
     pub fn run_for(&self, current: &RunSpec) -> RunSpec {
         let mut spec = current.clone();
         let (session, evaluation) = (&mut spec.session, &mut spec.evaluation);

@@ -89,17 +89,6 @@ pub struct RunEstimate {
     totals: [EstimatedTotals; 3],
 }
 
-/// Whether a method tests and repairs programs in rounds.
-pub fn has_rounds(method: GenerationMethod) -> bool {
-    match method {
-        GenerationMethod::SelfCollaboration
-        | GenerationMethod::CoderTester
-        | GenerationMethod::SelfRepair
-        | GenerationMethod::SelfDebug => true,
-        GenerationMethod::Direct | GenerationMethod::AnalystCoder | GenerationMethod::ChainOfThought => false,
-    }
-}
-
 /// Returns a sentence that states how many calls the run makes.
 pub fn calls(settings: &SessionSettings, problems: usize, samples: u32) -> String {
     let each = match &settings.external {
@@ -138,7 +127,7 @@ fn speakers(settings: &SessionSettings, rounds: u32) -> Vec<Speaker> {
         settings.method,
         GenerationMethod::SelfCollaboration | GenerationMethod::AnalystCoder
     );
-    let has_rounds = has_rounds(settings.method);
+    let has_rounds = settings.method.has_rounds();
     let rounds = if has_rounds { rounds } else { 1 };
     let mut speakers = Vec::new();
     speakers.extend(has_analyst.then_some(Speaker::Analyst));

@@ -16,7 +16,6 @@ use crate::spec::args::SpecArgs;
 
 pub use self::checks::{
     check, check_infill, check_prefill, check_protocol, check_round_tests, check_stop, check_tagged_prompt,
-    runs_tests,
 };
 
 /// A named set of settings that reproduces a known experiment.

@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::Context as _;
 use roundhouse_core::run::RunSpec;
 use roundhouse_proto::Digest;
-use roundhouse_storage::blobs::BlobStore;
+use roundhouse_storage::blobs::BLOBS_DIR;
 
 /// The file that holds the specification's digest, used until the store has a record of the run.
 const SUBMITTED_FILE: &str = "submitted";
@@ -22,16 +22,22 @@ pub fn submitted_blob(data_dir: &Path) -> Option<Digest> {
     text.trim_end().parse().ok()
 }
 
-/// Loads a run's specification and the specification's digest, for a run that has no record in the store yet.
+/// Loads a run's specification and the specification's digest. This needs neither a record nor the store's lock.
 ///
 /// # Errors
 /// Fails if the specification is missing or cannot be read.
-pub fn submitted(data_dir: &Path, blobs: &BlobStore) -> anyhow::Result<(RunSpec, Digest)> {
+pub fn submitted(data_dir: &Path) -> anyhow::Result<(RunSpec, Digest)> {
     let place = data_dir.join(SUBMITTED_FILE);
     let reading = || format!("read `{}`", place.display());
     let text = std::fs::read_to_string(&place).with_context(reading)?;
     let spec_blob: Digest = text.trim_end().parse().with_context(reading)?;
-    let spec = serde_json::from_slice(&blobs.read(&spec_blob)?).context("read the settings of the run")?;
+    let text = std::fs::read(spec_blob.path_in(&data_dir.join(BLOBS_DIR)))
+        .context("read the settings of the run")?;
+    anyhow::ensure!(
+        Digest::of(&text) == spec_blob,
+        "the settings of the run are damaged"
+    );
+    let spec = serde_json::from_slice(&text).context("read the settings of the run")?;
     Ok((spec, spec_blob))
 }
 

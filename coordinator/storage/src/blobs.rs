@@ -34,6 +34,8 @@ mod pieces;
 
 pub use pieces::{BlobReader, BlobWriter};
 
+/// The directory of the blobs in a data directory.
+pub const BLOBS_DIR: &str = "blobs";
 /// The maximum size of a blob, in bytes.
 pub const BLOB_BYTES_MAX: u64 = 1 << 30;
 
@@ -136,7 +138,7 @@ impl BlobStore {
     }
 
     fn open_with(data_dir: &Path, origin: Option<cache::BlobOrigin>) -> io::Result<Self> {
-        let dir = data_dir.join("blobs");
+        let dir = data_dir.join(BLOBS_DIR);
         let tmp = dir.join("tmp");
         create_private_dir(&tmp)?;
         for shard in 0..=u8::MAX {

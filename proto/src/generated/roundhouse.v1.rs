@@ -2193,6 +2193,9 @@ pub struct RunStatus {
     /// Who submitted the run; unset if unknown.
     #[prost(message, optional, tag = "53")]
     pub owner: ::core::option::Option<Owner>,
+    /// The `name` with which the run was submitted; unset from an older coordinator.
+    #[prost(string, optional, tag = "70")]
+    pub subdirectory: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// Asks for the details of a run.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2793,6 +2796,8 @@ pub enum PauseCause {
     BudgetDollars = 3,
     /// The run's token budget is exhausted.
     BudgetTokens = 4,
+    /// The run waits for the answers of another run, which has stopped.
+    Source = 5,
 }
 impl PauseCause {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -2806,6 +2811,7 @@ impl PauseCause {
             Self::NoModel => "PAUSE_CAUSE_NO_MODEL",
             Self::BudgetDollars => "PAUSE_CAUSE_BUDGET_DOLLARS",
             Self::BudgetTokens => "PAUSE_CAUSE_BUDGET_TOKENS",
+            Self::Source => "PAUSE_CAUSE_SOURCE",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -2816,6 +2822,7 @@ impl PauseCause {
             "PAUSE_CAUSE_NO_MODEL" => Some(Self::NoModel),
             "PAUSE_CAUSE_BUDGET_DOLLARS" => Some(Self::BudgetDollars),
             "PAUSE_CAUSE_BUDGET_TOKENS" => Some(Self::BudgetTokens),
+            "PAUSE_CAUSE_SOURCE" => Some(Self::Source),
             _ => None,
         }
     }

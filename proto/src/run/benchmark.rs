@@ -38,6 +38,12 @@ pub struct BenchmarkRules {
     /// Whether the run uses the variant's own files, so that `name` is enough to find them.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_own_files: bool,
+    /// Whether a user's benchmark directory supplies the harness. Any edit to it may change verdicts.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_own_harness: bool,
+    /// The number of edits to a built-in harness that have changed verdicts.
+    #[serde(skip_serializing_if = "crate::is_default")]
+    pub harness_revision: u32,
     /// A caveat for anyone who reads this variant's scores.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,

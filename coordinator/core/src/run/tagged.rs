@@ -2,7 +2,7 @@
 //!
 //! Older releases ignore unknown fields, so they would resume a base model's run as if it used a chat model. To prevent
 //! this, any part of the specification that uses a newer feature is stored as the array `[TAG, PART]`, which older
-//! releases reject. All other parts are stored unchanged, so runs without these features keep their ids.
+//! releases reject. All other parts are stored unchanged, so older releases can read runs without these features.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -98,9 +98,26 @@ impl Coordinator {
             match (&run.idle, is_leased) {
                 (Some(IdleReason::Paused), true) => run.resume(now),
                 (Some(IdleReason::Paused), false)
-                | (None | Some(IdleReason::NoModel(_) | IdleReason::Budget | IdleReason::Unjudged), true) => {
-                }
-                (None | Some(IdleReason::NoModel(_) | IdleReason::Budget | IdleReason::Unjudged), false) => {
+                | (
+                    None
+                    | Some(
+                        IdleReason::NoModel(_)
+                        | IdleReason::Budget
+                        | IdleReason::Unjudged
+                        | IdleReason::Source,
+                    ),
+                    true,
+                ) => {}
+                (
+                    None
+                    | Some(
+                        IdleReason::NoModel(_)
+                        | IdleReason::Budget
+                        | IdleReason::Unjudged
+                        | IdleReason::Source,
+                    ),
+                    false,
+                ) => {
                     run.suspend(IdleReason::Paused, now);
                     self.write_files(PendingFile::Reports { run: id }, effects);
                 }

@@ -4,6 +4,7 @@
 //! anything itself.
 
 mod calls;
+mod copies;
 mod estimate;
 mod interim;
 mod lengths;
@@ -57,6 +58,8 @@ pub(crate) enum IdleReason {
     Budget,
     /// Every session has ended, and judging is deferred. See [`RunRecord::defers_judging`].
     Unjudged,
+    /// The run waits for its source, which a user or its budget has stopped.
+    Source,
 }
 
 /// A resource that a run is pinned to once its first job has used it.
@@ -559,13 +562,14 @@ impl Run {
     }
 
     /// Whether a job is blocked regardless of any pause. This applies if the run is cancelled, if the job runs tests
-    /// for a session that has ended, if judging is deferred, or if a staged run is still generating.
+    /// for a session that has ended, if the run waits for its source, if judging is deferred, or if
+    /// a staged run is still generating.
     pub(crate) fn is_blocked(&self, id: &JobId) -> bool {
         if self.record.cancelled.is_some() {
             return true;
         }
         match id.kind {
-            JobKind::Generate => false,
+            JobKind::Generate => self.record.awaits_source,
             JobKind::RoundTests { .. } => self.is_abandoned(id),
             JobKind::Evaluate | JobKind::EvaluateRound { .. } => {
                 self.record.defers_judging

@@ -34,7 +34,8 @@ impl Coordinator {
     /// Returns the group of the earlier run that a new run adds to, if `owner` continues all runs of that group.
     /// So an experiment keeps one budget when it grows after an upgrade, or in the hands of an admin.
     pub(crate) fn continued_group(&self, spec: &RunSpec, owner: Option<&Owner>) -> Option<BudgetGroup> {
-        let earlier = self.runs.get(&spec.parent.or(spec.continues)?)?;
+        let source = spec.source.as_ref().map(|source| source.run);
+        let earlier = self.runs.get(&spec.parent.or(spec.continues).or(source)?)?;
         let (of, name) = group_of(earlier)?;
         let is_same_experiment = spec.calls.budget_group.as_deref() == Some(name);
         let (owner, mut members) = (

@@ -17,6 +17,7 @@ use crate::workers::needs::JobRequirements;
 impl Coordinator {
     /// Returns the reasons why a run cannot make progress. The list is empty unless the run is stalled.
     pub(crate) fn stuck(&self, now: EventTime, run: &Run) -> Vec<StallReason> {
+        let run = self.awaited_source(run).filter(|_| !run.is_over()).unwrap_or(run);
         let mut reasons = Vec::new();
         if !run.generation_is_over() {
             reasons.extend(self.outage(run).cloned());
@@ -172,10 +173,17 @@ impl Coordinator {
                 Some(IdleReason::NoModel(_)) if !reasons.iter().any(is_about_sessions) => run.resume(now),
                 Some(IdleReason::Budget) if run.budget_reached().is_none() => run.resume(now),
                 Some(
-                    IdleReason::NoModel(_) | IdleReason::Paused | IdleReason::Budget | IdleReason::Unjudged,
+                    IdleReason::NoModel(_)
+                    | IdleReason::Paused
+                    | IdleReason::Budget
+                    | IdleReason::Unjudged
+                    | IdleReason::Source,
                 ) => {}
                 None if run.awaits_judging() => self.pause_if_idle(now, id, IdleReason::Unjudged, effects),
-                None if run.budget_reached().is_some() && !run.generation_is_over() => {
+                None if run.budget_reached().is_some()
+                    && !run.generation_is_over()
+                    && !run.record.awaits_source =>
+                {
                     self.pause_if_idle(now, id, IdleReason::Budget, effects);
                 }
                 None => {
@@ -190,7 +198,13 @@ impl Coordinator {
     /// Suspends a run once none of its jobs is leased and all its programs are judged, even if that means waiting for
     /// an evaluation worker. If the reason is a missing API key, the caller must wait a while before calling this.
     /// Workers return one by one after a coordinator restart, and the next one might have a key.
-    fn pause_if_idle(&mut self, now: EventTime, id: RunId, why: IdleReason, effects: &mut Effects) {
+    pub(super) fn pause_if_idle(
+        &mut self,
+        now: EventTime,
+        id: RunId,
+        why: IdleReason,
+        effects: &mut Effects,
+    ) {
         let is_judging = |run: &Run| self.has_ready(run, Role::Eval);
         if self.is_leased(id) || self.runs.get(&id).is_none_or(is_judging) {
             return;

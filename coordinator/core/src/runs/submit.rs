@@ -30,6 +30,7 @@ impl Coordinator {
             rooms: Vec::new(),
             is_restored: false,
             defers_judging: false,
+            awaits_source: spec.source.is_some(),
             continued_group: self.continued_group(&spec, owner.as_ref()),
             owner,
             limits: None,
@@ -56,6 +57,9 @@ impl Coordinator {
         }
         effects.write(StoreWrite::Run(record.clone()));
         self.queue.add_run(order, record.owner.clone(), record.priority);
+        if record.awaits_source {
+            self.awaiting_source.insert(id);
+        }
         let mut run = Run::new(spec, record, order, now);
         run.generation_end_reported = run.spec.only_judges();
         self.runs.insert(id, run);

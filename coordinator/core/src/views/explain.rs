@@ -146,6 +146,7 @@ fn held(run: &Run, id: &JobId) -> JobStatus {
     }
     match &run.record.pause {
         Some(pause) => JobStatus::Paused(pause.clone()),
+        None if run.record.awaits_source => JobStatus::AwaitsSource,
         None => JobStatus::AwaitsSessions {
             open_n: run.generation_open,
         },

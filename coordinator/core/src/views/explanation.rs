@@ -41,6 +41,8 @@ pub enum JobStatus {
     NothingToJudge,
     /// The run starts evaluating only after every session has ended.
     AwaitsSessions { open_n: usize },
+    /// The run will copy this session from its source.
+    AwaitsSource,
     /// The run allows only one session at a time, and another session is in progress.
     OneAtATime,
     /// The budget is used up.
@@ -97,6 +99,7 @@ impl JobStatus {
             Self::AwaitsSession => "awaits-its-session",
             Self::NothingToJudge => "nothing-to-judge",
             Self::AwaitsSessions { .. } => "awaits-all-sessions",
+            Self::AwaitsSource => "awaits-source",
             Self::OneAtATime => "one-at-a-time",
             Self::Abandoned => "for-nobody",
             Self::Stuck(StallReason::NoTime { .. }) => "no-time",
@@ -146,6 +149,7 @@ impl fmt::Display for JobDiagnosis {
             | JobStatus::Stopping
             | JobStatus::AwaitsSession
             | JobStatus::AwaitsSessions { .. }
+            | JobStatus::AwaitsSource
             | JobStatus::OneAtATime
             | JobStatus::OverBudget { .. }
             | JobStatus::Stuck(_)
@@ -175,6 +179,9 @@ impl JobDiagnosis {
                 "evaluation starts after all generation has finished, and {open_n} {} not",
                 plural(open_n, "has", "have")
             ),
+            JobStatus::AwaitsSource => {
+                "the answer comes from another run, which is still generating".to_owned()
+            }
             JobStatus::OneAtATime => {
                 "the run generates one sample at a time, and another one is in progress".to_owned()
             }

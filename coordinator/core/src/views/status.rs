@@ -194,6 +194,8 @@ pub enum PauseCause {
     Budget(BudgetUnit),
     /// The run has generated its programs, and another machine will judge them.
     Unjudged,
+    /// The run waits for the answers of another run, which has stopped.
+    Source,
 }
 
 /// A snapshot of a run's status and counts.

@@ -239,6 +239,7 @@ pub(crate) fn run_record(spec: &RunSpec) -> RunRecord {
         rooms: Vec::new(),
         is_restored: false,
         defers_judging: false,
+        awaits_source: false,
         continued_group: None,
         owner: None,
         run: spec.run,
@@ -433,6 +434,7 @@ pub(crate) fn stored_event(problem: u32, seq: u64, event: SessionEvent) -> Store
             worker: worker(1),
             attempt: 1,
             answered_unix_s: Some(at(BEGIN_MS).wall.unix_us / 1_000_000),
+            is_copied: false,
         }),
         event,
     })

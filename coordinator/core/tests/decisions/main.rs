@@ -32,6 +32,7 @@ mod restarts;
 mod retrying;
 mod rounds;
 mod shares;
+mod sources;
 mod spec;
 mod stalls;
 mod stuck_jobs;

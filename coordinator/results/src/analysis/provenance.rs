@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use roundhouse_core::run::fingerprint::RunFingerprints;
 use roundhouse_core::views::summary::RunSummary;
 use roundhouse_proto::Isolation;
 
@@ -35,6 +36,7 @@ impl Provenance {
             cores: run.cores,
             isolation,
             interpreters,
+            fingerprints: Some(RunFingerprints::of(&run.spec)),
             ..Self::of_spec(&run.spec)
         }
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use roundhouse_core::run::DataSet;
+use roundhouse_core::run::fingerprint::RunFingerprints;
 use roundhouse_proto::{ApiFormat, Digest, RepeatRules};
 use roundhouse_text::escapes::escape;
 use serde::Serialize;
@@ -37,6 +38,9 @@ pub struct RunRecipe {
     pub needs_checkers: bool,
     /// Whether the tests of any function task ran in the program's process. The benchmark decides this, not a flag.
     pub has_joined: bool,
+    /// `None` if an older release made the run.
+    #[serde(skip)]
+    pub fingerprints: Option<RunFingerprints>,
 }
 
 /// Where the judged programs came from.
@@ -108,6 +112,7 @@ impl RunRecipe {
                 .iter()
                 .any(|result| result.entry_point.is_some() && result.is_joined()),
             version: run.version,
+            fingerprints: run.fingerprints,
             data_set: run.data_set,
             method: run.method,
             method_sha256: run.external_method.map(|method| method.id.sha256),

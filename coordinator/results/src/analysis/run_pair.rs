@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use crate::model::provenance::Provenance;
 use crate::model::run_data::{KeyedRun, RunData, SampleTableRow};
-use crate::model::settings::SettingScope;
+use crate::model::settings::{RunSettings, Setting, SettingScope};
 use crate::model::subject::RunSubject;
 use crate::model::summary::SummaryDocument;
 use crate::statistics::detectable::DetectableDifference;
@@ -22,6 +22,9 @@ pub struct RunPair {
     pub(crate) windows: [Option<DateWindow>; 2],
     /// The names of the settings that differ.
     pub(crate) differing: Vec<String>,
+    /// The names of the settings that may differ, because a run has not recorded them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) unknown: Vec<String>,
     /// The per-problem comparison, or `None` if the runs have no judged problem in common.
     pub(crate) paired: Option<PairedComparison>,
     /// The difference that the runs could have detected, if the one that they show is not significant.
@@ -48,10 +51,16 @@ impl RunPair {
                 .filter(|_| !run.rows.is_empty() && !run.is_unjudged())
         });
         let (summaries, id) = ([summary_a?, summary_b?], problem_id(&runs));
-        let mut differing = Vec::new();
+        let (mut differing, mut unknown) = (Vec::new(), Vec::new());
         // Other programs do not record their settings, and name their problems differently.
         if summaries.iter().all(|summary| summary.provenance.is_some()) {
-            for (setting, ..) in run_a.settings().differences(&run_b.settings()) {
+            let [of_a, of_b] = runs.map(RunData::settings);
+            unknown.extend(
+                RunSettings::unknown_in(&[&of_a, &of_b])
+                    .into_iter()
+                    .map(Setting::heading),
+            );
+            for (setting, ..) in of_a.differences(&of_b) {
                 if setting.scope != SettingScope::None && !differing.contains(&setting.heading()) {
                     differing.push(setting.heading());
                 }
@@ -71,6 +80,7 @@ impl RunPair {
             b: b.to_owned(),
             windows: summaries.map(|summary| summary.rules().window.clone()),
             differing,
+            unknown,
             paired,
             detectable,
             tokens: summaries.map(|summary| summary.token_usage.total.known()),

@@ -19,7 +19,7 @@ use serde::Serialize;
 use self::cell::ScoreCell;
 use self::scored_run::{LeftOutRun, ScoredRun};
 use self::settings::{RunSetting, distinguishing, grouped};
-use crate::model::settings::SettingScope;
+use crate::model::settings::{RunSettings, SettingScope};
 use crate::statistics::pass_at::so_far;
 
 pub use self::measure::{CellMeasure, MissingMeasure};
@@ -58,6 +58,9 @@ pub(crate) struct ScoreColumn {
     pub(crate) warning: Option<String>,
     /// The names of the settings in which the runs of this column differ.
     pub(crate) differing: Vec<&'static str>,
+    /// The names of the settings that some runs of this column have not recorded.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) unknown: Vec<&'static str>,
     /// Whether no score is marked as the best, because an unfinished run may still beat it.
     pub(crate) is_undecided: bool,
 }
@@ -76,8 +79,9 @@ impl ScoreTable {
         runs.sort_by_key(|run| (run.cell.unfinished.is_some(), &run.started, &run.cell.run));
         left_out.sort_by(|a, b| a.run.cmp(&b.run));
 
+        let column_settings = column_settings(&runs);
         let by_column = grouped(0..runs.len(), |at| {
-            (&runs[at].benchmark_id, runs[at].settings_of(SettingScope::Column))
+            (&runs[at].benchmark_id, column_settings[at].clone())
         });
         let mut cells: Vec<ScoreCell> = runs.iter().map(|run| run.cell.clone()).collect();
         let names = by_column
@@ -98,6 +102,7 @@ impl ScoreTable {
                     settings.push(label);
                 }
             }
+            let unknown = RunSettings::unknown_in(&Vec::from_iter(of_column.iter().map(|run| &run.settings)));
             columns.push(ScoreColumn {
                 benchmark: first.subject.benchmark.clone(),
                 title: first.title.clone(),
@@ -106,6 +111,7 @@ impl ScoreTable {
                 window: of_column.iter().find_map(|run| run.rules.window.clone()),
                 warning: of_column.iter().find_map(|run| run.rules.warning.clone()),
                 differing: scored_run::differing(&of_column),
+                unknown: unknown.iter().map(|setting| setting.name.as_str()).collect(),
                 is_undecided: ranks.is_none(),
             });
         }
@@ -142,6 +148,32 @@ impl ScoreTable {
     pub fn is_empty(&self) -> bool {
         self.cells.is_empty()
     }
+}
+
+/// Returns the settings that decide each run's column. A run that has not recorded a hash of content joins the runs that
+/// have, unless those differ in it.
+fn column_settings(runs: &[&ScoredRun]) -> Vec<Vec<RunSetting>> {
+    let mut all = Vec::from_iter(runs.iter().map(|run| run.settings_of(SettingScope::Column)));
+    let unknown = RunSettings::unknown_in(&Vec::from_iter(runs.iter().map(|run| &run.settings)));
+    for setting in unknown {
+        let Some(n) = all[0].iter().position(|it| it.name == setting.name) else {
+            continue;
+        };
+        for alike in grouped(0..runs.len(), |at| {
+            (&runs[at].benchmark_id, all[at][..n].to_vec())
+        })
+        .into_values()
+        {
+            let mut known = BTreeSet::from_iter(alike.iter().filter_map(|at| all[*at][n].value.clone()));
+            let only = known.pop_first().filter(|_| known.is_empty());
+            for at in alike {
+                all[at][n]
+                    .value
+                    .get_or_insert_with(|| only.clone().unwrap_or_else(|| "unknown".to_owned()));
+            }
+        }
+    }
+    all
 }
 
 /// Returns the settings that decide each run's row, chosen so that no two runs share a cell. `cells` has the columns.

@@ -300,7 +300,9 @@ fn status(status: &RunState) -> String {
         RunState::Paused { cause, reason } => match cause {
             PauseCause::User => format!("incomplete (paused {reason})"),
             PauseCause::NoModel => format!("incomplete (paused: {reason})"),
-            PauseCause::Budget(_) | PauseCause::Unjudged => format!("incomplete ({reason})"),
+            PauseCause::Budget(_) | PauseCause::Unjudged | PauseCause::Source => {
+                format!("incomplete ({reason})")
+            }
         },
         RunState::Incomplete { reason } => format!("incomplete ({reason})"),
         RunState::Cancelled { reason } => format!("cancelled ({reason})"),

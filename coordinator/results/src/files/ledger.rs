@@ -200,6 +200,7 @@ mod tests {
             worker,
             attempt: 2,
             answered_unix_s: Some(1_770_622_245),
+            is_copied: false,
         })];
         run
     }

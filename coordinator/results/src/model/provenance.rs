@@ -3,7 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roundhouse_core::run::{DataSet, ModelAt, RunSpec};
+use roundhouse_core::run::fingerprint::RunFingerprints;
+use roundhouse_core::run::{DataSet, ModelAt, RunSource, RunSpec};
 use roundhouse_proto::{
     Completion, Digest, ExternalMethod, ExtractionRule, ExtractionVersion, Isolation, Limits, Prefill,
     RepeatRules, RunId, Sampling, is_default,
@@ -27,6 +28,12 @@ pub(crate) struct Provenance {
     /// The run whose failed problems this run retries.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) parent: Option<RunId>,
+    /// The run that paid for this run's answers.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) source: Option<RunSource>,
+    /// `None` if an older release wrote the summary.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) fingerprints: Option<RunFingerprints>,
     pub(crate) data_set: Option<DataSet>,
     pub(crate) method: String,
     /// The hash and the limits of an external method.
@@ -149,6 +156,7 @@ impl Provenance {
             version: version.to_owned(),
             commit: commit.map(str::to_owned),
             parent: spec.parent,
+            source: spec.source.clone(),
             data_set: Some(data_set),
             method: session.method_name().to_owned(),
             external_method: session.external.clone(),
@@ -203,6 +211,17 @@ impl Provenance {
                 problems: quarantine.problems.len(),
             }),
             ..Self::default()
+        }
+    }
+
+    /// Identifies the verdicts that the harness gives. An edit to a built-in harness keeps them, unless it raises the
+    /// revision.
+    pub(crate) fn harness_rules(&self) -> Option<String> {
+        let rules = self.data_set.as_ref()?.rules();
+        // Older releases did not set the flag, and no built-in benchmark has a `/` in its name.
+        match rules.has_own_harness || rules.name.as_ref().is_some_and(|name| name.contains('/')) {
+            true => self.fingerprints.as_ref()?.part("harness").cloned(),
+            false => Some(rules.harness_revision.to_string()),
         }
     }
 

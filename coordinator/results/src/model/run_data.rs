@@ -177,6 +177,7 @@ impl RunData {
         let results = json!({
             "ids": digest(&ids),
             "problems": ids.len(),
+            "harness": provenance.and_then(Provenance::harness_rules),
             "samples": self.rows.len() as f64 / ids.len() as f64,
             "joined": if joined.is_empty() || joined == ids { json!(joined == ids) } else { digest(&joined) },
         });

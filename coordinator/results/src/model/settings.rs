@@ -34,6 +34,8 @@ pub struct Setting {
     #[serde(default)]
     tiers: bool,
     pub(crate) default: Option<String>,
+    #[serde(default)]
+    follows: Vec<String>,
     applies: Option<RunKind>,
     pub(crate) scope: SettingScope,
     #[serde(default)]
@@ -64,6 +66,7 @@ pub(crate) enum SettingScope {
     Column,
     Row,
     Cell,
+    Note,
     None,
 }
 
@@ -99,6 +102,14 @@ pub fn resume_rule(flag: &str) -> Option<ResumeRule> {
         None if is_in(&TABLE.resume_flags) => Some(ResumeRule::Free),
         None => is_in(&TABLE.new_run_flags).then_some(ResumeRule::Kept),
     }
+}
+
+/// Whether runs that differ in the setting `name` are incomparable, because they have other problems or judging rules.
+pub fn decides_column(name: &str) -> bool {
+    TABLE
+        .settings
+        .iter()
+        .any(|setting| setting.name == name && setting.scope == SettingScope::Column)
 }
 
 /// One run's value for each setting, in the order of the table. A value is `None` if it is unknown or does not apply.
@@ -150,11 +161,28 @@ impl RunSettings {
     ) -> impl Iterator<Item = (&'static Setting, &'s str, &'s str)> {
         let pairs = self.0.iter().zip(&other.0);
         let known = pairs.filter_map(|((setting, a), (_, b))| Some((*setting, a.as_deref()?, b.as_deref()?)));
-        known.filter(|(_, a, b)| a != b)
+        let all = known.filter(|(_, a, b)| a != b);
+        let names = Vec::from_iter(all.clone().map(|(setting, ..)| &setting.name));
+        all.filter(move |(setting, ..)| !setting.follows.iter().any(|cause| names.contains(&cause)))
+    }
+
+    /// Returns the hashes of content that decide a column, and that some of `runs` have not recorded.
+    pub(crate) fn unknown_in(runs: &[&Self]) -> Vec<&'static Setting> {
+        let is_unknown = |n: usize| runs.len() > 1 && runs.iter().any(|run| run.0[n].1.is_none());
+        let settings = TABLE.settings.iter().enumerate();
+        settings
+            .filter(|(n, setting)| setting.is_column_hash() && is_unknown(*n))
+            .map(|(_, setting)| setting)
+            .collect()
     }
 }
 
 impl Setting {
+    /// Whether this is a hash of content that decides a run's column.
+    pub(crate) fn is_column_hash(&self) -> bool {
+        self.scope == SettingScope::Column && !self.follows.is_empty()
+    }
+
     fn flags(&self) -> &[String] {
         self.flags.as_deref().unwrap_or(std::slice::from_ref(&self.name))
     }

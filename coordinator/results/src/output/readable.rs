@@ -93,7 +93,12 @@ fn settings_of(summary: &SummaryDocument) -> ReportText {
     page.line("");
     page.fill(words.started, &[&to_the_second(summary.started())]);
     page.fill(words.data_set, &[&data_set]);
+    let source = summary
+        .provenance
+        .as_ref()
+        .and_then(|run| Some(run.source.clone()?.name));
     for (line, text) in [
+        (words.source, &source),
         (words.benchmark, &benchmark.name),
         (words.benchmark_warning, &benchmark.warning),
     ] {

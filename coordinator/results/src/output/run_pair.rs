@@ -60,8 +60,13 @@ impl RunPair {
                 line(format!("{run}: {}", Texts::of(lang).window(window)));
             }
         }
-        if !self.differing.is_empty() {
-            line(format!("{}: {}", words.differing, self.differing.join(", ")));
+        for (heading, names) in [
+            (words.differing, &self.differing),
+            (words.unrecorded, &self.unknown),
+        ] {
+            if !names.is_empty() {
+                line(format!("{heading}: {}", names.join(", ")));
+            }
         }
         let Some(paired) = &self.paired else {
             line(format!("{}\n", words.nothing_in_common));

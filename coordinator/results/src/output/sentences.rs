@@ -356,6 +356,7 @@ words! {
         title "{} Baseline 运行报告" "{} Baseline Run Report",
         started "运行时间: {}" "Started: {}",
         data_set "数据集: {}" "Data set: {}",
+        source "回答、Token 和费用来自运行: {}" "Answers, tokens and cost are those of the run: {}",
         benchmark "基准: {}" "Benchmark: {}",
         benchmark_warning "注意: {}" "Warning: {}",
         failing_references "参考解答在此环境中未通过的题目 (仍计入分数): {}" "Problems whose reference solution fails in this environment (they still count): {}",
@@ -400,6 +401,7 @@ words! {
     /// The messages that `compare` prints about two runs, `A` and `B`.
     PairTexts {
         differing "不同的设置" "Settings that differ",
+        unrecorded "旧版本未记录，因而未知" "Unknown, because an older release did not record them",
         nothing_in_common "两次运行没有共同的已评测题目。" "The runs have no judged problem in common.",
         passed "通过" "passed",
         failed "未通过" "failed",

@@ -1,12 +1,11 @@
 //! `coordinator retry RUN --failed`: retries the failed problems in a new run.
 //!
-//! The new run has the same settings and refers to the original run, whose results do not change. The new run's id is a
-//! hash of its specification, so repeating the command yields the same run.
+//! The new run has the same settings and refers to the original run, whose results do not change. Repeating
+//! the command yields the same run.
 
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 
-use anyhow::Context;
 use roundhouse_core::WallTimestamp;
 use roundhouse_core::run::RunSpec;
 use roundhouse_dataset::BlobSpool;
@@ -17,16 +16,15 @@ use roundhouse_proto::wire::{FieldReader, v1};
 use serde::Serialize;
 
 use super::RetryArgs;
-use crate::client::download::download;
 use crate::client::find::brief;
 use crate::client::seen::SeenRun;
 use crate::client::{ControlClient, CoordinatorConnection};
-use crate::commands::submit::{SubmitOutput, id_of, upload_and_submit};
+use crate::commands::submit::known_runs::{KnownRuns, fetch_spec};
+use crate::commands::submit::{SubmitOutput, upload_and_submit};
 use crate::commands::{hint_status, print_json_or};
 use crate::console::exit_code::nothing_to_do;
 use crate::console::messages::note;
 use crate::server::driver::stamp;
-use crate::server::rpc::SPEC_BYTES_MAX;
 
 /// The label for a retry in a report's list of departures from the benchmark's protocol.
 const RETRY: &str = "retry";
@@ -58,14 +56,14 @@ pub(super) async fn retry(
     if failed.positions.is_empty() {
         return Ok(nothing_to_do(format!("run {old} has no failed problems")));
     }
-    let text = download(client, run.spec, SPEC_BYTES_MAX).await;
-    let text = text.context("fetch the settings of the run")?;
-    let parent: RunSpec = serde_json::from_slice(&text).context("read the settings of the run")?;
-    let mut spec = retry_spec(parent, &failed.positions, stamp())?;
+    let mut spec = retry_spec(fetch_spec(client, run).await?, &failed.positions, stamp());
     if spec.problems.is_empty() {
         let reason = format!("the problems that run {old} has not passed are not judgeable");
         return Ok(nothing_to_do(reason));
     }
+    KnownRuns::fetch(client, "", &[&spec])
+        .await?
+        .identify(&mut spec, None, "");
     let submitted = upload_and_submit(client, &mut spec, "", BlobSpool::default()).await?;
     let problems_n = spec.problems.len();
     let retried = RetryOutput {
@@ -112,12 +110,13 @@ async fn failed(client: &CoordinatorConnection, run: &SeenRun) -> anyhow::Result
 
 /// Builds the specification of a run that retries the problems of `parent` at `positions`. Problems that cannot be
 /// judged are skipped.
-fn retry_spec(parent: RunSpec, positions: &BTreeSet<u32>, started: WallTimestamp) -> anyhow::Result<RunSpec> {
+fn retry_spec(parent: RunSpec, positions: &BTreeSet<u32>, started: WallTimestamp) -> RunSpec {
     let mut spec = RunSpec {
         started,
         version: roundhouse_proto::release::name().to_owned(),
         parent: Some(parent.run),
         continues: None,
+        source: None,
         ..parent
     };
     spec.problems
@@ -141,8 +140,7 @@ fn retry_spec(parent: RunSpec, positions: &BTreeSet<u32>, started: WallTimestamp
             ProtocolDeparture::new(RETRY, &"only failed samples", &"all samples"),
         );
     }
-    spec.run = id_of(&spec, "")?;
-    Ok(spec)
+    spec
 }
 
 #[cfg(test)]
@@ -183,7 +181,7 @@ mod tests {
         let parent = sample();
         let of = |positions: &[u32], started| {
             let positions = positions.iter().copied().collect();
-            retry_spec(parent.clone(), &positions, started).unwrap()
+            retry_spec(parent.clone(), &positions, started)
         };
         let spec = of(&[2, 4], FINISHED);
         let positions: Vec<u32> = spec.problems.iter().map(|problem| problem.position).collect();
@@ -200,20 +198,20 @@ mod tests {
             ..spec.clone()
         };
         assert_eq!(as_before, parent);
+        let id = |spec: &RunSpec| roundhouse_core::run::fingerprint::RunFingerprints::of(spec).run_id("");
         assert_eq!(
-            of(&[2, 4], parent.started).run,
-            spec.run,
+            id(&of(&[2, 4], parent.started)),
+            id(&spec),
             "the same retry gives the same run"
         );
-        let others = [of(&[2], FINISHED).run, parent.run];
-        assert!(!others.contains(&spec.run));
+        assert!(![id(&of(&[2], FINISHED)), id(&parent)].contains(&id(&spec)));
     }
 
     #[test]
     fn problem_without_interactor_is_skipped() {
         let mut parent = sample();
         parent.problems[1].lacks_interactor = true;
-        let spec = retry_spec(parent, &[2, 4].into(), FINISHED).unwrap();
+        let spec = retry_spec(parent, &[2, 4].into(), FINISHED);
         let positions: Vec<u32> = spec.problems.iter().map(|problem| problem.position).collect();
         assert_eq!((positions, spec.quarantine.unwrap().problems), (vec![4], vec![]));
     }

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use crate::console::messages::{hint, note};
 use crate::spec::args::RunArgs;
 use crate::spec::build::RunPlan;
-use crate::spec::{presets, test_packages};
+use crate::spec::test_packages;
 
 /// The file in the run's data directory that holds its [`TestNeeds`].
 const NEEDS_FILE: &str = "test-needs.json";
@@ -36,12 +36,12 @@ struct TestNeeds {
 
 /// Whether this machine runs any of the run's programs.
 pub(super) fn needs_sandbox(args: &RunArgs, session: &SessionSettings) -> bool {
-    !args.generate_only || presets::runs_tests(session)
+    !args.generate_only || session.runs_tests()
 }
 
 /// Says why a run needs the sandbox in spite of `--generate-only`, if it does.
 pub(super) fn explain_sandbox(args: &RunArgs, session: &SessionSettings) {
-    if args.generate_only && presets::runs_tests(session) {
+    if args.generate_only && session.runs_tests() {
         let method = quoted(session.method_name());
         note!(
             "the method {method} can run tests while it generates, so it needs the sandbox even with `--generate-only`"

@@ -1,62 +1,44 @@
 //! `coordinator run --config FILE`: runs an experiment on this machine, and prints its table.
 //!
 //! The runs take turns, each with all cores and with what is left of the budget. Each is an ordinary run with its own
-//! state, model servers and Python environment. Its directory is named after a hash of its settings and problems, so
-//! repeating the command finds it again.
+//! state, model servers and Python environment. Repeating the command finds it again by its fingerprints.
+
+mod plan;
+mod stored;
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use anyhow::{Context, bail};
-use roundhouse_core::limits::pricing::{RunBudget, Spending};
-use roundhouse_core::run::{ModelAt, RunSpec};
+use anyhow::{Context, bail, ensure};
+use roundhouse_core::limits::pricing::RunBudget;
+use roundhouse_core::run::RunSpec;
+use roundhouse_core::run::fingerprint::{RunFingerprints, RunRelation};
 use roundhouse_core::views::status::RunState;
-use roundhouse_proto::RunId;
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::shell::shell_word;
-use roundhouse_results::files::run_dir::name::safe_name;
 use roundhouse_results::files::summary::SUMMARY_FILE;
 use roundhouse_storage::data_dir::STATE_DIR;
 use roundhouse_worker::llm::served::ServedModel;
 
-use super::{checkpoints, confirm_cost, cores, endpoints, proof, run_once, served, servers_of};
-use crate::client::block_on;
+use self::plan::PlannedRun;
+use self::stored::{progress_of, spent_in};
+use super::{checkpoints, confirm_cost, run_once, served};
 use crate::client::table::print;
 use crate::commands::compare::print_table;
 use crate::commands::host_check::HostRefused;
-use crate::commands::submit::{id_of, templates};
-use crate::console::exit_code::{INCOMPLETE, INTERRUPTED, NOTHING_TO_DO, nothing_to_do, usage};
+use crate::console::exit_code::{INCOMPLETE, INTERRUPTED, NOTHING_TO_DO, nothing_to_do};
 use crate::console::messages::{self, hint, note, warning};
 use crate::console::signals::exit_on_unawaited_signal;
-use crate::server::PersistentState;
-use crate::server::driver::{CoreClock, stamp};
 use crate::spec::args::calls::DollarAmount;
 use crate::spec::args::config::arguments_of;
 use crate::spec::args::{ExperimentPart, RunArgs};
-use crate::spec::build::RunPlan;
-use crate::spec::earlier::{self, EarlierSettings};
+use crate::spec::earlier;
 use crate::spec::estimate::RunEstimate;
 use crate::spec::experiment::Experiment;
-use crate::spec::inputs::RunInputs;
+use crate::spec::identity::KnownRun;
 use crate::spec::model_servers::ModelServers;
-
-/// How many characters of a run's id end its directory name.
-const ID_CHARS: usize = 12;
-
-/// A run of the experiment.
-struct PlannedRun {
-    args: RunArgs,
-    /// The name of the run's directory.
-    name: String,
-    id: RunId,
-    /// How the protocol has changed, if the run began under an earlier one.
-    changes: Option<String>,
-    servers: ModelServers,
-    /// `None` for an offline model.
-    estimate: Option<RunEstimate>,
-}
 
 /// Runs or continues the experiment in the file at `path`.
 pub(super) fn run(path: &Path, args: &RunArgs) -> anyhow::Result<ExitCode> {
@@ -83,7 +65,7 @@ pub(super) fn run(path: &Path, args: &RunArgs) -> anyhow::Result<ExitCode> {
         return Ok(nothing_to_do("no checkpoint is finished"));
     }
     // Plan every run first, so that a mistake in the last one shows before the first one has cost anything.
-    let runs = plan_all(runs, &dir)?;
+    let runs = plan::all(runs, &dir)?;
     if args.dry_run || args.confirm_cost {
         let estimate = estimate(&runs, &dir)?;
         if args.dry_run {
@@ -105,8 +87,9 @@ pub(super) fn run(path: &Path, args: &RunArgs) -> anyhow::Result<ExitCode> {
             // This stops the previous model's server. The next one starts only if a run needs it.
             server = served::server_of(&planned.args)?;
         }
-        note!("run {n} of {}: `{}`", runs.len(), planned.name);
-        match continue_run(planned, server.clone(), &dir, budget, &command) {
+        note!("run {n} of {}: `{}`", runs.len(), planned.run.name);
+        let proceed = |run: &KnownRun| continue_run(planned, run, server.clone(), &dir, budget, &command);
+        match after_source(planned, &dir, proceed) {
             Ok(code) if code == INTERRUPTED.into() => return Ok(code),
             Ok(code) => {
                 unfinished_n += usize::from(code != ExitCode::SUCCESS && code != NOTHING_TO_DO.into());
@@ -120,7 +103,7 @@ pub(super) fn run(path: &Path, args: &RunArgs) -> anyhow::Result<ExitCode> {
         }
     }
     drop(server);
-    let dirs = runs.iter().map(|planned| dir.join(&planned.name));
+    let dirs = runs.iter().map(|planned| dir.join(&planned.run.name));
     let dirs: Vec<PathBuf> = dirs.filter(|dir| dir.join(SUMMARY_FILE).exists()).collect();
     if !dirs.is_empty() && !args.generate_only {
         print_table(&dirs, lang.unwrap_or_default())?;
@@ -147,79 +130,10 @@ pub(super) fn run(path: &Path, args: &RunArgs) -> anyhow::Result<ExitCode> {
     })
 }
 
-fn plan_all(runs: Vec<RunArgs>, dir: &Path) -> anyhow::Result<Vec<PlannedRun>> {
-    let mut planned: Vec<PlannedRun> = Vec::new();
-    for args in runs {
-        let run = plan(args, dir)?;
-        if planned.iter().any(|other| other.name == run.name) {
-            return Err(usage(format!(
-                "two runs have the same model name, problems and settings: `{}`\n\
-                 hint: remove one, or give each server a name of its own with `endpoint = \"NAME=URL\"`",
-                run.name
-            )));
-        }
-        planned.push(run);
-    }
-    let ignores_model = |run: &&PlannedRun| run.args.serve.serve.as_ref().is_some_and(|it| !it.has_model());
-    let fixed = Vec::from_iter(planned.iter().filter(ignores_model).map(|run| &run.args));
-    if fixed
-        .windows(2)
-        .any(|it| it[0].serve == it[1].serve && it[0].spec.model != it[1].spec.model)
-    {
-        return Err(usage(
-            "several models have the same `serve`, which would measure one model under all their names\nhint: put `{model}` into the command",
-        ));
-    }
-    Ok(planned)
-}
-
-fn plan(args: RunArgs, dir: &Path) -> anyhow::Result<PlannedRun> {
-    let endpoints = match served::server_of(&args)? {
-        Some(server) => endpoints(&served::addressed(args.clone(), &server))?,
-        None => endpoints(&args)?,
-    };
-    let inputs = RunInputs::of_machine(&args.spec, &endpoints)?;
-    let templates = templates(args.spec.prompts.as_deref())?;
-    let servers = servers_of(&inputs, &endpoints);
-    if inputs.check_before_download(&args.spec)? && !args.dry_run {
-        block_on(proof::before_download(&args, &inputs, &servers))?;
-    }
-    let (loaded, source) = inputs.load()?;
-    let plan = RunPlan::of(&args.spec, &inputs, templates, (&loaded, &source), None)?;
-    let statements = plan.statement_lengths().repeat(plan.samples() as usize);
-    let earlier = EarlierSettings::of(&plan);
-    let (spec, _) = plan.build_spec(stamp())?;
-    let file = args.spec.problems.first().and_then(|path| path.file_stem());
-    let file = file.map(|stem| stem.to_string_lossy().into_owned());
-    let data_set = spec.data_set.rules().name.clone().or(file);
-    let data_set = data_set
-        .as_ref()
-        .unwrap_or(&spec.data_set.name)
-        .replace('+', "-plus");
-    let words = [&spec.session.model, &data_set, spec.session.method_name()].map(safe_name);
-    let name_of = |id: RunId| format!("{}_{}", words.join("_"), &id.0.simple().to_string()[..ID_CHARS]);
-    let (mut id, mut changes) = (id_of(&spec, "")?, None);
-    if let Some(before) = earlier.map(|earlier| earlier.run_for(&spec)) {
-        let earlier_id = id_of(&before, "")?;
-        if !dir.join(name_of(id)).exists() && dir.join(name_of(earlier_id)).join(STATE_DIR).exists() {
-            (id, changes) = (earlier_id, Some(earlier::changes(&before, &spec)));
-        }
-    }
-    let estimate = RunEstimate::of(&spec.session, &spec.calls, &statements, args.workers(cores()));
-    Ok(PlannedRun {
-        name: name_of(id),
-        id,
-        changes,
-        servers,
-        estimate: (spec.model_at != ModelAt::Offline).then_some(estimate),
-        args,
-    })
-}
-
 fn warn_of_earlier(runs: &[PlannedRun], dir: &Path) {
     let kept = runs
         .iter()
-        .filter_map(|run| Some((run.name.as_str(), run.changes.as_deref()?)));
+        .filter_map(|planned| Some((planned.run.name.as_str(), planned.changes.as_deref()?)));
     let again = format!("move a run's directory out of `{}`", dir.display());
     earlier::warn(&Vec::from_iter(kept), &again);
 }
@@ -227,9 +141,24 @@ fn warn_of_earlier(runs: &[PlannedRun], dir: &Path) {
 /// Returns the estimate of each run that is not complete, and their sum.
 fn estimate(runs: &[PlannedRun], dir: &Path) -> anyhow::Result<String> {
     let (mut text, mut total) = (String::new(), None::<RunEstimate>);
-    for PlannedRun { name, estimate, .. } in runs {
-        let state = progress_of(&dir.join(name))?.map(|(state, _)| state);
-        text += &match (estimate, state) {
+    for (
+        n,
+        PlannedRun {
+            run,
+            source,
+            estimate,
+            ..
+        },
+    ) in runs.iter().enumerate()
+    {
+        let (name, paying) = (&run.name, &source.as_ref().unwrap_or(run).name);
+        let view = progress_of(&dir.join(paying))?.map(|(view, _)| view);
+        let has_answers = view.as_ref().is_some_and(|view| view.generation_ms.is_some())
+            || runs[..n].iter().any(|earlier| earlier.run.name == *paying);
+        text += &match (estimate, view.map(|view| view.state)) {
+            _ if source.is_some() && has_answers => {
+                format!("{name}: judges the answers of {paying}, which costs nothing\n\n")
+            }
             (_, Some(RunState::Complete)) => format!("{name}: complete\n\n"),
             (None, _) => format!("{name}: an offline model costs nothing\n\n"),
             (Some(estimate), state) => {
@@ -243,17 +172,48 @@ fn estimate(runs: &[PlannedRun], dir: &Path) -> anyhow::Result<String> {
     Ok(text)
 }
 
-/// Starts or resumes one run, with the part of the budget that the other runs have not used.
+/// Calls `proceed` for a run. If its source has yet to generate some answers, finishes that source first.
+fn after_source(
+    planned: &PlannedRun,
+    dir: &Path,
+    proceed: impl Fn(&KnownRun) -> anyhow::Result<ExitCode>,
+) -> anyhow::Result<ExitCode> {
+    if let Some(source) = &planned.source {
+        let path = dir.join(&source.name);
+        ensure!(
+            path.exists(),
+            "this run judges the answers of `{}`, which has not started",
+            source.name
+        );
+        let generated = || anyhow::Ok(progress_of(&path)?.filter(|(view, _)| view.generation_ms.is_some()));
+        if generated()?.is_none_or(|(view, _)| view.errors_n > 0) {
+            note!(
+                "finishing `{}` first, because this run judges its answers",
+                source.name
+            );
+            let code = proceed(source)?;
+            if code == INTERRUPTED.into() || generated()?.is_none() {
+                return Ok(code);
+            }
+        }
+    }
+    proceed(&planned.run)
+}
+
+/// Starts or resumes `run`, which is the planned run or its source, with the part of the budget that the other runs have
+/// not used.
 fn continue_run(
     planned: &PlannedRun,
+    run: &KnownRun,
     server: Option<Arc<ServedModel>>,
     dir: &Path,
     budget: RunBudget,
     command: &str,
 ) -> anyhow::Result<ExitCode> {
-    let run_dir = dir.join(&planned.name);
+    let run_dir = dir.join(&run.name);
+    let source = planned.source.as_ref().map(|source| dir.join(&source.name));
     let (stored, current) = (
-        ModelServers::read(&run_dir.join(STATE_DIR))?,
+        ModelServers::read(&source.as_ref().unwrap_or(&run_dir).join(STATE_DIR))?,
         planned.servers.flags(),
     );
     if let Some(before) = stored
@@ -265,11 +225,12 @@ fn continue_run(
     }
     let mut args = RunArgs {
         output_dir: dir.to_owned(),
+        source,
         confirm_cost: false,
         resume: run_dir.exists().then_some(run_dir),
         experiment: Some(ExperimentPart {
-            dir_name: planned.name.clone(),
-            id: planned.id,
+            dir_name: run.name.clone(),
+            fingerprints: run.fingerprints.clone(),
             servers: server
                 .as_ref()
                 .map_or_else(|| planned.servers.clone(), |it| planned.servers.at(&it.url())),
@@ -278,7 +239,7 @@ fn continue_run(
         ..planned.args.clone()
     };
     if budget != RunBudget::default() && planned.estimate.is_some() {
-        let left = budget.less(spent_in(dir, Some(&planned.name))?);
+        let left = budget.less(spent_in(dir, Some(&run.name))?);
         args.spec.calls.budget = left.micros.map(DollarAmount);
         args.spec.calls.budget_tokens = left.tokens;
     } else {
@@ -296,40 +257,15 @@ fn continue_run(
 /// Checks that a run of an experiment has the settings and problems after which its directory is named.
 pub(super) fn check_planned(args: &RunArgs, spec: &RunSpec) -> anyhow::Result<()> {
     match &args.experiment {
-        Some(part) if id_of(spec, "")? != part.id => bail!(
-            "`{}` does not match the experiment's settings\n\
+        Some(part) if RunFingerprints::of(spec).relation_to(&part.fingerprints) != RunRelation::Same => {
+            bail!(
+                "`{}` does not match the experiment's settings\n\
              hint: if a file has changed since the command began, repeat the command; otherwise remove that directory",
-            part.dir_name
-        ),
+                part.dir_name
+            )
+        }
         Some(_) | None => Ok(()),
     }
-}
-
-/// Adds up what the runs in the experiment's directory have spent, apart from the run named `except`.
-fn spent_in(dir: &Path, except: Option<&str>) -> anyhow::Result<Spending> {
-    let mut total = Spending::default();
-    for entry in fs::read_dir(dir).with_context(|| format!("read `{}`", dir.display()))? {
-        let name = entry?.file_name();
-        let is_other_run =
-            except.is_none_or(|except| name != except) && !name.to_string_lossy().starts_with('.');
-        if is_other_run && let Some((_, spent)) = progress_of(&dir.join(name))? {
-            total = total.plus(spent);
-        }
-    }
-    Ok(total)
-}
-
-/// Reads a run's state and spending from its store, since a killed run has no current summary. Returns `None` if the
-/// run has not begun.
-fn progress_of(run_dir: &Path) -> anyhow::Result<Option<(RunState, Spending)>> {
-    let data_dir = run_dir.join(STATE_DIR);
-    if !data_dir.is_dir() {
-        return Ok(None);
-    }
-    let mut state = PersistentState::open(&data_dir)?;
-    let now = CoreClock::start().now();
-    let inspected = state.inspect(now)?;
-    Ok(inspected.and_then(|(core, run)| Some((core.run_view(now, run)?.state, core.spent(run)?))))
 }
 
 /// Creates the experiment's directory, and keeps other processes from running the same experiment.

@@ -166,7 +166,7 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
         let working_dir = std::env::current_dir().context("find the working directory")?;
         let copy = Arc::new(ResultsCopy::new(working_dir));
         let (workers_dir, blobs) = (state.data_dir.join("workers"), state.blobs.dir().to_owned());
-        let pace = match self.spec.only_judges() {
+        let pace = match self.spec.only_judges() || self.args.judge_only {
             true => ServerPace::Batched,
             false => ServerPace::Prompt,
         };
@@ -321,7 +321,7 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
         };
         let resume = &self.resume;
         match cause {
-            PauseCause::User => {
+            PauseCause::User | PauseCause::Source => {
                 note!("the run is paused {reason}");
                 hint!("resume the run with `{resume}`");
             }

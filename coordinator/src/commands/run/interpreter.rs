@@ -103,6 +103,7 @@ mod tests {
             rooms: Vec::new(),
             is_restored: false,
             defers_judging: false,
+            awaits_source: false,
             continued_group: None,
             owner: None,
             run: spec.run,

@@ -60,7 +60,7 @@ pub(super) async fn run(args: &RunArgs, path: &Path) -> anyhow::Result<ExitCode>
         Some(spec) => (Arc::clone(&spec), Event::RetryRequested { run: spec.run }),
         // The run was killed before its first record was written, but its specification is stored.
         None => {
-            let (spec, spec_blob) = single_run::submitted(&data_dir, &state.blobs)?;
+            let (spec, spec_blob) = single_run::submitted(&data_dir)?;
             let spec = Arc::new(spec);
             (
                 Arc::clone(&spec),

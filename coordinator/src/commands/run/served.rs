@@ -116,7 +116,14 @@ pub(super) fn record(args: &RunArgs, run_dir: &Path) -> anyhow::Result<()> {
 }
 
 fn warn_of_other_command(args: &RunArgs) {
-    let stored = || fs::read_to_string(state_dir_of(args.resume.as_ref()?).ok()?.join(DIGEST_FILE)).ok();
+    let stored = || {
+        fs::read_to_string(
+            state_dir_of(args.resume.as_ref().or(args.source.as_ref())?)
+                .ok()?
+                .join(DIGEST_FILE),
+        )
+        .ok()
+    };
     if stored().is_some_and(|stored| Some(stored) != digest_of(args)) {
         warning!(
             "this run was made with another command for `--serve`, or with that command in another directory"

@@ -1,10 +1,13 @@
 //! The run described by the flags of `coordinator start`. It is submitted as soon as the coordinator is up.
 //!
-//! As with `submit`, the run id is a hash of the specification, so repeating the command resumes the same run.
+//! As with `submit`, repeating the command resumes the same run.
+
+use std::collections::BTreeMap;
 
 use anyhow::{anyhow, ensure};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command};
+use roundhouse_core::record::{JobOutcome, StoredRecords};
 use roundhouse_core::views::status::RunState;
 use roundhouse_core::{Owner, OwnerKind};
 use roundhouse_proto::RunId;
@@ -14,6 +17,7 @@ use roundhouse_runtime::access::CredentialRole;
 use super::StartArgs;
 use crate::client::find::brief;
 use crate::commands::observer::SideTask;
+use crate::commands::submit::known_runs::KnownRuns;
 use crate::commands::submit::{BuiltRun, load_run_spec};
 use crate::console::messages::retry_hint;
 use crate::server::rpc::RunSubmitter;
@@ -59,13 +63,27 @@ impl OwnRun {
     /// Gives the run its id, and returns it.
     ///
     /// # Errors
-    /// Fails if the specification cannot be encoded.
-    pub(super) async fn identify(&mut self, server: &CoordinatorServer) -> anyhow::Result<RunId> {
-        let exists = async |run| Ok(server.registry.find(run).is_some());
-        self.0
-            .identify("", "use `coordinator submit --new`", exists)
-            .await?;
-        Ok(self.0.spec.run)
+    /// Fails if the specification of an existing run cannot be read.
+    pub(super) fn identify(
+        &mut self,
+        server: &CoordinatorServer,
+        blobs: &BlobStore,
+        answered_n: &BTreeMap<RunId, u64>,
+    ) -> anyhow::Result<RunId> {
+        let mut known = KnownRuns::default();
+        let entries = server.registry.entries().into_iter();
+        for entry in entries.filter_map(|entry| server.registry.find(entry.run)) {
+            let is_own = entry.name.is_empty() && owner().continues(entry.owner.as_ref());
+            if is_own && entry.run.is_of_digest() && !server.registry.is_set_aside(entry.run) {
+                known.add(
+                    &serde_json::from_slice(&blobs.read(&entry.spec)?)?,
+                    answered_n.get(&entry.run).copied().unwrap_or(0),
+                );
+            }
+        }
+        let BuiltRun { spec, earlier, .. } = &mut self.0;
+        known.identify(spec, earlier.take(), "use `coordinator submit --new`");
+        Ok(spec.run)
     }
 
     /// Submits the run in a separate task, because the server may not answer until the caller has read more progress
@@ -107,6 +125,16 @@ impl OwnRun {
             Ok(None)
         })
     }
+}
+
+/// Counts the samples that each stored run has generated.
+pub(super) fn answered_n(stored: &StoredRecords) -> BTreeMap<RunId, u64> {
+    let mut counts = BTreeMap::new();
+    for record in &stored.jobs {
+        let is_answered = matches!(record.state.outcome(), Some(JobOutcome::Generated(_)));
+        *counts.entry(record.job.run).or_default() += u64::from(is_answered);
+    }
+    counts
 }
 
 /// Returns the owner of the run. The operator who starts the coordinator has the rights of an admin.
@@ -214,7 +242,7 @@ mod tests {
             let state = PersistentState::open(&dir.path().join("data")).unwrap();
             let blobs = state.blobs.clone();
             let server = CoordinatorServer::start_for_many(state, setting).await.unwrap();
-            let run = own.identify(&server).await.unwrap();
+            let run = own.identify(&server, &blobs, &BTreeMap::new()).unwrap();
             let submissions = server.submissions.clone().unwrap();
             let url = CoordinatorUrl::of_port(bound, "host");
             let submitting = own.submit(submissions, &server, blobs, &url);

@@ -17,7 +17,8 @@ use roundhouse_proto::wire::v1;
 use roundhouse_results::files::summary::SUMMARY_FILE;
 use roundhouse_results::output::sentences::Texts;
 
-use super::{SubmitArgs, SubmitOutput, follow, load_run_spec, method, upload_and_submit};
+use super::known_runs::KnownRuns;
+use super::{BuiltRun, SubmitArgs, SubmitOutput, follow, load_run_spec, method, upload_and_submit};
 use crate::client::find::brief;
 use crate::client::{ControlClient, CoordinatorConnection};
 use crate::commands::compare::print_table;
@@ -37,20 +38,25 @@ pub(super) async fn submit(path: &Path, args: &SubmitArgs) -> anyhow::Result<Exi
     };
     let client = CoordinatorConnection::new(&args.at)?;
     // Plan every run first, so that a mistake in the last one shows before the first one has cost anything.
-    let mut planned: Vec<(RunSpec, BlobSpool)> = Vec::new();
-    for run in runs {
-        let run = plan(&client, run, &name).await?;
-        if planned.iter().all(|(spec, _)| spec.run != run.0.run) {
-            planned.push(run);
-        }
-    }
+    let planned = plan(&client, runs, &name).await?;
     let (mut specs, mut outputs) = (Vec::new(), Vec::new());
     let continued = continued_run(&client, &planned).await?;
     for (mut spec, parts) in planned {
         spec.continues = continued;
+        let own = client.run(spec.run).await?;
+        if let Some(source) = spec
+            .source
+            .as_mut()
+            .filter(|_| own.is_none_or(|own| own.generated_n == 0))
+        {
+            // A source that this command has just submitted may have got an id of its owner's.
+            source.run = client.resolve(source.run).await?.run;
+            source.name = brief(source.run);
+            continue_run(&client, source.run, spec.calls.budget).await?;
+        }
         let submitted = upload_and_submit(&client, &mut spec, &name, parts).await?;
         if submitted.repeated {
-            continue_run(&client, &spec).await?;
+            continue_run(&client, spec.run, spec.calls.budget).await?;
         }
         specs.push(spec);
         outputs.push(submitted);
@@ -87,18 +93,36 @@ pub(super) async fn submit(path: &Path, args: &SubmitArgs) -> anyhow::Result<Exi
     Ok(worst)
 }
 
+/// Builds the experiment's distinct runs, and finds those that exist.
 async fn plan(
     client: &CoordinatorConnection,
-    mut args: SubmitArgs,
+    runs: Vec<SubmitArgs>,
     name: &str,
-) -> anyhow::Result<(RunSpec, BlobSpool)> {
-    method::resolve(&mut args.spec.method, &args.at).await?;
-    let mut built = load_run_spec(&args.spec, args.endpoint.as_deref())?;
-    built.spec.priority = args.priority.unwrap_or(0);
-    built.spec.calls.budget_group = Some(name.to_owned());
-    let exists = async |run| Ok(client.resolve(run).await?.known.is_some());
-    built.identify(name, "add `--name NAME`", exists).await?;
-    Ok((built.spec, built.parts))
+) -> anyhow::Result<Vec<(RunSpec, BlobSpool)>> {
+    let mut all = Vec::new();
+    for mut args in runs {
+        method::resolve(&mut args.spec.method, &args.at).await?;
+        let mut built = load_run_spec(&args.spec, args.endpoint.as_deref())?;
+        built.spec.priority = args.priority.unwrap_or(0);
+        built.spec.calls.budget_group = Some(name.to_owned());
+        all.push(built);
+    }
+    let mut known =
+        KnownRuns::fetch(client, name, &Vec::from_iter(all.iter().map(|built| &built.spec))).await?;
+    let mut planned: Vec<(RunSpec, BlobSpool)> = Vec::new();
+    for BuiltRun {
+        mut spec,
+        parts,
+        earlier,
+    } in all
+    {
+        known.identify(&mut spec, earlier, "add `--name NAME`");
+        if planned.iter().all(|(other, _)| other.run != spec.run) {
+            known.add_planned(&spec);
+            planned.push((spec, parts));
+        }
+    }
+    Ok(planned)
 }
 
 /// Returns one of the planned runs that exists already. New runs join its budget, even if it has another owner or none.
@@ -137,14 +161,13 @@ async fn note_joined_budget(
 
 /// Gives a run from an earlier submission the current budget, and retries its errors. A run that a user has paused or
 /// cancelled stays so.
-async fn continue_run(client: &CoordinatorConnection, spec: &RunSpec) -> anyhow::Result<()> {
-    let Some(known) = client.run(spec.run).await? else {
+async fn continue_run(client: &CoordinatorConnection, run: RunId, budget: RunBudget) -> anyhow::Result<()> {
+    let Some(known) = client.run(run).await? else {
         return Ok(());
     };
     if known.pause.is_some() || matches!(known.state, RunState::Complete | RunState::Cancelled { .. }) {
         return Ok(());
     }
-    let (run, budget) = (spec.run, spec.calls.budget);
     client
         .call(ControlClient::retry, v1::RetryRequest { run: run.into() })
         .await?;

@@ -203,6 +203,7 @@ fn backlog() -> (Arc<RunSpec>, Vec<StoreWrite>) {
         rooms: Vec::new(),
         is_restored: false,
         defers_judging: false,
+        awaits_source: false,
         continued_group: None,
         owner: None,
         run,

@@ -144,6 +144,7 @@ impl ControlService {
         let dir = self.registry.dir_of(run).unwrap_or_default();
         v1::RunStatus {
             unwritten: status::cut(unwritten.unwrap_or_default()),
+            subdirectory: self.registry.entry(run).map(|entry| entry.name.clone()),
             failure_warning: self
                 .failure_warnings
                 .borrow()

@@ -11,7 +11,6 @@ use roundhouse_results::model::provenance::REFERENCE_MODEL;
 
 use crate::console::exit_code;
 use crate::spec::args::SpecArgs;
-use crate::spec::estimate::has_rounds;
 
 /// Checks that the session flags are compatible. `recorded` holds the settings of a replayed recording.
 ///
@@ -51,7 +50,7 @@ pub fn check_protocol(args: &SpecArgs, method: GenerationMethod) -> anyhow::Resu
         ),
     ];
     match flags.into_iter().find(|(_, is_given)| *is_given) {
-        Some((flag, _)) if !is_chosen && !has_rounds(method) => Err(exit_code::usage(format!(
+        Some((flag, _)) if !is_chosen && !method.has_rounds() => Err(exit_code::usage(format!(
             "`{flag}` has no effect with `{}`, the method of this benchmark\n\
              hint: choose a method with rounds, such as `--method self-collaboration`",
             method
@@ -71,7 +70,7 @@ pub fn check_prefill(args: &SpecArgs, protocol: Option<&BenchmarkProtocol>) -> a
         "a benchmark whose harness begins the model's reply, such as `--benchmark humaneval+`"
     } else if args.api.is_some_and(|api| api != ApiFormat::Chat) {
         "`--api chat`"
-    } else if !is_own_method || has_rounds(session.method) || session.external.is_some() {
+    } else if !is_own_method || session.method.has_rounds() || session.external.is_some() {
         "the benchmark's own method, with one call for each sample"
     } else {
         return Ok(());
@@ -119,7 +118,7 @@ pub fn check_round_tests(choices: &SessionSettings, has_joined: bool) -> anyhow:
         | ExtractionRule::Standalone => return Ok(()),
     };
     let method = choices.method;
-    if !has_rounds(method) || choices.max_rounds == 1 {
+    if !method.has_rounds() || choices.max_rounds == 1 {
         return Ok(());
     }
     let (flags, hint) = match (choices.tester, choices.final_choice) {
@@ -133,12 +132,6 @@ pub fn check_round_tests(choices: &SessionSettings, has_joined: bool) -> anyhow:
     Err(exit_code::usage(format!(
         "{flags} runs tests between rounds, but {reason}\nhint: {hint}"
     )))
-}
-
-/// Whether sessions may run programs before their final one is judged. An external method always may.
-pub fn runs_tests(choices: &SessionSettings) -> bool {
-    let only_reads = (choices.tester, choices.final_choice) == (TesterMode::Review, FinalChoice::Last);
-    choices.external.is_some() || (has_rounds(choices.method) && choices.max_rounds > 1 && !only_reads)
 }
 
 /// If only the text inside answer tags is judged, checks that a chat model's prompt asks for those tags. `templates`

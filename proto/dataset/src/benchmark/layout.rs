@@ -52,6 +52,7 @@ pub struct RowLayout {
     /// Whether a run checks the reference solutions and lists the problems for which they fail.
     pub checks_references: bool,
     counts_harness_idioms: bool,
+    harness_revision: u32,
     scores: BTreeMap<String, Vec<Tier>>,
     usual_packages: Vec<String>,
     pub(super) recognize: Option<(Template, i32)>,
@@ -185,6 +186,7 @@ impl RowLayout {
             id_prefix: self.id_prefix.clone(),
             has_checkers: self.checker.is_some() || self.mapping.fields.checker.is_some(),
             counts_harness_idioms: self.counts_harness_idioms,
+            harness_revision: self.harness_revision,
             ..BenchmarkRules::default()
         }
     }
@@ -350,6 +352,7 @@ fn layout(
         environment,
         checks_references: judging.check_references,
         counts_harness_idioms: judging.count_harness_idioms,
+        harness_revision: judging.harness_revision,
         scores: scores(&keys.scores, &mapping.tests)?,
         usual_packages: judging
             .usual_packages

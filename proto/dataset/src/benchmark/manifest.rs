@@ -211,6 +211,7 @@ pub(super) struct JudgingKeys {
     pub(super) usual_packages: Vec<SpannedString>,
     pub(super) check_references: bool,
     pub(super) count_harness_idioms: bool,
+    pub(super) harness_revision: u32,
 }
 
 /// The `[base]` table.

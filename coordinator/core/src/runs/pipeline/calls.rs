@@ -11,7 +11,7 @@ use crate::run::RunSpec;
 /// The maximum number of distinct notes on calls to report per run. Any others appear only in the records.
 const REMARKS_MAX: usize = 100;
 
-/// Totals over a run's stored calls.
+/// Totals over the stored calls that a run has made itself.
 #[derive(Debug, Default)]
 pub(crate) struct RunCallTotals {
     /// The total usage of all responses that have a token count.
@@ -51,6 +51,9 @@ impl RunCallTotals {
         else {
             return self.new_remarks(spec.session.remarks_of(event));
         };
+        if caller.is_some_and(|caller| caller.is_copied) {
+            return Vec::new();
+        }
         self.answers_n += 1;
         self.broken_n = self.broken_n.saturating_add(*unaccounted);
         let is_empty = reasoning.is_none() && matches!(reply, Payload::Inline(text) if text.is_empty());

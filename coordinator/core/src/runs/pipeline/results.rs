@@ -163,6 +163,13 @@ impl Run {
         let unjudged = self.awaits_judging().then_some(&IdleReason::Unjudged);
         Some(match unjudged.or(self.idle.as_ref())? {
             IdleReason::Unjudged => (PauseCause::Unjudged, "not judged yet".to_owned()),
+            IdleReason::Source => {
+                let reason = format!(
+                    "waiting for the answers of run {}, which has stopped",
+                    self.spec.source.as_ref()?.name
+                );
+                (PauseCause::Source, reason)
+            }
             IdleReason::NoModel(reason) => (PauseCause::NoModel, reason.clone()),
             IdleReason::Paused => {
                 let reason = self.record.pause.as_ref().map(UserPause::to_string);

@@ -73,6 +73,7 @@ pub fn page(
         pair => of(pair),
         words => context! {
             differing => texts.pair.differing,
+            unknown => texts.pair.unrecorded,
             nothing_in_common => texts.pair.nothing_in_common,
             left_out => texts.pair.left_out,
         },

@@ -168,6 +168,7 @@ impl ScoreTable {
                     .as_ref()
                     .map(|window| texts.window_of_run(window, column.problems)),
                 (!column.differing.is_empty()).then_some(differing),
+                (!column.unknown.is_empty()).then(|| fill(words.unrecorded, &[&column.unknown.join(", ")])),
                 column.is_undecided.then(|| words.undecided.to_owned()),
             ];
             notes.extend(of_column.iter().flatten().map(|note| format!("{name}: {note}")));

@@ -161,6 +161,9 @@ pub(super) fn check(spec: &RunSpec, run: RunId) -> Result<(), WireError> {
     if let Some(group) = &spec.calls.budget_group {
         plain_text("calls.budget_group", group, NAME_MAX_BYTES)?;
     }
+    if let Some(source) = &spec.source {
+        plain_name("source.name", &source.name)?;
+    }
     let prices = &spec.calls.prices;
     entries("calls.prices", prices.len(), TEMPLATES_MAX)?;
     for model in prices.keys() {

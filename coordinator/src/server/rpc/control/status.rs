@@ -60,6 +60,7 @@ pub(crate) fn of_run(view: &RunView, dir: &str, url: Option<&CoordinatorUrl>) ->
         started_unix_s: view.spec.started.unix_us.div_euclid(1_000_000),
         unwritten: String::new(),
         failure_warning: String::new(),
+        subdirectory: None,
         cost_micros: view.cost.map(Money::micros),
         evaluation_jobs_ready_n: Some(view.evaluations_ready_n.into()),
     }
@@ -71,6 +72,7 @@ fn pause_cause(state: &RunState) -> v1::PauseCause {
     };
     match cause {
         PauseCause::User | PauseCause::Unjudged => v1::PauseCause::User,
+        PauseCause::Source => v1::PauseCause::Source,
         PauseCause::NoModel => v1::PauseCause::NoModel,
         PauseCause::Budget(BudgetUnit::Dollars) => v1::PauseCause::BudgetDollars,
         PauseCause::Budget(BudgetUnit::Tokens) => v1::PauseCause::BudgetTokens,

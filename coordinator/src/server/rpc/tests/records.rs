@@ -262,6 +262,7 @@ fn largest_run_record_fits() {
             rooms: Vec::new(),
             is_restored: false,
             defers_judging: false,
+            awaits_source: false,
             continued_group: None,
             owner: None,
             run: RunId(Uuid::from_u128(1)),

@@ -71,6 +71,7 @@ pub(in crate::store) fn run_record(n: u128, slots: u32) -> RunRecord {
         rooms: Vec::new(),
         is_restored: false,
         defers_judging: false,
+        awaits_source: false,
         continued_group: None,
         owner: None,
         run: run(n),

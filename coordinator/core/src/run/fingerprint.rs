@@ -1,0 +1,127 @@
+//! Defines when two runs are the same: by what the model was asked, and by how its programs were judged.
+//!
+//! A repeated command computes the fingerprints of stored runs from their specifications, so it also finds the runs of
+//! older releases. `parts` decides which fingerprint each setting belongs to.
+
+mod parts;
+
+use std::collections::BTreeMap;
+
+use roundhouse_proto::{Digest, RunId};
+use serde::{Deserialize, Serialize};
+
+use super::RunSpec;
+
+/// The parts that a run keeps from the release and the host on which it began. A repeated command finds its run in spite
+/// of them, but answers are judged into a new run only if these parts match too.
+const KEPT_PARTS: [&str; 3] = ["extraction-version", "repeat-rules", "round-environment"];
+/// A longer value is replaced by its SHA-256.
+const VALUE_BYTES_MAX: usize = 60;
+
+/// The fingerprints of a run, as in summary.json.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RunFingerprints {
+    /// Whatever can affect a call or the final program.
+    pub asked: Fingerprint,
+    /// Whatever else can affect a verdict or a score, or asks for another check of it.
+    pub judged: Fingerprint,
+    /// Settings that affect neither. Older releases began another run when one of them changed.
+    #[serde(skip)]
+    pub incidental: Fingerprint,
+}
+
+/// Named settings, each with its value or the hash of that value.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Fingerprint {
+    /// The hash of all parts.
+    sha256: String,
+    parts: BTreeMap<String, String>,
+}
+
+/// How a run relates to another one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RunRelation {
+    /// Either run stands for the other.
+    Same,
+    /// The answers of either run can be judged for the other.
+    SameQuestions,
+    /// Each run needs its own answers.
+    Different,
+}
+
+impl RunFingerprints {
+    /// Computes the fingerprints. This takes time in proportion to the number of samples.
+    pub fn of(spec: &RunSpec) -> Self {
+        let mut all = Self::default();
+        all.add_run(spec);
+        for fingerprint in [&mut all.asked, &mut all.judged] {
+            fingerprint.sha256 = Digest::of(json(&fingerprint.parts).as_bytes()).to_string();
+        }
+        all
+    }
+
+    /// Compares two runs.
+    pub fn relation_to(&self, other: &Self) -> RunRelation {
+        if self.judged == other.judged && self.asked.chosen_parts().eq(other.asked.chosen_parts()) {
+            RunRelation::Same
+        } else if self.asked == other.asked {
+            RunRelation::SameQuestions
+        } else {
+            RunRelation::Different
+        }
+    }
+
+    /// Returns the value of a part, if it is known.
+    pub fn part(&self, name: &str) -> Option<&String> {
+        self.judged.parts.get(name).or(self.asked.parts.get(name))
+    }
+
+    /// Returns the id for a new run in the subdirectory `name`. Clients that submit the same run at once get the same id.
+    pub fn run_id(&self, name: &str) -> RunId {
+        let asked = Vec::from_iter(self.asked.chosen_parts());
+        let text = json(&("roundhouse run 2", name, asked, &self.judged.parts));
+        RunId::of_digest(Digest::of(text.as_bytes()))
+    }
+}
+
+impl Fingerprint {
+    /// Describes each part that both fingerprints have with different values, such as `temperature (0.0, now 0.5)`.
+    pub fn changes_since(&self, earlier: &Self) -> Vec<String> {
+        let change = |(name, now): (&String, &String)| {
+            let was = earlier.parts.get(name).filter(|was| *was != now)?;
+            let is_readable = |value: &str| value.len() <= VALUE_BYTES_MAX && !value.starts_with(['[', '{']);
+            Some(match is_readable(was) && is_readable(now) {
+                true => format!("{name} ({was}, now {now})"),
+                false => name.clone(),
+            })
+        };
+        self.parts.iter().filter_map(change).collect()
+    }
+
+    fn chosen_parts(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.parts
+            .iter()
+            .filter(|(name, _)| !KEPT_PARTS.contains(&name.as_str()))
+    }
+
+    fn add(&mut self, name: &str, value: impl Serialize) {
+        let text = json(&value);
+        let text = match text.len() {
+            ..=VALUE_BYTES_MAX => serde_json::from_str(&text).unwrap_or(text),
+            _ => Digest::of(text.as_bytes()).to_string(),
+        };
+        let earlier = self.parts.insert(name.to_owned(), text);
+        assert!(earlier.is_none(), "two parts are named `{name}`");
+    }
+
+    /// Adds a part that has a value for each problem.
+    fn add_each(&mut self, name: &str, values: &[impl Serialize]) {
+        self.add(name, Digest::of(json(&values).as_bytes()));
+    }
+}
+
+fn json(value: &impl Serialize) -> String {
+    serde_json::to_string(value).expect("the parts of a specification are stored as JSON")
+}

@@ -1,0 +1,312 @@
+//! Assigns each field of a run's specification to a fingerprint.
+//!
+//! No pattern here has a `..`, so a new field does not compile until it is classified. If in doubt, add it to `asked`:
+//! paying again is a smaller fault than a score for answers to other questions. The names of the parts are keys in
+//! summary.json, and comparisons rely on their values being the same in every release.
+
+use std::collections::BTreeMap;
+
+use roundhouse_proto::run::benchmark::{BenchmarkRules, LocalEnvironment};
+use roundhouse_proto::task::IN_ORDER_LINE;
+use roundhouse_proto::{
+    Digest, EvaluationSettings, Execution, FinalChoice, LimitsRule, ProblemSpec, RepeatRules, Sampling,
+    SessionSettings, TaskType, TesterMode,
+};
+
+use super::RunFingerprints;
+use crate::run::{DataSet, RunSpec};
+
+/// The digests of built-in harnesses that were edited without changing a verdict, each with its first digest. Without an
+/// entry, a repeated command judges again, and a method that runs tests pays again. The first is that of CRUXEval.
+const EDITED_HARNESSES: [(&str, &str); 1] = [(
+    "3e07d99cf489ff799da5899ea4ca70b1b2458ec7f8aa21cabfa200fc4878fbd9",
+    "91d364a4d0e83d8dd66085524a09ee4486a705cfd04b4f744626c5aff16b1fc9",
+)];
+
+impl RunFingerprints {
+    pub(super) fn add_run(&mut self, spec: &RunSpec) {
+        let RunSpec {
+            session,
+            model_at,
+            prompts,
+            parent,
+            evaluation,
+            evaluate_rounds,
+            quarantine,
+            parallel,
+            staged,
+            attempts_max,
+            data_set,
+            problems,
+            // `prompts` has the digest of each template in the set.
+            prompt_set: _,
+            // These say who does the work and when, who pays, and how the results are shown.
+            run: _,
+            started: _,
+            version: _,
+            workers: _,
+            eval_workers: _,
+            priority: _,
+            calls: _,
+            continues: _,
+            source: _,
+            lang: _,
+            files: _,
+            categories: _,
+        } = spec;
+        self.asked.add("endpoint", model_at);
+        self.asked.add("prompts", prompts);
+        self.asked.add("retry-of", parent);
+        self.judged.add("evaluate-rounds", evaluate_rounds);
+        self.judged.add("quarantine", quarantine);
+        self.judged.add("scores", spec.scores());
+        self.incidental.add("sequential", !parallel);
+        self.incidental.add("staged", staged);
+        self.incidental.add("attempts-max", attempts_max);
+        self.add_session(session);
+        self.add_evaluation(evaluation, session);
+        self.add_data_set(data_set, session);
+        self.add_problems(problems, spec);
+    }
+
+    fn add_session(&mut self, session: &SessionSettings) {
+        let SessionSettings {
+            method,
+            model,
+            model_for,
+            options,
+            sampling:
+                Sampling {
+                    temperature,
+                    top_p,
+                    max_tokens,
+                },
+            max_rounds,
+            tester,
+            language,
+            patch,
+            comparator,
+            limits,
+            final_choice,
+            program_rules,
+            preamble,
+            repeat_rules,
+            completion,
+            extraction,
+            extraction_version,
+            external,
+            neutral_sampling,
+            prefill,
+            has_gaps,
+        } = session;
+        let asked = &mut self.asked;
+        asked.add("model", model);
+        asked.add("model-for", model_for);
+        asked.add("model-option", options);
+        asked.add("method", method);
+        asked.add("external-method", external);
+        asked.add("temperature", temperature);
+        asked.add("top-p", top_p);
+        // In every other case, the rules for repeating a call follow from the limit and the release.
+        match *repeat_rules == RepeatRules::FixedLimit && *max_tokens == Sampling::default().max_tokens {
+            true => asked.add("max-tokens", format!("at most {max_tokens}")),
+            false => asked.add("max-tokens", max_tokens),
+        }
+        asked.add("repeat-rules", repeat_rules);
+        asked.add("neutral-sampling", neutral_sampling);
+        asked.add("max-rounds", max_rounds);
+        asked.add("tester", tester);
+        asked.add("final", final_choice);
+        asked.add("language", language);
+        asked.add("prefill", prefill);
+        asked.add("completion", (completion, has_gaps));
+        asked.add("extraction", (extraction, program_rules));
+        asked.add("extraction-version", extraction_version);
+        asked.add("patch", patch);
+        asked.add("preamble", preamble);
+        if session.runs_tests() {
+            asked.add("round-comparator", comparator);
+            asked.add("round-limits", limits);
+        }
+    }
+
+    /// What the tests between rounds take from these settings is decided in `Run::work`.
+    fn add_evaluation(&mut self, evaluation: &EvaluationSettings, session: &SessionSettings) {
+        let EvaluationSettings {
+            tiers,
+            comparator,
+            limits,
+            limits_rule,
+            ignore_exit_status,
+            timeouts_max,
+            stop_on_first_failure,
+            execution:
+                Execution {
+                    start,
+                    audit_per_mille,
+                    reuse,
+                },
+            mixed_versions,
+        } = evaluation;
+        let judged = &mut self.judged;
+        judged.add("tests", tiers);
+        judged.add("comparator", comparator);
+        judged.add("limits", (limits, limits_rule));
+        judged.add("ignore-exit-status", ignore_exit_status);
+        judged.add("timeouts-max", timeouts_max);
+        judged.add("stop-on-first-failure", stop_on_first_failure);
+        judged.add("mixed-versions", mixed_versions);
+        judged.add("zygote", start);
+        judged.add("audit-rate", f64::from(*audit_per_mille) / 10.0);
+        judged.add("no-cache", !reuse);
+        if session.runs_tests() {
+            self.asked.add("ignore-exit-status", ignore_exit_status);
+            self.asked.add("timeouts-max", timeouts_max);
+            self.asked.add("mixed-versions", mixed_versions);
+        }
+        if session.external.is_some() {
+            self.asked.add("limits", (limits, limits_rule));
+        }
+    }
+
+    fn add_data_set(&mut self, data_set: &DataSet, session: &SessionSettings) {
+        let DataSet {
+            name,
+            sha256,
+            format,
+            rows,
+            benchmark: _,
+            path: _,
+            paths: _,
+        } = data_set;
+        let BenchmarkRules {
+            environment,
+            // `add_run` has the scores, also for a run that did not store them.
+            scores: _,
+            // These describe the problems and their harnesses, whose content is compared instead.
+            name: _,
+            rules_of_variant: _,
+            window: _,
+            departures: _,
+            has_own_files: _,
+            has_own_harness: _,
+            harness_revision: _,
+            has_checkers: _,
+            part: _,
+            // These only add remarks to the reports.
+            warning: _,
+            id_prefix: _,
+            counts_harness_idioms: _,
+            faulty: _,
+        } = &*data_set.rules();
+        // The harness checks the environment's packages, so its digest covers them.
+        let LocalEnvironment {
+            loopback,
+            id: _,
+            failing_references: _,
+        } = environment.clone().unwrap_or_default();
+        match session.runs_tests() {
+            true => self.asked.add("round-environment", loopback),
+            false => self.judged.add("allow-loopback", loopback),
+        }
+        // A table has a column for each version of the data, so all runs of an experiment must name the current one.
+        self.judged.add("data", (sha256, rows));
+        self.incidental.add("title", name);
+        self.incidental.add("format", format);
+    }
+
+    fn add_problems(&mut self, problems: &[ProblemSpec], spec: &RunSpec) {
+        let (session, evaluation) = (&spec.session, &spec.evaluation);
+        let mut rows = BTreeMap::new();
+        let (mut samples, mut answers, mut names) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut statements, mut base_prompts, mut public) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut cases, mut harnesses, mut separations) = (Vec::new(), Vec::new(), Vec::new());
+        let mut checkers = Vec::new();
+        for problem in problems {
+            let ProblemSpec {
+                position,
+                sample,
+                name,
+                source_id,
+                statement,
+                tests,
+                tiers,
+                public_cases,
+                reference,
+                recording,
+                task,
+                time_limit_ms,
+                memory_limit_bytes,
+                given,
+                comparator,
+                completion,
+                // This follows from the statement and the comparator.
+                lacks_interactor: _,
+            } = problem;
+            // The samples of a problem share its content. Taking it once makes it comparable for any number of samples.
+            let row = *rows
+                .entry(spec.data_set.row_of(problem))
+                .or_insert(statements.len());
+            samples.push((row, sample));
+            answers.push((reference, recording, given));
+            if row < statements.len() {
+                continue;
+            }
+            let (function, braces, harness, is_separate) = match task {
+                TaskType::Stdio => (None, None, None, false),
+                TaskType::Joined { open_braces } => (None, Some(open_braces), None, false),
+                TaskType::Function {
+                    entry_point,
+                    harness,
+                    separation: _,
+                } => (Some(entry_point), None, *harness, task.is_separate()),
+            };
+            let limits = (time_limit_ms, memory_limit_bytes);
+            let applied_limits = (evaluation.limits_rule != LimitsRule::default()).then_some(limits);
+            names.push((position, name, source_id));
+            statements.push((statement, function, braces, limits));
+            base_prompts.push(completion);
+            public.push(public_cases);
+            cases.push((tests, tiers, applied_limits));
+            harnesses.push(harness.and_then(as_first_released));
+            separations.push(is_separate);
+            checkers.push(comparator.unwrap_or(evaluation.comparator));
+        }
+        self.asked.add_each("samples", &samples);
+        self.asked.add_each("stored-answers", &answers);
+        self.asked.add_each("statements", &statements);
+        self.asked.add_each("base-prompts", &base_prompts);
+        self.judged.add_each("problem-names", &names);
+        self.judged.add_each("test-cases", &cases);
+        self.judged
+            .add_each("harness", &[(&harnesses, &session.preamble)]);
+        self.judged.add_each("separation", &separations);
+        self.judged.add_each("checkers", &checkers);
+        if session.runs_tests() {
+            self.asked.add_each("harness", &harnesses);
+        }
+        if runs_public_tests(session) {
+            self.asked.add_each("public-tests", &public);
+            self.asked.add_each("checkers", &checkers);
+        }
+    }
+}
+
+fn runs_public_tests(session: &SessionSettings) -> bool {
+    let in_rounds = match session.tester {
+        TesterMode::Public | TesterMode::PublicAndCases => true,
+        TesterMode::Cases | TesterMode::Review => false,
+    };
+    session.runs_tests()
+        && (in_rounds || session.final_choice != FinalChoice::Last || session.external.is_some())
+}
+
+/// Returns the harness that older releases gave to the same problem.
+fn as_first_released(harness: Digest) -> Option<Digest> {
+    let edit = EDITED_HARNESSES
+        .iter()
+        .find(|(now, _)| now.parse().ok() == Some(harness));
+    let first = edit.and_then(|(_, first)| first.parse().ok()).unwrap_or(harness);
+    // A harness with only this line follows from the tests.
+    (first != Digest::of(IN_ORDER_LINE.as_bytes())).then_some(first)
+}

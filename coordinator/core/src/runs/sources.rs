@@ -1,0 +1,67 @@
+//! Runs that judge the answers of another run, their source, so that nobody pays for those answers again.
+//!
+//! Such a run starts no session while its source still generates. It then copies all sessions in one batch, and from
+//! there on it is an ordinary run that no longer needs its source. It calls the model only for the sessions that a
+//! cancelled source left open, and for errors that a user retries. Copied calls count as the source's spending.
+
+use roundhouse_proto::RunId;
+
+use crate::clock::EventTime;
+use crate::coordinator::Coordinator;
+use crate::effects::Effects;
+use crate::record::StoreWrite;
+use crate::run::fingerprint::RunFingerprints;
+use crate::runs::pipeline::{IdleReason, Run};
+
+impl Coordinator {
+    /// Returns the run whose sessions `run` is waiting for. A source must not be waiting itself, so runs never wait in a circle.
+    pub(crate) fn awaited_source(&self, run: &Run) -> Option<&Run> {
+        let source = self
+            .runs
+            .get(&run.spec.source.as_ref().filter(|_| run.record.awaits_source)?.run)?;
+        let owner = run.record.owner.as_ref();
+        let is_own = owner.is_none_or(|owner| owner.continues(source.record.owner.as_ref()));
+        (is_own && !source.record.awaits_source).then_some(source)
+    }
+
+    /// Advances the runs that wait for their sources. This is checked after every event.
+    pub(crate) fn check_sources(&mut self, now: EventTime, effects: &mut Effects) {
+        let runs = &self.runs;
+        self.awaiting_source
+            .retain(|id| runs.get(id).is_some_and(|run| run.record.awaits_source));
+        for id in self.awaiting_source.clone() {
+            self.check_source(now, id, effects);
+        }
+    }
+
+    fn check_source(&mut self, now: EventTime, id: RunId, effects: &mut Effects) {
+        let Some(run) = self.runs.get(&id).filter(|run| !run.is_over()) else {
+            return;
+        };
+        let Some(source) = self.awaited_source(run) else {
+            return self.cancel_requested(now, id, "the run with its answers is gone", effects);
+        };
+        if !source.generation_is_over() && !source.is_over() {
+            let is_stopped = matches!(source.idle, Some(IdleReason::Paused | IdleReason::Budget));
+            match (is_stopped, &run.idle) {
+                (true, None) => self.pause_if_idle(now, id, IdleReason::Source, effects),
+                (false, Some(IdleReason::Source)) => self.runs.get_mut(&id).map_or((), |run| run.resume(now)),
+                _ => {}
+            }
+            return;
+        }
+        if RunFingerprints::of(&run.spec).asked != RunFingerprints::of(&source.spec).asked {
+            return self.cancel_requested(now, id, "its source asked the model something else", effects);
+        }
+        let copies = source.sessions_for(run);
+        let Some(run) = self.runs.get_mut(&id) else { return };
+        let evaluations = run.take_sessions(&copies, now);
+        effects.writes.extend(copies);
+        effects
+            .writes
+            .extend(evaluations.into_iter().map(StoreWrite::Job));
+        self.write_all_files(id, effects);
+        self.sort_jobs(id);
+        self.after_settling(id, now, effects);
+    }
+}

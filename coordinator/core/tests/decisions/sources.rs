@@ -1,0 +1,182 @@
+//! Tests of runs that judge the answers of another run.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use roundhouse_core::record::UserPause;
+use roundhouse_core::run::{RunSource, RunSpec};
+use roundhouse_core::views::status::{PauseCause, RunState};
+use roundhouse_core::{Coordinator, Effects, Event, Owner, OwnerKind};
+use roundhouse_proto::{JobId, Role, RunId, Usage, Work};
+
+use crate::disk::FakeDisk;
+use crate::expected::*;
+use crate::spec::*;
+
+const TOKENS: Usage = Usage {
+    output: 7,
+    ..Usage::NONE
+};
+
+fn copy() -> RunId {
+    run_numbered(9)
+}
+
+fn of_copy(job: JobId) -> JobId {
+    JobId { run: copy(), ..job }
+}
+
+fn judging_again(change: impl FnOnce(&mut RunSpec)) -> Arc<RunSpec> {
+    paid(2, |spec| {
+        (spec.run, spec.evaluation.limits.cpu_ms) = (copy(), 1);
+        spec.source = Some(RunSource {
+            run: run(),
+            name: "first".to_owned(),
+        });
+        change(spec);
+    })
+}
+
+/// The source has finished its first session, and has one answer for its second. The copy waits, although slots are free.
+fn waiting() -> TestBench {
+    let mut bench = TestBench::asking(&paid(2, |_| {}), 4);
+    for problem in [1, 2] {
+        bench.sessions(
+            problem,
+            lease(problem.into()),
+            1,
+            &[answer(problem, 0, Some(TOKENS), 0)],
+        );
+    }
+    bench.finish(1, lease(1), 2);
+    assert_eq!(granted(&bench.on(submitted(&judging_again(|_| {}))), 1), []);
+    bench
+}
+
+fn restarted(bench: &TestBench) -> Coordinator {
+    let specs = BTreeMap::from([(run(), paid(2, |_| {})), (copy(), judging_again(|_| {}))]);
+    let stored = FakeDisk::of(&bench.batches).stored();
+    Coordinator::start(
+        bench.timing,
+        stored,
+        &specs,
+        at(bench.now_ms),
+        &mut Effects::default(),
+    )
+}
+
+fn state(bench: &TestBench) -> Option<RunState> {
+    Some(bench.coordinator.run_view(at(bench.now_ms), copy())?.state)
+}
+
+#[test]
+fn copied_answers_are_paid_once() {
+    let mut bench = waiting();
+    bench.finish(2, lease(2), 2);
+    for core in [&restarted(&bench), &bench.coordinator] {
+        let events = |run| {
+            Vec::from_iter(
+                core.summary(run)
+                    .expect("the run exists")
+                    .problems
+                    .into_iter()
+                    .map(|it| it.events),
+            )
+        };
+        assert_eq!(events(copy()), events(run()));
+        assert_eq!(
+            [run(), copy()].map(|run| core.spent(run).expect("the run exists").tokens),
+            [14, 0]
+        );
+    }
+    bench.on(cancel_run("unwanted"));
+    bench.on(Event::DeleteRequested { run: run() });
+    assert_eq!(
+        granted(&bench.join_as(2, hello(2, 0, 4)), 2),
+        [1, 2].map(evaluate).map(of_copy)
+    );
+}
+
+#[test]
+fn copy_still_waits_after_a_crash() {
+    let mut bench = waiting();
+    bench.coordinator = restarted(&bench);
+    assert_eq!(granted(&bench.join_as(2, local(2, 4)), 2), []);
+    assert_eq!(
+        granted(&bench.on(cancel_run("wrong limit")), 2),
+        [of_copy(generate(2))]
+    );
+}
+
+#[test]
+fn cancelled_source_hands_over_open_sessions() {
+    let effects = waiting().on(cancel_run("wrong limit"));
+    let [(_, grant)] = grants(&effects)[..] else {
+        panic!("{effects:?}")
+    };
+    let Work::Generate(work) = &grant.work else {
+        panic!("{grant:?}")
+    };
+    assert_eq!(
+        (grant.job, &work.resume[..]),
+        (of_copy(generate(2)), &[answer(2, 0, Some(TOKENS), 0)][..])
+    );
+}
+
+#[test]
+fn errors_of_the_source_wait_for_a_retry() {
+    let mut bench = waiting();
+    bench.fail(2, lease(2));
+    assert_eq!(granted(&bench.on(credit(1, Role::Gen, 1)), 1), []);
+    assert_eq!(
+        granted(&bench.on(Event::RetryRequested { run: copy() }), 1),
+        [of_copy(generate(2))]
+    );
+}
+
+#[test]
+fn copy_pauses_and_resumes_with_its_source() {
+    let mut bench = TestBench::new();
+    bench.on(submitted(&paid(2, |_| {})));
+    bench.on(submitted(&judging_again(|_| {})));
+    let pause = UserPause {
+        by: "anna".to_owned(),
+        reason: String::new(),
+    };
+    bench.on(Event::PauseRequested { run: run(), pause });
+    let reason = "waiting for the answers of run first, which has stopped".to_owned();
+    assert_eq!(
+        state(&bench),
+        Some(RunState::Paused {
+            cause: PauseCause::Source,
+            reason
+        })
+    );
+    bench.on(Event::ResumeRequested { run: run() });
+    assert_eq!(state(&bench), Some(RunState::Active));
+}
+
+#[test]
+fn unfit_source_cancels_the_copy() {
+    let itself = Some(RunSource {
+        run: copy(),
+        name: "itself".to_owned(),
+    });
+    for (spec, owner) in [
+        (judging_again(|spec| spec.session.max_rounds += 1), "anna"),
+        (judging_again(|spec| spec.source = itself), "anna"),
+        (judging_again(|_| {}), "ben"),
+    ] {
+        let mut bench = TestBench::new();
+        for (spec, owner) in [(paid(2, |_| {}), "anna"), (spec, owner)] {
+            let owner = Some(Owner::new(owner, OwnerKind::Personal));
+            bench.on(Event::Submitted {
+                spec_blob: spec_blob(&spec),
+                spec,
+                owner,
+            });
+        }
+        bench.on(cancel_run("done"));
+        assert!(matches!(state(&bench), Some(RunState::Cancelled { .. })));
+    }
+}

@@ -1,0 +1,207 @@
+//! Gives a new local run the sessions of another run directory, so that it only has to judge them.
+//!
+//! The new run is submitted to a core that holds the source's records. That core copies the sessions as it would on a
+//! fleet, and the resulting records become the new run's store. The source's records do not change.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::{Context as _, bail, ensure};
+use roundhouse_core::run::RunSpec;
+use roundhouse_core::run::fingerprint::RunFingerprints;
+use roundhouse_core::{Coordinator, Effects, Event, EventTime};
+use roundhouse_dataset::BlobSpool;
+use roundhouse_proto::run::benchmark::ProtocolDeparture;
+use roundhouse_proto::{Digest, Payload, ProblemSpec};
+use roundhouse_results::model::settings::decides_column;
+use roundhouse_storage::blobs::{BlobStore, named};
+use roundhouse_storage::data_dir::{STATE_DIR, state_dir_of};
+use roundhouse_storage::store::{RecordStore as _, SledStore};
+use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
+
+use crate::console::exit_code::usage;
+use crate::console::messages::note;
+use crate::server::PersistentState;
+use crate::server::driver::CoreClock;
+use crate::server::rpc::blobs_of;
+use crate::spec::identity::KnownRun;
+
+/// The maximum number of records in one commit. The directory gets its name only after the last one.
+const COMMIT_RECORDS_MAX: usize = 4_096;
+
+/// A stored run whose answers are judged again.
+pub(super) struct SourceRun {
+    known: KnownRun,
+    spec: Arc<RunSpec>,
+    core: Coordinator,
+    now: EventTime,
+    blobs: BlobStore,
+}
+
+impl SourceRun {
+    /// Makes the run in `dir` the source of `spec`. If `spec` has that run's programs as samples, but cannot take over
+    /// their sessions, it stays as it is.
+    pub(super) fn of(dir: &Path, spec: &mut RunSpec, parts: &mut BlobSpool) -> anyhow::Result<Option<Self>> {
+        if !spec.only_judges() {
+            let source = Self::open(dir)?;
+            return source.attach(spec).map(|()| Some(source));
+        }
+        let adopted = Self::open(dir).and_then(|source| {
+            let with_sessions = (!source.spec.only_judges()).then(|| source.with_sessions(spec));
+            Ok(with_sessions.transpose()?.map(|spec| (spec, source)))
+        });
+        match adopted.map_err(|error| one_line(&format!("{error:#}"), MESSAGE_CHARS_MAX)) {
+            Ok(Some((adopted, source))) => {
+                for given in spec.problems.iter().flat_map(|problem| &problem.given) {
+                    parts.take(&given.program);
+                }
+                *spec = adopted;
+                return Ok(Some(source));
+            }
+            Ok(None) if spec.evaluate_rounds => {
+                return Err(usage("`--evaluate-rounds` needs a run that has rounds"));
+            }
+            Err(why) if spec.evaluate_rounds => {
+                return Err(usage(format!("the run's rounds cannot be judged: {why}")));
+            }
+            Ok(None) => {}
+            Err(why) => {
+                note!("only the final programs are judged, without their rounds, tokens and cost: {why}")
+            }
+        }
+        Ok(None)
+    }
+
+    /// Stores the sessions of the new run `spec` in `data_dir`, and the blobs that they refer to.
+    pub(super) fn copy_sessions(
+        mut self,
+        spec: &RunSpec,
+        spec_blob: Digest,
+        data_dir: &Path,
+        blobs: &BlobStore,
+    ) -> anyhow::Result<()> {
+        let (mut effects, submitted) = (
+            Effects::default(),
+            Event::Submitted {
+                spec: Arc::new(spec.clone()),
+                spec_blob,
+                owner: None,
+            },
+        );
+        self.core.handle(self.now, submitted, &mut effects);
+        effects
+            .writes
+            .retain(|write| write.run().is_none_or(|run| run == spec.run));
+        let mut store = SledStore::open(data_dir)?;
+        for writes in effects.writes.chunks(COMMIT_RECORDS_MAX) {
+            store.commit(writes)?;
+        }
+        let mut needed = named::needed(&store.load()?);
+        needed.extend(blobs_of(spec));
+        needed.retain(|digest| blobs.len(digest).is_err());
+        let mut unread = Ok(());
+        let read = |digest| self.blobs.read(digest).map_err(|error| unread = Err(error)).ok();
+        blobs.put_all(needed.iter().map_while(read))?;
+        Ok(unread?)
+    }
+
+    fn open(dir: &Path) -> anyhow::Result<Self> {
+        ensure!(dir.join(STATE_DIR).exists(), "the directory has no `{STATE_DIR}`");
+        let (mut state, now) = (
+            PersistentState::open(&state_dir_of(dir)?)?,
+            CoreClock::start().now(),
+        );
+        let (core, run) = state.inspect(now)?.context("the run has not begun")?;
+        let view = core.run_view(now, run).context("the run has not begun")?;
+        ensure!(
+            view.generation_ms.is_some(),
+            "the run has not generated all of its samples"
+        );
+        let name = dir
+            .canonicalize()?
+            .file_name()
+            .unwrap_or_default()
+            .to_string_lossy()
+            .into_owned();
+        Ok(Self {
+            known: KnownRun::new(&name, &view.spec),
+            spec: view.spec,
+            core,
+            now,
+            blobs: state.blobs,
+        })
+    }
+
+    fn attach(&self, spec: &mut RunSpec) -> anyhow::Result<()> {
+        let (asked, answered) = (RunFingerprints::of(spec).asked, &self.known.fingerprints.asked);
+        ensure!(
+            asked == *answered,
+            "the answers depend on settings that have changed: {}",
+            asked.changes_since(answered).join(", ")
+        );
+        self.known.become_source_of(spec);
+        (spec.parallel, spec.workers) = (self.spec.parallel, self.spec.workers);
+        Ok(())
+    }
+
+    /// Returns the run that asks what this one asked, and judges like `judging`, which has this run's programs.
+    fn with_sessions(&self, judging: &RunSpec) -> anyhow::Result<RunSpec> {
+        let (source, mut spec) = (&*self.spec, judging.clone());
+        let summary = self.core.summary(source.run).context("the run has not begun")?;
+        ensure!(
+            spec.problems.len() == source.problems.len(),
+            "only some of the run's samples are selected"
+        );
+        for ((problem, asked), result) in spec
+            .problems
+            .iter_mut()
+            .zip(&source.problems)
+            .zip(summary.problems)
+        {
+            let generated = result.generation.context("a sample ended with an error")?.program;
+            let (generated, given) = (generated.as_ref().map(Payload::digest), problem.given.take());
+            if problem.source_id != asked.source_id
+                || generated.is_some_and(|it| given.is_none_or(|given| given.program != it))
+            {
+                bail!(
+                    "the program of `{}` is not the one that the run generated",
+                    asked.name
+                );
+            }
+            let ProblemSpec {
+                reference,
+                recording,
+                completion,
+                ..
+            } = asked.clone();
+            (problem.reference, problem.recording, problem.completion) = (reference, recording, completion);
+        }
+        ensure!(
+            spec.session.language == source.session.language,
+            "the run has another language"
+        );
+        (spec.session, spec.model_at) = (source.session.clone(), source.model_at.clone());
+        (spec.prompts, spec.prompt_set) = (source.prompts.clone(), source.prompt_set);
+        let (rules, earlier) = (
+            spec.data_set.benchmark.get_or_insert_default(),
+            source.data_set.rules(),
+        );
+        if let Some(departures) = &mut rules.departures {
+            ensure!(
+                rules.name == earlier.name,
+                "the run did not follow this benchmark's protocol"
+            );
+            let is_of_judging = |departure: &ProtocolDeparture| decides_column(&departure.setting);
+            departures.retain(is_of_judging);
+            departures.extend(
+                earlier
+                    .departures
+                    .iter()
+                    .flatten()
+                    .filter(|it| !is_of_judging(it))
+                    .cloned(),
+            );
+        }
+        self.attach(&mut spec).map(|()| spec)
+    }
+}

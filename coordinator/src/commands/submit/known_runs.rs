@@ -1,0 +1,112 @@
+//! The runs of a coordinator that a repeated command may refer to.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use anyhow::Context as _;
+use roundhouse_core::run::fingerprint::RunFingerprints;
+use roundhouse_core::run::{ModelAt, RunSpec};
+use roundhouse_proto::RunId;
+use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
+
+use crate::client::CoordinatorConnection;
+use crate::client::download::download;
+use crate::client::find::brief;
+use crate::client::listing::RunScope;
+use crate::client::seen::SeenRun;
+use crate::server::rpc::SPEC_BYTES_MAX;
+use crate::spec::earlier::{self, EarlierSettings};
+use crate::spec::identity::{self, FoundRun, KnownRun};
+
+/// The caller's runs in one subdirectory, without those that `--new` has started.
+#[derive(Default)]
+pub(crate) struct KnownRuns {
+    subdirectory: String,
+    runs: Vec<KnownRun>,
+    answered_n: BTreeMap<RunId, u64>,
+}
+
+impl KnownRuns {
+    /// Downloads the specifications of the runs that may be related to one of `wanted`.
+    pub(crate) async fn fetch(
+        client: &CoordinatorConnection,
+        subdirectory: &str,
+        wanted: &[&RunSpec],
+    ) -> anyhow::Result<Self> {
+        let mut list = client.runs(RunScope::All).await?;
+        let caller = list.caller.as_ref();
+        list.runs.retain(|run| {
+            // An experiment also names what has changed since a run of another size.
+            let resembles = |spec: &&RunSpec| {
+                one_line(&spec.session.model, NAME_CHARS_MAX) == run.model
+                    && (spec.calls.budget_group.is_some() || spec.problems.len() as u64 == run.problems_n)
+            };
+            run.run.is_of_digest()
+                && is_in(run, subdirectory)
+                && caller.is_none_or(|caller| caller.continues(run.owner.as_ref()))
+                && wanted.iter().any(resembles)
+        });
+        list.runs
+            .sort_by_key(|run| (run.owner.as_ref() != caller, run.started_unix_s));
+        let mut known = Self {
+            subdirectory: subdirectory.to_owned(),
+            ..Self::default()
+        };
+        for run in &list.runs {
+            known.add(
+                &fetch_spec(client, run).await?,
+                run.generated_n.saturating_sub(run.errors_n),
+            );
+        }
+        Ok(known)
+    }
+
+    /// Adds a run that exists, and has generated `answered_n` samples.
+    pub(crate) fn add(&mut self, spec: &RunSpec, answered_n: u64) {
+        self.add_planned(spec);
+        self.answered_n.insert(spec.run, answered_n);
+    }
+
+    /// Adds a run that will be submitted before any run that is identified later.
+    pub(super) fn add_planned(&mut self, spec: &RunSpec) {
+        self.runs.push(KnownRun::new(&brief(spec.run), spec));
+    }
+
+    /// Gives `spec` the id of the same run, or else a new id, and a source if one has its answers. `again` tells the
+    /// user how to start a new run.
+    pub(crate) fn identify(&self, spec: &mut RunSpec, earlier: Option<EarlierSettings>, again: &str) {
+        spec.run = RunFingerprints::of(spec).run_id(&self.subdirectory);
+        let answered_n = |run: &KnownRun| self.answered_n.get(&run.run).copied().unwrap_or(0);
+        match identity::find(spec, earlier, &self.runs, answered_n) {
+            FoundRun::Same(run) => (spec.run, spec.source) = (run.run, run.source),
+            FoundRun::Earlier(run, changes) => {
+                earlier::warn(&[(&run.name, &changes)], again);
+                spec.run = run.run;
+            }
+            FoundRun::Source(run) => run.become_source_of(spec),
+            FoundRun::Nothing if spec.model_at == ModelAt::Offline || spec.parent.is_some() => {}
+            FoundRun::Nothing => {
+                KnownRun::new("", spec).explain_new_calls(&self.runs[..self.answered_n.len()])
+            }
+        }
+    }
+}
+
+/// Downloads a run's specification.
+pub(crate) async fn fetch_spec(client: &CoordinatorConnection, run: &SeenRun) -> anyhow::Result<RunSpec> {
+    let reading = || format!("read the settings of run {}", brief(run.run));
+    let text = download(client, run.spec, SPEC_BYTES_MAX)
+        .await
+        .with_context(reading)?;
+    serde_json::from_slice(&text).with_context(reading)
+}
+
+fn is_in(run: &SeenRun, subdirectory: &str) -> bool {
+    match &run.subdirectory {
+        Some(name) => name == subdirectory,
+        // An older coordinator reports only the whole path.
+        None => Path::new(&run.dir)
+            .parent()
+            .is_some_and(|dir| dir.ends_with(subdirectory)),
+    }
+}
