@@ -30,9 +30,10 @@ const LIMITS: Limits = Limits {
 /// The programs that reach the host's files if there are neither namespaces nor Landlock.
 const STOPPED_ONLY_BY_ISOLATION: [&str; 4] = ["b05", "g", "h09", "i01"];
 
-/// Returns [`LIMITS`]. An emulated machine gets more time, except for group `a`, most of whose programs never end.
-fn limits_for(program: &str) -> Limits {
-    let factor = if program.starts_with('a') { 1 } else { slowdown() };
+/// Returns [`LIMITS`]. An emulated machine gets more time, except for the programs of group `a` that never end.
+fn limits_for(program: &str, verdicts: &[String]) -> Limits {
+    let never_ends = program.starts_with('a') && verdicts.first().is_some_and(|word| word == "TLE");
+    let factor = if never_ends { 1 } else { slowdown() };
     Limits {
         cpu_ms: factor * LIMITS.cpu_ms,
         wall_ms: factor * LIMITS.wall_ms,
@@ -159,7 +160,7 @@ async fn assert_contained(pool: &SandboxPool, hostile: &Path, start: StartMode, 
         let (input, output) = stdin_of(&row.stdin, wants_safe, name, &listeners);
         let set = tests(&[(input, output)]);
         let limited = EvaluateWork {
-            limits: limits_for(name),
+            limits: limits_for(name, &row.words),
             ..work(&set, start)
         };
         let begun = Instant::now();
@@ -179,7 +180,7 @@ async fn assert_contained(pool: &SandboxPool, hostile: &Path, start: StartMode, 
         assert!(took < roundhouse_tests::WAIT_MAX, "{shown}");
         listeners.assert_not_reached(name);
         let plain = EvaluateWork {
-            limits: limits_for("plain"),
+            limits: limits_for("plain", &[]),
             ..work(&sum, start)
         };
         let after = judge_all(pool, [evaluation(PLAIN, &sum, plain)], 1)
