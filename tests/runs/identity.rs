@@ -189,7 +189,7 @@ fn evaluate_keeps_rounds_and_cost() {
         .unwrap()
         .iter()
         .map(|it| &it["setting"]);
-    assert_eq!(Vec::from_iter(departures), ["time-limit", "method"]);
+    assert_eq!(Vec::from_iter(departures), ["time-limit", "method", "patch"]);
     assert!(lab.path(&copy, "problem_001/round_0").is_dir());
 
     // With another comparator, the rounds might have gone differently.
@@ -208,6 +208,36 @@ fn evaluate_keeps_rounds_and_cost() {
         "is not the one that the run generated",
     );
     assert_eq!((&lab.latest().1["passed"], lab.server.calls_n()), (&json!(2), 2));
+}
+
+#[test]
+fn evaluate_follows_no_link_in_a_state() {
+    let lab = Lab::new();
+    lab.experiment(0, "--generate-only");
+    let (dir, _) = lab.latest();
+    lab.experiment(0, "--generate-only --time-limit 3s");
+    let leftovers = lab.path(&dir, ".state/blobs/tmp");
+    fs::remove_dir(&leftovers).unwrap();
+    std::os::unix::fs::symlink(lab.path("doubles", ""), leftovers).unwrap();
+    assert_has(
+        &lab.command(0, &format!("evaluate --benchmark ./doubles --samples {dir}"))
+            .stderr,
+        "symbolic link",
+    );
+    assert_eq!(
+        (lab.path("doubles", "rows.jsonl").exists(), lab.server.calls_n()),
+        (true, 2)
+    );
+}
+
+#[test]
+fn loopback_flag_never_pays_again() {
+    let lab = Lab::new();
+    lab.experiment(0, "--method self-repair");
+    assert_has(
+        &lab.experiment(2, "--method self-repair --allow-loopback").stderr,
+        "started without `--allow-loopback`",
+    );
 }
 
 #[test]

@@ -288,6 +288,8 @@ impl PendingFile {
 /// in which a run may have only the files of its summary. Older releases would try to generate such a program, and
 /// would leave such a run with some of its files.
 pub const MANY_SAMPLES_SCHEMA: u32 = 2;
+/// The oldest version of the store in which a run may have a source. Older releases would pay for its answers again.
+pub const SOURCES_SCHEMA: u32 = 3;
 
 /// One change to the store.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

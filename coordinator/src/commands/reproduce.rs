@@ -213,8 +213,9 @@ fn edited_parts(recipe: &RunRecipe, flags: &[String]) -> anyhow::Result<Vec<&'st
         .iter()
         .map(String::as_str)
         .skip_while(|flag| *flag != "--benchmark");
-    let args =
+    let mut args =
         DefaultFlags::<SpecArgs>::try_parse_from(["run", "--model", "any"].into_iter().chain(flags))?.flags;
+    args.api = args.api.filter(|_| recipe.is_of_base_model);
     let inputs = RunInputs::of_fleet(&args, None)?;
     let (loaded, origin) = inputs.load()?;
     let plan = RunPlan::of(

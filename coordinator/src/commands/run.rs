@@ -292,10 +292,10 @@ async fn begin(
     let state = elsewhere.map_or_else(|| PersistentState::open(&run_dir.path().join(STATE_DIR)), Ok)?;
     inputs.warn_of_playback(&spec);
     let args = &RunArgs {
-        judge_only: spec.source.is_some(),
+        judge_only: spec.source.is_some() && !args.generate_only,
         ..args.clone()
     };
-    if args.runs_few_sessions(cores()) && spec.model_at != ModelAt::Offline && !args.judge_only {
+    if args.runs_few_sessions(cores()) && spec.model_at != ModelAt::Offline && spec.source.is_none() {
         hint!("generation mostly waits for the network; to generate more samples at once, use `--workers N`");
     }
     print_loaded(&mut console, &spec, &run_dir)?;

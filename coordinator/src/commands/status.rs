@@ -403,8 +403,8 @@ pub(crate) fn next_step(client: &CoordinatorConnection, run: &SeenRun) -> Option
             cause: PauseCause::Source,
             ..
         } => Some(format!(
-            "resume that run with `{}`, or cancel it, so that this run asks for the missing answers",
-            client.command("resume RUN")
+            "this run continues when that one does; `{}` says what that one needs",
+            client.command("status RUN")
         )),
         // The warnings already explain what is wrong with the model or its key.
         RunState::Paused { .. } => Some(format!(

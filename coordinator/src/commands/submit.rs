@@ -182,6 +182,7 @@ pub async fn submit(
         known.identify(&mut built.spec, built.earlier, "add `--new`");
     }
     let BuiltRun { mut spec, parts, .. } = built;
+    experiment::continue_source(&client, &mut spec).await?;
     let submitted = upload_and_submit(&client, &mut spec, subdirectory, parts).await?;
     let known = match submitted.repeated {
         true => client.run(spec.run).await?,

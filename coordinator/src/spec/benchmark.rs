@@ -350,7 +350,7 @@ impl BenchmarkChoice {
         let name = self.name();
         BenchmarkRules {
             warning: variant.and_then(|(_, variant)| warning_of(variant)),
-            has_own_harness: self.directory.is_some(),
+            has_own_harness: self.directory.is_some() && !name.contains('/'),
             rules_of_variant: self.named.clone().filter(|_| variant.is_none()),
             name: Some(variant.map_or(name.clone(), |(variant, _)| format!("{name}:{variant}"))),
             ..BenchmarkRules::default()

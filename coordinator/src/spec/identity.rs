@@ -26,6 +26,7 @@ pub struct KnownRun {
     model: String,
     /// The benchmark, or else the file of problems.
     data_set: String,
+    title: String,
 }
 
 /// What a command can use of the existing runs.
@@ -50,6 +51,7 @@ impl KnownRun {
             fingerprints: RunFingerprints::of(spec),
             source: spec.source.clone(),
             prices: spec.calls.prices.clone(),
+            title: spec.data_set.name.clone(),
             model: spec.session.model.clone(),
             data_set: benchmark.unwrap_or_else(|| spec.data_set.path.clone()),
         }
@@ -66,9 +68,9 @@ impl KnownRun {
 
     /// Tells the user which setting keeps this new run from using the answers of the most similar one.
     pub fn explain_new_calls(&self, existing: &[KnownRun]) {
-        let similar = existing
-            .iter()
-            .filter(|run| (&run.model, &run.data_set) == (&self.model, &self.data_set));
+        let similar = existing.iter().filter(|run| {
+            run.model == self.model && (run.data_set == self.data_set || run.title == self.title)
+        });
         let changes = similar.map(|run| {
             (
                 run,
@@ -121,7 +123,7 @@ pub fn find(
     if let Some(run) = same_as(&wanted) {
         let changes = wanted.incidental.changes_since(&run.fingerprints.incidental);
         run.note(
-            "these settings cannot affect a score, so they stay as they are in",
+            "these settings cannot affect a score, so their earlier values remain in",
             &changes,
         );
         return FoundRun::Same(run);
@@ -141,7 +143,8 @@ pub fn find(
         .map(|run| (run, answered_n(run)));
     // A run that still waits for its own source has nothing to give.
     let sources = sources.filter(|(run, answered_n)| run.source.is_none() || *answered_n > 0);
-    let Some((run, _)) = sources.min_by_key(|(run, answered_n)| (Reverse(*answered_n), run.source.is_some()))
+    let Some((run, answered_n)) =
+        sources.min_by_key(|(run, answered_n)| (Reverse(*answered_n), run.source.is_some()))
     else {
         return FoundRun::Nothing;
     };
@@ -150,6 +153,10 @@ pub fn find(
         "only the judging has changed, so a new run judges the answers of",
         &changes,
     );
+    let samples_n = spec.problems.len() as u64;
+    if answered_n < samples_n {
+        note!("that run has {answered_n} of {samples_n} answers so far, and the model is asked for the rest");
+    }
     FoundRun::Source(run.clone())
 }
 

@@ -38,7 +38,7 @@ pub struct BenchmarkRules {
     /// Whether the run uses the variant's own files, so that `name` is enough to find them.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_own_files: bool,
-    /// Whether a user's benchmark directory supplies the harness. Any edit to it may change verdicts.
+    /// Whether a user's benchmark directory supplies the harness, although `name` has no `/`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_own_harness: bool,
     /// The number of edits to a built-in harness that have changed verdicts.

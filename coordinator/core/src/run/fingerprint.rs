@@ -12,9 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use super::RunSpec;
 
-/// The parts that a run keeps from the release and the host on which it began. A repeated command finds its run in spite
+/// The parts that a run keeps from the release that began it. A repeated command finds its run in spite
 /// of them, but answers are judged into a new run only if these parts match too.
-const KEPT_PARTS: [&str; 3] = ["extraction-version", "repeat-rules", "round-environment"];
+const KEPT_PARTS: [&str; 2] = ["extraction-version", "repeat-rules"];
 /// A longer value is replaced by its SHA-256.
 const VALUE_BYTES_MAX: usize = 60;
 

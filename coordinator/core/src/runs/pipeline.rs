@@ -58,7 +58,7 @@ pub(crate) enum IdleReason {
     Budget,
     /// Every session has ended, and judging is deferred. See [`RunRecord::defers_judging`].
     Unjudged,
-    /// The run waits for its source, which a user or its budget has stopped.
+    /// The run waits for its source, which a user, its budget or errors have stopped.
     Source,
 }
 

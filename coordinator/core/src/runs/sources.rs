@@ -1,8 +1,8 @@
 //! Runs that judge the answers of another run, their source, so that nobody pays for those answers again.
 //!
-//! Such a run starts no session while its source still generates. It then copies all sessions in one batch, and from
-//! there on it is an ordinary run that no longer needs its source. It calls the model only for the sessions that a
-//! cancelled source left open, and for errors that a user retries. Copied calls count as the source's spending.
+//! Such a run starts no session until its source has all answers, or is cancelled. It then copies the sessions in one
+//! batch, and from there on it is an ordinary run that no longer needs its source. It calls the model only for the
+//! answers that a cancelled source lacks. Copied calls count as the source's spending.
 
 use roundhouse_proto::RunId;
 
@@ -12,8 +12,14 @@ use crate::effects::Effects;
 use crate::record::StoreWrite;
 use crate::run::fingerprint::RunFingerprints;
 use crate::runs::pipeline::{IdleReason, Run};
+use crate::views::status::RunState;
 
 impl Coordinator {
+    /// Whether a new run could copy all of its answers from `run` now.
+    pub fn has_all_answers(&self, run: RunId) -> bool {
+        self.runs.get(&run).is_some_and(Run::has_all_answers)
+    }
+
     /// Returns the run whose sessions `run` is waiting for. A source must not be waiting itself, so runs never wait in a circle.
     pub(crate) fn awaited_source(&self, run: &Run) -> Option<&Run> {
         let source = self
@@ -39,10 +45,21 @@ impl Coordinator {
             return;
         };
         let Some(source) = self.awaited_source(run) else {
-            return self.cancel_requested(now, id, "the run with its answers is gone", effects);
+            return self.cancel_requested(
+                now,
+                id,
+                "its source is gone, so delete it and submit it again",
+                effects,
+            );
         };
-        if !source.generation_is_over() && !source.is_over() {
-            let is_stopped = matches!(source.idle, Some(IdleReason::Paused | IdleReason::Budget));
+        let has_errors = matches!(source.state_as_counted(), RunState::Incomplete { .. });
+        if has_errors && run.idle.is_some() {
+            // Nothing changes until a retry, and the check below would search all sessions after every event.
+            return;
+        }
+        if source.record.cancelled.is_none() && !source.has_all_answers() {
+            let is_stopped =
+                has_errors || matches!(source.idle, Some(IdleReason::Paused | IdleReason::Budget));
             match (is_stopped, &run.idle) {
                 (true, None) => self.pause_if_idle(now, id, IdleReason::Source, effects),
                 (false, Some(IdleReason::Source)) => self.runs.get_mut(&id).map_or((), |run| run.resume(now)),

@@ -8,7 +8,7 @@ use crate::clock::EventTime;
 use crate::coordinator::Coordinator;
 use crate::effects::{Command, Effects, ProgressEvent};
 use crate::owner::Owner;
-use crate::record::{MANY_SAMPLES_SCHEMA, PendingFile, RunRecord, StoreWrite};
+use crate::record::{MANY_SAMPLES_SCHEMA, PendingFile, RunRecord, SOURCES_SCHEMA, StoreWrite};
 use crate::run::RunFileSet;
 use crate::run::{PRIORITY_MAX, RunSpec};
 use crate::runs::pipeline::{Run, RunMode};
@@ -52,7 +52,11 @@ impl Coordinator {
         // an existing run's `order`.
         let last = self.runs.values().map(|run| run.order).max();
         let order = last.map_or(0, |last| last.saturating_add(1));
-        if spec.files == RunFileSet::Summary || spec.problems.iter().any(|problem| problem.given.is_some()) {
+        if spec.source.is_some() || self.runs.values().any(|run| run.spec.source.is_some()) {
+            effects.write(StoreWrite::Schema(SOURCES_SCHEMA));
+        } else if spec.files == RunFileSet::Summary
+            || spec.problems.iter().any(|problem| problem.given.is_some())
+        {
             effects.write(StoreWrite::Schema(MANY_SAMPLES_SCHEMA));
         }
         effects.write(StoreWrite::Run(record.clone()));

@@ -7,7 +7,7 @@ use roundhouse_core::record::UserPause;
 use roundhouse_core::run::{RunSource, RunSpec};
 use roundhouse_core::views::status::{PauseCause, RunState};
 use roundhouse_core::{Coordinator, Effects, Event, Owner, OwnerKind};
-use roundhouse_proto::{JobId, Role, RunId, Usage, Work};
+use roundhouse_proto::{JobId, RunId, Usage, Work};
 
 use crate::disk::FakeDisk;
 use crate::expected::*;
@@ -124,14 +124,24 @@ fn cancelled_source_hands_over_open_sessions() {
 }
 
 #[test]
-fn errors_of_the_source_wait_for_a_retry() {
+fn only_the_source_retries_its_errors() {
     let mut bench = waiting();
     bench.fail(2, lease(2));
-    assert_eq!(granted(&bench.on(credit(1, Role::Gen, 1)), 1), []);
+    bench.join_as(2, hello(2, 0, 1));
+    bench.judge_on(2, 1, lease(3));
+    assert!(matches!(
+        state(&bench),
+        Some(RunState::Paused {
+            cause: PauseCause::Source,
+            ..
+        })
+    ));
+    assert_eq!(granted(&bench.on(Event::RetryRequested { run: copy() }), 1), []);
     assert_eq!(
-        granted(&bench.on(Event::RetryRequested { run: copy() }), 1),
-        [of_copy(generate(2))]
+        granted(&bench.on(Event::RetryRequested { run: run() }), 1),
+        [generate(2)]
     );
+    assert_eq!(state(&bench), Some(RunState::Active));
 }
 
 #[test]

@@ -218,7 +218,7 @@ impl Provenance {
     /// revision.
     pub(crate) fn harness_rules(&self) -> Option<String> {
         let rules = self.data_set.as_ref()?.rules();
-        // Older releases did not set the flag, and no built-in benchmark has a `/` in its name.
+        // No built-in benchmark has a `/` in its name.
         match rules.has_own_harness || rules.name.as_ref().is_some_and(|name| name.contains('/')) {
             true => self.fingerprints.as_ref()?.part("harness").cloned(),
             false => Some(rules.harness_revision.to_string()),

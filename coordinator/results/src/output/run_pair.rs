@@ -211,7 +211,8 @@ mod tests {
             .text(ReportLanguage::En);
         assert_eq!(
             text,
-            "A: x\nB: y\nA = m_1\nB = m_1\nSettings that differ: method\n          B passed  B failed\nA passed         0         5\n\
+            "A: x\nB: y\nA = m_1\nB = m_1\nSettings that differ: method\n\
+             Unknown, because an older release did not record them: statements, test cases, harness\n          B passed  B failed\nA passed         0         5\n\
              A failed         1         4\n\
              Pass@1 of B minus A, in points (95 % confidence interval): -40.00 (-80.00 … +0.00)\n\
              McNemar p = 0.21875\n\

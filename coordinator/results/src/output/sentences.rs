@@ -356,7 +356,7 @@ words! {
         title "{} Baseline 运行报告" "{} Baseline Run Report",
         started "运行时间: {}" "Started: {}",
         data_set "数据集: {}" "Data set: {}",
-        source "回答、Token 和费用来自运行: {}" "Answers, tokens and cost are those of the run: {}",
+        source "回答、Token 和费用来自运行: {}" "Answers, tokens and cost come from run {}",
         benchmark "基准: {}" "Benchmark: {}",
         benchmark_warning "注意: {}" "Warning: {}",
         failing_references "参考解答在此环境中未通过的题目 (仍计入分数): {}" "Problems whose reference solution fails in this environment (they still count): {}",

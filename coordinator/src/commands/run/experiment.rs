@@ -152,10 +152,10 @@ fn estimate(runs: &[PlannedRun], dir: &Path) -> anyhow::Result<String> {
     ) in runs.iter().enumerate()
     {
         let (name, paying) = (&run.name, &source.as_ref().unwrap_or(run).name);
-        let view = progress_of(&dir.join(paying))?.map(|(view, _)| view);
-        let has_answers = view.as_ref().is_some_and(|view| view.generation_ms.is_some())
+        let progress = progress_of(&dir.join(paying))?;
+        let has_answers = progress.as_ref().is_some_and(|it| it.has_all_answers)
             || runs[..n].iter().any(|earlier| earlier.run.name == *paying);
-        text += &match (estimate, view.map(|view| view.state)) {
+        text += &match (estimate, progress.map(|it| it.view.state)) {
             _ if source.is_some() && has_answers => {
                 format!("{name}: judges the answers of {paying}, which costs nothing\n\n")
             }
@@ -185,14 +185,14 @@ fn after_source(
             "this run judges the answers of `{}`, which has not started",
             source.name
         );
-        let generated = || anyhow::Ok(progress_of(&path)?.filter(|(view, _)| view.generation_ms.is_some()));
-        if generated()?.is_none_or(|(view, _)| view.errors_n > 0) {
+        let lacks_answers = || anyhow::Ok(progress_of(&path)?.is_none_or(|it| !it.has_all_answers));
+        if lacks_answers()? {
             note!(
                 "finishing `{}` first, because this run judges its answers",
                 source.name
             );
             let code = proceed(source)?;
-            if code == INTERRUPTED.into() || generated()?.is_none() {
+            if code == INTERRUPTED.into() || lacks_answers()? {
                 return Ok(code);
             }
         }
@@ -245,6 +245,11 @@ fn continue_run(
     } else {
         (args.spec.calls.budget, args.spec.calls.budget_tokens) = (None, None);
     }
+    // A source that began without a loopback device is finished without one.
+    args.host.allow_loopback &= run
+        .fingerprints
+        .part("allow-loopback")
+        .is_some_and(|it| it == "true");
     if args.resume.is_some() {
         args.spec.method.keep_only_file();
     }

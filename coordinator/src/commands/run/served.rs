@@ -112,24 +112,26 @@ pub(super) fn record(args: &RunArgs, run_dir: &Path) -> anyhow::Result<()> {
     };
     served.run_dir.get_or_init(|| run_dir.to_owned());
     let path = state_dir_of(run_dir)?.join(DIGEST_FILE);
+    // The answers of a source came from its command.
+    let digest = args.source.as_deref().and_then(stored_digest).unwrap_or(digest);
     private_file::write(&path, &digest).with_context(|| format!("write `{}`", path.display()))
 }
 
 fn warn_of_other_command(args: &RunArgs) {
-    let stored = || {
-        fs::read_to_string(
-            state_dir_of(args.resume.as_ref().or(args.source.as_ref())?)
-                .ok()?
-                .join(DIGEST_FILE),
-        )
-        .ok()
-    };
-    if stored().is_some_and(|stored| Some(stored) != digest_of(args)) {
+    let run_dir = args.resume.as_deref().or(args.source.as_deref());
+    if run_dir
+        .and_then(stored_digest)
+        .is_some_and(|stored| Some(stored) != digest_of(args))
+    {
         warning!(
             "this run was made with another command for `--serve`, or with that command in another directory"
         );
         hint!("if that is a different model, give it a different name, so that it gets its own run");
     }
+}
+
+fn stored_digest(run_dir: &Path) -> Option<String> {
+    fs::read_to_string(state_dir_of(run_dir).ok()?.join(DIGEST_FILE)).ok()
 }
 
 fn digest_of(args: &RunArgs) -> Option<String> {

@@ -15,7 +15,7 @@ use roundhouse_proto::run::benchmark::ProtocolDeparture;
 use roundhouse_proto::{Digest, Payload, ProblemSpec};
 use roundhouse_results::model::settings::decides_column;
 use roundhouse_storage::blobs::{BlobStore, named};
-use roundhouse_storage::data_dir::{STATE_DIR, state_dir_of};
+use roundhouse_storage::data_dir::STATE_DIR;
 use roundhouse_storage::store::{RecordStore as _, SledStore};
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
@@ -25,6 +25,8 @@ use crate::server::PersistentState;
 use crate::server::driver::CoreClock;
 use crate::server::rpc::blobs_of;
 use crate::spec::identity::KnownRun;
+use crate::spec::model_servers::ModelServers;
+use crate::spec::single_run;
 
 /// The maximum number of records in one commit. The directory gets its name only after the last one.
 const COMMIT_RECORDS_MAX: usize = 4_096;
@@ -36,6 +38,7 @@ pub(super) struct SourceRun {
     core: Coordinator,
     now: EventTime,
     blobs: BlobStore,
+    servers: ModelServers,
 }
 
 impl SourceRun {
@@ -66,7 +69,7 @@ impl SourceRun {
             }
             Ok(None) => {}
             Err(why) => {
-                note!("only the final programs are judged, without their rounds, tokens and cost: {why}")
+                note!("only the final programs are judged, without their rounds, tokens and cost: {why}");
             }
         }
         Ok(None)
@@ -92,6 +95,8 @@ impl SourceRun {
         effects
             .writes
             .retain(|write| write.run().is_none_or(|run| run == spec.run));
+        // The new run never calls these servers, but an experiment warns if it now names others.
+        self.servers.store(data_dir)?;
         let mut store = SledStore::open(data_dir)?;
         for writes in effects.writes.chunks(COMMIT_RECORDS_MAX) {
             store.commit(writes)?;
@@ -106,15 +111,21 @@ impl SourceRun {
     }
 
     fn open(dir: &Path) -> anyhow::Result<Self> {
-        ensure!(dir.join(STATE_DIR).exists(), "the directory has no `{STATE_DIR}`");
-        let (mut state, now) = (
-            PersistentState::open(&state_dir_of(dir)?)?,
-            CoreClock::start().now(),
+        let data_dir = dir.join(STATE_DIR);
+        ensure!(
+            single_run::is_of_one_run(&data_dir),
+            "the run's state is not in its directory"
         );
+        // Opening the state writes and removes files, and the directory may come from another person.
+        ensure!(
+            is_free_of_links(&data_dir)?,
+            "`{STATE_DIR}` contains a symbolic link"
+        );
+        let (mut state, now) = (PersistentState::open(&data_dir)?, CoreClock::start().now());
         let (core, run) = state.inspect(now)?.context("the run has not begun")?;
         let view = core.run_view(now, run).context("the run has not begun")?;
         ensure!(
-            view.generation_ms.is_some(),
+            core.has_all_answers(run),
             "the run has not generated all of its samples"
         );
         let name = dir
@@ -128,6 +139,7 @@ impl SourceRun {
             spec: view.spec,
             core,
             now,
+            servers: ModelServers::read(&state.data_dir)?.unwrap_or_default(),
             blobs: state.blobs,
         })
     }
@@ -191,7 +203,9 @@ impl SourceRun {
                 rules.name == earlier.name,
                 "the run did not follow this benchmark's protocol"
             );
-            let is_of_judging = |departure: &ProtocolDeparture| decides_column(&departure.setting);
+            let is_of_judging = |departure: &ProtocolDeparture| {
+                decides_column(&departure.setting) || departure.setting == "quarantine"
+            };
             departures.retain(is_of_judging);
             departures.extend(
                 earlier
@@ -204,4 +218,24 @@ impl SourceRun {
         }
         self.attach(&mut spec).map(|()| spec)
     }
+}
+
+fn is_free_of_links(path: &Path) -> std::io::Result<bool> {
+    let mut pending = vec![path.to_owned()];
+    while let Some(path) = pending.pop() {
+        let metadata = path.symlink_metadata()?;
+        if metadata.is_symlink() {
+            return Ok(false);
+        }
+        for entry in metadata
+            .is_dir()
+            .then(|| path.read_dir())
+            .transpose()?
+            .into_iter()
+            .flatten()
+        {
+            pending.push(entry?.path());
+        }
+    }
+    Ok(true)
 }

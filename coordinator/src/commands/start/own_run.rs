@@ -71,6 +71,12 @@ impl OwnRun {
         answered_n: &BTreeMap<RunId, u64>,
     ) -> anyhow::Result<RunId> {
         let mut known = KnownRuns::default();
+        known.damaged = server
+            .registry
+            .set_aside()
+            .iter()
+            .map(|damaged| damaged.run)
+            .collect();
         let entries = server.registry.entries().into_iter();
         for entry in entries.filter_map(|entry| server.registry.find(entry.run)) {
             let is_own = entry.name.is_empty() && owner().continues(entry.owner.as_ref());

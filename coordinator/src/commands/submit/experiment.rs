@@ -43,17 +43,7 @@ pub(super) async fn submit(path: &Path, args: &SubmitArgs) -> anyhow::Result<Exi
     let continued = continued_run(&client, &planned).await?;
     for (mut spec, parts) in planned {
         spec.continues = continued;
-        let own = client.run(spec.run).await?;
-        if let Some(source) = spec
-            .source
-            .as_mut()
-            .filter(|_| own.is_none_or(|own| own.generated_n == 0))
-        {
-            // A source that this command has just submitted may have got an id of its owner's.
-            source.run = client.resolve(source.run).await?.run;
-            source.name = brief(source.run);
-            continue_run(&client, source.run, spec.calls.budget).await?;
-        }
+        continue_source(&client, &mut spec).await?;
         let submitted = upload_and_submit(&client, &mut spec, &name, parts).await?;
         if submitted.repeated {
             continue_run(&client, spec.run, spec.calls.budget).await?;
@@ -157,6 +147,23 @@ async fn note_joined_budget(
         hint!("for a separate experiment with its own budget, submit it with `--name NAME`");
     }
     Ok(())
+}
+
+/// Continues the source whose answers `spec` is waiting for, if it has one.
+pub(super) async fn continue_source(
+    client: &CoordinatorConnection,
+    spec: &mut RunSpec,
+) -> anyhow::Result<()> {
+    let Some(source) = &mut spec.source else {
+        return Ok(());
+    };
+    if client.run(spec.run).await?.is_some_and(|own| own.generated_n > 0) {
+        return Ok(());
+    }
+    // A source that this command has just submitted may have got an id of its owner's.
+    source.run = client.resolve(source.run).await?.run;
+    source.name = brief(source.run);
+    continue_run(client, source.run, spec.calls.budget).await
 }
 
 /// Gives a run from an earlier submission the current budget, and retries its errors. A run that a user has paused or

@@ -14,6 +14,7 @@ use crate::client::download::download;
 use crate::client::find::brief;
 use crate::client::listing::RunScope;
 use crate::client::seen::SeenRun;
+use crate::console::messages::warning;
 use crate::server::rpc::SPEC_BYTES_MAX;
 use crate::spec::earlier::{self, EarlierSettings};
 use crate::spec::identity::{self, FoundRun, KnownRun};
@@ -24,6 +25,8 @@ pub(crate) struct KnownRuns {
     subdirectory: String,
     runs: Vec<KnownRun>,
     answered_n: BTreeMap<RunId, u64>,
+    /// The runs whose settings cannot be read.
+    pub(crate) damaged: Vec<RunId>,
 }
 
 impl KnownRuns {
@@ -50,6 +53,7 @@ impl KnownRuns {
             .sort_by_key(|run| (run.owner.as_ref() != caller, run.started_unix_s));
         let mut known = Self {
             subdirectory: subdirectory.to_owned(),
+            damaged: list.damaged.iter().map(|damaged| damaged.run).collect(),
             ..Self::default()
         };
         for run in &list.runs {
@@ -86,7 +90,13 @@ impl KnownRuns {
             FoundRun::Source(run) => run.become_source_of(spec),
             FoundRun::Nothing if spec.model_at == ModelAt::Offline || spec.parent.is_some() => {}
             FoundRun::Nothing => {
-                KnownRun::new("", spec).explain_new_calls(&self.runs[..self.answered_n.len()])
+                KnownRun::new("", spec).explain_new_calls(&self.runs[..self.answered_n.len()]);
+                for run in self.damaged.iter().filter(|run| run.is_of_digest()) {
+                    warning!(
+                        "run {} is damaged; if it has these answers, cancel the new run and repair that one",
+                        brief(*run)
+                    );
+                }
             }
         }
     }

@@ -49,10 +49,7 @@ fn write_files(dir: &Path) {
         ("rows.jsonl", &*rows),
         ("copy.jsonl", &rows),
         ("reformatted.jsonl", &rows.replace("\":", "\": ")),
-        (
-            "prices.json",
-            r#"{"m": {"input_cost_per_token": 1e-6, "output_cost_per_token": 2e-6}}"#,
-        ),
+        ("prices.json", r#"{"m": {"input": 1, "output": 2}}"#),
         ("quarantine.json", &quarantine.to_string()),
         (
             "faulty.toml",
@@ -110,12 +107,13 @@ fn paid_run(change: impl FnOnce(&mut RunSpec)) -> RunSpec {
 fn each_change_has_its_outcome() {
     let dir = tempfile::tempdir().unwrap();
     write_files(dir.path());
-    let mut wrong = Vec::new();
+    let (mut stored, mut wrong) = (BTreeMap::new(), Vec::new());
     for [common, expected, change] in changes() {
-        let found = built(dir.path(), &[USUAL, common]).and_then(|stored| {
-            let new = built(dir.path(), &[USUAL, common, change])?;
-            Ok(outcome(&stored.spec, new.spec, new.earlier))
-        });
+        let stored = stored
+            .entry(common)
+            .or_insert_with(|| built(dir.path(), &[USUAL, common]).unwrap().spec);
+        let found =
+            built(dir.path(), &[USUAL, common, change]).map(|new| outcome(stored, new.spec, new.earlier));
         let found = found.map_or_else(|error| format!("{error:#}"), str::to_owned);
         wrong.extend((found != expected).then(|| format!("{change}: expected {expected}, got {found}")));
     }
@@ -192,7 +190,7 @@ fn edited_harness_keeps_its_first_digest() {
     let source = &roundhouse_dataset::Benchmark::named("cruxeval").unwrap().files()["harness.py"];
     let with = |source: &str| {
         paid_run(|spec| {
-            spec.problems[0].task = TaskType::of(Some("f".to_owned()), Some(Digest::of(source.as_bytes())))
+            spec.problems[0].task = TaskType::of(Some("f".to_owned()), Some(Digest::of(source.as_bytes())));
         })
     };
     assert_eq!(

@@ -181,6 +181,7 @@ impl RunFingerprints {
         } = data_set;
         let BenchmarkRules {
             environment,
+            harness_revision,
             // `add_run` has the scores, also for a run that did not store them.
             scores: _,
             // These describe the problems and their harnesses, whose content is compared instead.
@@ -190,7 +191,6 @@ impl RunFingerprints {
             departures: _,
             has_own_files: _,
             has_own_harness: _,
-            harness_revision: _,
             has_checkers: _,
             part: _,
             // These only add remarks to the reports.
@@ -199,16 +199,17 @@ impl RunFingerprints {
             counts_harness_idioms: _,
             faulty: _,
         } = &*data_set.rules();
-        // The harness checks the environment's packages, so its digest covers them.
         let LocalEnvironment {
             loopback,
-            id: _,
+            id,
             failing_references: _,
         } = environment.clone().unwrap_or_default();
-        match session.runs_tests() {
-            true => self.asked.add("round-environment", loopback),
-            false => self.judged.add("allow-loopback", loopback),
+        self.judged.add("environment", id);
+        self.judged.add("allow-loopback", loopback);
+        if session.runs_tests() {
+            self.asked.add("allow-loopback", loopback);
         }
+        self.judged.add("harness-revision", harness_revision);
         // A table has a column for each version of the data, so all runs of an experiment must name the current one.
         self.judged.add("data", (sha256, rows));
         self.incidental.add("title", name);
@@ -287,7 +288,9 @@ impl RunFingerprints {
         }
         if runs_public_tests(session) {
             self.asked.add_each("public-tests", &public);
-            self.asked.add_each("checkers", &checkers);
+            if session.tester == TesterMode::Public || session.external.is_some() {
+                self.asked.add_each("checkers", &checkers);
+            }
         }
     }
 }

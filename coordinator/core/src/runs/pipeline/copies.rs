@@ -11,6 +11,13 @@ use crate::record::{
 };
 
 impl Run {
+    /// Whether every session has ended without an error. In a run with errors, that is only checked once the run is over.
+    pub(crate) fn has_all_answers(&self) -> bool {
+        let mut sessions = self.problems.iter().map(super::ProblemState::generation);
+        self.generation_is_over()
+            && (self.errors_n == 0 || (self.is_over() && sessions.all(|it| matches!(it, Some(Ok(_))))))
+    }
+
     /// Returns the records that give `target` this run's sessions, with the tests between their rounds.
     pub(crate) fn sessions_for(&self, target: &Self) -> Vec<StoreWrite> {
         let mut writes = vec![StoreWrite::Run(RunRecord {

@@ -34,6 +34,7 @@ fn run(model: &str, outcomes: &str, changes: &[(&str, Value)]) -> FoundRun {
         "model": model, "method": "direct", "measured": true, "sampling": {"temperature": 0.0, "max_tokens": 4096},
         "data_set": {"name": "B", "path": "b.jsonl", "sha256": Digest::of(b"b"), "format": "f", "rows": 9,
             "benchmark": {"name": "bench", "has_own_files": true}},
+        "fingerprints": {"asked": {"parts": {"statements": "s"}}, "judged": {"parts": {"test-cases": "t", "harness": "h"}}},
     }});
     for (path, value) in changes {
         *path.split('/').fold(&mut summary, |object, key| &mut object[key]) = value.clone();
@@ -124,6 +125,26 @@ fn unfinished_run_can_keep_column_undecided() {
         [Some(ScoreRank::Best), Some(ScoreRank::Tied), None]
     );
     assert!(ScoreTable::of(&with("0 0 E")).csv().contains(",3,3,,,,,,false,"));
+}
+
+#[test]
+fn built_in_harness_splits_columns_only_by_revision() {
+    let columns_n = |name: &str, change: (&'static str, Value)| {
+        let name = ("provenance/data_set/benchmark/name", json!(name));
+        ScoreTable::of(&[run("a", "1", &[name.clone(), change]), run("b", "0", &[name])])
+            .columns
+            .len()
+    };
+    let edit = || ("provenance/fingerprints/judged/parts/harness", json!("edited"));
+    let revision = ("provenance/data_set/benchmark/harness_revision", json!(1));
+    assert_eq!(
+        [
+            columns_n("bench", edit()),
+            columns_n("bench", revision),
+            columns_n("./mine", edit())
+        ],
+        [1, 2, 2]
+    );
 }
 
 #[test]

@@ -3,13 +3,14 @@
 use std::path::Path;
 
 use anyhow::bail;
-use roundhouse_core::run::ModelAt;
-use roundhouse_core::run::fingerprint::RunFingerprints;
+use roundhouse_core::run::fingerprint::{RunFingerprints, RunRelation};
+use roundhouse_core::run::{ModelAt, RunSpec};
+use roundhouse_dataset::benchmark::environment::PythonEnvironment;
 use roundhouse_proto::run::benchmark::LocalEnvironment;
 use roundhouse_results::files::run_dir::name::safe_name;
 use roundhouse_text::quote::quoted;
 
-use super::stored::{self, ID_CHARS, UnreadableRun};
+use super::stored::{self, ID_CHARS, RunProgress, UnreadableRun};
 use crate::client::block_on;
 use crate::commands::run::{cores, endpoints, proof, served, servers_of};
 use crate::commands::submit::templates;
@@ -110,7 +111,8 @@ impl ExperimentPlanner<'_> {
         let mut plan = RunPlan::of(&args.spec, &inputs, templates, (&loaded, &origin), None)?;
         plan.environment = Some(LocalEnvironment {
             loopback: args.host.allow_loopback,
-            ..LocalEnvironment::default()
+            id: loaded.info.layout.environment.as_ref().map(PythonEnvironment::id),
+            failing_references: None,
         });
         let statements = plan.statement_lengths().repeat(plan.samples() as usize);
         let earlier = EarlierSettings::of(&plan);
@@ -140,6 +142,7 @@ impl ExperimentPlanner<'_> {
             FoundRun::Source(run) => source = Some(run),
             FoundRun::Nothing if is_paid => {
                 self.check_unreadable(&words)?;
+                self.check_loopback(spec.clone())?;
                 KnownRun::new(&name, &spec).explain_new_calls(&self.stored);
             }
             FoundRun::Nothing => {}
@@ -168,9 +171,37 @@ impl ExperimentPlanner<'_> {
 
     fn answered_n(&self, run: &KnownRun) -> u64 {
         let progress = stored::progress_of(&self.dir.join(&run.name)).ok().flatten();
-        progress.map_or(0, |(view, _)| {
+        progress.map_or(0, |RunProgress { view, .. }| {
             view.generated_n.saturating_sub(view.errors_n).into()
         })
+    }
+
+    /// Refuses to pay for a run only because of `--allow-loopback`, which is easy to forget since no file can set it.
+    fn check_loopback(&self, mut spec: RunSpec) -> anyhow::Result<()> {
+        let local = spec
+            .data_set
+            .benchmark
+            .get_or_insert_default()
+            .environment
+            .get_or_insert_default();
+        local.loopback = !local.loopback;
+        let (how, other) = (
+            if local.loopback { "with" } else { "without" },
+            RunFingerprints::of(&spec),
+        );
+        match self
+            .stored
+            .iter()
+            .find(|run| run.fingerprints.relation_to(&other) == RunRelation::Same)
+        {
+            Some(run) => Err(usage(format!(
+                "{} was started {how} `--allow-loopback`, and its results depend on that\n\
+                 hint: repeat the command {how} the flag; to ask the model again, move that directory out of `{}`",
+                quoted(&run.name),
+                self.dir.display()
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Refuses to pay for a run whose answers may be in a directory that cannot be read.

@@ -20,6 +20,13 @@ pub(super) const ID_CHARS: usize = 12;
 /// The name of a run directory, and why its settings cannot be read.
 pub(super) type UnreadableRun = (String, anyhow::Error);
 
+/// How far a stored run has come.
+pub(super) struct RunProgress {
+    pub(super) view: RunView,
+    pub(super) has_all_answers: bool,
+    spent: Spending,
+}
+
 /// Returns the runs whose directories an experiment has named.
 pub(super) fn known_runs(dir: &Path) -> anyhow::Result<(Vec<KnownRun>, Vec<UnreadableRun>)> {
     let is_id = |id: &str| id.len() == ID_CHARS && id.bytes().all(|digit| digit.is_ascii_hexdigit());
@@ -40,7 +47,7 @@ pub(super) fn known_runs(dir: &Path) -> anyhow::Result<(Vec<KnownRun>, Vec<Unrea
 pub(super) fn spent_in(dir: &Path, except: Option<&str>) -> anyhow::Result<Spending> {
     let mut total = Spending::default();
     for name in names_in(dir)?.iter().filter(|name| Some(name.as_str()) != except) {
-        if let Some((_, spent)) = progress_of(&dir.join(name))? {
+        if let Some(RunProgress { spent, .. }) = progress_of(&dir.join(name))? {
             total = total.plus(spent);
         }
     }
@@ -49,7 +56,7 @@ pub(super) fn spent_in(dir: &Path, except: Option<&str>) -> anyhow::Result<Spend
 
 /// Reads a run's status and spending from its store, since a killed run has no current summary. Returns `None` if the
 /// run has not begun.
-pub(super) fn progress_of(run_dir: &Path) -> anyhow::Result<Option<(RunView, Spending)>> {
+pub(super) fn progress_of(run_dir: &Path) -> anyhow::Result<Option<RunProgress>> {
     let data_dir = run_dir.join(STATE_DIR);
     if !data_dir.is_dir() {
         return Ok(None);
@@ -57,7 +64,13 @@ pub(super) fn progress_of(run_dir: &Path) -> anyhow::Result<Option<(RunView, Spe
     let mut state = PersistentState::open(&data_dir)?;
     let now = CoreClock::start().now();
     let inspected = state.inspect(now)?;
-    Ok(inspected.and_then(|(core, run)| Some((core.run_view(now, run)?, core.spent(run)?))))
+    Ok(inspected.and_then(|(core, run)| {
+        Some(RunProgress {
+            view: core.run_view(now, run)?,
+            has_all_answers: core.has_all_answers(run),
+            spent: core.spent(run)?,
+        })
+    }))
 }
 
 fn names_in(dir: &Path) -> anyhow::Result<Vec<String>> {
