@@ -487,6 +487,9 @@ pub enum SessionEvent {
         /// For a call of an external method, the digest of a JSON blob with `request`, `occurrence` and `tool_calls`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         exchange: Option<Digest>,
+        /// What the server reported about the model. `None` for offline models and older workers.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        answered_by: Option<Box<crate::ReportedModel>>,
     },
     /// An external method is about to have several calls in flight, all of which a crash would waste.
     CallsInFlight {

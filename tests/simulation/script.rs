@@ -148,6 +148,7 @@ impl ScriptStep {
                 remarks: Vec::new(),
                 unaccounted: 0,
                 exchange: None,
+                answered_by: None,
             },
             Self::Tests { round } => SessionEvent::TestRequest {
                 round: *round,

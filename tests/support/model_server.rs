@@ -118,6 +118,11 @@ impl ModelServer {
         *self.shared.listed.lock() = Some(models.iter().map(model).collect());
     }
 
+    /// Sets the whole entries of `/v1/models`. `/props` and `/model_info` report the `model_path` of the first.
+    pub fn set_model_entries(&self, entries: &[Value]) {
+        *self.shared.listed.lock() = Some(entries.to_vec());
+    }
+
     /// The base URL for clients.
     pub fn url(&self) -> String {
         format!("http://{}/v1", self.address)
@@ -206,7 +211,10 @@ impl Shared {
         let mut reader = std::io::BufReader::new(connection);
         while let Some((path, headers, body)) = http::read(&mut reader)? {
             let route = path.split('?').next().unwrap_or_default();
-            if route.ends_with("/models") {
+            if ["/models", "/props", "/model_info"]
+                .iter()
+                .any(|end| route.ends_with(end))
+            {
                 self.list(route, connection)?;
                 continue;
             }
@@ -237,6 +245,9 @@ impl Shared {
         let listed = self.listed.lock().clone();
         let (code, body) = match listed {
             None => (503, json!({"error": {"message": "busy"}})),
+            Some(models) if ["/props", "/model_info"].contains(&path) => {
+                (200, json!({"model_path": models[0]["model_path"]}))
+            }
             Some(_) if path != "/v1/models" => (404, json!({"detail": "Not Found"})),
             Some(models) => (200, json!({"object": "list", "data": models})),
         };

@@ -344,6 +344,7 @@ pub fn reply_event(speaker: Speaker, reply: &str, usage: Option<Usage>) -> Sessi
         remarks: Vec::new(),
         unaccounted: 0,
         exchange: None,
+        answered_by: None,
     }
 }
 

@@ -7,7 +7,7 @@
 use std::future::Future;
 
 use roundhouse_proto::link::CallEnd;
-use roundhouse_proto::{ApiFormat, Failure, FinishReason, Sampling, Speaker, Usage};
+use roundhouse_proto::{ApiFormat, Failure, FinishReason, ReportedModel, Sampling, Speaker, Usage};
 use serde::{Deserialize, Serialize};
 use strum::{AsRefStr, Display};
 
@@ -204,6 +204,9 @@ pub struct ModelReply {
     /// The API and the parameters that were sent, as a JSON object; empty if no server was called.
     #[serde(default)]
     pub parameters: String,
+    /// What the server reported about the model.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub answered_by: Option<Box<ReportedModel>>,
     /// The number of failed tries that reported no token usage but may have been charged.
     #[serde(skip)]
     pub unaccounted: u32,
@@ -244,6 +247,7 @@ impl ModelReply {
             parameters: String::new(),
             unaccounted: 0,
             reused: false,
+            answered_by: None,
         }
     }
 }

@@ -44,8 +44,8 @@ const REASON_CHARS_MAX: usize = 600;
 /// The maximum stored size, in bytes, of each of the two lists in a session outcome: the patches and the notes. Excess
 /// entries are dropped. Both lists must fit in one record together with the outcome's program.
 const NOTES_BYTES_MAX: usize = 2_048;
-/// The maximum combined size of a call's parameters and system message, in bytes of JSON. Up to this size, they fit in
-/// a record alongside the other inline values.
+/// The maximum combined size of a call's parameters, system message and reported model, in bytes of JSON. Up to this
+/// size, they fit in a record alongside the other inline values.
 const REQUEST_BYTES_MAX: usize = 700;
 /// The maximum size, in bytes, of a call's parameters when encoded as a JSON string. Escaping at most doubles the size
 /// of a compact JSON object, and adds two quotes.
@@ -341,6 +341,7 @@ impl LinkService {
                         parameters,
                         system,
                         exchange,
+                        answered_by,
                         ..
                     } => {
                         cut_list(remarks);
@@ -352,8 +353,12 @@ impl LinkService {
                             .filter(|system| fits_record(system))
                             .map_or(0, json_bytes);
                         let exchange_bytes = exchange.as_ref().map_or(0, json_bytes);
-                        has_room =
-                            json_bytes(parameters) + system_bytes + exchange_bytes <= REQUEST_BYTES_MAX;
+                        let model_bytes = answered_by.as_mut().map_or(0, |reported| {
+                            reported.sanitize();
+                            json_bytes(reported)
+                        });
+                        has_room = json_bytes(parameters) + system_bytes + exchange_bytes + model_bytes
+                            <= REQUEST_BYTES_MAX;
                     }
                     SessionEvent::Finished(GenerationOutcome { patched, notes, .. }) => {
                         cut_list(patched);

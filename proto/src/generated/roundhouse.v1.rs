@@ -666,6 +666,25 @@ pub struct Said {
     /// For a call of an external method, the digest of a JSON blob with `request`, `occurrence` and `tool_calls`.
     #[prost(bytes = "bytes", optional, tag = "15")]
     pub exchange: ::core::option::Option<::prost::bytes::Bytes>,
+    /// What the server reported about the model.
+    #[prost(message, optional, tag = "16")]
+    pub answered_by: ::core::option::Option<ReportedModel>,
+}
+/// A model as its server describes it. Each text has at most 256 bytes, and is empty if unknown.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportedModel {
+    /// The name of the endpoint or of its replica.
+    #[prost(string, tag = "1")]
+    pub replica: ::prost::alloc::string::String,
+    /// The server's name for the model.
+    #[prost(string, tag = "2")]
+    pub model: ::prost::alloc::string::String,
+    /// The path or repository of the weights.
+    #[prost(string, tag = "3")]
+    pub root: ::prost::alloc::string::String,
+    /// The base model of an adapter.
+    #[prost(string, tag = "4")]
+    pub parent: ::prost::alloc::string::String,
 }
 /// An external method is about to have several calls in flight.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -6,6 +6,7 @@ use super::languages::custom_id;
 use super::{FieldReader, WireError, v1};
 use crate::external_method::{ExternalMethod, MethodId};
 use crate::extraction::{ExtractionRule, ExtractionVersion};
+use crate::reported_model::ReportedModel;
 use crate::session::{
     FinalChoice, FinishReason, GenerationOutcome, ProgramRules, RepeatRules, Sampling, SessionEvent,
     SessionSettings, Speaker, StopReason, TesterMode, Usage,
@@ -183,6 +184,10 @@ message!(SpeakerModel {
     model: name,
 } as (Speaker, String) => { (speaker, model) });
 
+message! {
+    ReportedModel { replica: name, model: name, root: name, parent: name }
+}
+
 message!(SessionEvent { event: oneof } as SessionEvent => { event });
 
 oneof! {
@@ -203,6 +208,7 @@ oneof! {
         parameters: parameters,
         system: optional(part),
         exchange: optional(digest),
+        answered_by: optional(boxed),
     }),
     CallsInFlight(CallsInFlight { n: number }),
     TestRequest(TestRequest {

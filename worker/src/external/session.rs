@@ -304,6 +304,7 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
             parameters: answer.parameters.clone(),
             system: call.system().map(Payload::text),
             exchange: Some(Digest::of(&exchange)),
+            answered_by: answer.answered_by.clone(),
         };
         self.answers_n += 1;
         let (id, mut port) = ((request.key, *occurrence), self.port.clone());

@@ -279,6 +279,7 @@ impl GenerationSession {
             parameters: reply.parameters,
             system: call.system().map(Payload::text),
             exchange: None,
+            answered_by: reply.answered_by,
         });
         self.take_reply(
             &answer.text,

@@ -9,7 +9,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use roundhouse_proto::{Digest, FinishReason};
+use roundhouse_proto::{Digest, FinishReason, ReportedModel};
 
 use crate::llm::relayed::raw;
 use crate::llm::{CallError, CallKind, LanguageModel, ModelCall, ModelReply};
@@ -70,6 +70,8 @@ pub struct CachingModel<'a, M> {
     /// Distinguishes this endpoint's responses from those of other endpoints. See
     /// [`ModelClients::origin`](crate::llm::models::ModelClients::origin).
     pub origin: &'a str,
+    /// What the server reports about its weights. Responses of other weights are not reused.
+    pub weights: ReportedModel,
     /// The zero-based sample number.
     pub sample: u32,
     /// Whether cached responses are ignored and overwritten.
@@ -77,6 +79,16 @@ pub struct CachingModel<'a, M> {
 }
 
 impl<M> CachingModel<'_, M> {
+    fn is_of_other_weights(&self, call: &ModelCall, reply: &ModelReply) -> bool {
+        let now = &self.weights;
+        match &reply.answered_by {
+            Some(then) if now.root.is_empty() || then.root.is_empty() => then.contradicts(now),
+            Some(then) => (&then.root, &then.parent) != (&now.root, &now.parent),
+            // Older releases asked SGLang for an adapter by its plain name, and got the base model.
+            None => !now.parent.is_empty() && now.model != call.model,
+        }
+    }
+
     fn cache_key(&self, call: &ModelCall) -> Digest {
         // Encode the system message and stop sequences as entries in this list, not as separate fields, so that the
         // cache key is unaffected for calls that have neither.
@@ -112,10 +124,24 @@ impl<M> CachingModel<'_, M> {
 
 impl<M: LanguageModel> LanguageModel for CachingModel<'_, M> {
     async fn call(&self, call: &ModelCall) -> Result<ModelReply, CallError> {
-        let cache_key = self.cache_key(call);
-        let answers = self.answers.clone();
-        if !self.skip_cached_answers
-            && let Ok(Some(reply)) = tokio::task::spawn_blocking(move || answers.find(&cache_key)).await
+        let find = async |cache_key| {
+            let answers = self.answers.clone();
+            tokio::task::spawn_blocking(move || answers.find(&cache_key))
+                .await
+                .ok()?
+        };
+        let mut cache_key = self.cache_key(call);
+        let mut cached = find(cache_key).await;
+        // The first weights to answer a call keep its plain key, which is also the key in older caches.
+        if cached
+            .as_ref()
+            .is_some_and(|reply| self.is_of_other_weights(call, reply))
+        {
+            cache_key = Digest::of(format!("{cache_key}{}", self.weights.identity().join("\n")).as_bytes());
+            cached = find(cache_key).await;
+        }
+        if let Some(reply) =
+            cached.filter(|reply| !self.skip_cached_answers && !self.is_of_other_weights(call, reply))
         {
             return Ok(reply);
         }
@@ -166,6 +192,7 @@ mod tests {
                 parameters: String::new(),
                 unaccounted: 2,
                 reused: false,
+                answered_by: None,
                 tool_calls: Vec::new(),
             })
         }
@@ -183,6 +210,7 @@ mod tests {
         let send_call = async |origin: &str, sample: u32, ask: ModelCall| {
             let caching_model = CachingModel {
                 skip_cached_answers: false,
+                weights: ReportedModel::default(),
                 model: &model,
                 answers: &answers,
                 origin,
@@ -248,6 +276,7 @@ mod tests {
         let model = CountingModel::default();
         let caching_model = CachingModel {
             skip_cached_answers: false,
+            weights: ReportedModel::default(),
             model: &model,
             answers: &answers,
             origin: "a",

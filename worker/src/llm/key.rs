@@ -98,6 +98,12 @@ impl ApiKey {
         value
     }
 
+    /// Whether the key is too short to be a secret, like the `x` or `llama` that people pass to a local server.
+    pub(super) fn is_placeholder(&self) -> bool {
+        const SECRET_BYTES_MIN: usize = 8;
+        self.0.len() < SECRET_BYTES_MIN
+    }
+
     /// Replaces every occurrence of the key in `text` with `***`.
     pub(super) fn redact(&self, text: &str) -> String {
         text.replace(&self.0, "***")

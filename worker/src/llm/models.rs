@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use reqwest::Client;
 use reqwest::redirect::Policy;
+use roundhouse_proto::ReportedModel;
 use roundhouse_proto::link::endpoint_of;
 
 use crate::llm::CallKind;
 use crate::llm::answers::AnswerCache;
 use crate::llm::endpoint::Endpoint;
 use crate::llm::remote::{self, CallOptions, EndpointMetrics, ModelCheckError, RemoteModel};
+use crate::llm::served::ServeArgs;
 
 /// Timeout for connecting to an endpoint.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -79,6 +81,14 @@ impl ModelClients {
         Vec::from_iter(origins).join(" ")
     }
 
+    /// Returns the weights that a cached answer of `model` must come from. With `--answers-id`, any will do.
+    pub async fn required_weights(&self, server: &RemoteModel, model: &str) -> ReportedModel {
+        match self.answers_ids.get(endpoint_of(server.name())) {
+            Some(id) if !ServeArgs::is_identity(id) => ReportedModel::default(),
+            Some(_) | None => server.weights(model).await,
+        }
+    }
+
     /// Returns the client for the endpoint named `endpoint`.
     pub fn of(&self, endpoint: &str) -> Option<&Arc<RemoteModel>> {
         self.by_endpoint.get(endpoint)
@@ -105,7 +115,7 @@ pub async fn check(
     endpoint: &Endpoint,
     models: &[&str],
     kind: &CallKind,
-) -> Result<Result<(), ModelCheckError>, reqwest::Error> {
+) -> Result<Result<Vec<ReportedModel>, ModelCheckError>, reqwest::Error> {
     let http = http_client(std::slice::from_ref(endpoint))?;
     Ok(remote::check(&http, endpoint, models, kind).await)
 }

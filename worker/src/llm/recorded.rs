@@ -85,6 +85,7 @@ mod tests {
     fn reply(text: &str, remarks: &[&str]) -> ModelReply {
         ModelReply {
             reused: false,
+            answered_by: None,
             text: text.to_owned(),
             reasoning: Some("thought".to_owned()),
             usage: Some(USAGE),

@@ -4,7 +4,7 @@
 //! way for every API. Only `format` knows how the APIs differ. `request` builds a request and applies the
 //! model-specific adjustments from `adaptation`. `exchange` sends the request once and reads the response. `answer`
 //! and `tool_calls` assemble the answer, and `refusal` interprets an error response. `fault` lists the ways in which a
-//! try can fail, and `prompt_loss` detects a prompt that the server truncated.
+//! try can fail, and `prompt_loss` detects a prompt that the server truncated. `identity` finds out which weights answer.
 //!
 //! Invariants: only complete answers are returned, and error messages never contain a key, an address or a prompt.
 
@@ -17,7 +17,7 @@ use fault::{OutageCause, RequestFailure};
 use parking_lot::Mutex;
 use reqwest::Client;
 use roundhouse_proto::link::endpoint_of;
-use roundhouse_proto::{ApiFormat, Usage};
+use roundhouse_proto::{ApiFormat, ReportedModel, Usage};
 use roundhouse_runtime::endpoint::BaseUrl;
 use roundhouse_runtime::log::Message;
 use tokio::sync::watch;
@@ -36,6 +36,7 @@ mod check;
 mod exchange;
 mod fault;
 mod format;
+mod identity;
 mod prompt_loss;
 mod refusal;
 mod request;
@@ -91,6 +92,7 @@ pub struct RemoteModel {
     options: CallOptions,
     /// The adjustments that each model's requests need, keyed by model name.
     learnt: Mutex<BTreeMap<String, RequestAdaptation>>,
+    list: identity::ModelList,
     /// The reason why this worker disabled the endpoint, or `None` while it is enabled.
     unusable: watch::Sender<Option<String>>,
     /// When the last warning about failing calls was logged.
@@ -107,6 +109,7 @@ impl RemoteModel {
             http,
             options,
             learnt: Mutex::default(),
+            list: identity::ModelList::default(),
             unusable: watch::Sender::new(None),
             warned: Mutex::default(),
             calls: EndpointMetrics::default(),
@@ -165,6 +168,12 @@ impl RemoteModel {
         let owner = check::owner(&self.http, &self.endpoint, model).await?;
         self.remember(model, |learnt| learnt.owner = Some(owner.clone()));
         Some(owner)
+    }
+
+    /// Returns what the server's list says about the weights that answer to `model` at the moment.
+    pub async fn weights(&self, model: &str) -> ReportedModel {
+        let expected = self.list.expected(&self.http, &self.endpoint, model).await;
+        expected.reported(&self.endpoint, "")
     }
 
     fn adaptation(&self, model: &str) -> RequestAdaptation {

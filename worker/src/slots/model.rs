@@ -62,6 +62,7 @@ impl LanguageModel for ConnectedModel<'_> {
             model: gated,
             answers,
             origin: &models.origin(model),
+            weights: models.required_weights(model, &call.model).await,
             sample: self.sample,
             skip_cached_answers: self.skip_cached_answers,
         };

@@ -177,6 +177,7 @@ pub(crate) fn coder_reply(problem: u32, round: u32) -> SessionEvent {
         remarks: Vec::new(),
         unaccounted: 0,
         exchange: None,
+        answered_by: None,
     }
 }
 

@@ -10,7 +10,7 @@ use roundhouse_core::limits::pricing::Money;
 use roundhouse_core::record::AnswerOrigin;
 use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::summary::{ProblemSummary, RunSummary};
-use roundhouse_proto::{SessionEvent, Speaker, Usage, is_default};
+use roundhouse_proto::{ReportedModel, SessionEvent, Speaker, Usage, is_default};
 use serde::Serialize;
 
 use super::error::ReportError;
@@ -28,6 +28,8 @@ struct LedgerEntry<'a> {
     round: Option<u32>,
     ask: Option<u32>,
     model: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    answered_by: Option<&'a ReportedModel>,
     calls: u32,
     /// Whether the responses arrived too late to be used.
     lost: bool,
@@ -54,6 +56,7 @@ fn answers<'a>(
             usage,
             duration_ms,
             reused,
+            answered_by,
             ..
         } => {
             let model = spec.session.model_of(*speaker);
@@ -63,6 +66,7 @@ fn answers<'a>(
                 round: Some(*round),
                 ask: Some(*ask),
                 model,
+                answered_by: answered_by.as_deref(),
                 calls: 1,
                 usage: *usage,
                 reused: *reused,

@@ -233,6 +233,8 @@ fn transcript(
             unaccounted,
             // Reusing a response does not change the session. It only affects the cost, which the ledger records.
             reused: _,
+            // The ledger has this too, so that a transcript is the same at every replica.
+            answered_by: _,
             parameters,
             system,
             exchange,

@@ -200,6 +200,12 @@ pub(super) fn response_event() -> SessionEvent {
         remarks: vec!["temperature is left out".to_owned()],
         unaccounted: 3,
         exchange: Some(Digest::of(b"exchange")),
+        answered_by: Some(Box::new(crate::ReportedModel {
+            replica: "lab/1".to_owned(),
+            model: "m".to_owned(),
+            root: "step-100".to_owned(),
+            parent: "base".to_owned(),
+        })),
     }
 }
 
@@ -256,6 +262,7 @@ pub(super) fn events() -> Vec<SessionEvent> {
             remarks: Vec::new(),
             unaccounted: 0,
             exchange: None,
+            answered_by: None,
         });
     }
     events.push(SessionEvent::RoundEnd {

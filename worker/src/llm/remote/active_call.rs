@@ -78,6 +78,10 @@ impl<'a> ActiveCall<'a> {
                 // The check at the top of the loop returns the error.
                 _ = unusable.wait_for(Option::is_some) => continue,
             };
+            self.request.expected = model
+                .list
+                .expected(&model.http, &model.endpoint, &call.model)
+                .await;
             self.began += entering.elapsed();
             self.request.max_tokens = self
                 .request
@@ -133,6 +137,10 @@ impl<'a> ActiveCall<'a> {
         }
         remarks.extend(answer.remarks);
         remarks.extend(model.remark_on_cut_prompt(call, answer.usage));
+        let reported = request.expected.reported(&model.endpoint, &answer.model);
+        if reported.is_other_than(&call.model) {
+            remarks.push(format!("the server answers `{}` with `{reported}`", call.model));
+        }
         let is_full = answer
             .usage
             .is_some_and(|usage| usage.output >= request.max_tokens.into());
@@ -146,6 +154,7 @@ impl<'a> ActiveCall<'a> {
             },
             remarks,
             parameters: request.record(),
+            answered_by: Some(Box::new(reported)),
             unaccounted: self.unaccounted,
             ..ModelReply::of_text(answer.text)
         })
@@ -222,6 +231,8 @@ impl<'a> ActiveCall<'a> {
         let (model, call, unaccounted) = (self.model, self.request.call, self.unaccounted);
         let CallOptions { retries, roll, .. } = &model.options;
         if let Some(outage) = fault.outage() {
+            // The server may come back with other weights.
+            model.list.expire();
             if self.outage_since.get_or_insert(sent).elapsed() >= model.outage_max(outage) {
                 let (reason, needed_api) = explain_outage(&self.request, fault.meaning(), message);
                 return Err(CallError::Interrupted(SessionInterruption::Outage {

@@ -19,6 +19,8 @@ const TOKENS_MAX: u64 = 1 << 32;
 /// A complete answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ServerAnswer {
+    /// The model that the answer names, or an empty string.
+    pub(super) model: String,
     pub(super) text: String,
     pub(super) reasoning: Option<String>,
     pub(super) tool_calls: Vec<Value>,
@@ -91,6 +93,7 @@ fn is_excerpt(part: &str, streamed: &str) -> bool {
 /// The state of an answer, built up from the chunks received so far.
 #[derive(Debug, Default)]
 pub(super) struct AnswerBuilder {
+    model: String,
     pub(super) parts: AnswerParts,
     pub(super) tool_calls: ToolCallBuilder,
     /// The output items that a stream of the Responses API has reported as finished, and their size in bytes.
@@ -181,6 +184,12 @@ impl AnswerBuilder {
         if has_message && piece["choices"].is_null() && piece["usage"].is_null() {
             return self.add_error(ServerRefusal::of(&piece));
         }
+        // The streams of the Messages and Responses APIs wrap the object that names the model.
+        let objects = [&piece, &piece["message"], &piece["response"]];
+        if self.model.is_empty() {
+            self.model
+                .extend(objects.iter().find_map(|object| object["model"].as_str()));
+        }
         format.read(&piece, self)?;
         match self.parts.len().max(self.items.1) + self.tool_calls.bytes > ANSWER_BYTES_MAX {
             true => Err(RequestFailure::TooLong),
@@ -250,6 +259,7 @@ impl AnswerBuilder {
             }
         }
         Ok(ServerAnswer {
+            model: self.model,
             text,
             reasoning,
             tool_calls,
@@ -347,6 +357,7 @@ mod tests {
 
     fn plain(text: &str) -> ServerAnswer {
         ServerAnswer {
+            model: String::new(),
             text: text.to_owned(),
             reasoning: None,
             usage: None,

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use reqwest::{Client, RequestBuilder, Response};
 use roundhouse_proto::amounts::counted;
-use roundhouse_proto::{ApiFormat, Sampling};
+use roundhouse_proto::{ApiFormat, ReportedModel, Sampling};
 use roundhouse_runtime::endpoint::BaseUrl;
 use serde_json::Value;
 use tokio::time::timeout;
@@ -16,12 +16,13 @@ use tokio::time::timeout;
 use super::exchange::{refusal_body, send_fault};
 use super::fault::RequestFailure;
 use super::format;
+use super::identity::{ExpectedModel, ListedModel, sole_model};
 use super::refusal::{RefusalKind, ServerRefusal, tidy};
 use super::request::{DeliveryMode, ModelRequest};
 use crate::llm::endpoint::Endpoint;
 use crate::llm::{CallKind, ConversationMessage, ModelCall};
 
-/// The timeout for each request. At most three requests run in sequence, so the total stays under ten seconds.
+/// The timeout for each request. A check of one model sends at most four requests in sequence.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// The timeout for the request with a suffix. It lets a model load, since no later call can show that the suffix is lost.
 const SUFFIX_TIMEOUT: Duration = Duration::from_secs(120);
@@ -97,7 +98,7 @@ pub(super) fn missing(api: ApiFormat) -> &'static str {
 }
 
 /// Checks that the endpoint serves each of `models` for this kind of call. If the call has a suffix, the server must count
-/// at least one prompt token for each word of it.
+/// at least one prompt token for each word of it. Returns what the server reports about each model, or nothing if it is busy.
 ///
 /// # Errors
 /// Fails if a model is unavailable for a reason that would affect every session in a run.
@@ -106,16 +107,19 @@ pub async fn check(
     endpoint: &Endpoint,
     models: &[&str],
     kind: &CallKind,
-) -> Result<(), ModelCheckError> {
-    let Some(offered) = list(http, endpoint)
+) -> Result<Vec<ReportedModel>, ModelCheckError> {
+    let Some(mut offered) = list(http, endpoint)
         .await?
         .or(suffix_of(kind).map(|_| Vec::new()))
     else {
-        return Ok(());
+        return Ok(Vec::new());
     };
+    add_weights(http, endpoint, &mut offered).await;
+    let mut reported = Vec::new();
     // Ollama appends the `:latest` tag to the names in its list.
     let is_same = |a: &str, b: &str| a.trim_end_matches(":latest") == b.trim_end_matches(":latest");
     for model in models {
+        let mut answered = None;
         let listed = offered.iter().find(|listed| is_same(&listed.name, model));
         if suffix_of(kind).is_some()
             || listed.is_none_or(|listed| OWNERS_OF_ANY_API.contains(&listed.owner.as_str()))
@@ -130,15 +134,16 @@ pub async fn check(
                 },
                 ..ModelCall::of(vec![ConversationMessage::user("Hi".to_owned())])
             };
-            request_token(
+            answered = request_token(
                 http,
                 &ModelRequest::new(endpoint, &call, DeliveryMode::Whole),
                 &offered,
             )
             .await?;
         }
+        reported.push(ExpectedModel::of(&offered, model).reported(endpoint, &answered.unwrap_or_default()));
     }
-    Ok(())
+    Ok(reported)
 }
 
 fn suffix_of(kind: &CallKind) -> Option<&str> {
@@ -148,28 +153,46 @@ fn suffix_of(kind: &CallKind) -> Option<&str> {
     }
 }
 
-/// A model in a server's list.
-struct ListedModel {
-    name: String,
-    /// The value of `owned_by`, in which some servers name their software.
-    owner: String,
+/// Adds the path of the weights to the list of a server that reports it at another route.
+pub(super) async fn add_weights(http: &Client, endpoint: &Endpoint, list: &mut [ListedModel]) {
+    let Some((at, route)) = sole_model(list) else {
+        return;
+    };
+    let mut url = endpoint.url.join("/");
+    url.set_path(&format!("{}{route}", url.path().trim_end_matches("v1/")));
+    let details = match send(endpoint.authorize(http.get(url))).await {
+        Ok(Some(response)) => read_json(response).await.unwrap_or_default(),
+        Ok(None) | Err(_) => Value::Null,
+    };
+    let listed = &mut list[at];
+    // SGLang repeats the served name as `root`. The router of llama.cpp has the path `none`.
+    match details["model_path"].as_str().filter(|path| *path != "none") {
+        Some(path) => path.clone_into(&mut listed.root),
+        None if listed.root == listed.name => listed.root.clear(),
+        None => {}
+    }
 }
 
 /// Returns the owner that a server's list gives for `model`, or else for its first model. The result is empty if the
 /// server has no list, and `None` if the server does not answer at the moment.
 pub(super) async fn owner(http: &Client, endpoint: &Endpoint, model: &str) -> Option<String> {
+    let offered = current_list(http, endpoint).await?;
+    let listed = offered
+        .iter()
+        .find(|listed| listed.name == model)
+        .or(offered.first());
+    Some(listed.map(|listed| listed.owner.clone()).unwrap_or_default())
+}
+
+/// Returns a server's list, which is empty if it has none, or `None` if the server does not answer at the moment.
+pub(super) async fn current_list(http: &Client, endpoint: &Endpoint) -> Option<Vec<ListedModel>> {
     let response = send(request_for_list(http, endpoint, &endpoint.url))
         .await
         .ok()??;
     if matches!(response.status().as_u16(), 408 | 429 | 500 | 502..=504) {
         return None;
     }
-    let offered = read_list(response).await.unwrap_or_default();
-    let listed = offered
-        .iter()
-        .find(|listed| listed.name == model)
-        .or(offered.first());
-    Some(listed.map(|listed| listed.owner.clone()).unwrap_or_default())
+    Some(read_list(response).await.unwrap_or_default())
 }
 
 fn request_for_list(http: &Client, endpoint: &Endpoint, url: &BaseUrl) -> RequestBuilder {
@@ -209,33 +232,25 @@ async fn read_json(mut response: Response) -> Option<Value> {
 async fn read_list(response: Response) -> Option<Vec<ListedModel>> {
     let value = read_json(response).await?;
     let rows = value.get("data").unwrap_or(&value).as_array()?;
-    let listed = rows.iter().filter_map(|row| {
-        Some(ListedModel {
-            name: row["id"].as_str()?.to_owned(),
-            owner: row["owned_by"].as_str().unwrap_or_default().to_owned(),
-        })
-    });
-    Some(listed.collect())
+    Some(rows.iter().filter_map(ListedModel::of).collect())
 }
 
-/// Requests one token from a model.
+/// Requests one token from a model. Returns the model that the answer names.
 async fn request_token(
     http: &Client,
     request: &ModelRequest<'_>,
     offered: &[ListedModel],
-) -> Result<(), ModelCheckError> {
+) -> Result<Option<String>, ModelCheckError> {
     let (endpoint, model) = (request.endpoint, request.call.model.clone());
     let suffix = suffix_of(&request.call.kind);
     let wait = suffix.map_or(REQUEST_TIMEOUT, |_| SUFFIX_TIMEOUT);
     let Some(response) = send_within(wait, request.to_http(http)).await? else {
         // The server may be loading the model.
-        return Ok(());
+        return Ok(None);
     };
     let status = response.status();
     if status.is_success() {
-        let Some(words) = suffix.map(|suffix| suffix.split_whitespace().count() as u64) else {
-            return Ok(());
-        };
+        let words = suffix.map_or(0, |suffix| suffix.split_whitespace().count() as u64);
         let answer = read_json(response).await.unwrap_or_default();
         return match answer["usage"]["prompt_tokens"].as_u64() {
             Some(tokens @ 1..) if tokens < words => Err(ModelCheckError::NoSuffix {
@@ -244,7 +259,7 @@ async fn request_token(
                     counted(tokens, "token")
                 ),
             }),
-            _ => Ok(()),
+            _ => Ok(answer["model"].as_str().map(str::to_owned)),
         };
     }
     let refusal = ServerRefusal::read(status.as_u16(), &refusal_body(response).await, None);
@@ -278,7 +293,7 @@ async fn request_token(
             Err(ModelCheckError::NoSuffix { message })
         }
         // The error may be transient or specific to this request.
-        _ => Ok(()),
+        _ => Ok(None),
     }
 }
 

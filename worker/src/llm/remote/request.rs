@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use super::adaptation::{OptionalParameter, RequestAdaptation};
 use super::format::{self, JsonFields, WireFormat};
+use super::identity::ExpectedModel;
 use crate::llm::endpoint::Endpoint;
 use crate::llm::relayed::{RawFields, raw};
 use crate::llm::{CallKind, ModelCall};
@@ -35,6 +36,7 @@ pub(super) struct ModelRequest<'a> {
     /// The output token limit. It may be lower than the limit that the call asked for.
     pub(super) max_tokens: u32,
     pub(super) adaptation: RequestAdaptation,
+    pub(super) expected: ExpectedModel,
     /// The delivery mode that the user requested.
     delivery: DeliveryMode,
     /// Extra request fields supplied by the user.
@@ -49,10 +51,15 @@ impl<'a> ModelRequest<'a> {
             call,
             max_tokens: call.sampling.max_tokens,
             adaptation: RequestAdaptation::default(),
+            expected: ExpectedModel::default(),
             delivery,
             // The command-line parser has already checked that the options are a JSON object.
             options: serde_json::from_str(&call.options).unwrap_or_default(),
         }
+    }
+
+    fn model(&self) -> &str {
+        self.expected.adapter.as_ref().unwrap_or(&self.call.model)
     }
 
     pub(super) fn api(&self) -> ApiFormat {
@@ -102,14 +109,14 @@ impl<'a> ModelRequest<'a> {
         let parameters = self.parameters().into_iter();
         let mut fields: RawFields = parameters.map(|(name, value)| (name, raw(&value))).collect();
         fields.append(&mut serde_json::from_str(&chat.fields).unwrap_or_default());
-        fields.insert("model".to_owned(), raw(&self.call.model));
+        fields.insert("model".to_owned(), raw(&self.model()));
         self.format().relay(&chat.messages, &mut fields);
         raw(&fields).to_string()
     }
 
     pub(super) fn body(&self) -> JsonFields {
         let mut fields = self.parameters();
-        fields.insert("model".to_owned(), self.call.model.as_str().into());
+        fields.insert("model".to_owned(), self.model().into());
         self.format().write_prompt(self, &mut fields);
         fields
     }

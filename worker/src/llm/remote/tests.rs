@@ -134,10 +134,14 @@ fn reply(text: &str) -> ModelReply {
     ModelReply::of_text(text.to_owned())
 }
 
-/// Strips the recorded request parameters from a result, because other tests check those.
+/// Strips the recorded request parameters and model from a result, because other tests check those.
 fn without_parameters(result: Result<ModelReply, CallError>) -> Result<ModelReply, CallError> {
     let parameters = String::new();
-    result.map(|reply| ModelReply { parameters, ..reply })
+    result.map(|reply| ModelReply {
+        parameters,
+        answered_by: None,
+        ..reply
+    })
 }
 
 fn refused(reason: String, unaccounted: u32) -> Result<ModelReply, CallError> {

@@ -47,6 +47,11 @@ impl ServeArgs {
             .unwrap_or_default();
         Some(format!("{}: {}", directory.display(), self.serve.as_ref()?))
     }
+
+    /// Whether the id of an answer cache comes from [`Self::identity`] instead of the user.
+    pub(crate) fn is_identity(id: &str) -> bool {
+        id.contains(PORT)
+    }
 }
 
 impl ServeCommand {

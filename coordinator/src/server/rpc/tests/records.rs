@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use roundhouse_core::record::{EvaluationSubject, LAST_FAILURE_CHARS_MAX, RunRecord, UserPause};
 use roundhouse_proto::wire::{NAME_MAX_BYTES, NOTES_MAX, PARAMETERS_MAX_BYTES, REASON_MAX_BYTES};
-use roundhouse_proto::{Audit, CaseResult, Clip, Isolation, Verdict};
+use roundhouse_proto::{Audit, CaseResult, Clip, Isolation, ReportedModel, Verdict};
 use roundhouse_tests::fuzz::fuzz;
 
 use super::*;
@@ -46,10 +46,11 @@ fn event() -> impl Strategy<Value = SessionEvent> {
     let parameters = (
         select(&[0, 340, 690, PARAMETERS_MAX_BYTES]),
         select(&["x", "\"", "\u{1}"]),
+        option::of(select(&[1, 75, 160, NAME_MAX_BYTES])),
     );
     let answer = (parameters, option::of(payload()), payloads(), texts());
     let answer = answer.prop_map(
-        move |((n, character), system, [prompt, reply, reasoning], remarks)| SessionEvent::Said {
+        move |((n, character, name_n), system, [prompt, reply, reasoning], remarks)| SessionEvent::Said {
             reused: false,
             parameters: character.repeat(n),
             system,
@@ -71,6 +72,15 @@ fn event() -> impl Strategy<Value = SessionEvent> {
             remarks,
             unaccounted: u32::MAX,
             exchange: (n % 2 == 1).then(|| Digest::of(b"exchange")),
+            answered_by: name_n.map(|n| {
+                let [replica, model, root, parent] = [character; 4].map(|text| text.repeat(n));
+                Box::new(ReportedModel {
+                    replica,
+                    model,
+                    root,
+                    parent,
+                })
+            }),
         },
     );
     let test_request = payload().prop_map(|program| SessionEvent::TestRequest {
@@ -155,6 +165,7 @@ async fn long_parameters_force_other_values_into_blobs() {
             parameters: "x".repeat(parameters_n),
             system: None,
             exchange: None,
+            answered_by: None,
         };
         let (job, lease) = (grant(1, Vec::new()).job, LeaseId { epoch: 1, seq: 1 });
         let msg = WorkerMsg::Session {

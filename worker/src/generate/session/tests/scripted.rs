@@ -248,6 +248,7 @@ pub(crate) fn proceed(
                         let reply = ModelReply {
                             parameters: String::new(),
                             reused: false,
+                            answered_by: None,
                             text: (*text).to_owned(),
                             reasoning: None,
                             usage: Some(Usage::default()),

@@ -17,7 +17,7 @@ async fn checked(
     }
     let url = server.url().replace("/v1", path);
     let checked = check(&endpoint(&url), &["m-1"], &ask().kind).await.unwrap();
-    (checked, server.calls_n())
+    (checked.map(drop), server.calls_n())
 }
 
 fn not_found() -> ScriptedResponse {
@@ -87,4 +87,18 @@ async fn unreachable_server_is_reported() {
         matches!(checked, Err(ModelCheckError::Unreachable { .. })),
         "{checked:?}"
     );
+}
+
+#[tokio::test]
+async fn every_api_reports_the_model_of_its_answer() {
+    let server = ModelServer::in_sequence([ScriptedResponse::text("Hi")]);
+    for api in [ApiFormat::Chat, ApiFormat::Responses, ApiFormat::Messages] {
+        let endpoint = Endpoint {
+            api,
+            ..endpoint(&server.url())
+        };
+        let models = ModelClients::new(vec![endpoint], call_options()).unwrap();
+        let reply = models.of("test").unwrap().call(&ask()).await.unwrap();
+        assert_eq!(reply.answered_by.unwrap().model, "m-1", "{api}");
+    }
 }

@@ -1,0 +1,157 @@
+//! Finds out from a server's list of models which weights answer to a name.
+
+use std::time::Duration;
+
+use reqwest::Client;
+use roundhouse_proto::ReportedModel;
+use serde_json::Value;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+use super::check;
+use crate::llm::endpoint::Endpoint;
+
+/// How long a list that describes weights is used. Loading other weights takes longer.
+const WEIGHTS_LIFETIME: Duration = Duration::from_secs(1);
+/// How long a list of mere names is used, such as a vendor's.
+const NAMES_LIFETIME: Duration = Duration::from_mins(1);
+/// A list is used at least this many times as long as its request took, so that a slow one hardly delays the calls.
+const LIFETIME_PER_WAIT: u32 = 20;
+
+/// A model in a server's list.
+#[derive(Debug)]
+pub(super) struct ListedModel {
+    pub(super) name: String,
+    /// The value of `owned_by`, in which some servers name their software.
+    pub(super) owner: String,
+    pub(super) root: String,
+    pub(super) parent: String,
+    aliases: Vec<String>,
+}
+
+impl ListedModel {
+    pub(super) fn of(row: &Value) -> Option<Self> {
+        let text = |key: &str| row[key].as_str().unwrap_or_default().to_owned();
+        Some(Self {
+            name: row["id"].as_str()?.to_owned(),
+            owner: text("owned_by"),
+            root: text("root"),
+            parent: text("parent"),
+            aliases: serde_json::from_value(row["aliases"].clone()).unwrap_or_default(),
+        })
+    }
+}
+
+/// Returns the index of the model that answers to any name, and the route that has the path of its weights. Only
+/// llama.cpp and SGLang have such a model, and their lists lack that path.
+pub(super) fn sole_model(list: &[ListedModel]) -> Option<(usize, &'static str)> {
+    let mut bases = list
+        .iter()
+        .enumerate()
+        .filter(|(_, listed)| listed.parent.is_empty());
+    match (bases.next()?, bases.next()) {
+        ((at, listed), None) if listed.owner == "llamacpp" => Some((at, "props")),
+        ((at, listed), None) if listed.owner == "sglang" => Some((at, "model_info")),
+        _ => None,
+    }
+}
+
+/// The model that will answer a call, according to the server's list.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ExpectedModel {
+    listed: ReportedModel,
+    /// The names in an answer that say no more than the list: the model's aliases, and an echo of the request.
+    synonyms: Vec<String>,
+    /// The name to request instead of the call's. SGLang applies an adapter only if it is named as `BASE:ADAPTER`.
+    pub(super) adapter: Option<String>,
+}
+
+impl ExpectedModel {
+    pub(super) fn of(list: &[ListedModel], asked: &str) -> Self {
+        let is_adapter = |listed: &ListedModel| listed.owner == "sglang" && !listed.parent.is_empty();
+        let named = list.iter().find(|listed| {
+            let is_selected =
+                is_adapter(listed) && asked.split_once(':').is_some_and(|(_, name)| name == listed.name);
+            is_selected || listed.name == asked || listed.aliases.iter().any(|alias| alias == asked)
+        });
+        let sole = sole_model(list).map(|(at, _)| &list[at]);
+        // A vendor's list says nothing about the snapshot that answers.
+        let has_weights = |listed: &&ListedModel| {
+            sole.is_some() || listed.owner == "vllm" || !["", asked].contains(&&*listed.root)
+        };
+        let Some(found) = named.or(sole).filter(has_weights) else {
+            return Self::default();
+        };
+        let adapter = (is_adapter(found) && found.name == asked)
+            .then(|| format!("{}:{asked}", found.parent.replace(':', "")));
+        let twins = list.iter().filter(|listed| listed.root == found.root);
+        Self {
+            listed: ReportedModel {
+                replica: String::new(),
+                model: adapter
+                    .as_deref()
+                    .or(named.map(|_| asked))
+                    .unwrap_or(&found.name)
+                    .to_owned(),
+                root: found
+                    .root
+                    .trim_start_matches("./")
+                    .trim_end_matches('/')
+                    .to_owned(),
+                parent: found.parent.clone(),
+            },
+            synonyms: twins
+                .map(|listed| listed.name.clone())
+                .chain([asked.to_owned()])
+                .collect(),
+            adapter,
+        }
+    }
+
+    /// Combines the list with the `model` of an answer, which may be empty.
+    pub(super) fn reported(&self, endpoint: &Endpoint, answered: &str) -> ReportedModel {
+        let is_news = !answered.is_empty() && !self.synonyms.iter().any(|name| name == answered);
+        // A placeholder may be part of the model's name.
+        let key = endpoint.key.as_ref().filter(|key| !key.is_placeholder());
+        let redact = |text: &str| key.map_or_else(|| text.to_owned(), |key| key.redact(text));
+        let mut reported = ReportedModel {
+            replica: endpoint.name.to_string(),
+            model: redact(if is_news { answered } else { &self.listed.model }),
+            root: redact(&self.listed.root),
+            parent: redact(&self.listed.parent),
+        };
+        reported.sanitize();
+        reported
+    }
+}
+
+/// A server's latest list of models, and when it expires. All sessions share one request for it.
+#[derive(Debug, Default)]
+pub(super) struct ModelList(Mutex<(Vec<ListedModel>, Option<Instant>)>);
+
+impl ModelList {
+    /// Looks up a name. If the server is too busy to send its list, the previous one stays in use.
+    pub(super) async fn expected(&self, http: &Client, endpoint: &Endpoint, asked: &str) -> ExpectedModel {
+        let (list, expiry) = &mut *self.0.lock().await;
+        let began = Instant::now();
+        if expiry.is_none_or(|expiry| expiry <= began) {
+            let mut lifetime = WEIGHTS_LIFETIME;
+            if let Some(current) = check::current_list(http, endpoint).await {
+                *list = current;
+                check::add_weights(http, endpoint, list).await;
+                if sole_model(list).is_none() && list.iter().all(|listed| listed.root.is_empty()) {
+                    lifetime = NAMES_LIFETIME;
+                }
+            }
+            *expiry = Some(began + lifetime.max(began.elapsed() * LIFETIME_PER_WAIT));
+        }
+        ExpectedModel::of(list, asked)
+    }
+
+    /// Makes the next call read the list again, unless it is being read.
+    pub(super) fn expire(&self) {
+        if let Ok(mut state) = self.0.try_lock() {
+            state.1 = None;
+        }
+    }
+}
