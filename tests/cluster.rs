@@ -2,6 +2,7 @@
 //! leave, crash or lack an API key.
 
 mod alloc;
+mod answered_by;
 mod browsing;
 mod equal;
 mod fleet;

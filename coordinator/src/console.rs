@@ -213,6 +213,9 @@ impl<W: Write> RunConsole<W> {
             true => self.line(texts.unjudged),
             false => self.scores(figures),
         }
+        for line in texts.answered_by.lines(&figures.answered_by) {
+            self.line(&line);
+        }
         self.fill(texts.total_time, &[&seconds(times.total_cs)]);
         for (template, part) in [
             (texts.generation_share, times.generation_cs),
@@ -227,6 +230,13 @@ impl<W: Write> RunConsole<W> {
                 let average = figures.tokens_per_problem().unwrap_or_default();
                 self.fill(texts.tokens_per_problem, &[&format!("{average:.0}")]);
             }
+        }
+        let reused = figures.tokens.reused;
+        if reused.calls > 0 {
+            self.fill(
+                texts.report.reused,
+                &[&thousands(reused.usage.total()), &reused.calls],
+            );
         }
         if let Some(cost) = figures.cost {
             let usd = format!("{:.4}", cost.usd);

@@ -3,6 +3,7 @@
 //! A run's records or its parsed files enter, and figures leave. This layer never writes a file or translates a
 //! sentence.
 
+mod answered_by;
 pub(crate) mod categories;
 mod departures;
 pub mod failures;

@@ -3,6 +3,7 @@
 //! The layers above fill these types from stored records or from files, and pass them to each other. This layer never
 //! reads a file or a blob.
 
+pub mod answered_by;
 pub mod failures;
 pub(crate) mod history;
 pub mod moment;

@@ -231,4 +231,5 @@ def _details_of(result: dict[str, Any], calls: list[dict[str, Any]]) -> dict[str
         "cost_usd": round(sum(costs), 9) if costs else None,
         "seconds": round(seconds, 9),
         "failure_cause": result.get("failure_cause", ""),
+        "answered_by": result.get("answered_by", ""),
     }

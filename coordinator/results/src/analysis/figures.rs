@@ -11,6 +11,7 @@ use roundhouse_text::number::{percent, ratio};
 use crate::files::blobs::BlobReader;
 use crate::files::judged::report_of;
 use crate::files::ledger::{self, PaidTotals};
+use crate::model::answered_by::AnsweringModel;
 use crate::model::failures::FailureSummary;
 use crate::model::scores::{HarnessIdioms, JudgeableCounts, SuiteScores};
 use crate::model::summary::RepeatedCalls;
@@ -36,6 +37,8 @@ pub struct RunStatistics {
     pub unsupported: BTreeSet<String>,
     /// Why the samples failed. [`Self::of`] leaves this empty, because it requires the evaluation reports.
     pub failures: FailureSummary,
+    /// The models that answered, according to their servers.
+    pub answered_by: Vec<AnsweringModel>,
     /// pass@k for each k, starting at 1.
     pub pass_at: Vec<PassAt>,
     /// Problems without a verdict because of an infrastructure error.
@@ -98,6 +101,7 @@ impl RunStatistics {
             samples_uncopied: 0,
             unsupported: BTreeSet::new(),
             failures: FailureSummary::default(),
+            answered_by: super::answered_by::of_run(run),
             pass_at: pass_at(run),
             errors: count(|outcome| matches!(outcome, ProblemOutcome::Error(_))),
             open: count(|outcome| matches!(outcome, ProblemOutcome::Open)),

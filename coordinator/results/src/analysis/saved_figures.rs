@@ -57,6 +57,7 @@ impl SummaryDocument {
             samples_uncopied: self.samples_uncopied,
             unsupported: self.judge.unsupported,
             failures: self.failures,
+            answered_by: self.answered_by,
             pass_at: self.pass_at_k,
             errors: self.errors,
             open: self.open,
@@ -97,6 +98,10 @@ impl TokenUsage {
                 input: total,
                 ..Usage::NONE
             }),
+            reused: LostCalls {
+                calls: self.reused.calls,
+                usage: self.reused.usage,
+            },
             ..TokenTotals::default()
         }
     }

@@ -165,6 +165,7 @@ pub(crate) fn result(
         difficulty: category.difficulty,
         tags: category.tags,
         date: category.date,
+        answered_by: super::answered_by::of_sample(run, problem),
     })
 }
 
@@ -282,6 +283,7 @@ fn summary(
             judging.interpreters,
         )),
         pass_at_k: figures.pass_at,
+        answered_by: figures.answered_by,
     }
 }
 

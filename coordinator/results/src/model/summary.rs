@@ -17,6 +17,7 @@ use roundhouse_proto::{Audit, Failure, Speaker, StopReason, Tier, Usage, Verdict
 use serde::{Deserialize, Serialize};
 use strum::IntoStaticStr;
 
+use super::answered_by::AnsweringModel;
 use super::failures::{FailureCause, FailureSummary};
 use super::history::SessionHistory;
 use super::provenance::Provenance;
@@ -130,6 +131,9 @@ pub struct SummaryDocument {
     /// The model used by each speaker (analyst, coder or tester) that responded. Present only if the models differ.
     #[serde(skip_deserializing, skip_serializing_if = "is_default")]
     pub(crate) models: BTreeMap<Speaker, String>,
+    /// Present only if a server named its model.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) answered_by: Vec<AnsweringModel>,
     pub(crate) cost: Option<RunCost>,
     #[serde(skip_deserializing)]
     pub(crate) tiers: BTreeMap<Tier, TierFigures>,
@@ -348,6 +352,9 @@ pub(crate) struct ProblemResult {
     /// Present only if the data set provides the day of the contest.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) date: String,
+    /// The models that answered. Present only if a server reported more than the requested name.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) answered_by: String,
 }
 
 /// The result of a sample.

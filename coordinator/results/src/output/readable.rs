@@ -169,6 +169,9 @@ impl ReportText {
         if let Some(range) = summary.score_range() {
             self.line(&texts.score_range(&range, summary.problems.unwrap_or(summary.total)));
         }
+        for line in texts.answered_by.lines(&summary.answered_by) {
+            self.line(&line);
+        }
         if let Some(line) = texts.unsupported(&summary.judge.unsupported) {
             self.line(&format!("  ⚠️ {line}"));
         }

@@ -24,6 +24,7 @@ macro_rules! words {
     };
 }
 
+pub mod answered_by;
 pub mod failures;
 pub mod pages;
 pub mod scores;
@@ -37,6 +38,7 @@ use roundhouse_proto::amounts::plural;
 use roundhouse_proto::run::benchmark::{BenchmarkRules, DateWindow, PartOfProblems, ProtocolDeparture};
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
+use self::answered_by::AnsweredByTexts;
 use self::failures::FailureTexts;
 use self::pages::PageTexts;
 use self::scores::ScoreTexts;
@@ -179,6 +181,7 @@ words! {
         failures: FailureTexts,
         pages: PageTexts,
         scores: ScoreTexts,
+        answered_by: AnsweredByTexts,
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use roundhouse_proto::{ApiFormat, Completion};
+use roundhouse_proto::{ApiFormat, Completion, ReportedModel};
 use roundhouse_runtime::endpoint::{ANTHROPIC_ENDPOINT, BASE_URL_ENDPOINT, EndpointName};
 use roundhouse_worker::llm::endpoint::{Endpoint, EndpointError, with_keys};
 use roundhouse_worker::llm::models::{self, ModelClients};
@@ -56,10 +56,18 @@ pub async fn check(
         .map(|endpoint| models::check(endpoint, &models, &kind));
     let checked = futures_util::future::join_all(checks).await;
     let mut unfit: Vec<(&Endpoint, ModelCheckError)> = Vec::new();
+    let mut reports = Vec::new();
     for (endpoint, checked) in endpoints.iter().zip(checked) {
-        if let Err(why) = checked? {
-            unfit.push((endpoint, why));
+        match checked? {
+            Ok(reported) => reports.push(reported),
+            Err(why) => unfit.push((endpoint, why)),
         }
+    }
+    for (n, asked) in models.iter().enumerate() {
+        warn_of_other_models(
+            asked,
+            &Vec::from_iter(reports.iter().filter_map(|all| all.get(n))),
+        );
     }
     if unfit.len() < endpoints.len() {
         for (endpoint, why) in &unfit {
@@ -78,6 +86,21 @@ pub async fn check(
         "`{}`: {why}\nhint: {hint}",
         endpoint.url
     )))
+}
+
+/// Warns if the replicas report different models, or another one than `asked`.
+fn warn_of_other_models(asked: &str, replicas: &[&ReportedModel]) {
+    if replicas.iter().any(|a| replicas.iter().any(|b| a.contradicts(b))) {
+        let each = replicas.iter().map(|one| format!("{} has `{one}`", one.replica));
+        warning!(
+            "the replicas report different models for `{asked}`: {}",
+            Vec::from_iter(each).join(", ")
+        );
+    } else if let Some(other) = replicas.iter().find(|one| one.is_other_than(asked)) {
+        warning!(
+            "the run asks for `{asked}`, but the server reports `{other}`\nhint: unless that is an alias, load the right model or correct `--model`"
+        );
+    }
 }
 
 /// Returns a suffix of 64 words. They are random, since some servers leave cached tokens out of their count.

@@ -4,6 +4,7 @@ use roundhouse_proto::run::benchmark::ProtocolDeparture;
 use serde::Serialize;
 
 use super::settings::RunSetting;
+use crate::model::answered_by::AnsweringModel;
 use crate::model::scores::SuiteScores;
 use crate::statistics::pass_at::PassAt;
 use crate::statistics::score_range::ScoreRange;
@@ -28,6 +29,8 @@ pub(crate) struct ScoreCell {
     pub(crate) departures: Option<Vec<ProtocolDeparture>>,
     /// Whether the run called no model.
     pub(crate) offline: bool,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) answered_by: Vec<AnsweringModel>,
     /// As in summary.json. `None` for an unfinished run.
     pub(crate) pass_at_k: Option<Vec<PassAt>>,
     pub(super) suites: Option<SuiteScores>,

@@ -93,6 +93,7 @@ impl ScoredRun {
                 p_value: None,
                 departures: summary.departures.clone(),
                 offline: provenance.is_some_and(|run| run.offline),
+                answered_by: summary.answered_by.clone(),
                 pass_at_k: Some(summary.pass_at_k.clone()).filter(|_| is_finished),
                 suites: summary.suites.clone().filter(|_| is_finished),
                 cost_usd: summary.exact_usd().filter(|_| is_finished),

@@ -52,6 +52,11 @@ pub(super) fn export(run: &ExportedRun, request: ExportRequest<'_>) -> Result<Ex
         "checksum": Digest::of(&lines).to_string(),
         "total_rows": run.results.len(),
     });
+    if !run.summary.answered_by.is_empty() {
+        // The schema allows only strings here.
+        record["model_info"]["additional_details"]["answered_by"] =
+            json!(run.summary.answered_by).to_string().into();
+    }
     let warning = "Every Eval Ever needs the developer of the model; name it with `--developer NAME`";
     Ok(ExportOutput {
         second: Some((SAMPLES_ENDING, lines)),

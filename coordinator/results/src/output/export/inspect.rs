@@ -54,6 +54,9 @@ fn header(run: &ExportedRun) -> Value {
         .unzip();
     let mut metadata = json!(head.provenance);
     metadata["sampling"] = run.sampling().into();
+    if !head.answered_by.is_empty() {
+        metadata["answered_by"] = json!(head.answered_by);
+    }
     let steps = run.method().map(|method| json!({"solver": method, "params": {}}));
     let mut header = json!({
         "status": "success",

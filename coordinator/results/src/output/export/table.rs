@@ -90,6 +90,7 @@ fn columns(run: &ExportedRun, rows: &[SampleTableRow]) -> Vec<(&'static str, Exp
             "failure_cause",
             text(|sample| sample.failure_cause.map_or("", Into::into)),
         ),
+        ("answered_by", text(|sample| &sample.answered_by)),
     ]
 }
 

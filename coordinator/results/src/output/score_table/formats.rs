@@ -73,6 +73,7 @@ impl ScoreTable {
             let (low, high) = interval.flatten().unzip();
             let departures = cell.departures.iter().flatten();
             let departures = departures.map(|departure| departure.setting.as_str());
+            let models = cell.answered_by.iter().map(|model| model.reported.to_string());
             [
                 ("model", names::line(&row.model)),
                 ("method", plain(&row.method)),
@@ -91,6 +92,7 @@ impl ScoreTable {
                 ("offline", cell.offline.to_string()),
                 ("run", cell.run.clone()),
                 ("measure", self.measure.to_string()),
+                ("answered_by", names::line(&Vec::from_iter(models).join(";"))),
             ]
         };
         let lines: Vec<_> = self.cells.iter().map(fields).collect();

@@ -69,6 +69,11 @@ impl ScoreTable {
                 ('*', words.best, cell.rank == Some(ScoreRank::Best)),
                 ('=', words.tied, cell.rank == Some(ScoreRank::Tied)),
                 ('d', words.departs, cell.marked_departures().next().is_some()),
+                (
+                    'm',
+                    texts.answered_by.mark,
+                    !self.model_warnings(cell, texts).is_empty(),
+                ),
                 ('n', words.offline, cell.offline),
                 ('u', words.unfinished, range.is_some()),
             ];
@@ -197,8 +202,24 @@ impl ScoreTable {
         notes.iter().map(|note| line(note)).collect()
     }
 
+    /// Returns the reasons why a cell's score may not belong to the model of its row.
+    fn model_warnings(&self, cell: &ScoreCell, texts: &Texts) -> Vec<String> {
+        let mut warnings = texts.answered_by.warnings(&cell.answered_by);
+        let others = self
+            .cells
+            .iter()
+            .filter(|other| self.rows[other.row].model != self.rows[cell.row].model);
+        let others = others.flat_map(|other| &other.answered_by);
+        for model in &cell.answered_by {
+            let twin = others.clone().find(|other| model.is_twin_of(other));
+            warnings.extend(twin.map(|twin| fill(texts.answered_by.twin, &[&model.reported, &twin.asked])));
+        }
+        warnings
+    }
+
     fn notes_of(&self, cell: &ScoreCell, texts: &Texts) -> Vec<String> {
         let (_, mut notes) = texts.departures(&Vec::from_iter(cell.marked_departures().cloned()));
+        notes.extend(self.model_warnings(cell, texts));
         if let Some(range) = &cell.unfinished {
             notes.push(fill(
                 texts.scores.without_verdict,

@@ -1,0 +1,49 @@
+//! The models that answered a run's calls, according to their servers.
+
+use std::collections::BTreeSet;
+
+use roundhouse_proto::ReportedModel;
+use serde::{Deserialize, Serialize};
+
+/// The ends of paths that identify no weights, because containers mount any model there.
+const MOUNT_POINTS: [&str; 5] = ["data", "model", "models", "repository", "weights"];
+
+/// One model that answered to one name, and its part of the run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AnsweringModel {
+    /// The model that the run asked for.
+    pub(crate) asked: String,
+    #[serde(flatten)]
+    pub(crate) reported: ReportedModel,
+    pub(crate) replicas: BTreeSet<String>,
+    /// The samples with at least one answer from this model.
+    pub(crate) samples: usize,
+    /// How many of them passed. `None` if the run is unjudged.
+    pub(crate) passed: Option<usize>,
+}
+
+impl AnsweringModel {
+    /// Whether another of a run's models answered to the same name.
+    pub(crate) fn is_one_of_several(&self, all: &[Self]) -> bool {
+        all.iter().filter(|other| other.asked == self.asked).count() > 1
+    }
+
+    /// Whether the run's score may not be that of the model that it asked for.
+    pub(crate) fn is_suspect(&self, all: &[Self]) -> bool {
+        self.is_one_of_several(all) || self.reported.is_other_than(&self.asked)
+    }
+
+    /// Whether one model answered to the two different names.
+    pub(crate) fn is_twin_of(&self, other: &Self) -> bool {
+        let (a, b) = (&self.reported, &other.reported);
+        let file = a
+            .root
+            .rsplit('/')
+            .next()
+            .unwrap_or_default()
+            .trim_end_matches(".gguf");
+        let is_specific = a.model == b.model || !file.is_empty() && !MOUNT_POINTS.contains(&file);
+        self.asked != other.asked && (&a.root, &a.parent) == (&b.root, &b.parent) && is_specific
+    }
+}

@@ -1,0 +1,64 @@
+//! The messages about the models that answered. Each line gives one message in Chinese and English.
+
+use roundhouse_text::line::NAME_CHARS_MAX;
+use roundhouse_text::number::percent;
+
+use super::{fill, report_line};
+use crate::model::answered_by::AnsweringModel;
+
+words! {
+    /// The messages about the models that answered, for one language. `{}` is a placeholder for a value.
+    AnsweredByTexts {
+        same "作答模型: {}" "Answered by: {}",
+        other "请求的模型是 `{}`，但服务器报告的是 `{}`" "The run asked for `{}`, but the server reports `{}`",
+        several "多个模型以 `{}` 的名义作答：`{}`（{}）回答了 {} 个样本" "Several models answered as `{}`: `{}` at {} in {} sample{s}",
+        score ", 通过 {} 个 ({}%)" ", of which {} passed ({}%)",
+        twin "作答的模型 `{}` 也以 `{}` 的名义作答" "its model, `{}`, also answered as `{}`",
+        mark "服务器报告了另一个模型、多个模型，或与另一行相同的模型" "the server reports another model, several models, or the model of another row",
+    }
+}
+
+impl AnsweredByTexts {
+    /// Returns a warning for each model that is not the requested one, or is one of several.
+    pub(crate) fn warnings(&self, all: &[AnsweringModel]) -> Vec<String> {
+        let warning = |model: &AnsweringModel| {
+            let AnsweringModel {
+                asked,
+                reported,
+                samples,
+                ..
+            } = model;
+            if !model.is_one_of_several(all) {
+                return fill(self.other, &[asked, reported]);
+            }
+            let replicas = Vec::from_iter(model.replicas.iter().cloned()).join(", ");
+            let rate = |passed| format!("{:.2}", percent(passed as f64, *samples as f64));
+            let score = model
+                .passed
+                .map(|passed| fill(self.score, &[&passed, &rate(passed)]));
+            fill(self.several, &[asked, reported, &replicas, samples]) + &score.unwrap_or_default()
+        };
+        let suspects = all.iter().filter(|model| model.is_suspect(all));
+        suspects
+            .map(|model| report_line(&warning(model), NAME_CHARS_MAX))
+            .collect()
+    }
+
+    /// Names the other models, unless their servers only repeat the requested name.
+    pub(crate) fn notes(&self, all: &[AnsweringModel]) -> Vec<String> {
+        let notable = all
+            .iter()
+            .filter(|model| !model.is_suspect(all) && model.reported.adds_to(&model.asked));
+        notable
+            .map(|model| report_line(&fill(self.same, &[&model.reported]), NAME_CHARS_MAX))
+            .collect()
+    }
+
+    /// Returns the lines that follow a score on the console and in REPORT.txt.
+    pub fn lines(&self, all: &[AnsweringModel]) -> Vec<String> {
+        let warnings = self.warnings(all).into_iter().map(|line| format!("  ⚠️ {line}"));
+        warnings
+            .chain(self.notes(all).iter().map(|line| format!("  - {line}")))
+            .collect()
+    }
+}
