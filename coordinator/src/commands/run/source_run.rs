@@ -38,6 +38,7 @@ pub(super) struct SourceRun {
     core: Coordinator,
     now: EventTime,
     blobs: BlobStore,
+    /// Only an experiment takes these over. It never calls them, but warns if it now names others.
     servers: ModelServers,
 }
 
@@ -46,7 +47,8 @@ impl SourceRun {
     /// their sessions, it stays as it is.
     pub(super) fn of(dir: &Path, spec: &mut RunSpec, parts: &mut BlobSpool) -> anyhow::Result<Option<Self>> {
         if !spec.only_judges() {
-            let source = Self::open(dir)?;
+            let mut source = Self::open(dir)?;
+            source.servers = ModelServers::read(&dir.join(STATE_DIR))?.unwrap_or_default();
             return source.attach(spec).map(|()| Some(source));
         }
         let adopted = Self::open(dir).and_then(|source| {
@@ -95,7 +97,6 @@ impl SourceRun {
         effects
             .writes
             .retain(|write| write.run().is_none_or(|run| run == spec.run));
-        // The new run never calls these servers, but an experiment warns if it now names others.
         self.servers.store(data_dir)?;
         let mut store = SledStore::open(data_dir)?;
         for writes in effects.writes.chunks(COMMIT_RECORDS_MAX) {
@@ -139,7 +140,7 @@ impl SourceRun {
             spec: view.spec,
             core,
             now,
-            servers: ModelServers::read(&state.data_dir)?.unwrap_or_default(),
+            servers: ModelServers::default(),
             blobs: state.blobs,
         })
     }
