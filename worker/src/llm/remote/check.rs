@@ -305,7 +305,17 @@ async fn has_api(http: &Client, endpoint: &Endpoint, url: &BaseUrl) -> bool {
 
 /// Sends a request. Returns `None` on a timeout or a broken connection.
 async fn send(request: RequestBuilder) -> Result<Option<Response>, ModelCheckError> {
-    send_within(REQUEST_TIMEOUT, request).await
+    let response = send_within(REQUEST_TIMEOUT, request).await?;
+    // The next request follows at once, perhaps from another process, so a short `Retry-After` is waited out here.
+    let header = response.as_ref().and_then(|it| it.headers().get("retry-after"));
+    let wait_s = header.and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
+    if let Some(wait) = wait_s
+        .map(Duration::from_secs)
+        .filter(|wait| *wait <= REQUEST_TIMEOUT)
+    {
+        tokio::time::sleep(wait).await;
+    }
+    Ok(response)
 }
 
 async fn send_within(wait: Duration, request: RequestBuilder) -> Result<Option<Response>, ModelCheckError> {
