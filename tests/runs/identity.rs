@@ -265,7 +265,7 @@ fn edits_to_a_benchmark_are_named() {
     );
     assert_eq!(
         lab.compared(&format!("{first} {sampled}"))[0]["differing"],
-        json!(["--samples"])
+        json!(["sampling", "--samples"])
     );
     assert_eq!(
         lab.compared(&format!("{first} {edited}"))[0]["differing"],

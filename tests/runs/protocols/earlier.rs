@@ -105,23 +105,38 @@ fn experiment_finds_the_directories_of_the_last_release() {
     let file = "model = 'm'\nsamples = 2\nbenchmark = [{ name = 'apps', problems = 'apps.jsonl' }, \
                 { name = 'humaneval+', problems = 'function.jsonl' }, \
                 { name = 'multipl-e:humaneval-sh', problems = 'shell.jsonl', api = 'completions' }]";
-    write(&place, "paper.toml", file);
-    // Release 165e0f1 gives the runs of this file these names.
-    let names = [
-        "m_apps_direct_7469b0fc5716",
-        "m_humaneval-plus_direct_509a54c15e84",
-        "m_multipl-e_direct_650410d0c962",
-    ];
-    for name in names {
-        fs::create_dir_all(
-            place
-                .path()
-                .join("baseline_outputs/paper")
-                .join(name)
-                .join(".state"),
+    // These keys give the settings of release 165e0f1, except that it had no neutral sampling.
+    let earlier = file
+        .replace(
+            "'apps',",
+            "'apps', time-limit = '10s', comparator = 'code-contests',",
         )
-        .unwrap();
+        .replace("'humaneval+',", "'humaneval+', extraction = 'definitions',")
+        .replace("'completions'", "'completions', no-trim-prompt = true");
+    write(&place, "paper.toml", &earlier);
+    let server = shouting();
+    run_coordinator(
+        &place,
+        0,
+        &format!(
+            "run --config paper.toml --generate-only --base-url {}",
+            server.url()
+        ),
+    );
+    let dir = place.path().join("baseline_outputs/paper");
+    let names = roundhouse_tests::entries(&dir);
+    assert_eq!(names.len(), 3);
+    for name in &names {
+        let state = dir.join(name).join(".state");
+        let path_of = |digest: roundhouse_proto::Digest| digest.path_in(&state.join("blobs"));
+        let submitted = fs::read_to_string(state.join("submitted")).unwrap();
+        let spec = fs::read_to_string(path_of(submitted.trim().parse().unwrap())).unwrap();
+        let spec = spec.replace(",\"neutral_sampling\":true", "");
+        let digest = roundhouse_proto::Digest::of(spec.as_bytes());
+        fs::write(path_of(digest), spec).unwrap();
+        fs::write(state.join("submitted"), digest.to_string()).unwrap();
     }
+    write(&place, "paper.toml", file);
     let ran = run_coordinator(
         &place,
         0,
