@@ -173,8 +173,10 @@ fn published_programs_get_their_verdicts_on_every_host() {
             host.run(&coordinator(), &words);
             let summary = roundhouse_tests::json(&host.place.run_dir().join("summary.json"));
             let results = summary["results"].as_array().unwrap().iter();
-            let passed = Vec::from_iter(results.map(|result| result["passed"] == true));
-            assert_eq!(passed, [true, false].repeat(count), "{host}: {language}");
+            assert_eq!(results.len(), 2 * count);
+            for (result, is_right) in results.zip([true, false].repeat(count)) {
+                assert_eq!(result["passed"], is_right, "{host}: {result:#}");
+            }
         }
     }
 }
