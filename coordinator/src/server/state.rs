@@ -10,7 +10,9 @@ use roundhouse_core::run::RunSpec;
 use roundhouse_core::{Coordinator, CoordinatorTimeouts, Effects, EventTime};
 use roundhouse_proto::{Digest, RunId};
 use roundhouse_storage::blobs::BlobStore;
+use roundhouse_storage::data_dir::STATE_DIR;
 use roundhouse_storage::store::{PostgresStore, RecordStore, SledStore, StoreError};
+use roundhouse_text::quote::quoted;
 
 /// The state of a coordinator, opened for exclusive use by this process.
 pub struct PersistentState<S = SledStore> {
@@ -29,6 +31,9 @@ impl PersistentState {
     /// # Errors
     /// Fails if the state is in use, was written by a newer version, or cannot be read or written.
     pub fn open(data_dir: &Path) -> anyhow::Result<Self> {
+        if data_dir.ends_with(STATE_DIR) {
+            refuse_links(data_dir)?;
+        }
         let mut store = SledStore::open(data_dir)?;
         let stored = store.load()?;
         Self::new(store, stored, data_dir, BlobStore::open(data_dir))
@@ -154,4 +159,52 @@ pub fn is_store_outage(error: &anyhow::Error) -> bool {
                 }
         )
     })
+}
+
+/// Checks that the stores of a run contain no symbolic link. Opening them writes and removes files, and a run directory
+/// may come from another person.
+fn refuse_links(state_dir: &Path) -> anyhow::Result<()> {
+    let mut pending = vec![state_dir.to_owned()];
+    while let Some(dir) = pending.pop() {
+        // The store reports a directory that cannot be read.
+        for entry in dir.read_dir().into_iter().flatten().flatten() {
+            let (path, kind) = (entry.path(), entry.file_type()?);
+            anyhow::ensure!(
+                !kind.is_symlink(),
+                "`{STATE_DIR}` contains a symbolic link: {}\nhint: replace it with a copy of its target",
+                quoted(&path.strip_prefix(state_dir)?.to_string_lossy())
+            );
+            let is_store = ["blobs", "db", "runs"].iter().any(|name| path.ends_with(name));
+            if kind.is_dir() && (is_store || dir != state_dir) {
+                pending.push(path);
+            }
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn linked_directory_keeps_its_files() -> anyhow::Result<()> {
+        let dir = tempfile::tempdir()?;
+        let (state, other) = (dir.path().join(STATE_DIR), dir.path().join("other"));
+        fs::create_dir_all(state.join("blobs"))?;
+        fs::create_dir(&other)?;
+        fs::write(other.join("thesis"), "")?;
+        std::os::unix::fs::symlink(&other, state.join("blobs/tmp"))?;
+        let error = PersistentState::open(&state)
+            .err()
+            .context("the state was opened")?;
+        assert!(
+            error.to_string().contains("symbolic link: `blobs/tmp`"),
+            "{error}"
+        );
+        assert!(other.join("thesis").exists());
+        Ok(())
+    }
 }

@@ -117,11 +117,6 @@ impl SourceRun {
             single_run::is_of_one_run(&data_dir),
             "the run's state is not in its directory"
         );
-        // Opening the state writes and removes files, and the directory may come from another person.
-        ensure!(
-            is_free_of_links(&data_dir)?,
-            "`{STATE_DIR}` contains a symbolic link"
-        );
         let (mut state, now) = (PersistentState::open(&data_dir)?, CoreClock::start().now());
         let (core, run) = state.inspect(now)?.context("the run has not begun")?;
         let view = core.run_view(now, run).context("the run has not begun")?;
@@ -219,24 +214,4 @@ impl SourceRun {
         }
         self.attach(&mut spec).map(|()| spec)
     }
-}
-
-fn is_free_of_links(path: &Path) -> std::io::Result<bool> {
-    let mut pending = vec![path.to_owned()];
-    while let Some(path) = pending.pop() {
-        let metadata = path.symlink_metadata()?;
-        if metadata.is_symlink() {
-            return Ok(false);
-        }
-        for entry in metadata
-            .is_dir()
-            .then(|| path.read_dir())
-            .transpose()?
-            .into_iter()
-            .flatten()
-        {
-            pending.push(entry?.path());
-        }
-    }
-    Ok(true)
 }
