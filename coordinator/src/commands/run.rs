@@ -414,11 +414,13 @@ fn store_run(
         method_file::store(method, data_dir)?;
     }
     let (mut spec, mut parts) = plan.build_spec(started)?;
-    let source = source
-        .map(|dir| SourceRun::of(dir, &mut spec, &mut parts))
-        .transpose()?;
+    let source = match source {
+        Some(dir) if spec.only_judges() => SourceRun::for_samples(dir, &mut spec, &mut parts)?,
+        Some(dir) => Some(SourceRun::for_experiment(dir, &mut spec)?),
+        None => None,
+    };
     let spec_blob = store_single_run(&spec, parts, data_dir, &blobs)?;
-    if let Some(source) = source.flatten() {
+    if let Some(source) = source {
         source
             .copy_sessions(&spec, spec_blob, data_dir, &blobs)
             .context("copy the answers")?;

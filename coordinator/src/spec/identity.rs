@@ -67,8 +67,8 @@ impl KnownRun {
     }
 
     /// Tells the user which setting keeps this new run from using the answers of the most similar one.
-    pub fn explain_new_calls(&self, existing: &[KnownRun]) {
-        let similar = existing.iter().filter(|run| {
+    pub fn explain_new_calls<'a>(&self, existing: impl Iterator<Item = &'a KnownRun>) {
+        let similar = existing.filter(|run| {
             run.model == self.model && (run.data_set == self.data_set || run.title == self.title)
         });
         let changes = similar.map(|run| {
@@ -93,15 +93,16 @@ impl KnownRun {
     }
 }
 
-/// Looks for `spec` among the `known` runs, and tells the user how the run that it finds differs. `answered_n` counts
-/// the samples that a run has generated. If the run began under an earlier protocol, `spec` gets its settings.
+/// Looks for `spec`, whose fingerprints are `wanted`, among the `known` runs, and tells the user how the run that it finds
+/// differs. `answered_n` counts the samples that a run has generated. If the run began under an earlier protocol, `spec`
+/// gets its settings.
 pub fn find(
     spec: &mut RunSpec,
+    wanted: &RunFingerprints,
     earlier: Option<EarlierSettings>,
     known: &[KnownRun],
     answered_n: impl Fn(&KnownRun) -> u64,
 ) -> FoundRun {
-    let wanted = RunFingerprints::of(spec);
     let related = |wanted: &RunFingerprints, relation| {
         Vec::from_iter(
             known
@@ -120,7 +121,7 @@ pub fn find(
         });
         runs.first().copied().cloned()
     };
-    if let Some(run) = same_as(&wanted) {
+    if let Some(run) = same_as(wanted) {
         let changes = wanted.incidental.changes_since(&run.fingerprints.incidental);
         run.note(
             "these settings cannot affect a score, so their earlier values remain in",
@@ -138,7 +139,7 @@ pub fn find(
     if spec.model_at == ModelAt::Offline {
         return FoundRun::Nothing;
     }
-    let sources = related(&wanted, RunRelation::SameQuestions)
+    let sources = related(wanted, RunRelation::SameQuestions)
         .into_iter()
         .map(|run| (run, answered_n(run)));
     // A run that still waits for its own source has nothing to give.

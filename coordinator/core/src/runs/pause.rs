@@ -95,29 +95,10 @@ impl Coordinator {
                 self.paused.remove(&id);
                 continue;
             };
-            match (&run.idle, is_leased) {
-                (Some(IdleReason::Paused), true) => run.resume(now),
-                (Some(IdleReason::Paused), false)
-                | (
-                    None
-                    | Some(
-                        IdleReason::NoModel(_)
-                        | IdleReason::Budget
-                        | IdleReason::Unjudged
-                        | IdleReason::Source,
-                    ),
-                    true,
-                ) => {}
-                (
-                    None
-                    | Some(
-                        IdleReason::NoModel(_)
-                        | IdleReason::Budget
-                        | IdleReason::Unjudged
-                        | IdleReason::Source,
-                    ),
-                    false,
-                ) => {
+            match (run.idle == Some(IdleReason::Paused), is_leased) {
+                (true, true) => run.resume(now),
+                (true, false) | (false, true) => {}
+                (false, false) => {
                     run.suspend(IdleReason::Paused, now);
                     self.write_files(PendingFile::Reports { run: id }, effects);
                 }

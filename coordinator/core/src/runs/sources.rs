@@ -1,4 +1,4 @@
-//! Runs that judge the answers of another run, their source, so that nobody pays for those answers again.
+//! Runs that judge the answers of another run, their source, so that those answers are paid for only once.
 //!
 //! Such a run starts no session until its source has all answers, or is cancelled. It then copies the sessions in one
 //! batch, and from there on it is an ordinary run that no longer needs its source. It calls the model only for the

@@ -43,14 +43,20 @@ pub(super) struct SourceRun {
 }
 
 impl SourceRun {
-    /// Makes the run in `dir` the source of `spec`. If `spec` has that run's programs as samples, but cannot take over
+    /// Makes the run in `dir` the source of `spec`, which is a run of the same experiment.
+    pub(super) fn for_experiment(dir: &Path, spec: &mut RunSpec) -> anyhow::Result<Self> {
+        let mut source = Self::open(dir)?;
+        source.servers = ModelServers::read(&dir.join(STATE_DIR))?.unwrap_or_default();
+        source.attach(spec).map(|()| source)
+    }
+
+    /// Makes the run in `dir` the source of `spec`, which has that run's programs as samples. If `spec` cannot take over
     /// their sessions, it stays as it is.
-    pub(super) fn of(dir: &Path, spec: &mut RunSpec, parts: &mut BlobSpool) -> anyhow::Result<Option<Self>> {
-        if !spec.only_judges() {
-            let mut source = Self::open(dir)?;
-            source.servers = ModelServers::read(&dir.join(STATE_DIR))?.unwrap_or_default();
-            return source.attach(spec).map(|()| Some(source));
-        }
+    pub(super) fn for_samples(
+        dir: &Path,
+        spec: &mut RunSpec,
+        parts: &mut BlobSpool,
+    ) -> anyhow::Result<Option<Self>> {
         let adopted = Self::open(dir).and_then(|source| {
             let with_sessions = (!source.spec.only_judges()).then(|| source.with_sessions(spec));
             Ok(with_sessions.transpose()?.map(|spec| (spec, source)))

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::Context as _;
-use roundhouse_core::run::fingerprint::RunFingerprints;
 use roundhouse_core::run::{ModelAt, RunSpec};
 use roundhouse_proto::RunId;
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
@@ -24,6 +23,7 @@ use crate::spec::identity::{self, FoundRun, KnownRun};
 pub(crate) struct KnownRuns {
     subdirectory: String,
     runs: Vec<KnownRun>,
+    /// How many samples each stored run has generated. A planned run has no entry.
     answered_n: BTreeMap<RunId, u64>,
     /// The runs whose settings cannot be read.
     pub(crate) damaged: Vec<RunId>,
@@ -79,9 +79,10 @@ impl KnownRuns {
     /// Gives `spec` the id of the same run, or else a new id, and a source if one has its answers. `again` tells the
     /// user how to start a new run.
     pub(crate) fn identify(&self, spec: &mut RunSpec, earlier: Option<EarlierSettings>, again: &str) {
-        spec.run = RunFingerprints::of(spec).run_id(&self.subdirectory);
+        let wanted = KnownRun::new("", spec);
+        spec.run = wanted.fingerprints.run_id(&self.subdirectory);
         let answered_n = |run: &KnownRun| self.answered_n.get(&run.run).copied().unwrap_or(0);
-        match identity::find(spec, earlier, &self.runs, answered_n) {
+        match identity::find(spec, &wanted.fingerprints, earlier, &self.runs, answered_n) {
             FoundRun::Same(run) => (spec.run, spec.source) = (run.run, run.source),
             FoundRun::Earlier(run, changes) => {
                 earlier::warn(&[(&run.name, &changes)], again);
@@ -90,7 +91,8 @@ impl KnownRuns {
             FoundRun::Source(run) => run.become_source_of(spec),
             FoundRun::Nothing if spec.model_at == ModelAt::Offline || spec.parent.is_some() => {}
             FoundRun::Nothing => {
-                KnownRun::new("", spec).explain_new_calls(&self.runs[..self.answered_n.len()]);
+                let is_stored = |run: &&KnownRun| self.answered_n.contains_key(&run.run);
+                wanted.explain_new_calls(self.runs.iter().filter(is_stored));
                 for run in self.damaged.iter().filter(|run| run.is_of_digest()) {
                     warning!(
                         "run {} is damaged; if it has these answers, cancel the new run and repair that one",

@@ -88,7 +88,14 @@ fn built(dir: &Path, items: &[&str]) -> anyhow::Result<BuiltRun> {
 }
 
 fn outcome(stored: &RunSpec, mut spec: RunSpec, earlier: Option<EarlierSettings>) -> &'static str {
-    match find(&mut spec, earlier, &[KnownRun::new("stored", stored)], |_| 1) {
+    let wanted = RunFingerprints::of(&spec);
+    match find(
+        &mut spec,
+        &wanted,
+        earlier,
+        &[KnownRun::new("stored", stored)],
+        |_| 1,
+    ) {
         FoundRun::Same(_) => "same",
         FoundRun::Earlier(..) => "earlier",
         FoundRun::Source(_) => "judged",
@@ -175,7 +182,8 @@ fn duplicates_of_older_releases_are_each_found() {
     let with = |attempts_max| paid_run(|spec| spec.attempts_max = attempts_max);
     let known = [3, 5].map(|attempts_max| KnownRun::new(&attempts_max.to_string(), &with(attempts_max)));
     let found = [3, 5, 7].map(|attempts_max| {
-        match find(&mut with(attempts_max), None, &known, |run| {
+        let wanted = RunFingerprints::of(&with(attempts_max));
+        match find(&mut with(attempts_max), &wanted, None, &known, |run| {
             (run.name == "5").into()
         }) {
             FoundRun::Same(run) => run.name,

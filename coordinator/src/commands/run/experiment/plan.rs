@@ -130,25 +130,25 @@ impl ExperimentPlanner<'_> {
         let words = [&spec.session.model, &data_set, spec.session.method_name()]
             .map(safe_name)
             .join("_");
-        let id = RunFingerprints::of(&spec).run_id("").0.simple().to_string();
-        let mut name = format!("{words}_{}", &id[..ID_CHARS]);
+        let mut wanted = KnownRun::new("", &spec);
+        let id = wanted.fingerprints.run_id("").0.simple().to_string();
+        wanted.name = format!("{words}_{}", &id[..ID_CHARS]);
 
         let (mut source, mut changes) = (None, None);
-        match identity::find(&mut spec, earlier, &self.candidates(&args, &servers), |run| {
-            self.answered_n(run)
-        }) {
-            FoundRun::Same(run) => name = run.name,
-            FoundRun::Earlier(run, text) => (name, changes) = (run.name, Some(text)),
+        let (known, answered_n) = (self.candidates(&args, &servers), |run: &_| self.answered_n(run));
+        match identity::find(&mut spec, &wanted.fingerprints, earlier, &known, answered_n) {
+            FoundRun::Same(run) => wanted.name = run.name,
+            FoundRun::Earlier(run, text) => (wanted, changes) = (KnownRun::new(&run.name, &spec), Some(text)),
             FoundRun::Source(run) => source = Some(run),
             FoundRun::Nothing if is_paid => {
                 self.check_unreadable(&words)?;
                 self.check_loopback(spec.clone())?;
-                KnownRun::new(&name, &spec).explain_new_calls(&self.stored);
+                wanted.explain_new_calls(self.stored.iter());
             }
             FoundRun::Nothing => {}
         }
         Ok(PlannedRun {
-            run: KnownRun::new(&name, &spec),
+            run: wanted,
             source,
             changes,
             servers,
