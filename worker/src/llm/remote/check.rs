@@ -13,7 +13,7 @@ use roundhouse_runtime::endpoint::BaseUrl;
 use serde_json::Value;
 use tokio::time::timeout;
 
-use super::exchange::{refusal_body, send_fault};
+use super::exchange::{refusal_body, requested_wait, send_fault};
 use super::fault::RequestFailure;
 use super::format;
 use super::identity::{ExpectedModel, ListedModel, sole_model};
@@ -307,12 +307,8 @@ async fn has_api(http: &Client, endpoint: &Endpoint, url: &BaseUrl) -> bool {
 async fn send(request: RequestBuilder) -> Result<Option<Response>, ModelCheckError> {
     let response = send_within(REQUEST_TIMEOUT, request).await?;
     // The next request follows at once, perhaps from another process, so a short `Retry-After` is waited out here.
-    let header = response.as_ref().and_then(|it| it.headers().get("retry-after"));
-    let wait_s = header.and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
-    if let Some(wait) = wait_s
-        .map(Duration::from_secs)
-        .filter(|wait| *wait <= REQUEST_TIMEOUT)
-    {
+    let wait = response.as_ref().and_then(|it| requested_wait(it.headers()));
+    if let Some(wait) = wait.filter(|wait| *wait <= REQUEST_TIMEOUT) {
         tokio::time::sleep(wait).await;
     }
     Ok(response)

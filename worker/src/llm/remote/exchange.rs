@@ -71,7 +71,7 @@ pub(super) async fn exchange(
             .map_err(send_fault)?;
         let status = response.status();
         if !status.is_success() {
-            let asked = asked(response.headers());
+            let asked = requested_wait(response.headers());
             let body = refusal_body(response).await;
             let refusal = ServerRefusal::read(status.as_u16(), &body, asked);
             if refusal.meaning() != RefusalKind::CutOff {
@@ -131,7 +131,8 @@ fn chain(error: reqwest::Error) -> String {
     text
 }
 
-fn asked(headers: &HeaderMap) -> Option<Duration> {
+/// Returns the delay that a response asks for.
+pub(super) fn requested_wait(headers: &HeaderMap) -> Option<Duration> {
     let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
     parse_retry_after(text("retry-after-ms"), text("retry-after"), SystemTime::now())
 }
