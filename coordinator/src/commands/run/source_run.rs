@@ -123,6 +123,7 @@ impl SourceRun {
             single_run::is_of_one_run(&data_dir),
             "the run's state is not in its directory"
         );
+        ensure!(!data_dir.is_symlink(), "`{STATE_DIR}` is a symbolic link");
         let (mut state, now) = (PersistentState::open(&data_dir)?, CoreClock::start().now());
         let (core, run) = state.inspect(now)?.context("the run has not begun")?;
         let view = core.run_view(now, run).context("the run has not begun")?;
