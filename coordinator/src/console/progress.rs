@@ -20,6 +20,10 @@ use roundhouse_text::number::{percent, thousands};
 /// The minimum interval between progress lines. The first line also waits this long, so a short run prints none.
 const LINE_EVERY: Duration = Duration::from_secs(10);
 
+/// A run has stalled if no sample finishes for this time, and for this many times the mean interval between samples.
+const STALL_MIN: Duration = Duration::from_secs(20);
+const STALL_INTERVALS: f64 = 10.0;
+
 /// The maximum number of redraws per second.
 const DRAWS_A_SECOND: u8 = 5;
 
@@ -102,11 +106,7 @@ impl ProgressDisplay {
     /// when this process started.
     pub fn new(problems: usize, before: ProgressCounts) -> Self {
         let terminal = TerminalProperties::detect();
-        let pace = ProgressRate {
-            problems: problems as u64,
-            before,
-            started: Instant::now(),
-        };
+        let pace = ProgressRate::new(problems as u64, before, Instant::now());
         if !terminal.bars {
             return Self::lines_to(Box::new(io::stderr()), pace);
         }
@@ -217,19 +217,41 @@ pub fn tail_note(lang: ReportLanguage, times: &RunTimes) -> String {
 }
 
 /// The data needed to estimate a run's remaining time.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 struct ProgressRate {
     problems: u64,
     before: ProgressCounts,
     started: Instant,
+    /// The number of generations and verdicts, and when it last changed.
+    last_step: Arc<Mutex<(u64, Instant)>>,
 }
 
 impl ProgressRate {
+    fn new(problems: u64, before: ProgressCounts, started: Instant) -> Self {
+        let last_step = Arc::new(Mutex::new((before.generated + before.settled, started)));
+        Self {
+            problems,
+            before,
+            started,
+            last_step,
+        }
+    }
+
+    /// Returns how long the counts have been the same.
+    fn idle_time(&self, counts: ProgressCounts, now: Instant) -> Duration {
+        let (mut last_step, steps_n) = (self.last_step.lock(), counts.generated + counts.settled);
+        if last_step.0 != steps_n {
+            *last_step = (steps_n, now);
+        }
+        now.saturating_duration_since(last_step.1)
+    }
+
     /// Estimates the remaining time, such as `about 20 min left`. Returns `None` until at least `slots` problems are
     /// done, because the fastest problems finish first and would skew the estimate. Also returns `None` once all
-    /// problems are done.
+    /// problems are done. During a stall that the past rate does not explain, returns the length of the stall instead.
     fn left(&self, counts: ProgressCounts, slots: u32, now: Instant) -> Option<String> {
         let elapsed_min = now.saturating_duration_since(self.started).as_secs_f64() / 60.0;
+        let idle = self.idle_time(counts, now);
         let left_min = |done: u64, before: u64| {
             let done_here = done.saturating_sub(before);
             let left = self.problems.saturating_sub(done);
@@ -238,8 +260,14 @@ impl ProgressRate {
         };
         let generation = left_min(counts.generated, self.before.generated)?;
         let evaluation = left_min(counts.settled, self.before.settled)?;
+        let idle_min = idle.as_secs_f64() / 60.0;
+        let interval_min =
+            (elapsed_min - idle_min) / counts.settled.saturating_sub(self.before.settled).max(1) as f64;
         match generation.max(evaluation) {
             0.0 => None,
+            left if idle >= STALL_MIN && idle_min > left.min(STALL_INTERVALS * interval_min) => {
+                Some(format!("no sample has finished for {} s", idle.as_secs()))
+            }
             few if few < 1.0 => Some("less than a minute left".to_owned()),
             some if some < 120.0 => Some(format!("about {some:.0} min left")),
             many => Some(format!("about {:.1} h left", many / 60.0)),
@@ -289,11 +317,7 @@ mod tests {
         let start = Instant::now();
         let after = |seconds| start + Duration::from_secs(seconds);
         let kept = SharedBuffer::default();
-        let pace = ProgressRate {
-            problems: 100,
-            before: counts(10, [4, 5, 1]),
-            started: start,
-        };
+        let pace = ProgressRate::new(100, counts(10, [4, 5, 1]), start);
         let progress = ProgressDisplay::lines_to(Box::new(kept.clone()), pace);
         progress.update(counts(12, [4, 5, 1]), 4, after(9));
         assert_eq!(kept.text(), "");
@@ -319,17 +343,35 @@ mod tests {
     }
 
     #[test]
+    fn stall_replaces_the_estimate() {
+        let pace = ProgressRate::new(100, ProgressCounts::default(), Instant::now());
+        let left = |done, seconds| {
+            pace.left(
+                counts(done, [done, 0, 0]),
+                4,
+                pace.started + Duration::from_secs(seconds),
+            )
+        };
+        let texts = [(50, 300), (50, 340), (50, 400), (99, 700), (99, 730)]
+            .map(|(done, seconds)| left(done, seconds).unwrap());
+        let expected = [
+            "about 5 min left",
+            "about 6 min left",
+            "no sample has finished for 100 s",
+            "less than a minute left",
+            "no sample has finished for 30 s",
+        ];
+        assert_eq!(texts, expected);
+    }
+
+    #[test]
     fn lines_fit_in_80_columns() {
         let many = ProgressCounts {
             cost: Some(Money::of_micros(1_234_567_800)),
             ..counts(9_999, [3_333, 3_333, 3_333])
         };
         assert!(many.results().len() <= 80, "{}", many.results());
-        let pace = ProgressRate {
-            problems: 10_000,
-            before: ProgressCounts::default(),
-            started: Instant::now(),
-        };
+        let pace = ProgressRate::new(10_000, ProgressCounts::default(), Instant::now());
         let left = pace.left(
             counts(20, [10, 0, 0]),
             10,
@@ -347,12 +389,8 @@ mod tests {
             shared: true,
             bars: true,
         };
-        let pace = ProgressRate {
-            problems: 2,
-            before: ProgressCounts::default(),
-            started: Instant::now(),
-        };
-        let progress = ProgressDisplay::bars_on(ProgressDrawTarget::hidden(), &terminal, pace);
+        let pace = ProgressRate::new(2, ProgressCounts::default(), Instant::now());
+        let progress = ProgressDisplay::bars_on(ProgressDrawTarget::hidden(), &terminal, pace.clone());
         progress.update(counts(1, [1, 0, 0]), 1, pace.started + Duration::from_secs(30));
         assert_eq!(progress.suspend(|| "printed"), "printed");
         let DisplayMode::Bars(bars) = &progress.0 else {
