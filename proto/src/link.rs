@@ -4,6 +4,8 @@
 //! outbox of unacknowledged messages), and the coordinator replies with instructions. A closed stream does not mean
 //! that the worker has left: a worker that is leaving says so with [`WorkerMsg::Goodbye`].
 
+mod calls;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::api_format::ApiFormat;
@@ -13,8 +15,10 @@ use crate::external_method::MethodId;
 use crate::feature::WorkerFeature;
 use crate::ids::{CoordinatorId, JobId, LeaseId, ProcessId, WorkerId};
 use crate::language::Language;
-use crate::session::{SessionEvent, Speaker};
+use crate::session::SessionEvent;
 use crate::work::{Failure, Priority, Role, Work};
+
+pub use calls::{CallEnd, CallProgress, CallWanted, OutputVisibility, PROGRESS_INTERVAL, ProbeResult};
 
 /// The protocol version of this build.
 pub const PROTOCOL_VERSION: u32 = 5;
@@ -87,6 +91,8 @@ pub struct EndpointOffer {
     /// Why the worker stopped using the endpoint, for example because its key was rejected. `None` while the endpoint
     /// is usable.
     pub unusable: Option<String>,
+    /// A hash that is equal among the workers that call the same server. `None` for older releases.
+    pub server: Option<u64>,
 }
 
 /// The maximum length of an endpoint name, including the replica part, in bytes.
@@ -163,31 +169,6 @@ pub enum JobResult {
     },
 }
 
-/// A model call for which a session requests a permit.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CallWanted {
-    /// The call's id, which is unique within the worker.
-    pub call: u64,
-    /// The role that the model plays in the call.
-    pub speaker: Speaker,
-    /// Estimated number of prompt tokens.
-    pub prompt_tokens: u32,
-    /// Whether the call has already started, using a permit granted on an earlier connection.
-    pub has_begun: bool,
-}
-
-/// How a model call ended.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct CallEnd {
-    /// Tokens used, if the server reported them.
-    pub tokens: Option<u64>,
-    /// Set if the endpoint rate-limited the call. Holds the requested wait in milliseconds, or 0 if the endpoint did
-    /// not specify one.
-    pub throttled_ms: Option<u64>,
-    /// Whether the endpoint's response was missing or incomplete. A retry may help.
-    pub is_broken: bool,
-}
-
 /// A message from a worker.
 #[derive(Clone, Debug, PartialEq)]
 pub enum WorkerMsg {
@@ -256,6 +237,18 @@ pub enum WorkerMsg {
         /// The call.
         wanted: CallWanted,
     },
+    /// The state of the calls in flight, sent every [`PROGRESS_INTERVAL`] to a coordinator that watches calls.
+    CallsProgressed {
+        /// The calls.
+        calls: Vec<CallProgress>,
+    },
+    /// The reply to [`CoordMsg::Probe`]. There is none if the call ends first.
+    Probed {
+        /// The call's id.
+        call: u64,
+        /// The result.
+        result: ProbeResult,
+    },
     /// A model call ended, or is no longer needed.
     CallEnded {
         /// The call's id.
@@ -303,6 +296,8 @@ pub enum CoordMsg {
         /// The coordinator's id, or `None` for older releases. The core logic leaves this unset, and the server layer
         /// fills it in.
         coordinator: Option<CoordinatorId>,
+        /// Whether the coordinator understands [`WorkerMsg::CallsProgressed`] and [`WorkerMsg::Probed`].
+        watches_calls: bool,
     },
     /// The coordinator rejects the worker.
     Reject {
@@ -361,6 +356,19 @@ pub enum CoordMsg {
     /// Denies a model call, either because the run's budget is exhausted or because the endpoint is unresponsive and
     /// another replica is available. The worker then hands the session's job back to the coordinator.
     CallRefused {
+        /// The call's id.
+        call: u64,
+    },
+    /// Request one token from the server of a call. If the call has not begun and the probe goes unanswered, the worker
+    /// hands the session back.
+    Probe {
+        /// The call's id.
+        call: u64,
+        /// How long to wait for the token.
+        wait_ms: u64,
+    },
+    /// Close a call in flight because its server hangs, and hand the session back.
+    Abandon {
         /// The call's id.
         call: u64,
     },

@@ -72,6 +72,7 @@ impl Lab {
         hello.endpoints = vec![EndpointOffer {
             name: "local".to_owned(),
             unusable: None,
+            server: None,
         }];
         lab.handle(Event::Joined { link: LINK, hello });
         lab.send(WorkerMsg::Credit {

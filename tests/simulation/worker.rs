@@ -219,6 +219,7 @@ impl Worker {
                 .unusable
                 .contains(name)
                 .then(|| "401: the key is refused".to_owned()),
+            server: None,
         };
         let allocation = &ALLOCATIONS[ALLOCATION_OF[self.n % ALLOCATION_OF.len()]];
         Box::new(Hello {

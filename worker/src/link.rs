@@ -247,7 +247,7 @@ impl Link {
         let mut hello = self.hello.clone();
         (self.refresh)(&mut hello);
         let table = self.table.lock();
-        for EndpointOffer { name, unusable } in &mut hello.endpoints {
+        for EndpointOffer { name, unusable, .. } in &mut hello.endpoints {
             if let Some(reason) = table.unusable.get(name) {
                 *unusable = Some(reason.clone());
             }

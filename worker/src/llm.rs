@@ -5,18 +5,22 @@
 //! call. This module knows nothing about sessions.
 
 use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
 
-use roundhouse_proto::link::CallEnd;
+use roundhouse_proto::link::{CallEnd, ProbeResult};
 use roundhouse_proto::{ApiFormat, Failure, FinishReason, ReportedModel, Sampling, Speaker, Usage};
 use serde::{Deserialize, Serialize};
 use strum::{AsRefStr, Display};
 
+use crate::llm::progress::AnswerProgress;
 use crate::llm::relayed::RelayedChat;
 
 pub mod answers;
 pub mod endpoint;
 pub mod key;
 pub mod models;
+pub mod progress;
 pub mod protocol;
 pub mod recorded;
 pub mod relayed;
@@ -355,6 +359,28 @@ pub trait CallGate: Sync {
 pub trait CallPermit: Send {
     /// Reports how the try ended.
     fn ended(self, end: CallEnd);
+
+    /// Returns where the try records its progress.
+    fn progress(&self) -> Arc<AnswerProgress> {
+        Arc::default()
+    }
+
+    /// Waits for the gate's next order. Dropping the future loses none.
+    fn next_order(&mut self) -> impl Future<Output = CallOrder> + Send {
+        std::future::pending()
+    }
+
+    /// Reports the result of [`CallOrder::Probe`].
+    fn probed(&self, _result: ProbeResult) {}
+}
+
+/// What a gate asks of a try whose server is silent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CallOrder {
+    /// Request one token from the server, and wait this long for it.
+    Probe(Duration),
+    /// Close the request, so that the session can move to another replica.
+    Abandon,
 }
 
 /// A gate that lets every try start immediately.

@@ -186,6 +186,7 @@ async fn session_calls_endpoint_with_key_from_file() {
     let offer = EndpointOffer {
         name: "far".to_owned(),
         unusable: None,
+        server: hello.endpoints[0].server,
     };
     assert_eq!(hello.endpoints, [offer]);
     assert!(!format!("{hello:?}").contains("sk-secret"));
@@ -305,6 +306,7 @@ async fn endpoint_is_disabled_before_job_is_returned() {
     let offer = EndpointOffer {
         name: "openai".to_owned(),
         unusable: Some(reason),
+        server: hello.endpoints[0].server,
     };
     assert_eq!(hello.endpoints, [offer]);
     assert_eq!(side.receive().await, credit(1));

@@ -18,6 +18,7 @@ use crate::job::Job;
 use crate::leases::pending_cancels::PendingCancels;
 use crate::leases::table::{Lease, LeaseTable};
 use crate::leases::take_back::AttemptEnd;
+use crate::limits::health::HealthTable;
 use crate::limits::limiter::CallLimiter;
 use crate::queue::JobQueue;
 use crate::record::{PendingFile, StoreWrite, StoredRecords};
@@ -45,7 +46,7 @@ pub struct CoordinatorTimeouts {
     pub waiting_ms: u64,
     /// How long a worker may take to stop a cancelled job.
     pub dropping_ms: u64,
-    /// The maximum time between two events of a session, excluding the time spent running its tests.
+    /// The maximum time between two events of a session, excluding the time spent on its tests and on calls in flight.
     pub progress_gen_ms: u64,
     /// How long an evaluation may run, and how long it may stay queued on a worker that is not running any evaluation.
     /// The timeout is raised to at least twice the combined time limit of the evaluation's test cases.
@@ -108,6 +109,7 @@ pub struct Coordinator {
     pub(crate) awaiting_source: BTreeSet<RunId>,
     pub(crate) pending_cancels: PendingCancels,
     pub(crate) limiter: CallLimiter,
+    pub(crate) health: HealthTable,
     /// The operator's limits on the calls to each model.
     pub(crate) fleet_limits: CallLimits,
     pub(crate) pending_files: PendingFiles,
@@ -261,10 +263,11 @@ impl Coordinator {
                 self.joined(now, link, *hello, effects);
             }
             Event::Received { link, msg } => {
-                let is_ping = matches!(msg, WorkerMsg::Ping { .. });
+                let is_periodic = matches!(msg, WorkerMsg::Ping { .. } | WorkerMsg::CallsProgressed { .. });
                 self.received(now, link, msg, effects);
-                // Return early: most events are pings, and a ping never frees a slot or makes a job runnable.
-                if is_ping {
+                // Return early: most events are periodic messages, which free no slot. A replica that has recovered gets
+                // jobs at the next tick.
+                if is_periodic {
                     return;
                 }
             }
@@ -339,7 +342,11 @@ impl Coordinator {
             WorkerMsg::CallWanted { lease, wanted } => {
                 self.call_wanted(now, (worker, link), lease, wanted, effects);
             }
-            WorkerMsg::CallEnded { call, end } => self.call_ended(now, worker, call, end, effects),
+            WorkerMsg::CallEnded { call, end } => self.call_ended(now, worker, call, &end, effects),
+            WorkerMsg::CallsProgressed { calls } => {
+                self.calls_progressed(now, (worker, link), calls, effects);
+            }
+            WorkerMsg::Probed { call, result } => self.probed(now, (worker, call), result, effects),
             WorkerMsg::Nack {
                 lease,
                 reason,
@@ -358,6 +365,11 @@ impl Coordinator {
                 let in_flight_n = self.runs.get(&id.run).map(|run| run.calls_in_flight_max(&id));
                 let in_flight_n = in_flight_n.filter(|_| unaccounted > 0).unwrap_or(0);
                 self.count_unaccounted(&id, unaccounted.max(in_flight_n));
+                // The worker does not know why its call was refused or abandoned.
+                let wait = self
+                    .replica_wait_of(now, &id)
+                    .filter(|_| self.has_better_replica(now, &id));
+                let reason = wait.map_or(reason, |wait| wait.to_string());
                 self.take_back(now, lease, AttemptEnd::Returned(&reason), effects);
             }
             WorkerMsg::Goodbye { .. } => {

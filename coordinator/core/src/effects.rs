@@ -72,7 +72,10 @@ impl Effects {
 fn is_repeatable(msg: &CoordMsg) -> bool {
     match msg {
         CoordMsg::Jobs(grants) => grants.iter().all(|grant| grant.work.role() == Role::Eval),
-        CoordMsg::CallAllowed { .. } | CoordMsg::CallRefused { .. } => true,
+        CoordMsg::CallAllowed { .. }
+        | CoordMsg::CallRefused { .. }
+        | CoordMsg::Probe { .. }
+        | CoordMsg::Abandon { .. } => true,
         _ => false,
     }
 }
@@ -88,7 +91,9 @@ pub fn link_blocked_by(command: &Command) -> Option<LinkId> {
                 | CoordMsg::TestReport { .. }
                 | CoordMsg::Jobs(_)
                 | CoordMsg::CallAllowed { .. }
-                | CoordMsg::CallRefused { .. },
+                | CoordMsg::CallRefused { .. }
+                | CoordMsg::Probe { .. }
+                | CoordMsg::Abandon { .. },
             ..
         }
         | Command::WriteFiles(_)

@@ -2,6 +2,8 @@
 
 pub(crate) mod calls;
 pub mod endpoint;
+mod hangs;
+pub(crate) mod health;
 mod limited_slots;
 pub(crate) mod limiter;
 mod pace;

@@ -398,6 +398,10 @@ impl LinkService {
                 cut(reason);
                 return Ok(());
             }
+            WorkerMsg::CallEnded { end, .. } => {
+                end.error.iter_mut().for_each(cut);
+                return Ok(());
+            }
             WorkerMsg::Hello(_)
             | WorkerMsg::Inventory { .. }
             | WorkerMsg::Credit { .. }
@@ -405,7 +409,8 @@ impl LinkService {
             | WorkerMsg::Started { .. }
             | WorkerMsg::Dropped { .. }
             | WorkerMsg::CallWanted { .. }
-            | WorkerMsg::CallEnded { .. }
+            | WorkerMsg::CallsProgressed { .. }
+            | WorkerMsg::Probed { .. }
             | WorkerMsg::Goodbye { .. } => return Ok(()),
         };
         for payload in payloads

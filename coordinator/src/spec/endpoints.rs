@@ -12,7 +12,7 @@ use roundhouse_proto::ApiFormat;
 use roundhouse_proto::shell::shell_word;
 use roundhouse_runtime::endpoint::{
     ANTHROPIC_ENDPOINT, BASE_URL_ENDPOINT, BaseUrl, EndpointFlag, EndpointName, EndpointSetting, GatherError,
-    KeyFileFlag, ModelServer, NamedUrl, gather, vendor,
+    KeyFileFlag, ModelServer, NamedUrl, TokenTimeoutFlags, gather, vendor,
 };
 
 /// The endpoint flags. They configure this machine, not the run.
@@ -48,6 +48,9 @@ pub struct EndpointArgs {
     /// without a name, pass the earlier base URL as the name.
     #[arg(long, value_name = "ID", requires = "answers", value_parser = not_blank)]
     pub answers_id: Option<String>,
+    /// The waits for tokens.
+    #[command(flatten)]
+    pub timeouts: TokenTimeoutFlags,
 }
 
 fn not_blank(text: &str) -> Result<String, &'static str> {
@@ -74,7 +77,8 @@ impl EndpointArgs {
             .into_iter()
             .filter_map(|(flag, value)| Some(format!(" {flag}={}", shell_word(value.as_ref()?))));
         let no_stream = self.no_stream.then(|| " --no-stream".to_owned());
-        no_stream.into_iter().chain(values).collect()
+        let timeouts = self.timeouts.words().map(|word| format!(" {word}"));
+        no_stream.into_iter().chain(timeouts).chain(values).collect()
     }
 
     /// Returns the URLs specified by flags. The `--base-url` value comes first, under the endpoint name passed in

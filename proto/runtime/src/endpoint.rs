@@ -5,6 +5,7 @@
 //! it.
 
 mod gather;
+mod timeouts;
 
 use std::fmt;
 use std::path::PathBuf;
@@ -18,6 +19,8 @@ use url::Url;
 use crate::address::is_this_host;
 
 pub use gather::{GatherError, gather};
+pub use timeouts::TokenTimeoutFlags;
+
 /// The name of the endpoint that `--base-url` configures.
 pub const BASE_URL_ENDPOINT: &str = "openai";
 

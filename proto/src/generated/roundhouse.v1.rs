@@ -1324,7 +1324,7 @@ pub struct WorkerMsg {
     /// The content. Readers reject a message of an unknown kind.
     #[prost(
         oneof = "worker_msg::Msg",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15"
     )]
     pub msg: ::core::option::Option<worker_msg::Msg>,
 }
@@ -1372,6 +1372,12 @@ pub mod worker_msg {
         /// An attempt at a call has ended.
         #[prost(message, tag = "13")]
         CallEnded(super::CallEnded),
+        /// The state of the calls in flight.
+        #[prost(message, tag = "14")]
+        CallsProgressed(super::CallsProgressed),
+        /// The result of a probe.
+        #[prost(message, tag = "15")]
+        Probed(super::Probed),
     }
 }
 /// The identity and capabilities of a joining worker.
@@ -1485,6 +1491,10 @@ pub struct EndpointOffer {
     /// Why the worker has stopped calling the endpoint, at most 4 KiB; unset while the endpoint is in use.
     #[prost(string, optional, tag = "2")]
     pub benched: ::core::option::Option<::prost::alloc::string::String>,
+    /// A hash that is equal among the workers that call the same server. Only a worker that sets it gets a Probe. Clients
+    /// never see it.
+    #[prost(fixed64, optional, tag = "3")]
+    pub server: ::core::option::Option<u64>,
 }
 /// The number of slots for one role.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1686,7 +1696,7 @@ pub struct CallWanted {
     pub has_begun: bool,
 }
 /// An attempt at a call has ended or has been abandoned.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CallEnded {
     /// The call's number.
     #[prost(uint64, tag = "1")]
@@ -1700,6 +1710,45 @@ pub struct CallEnded {
     /// The endpoint's response was missing or incomplete, and a retry may succeed.
     #[prost(bool, tag = "4")]
     pub is_broken: bool,
+    /// Why the call is broken; at most 4 KiB.
+    #[prost(string, optional, tag = "5")]
+    pub error: ::core::option::Option<::prost::alloc::string::String>,
+    /// How the tokens of the answer arrived; unset without an answer.
+    #[prost(enumeration = "OutputVisibility", optional, tag = "6")]
+    pub visibility: ::core::option::Option<i32>,
+}
+/// Sent every two seconds while calls are in flight.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CallsProgressed {
+    /// The calls; at most 65,536.
+    #[prost(message, repeated, tag = "1")]
+    pub calls: ::prost::alloc::vec::Vec<CallProgress>,
+}
+/// The state of a call in flight.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CallProgress {
+    /// The call's number.
+    #[prost(uint64, tag = "1")]
+    pub call: u64,
+    /// The milliseconds since the last token, or since the request if no token has arrived.
+    #[prost(uint64, tag = "2")]
+    pub silent_ms: u64,
+    /// How often the answer has grown.
+    #[prost(uint64, tag = "3")]
+    pub chunks_n: u64,
+    /// Hidden if the answer may be growing unseen at the moment, and shown if the model streams its reasoning.
+    #[prost(enumeration = "OutputVisibility", tag = "4")]
+    pub visibility: i32,
+}
+/// The reply to a Probe. There is none if the call ends first.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Probed {
+    /// The call's number.
+    #[prost(uint64, tag = "1")]
+    pub call: u64,
+    /// The result.
+    #[prost(enumeration = "ProbeResult", tag = "2")]
+    pub result: i32,
 }
 /// A job that the worker returns.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1742,7 +1791,7 @@ pub struct CoordMsg {
     /// The content. Readers reject a message of an unknown kind.
     #[prost(
         oneof = "coord_msg::Msg",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 10, 11, 12, 13, 14, 15, 16"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 10, 11, 12, 13, 14, 15, 16, 17, 18"
     )]
     pub msg: ::core::option::Option<coord_msg::Msg>,
 }
@@ -1796,6 +1845,12 @@ pub mod coord_msg {
         /// A call must not be made.
         #[prost(message, tag = "16")]
         CallRefused(super::CallRefused),
+        /// Check whether a call's server still generates tokens.
+        #[prost(message, tag = "17")]
+        Probe(super::Probe),
+        /// Close a call in flight.
+        #[prost(message, tag = "18")]
+        Abandon(super::Abandon),
     }
 }
 /// The worker is admitted.
@@ -1815,6 +1870,9 @@ pub struct Welcome {
     /// by its address. An older worker identifies every coordinator by its address.
     #[prost(bytes = "bytes", optional, tag = "4")]
     pub coordinator: ::core::option::Option<::prost::bytes::Bytes>,
+    /// Whether the coordinator understands CallsProgressed and Probed.
+    #[prost(bool, tag = "5")]
+    pub watches_calls: bool,
 }
 /// The worker is rejected.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1939,6 +1997,24 @@ pub struct CallRefused {
     #[prost(uint64, tag = "1")]
     pub call: u64,
 }
+/// Request one token from the server of a call. If the call has not begun and the probe goes unanswered, the worker must
+/// return the session.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Probe {
+    /// The call's number.
+    #[prost(uint64, tag = "1")]
+    pub call: u64,
+    /// How long to wait for the token, in milliseconds.
+    #[prost(uint64, tag = "2")]
+    pub wait_ms: u64,
+}
+/// Close a call because its server hangs, and return the session. Sent only for a call in CallsProgressed.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Abandon {
+    /// The call's number.
+    #[prost(uint64, tag = "1")]
+    pub call: u64,
+}
 /// Accept no new jobs.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Drain {
@@ -1973,6 +2049,76 @@ pub struct Cages {
     /// The maximum number of programs that this worker may run concurrently, from 1.
     #[prost(uint64, tag = "1")]
     pub n: u64,
+}
+/// Whether a model's tokens arrive as it generates them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum OutputVisibility {
+    /// Not set. Readers reject this value.
+    Unspecified = 0,
+    /// There is no evidence either way.
+    Unknown = 1,
+    /// They do.
+    Shown = 2,
+    /// Some tokens arrive late or never.
+    Hidden = 3,
+}
+impl OutputVisibility {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "OUTPUT_VISIBILITY_UNSPECIFIED",
+            Self::Unknown => "OUTPUT_VISIBILITY_UNKNOWN",
+            Self::Shown => "OUTPUT_VISIBILITY_SHOWN",
+            Self::Hidden => "OUTPUT_VISIBILITY_HIDDEN",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "OUTPUT_VISIBILITY_UNSPECIFIED" => Some(Self::Unspecified),
+            "OUTPUT_VISIBILITY_UNKNOWN" => Some(Self::Unknown),
+            "OUTPUT_VISIBILITY_SHOWN" => Some(Self::Shown),
+            "OUTPUT_VISIBILITY_HIDDEN" => Some(Self::Hidden),
+            _ => None,
+        }
+    }
+}
+/// The result of a request for one token.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ProbeResult {
+    /// Not set. Readers reject this value.
+    Unspecified = 0,
+    /// The server sent a token, or refused this particular request.
+    Answered = 1,
+    /// The server failed or stayed silent.
+    Unanswered = 2,
+}
+impl ProbeResult {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "PROBE_RESULT_UNSPECIFIED",
+            Self::Answered => "PROBE_RESULT_ANSWERED",
+            Self::Unanswered => "PROBE_RESULT_UNANSWERED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "PROBE_RESULT_UNSPECIFIED" => Some(Self::Unspecified),
+            "PROBE_RESULT_ANSWERED" => Some(Self::Answered),
+            "PROBE_RESULT_UNANSWERED" => Some(Self::Unanswered),
+            _ => None,
+        }
+    }
 }
 /// Who submitted a run. Two owners are the same only if both fields match.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

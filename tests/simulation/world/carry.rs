@@ -207,6 +207,8 @@ impl World {
             CoordMsg::Drain { .. } | CoordMsg::Undrain => {}
             other @ (CoordMsg::Reject { .. }
             | CoordMsg::CallAllowed { .. }
+            | CoordMsg::Probe { .. }
+            | CoordMsg::Abandon { .. }
             | CoordMsg::CallRefused { .. }) => {
                 panic!("the coordinator sent {other:?}, which simulated workers do not handle")
             }

@@ -93,6 +93,8 @@ impl World {
             CoordMsg::Welcome { .. }
             | CoordMsg::Reject { .. }
             | CoordMsg::CallAllowed { .. }
+            | CoordMsg::Probe { .. }
+            | CoordMsg::Abandon { .. }
             | CoordMsg::CallRefused { .. }
             | CoordMsg::Drain { .. }
             | CoordMsg::Undrain

@@ -12,7 +12,7 @@ use anyhow::Context;
 use futures_util::future::OptionFuture;
 use roundhouse_proto::amounts::plural;
 use roundhouse_proto::link::{
-    CpuLimits, ENDPOINT_NAME_BYTES_MAX, EndpointOffer, Hello, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN,
+    CpuLimits, ENDPOINT_NAME_BYTES_MAX, Hello, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN,
 };
 use roundhouse_proto::wire::TRAITS_MAX;
 use roundhouse_proto::{CoordinatorId, Language, ProcessId, Role, amounts};
@@ -264,10 +264,7 @@ async fn join(
     let name = name.unwrap_or_else(|| format!("{}-{}", host_name(), std::process::id()));
     let with_slots = format!("{name} ({})", slots_text(&slots));
     let notices = ConnectionNotices::new(console, access.to_string(), with_slots, Instant::now());
-    let offers = models.endpoints().map(|name| EndpointOffer {
-        name: name.to_owned(),
-        unusable: None,
-    });
+    let offers = models.offers(&loopback_id());
     let hello = Hello {
         protocol_min: PROTOCOL_VERSION_MIN,
         protocol_max: PROTOCOL_VERSION,
@@ -281,7 +278,7 @@ async fn join(
         boot_id: boot_id(),
         cpu_limits: CpuLimits::default(),
         labels,
-        endpoints: offers.collect(),
+        endpoints: offers,
         methods: args.methods.iter().map(|method| method.id.clone()).collect(),
         time_limit_ms: None,
         test_sets: Vec::new(),
@@ -506,7 +503,8 @@ fn models(
         }
         None => None,
     };
-    let mut models = ModelClients::new(endpoints, CallOptions::new(delivery)).context(
+    let options = CallOptions::new(delivery).with_timeouts(args.endpoints.timeouts);
+    let mut models = ModelClients::new(endpoints, options).context(
         "prepare the connections to endpoints; if this system has no CA certificates, install the package \
          `ca-certificates` or set `SSL_CERT_FILE`",
     )?;
@@ -553,6 +551,12 @@ fn start_judging(_: &JoinArgs, _: u32) -> anyhow::Result<Result<JudgingResources
 fn slots_text(slots: &BTreeMap<Role, u32>) -> String {
     let words: Vec<String> = slots.iter().map(|(role, n)| format!("{role} {n}")).collect();
     words.join(", ")
+}
+
+/// Identifies the loopback interface. Each container on a host can have its own.
+fn loopback_id() -> String {
+    let namespace = std::fs::read_link("/proc/self/ns/net").unwrap_or_default();
+    format!("{} {}", boot_id(), namespace.display())
 }
 
 fn boot_id() -> String {

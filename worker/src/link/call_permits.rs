@@ -1,8 +1,8 @@
 //! Permits that a session needs for each model call. The coordinator issues them, because only it knows the combined
 //! load that all workers put on an endpoint.
 //!
-//! The worker tells the coordinator when it wants to make a call and when the call ends. After a reconnect, the worker
-//! reports all current calls again. None of this state is persisted.
+//! The worker tells the coordinator when it wants to make a call, how the call progresses, and when it ends. After a
+//! reconnect, the worker reports all current calls again. None of this state is persisted.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -10,10 +10,12 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use roundhouse_proto::LeaseId;
-use roundhouse_proto::link::{CallEnd, CallWanted, WorkerMsg};
-use tokio::sync::{Notify, oneshot};
+use roundhouse_proto::link::{CallEnd, CallWanted, ProbeResult, WorkerMsg};
+use roundhouse_proto::wire::LEASES_MAX;
+use tokio::sync::{Notify, mpsc, oneshot};
 
-use crate::llm::{CallGate, CallPermit, CallWithheld, ModelCall};
+use crate::llm::progress::AnswerProgress;
+use crate::llm::{CallGate, CallOrder, CallPermit, CallWithheld, ModelCall};
 
 #[derive(Debug)]
 struct PendingCall {
@@ -22,6 +24,8 @@ struct PendingCall {
     /// The channel that tells the session how long to wait before making the call. The sender is dropped if the call is
     /// refused. The field is `None` once the call has begun.
     permit: Option<oneshot::Sender<Duration>>,
+    orders: mpsc::Sender<CallOrder>,
+    progress: Arc<AnswerProgress>,
 }
 
 impl PendingCall {
@@ -69,9 +73,14 @@ impl CallPermits {
         self.changed.notify_one();
     }
 
-    /// Requests a permit. Returns the call number and a receiver for the permit.
-    fn request(&self, lease: LeaseId, model_call: &ModelCall) -> (u64, oneshot::Receiver<Duration>) {
+    /// Requests a permit. The pass is valid once the receiver has the call's delay.
+    fn request(
+        self: &Arc<Self>,
+        lease: LeaseId,
+        model_call: &ModelCall,
+    ) -> (FleetPass, oneshot::Receiver<Duration>) {
         let (permit_in, permit) = oneshot::channel();
+        let ((orders_in, orders), progress) = (mpsc::channel(1), Arc::default());
         let mut calls = self.calls.lock();
         let number = calls.last_n.wrapping_add(1);
         calls.last_n = number;
@@ -84,11 +93,20 @@ impl CallPermits {
                 has_begun: false,
             },
             permit: Some(permit_in),
+            orders: orders_in,
+            progress: Arc::clone(&progress),
         };
         let report = call.report();
         calls.current.insert(number, call);
         self.send(calls, report);
-        (number, permit)
+        let pass = FleetPass {
+            permits: Arc::clone(self),
+            call: number,
+            end: CallEnd::default(),
+            orders,
+            progress,
+        };
+        (pass, permit)
     }
 
     /// Reports that a call has ended or was abandoned.
@@ -112,6 +130,29 @@ impl CallPermits {
 
     pub(super) fn refuse(&self, call: u64) {
         drop(self.take_permit(call));
+    }
+
+    /// Passes on an order, unless an earlier one is still waiting. The coordinator repeats an order that has no effect.
+    pub(super) fn order(&self, call: u64, order: CallOrder) {
+        if let Some(call) = self.calls.lock().current.get(&call) {
+            let _ = call.orders.try_send(order);
+        }
+    }
+
+    /// Reports the calls in flight. The report replaces an earlier one that is still unsent.
+    pub(super) fn report_progress(&self) {
+        let mut pending = self.calls.lock();
+        pending
+            .unsent
+            .retain(|msg| !matches!(msg, WorkerMsg::CallsProgressed { .. }));
+        let calls = pending
+            .current
+            .iter()
+            .filter_map(|(number, call)| call.progress.report(*number));
+        let calls = Vec::from_iter(calls.take(LEASES_MAX));
+        if !calls.is_empty() {
+            self.send(pending, WorkerMsg::CallsProgressed { calls });
+        }
     }
 
     /// Reports all calls again on a new connection. `current` returns a job's current lease.
@@ -151,11 +192,13 @@ pub(crate) struct FleetPass {
     permits: Arc<CallPermits>,
     call: u64,
     end: CallEnd,
+    orders: mpsc::Receiver<CallOrder>,
+    progress: Arc<AnswerProgress>,
 }
 
 impl Drop for FleetPass {
     fn drop(&mut self) {
-        self.permits.end(self.call, self.end);
+        self.permits.end(self.call, std::mem::take(&mut self.end));
     }
 }
 
@@ -163,18 +206,29 @@ impl CallPermit for FleetPass {
     fn ended(mut self, end: CallEnd) {
         self.end = end;
     }
+
+    fn progress(&self) -> Arc<AnswerProgress> {
+        Arc::clone(&self.progress)
+    }
+
+    async fn next_order(&mut self) -> CallOrder {
+        self.orders
+            .recv()
+            .await
+            .expect("the sender is kept until this pass is dropped")
+    }
+
+    fn probed(&self, result: ProbeResult) {
+        let (calls, call) = (self.permits.calls.lock(), self.call);
+        self.permits.send(calls, WorkerMsg::Probed { call, result });
+    }
 }
 
 impl CallGate for FleetGate {
     type CallPermit = FleetPass;
 
     async fn enter(&self, model_call: &ModelCall) -> Result<FleetPass, CallWithheld> {
-        let (call, permit) = self.permits.request((self.lease)(), model_call);
-        let pass = FleetPass {
-            permits: Arc::clone(&self.permits),
-            call,
-            end: CallEnd::default(),
-        };
+        let (pass, permit) = self.permits.request((self.lease)(), model_call);
         let pause = permit.await.map_err(|_| CallWithheld)?;
         tokio::time::sleep(pause).await;
         Ok(pass)
@@ -239,7 +293,7 @@ mod tests {
             tokens: Some(5),
             ..CallEnd::default()
         };
-        pass.ended(end);
+        pass.ended(end.clone());
         assert_eq!(sent(&gate), [WorkerMsg::CallEnded { call, end }]);
         gate.permits.begin_link(|lease| lease);
         assert_eq!(sent(&gate), []);

@@ -11,7 +11,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use roundhouse_proto::link::{CoordMsg, EndpointOffer, JobGrant, WorkerMsg};
+use roundhouse_proto::link::{CoordMsg, EndpointOffer, JobGrant, PROGRESS_INTERVAL, WorkerMsg};
 use roundhouse_proto::wire::TRAITS_MAX;
 use roundhouse_proto::wire::v1;
 use roundhouse_runtime::access::{CoordinatorAccess, refusal};
@@ -26,6 +26,7 @@ use tracing::Instrument;
 
 use super::notices::{ConnectionNotices, LinkEvent, cause};
 use super::{Link, LinkState};
+use crate::llm::CallOrder;
 use crate::outbox::{OutboxOwner, OwnerMismatch};
 
 /// The maximum size of a message from the coordinator. A resumed session comes with all its events and test reports,
@@ -122,6 +123,8 @@ struct LinkConnection<'a> {
     replies: VecDeque<WorkerMsg>,
     /// The endpoints listed in this connection's hello message.
     offers: Vec<EndpointOffer>,
+    /// Whether the coordinator understands reports on calls in flight.
+    watches_calls: bool,
     ping: Interval,
     pings_n: u64,
     /// The number of pings sent since the coordinator's last message. During the resending phase, the count also resets
@@ -251,6 +254,7 @@ impl Link {
             phase: ConnectionPhase::Joining,
             replies: VecDeque::new(),
             offers,
+            watches_calls: false,
             ping: every(INITIAL_PING_INTERVAL),
             pings_n: 0,
             silent_n: 0,
@@ -293,6 +297,7 @@ impl Link {
     ) -> Result<ConnectionEnd, LinkError> {
         let mut inventory = every(self.inventory_every);
         inventory.reset();
+        let mut progress = every(PROGRESS_INTERVAL);
         let mut finishing = self.is_finishing();
         let mut outbox_changed = self.outbox.changed();
         loop {
@@ -353,6 +358,7 @@ impl Link {
                         self.counters.pings.inc();
                     }
                 }
+                _ = progress.tick(), if calls.is_some() && connection.watches_calls => self.calls.report_progress(),
                 _ = inventory.tick(), if phase == ConnectionPhase::Open => connection.replies.push_back(self.inventory()),
                 // Tell the coordinator that the worker is finishing its last jobs. Otherwise the coordinator keeps
                 // sending jobs that the worker has to hand back.
@@ -376,7 +382,9 @@ impl Link {
                 lease_ms,
                 ping_ms,
                 coordinator,
+                watches_calls,
             } => {
+                connection.watches_calls = watches_calls;
                 let has_messages = !self.outbox.messages().is_empty();
                 if connection.owner.set(coordinator, has_messages)? {
                     let owner = connection.owner.clone();
@@ -444,6 +452,10 @@ impl Link {
             }
             CoordMsg::CallAllowed { call, after_ms } => self.calls.allow(call, after_ms),
             CoordMsg::CallRefused { call } => self.calls.refuse(call),
+            CoordMsg::Probe { call, wait_ms } => self
+                .calls
+                .order(call, CallOrder::Probe(Duration::from_millis(wait_ms))),
+            CoordMsg::Abandon { call } => self.calls.order(call, CallOrder::Abandon),
             CoordMsg::Ack { lease, seq } => connection.replies.extend(self.acknowledge(lease, seq)),
             CoordMsg::TestReport { lease, round, report } => self.add_report(lease, round, report),
             CoordMsg::Cancel { lease, .. } | CoordMsg::Forget { lease } => {

@@ -99,6 +99,7 @@ impl MockConnection {
             lease_ms,
             ping_ms,
             coordinator: None,
+            watches_calls: false,
         })
         .await;
     }
@@ -170,6 +171,7 @@ fn offer(unusable: Option<&str>) -> EndpointOffer {
     EndpointOffer {
         name: "far".to_owned(),
         unusable: unusable.map(str::to_owned),
+        server: None,
     }
 }
 

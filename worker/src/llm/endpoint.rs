@@ -9,7 +9,9 @@ use std::path::PathBuf;
 use reqwest::RequestBuilder;
 use reqwest::header::AUTHORIZATION;
 use roundhouse_proto::ApiFormat;
-use roundhouse_runtime::endpoint::{BaseUrl, EndpointSetting, KeyFileFlag, KeySource, ModelServer, NamedUrl};
+use roundhouse_runtime::endpoint::{
+    BaseUrl, EndpointSetting, KeyFileFlag, KeySource, ModelServer, NamedUrl, TokenTimeoutFlags,
+};
 
 use crate::llm::CallKind;
 use crate::llm::key::{ApiKey, KeyFile, KeyFileError, KeyFormat};
@@ -85,6 +87,9 @@ pub struct EndpointFlags {
     /// Disable streaming, for servers that do not support it
     #[arg(long, help_heading = "Model")]
     pub no_stream: bool,
+    /// The waits for tokens.
+    #[command(flatten)]
+    pub timeouts: TokenTimeoutFlags,
     /// Cache answers in this directory and reuse them; several workers can share it
     #[arg(long, value_name = "DIR", help_heading = "Model")]
     pub answers: Option<PathBuf>,
@@ -109,6 +114,11 @@ impl EndpointFlags {
             (!self.key_files.is_empty(), "--api-key-file"),
             (!self.apis.is_empty(), "--api"),
             (self.no_stream, "--no-stream"),
+            (
+                self.timeouts.first_token_timeout.is_some(),
+                "--first-token-timeout",
+            ),
+            (self.timeouts.next_token_timeout.is_some(), "--next-token-timeout"),
             (self.answers.is_some(), "--answers"),
         ];
         flags

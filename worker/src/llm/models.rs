@@ -7,7 +7,7 @@ use std::time::Duration;
 use reqwest::Client;
 use reqwest::redirect::Policy;
 use roundhouse_proto::ReportedModel;
-use roundhouse_proto::link::endpoint_of;
+use roundhouse_proto::link::{EndpointOffer, endpoint_of};
 
 use crate::llm::CallKind;
 use crate::llm::answers::AnswerCache;
@@ -103,6 +103,11 @@ impl ModelClients {
     /// The names of the endpoints, sorted.
     pub fn endpoints(&self) -> impl Iterator<Item = &str> {
         self.by_endpoint.keys().map(String::as_str)
+    }
+
+    /// Describes the endpoints for the coordinator, sorted by name. `loopback_id` identifies this worker's loopback interface.
+    pub fn offers(&self, loopback_id: &str) -> Vec<EndpointOffer> {
+        Vec::from_iter(self.by_endpoint.values().map(|model| model.offer(loopback_id)))
     }
 }
 

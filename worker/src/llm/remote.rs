@@ -5,6 +5,7 @@
 //! model-specific adjustments from `adaptation`. `exchange` sends the request once and reads the response. `answer`
 //! and `tool_calls` assemble the answer, and `refusal` interprets an error response. `fault` lists the ways in which a
 //! try can fail, and `prompt_loss` detects a prompt that the server truncated. `identity` finds out which weights answer.
+//! `supervision` probes a silent server for the coordinator, and `visibility` says what its silence means.
 //!
 //! Invariants: only complete answers are returned, and error messages never contain a key, an address or a prompt.
 
@@ -16,9 +17,9 @@ use adaptation::RequestAdaptation;
 use fault::{OutageCause, RequestFailure};
 use parking_lot::Mutex;
 use reqwest::Client;
-use roundhouse_proto::link::endpoint_of;
-use roundhouse_proto::{ApiFormat, ReportedModel, Usage};
-use roundhouse_runtime::endpoint::BaseUrl;
+use roundhouse_proto::link::{EndpointOffer, endpoint_of};
+use roundhouse_proto::{ApiFormat, Digest, ReportedModel, Usage};
+use roundhouse_runtime::endpoint::{BaseUrl, TokenTimeoutFlags};
 use roundhouse_runtime::log::Message;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -40,9 +41,11 @@ mod identity;
 mod prompt_loss;
 mod refusal;
 mod request;
+mod supervision;
 #[cfg(test)]
 mod tests;
 mod tool_calls;
+mod visibility;
 
 pub use calls::{EndpointMetrics, RequestOutcome};
 pub use check::{ModelCheckError, check};
@@ -82,6 +85,16 @@ impl CallOptions {
             roll: roundhouse_runtime::backoff::random,
         }
     }
+
+    /// Applies the user's waits. However long they are, a call that times out is retried.
+    #[must_use]
+    pub fn with_timeouts(mut self, flags: TokenTimeoutFlags) -> Self {
+        let first = flags.first_token_timeout.unwrap_or(self.patience.first);
+        let between = flags.next_token_timeout.unwrap_or(self.patience.between);
+        self.patience = TryTimeouts { first, between };
+        self.retries.call_max = self.retries.call_max.max(2 * first.max(between));
+        self
+    }
 }
 
 /// The client for all models at one endpoint. It is shared by all sessions.
@@ -119,6 +132,18 @@ impl RemoteModel {
     /// The endpoint's name.
     pub fn name(&self) -> &str {
         self.endpoint.name.as_str()
+    }
+
+    /// Describes the endpoint for the coordinator. A loopback address names another server for each `loopback_id`.
+    pub fn offer(&self, loopback_id: &str) -> EndpointOffer {
+        let url = &self.endpoint.url;
+        let scope = if url.is_loopback() { loopback_id } else { "" };
+        let digest = Digest::of(format!("{url} {scope}").as_bytes());
+        EndpointOffer {
+            name: self.name().to_owned(),
+            unusable: None,
+            server: digest.0.first_chunk().copied().map(u64::from_le_bytes),
+        }
     }
 
     /// Returns the URLs that identify this endpoint in the answer cache. By default, this is just the URL that calls

@@ -17,7 +17,8 @@ pub struct RetryLimits {
     pub throttled_max: u32,
     /// The maximum total delay between the tries of a call.
     pub waited_max: Duration,
-    /// A call is no longer retried once this much time has passed since it started.
+    /// A call is no longer retried once this much time has passed since it started, not counting the time in which tokens
+    /// were arriving.
     pub call_max: Duration,
     /// The maximum delay after the first try. This maximum doubles with each further try.
     pub wait_first: Duration,

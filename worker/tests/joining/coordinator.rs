@@ -296,6 +296,7 @@ impl MockConnection {
             lease_ms,
             ping_ms,
             coordinator: id,
+            watches_calls: false,
         })
         .await;
         let Some(WorkerMsg::Inventory { running, spooled, .. }) = self.receive().await else {

@@ -74,6 +74,7 @@ fn welcome(coordinator: Option<CoordinatorId>) -> CoordMsg {
         lease_ms: 60_000,
         ping_ms: 2_000,
         coordinator,
+        watches_calls: false,
     }
 }
 
@@ -447,6 +448,7 @@ async fn worker_exits_when_idle_or_at_time_limit() {
                             lease_ms,
                             ping_ms,
                             coordinator: None,
+                            watches_calls: false,
                         })
                         .await;
                     }

@@ -13,6 +13,7 @@ use crate::effects::Effects;
 use crate::event::LinkId;
 use crate::job::JobState;
 use crate::leases::table::Lease;
+use crate::limits::health::ReplicaId;
 use crate::queue::role_of;
 use crate::record::StoreWrite;
 use crate::runs::pipeline::Run;
@@ -137,7 +138,8 @@ impl Coordinator {
         self.queue.remove(order, id);
         self.tally.adopted += 1;
         let holder = (worker, self.fleet.process_of(worker));
-        let held = Lease::new(id, run.suspicion(&id), holder, now.monotonic_ms);
+        let mut held = Lease::new(id, run.suspicion(&id), holder, now.monotonic_ms);
+        held.replica = run.replica_in(&self.fleet, &id).map(ReplicaId::of);
         self.leases.insert(new, held);
         // The tests that this session is waiting for may now run, even if the run is paused.
         self.update_readiness_of(id.run, id.problem);

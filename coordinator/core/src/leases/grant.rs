@@ -19,6 +19,7 @@ use crate::event::LinkId;
 use crate::job::JobState;
 use crate::leases::table::{Lease, PoisonSuspicion};
 use crate::limits::endpoint;
+use crate::limits::health::ReplicaId;
 use crate::queue::{LanePosition, VisitedTurns, role_of};
 use crate::record::StoreWrite;
 use crate::run::ModelAt;
@@ -159,6 +160,7 @@ impl Coordinator {
             }
             let subject = run.job(&id).and_then(|job| job.subject.as_deref());
             let test_set = subject.map(|subject| subject.cases);
+            let avoided = self.avoided_workers(now, run, &id);
             let demand = JobDemand {
                 suspicion: run.suspicion(&id),
                 role: turn.role,
@@ -168,6 +170,7 @@ impl Coordinator {
                 length_ms: run.expected_ms(&id),
                 test_set,
                 failed_at: run.failed_at(&id),
+                avoided: &avoided,
                 now_ms: now.monotonic_ms,
             };
             match self.find(&demand, turn.run_priority()) {
@@ -178,6 +181,7 @@ impl Coordinator {
                 }
                 // Jobs of another run might be shorter, or allowed to use these workers.
                 WorkerMatch::NoTime | WorkerMatch::Elsewhere => return AfterTurn::NextLane,
+                WorkerMatch::NoRoom if !avoided.is_empty() => return AfterTurn::NextLane,
                 WorkerMatch::NoRoom if needs == JobRequirements::Nothing => return AfterTurn::Stop,
                 WorkerMatch::NoRoom => {
                     full.insert(needs.key().into_owned());
@@ -252,6 +256,7 @@ impl Coordinator {
             length_ms: 0,
             test_set: None,
             failed_at: &[],
+            avoided: &BTreeSet::new(),
             now_ms: now.monotonic_ms,
         };
         self.find(&demand, turn.run_priority())
@@ -376,7 +381,8 @@ impl Coordinator {
         self.tally.granted(role_of(&id));
         effects.write(StoreWrite::Job(job.record()));
         let holder = (worker, self.fleet.process_of(worker));
-        let held = Lease::new(id, run.suspicion(&id), holder, now.monotonic_ms);
+        let mut held = Lease::new(id, run.suspicion(&id), holder, now.monotonic_ms);
+        held.replica = run.replica_in(&self.fleet, &id).map(ReplicaId::of);
         self.leases.insert(lease, held);
         if is_record_changed {
             effects.write(StoreWrite::Run(run.record.clone()));

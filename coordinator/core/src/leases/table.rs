@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use roundhouse_proto::{JobId, JobKind, LeaseId, ProcessId, Role, RunId, WorkerId};
 
 use crate::event::LinkId;
+use crate::limits::health::ReplicaId;
 use crate::queue::role_of;
 
 /// A job's progress, as reported by its worker.
@@ -54,6 +55,8 @@ pub(crate) struct Lease {
     pub(crate) worker: WorkerId,
     /// The worker's process, if known.
     pub(crate) process: Option<ProcessId>,
+    /// The replica that a session calls. It is unknown until the worker has joined this coordinator.
+    pub(crate) replica: Option<ReplicaId>,
     /// When the job last made progress.
     pub(crate) advanced_ms: u64,
     pub(crate) progress: LeaseProgress,
@@ -74,6 +77,7 @@ impl Lease {
             job,
             worker,
             process,
+            replica: None,
             advanced_ms: now_ms,
             progress: LeaseProgress::Granted,
             answer: AnswerState::Stored,
@@ -94,6 +98,8 @@ pub(crate) struct LeaseTable {
     leases: BTreeMap<LeaseId, Lease>,
     /// The number of jobs held by each worker. This map and those below omit zero counts.
     of_workers: BTreeMap<(WorkerId, Role), u32>,
+    /// The number of sessions that call each replica.
+    of_replicas: BTreeMap<ReplicaId, u32>,
     /// The number of leased jobs in each run.
     of_runs: BTreeMap<(RunId, Role), u32>,
     /// The number of evaluations that each worker holds, counted per run, with round tests counted separately.
@@ -112,6 +118,9 @@ pub(crate) struct LeaseTable {
 impl LeaseTable {
     pub(crate) fn insert(&mut self, id: LeaseId, lease: Lease) {
         self.leases.insert(id, lease);
+        if let Some(replica) = lease.replica {
+            *self.of_replicas.entry(replica).or_default() += 1;
+        }
         if let Some(key) = lease.suspect_key() {
             *self.suspects.entry(key).or_default() += 1;
         }
@@ -128,6 +137,9 @@ impl LeaseTable {
 
     pub(crate) fn remove(&mut self, id: LeaseId) -> Option<Lease> {
         let lease = self.leases.remove(&id)?;
+        if let Some(replica) = &lease.replica {
+            decrement_count(&mut self.of_replicas, replica);
+        }
         let role = role_of(&lease.job);
         decrement_count(&mut self.of_workers, &(lease.worker, role));
         decrement_count(&mut self.of_runs, &(lease.job.run, role));
@@ -202,6 +214,7 @@ impl LeaseTable {
         }
         let was_wrong = counted.of_workers != self.of_workers
             || counted.of_runs != self.of_runs
+            || counted.of_replicas != self.of_replicas
             || counted.programs != self.programs
             || counted.tests_n != self.tests_n
             || counted.suspects != self.suspects;
@@ -228,6 +241,11 @@ impl LeaseTable {
 
     pub(crate) fn of_worker(&self, worker: WorkerId) -> Vec<(LeaseId, Lease)> {
         self.all().filter(|(_, lease)| lease.worker == worker).collect()
+    }
+
+    /// How many sessions call a replica.
+    pub(crate) fn sessions_at(&self, replica: ReplicaId) -> u32 {
+        self.of_replicas.get(&replica).copied().unwrap_or(0)
     }
 
     /// How many jobs of a role a worker holds.

@@ -71,9 +71,8 @@ impl Coordinator {
             endpoint: run.server_of(&job).unwrap_or_default(),
             model: run.spec.session.model_of(speaker).to_owned(),
         };
-        if !has_begun
-            && (self.makes_no_call(run) || self.has_better_replica(now, worker, run, &address.endpoint))
-        {
+        let has_better_replica = !has_begun && self.has_better_replica(now, &job);
+        if !has_begun && self.makes_no_call(run) || has_better_replica && !self.may_call_faulty(now, &job) {
             effects.send(link, CoordMsg::CallRefused { call });
             return;
         }
@@ -88,6 +87,9 @@ impl Coordinator {
         let limits = self.limits_of(&address, wanted.owner.as_ref());
         let now_ms = now.monotonic_ms;
         self.limiter.request(now_ms, address, limits, wanted, has_begun);
+        if has_better_replica {
+            self.probe_if_due(now, &job, (link, call), effects);
+        }
     }
 
     /// Returns the strictest call limits among the runs that use a model and are not suspended. Those of an admin's run
@@ -120,9 +122,13 @@ impl Coordinator {
         now: EventTime,
         worker: WorkerId,
         call: u64,
-        end: CallEnd,
+        end: &CallEnd,
         effects: &mut Effects,
     ) {
+        if let Some((session, replica, model)) = self.destination((worker, call)) {
+            self.health
+                .ended(now.monotonic_ms, replica, ((worker, call), session, model), end);
+        }
         if end.tokens.is_some()
             && let Some(session) = self.limiter.session_of((worker, call))
             && let Some((lease, _)) = self.job(&session).and_then(Job::holder)
@@ -204,10 +210,15 @@ impl Coordinator {
         }
     }
 
-    /// Forgets the calls of workers that are gone.
+    /// Forgets the calls and replicas of workers that are gone.
     pub(crate) fn forget_calls(&mut self) {
         let fleet = &self.fleet;
         self.limiter
             .keep_calls_of(|worker| fleet.name_of(worker).is_some());
+        let is_in_flight = |call| self.limiter.session_of(call).is_some();
+        self.health
+            .retain(self.ticked_ms, &fleet.offered_replicas(), is_in_flight);
+        self.health
+            .retain_runs(|id| self.runs.get(&id).is_some_and(|run| !run.is_over()));
     }
 }

@@ -37,11 +37,6 @@ const CLOSED_LONG_MS: u64 = 60_000;
 const CLOSED_MAX_MS: u64 = 30 * 60_000;
 /// The number of responses in the moving average of token counts.
 const AVERAGED: u32 = 20;
-/// The number of consecutive failed calls after which an endpoint counts as unavailable.
-const BROKEN_MIN: u32 = 3;
-/// How long an endpoint counts as unavailable after its last failed call, in milliseconds. After that, the endpoint is
-/// tried again.
-const BROKEN_MS: u64 = 2 * 60_000;
 
 /// A model at an endpoint.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -124,9 +119,6 @@ struct ModelLimiter {
     /// The average number of tokens per response, taken over `answers_n` responses.
     answer_tokens: f64,
     answers_n: u32,
-    /// The number of consecutive failed calls. The last of them ended at `broken_ms`.
-    broken_n: u32,
-    broken_ms: u64,
 }
 
 impl ModelLimiter {
@@ -216,14 +208,9 @@ impl ModelLimiter {
     }
 
     /// Records the end of a call. Returns the new concurrency limit if that limit decreased.
-    fn ended(&mut self, now_ms: u64, id: CallId, end: CallEnd) -> Option<WindowReduction> {
+    fn ended(&mut self, now_ms: u64, id: CallId, end: &CallEnd) -> Option<WindowReduction> {
         let in_flight_n = self.in_flight.len();
         let call = self.in_flight.remove(&id)?;
-        if end.is_broken {
-            (self.broken_n, self.broken_ms) = (self.broken_n + 1, now_ms);
-        } else if end.throttled_ms.is_none() {
-            self.broken_n = 0;
-        }
         if let Some(tokens) = end.tokens {
             if call.reserved > 0 {
                 for pace in [&mut self.fleet].into_iter().chain(self.own.get_mut(&call.owner)) {
@@ -318,7 +305,7 @@ impl CallLimiter {
         &mut self,
         now_ms: u64,
         id: CallId,
-        end: CallEnd,
+        end: &CallEnd,
     ) -> Option<(ModelAddress, WindowReduction)> {
         let address = self.address_of.remove(&id)?;
         let lane = self.lanes.get_mut(&address)?;
@@ -327,13 +314,17 @@ impl CallLimiter {
         Some((address, decrease))
     }
 
-    /// Whether a model is temporarily unavailable because its last calls failed or its endpoint requested a long
-    /// backoff.
-    pub(crate) fn is_unavailable(&self, now_ms: u64, address: &ModelAddress) -> bool {
-        self.lanes.get(address).is_some_and(|lane| {
-            let is_broken = lane.broken_n >= BROKEN_MIN && now_ms.saturating_sub(lane.broken_ms) < BROKEN_MS;
-            is_broken || lane.closed_until_ms > now_ms + CLOSED_LONG_MS
-        })
+    /// Returns the models whose endpoints have requested a long backoff.
+    pub(crate) fn long_backoffs(&self, now_ms: u64) -> impl Iterator<Item = &ModelAddress> {
+        let closed = self
+            .lanes
+            .iter()
+            .filter(move |(_, lane)| lane.closed_until_ms > now_ms + CLOSED_LONG_MS);
+        closed.map(|(address, _)| address)
+    }
+
+    pub(crate) fn model_of(&self, id: CallId) -> Option<&str> {
+        Some(&self.address_of.get(&id)?.model)
     }
 
     /// Returns the sessions that are waiting for permission to make a call.

@@ -3,14 +3,33 @@
 //! A session stays on one replica for as long as that replica responds, because the replica might have cached the
 //! session's prompts.
 
-use roundhouse_proto::link::endpoint_of;
+use std::collections::{BTreeMap, BTreeSet};
+
+use roundhouse_proto::link::{EndpointOffer, endpoint_of};
 use roundhouse_proto::{ApiFormat, JobId, JobKind, WorkerId};
 
 use crate::clock::EventTime;
 use crate::coordinator::Coordinator;
+use crate::limits::health::ReplicaId;
 use crate::limits::limiter::ModelAddress;
 use crate::runs::pipeline::Run;
 use crate::views::status::StallReason;
+use crate::views::waits::{ReplicaFault, ReplicaWait};
+use crate::workers::fleet::Fleet;
+
+/// A session that was assigned this many times tries no faulty replica, so that trials never use up its assignments.
+const TRIAL_ASSIGNMENTS_MAX: u32 = 10;
+
+/// How well a replica serves a run, best first. Sessions use only the replicas in the best condition that the fleet
+/// has, except that one session at a time may try a faulty replica after a while.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum ReplicaCondition {
+    Healthy,
+    /// The replica is silent, fails, or has asked for a long pause.
+    Faulty,
+    /// Sessions have given up on the replica.
+    Unavailable,
+}
 
 impl Run {
     /// Whether the run calls this endpoint or one of its replicas.
@@ -23,6 +42,15 @@ impl Run {
         let replica = self.job(session)?.replica.as_deref().map(str::to_owned);
         replica.or_else(|| self.record.endpoint.clone())
     }
+
+    /// Returns the replica that a leased session calls.
+    pub(crate) fn replica_in<'a>(&self, fleet: &'a Fleet, session: &JobId) -> Option<&'a EndpointOffer> {
+        let job = self.job(session).filter(|_| session.kind == JobKind::Generate)?;
+        fleet.offer_of(
+            job.holder()?.1,
+            job.replica.as_deref().or(self.record.endpoint.as_deref())?,
+        )
+    }
 }
 
 impl Coordinator {
@@ -30,24 +58,24 @@ impl Coordinator {
     /// model needs, if the worker reported one.
     pub(crate) fn note_outage(&mut self, now: EventTime, id: &JobId, reason: &str, api: Option<ApiFormat>) {
         if let Some(run) = self.runs.get_mut(&id.run)
-            && let Some(server) = run.server_of(id)
+            && let Some(server) = run.replica_in(&self.fleet, id)
         {
             let stall = StallReason::NoAnswer {
-                endpoint: endpoint_of(&server).to_owned(),
+                endpoint: endpoint_of(&server.name).to_owned(),
                 reason: reason.to_owned(),
                 needed_api: api.or_else(|| api_in_reason_of_older_worker(reason)),
             };
-            run.outages.note(&server, stall, now.monotonic_ms);
+            run.outages.note(ReplicaId::of(server), stall, now.monotonic_ms);
         }
     }
 
     /// Records that a session ended with an error that a retry would not fix.
     pub(crate) fn note_failed_session(&mut self, now: EventTime, id: &JobId, reason: &str) {
         if let Some(run) = self.runs.get_mut(&id.run)
-            && let Some(server) = run.server_of(id)
+            && let Some(server) = run.replica_in(&self.fleet, id)
         {
             run.outages
-                .session_failed(&server, id.problem, reason, now.monotonic_ms);
+                .session_failed(ReplicaId::of(server), id.problem, reason, now.monotonic_ms);
         }
     }
 
@@ -60,66 +88,208 @@ impl Coordinator {
         let endpoint = run.record.endpoint.as_deref()?;
         let mut servers = self.fleet.servers(endpoint).peekable();
         servers.peek()?;
-        let reasons: Option<Vec<_>> = servers.map(|server| run.outages.reason(server)).collect();
+        let reasons: Option<Vec<_>> = servers
+            .map(|(_, server)| run.outages.reason(ReplicaId::of(server)))
+            .collect();
         reasons?.into_iter().next()
     }
 
+    /// Returns the workers that must not get a session, because another worker has a replica in a better condition.
+    pub(crate) fn avoided_workers(&self, now: EventTime, run: &Run, id: &JobId) -> BTreeSet<WorkerId> {
+        let has_faults = || {
+            self.health.has_faults()
+                || !run.outages.is_empty()
+                || self.limiter.long_backoffs(now.monotonic_ms).next().is_some()
+        };
+        if id.kind != JobKind::Generate || !has_faults() {
+            return BTreeSet::new();
+        }
+        let replicas = || self.replicas_for(now, run, id);
+        let best = replicas().map(|(_, offer)| self.condition(now, run, offer)).min();
+        let mut avoided = BTreeSet::from_iter(replicas().map(|(worker, _)| worker));
+        for (worker, offer) in replicas() {
+            if Some(self.condition_for_new(now, run, id, offer)) <= best {
+                avoided.remove(&worker);
+            }
+        }
+        avoided
+    }
+
     /// Chooses a session's replica among those that the worker can reach. The criteria, most important first, are that
-    /// the replica is available, has not just failed for this session, is not full, and has the fewest sessions.
+    /// the replica is in a good condition, has not just failed for this session, is not full, and has the fewest sessions.
     pub(crate) fn choose_replica(&mut self, now: EventTime, id: &JobId, endpoint: &str, worker: WorkerId) {
         let Some(run) = self.runs.get(&id.run) else { return };
         let Some(job) = run.job(id) else { return };
         let failed_at = job.replica.as_deref().filter(|_| job.failed_attempts > 0);
-        let names: Vec<&str> = self.fleet.replicas(worker, endpoint).collect();
-        let chosen = match names[..] {
-            [] => None,
-            [only] => Some(only),
-            _ => names.into_iter().min_by_key(|name| {
-                let sessions_n = self.sessions_at(name);
-                let mut windows = Self::addresses(run, name)
-                    .map(|address| self.limiter.window(&address, &run.record.owner));
-                let is_full = windows.any(|window| sessions_n >= window);
-                (
-                    self.is_unavailable(now, run, name),
-                    failed_at == Some(*name),
-                    is_full,
-                    sessions_n,
-                )
-            }),
-        };
-        let replica = chosen.filter(|name| *name != endpoint).map(Box::from);
+        let chosen = self.fleet.replicas(worker, endpoint).min_by_key(|offer| {
+            let sessions_n = self.leases.sessions_at(ReplicaId::of(offer)) as usize;
+            let mut windows = Self::addresses(run, &offer.name)
+                .map(|address| self.limiter.window(&address, &run.record.owner));
+            (
+                self.condition_for_new(now, run, id, offer),
+                failed_at == Some(&offer.name),
+                windows.any(|window| sessions_n >= window),
+                sessions_n,
+            )
+        });
+        let replica = chosen
+            .filter(|offer| offer.name != endpoint)
+            .map(|offer| offer.name.as_str().into());
         if let Some(job) = self.job_mut(id) {
             job.replica = replica;
         }
     }
 
-    /// How many sessions call a replica.
-    fn sessions_at(&self, replica: &str) -> usize {
-        let sessions = self.leases.all().map(|(_, lease)| lease.job);
-        let sessions = sessions.filter(|job| job.kind == JobKind::Generate);
-        let asked = sessions.filter_map(|id| self.runs.get(&id.run)?.server_of(&id));
-        asked.filter(|asked| asked == replica).count()
+    /// Whether some worker has a replica in a better condition than a leased session's. This must use the same rule as
+    /// [`Self::avoided_workers`], or the session would be handed back again and again.
+    pub(crate) fn has_better_replica(&self, now: EventTime, id: &JobId) -> bool {
+        self.runs
+            .get(&id.run)
+            .zip(self.replica_of(id))
+            .is_some_and(|(run, own)| {
+                let own = self.condition(now, run, own);
+                own != ReplicaCondition::Healthy
+                    && self
+                        .replicas_for(now, run, id)
+                        .any(|(_, offer)| self.condition(now, run, offer) < own)
+            })
     }
 
-    /// Whether a session must switch from an unresponsive replica to another that its worker can reach. This must use
-    /// the same rule as [`Self::choose_replica`], or the session would switch back and forth forever.
-    pub(crate) fn has_better_replica(
+    /// Whether a leased session may call its faulty replica, to find out whether it has recovered. An external method
+    /// also stays while a probe is under way, because it would have to start over.
+    pub(crate) fn may_call_faulty(&self, now: EventTime, id: &JobId) -> bool {
+        let session = self.runs.get(&id.run).zip(self.replica_of(id));
+        session.is_some_and(|(run, offer)| {
+            let is_probed = matches!(
+                self.fault(now, run, offer),
+                Some((ReplicaFault::Silent { .. }, _))
+            );
+            self.is_due_for_trial(now, run, offer) || is_probed && run.spec.session.external.is_some()
+        })
+    }
+
+    pub(crate) fn replica_of(&self, session: &JobId) -> Option<&EndpointOffer> {
+        self.runs.get(&session.run)?.replica_in(&self.fleet, session)
+    }
+
+    /// Says what is wrong with the replica of a leased session, if anything.
+    pub(crate) fn replica_wait_of(&self, now: EventTime, session: &JobId) -> Option<ReplicaWait> {
+        let (_, worker) = self.job(session)?.holder()?;
+        self.replica_wait(
+            now,
+            self.runs.get(&session.run)?,
+            (worker, self.replica_of(session)?),
+        )
+    }
+
+    /// Says what is wrong with each of a run's replicas, unless the run has stalled because all are unavailable.
+    pub(crate) fn replica_waits(&self, now: EventTime, run: &Run) -> Vec<ReplicaWait> {
+        let endpoint = run
+            .record
+            .endpoint
+            .as_deref()
+            .filter(|_| !run.generation_is_over() && self.outage(run).is_none());
+        let servers = endpoint
+            .into_iter()
+            .flat_map(|endpoint| self.fleet.servers(endpoint));
+        let distinct = BTreeMap::from_iter(servers.map(|server| ((&server.1.name, server.1.server), server)));
+        Vec::from_iter(
+            distinct
+                .into_values()
+                .filter_map(|server| self.replica_wait(now, run, server)),
+        )
+    }
+
+    fn replica_wait(
         &self,
         now: EventTime,
-        worker: WorkerId,
         run: &Run,
-        asked: &str,
-    ) -> bool {
-        let mut replicas = self.fleet.replicas(worker, endpoint_of(asked));
-        self.is_unavailable(now, run, asked)
-            && replicas.any(|replica| !self.is_unavailable(now, run, replica))
+        (worker, offer): (WorkerId, &EndpointOffer),
+    ) -> Option<ReplicaWait> {
+        let fault = self.fault(now, run, offer).map(|(fault, _)| fault);
+        let fault = fault.or_else(|| self.health.silence(ReplicaId::of(offer)))?;
+        let mut servers = self.fleet.servers(endpoint_of(&offer.name));
+        let is_ambiguous = servers.any(|(_, other)| other.name == offer.name && other.server != offer.server);
+        Some(ReplicaWait {
+            replica: offer.name.clone(),
+            worker: self
+                .fleet
+                .name_of(worker)
+                .filter(|_| is_ambiguous)
+                .map(str::to_owned),
+            fault,
+        })
     }
 
-    /// Whether one of a run's models is unavailable at a replica.
-    fn is_unavailable(&self, now: EventTime, run: &Run, replica: &str) -> bool {
-        run.outages.reason(replica).is_some()
-            || Self::addresses(run, replica)
-                .any(|address| self.limiter.is_unavailable(now.monotonic_ms, &address))
+    /// Returns the replicas of the workers that would take a session if they had a free slot.
+    fn replicas_for<'a>(
+        &'a self,
+        now: EventTime,
+        run: &'a Run,
+        id: &JobId,
+    ) -> impl Iterator<Item = (WorkerId, &'a EndpointOffer)> {
+        let (needs, length_ms) = (self.needs_of_sessions(run), run.expected_ms(id));
+        let servers = run
+            .record
+            .endpoint
+            .iter()
+            .flat_map(|endpoint| self.fleet.servers(endpoint));
+        servers.filter(move |(worker, _)| {
+            needs.is_some_and(|needs| self.fleet.would_take(*worker, needs, now.monotonic_ms, length_ms))
+        })
+    }
+
+    /// Returns why a run should not call a replica, and when it may try the replica again despite that.
+    fn fault(&self, now: EventTime, run: &Run, offer: &EndpointOffer) -> Option<(ReplicaFault, u64)> {
+        let (id, models) = (ReplicaId::of(offer), run.spec.session.models());
+        if let Some(StallReason::NoAnswer { reason, .. } | StallReason::RepeatedFailure { reason }) =
+            run.outages.reason(id)
+        {
+            return Some((
+                ReplicaFault::Unavailable {
+                    reason: reason.clone(),
+                },
+                u64::MAX,
+            ));
+        }
+        let mut backoffs = self.limiter.long_backoffs(now.monotonic_ms);
+        if backoffs.any(|address| address.endpoint == offer.name && models.contains(&address.model.as_str()))
+        {
+            return Some((ReplicaFault::LongBackoff, u64::MAX));
+        }
+        self.health.fault(now.monotonic_ms, id, &models)
+    }
+
+    fn condition(&self, now: EventTime, run: &Run, offer: &EndpointOffer) -> ReplicaCondition {
+        match self.fault(now, run, offer) {
+            None => ReplicaCondition::Healthy,
+            Some((ReplicaFault::Unavailable { .. }, _)) => ReplicaCondition::Unavailable,
+            Some(_) => ReplicaCondition::Faulty,
+        }
+    }
+
+    /// Returns a replica's condition for a queued session. A replica that the session may try counts as healthy.
+    fn condition_for_new(
+        &self,
+        now: EventTime,
+        run: &Run,
+        id: &JobId,
+        offer: &EndpointOffer,
+    ) -> ReplicaCondition {
+        let may_try = self.leases.sessions_at(ReplicaId::of(offer)) == 0
+            && self.is_due_for_trial(now, run, offer)
+            && run
+                .job(id)
+                .is_some_and(|job| job.attempts < TRIAL_ASSIGNMENTS_MAX);
+        match may_try {
+            true => ReplicaCondition::Healthy,
+            false => self.condition(now, run, offer),
+        }
+    }
+
+    fn is_due_for_trial(&self, now: EventTime, run: &Run, offer: &EndpointOffer) -> bool {
+        self.fault(now, run, offer)
+            .is_some_and(|(_, retry_at_ms)| now.monotonic_ms >= retry_at_ms)
     }
 
     /// Returns the addresses of a run's models at a replica.

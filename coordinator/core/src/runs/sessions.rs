@@ -59,16 +59,17 @@ impl Coordinator {
         self.tally.count_event(&event, run.pays_for_calls());
         self.leases.note_progress(lease, LeaseProgress::Advanced);
         self.leases.note_answer(lease, AnswerState::Stored);
+        let replica = self.leases.get(lease).and_then(|lease| lease.replica);
         let caller = match event {
             SessionEvent::Said { .. } => {
-                if let Some(server) = run.server_of(&id) {
-                    run.outages.answered(&server);
+                if let Some(replica) = replica {
+                    run.outages.answered(replica);
                 }
                 run.job(&id).and_then(|job| job.caller(now))
             }
             SessionEvent::Finished(_) => {
-                if let Some(server) = run.server_of(&id) {
-                    run.outages.session_succeeded(&server);
+                if let Some(replica) = replica {
+                    run.outages.session_succeeded(replica);
                 }
                 None
             }

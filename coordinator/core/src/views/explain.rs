@@ -15,6 +15,9 @@ use crate::runs::pipeline::{Run, RunMode};
 use crate::views::explanation::{JobDiagnosis, JobStatus, LeaseHolder};
 use crate::views::waits::SlotWait;
 
+/// The maximum number of faulty model servers that a run's status names.
+const NAMED_SERVERS_MAX: usize = 8;
+
 impl Coordinator {
     /// Explains a problem's jobs in order of creation. The final evaluation is included even if its job does not exist
     /// yet. Returns None for an unknown problem.
@@ -56,6 +59,9 @@ impl Coordinator {
                         Some(wait) => JobStatus::AwaitsCall(holder, wait),
                         None if job.id.kind == JobKind::Generate && run.waits_for_tests(&job.id) => {
                             JobStatus::AwaitsTests(holder)
+                        }
+                        None if let Some(wait) = self.replica_wait_of(now, &job.id) => {
+                            JobStatus::AwaitsServer(holder, wait)
                         }
                         None => JobStatus::Running(holder),
                     },
@@ -130,7 +136,17 @@ impl Coordinator {
             let has_workers = self.worker_missing(now, run, role).is_none();
             has_workers.then(|| self.slot_wait(&backlogs, run, &first).describe(role, None))
         });
-        of_calls.iter().map(ToString::to_string).chain(of_slots).collect()
+        let of_servers = self
+            .replica_waits(now, run)
+            .into_iter()
+            .take(NAMED_SERVERS_MAX)
+            .map(|wait| wait.to_string());
+        of_calls
+            .iter()
+            .map(ToString::to_string)
+            .chain(of_servers)
+            .chain(of_slots)
+            .collect()
     }
 }
 

@@ -9,7 +9,7 @@ use roundhouse_proto::{Failure, JobId, LeaseId, WorkerId};
 use crate::queue::role_of;
 use crate::record::UserPause;
 use crate::views::status::StallReason;
-use crate::views::waits::{CallWait, SlotWait};
+use crate::views::waits::{CallWait, ReplicaWait, SlotWait};
 
 /// The state of a job and its earlier attempts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,6 +64,8 @@ pub enum JobStatus {
     Running(LeaseHolder),
     /// A worker holds the session, which waits for permission to call its model.
     AwaitsCall(LeaseHolder, CallWait),
+    /// A worker holds the session, whose model server is silent or fails.
+    AwaitsServer(LeaseHolder, ReplicaWait),
     /// A worker holds the session, which waits for the tests of its round.
     AwaitsTests(LeaseHolder),
     /// The job's worker is disconnected but may still return.
@@ -105,7 +107,9 @@ impl JobStatus {
             Self::Stuck(StallReason::NoTime { .. }) => "no-time",
             Self::Stuck(_) => "no-worker",
             Self::Queued { .. } => "queued",
-            Self::Running(_) | Self::AwaitsCall(..) | Self::AwaitsTests(_) => "at-work",
+            Self::Running(_) | Self::AwaitsCall(..) | Self::AwaitsServer(..) | Self::AwaitsTests(_) => {
+                "at-work"
+            }
             Self::Suspect { .. } => "suspect",
             Self::Generated { .. } | Self::Judged { .. } | Self::Error(_) => "settled",
         }
@@ -114,6 +118,7 @@ impl JobStatus {
     pub fn holder(&self) -> Option<&LeaseHolder> {
         if let Self::Running(holder)
         | Self::AwaitsCall(holder, _)
+        | Self::AwaitsServer(holder, _)
         | Self::AwaitsTests(holder)
         | Self::Suspect { holder, .. } = self
         {
@@ -155,6 +160,7 @@ impl fmt::Display for JobDiagnosis {
             | JobStatus::Stuck(_)
             | JobStatus::Queued { .. }
             | JobStatus::AwaitsCall(..)
+            | JobStatus::AwaitsServer(..)
             | JobStatus::AwaitsTests(_) => "is waiting",
             JobStatus::Running(_) => "is running",
             JobStatus::Suspect { .. } => "is waiting for its worker, which is disconnected",
@@ -190,6 +196,7 @@ impl JobDiagnosis {
             JobStatus::Stuck(stuck) => stuck.to_string(),
             JobStatus::Queued { before_n, wait } => wait.describe(role_of(&self.job), Some(*before_n)),
             JobStatus::AwaitsCall(holder, wait) => format!("{holder}, as attempt {attempt}; {wait}"),
+            JobStatus::AwaitsServer(holder, wait) => format!("{holder}, as attempt {attempt}; {wait}"),
             JobStatus::AwaitsTests(holder) => {
                 format!("{holder}, as attempt {attempt}; the tests of its round have not finished")
             }

@@ -1,4 +1,4 @@
-//! Why the jobs of a healthy run wait: for a slot, or for permission to call a model.
+//! Why the jobs of a healthy run wait: for a slot, for permission to call a model, or for a model server.
 
 use std::fmt;
 use std::num::NonZeroU32;
@@ -98,5 +98,39 @@ impl fmt::Display for CallWait {
                 )
             }
         }
+    }
+}
+
+/// A model server that delays a run's calls.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReplicaWait {
+    pub(crate) replica: String,
+    /// The worker that calls it, if other workers give the same name to other servers.
+    pub(crate) worker: Option<String>,
+    pub(crate) fault: ReplicaFault,
+}
+
+/// What is wrong with a model server.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum ReplicaFault {
+    #[error("has sent no token for {} s", silent_ms / 1_000)]
+    Silent { silent_ms: u64 },
+    #[error("has sent no token for {} s, and did not answer a probe", silent_ms / 1_000)]
+    Unresponsive { silent_ms: u64 },
+    #[error("failed {calls_n} calls in a row: {}", error.as_deref().unwrap_or("see the worker's log"))]
+    Failing { calls_n: u32, error: Option<String> },
+    #[error("has asked for a long pause")]
+    LongBackoff,
+    #[error("is not available: {reason}")]
+    Unavailable { reason: String },
+}
+
+impl fmt::Display for ReplicaWait {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the model server `{}` ", self.replica)?;
+        if let Some(worker) = &self.worker {
+            write!(f, "of worker `{worker}` ")?;
+        }
+        self.fault.fmt(f)
     }
 }

@@ -9,7 +9,7 @@ mod test_sets;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roundhouse_proto::link::{Hello, endpoint_of};
+use roundhouse_proto::link::{EndpointOffer, Hello, endpoint_of};
 use roundhouse_proto::work::Priority;
 use roundhouse_proto::{Digest, Language, ProcessId, Role, WorkerFeature, WorkerId};
 use strum::VariantArray;
@@ -105,14 +105,9 @@ impl ConnectedWorker {
     }
 
     /// Returns the replicas of an endpoint that the worker can reach and that have not rejected its key.
-    fn replicas(&self, endpoint: &str) -> impl Iterator<Item = &str> {
-        let open = self
-            .hello
-            .endpoints
-            .iter()
-            .filter(|offer| offer.unusable.is_none());
-        let names = open.map(|offer| offer.name.as_str());
-        names.filter(move |name| endpoint_of(name) == endpoint)
+    fn replicas(&self, endpoint: &str) -> impl Iterator<Item = &EndpointOffer> {
+        let offers = self.hello.endpoints.iter();
+        offers.filter(move |offer| offer.unusable.is_none() && endpoint_of(&offer.name) == endpoint)
     }
 
     fn judges(&self, language: Language) -> bool {
@@ -166,6 +161,9 @@ impl ConnectedWorker {
 
     fn view(&self, now_ms: u64, is_lost: bool, is_draining: bool, busy: impl Fn(Role) -> u32) -> WorkerView {
         let slots = self.hello.slots.iter();
+        // A private address could be guessed from its hash.
+        let mut endpoints = self.hello.endpoints.clone();
+        endpoints.iter_mut().for_each(|offer| offer.server = None);
         WorkerView {
             worker: self.hello.worker,
             name: self.hello.name.clone(),
@@ -174,7 +172,7 @@ impl ConnectedWorker {
             languages: self.hello.languages.clone(),
             isolation: self.hello.isolation,
             cores: self.hello.cores,
-            endpoints: self.hello.endpoints.clone(),
+            endpoints,
             silent_ms: now_ms.saturating_sub(self.last_seen_ms),
             joined_ms: now_ms.saturating_sub(self.joined_ms),
             is_lost,
@@ -207,6 +205,8 @@ pub(crate) struct JobDemand<'a> {
     pub(crate) test_set: Option<Digest>,
     /// The workers on which the job has failed.
     pub(crate) failed_at: &'a [WorkerId],
+    /// The workers whose model servers are faulty.
+    pub(crate) avoided: &'a BTreeSet<WorkerId>,
     pub(crate) now_ms: u64,
 }
 
@@ -475,7 +475,7 @@ impl Fleet {
         let has_other = self.has_other(demand);
         let able = self
             .candidates(demand)
-            .filter(|(_, worker)| worker.can_do(demand.needs));
+            .filter(|(id, worker)| worker.can_do(demand.needs) && !demand.avoided.contains(id));
         let bids = able.filter_map(|(id, worker)| {
             let load = load_of(*id);
             let suspicion = load.suspicion;
@@ -510,6 +510,7 @@ impl Fleet {
     fn has_other(&self, demand: &JobDemand<'_>) -> bool {
         let is_other = |worker: &ConnectedWorker| {
             !demand.failed_at.contains(&worker.hello.worker)
+                && !demand.avoided.contains(&worker.hello.worker)
                 && worker.can_do(demand.needs)
                 && worker.has_time(demand.now_ms, demand.length_ms)
         };

@@ -76,6 +76,7 @@ impl Coordinator {
             lease_ms: self.timing.silence_ms,
             ping_ms: self.timing.ping_ms,
             coordinator: None,
+            watches_calls: true,
         };
         effects.send(link, welcome);
         // Forget the worker's calls. The worker will repeat its requests and report the calls that are in flight.

@@ -549,6 +549,7 @@ pub(crate) fn welcome(link: u64) -> Command {
         lease_ms: 10_000,
         ping_ms: 2_000,
         coordinator: None,
+        watches_calls: true,
     };
     send(link, welcome)
 }

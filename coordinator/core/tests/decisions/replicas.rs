@@ -81,6 +81,8 @@ fn session_leaves_unresponsive_replica() {
         tokens: None,
         throttled_ms: None,
         is_broken: true,
+        error: None,
+        visibility: None,
     };
     let (mut bench, _) = serving(2, 2);
     // Only one of the session's models is unresponsive, but the entire session moves.

@@ -134,6 +134,7 @@ fn worker_view_shows_load_and_disconnection() {
     hello.endpoints = vec![EndpointOffer {
         name: "local".to_owned(),
         unusable: None,
+        server: None,
     }];
     hello.labels = [("rack".to_owned(), "b3".to_owned())].into();
     bench.join_as(2, hello);
@@ -151,6 +152,7 @@ fn worker_view_shows_load_and_disconnection() {
         endpoints: vec![EndpointOffer {
             name: "local".to_owned(),
             unusable: Some("401".to_owned()),
+            server: None,
         }],
         silent_ms: 300,
         joined_ms: 300,

@@ -107,10 +107,12 @@ pub(crate) fn fleet_of_three() -> Vec<SeenWorker> {
         v1::EndpointOffer {
             name: "deepseek".to_owned(),
             benched: Some("401 Unauthorized".to_owned()),
+            server: None,
         },
         v1::EndpointOffer {
             name: "local".to_owned(),
             benched: None,
+            server: None,
         },
     ];
     let mut evaluation = worker("eval-1", vec![load(v1::Role::Eval, 1, 2)]);

@@ -190,6 +190,7 @@ impl LocalWorkers {
         }
         if let Some(server) = servers.first() {
             command.args(self.endpoints.no_stream.then_some("--no-stream"));
+            command.args(self.endpoints.timeouts.words());
             if let Some(dir) = &self.endpoints.answers {
                 command.arg("--answers").arg(dir);
             }

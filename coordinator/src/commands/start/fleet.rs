@@ -93,6 +93,7 @@ mod tests {
             endpoints: vec![EndpointOffer {
                 name: "main".to_owned(),
                 unusable: None,
+                server: None,
             }],
             silent_ms: 0,
             joined_ms: 0,

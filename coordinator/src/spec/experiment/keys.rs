@@ -15,7 +15,7 @@ use crate::spec::benchmark::{has_manifest, similar};
 
 /// The keys besides the flags of [`SpecArgs`], which any client may send to a coordinator. Every other flag is refused,
 /// so a new flag is safe until it is listed here.
-const MACHINE_KEYS: [&str; 14] = [
+const MACHINE_KEYS: [&str; 16] = [
     "base-url",
     "endpoint",
     "serve",
@@ -23,6 +23,8 @@ const MACHINE_KEYS: [&str; 14] = [
     "api-key-file",
     "python",
     "no-stream",
+    "first-token-timeout",
+    "next-token-timeout",
     "answers",
     "answers-id",
     "workers",

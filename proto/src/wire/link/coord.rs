@@ -16,6 +16,7 @@ oneof! {
         lease_ms,
         ping_ms,
         coordinator: optional(part),
+        watches_calls,
     }),
     Reject(Reject {
         protocol_min: number_from_1,
@@ -34,6 +35,8 @@ oneof! {
     Forget(Forget { lease: required }),
     CallAllowed(CallAllowed { call, after_ms }),
     CallRefused(CallRefused { call }),
+    Probe(Probe { call, wait_ms }),
+    Abandon(Abandon { call }),
     Drain(Drain { last }),
     Undrain(Undrain {}),
     Restarting(Restarting { retry_after_ms, reason: optional(reason) }),

@@ -4,9 +4,12 @@ use strum::VariantArray;
 
 use crate::feature::WorkerFeature;
 use crate::language::Language;
-use crate::link::{CallEnd, CallWanted, CpuLimits, EndpointOffer, Hello, JobResult, RunningLease, WorkerMsg};
+use crate::link::{
+    CallEnd, CallProgress, CallWanted, CpuLimits, EndpointOffer, Hello, JobResult, OutputVisibility,
+    ProbeResult, RunningLease, WorkerMsg,
+};
 use crate::wire::bounds::{CPUS_MAX, LEASES_MAX, TRAITS_MAX};
-use crate::wire::fields::number_of;
+use crate::wire::fields::{number_of, same_words};
 use crate::wire::languages::custom_id;
 use crate::wire::{FieldReader, WireError, split_languages, v1};
 use crate::work::Role;
@@ -50,7 +53,11 @@ oneof! {
         tokens,
         throttled_ms,
         is_broken,
-    }) => { WorkerMsg::CallEnded { call, end: CallEnd { tokens, throttled_ms, is_broken } } },
+        error: optional(reason),
+        visibility: optional(choice(OutputVisibility)),
+    }) => { WorkerMsg::CallEnded { call, end: CallEnd { tokens, throttled_ms, is_broken, error, visibility } } },
+    CallsProgressed(CallsProgressed { calls: each(LEASES_MAX) }),
+    Probed(Probed { call, result: choice(ProbeResult) }),
     Nack(Nack {
         lease: required,
         reason: reason,
@@ -158,7 +165,22 @@ impl TryFrom<v1::Hello> for Hello {
 message!(EndpointOffer {
     name: name,
     benched: optional(reason),
-} as EndpointOffer => { EndpointOffer { name, unusable: benched } });
+    server,
+} as EndpointOffer => { EndpointOffer { name, unusable: benched, server } });
+
+message!(CallProgress {
+    call,
+    silent_ms,
+    chunks_n,
+    visibility: choice(OutputVisibility)
+});
+
+same_words!(OutputVisibility {
+    Unknown,
+    Shown,
+    Hidden
+});
+same_words!(ProbeResult { Answered, Unanswered });
 
 message!(CpuQuota { group, cores: number } as (u64, u32) => { (group, cores) });
 

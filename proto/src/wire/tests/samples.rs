@@ -7,7 +7,8 @@ use strum::VariantArray;
 use uuid::Uuid;
 
 use crate::link::{
-    CallEnd, CallWanted, CoordMsg, EndpointOffer, Hello, JobGrant, JobResult, RunningLease, WorkerMsg,
+    CallEnd, CallProgress, CallWanted, CoordMsg, EndpointOffer, Hello, JobGrant, JobResult, OutputVisibility,
+    ProbeResult, RunningLease, WorkerMsg,
 };
 use crate::work::Priority;
 use crate::{
@@ -414,10 +415,12 @@ pub(super) fn hello() -> Hello {
             EndpointOffer {
                 name: "openai".to_owned(),
                 unusable: None,
+                server: Some(7),
             },
             EndpointOffer {
                 name: "deepseek".to_owned(),
                 unusable: Some("402 Insufficient Balance".to_owned()),
+                server: Some(7),
             },
         ],
         time_limit_ms: Some(3_600_000),
@@ -528,12 +531,26 @@ pub(super) fn worker_msgs() -> Vec<WorkerMsg> {
                 has_begun: true,
             },
         },
+        WorkerMsg::CallsProgressed {
+            calls: vec![CallProgress {
+                call: 7,
+                silent_ms: 30_000,
+                chunks_n: 2,
+                visibility: OutputVisibility::Hidden,
+            }],
+        },
+        WorkerMsg::Probed {
+            call: 7,
+            result: ProbeResult::Unanswered,
+        },
         WorkerMsg::CallEnded {
             call: 7,
             end: CallEnd {
                 is_broken: true,
                 tokens: Some(9),
                 throttled_ms: Some(0),
+                error: Some(reason.clone()),
+                visibility: Some(OutputVisibility::Shown),
             },
         },
         WorkerMsg::Goodbye {
@@ -584,12 +601,14 @@ pub(super) fn coord_msgs() -> Vec<CoordMsg> {
             lease_ms: 30_000,
             ping_ms: 5_000,
             coordinator: Some(CoordinatorId(Uuid::from_u128(5))),
+            watches_calls: true,
         },
         CoordMsg::Welcome {
             epoch: 2,
             lease_ms: 30_000,
             ping_ms: 5_000,
             coordinator: None,
+            watches_calls: true,
         },
         CoordMsg::Reject {
             reason: "too old".to_owned(),
@@ -612,6 +631,11 @@ pub(super) fn coord_msgs() -> Vec<CoordMsg> {
             after_ms: 250,
         },
         CoordMsg::CallRefused { call: 7 },
+        CoordMsg::Probe {
+            call: 7,
+            wait_ms: 30_000,
+        },
+        CoordMsg::Abandon { call: 7 },
         CoordMsg::Drain { last: true },
         CoordMsg::Drain { last: false },
         CoordMsg::Undrain,

@@ -13,7 +13,9 @@ use super::answer::ServerAnswer;
 use super::fault::RequestFailure;
 use super::refusal::RefusalKind;
 use super::request::ModelRequest;
-use super::{CallOptions, RemoteModel, RequestOutcome, check, exchange, prompt_loss};
+use super::supervision::SupervisedTry;
+use super::{CallOptions, RemoteModel, RequestOutcome, check, prompt_loss, visibility};
+use crate::llm::progress::AnswerProgress;
 use crate::llm::retry::{ErrorClass, RetryDecision, RetryState};
 use crate::llm::{
     CallError, CallGate, CallPermit, CallWithheld, ModelCall, ModelReply, SessionInterruption,
@@ -30,8 +32,8 @@ const SCANT: u32 = 4;
 pub(super) struct ActiveCall<'a> {
     model: &'a RemoteModel,
     request: ModelRequest<'a>,
-    /// The call's start time, moved forward by any time spent waiting for the gate's permission. That wait does not
-    /// count towards the call's time limit.
+    /// The call's start time, moved forward by any time spent waiting for the gate's permission or receiving tokens.
+    /// That time does not count towards the call's time limit.
     began: Instant,
     tries: RetryState,
     /// The number of tries that may have been charged.
@@ -73,7 +75,7 @@ impl<'a> ActiveCall<'a> {
             }
             let mut unusable = model.unusable.subscribe();
             let entering = Instant::now();
-            let pass = tokio::select! {
+            let mut pass = tokio::select! {
                 pass = gate.enter(call) => pass.map_err(|CallWithheld| SessionInterruption::Withheld { unaccounted })?,
                 // The check at the top of the loop returns the error.
                 _ = unusable.wait_for(Option::is_some) => continue,
@@ -88,19 +90,34 @@ impl<'a> ActiveCall<'a> {
                 .adaptation
                 .tokens(call.sampling.max_tokens)
                 .min(self.room);
-            let sent = Instant::now();
-            let exchanged = exchange::exchange(&model.http, &self.request, &model.options.patience).await;
+            let (sent, progress) = (Instant::now(), pass.progress());
+            let attempt = SupervisedTry {
+                model,
+                request: &self.request,
+                pass: &mut pass,
+                unaccounted: &mut self.unaccounted,
+            };
+            let Some(exchanged) = attempt.run(&progress).await else {
+                let unaccounted = self.unaccounted;
+                return Err(SessionInterruption::Withheld { unaccounted }.into());
+            };
+            self.began += progress
+                .durations()
+                .map_or(Duration::ZERO, |(_, arriving)| arriving);
             let failed = exchanged.as_ref().err().map(RequestFailure::outcome);
             model
                 .calls
                 .record_request(failed.unwrap_or(RequestOutcome::Answered), sent.elapsed());
-            pass.ended(call_end(call, &exchanged));
             let fault = match exchanged {
-                Ok(answer) => return self.reply(answer),
+                Ok(answer) => {
+                    pass.ended(answered(call, &answer, &progress));
+                    return self.reply(answer);
+                }
                 Err(fault) => fault,
             };
             self.unaccounted += u32::from(fault.may_be_paid());
             let message = fault.text(&|text| model.redact(call, text));
+            pass.ended(unanswered(&fault, &message));
             if fault.meaning() == Some(RefusalKind::Filtered) {
                 return Ok(ModelReply {
                     finish: FinishReason::ContentFilter,
@@ -289,25 +306,27 @@ impl<'a> ActiveCall<'a> {
     }
 }
 
-/// Summarizes how a try ended, for reporting to the gate.
-fn call_end(call: &ModelCall, exchanged: &Result<ServerAnswer, RequestFailure>) -> CallEnd {
-    match exchanged {
-        Ok(answer) => {
-            // Use an estimate if the server sends no token count.
-            let bytes = answer.text.len() + answer.reasoning.as_ref().map_or(0, String::len);
-            let estimate = call.prompt_tokens() + estimate_tokens(bytes);
-            CallEnd {
-                tokens: Some(answer.usage.map_or(estimate, Usage::total)),
-                ..CallEnd::default()
-            }
-        }
-        Err(fault) => CallEnd {
-            tokens: None,
-            throttled_ms: (fault.trouble() == ErrorClass::Throttled).then(|| {
-                u64::try_from(fault.requested_wait().unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
-            }),
-            is_broken: fault.trouble() == ErrorClass::Passing,
-        },
+/// Summarizes a successful try for the gate.
+fn answered(call: &ModelCall, answer: &ServerAnswer, progress: &AnswerProgress) -> CallEnd {
+    // Use an estimate if the server sends no token count.
+    let bytes = answer.text.len() + answer.reasoning.as_ref().map_or(0, String::len);
+    let estimate = call.prompt_tokens() + estimate_tokens(bytes);
+    CallEnd {
+        tokens: Some(answer.usage.map_or(estimate, Usage::total)),
+        visibility: Some(visibility::of_answer(answer, progress)),
+        ..CallEnd::default()
+    }
+}
+
+/// Summarizes a failed try for the gate.
+fn unanswered(fault: &RequestFailure, message: &str) -> CallEnd {
+    CallEnd {
+        throttled_ms: (fault.trouble() == ErrorClass::Throttled).then(|| {
+            u64::try_from(fault.requested_wait().unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
+        }),
+        is_broken: fault.trouble() == ErrorClass::Passing,
+        error: Some(message.to_owned()),
+        ..CallEnd::default()
     }
 }
 

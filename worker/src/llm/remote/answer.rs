@@ -118,9 +118,9 @@ pub(super) struct AnswerBuilder {
 }
 
 impl AnswerBuilder {
-    /// Whether the model may still be reasoning. During reasoning, the server sends only a summary, with long pauses.
-    pub(super) fn may_pause(&self) -> bool {
-        self.is_reasoning_marked && self.parts.text.is_empty()
+    /// The size of the answer so far.
+    pub(super) fn bytes(&self) -> usize {
+        self.parts.len() + self.items.1 + self.tool_calls.bytes
     }
 
     /// Whether the server has sent a finish reason.

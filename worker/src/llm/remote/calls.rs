@@ -26,6 +26,10 @@ pub enum RequestOutcome {
     Broken,
     /// The request timed out.
     TimedOut,
+    /// The request was closed because its server hung.
+    Abandoned,
+    /// The request asked a silent server for one token.
+    Probe,
 }
 
 /// The metrics of an endpoint.
@@ -78,8 +82,12 @@ impl EndpointMetrics {
         self.outcomes[RequestOutcome::Answered as usize].get() > 0
     }
 
-    pub(super) fn record_request(&self, outcome: RequestOutcome, took: Duration) {
+    pub(super) fn count(&self, outcome: RequestOutcome) {
         self.outcomes[outcome as usize].inc();
+    }
+
+    pub(super) fn record_request(&self, outcome: RequestOutcome, took: Duration) {
+        self.count(outcome);
         self.seconds.observe(took.as_secs_f64());
     }
 

@@ -124,16 +124,7 @@ pub async fn check(
         if suffix_of(kind).is_some()
             || listed.is_none_or(|listed| OWNERS_OF_ANY_API.contains(&listed.owner.as_str()))
         {
-            let call = ModelCall {
-                model: (*model).to_owned(),
-                kind: kind.clone(),
-                sampling: Sampling {
-                    temperature: None,
-                    top_p: None,
-                    max_tokens: 1,
-                },
-                ..ModelCall::of(vec![ConversationMessage::user("Hi".to_owned())])
-            };
+            let call = one_token_call(model, kind.clone());
             answered = request_token(
                 http,
                 &ModelRequest::new(endpoint, &call, DeliveryMode::Whole),
@@ -144,6 +135,20 @@ pub async fn check(
         reported.push(ExpectedModel::of(&offered, model).reported(endpoint, &answered.unwrap_or_default()));
     }
     Ok(reported)
+}
+
+/// Returns the cheapest call that makes a model generate something.
+pub(super) fn one_token_call(model: &str, kind: CallKind) -> ModelCall {
+    ModelCall {
+        model: model.to_owned(),
+        kind,
+        sampling: Sampling {
+            temperature: None,
+            top_p: None,
+            max_tokens: 1,
+        },
+        ..ModelCall::of(vec![ConversationMessage::user("Hi".to_owned())])
+    }
 }
 
 fn suffix_of(kind: &CallKind) -> Option<&str> {

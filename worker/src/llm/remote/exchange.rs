@@ -8,14 +8,17 @@ use eventsource_stream::{EventStreamError, Eventsource};
 use futures_util::{Stream, StreamExt, stream};
 use reqwest::header::{CONTENT_TYPE, HeaderMap};
 use reqwest::{Client, Response};
+use roundhouse_proto::link::OutputVisibility;
 use serde_json::Value;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::RequestFailure;
-use super::answer::{ANSWER_BYTES_MAX, AnswerBuilder, ServerAnswer};
+use super::answer::{ANSWER_BYTES_MAX, AnswerBuilder, AnswerParts, ServerAnswer};
 use super::format::WireFormat;
 use super::refusal::{RefusalKind, ServerRefusal};
 use super::request::{DeliveryMode, ModelRequest};
+use super::visibility::HiddenOutput;
+use crate::llm::progress::AnswerProgress;
 use crate::llm::retry::parse_retry_after;
 
 /// The maximum size of one stream event in bytes, including any comments before it.
@@ -42,10 +45,9 @@ pub struct TryTimeouts {
     /// request is queued or the model is reasoning, even after sending headers, comments or empty events. TCP keepalive
     /// detects a dead host during that time.
     pub first: Duration,
-    /// The timeout between two chunks of the answer.
+    /// The timeout between two tokens. Only size limits bound an answer that keeps growing, because a time limit would
+    /// favour short answers.
     pub between: Duration,
-    /// The timeout for the entire try.
-    pub attempt: Duration,
 }
 
 impl TryTimeouts {
@@ -53,8 +55,15 @@ impl TryTimeouts {
     pub const DEFAULT: Self = Self {
         first: Duration::from_secs(30 * 60),
         between: Duration::from_secs(5 * 60),
-        attempt: Duration::from_secs(60 * 60),
     };
+
+    fn first_token(&self) -> ChunkDeadline {
+        ChunkDeadline::of(self.first, "--first-token-timeout")
+    }
+
+    fn next_token(&self) -> ChunkDeadline {
+        ChunkDeadline::of(self.between, "--next-token-timeout")
+    }
 }
 
 /// Sends a request once and waits for the complete answer.
@@ -62,41 +71,44 @@ pub(super) async fn exchange(
     http: &Client,
     request: &ModelRequest<'_>,
     timeouts: &TryTimeouts,
+    progress: &AnswerProgress,
 ) -> Result<ServerAnswer, RequestFailure> {
-    let wait = ChunkDeadline::of(timeouts.first);
-    let exchanged = async {
-        let response = wait
-            .over(request.to_http(http).send())
-            .await?
-            .map_err(send_fault)?;
-        let status = response.status();
-        if !status.is_success() {
-            let asked = requested_wait(response.headers());
-            let body = refusal_body(response).await;
-            let refusal = ServerRefusal::read(status.as_u16(), &body, asked);
-            if refusal.meaning() != RefusalKind::CutOff {
-                return Err(RequestFailure::Refused(refusal));
-            }
-            let mut gathered = AnswerBuilder::default();
-            gathered.add_error(refusal)?;
-            return gathered.end(DeliveryMode::Whole);
+    receive(request.to_http(http).send(), request, timeouts, progress).await
+}
+
+/// Waits for the response to a request, and reads the answer from it.
+pub(super) async fn receive(
+    response: impl Future<Output = reqwest::Result<Response>>,
+    request: &ModelRequest<'_>,
+    timeouts: &TryTimeouts,
+    progress: &AnswerProgress,
+) -> Result<ServerAnswer, RequestFailure> {
+    let wait = timeouts.first_token();
+    progress.begin(wait.by, HiddenOutput::of(request).after(&AnswerParts::default()));
+    let response = wait.over(response).await?.map_err(send_fault)?;
+    let status = response.status();
+    if !status.is_success() {
+        let asked = requested_wait(response.headers());
+        let body = refusal_body(response).await;
+        let refusal = ServerRefusal::read(status.as_u16(), &body, asked);
+        if refusal.meaning() != RefusalKind::CutOff {
+            return Err(RequestFailure::Refused(refusal));
         }
-        if kind(response.headers()).starts_with("text/html") {
-            let why = "it is a web page; check the endpoint's URL, and whether there is a proxy in between";
-            return Err(RequestFailure::unreadable(why));
-        }
-        // Rely on the response's content type rather than the requested delivery mode, because some servers never
-        // stream.
-        if is_non_streamed(response.headers(), request) {
-            whole(response, request.format(), timeouts, wait).await
-        } else {
-            streamed(response, request.format(), timeouts, wait).await
-        }
-    };
-    let after = timeouts.attempt;
-    timeout(after, exchanged)
-        .await
-        .map_err(|_| RequestFailure::Endless { after })?
+        let mut gathered = AnswerBuilder::default();
+        gathered.add_error(refusal)?;
+        return gathered.end(DeliveryMode::Whole);
+    }
+    if kind(response.headers()).starts_with("text/html") {
+        let why = "it is a web page; check the endpoint's URL, and whether there is a proxy in between";
+        return Err(RequestFailure::unreadable(why));
+    }
+    // Rely on the response's content type rather than the requested delivery mode, because some servers never
+    // stream.
+    if is_non_streamed(response.headers(), request) {
+        whole(response, request.format(), timeouts, wait).await
+    } else {
+        streamed(response, request, timeouts, wait, progress).await
+    }
 }
 
 /// Classifies the error of a request that received no response.
@@ -180,7 +192,7 @@ async fn whole(
         }
         // Some servers send blank lines to keep the connection open.
         if !chunk.trim_ascii().is_empty() {
-            wait = ChunkDeadline::of(timeouts.between);
+            wait = timeouts.next_token();
         }
     }
     let text = String::from_utf8(body).map_err(|_| RequestFailure::unreadable("it is not UTF-8"))?;
@@ -193,19 +205,20 @@ async fn whole(
 struct ChunkDeadline {
     by: Instant,
     after: Duration,
+    flag: &'static str,
 }
 
 impl ChunkDeadline {
-    fn of(after: Duration) -> Self {
+    fn of(after: Duration, flag: &'static str) -> Self {
         let by = Instant::now() + after;
-        Self { by, after }
+        Self { by, after, flag }
     }
 
     async fn over<T>(&self, future: impl Future<Output = T>) -> Result<T, RequestFailure> {
-        let after = self.after;
-        timeout_at(self.by, future)
+        let Self { by, after, flag } = *self;
+        timeout_at(by, future)
             .await
-            .map_err(|_| RequestFailure::Silent { after })
+            .map_err(|_| RequestFailure::Silent { after, flag })
     }
 }
 
@@ -216,10 +229,12 @@ fn broken(error: reqwest::Error) -> RequestFailure {
 /// Reads a streamed answer.
 async fn streamed(
     response: Response,
-    format: &dyn WireFormat,
+    request: &ModelRequest<'_>,
     timeouts: &TryTimeouts,
     mut wait: ChunkDeadline,
+    progress: &AnswerProgress,
 ) -> Result<ServerAnswer, RequestFailure> {
+    let (format, hidden, mut bytes) = (request.format(), HiddenOutput::of(request), 0);
     let events = chunks(response).eventsource();
     let mut events = std::pin::pin!(events);
     let mut gathered = AnswerBuilder::default();
@@ -254,12 +269,14 @@ async fn streamed(
             let _ = timeout(END_TIMEOUT, events.next()).await;
             return gathered.end(DeliveryMode::Stream);
         }
-        if !gathered.parts.is_empty() {
-            wait = ChunkDeadline::of(if gathered.may_pause() {
-                timeouts.first
-            } else {
-                timeouts.between
-            });
+        // An event without content, such as a ping or an empty delta, only keeps the connection alive.
+        if std::mem::replace(&mut bytes, gathered.bytes()) != bytes {
+            let visibility = hidden.after(&gathered.parts);
+            wait = match visibility == OutputVisibility::Hidden && timeouts.first > timeouts.between {
+                true => timeouts.first_token(),
+                false => timeouts.next_token(),
+            };
+            progress.advance(wait.by, visibility);
         }
     }
 }

@@ -36,10 +36,8 @@ pub(super) enum RequestFailure {
     BrokenOff { reason: String },
     /// The answer has no finish reason.
     NoReason,
-    /// No data for the answer arrived within this time.
-    Silent { after: Duration },
-    /// The answer did not finish within this time.
-    Endless { after: Duration },
+    /// The answer did not grow within this time, which `flag` sets.
+    Silent { after: Duration, flag: &'static str },
     /// The answer, or one of the events in its stream, exceeds a size limit.
     TooLong,
 }
@@ -120,7 +118,7 @@ impl RequestFailure {
             | Self::Unreadable { .. }
             | Self::BrokenOff { .. }
             | Self::NoReason => (ErrorClass::Passing, RequestOutcome::Broken),
-            Self::Silent { .. } | Self::Endless { .. } => (ErrorClass::Passing, RequestOutcome::TimedOut),
+            Self::Silent { .. } => (ErrorClass::Passing, RequestOutcome::TimedOut),
             // A retry would produce the same kind of answer and be charged again.
             Self::TooLong | Self::OtherForm => (ErrorClass::Lasting, RequestOutcome::Broken),
         }
@@ -168,8 +166,10 @@ impl RequestFailure {
             }
             Self::BrokenOff { reason } => format!("the server aborted the answer (`{reason}`)"),
             Self::NoReason => "the answer ended without a `finish_reason`".to_owned(),
-            Self::Silent { after } => format!("no data received for {} s", after.as_secs_f64()),
-            Self::Endless { after } => format!("the answer took longer than {} s", after.as_secs_f64()),
+            Self::Silent { after, flag } => format!(
+                "no token arrived for {} s, the limit of `{flag}`",
+                after.as_secs_f64()
+            ),
             Self::TooLong => {
                 format!("the answer, or one part of it, is too long; the maximum is {ANSWER_BYTES_MAX} bytes")
             }

@@ -4,6 +4,7 @@
 
 mod checks;
 mod learnt;
+mod orders;
 mod refusals;
 mod surroundings;
 mod waits;
@@ -26,7 +27,6 @@ use crate::llm::{ConversationMessage, SessionInterruption};
 const PATIENCE: TryTimeouts = TryTimeouts {
     first: Duration::from_secs(30),
     between: Duration::from_secs(20),
-    attempt: Duration::from_secs(60),
 };
 /// Three tries, with almost no delay between them.
 const RETRIES: RetryLimits = RetryLimits {

@@ -56,6 +56,8 @@ const ANSWERED: CallEnd = CallEnd {
     is_broken: false,
     tokens: Some(200),
     throttled_ms: None,
+    error: None,
+    visibility: None,
 };
 
 /// Makes worker 1 request one call for each call number in `calls`.
@@ -83,8 +85,10 @@ fn overload_triggers_backoff_and_shrinks_window() {
         is_broken: false,
         tokens: None,
         throttled_ms: Some(7_000),
+        error: None,
+        visibility: None,
     };
-    let decrease = limiter.ended(1_000, (worker(1), 0), throttled);
+    let decrease = limiter.ended(1_000, (worker(1), 0), &throttled);
     let (window, is_notable) = (80, true);
     assert_eq!(
         decrease,
@@ -92,7 +96,7 @@ fn overload_triggers_backoff_and_shrinks_window() {
     );
     // Simultaneous rejections count as one overload.
     for call in 1..50 {
-        assert_eq!(limiter.ended(1_001, (worker(1), call), throttled), None);
+        assert_eq!(limiter.ended(1_001, (worker(1), call), &throttled), None);
     }
     want(&mut limiter, 1_001, ScopedLimits::default(), 100..200);
     assert_eq!(limiter.begin(6_999), []);
@@ -102,14 +106,14 @@ fn overload_triggers_backoff_and_shrinks_window() {
 
     // Each answer raises the concurrency limit a little.
     for call in 50..100 {
-        limiter.ended(9_000, (worker(1), call), ANSWERED);
+        limiter.ended(9_000, (worker(1), call), &ANSWERED);
     }
     let begun = limiter.begin(9_000).len();
     assert_eq!(begun, 51);
     let figures = limiter.figures();
     assert_eq!((figures.in_flight, figures.waiting), (81, 19));
     for call in 100..181 {
-        limiter.ended(9_500, (worker(1), call), ANSWERED);
+        limiter.ended(9_500, (worker(1), call), &ANSWERED);
     }
     assert_eq!(limiter.window(&address(), &None), 83);
 }
@@ -119,7 +123,7 @@ fn connection_limit_is_never_exceeded() {
     let mut limiter = CallLimiter::default();
     want(&mut limiter, 0, limits(0, 0, 3), 0..10);
     assert_eq!(limiter.begin(0).len(), 3);
-    limiter.ended(1, (worker(1), 1), ANSWERED);
+    limiter.ended(1, (worker(1), 1), &ANSWERED);
     assert_eq!(limiter.begin(1).len(), 1);
 }
 
@@ -135,7 +139,7 @@ fn start_times(rate: u32, takes_ms: u64) -> Vec<u64> {
     for now_ms in (0..300_000).step_by(500) {
         while ends.front().is_some_and(|(at_ms, _)| *at_ms <= now_ms) {
             if let Some((_, id)) = ends.pop_front() {
-                limiter.ended(now_ms, id, ANSWERED);
+                limiter.ended(now_ms, id, &ANSWERED);
             }
         }
         if now_ms % 7_000 == 0 {
@@ -207,7 +211,7 @@ fn token_limit_is_based_on_actual_usage() {
             }
         };
         now_ms += after_ms;
-        limiter.ended(now_ms, (worker(1), call), ANSWERED);
+        limiter.ended(now_ms, (worker(1), call), &ANSWERED);
         used += 200;
     }
     let allowed = now_ms / 10;
@@ -229,7 +233,7 @@ fn call_already_in_flight_counts_toward_limit() {
     limiter.request(1, address(), limits, wanted(1, 1), false);
     limiter.request(1, address(), limits, wanted(1, 2), false);
     assert_eq!(limiter.begin(1), [(wanted(1, 1), 0)]);
-    limiter.ended(2, (worker(1), 0), ANSWERED);
+    limiter.ended(2, (worker(1), 0), &ANSWERED);
     assert_eq!(limiter.begin(2), [(wanted(1, 2), 0)]);
 }
 
@@ -247,7 +251,7 @@ fn removing_waiting_calls_unblocks_others() {
         limiter.remove_waiting(|call| call.session.run == session(1).run),
         [wanted(1, 1), wanted(1, 2)]
     );
-    limiter.ended(1, (worker(1), 0), ANSWERED);
+    limiter.ended(1, (worker(1), 0), &ANSWERED);
     assert_eq!(limiter.begin(1), [(other, 0)]);
 }
 

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::limits::health::ReplicaId;
 use crate::views::status::StallReason;
 
 /// The backoff after a server's first outage. It doubles with each further outage.
@@ -22,8 +23,8 @@ const LATER_FAILURES_MAX: u32 = 20;
 /// The servers on which a run must not start sessions.
 #[derive(Debug, Default)]
 pub(crate) struct OutageTracker {
-    by_server: BTreeMap<String, ServerOutage>,
-    streaks: BTreeMap<String, FailureStreak>,
+    by_server: BTreeMap<ReplicaId, ServerOutage>,
+    streaks: BTreeMap<ReplicaId, FailureStreak>,
     /// The positions of the problems that the user is retrying. Their failures are not counted, because otherwise a run
     /// whose first problems always fail would never get past them.
     retried: BTreeSet<u32>,
@@ -49,8 +50,8 @@ struct FailureStreak {
 
 impl OutageTracker {
     /// Records that a session gave up on a server.
-    pub(crate) fn note(&mut self, server: &str, reason: StallReason, now_ms: u64) {
-        let outage = self.by_server.entry(server.to_owned()).or_insert(ServerOutage {
+    pub(crate) fn note(&mut self, server: ReplicaId, reason: StallReason, now_ms: u64) {
+        let outage = self.by_server.entry(server).or_insert(ServerOutage {
             reason: reason.clone(),
             n: 0,
             until_ms: None,
@@ -66,16 +67,16 @@ impl OutageTracker {
 
     /// Records that a server responded to a call. This does not end an outage caused by repeated failures, because the
     /// sessions might be failing on a later call.
-    pub(crate) fn answered(&mut self, server: &str) {
+    pub(crate) fn answered(&mut self, server: ReplicaId) {
         self.end_if(server, |reason| matches!(reason, StallReason::NoAnswer { .. }));
     }
 
     /// Records that the session for the problem at `position` ended with an error that a retry would not fix.
-    pub(crate) fn session_failed(&mut self, server: &str, position: u32, reason: &str, now_ms: u64) {
+    pub(crate) fn session_failed(&mut self, server: ReplicaId, position: u32, reason: &str, now_ms: u64) {
         if self.retried.remove(&position) {
             return;
         }
-        let streak = self.streaks.entry(server.to_owned()).or_default();
+        let streak = self.streaks.entry(server).or_default();
         streak.failed_n = streak.failed_n.saturating_add(1);
         let failures_max = match streak.has_succeeded {
             false => FIRST_FAILURES_MAX,
@@ -88,22 +89,22 @@ impl OutageTracker {
     }
 
     /// Records that a session completed successfully, which ends an outage caused by repeated failures.
-    pub(crate) fn session_succeeded(&mut self, server: &str) {
+    pub(crate) fn session_succeeded(&mut self, server: ReplicaId) {
         let streak = FailureStreak {
             failed_n: 0,
             has_succeeded: true,
         };
-        self.streaks.insert(server.to_owned(), streak);
+        self.streaks.insert(server, streak);
         self.end_if(server, |reason| {
             matches!(reason, StallReason::RepeatedFailure { .. })
         });
     }
 
     /// Ends a server's outage if its reason no longer holds.
-    fn end_if(&mut self, server: &str, is_over: fn(&StallReason) -> bool) {
-        let outage = self.by_server.get(server);
+    fn end_if(&mut self, server: ReplicaId, is_over: fn(&StallReason) -> bool) {
+        let outage = self.by_server.get(&server);
         if outage.is_some_and(|outage| is_over(&outage.reason)) {
-            self.by_server.remove(server);
+            self.by_server.remove(&server);
         }
     }
 
@@ -127,14 +128,16 @@ impl OutageTracker {
     }
 
     /// Returns why a server must not be called at the moment, or None if it may be called.
-    pub(crate) fn reason(&self, server: &str) -> Option<&StallReason> {
-        let outage = self.by_server.get(server)?;
+    pub(crate) fn reason(&self, server: ReplicaId) -> Option<&StallReason> {
+        let outage = self.by_server.get(&server)?;
         outage.until_ms.map(|_| &outage.reason)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use roundhouse_proto::link::EndpointOffer;
+
     use super::*;
 
     fn no_answer(reason: &str) -> StallReason {
@@ -148,22 +151,29 @@ mod tests {
     #[test]
     fn backoff_doubles_until_the_server_responds() {
         let mut outages = OutageTracker::default();
+        let [a, b] = [Some(1), Some(2)].map(|server| {
+            ReplicaId::of(&EndpointOffer {
+                name: "a".to_owned(),
+                unusable: None,
+                server,
+            })
+        });
         let mut now_ms = 0;
         for minutes in [1, 2, 4, 8, 15, 15] {
-            outages.note("a", no_answer("refused"), now_ms);
-            outages.note("a", no_answer("refused too"), now_ms + 5);
+            outages.note(a, no_answer("refused"), now_ms);
+            outages.note(a, no_answer("refused too"), now_ms + 5);
             now_ms += minutes * 60_000;
             outages.expire(now_ms - 1);
-            assert_eq!(outages.reason("a"), Some(&no_answer("refused")), "{minutes}");
+            assert_eq!(outages.reason(a), Some(&no_answer("refused")), "{minutes}");
             outages.expire(now_ms);
-            assert_eq!(outages.reason("a"), None);
+            assert_eq!(outages.reason(a), None);
         }
-        outages.answered("a");
-        outages.note("a", no_answer("refused"), now_ms);
+        outages.answered(a);
+        outages.note(a, no_answer("refused"), now_ms);
         outages.expire(now_ms + 60_000);
-        assert_eq!(outages.reason("a"), None);
-        outages.note("b", no_answer("gone"), now_ms);
+        assert_eq!(outages.reason(a), None);
+        outages.note(b, no_answer("gone"), now_ms);
         outages.forget([]);
-        assert_eq!(outages.reason("b"), None);
+        assert_eq!(outages.reason(b), None);
     }
 }

@@ -1,10 +1,13 @@
 //! Tracks which endpoints the workers can reach, and which endpoints have rejected a worker's API key.
 
-use roundhouse_proto::link::endpoint_of;
+use std::collections::BTreeSet;
+
+use roundhouse_proto::link::{EndpointOffer, endpoint_of};
 use roundhouse_proto::{Role, WorkerId};
 
 use super::Fleet;
 use crate::event::LinkId;
+use crate::limits::health::ReplicaId;
 use crate::views::status::StallReason;
 
 impl Fleet {
@@ -24,14 +27,29 @@ impl Fleet {
         self.count();
     }
 
-    /// Replicas of an endpoint that some generation worker can call.
-    pub(crate) fn servers(&self, endpoint: &str) -> impl Iterator<Item = &str> {
-        self.workers_with(Role::Gen)
-            .flat_map(move |worker| worker.replicas(endpoint))
+    /// Returns each generation worker with each replica of an endpoint that it can call.
+    pub(crate) fn servers(&self, endpoint: &str) -> impl Iterator<Item = (WorkerId, &EndpointOffer)> {
+        self.workers_with(Role::Gen).flat_map(move |worker| {
+            worker
+                .replicas(endpoint)
+                .map(|offer| (worker.hello.worker, offer))
+        })
+    }
+
+    /// Returns the replicas of all connected workers.
+    pub(crate) fn offered_replicas(&self) -> BTreeSet<ReplicaId> {
+        let offers = self.workers.values().flat_map(|worker| &worker.hello.endpoints);
+        offers.map(ReplicaId::of).collect()
+    }
+
+    /// Looks up a replica of a connected or lost worker.
+    pub(crate) fn offer_of(&self, worker: WorkerId, name: &str) -> Option<&EndpointOffer> {
+        let offers = &self.known(worker)?.hello.endpoints;
+        offers.iter().find(|offer| offer.name == name)
     }
 
     /// Replicas of an endpoint that a worker can call.
-    pub(crate) fn replicas(&self, worker: WorkerId, endpoint: &str) -> impl Iterator<Item = &str> {
+    pub(crate) fn replicas(&self, worker: WorkerId, endpoint: &str) -> impl Iterator<Item = &EndpointOffer> {
         let worker = self.workers.get(&worker).into_iter();
         worker.flat_map(move |worker| worker.replicas(endpoint))
     }

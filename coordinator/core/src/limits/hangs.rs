@@ -1,0 +1,130 @@
+//! Acts on what workers report about their calls in flight: probes a silent replica, and moves the calls of one that
+//! hangs. [`crate::limits::health`] has the rules.
+
+use std::collections::BTreeMap;
+
+use roundhouse_proto::link::{CallProgress, CoordMsg, EndpointOffer, ProbeResult, endpoint_of};
+use roundhouse_proto::{JobId, WorkerId};
+
+use crate::clock::EventTime;
+use crate::coordinator::Coordinator;
+use crate::effects::{Effects, ProgressEvent};
+use crate::event::LinkId;
+use crate::job::Job;
+use crate::limits::health::{ReplicaId, RunModel};
+use crate::limits::limiter::CallId;
+
+impl Coordinator {
+    pub(crate) fn calls_progressed(
+        &mut self,
+        now: EventTime,
+        (worker, link): (WorkerId, LinkId),
+        calls: Vec<CallProgress>,
+        effects: &mut Effects,
+    ) {
+        let mut by_replica: BTreeMap<ReplicaId, (Vec<_>, Vec<_>)> = BTreeMap::new();
+        for progress in calls {
+            let call = (worker, progress.call);
+            let Some((session, replica, model)) = self.destination(call) else {
+                continue;
+            };
+            // The worker's timeouts bound a call, however long its answer takes.
+            if let Some((lease, _)) = self.job(&session).and_then(Job::holder) {
+                self.leases.note_advance(lease, now.monotonic_ms);
+            }
+            let (reports, sessions) = by_replica.entry(replica).or_default();
+            reports.push((call, model, progress));
+            sessions.push((progress.call, session));
+        }
+        for (replica, (reports, sessions)) in by_replica {
+            self.health.progressed(now.monotonic_ms, replica, reports);
+            if self.health.is_hung(now.monotonic_ms, replica) {
+                for (call, _) in sessions
+                    .iter()
+                    .filter(|(_, session)| self.may_abandon(now, session))
+                {
+                    effects.send(link, CoordMsg::Abandon { call: *call });
+                }
+            } else if let Some((call, session)) = sessions.first() {
+                self.probe_if_due(now, session, (link, *call), effects);
+            }
+        }
+    }
+
+    /// Whether a call at a hung replica has somewhere to go, and cannot be queued behind the calls of an older worker,
+    /// which reports no progress.
+    fn may_abandon(&self, now: EventTime, session: &JobId) -> bool {
+        let of_older_workers = self.replica_of(session).map(|offer| EndpointOffer {
+            server: None,
+            ..offer.clone()
+        });
+        of_older_workers.is_some_and(|offer| self.leases.sessions_at(ReplicaId::of(&offer)) == 0)
+            && self.has_better_replica(now, session)
+    }
+
+    /// Makes a call probe its session's replica if that is due. Only workers that identify their servers can probe.
+    pub(super) fn probe_if_due(
+        &mut self,
+        now: EventTime,
+        session: &JobId,
+        (link, call): (LinkId, u64),
+        effects: &mut Effects,
+    ) {
+        let Some(offer @ EndpointOffer { server: Some(_), .. }) = self.replica_of(session).cloned() else {
+            return;
+        };
+        let peers = self
+            .fleet
+            .servers(endpoint_of(&offer.name))
+            .map(|(_, peer)| ReplicaId::of(peer));
+        if let Some(wait_ms) = self
+            .health
+            .start_probe(now.monotonic_ms, ReplicaId::of(&offer), peers)
+        {
+            effects.send(link, CoordMsg::Probe { call, wait_ms });
+        }
+    }
+
+    pub(crate) fn probed(
+        &mut self,
+        now: EventTime,
+        call: CallId,
+        result: ProbeResult,
+        effects: &mut Effects,
+    ) {
+        let Some((session, replica, _)) = self.destination(call) else {
+            return;
+        };
+        self.health.probed(now.monotonic_ms, replica, result);
+        if result == ProbeResult::Answered {
+            return;
+        }
+        let mut leaving = self.limiter.waiting_sessions();
+        leaving.retain(|id| {
+            self.replica_of(id).map(ReplicaId::of) == Some(replica) && self.has_better_replica(now, id)
+        });
+        for wanted in self
+            .limiter
+            .remove_waiting(|call| leaving.contains(&call.session))
+        {
+            effects.send(wanted.link, CoordMsg::CallRefused { call: wanted.id.1 });
+        }
+        // The sessions that leave a hung replica report it themselves.
+        if !self.health.is_hung(now.monotonic_ms, replica)
+            && let Some(wait) = self.replica_wait_of(now, &session)
+        {
+            let notice = format!(
+                "{wait}; its calls keep waiting, because the model may be working without sending tokens"
+            );
+            effects.notify(session.run, ProgressEvent::Notice(notice));
+        }
+    }
+
+    /// Returns the session, replica and model of a call in flight, unless its worker has lost the session.
+    pub(super) fn destination(&self, call: CallId) -> Option<(JobId, ReplicaId, RunModel)> {
+        let session = self.limiter.session_of(call)?;
+        let lease = self.leases.get(self.job(&session)?.holder()?.0)?;
+        let model = (session.run, self.limiter.model_of(call)?.to_owned());
+        (lease.worker == call.0).then_some((session, lease.replica?, model))
+    }
+}

@@ -1,0 +1,40 @@
+//! The flags that say how long a call waits for a model's tokens.
+
+use std::time::Duration;
+
+use roundhouse_proto::amounts::duration;
+
+/// The longest wait that a flag can set.
+const WAIT_MAX: Duration = Duration::from_hours(7 * 24);
+
+// A doc comment here would replace the description of the command.
+#[expect(missing_docs, reason = "the module's comment describes it")]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::Args)]
+pub struct TokenTimeoutFlags {
+    /// Retry a call whose answer has not begun after this time, such as `2h` [default: 30m]
+    ///
+    /// The wait includes the server's queue and hidden reasoning. With `--no-stream`, it includes the whole answer.
+    #[arg(long, value_name = "TIME", value_parser = wait, help_heading = "Model")]
+    pub first_token_timeout: Option<Duration>,
+    /// Retry a call whose answer has stopped growing for this time [default: 5m]
+    #[arg(long, value_name = "TIME", value_parser = wait, help_heading = "Model")]
+    pub next_token_timeout: Option<Duration>,
+}
+
+impl TokenTimeoutFlags {
+    /// Returns the given flags as the words of a command.
+    pub fn words(self) -> impl Iterator<Item = String> {
+        let flags = [
+            ("first", self.first_token_timeout),
+            ("next", self.next_token_timeout),
+        ];
+        flags
+            .into_iter()
+            .filter_map(|(token, wait)| Some(format!("--{token}-token-timeout={}", wait?.as_secs())))
+    }
+}
+
+fn wait(text: &str) -> Result<Duration, String> {
+    let wait = Some(duration(text)?).filter(|wait| *wait <= WAIT_MAX);
+    wait.ok_or_else(|| "expected at most a week (`168h`)".to_owned())
+}
