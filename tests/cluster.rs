@@ -5,6 +5,7 @@ mod alloc;
 mod answered_by;
 mod browsing;
 mod equal;
+mod faulty_servers;
 mod fleet;
 mod hostile;
 mod keys;

@@ -9,6 +9,7 @@ mod fairness;
 mod ledger;
 mod links;
 mod plan;
+mod replicas;
 mod runs;
 mod script;
 mod store;
