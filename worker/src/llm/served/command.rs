@@ -78,7 +78,8 @@ pub fn with_home(path: &str) -> String {
 impl FromStr for ServeCommand {
     type Err = String;
     fn from_str(text: &str) -> Result<Self, String> {
-        let words = shell_words::split(text).map_err(|error| error.to_string())?;
+        // In a file with CRLF, a backslash would escape the carriage return instead of continuing its line.
+        let words = shell_words::split(&text.replace('\r', "")).map_err(|error| error.to_string())?;
         if let Some(operator) = words.iter().find(|word| SHELL_OPERATORS.contains(&word.as_str())) {
             return Err(format!(
                 "no shell reads the command, so `{operator}` would have no effect; put it into a script"
@@ -117,6 +118,15 @@ mod tests {
                 .map(|it| it.words("a b'; $(c) {port}", 7).join("|"))
                 .as_deref(),
             Ok("serve|my dir/a b'; $(c) {port}|--port=7")
+        );
+    }
+
+    #[test]
+    fn lines_may_end_with_crlf() {
+        let command = "serve \\\r\n  --port {port}\r\n".parse::<ServeCommand>();
+        assert_eq!(
+            command.map(|it| it.words("m", 7).join("|")).as_deref(),
+            Ok("serve|--port|7")
         );
     }
 
