@@ -49,7 +49,9 @@ if model == "broken":
     sys.exit("\x1b[31mout of memory")
 # One child ignores the request to end, and one leaves the process group.
 stubborn = subprocess.Popen(["env", "-i", "sh", "-c", "trap '' TERM; exec sleep 120"])
-detached = subprocess.Popen(["sleep", "120"], start_new_session=True)
+# That one loses its environment, as does a process that renames itself with `setproctitle`.
+environment = None if os.environ.get("SPT_NOENV") else {}
+detached = subprocess.Popen(["sleep", "120"], env=environment, start_new_session=True)
 record("start", model, os.getpid(), stubborn.pid, detached.pid)
 if model == "slow":
     threading.Event().wait(120)

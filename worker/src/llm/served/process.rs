@@ -73,6 +73,8 @@ impl ServerProcess {
             .args(&launch.words[1..])
             .current_dir(launch.directory.as_deref().unwrap_or(".".as_ref()))
             .env(MARK_VARIABLE, mark)
+            // The engines of vLLM and SGLang rename themselves with `setproctitle`, which would overwrite the mark.
+            .env("SPT_NOENV", "1")
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)
