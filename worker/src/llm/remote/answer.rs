@@ -2,14 +2,17 @@
 //!
 //! Servers use different names for token counts and finish reasons, and some omit the finish reason.
 
-use roundhouse_proto::{FinishReason, Usage};
+use roundhouse_proto::{FinishReason, RemarkForm, Usage};
 use serde_json::Value;
 
+use self::ending::AnswerEnding;
 use super::fault::{RequestFailure, sanitize_reason};
 use super::format::WireFormat;
 use super::refusal::{RefusalKind, ServerRefusal};
 use super::request::DeliveryMode;
 use super::tool_calls::ToolCallBuilder;
+
+pub(super) mod ending;
 
 /// The maximum size of an answer, including reasoning, in bytes.
 pub(super) const ANSWER_BYTES_MAX: usize = 16 << 20;
@@ -138,25 +141,23 @@ impl AnswerBuilder {
     /// Records that the answer was truncated by something other than the `max_tokens` limit.
     pub(super) fn cut_off_by(&mut self, reason: &str) {
         self.set_finish_reason("length");
-        let reason = sanitize_reason(reason);
-        self.remarks.push(format!(
-            "the server cut the answer off with `{reason}`; a higher `--max-tokens` does not help"
-        ));
+        self.remarks.push(cut_off_remark(reason));
     }
 
-    /// Handles an error that the server sent in place of the answer or of its rest. The error for the token limit ends
-    /// the answer as cut off.
+    /// Handles an error that the server sent in place of the answer or of its rest. An error that the model caused,
+    /// such as reaching the token limit, ends the answer.
     ///
     /// # Errors
     /// Fails for every other error.
     pub(super) fn add_error(&mut self, refusal: ServerRefusal) -> Result<(), RequestFailure> {
-        if refusal.meaning() != RefusalKind::CutOff {
+        let RefusalKind::Ended(reason) = refusal.meaning() else {
             return Err(RequestFailure::InAnswer(refusal));
-        }
-        self.set_finish_reason("length");
+        };
+        self.set_finish_reason(reason);
         self.is_over = true;
-        self.remarks
-            .push("the server reported the token limit as an error".to_owned());
+        self.remarks.push(format!(
+            "the server reported the finish reason `{reason}` as an error"
+        ));
         Ok(())
     }
 
@@ -175,7 +176,8 @@ impl AnswerBuilder {
             // Omit the parser's message, which may quote the answer.
             why: format!("no JSON of the expected kind, at byte {}", error.column()),
         })?;
-        if !piece["error"].is_null() {
+        let native = || ending::native_reason(&piece["choices"][0]).and_then(AnswerEnding::of);
+        if !piece["error"].is_null() && matches!(native(), None | Some(AnswerEnding::ProviderFailure)) {
             self.count(&piece["usage"]);
             return self.add_error(ServerRefusal::of(&piece["error"]));
         }
@@ -220,21 +222,27 @@ impl AnswerBuilder {
             }
             None => return Err(RequestFailure::NoReason),
         };
-        let mut finish = match reason.to_ascii_lowercase().as_str() {
-            "stop" | "eos" | "eos_token" | "end_turn" | "stop_sequence" => FinishReason::Stop,
-            "tool_calls" | "tool_use" if !tool_calls.is_empty() => FinishReason::Stop,
-            "length" | "max_tokens" | "model_length" => FinishReason::Length,
-            "content_filter" | "safety" | "refusal" => FinishReason::ContentFilter,
-            // DeepSeek, vLLM and OpenRouter send these finish reasons after an internal error.
-            "insufficient_system_resource" | "abort" | "error" => {
-                return Err(RequestFailure::broken_off(&reason));
+        let ending = AnswerEnding::of(&reason).map(|ending| match ending {
+            AnswerEnding::ToolCall if tool_calls.is_empty() => AnswerEnding::Malformed,
+            ending => ending,
+        });
+        let reason = sanitize_reason(&reason);
+        let (mut finish, remark) = match ending {
+            Some(AnswerEnding::Complete | AnswerEnding::ToolCall) => (FinishReason::Stop, None),
+            Some(AnswerEnding::Malformed) => {
+                let remark = format!("the server could not use the model's output (`{reason}`)");
+                (FinishReason::Stop, Some(remark))
             }
-            _ => {
-                let reason = sanitize_reason(&reason);
-                remarks.push(format!("the answer ended with `{reason}`, taken as `stop`"));
-                FinishReason::Stop
-            }
+            Some(AnswerEnding::TokenLimit) => (FinishReason::Length, None),
+            Some(AnswerEnding::CutOff) => (FinishReason::Length, Some(cut_off_remark(&reason))),
+            Some(AnswerEnding::Filtered) => (FinishReason::ContentFilter, None),
+            Some(AnswerEnding::ProviderFailure) => return Err(RequestFailure::broken_off(&reason)),
+            None => (
+                FinishReason::Stop,
+                Some(RemarkForm::UNKNOWN_FINISH.about(&reason)),
+            ),
         };
+        remarks.extend(remark);
         let AnswerParts {
             mut text,
             reasoning,
@@ -250,7 +258,8 @@ impl AnswerBuilder {
         if text.trim().is_empty() && reasoning.is_some() && tool_calls.is_empty() {
             // If a model skips reasoning, a server-side parser that waits for the closing reasoning tag misclassifies
             // the entire answer as reasoning.
-            let is_misread = !self.is_reasoning_marked && finish == FinishReason::Stop;
+            let is_normal = finish == FinishReason::Stop && ending != Some(AnswerEnding::Malformed);
+            let is_misread = !self.is_reasoning_marked && is_normal;
             if is_misread && reasoning.as_deref().is_some_and(has_code_block) {
                 text = reasoning.take().unwrap_or_default();
                 remarks.push("the answer came as reasoning, and is taken from there".to_owned());
@@ -269,6 +278,11 @@ impl AnswerBuilder {
             remarks,
         })
     }
+}
+
+fn cut_off_remark(reason: &str) -> String {
+    let reason = sanitize_reason(reason);
+    format!("the server cut the answer off with `{reason}`; a higher `--max-tokens` does not help")
 }
 
 /// Whether the text contains a closed fenced code block.
@@ -557,10 +571,10 @@ mod tests {
         assert_eq!(finish("length"), (FinishReason::Length, vec![]));
         assert_eq!(finish("content_filter"), (FinishReason::ContentFilter, vec![]));
         assert_eq!(
-            finish("tool_calls"),
+            finish("new"),
             (
                 FinishReason::Stop,
-                vec!["the answer ended with `tool_calls`, taken as `stop`".to_owned()]
+                vec!["the answer ended with `new`, taken as `stop`".to_owned()]
             )
         );
     }

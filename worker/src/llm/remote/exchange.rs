@@ -91,7 +91,7 @@ pub(super) async fn receive(
         let asked = requested_wait(response.headers());
         let body = refusal_body(response).await;
         let refusal = ServerRefusal::read(status.as_u16(), &body, asked);
-        if refusal.meaning() != RefusalKind::CutOff {
+        if !matches!(refusal.meaning(), RefusalKind::Ended(_)) {
             return Err(RequestFailure::Refused(refusal));
         }
         let mut gathered = AnswerBuilder::default();

@@ -57,8 +57,8 @@ pub(super) enum RefusalKind {
     BeyondRateLimit,
     /// `max_tokens` exceeds the model's limit.
     TooManyTokens,
-    /// The model reached `max_tokens`. This is treated as an answer that was cut off, not as an infrastructure error.
-    CutOff,
+    /// The model caused the error. It is treated as an answer with this finish reason, not as an infrastructure error.
+    Ended(&'static str),
     /// The provider's content filter blocked the prompt. This is treated as a response from the model, not as an
     /// infrastructure error.
     Filtered,

@@ -9,7 +9,7 @@ use super::{JsonFields, WireFormat, items, message_of, set, text};
 use crate::llm::endpoint::Endpoint;
 use crate::llm::remote::RequestFailure;
 use crate::llm::remote::adaptation::OptionalParameter;
-use crate::llm::remote::answer::{AnswerBuilder, AnswerParts};
+use crate::llm::remote::answer::{AnswerBuilder, AnswerParts, ending};
 use crate::llm::remote::request::ModelRequest;
 use crate::llm::remote::tool_calls::ToolCallBuilder;
 
@@ -102,7 +102,7 @@ pub(super) fn read_choices(
     for choice in items(piece, "choices").iter().filter(is_first) {
         answer.has_body = true;
         answer.count(&choice["usage"]);
-        answer.set_finish_reason(text(choice, "finish_reason"));
+        answer.set_finish_reason(ending::native_reason(choice).unwrap_or(text(choice, "finish_reason")));
         read(choice, answer);
     }
     Ok(())

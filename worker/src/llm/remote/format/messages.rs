@@ -100,7 +100,7 @@ impl WireFormat for MessagesFormat {
             "content_block_start" => read_block(&piece["content_block"], &piece["index"], answer),
             "content_block_delta" => read_block(&piece["delta"], &piece["index"], answer),
             "message_delta" => {
-                read_reason(&piece["delta"], answer);
+                answer.set_finish_reason(text(&piece["delta"], "stop_reason"));
                 // The token counts in this event are cumulative, but the counts for the prompt may be missing.
                 let counts = [&answer.first_counts, &piece["usage"]];
                 let counts = counts.into_iter().filter_map(Value::as_object).flatten();
@@ -113,20 +113,13 @@ impl WireFormat for MessagesFormat {
                 for block in items(piece, "content") {
                     read_block(block, &Value::Null, answer);
                 }
-                read_reason(piece, answer);
+                answer.set_finish_reason(text(piece, "stop_reason"));
                 answer.count(&piece["usage"]);
             }
             "" => return Err(RequestFailure::OtherForm),
             _ => {}
         }
         Ok(())
-    }
-}
-
-fn read_reason(message: &Value, answer: &mut AnswerBuilder) {
-    match text(message, "stop_reason") {
-        reason @ "model_context_window_exceeded" => answer.cut_off_by(reason),
-        reason => answer.set_finish_reason(reason),
     }
 }
 

@@ -10,7 +10,7 @@ use super::{JsonFields, WireFormat, items, message_of, relay, set, text};
 use crate::llm::relayed::RawFields;
 use crate::llm::remote::RequestFailure;
 use crate::llm::remote::adaptation::OptionalParameter;
-use crate::llm::remote::answer::{AnswerBuilder, AnswerParts};
+use crate::llm::remote::answer::{AnswerBuilder, AnswerParts, ending};
 use crate::llm::remote::refusal::ServerRefusal;
 use crate::llm::remote::request::ModelRequest;
 
@@ -79,8 +79,8 @@ fn read_response(response: &Value, answer: &mut AnswerBuilder) -> Result<(), Req
     match text(response, "status") {
         "failed" => answer.add_error(ServerRefusal::of(&response["error"]))?,
         "incomplete" => match text(&response["incomplete_details"], "reason") {
-            "content_filter" => answer.set_finish_reason("content_filter"),
-            "max_output_tokens" | "max_tokens" | "" => answer.set_finish_reason("length"),
+            "" => answer.set_finish_reason("length"),
+            reason if ending::is_abnormal(reason) => answer.set_finish_reason(reason),
             other => answer.cut_off_by(other),
         },
         "completed" | "" => {

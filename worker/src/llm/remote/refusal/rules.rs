@@ -70,7 +70,18 @@ pub(super) static RULES: &[RefusalRule] = &[
             "max_tokens was reached",
             GROQ_CUT_OFF,
         ],
-        meaning: RefusalKind::CutOff,
+        meaning: RefusalKind::Ended("length"),
+        ..ANY
+    },
+    RefusalRule {
+        texts: &["token repeat limit reached"],
+        meaning: RefusalKind::Ended("repetition"),
+        ..ANY
+    },
+    RefusalRule {
+        codes: &["tool_use_failed"],
+        texts: &["finished with malformed_", "error parsing tool call: raw="],
+        meaning: RefusalKind::Ended("malformed_function_call"),
         ..ANY
     },
     // These rules must precede the unknown-model rules, which match the same statuses and codes.
@@ -232,6 +243,9 @@ pub(super) static RULES: &[RefusalRule] = &[
             "blocked by content filtering policy",
             "violating our usage policy",
             "your input was flagged",
+            "gemini blocked the",
+            "prohibited_content",
+            "litellm.contentpolicyviolationerror",
         ],
         meaning: RefusalKind::Filtered,
         ..ANY

@@ -54,8 +54,8 @@ async fn outcome(status: u16, body: &str, headers: &[(&str, &str)]) -> (&'static
         Err(CallError::ContextLimit { .. }) => "context limit",
         Err(CallError::Interrupted(SessionInterruption::Failed { .. })) => "failed",
         Err(CallError::Interrupted(SessionInterruption::Outage { .. })) => "outage",
-        Ok(_)
-        | Err(CallError::BudgetReached | CallError::Interrupted(SessionInterruption::Withheld { .. })) => {
+        Ok(_) => "answered",
+        Err(CallError::BudgetReached | CallError::Interrupted(SessionInterruption::Withheld { .. })) => {
             "something else"
         }
     };
@@ -78,7 +78,8 @@ async fn documented_refusals_produce_expected_results() {
             }
             RefusalKind::BeyondRateLimit | RefusalKind::Lasting => ("failed", 1, false),
             RefusalKind::Filtered => ("filtered", 1, false),
-            RefusalKind::CutOff => ("cut off", 1, false),
+            RefusalKind::Ended("length" | "repetition") => ("cut off", 1, false),
+            RefusalKind::Ended(_) => ("answered", 1, false),
             RefusalKind::Throttled => ("failed", 4, true),
             RefusalKind::Passing => ("failed", 3, false),
             // If the request included the parameter, the call is retried once without it.
