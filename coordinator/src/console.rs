@@ -213,6 +213,9 @@ impl<W: Write> RunConsole<W> {
             true => self.line(texts.unjudged),
             false => self.scores(figures),
         }
+        for line in texts.failures.unknown_finishes(&figures.unknown_finish_reasons) {
+            self.line(&format!("  ⚠️ {line}"));
+        }
         for line in texts.answered_by.lines(&figures.answered_by) {
             self.line(&line);
         }

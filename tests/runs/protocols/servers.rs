@@ -127,3 +127,18 @@ fn prefill_is_refused_where_it_cannot_work() {
     }
     assert_eq!(server.calls_n(), 0);
 }
+
+#[test]
+fn provider_failure_is_retried_and_unknown_endings_are_counted() {
+    let place = place();
+    let ending = |(text, reason)| ScriptedResponse::Reply(Reply::text(text).with_finish(reason));
+    let server = ModelServer::in_sequence(
+        [("print(", "network_error"), (RIGHT, "tired"), (RIGHT, "tired")].map(ending),
+    );
+    let ran = run(&place, &server, "--benchmark own --samples 1");
+    assert_eq!(summary(&place)["passed"], 2);
+    assert_eq!(summary(&place)["unknown_finish_reasons"], json!({"tired": 2}));
+    for text in [ran.stdout, file(&place, "REPORT.txt")] {
+        assert_contains(&text, "2 answers ended with the unknown reason `tired`");
+    }
+}

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use roundhouse_core::record::LostCalls;
 use roundhouse_core::run::{ModelAt, RunSpec};
 use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary, RunSummary, RunTimes};
-use roundhouse_proto::{Audit, EvaluationReport, SessionEvent, Usage};
+use roundhouse_proto::{Audit, EvaluationReport, RemarkForm, SessionEvent, Usage};
 use roundhouse_text::number::{percent, ratio};
 
 use crate::files::blobs::BlobReader;
@@ -39,6 +39,8 @@ pub struct RunStatistics {
     pub failures: FailureSummary,
     /// The models that answered, according to their servers.
     pub answered_by: Vec<AnsweringModel>,
+    /// The number of answers for each finish reason that the workers did not know.
+    pub unknown_finish_reasons: BTreeMap<String, u64>,
     /// pass@k for each k, starting at 1.
     pub pass_at: Vec<PassAt>,
     /// Problems without a verdict because of an infrastructure error.
@@ -102,6 +104,7 @@ impl RunStatistics {
             unsupported: BTreeSet::new(),
             failures: FailureSummary::default(),
             answered_by: super::answered_by::of_run(run),
+            unknown_finish_reasons: super::requests::count_remarks(run, RemarkForm::UNKNOWN_FINISH),
             pass_at: pass_at(run),
             errors: count(|outcome| matches!(outcome, ProblemOutcome::Error(_))),
             open: count(|outcome| matches!(outcome, ProblemOutcome::Open)),

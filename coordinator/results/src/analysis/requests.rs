@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use roundhouse_core::views::summary::RunSummary;
-use roundhouse_proto::{ApiFormat, SessionEvent};
+use roundhouse_proto::{ApiFormat, RemarkForm, SessionEvent};
 use serde_json::{Map, Value};
 
 use crate::model::provenance::RequestGroup;
@@ -12,6 +12,8 @@ use crate::model::provenance::RequestGroup;
 /// The maximum number of distinct requests listed. A limit is needed because every problem can have its own stop
 /// sequences or token limit.
 const REQUESTS_MAX: usize = 32;
+/// The maximum number of distinct subjects that are counted for one form of remark.
+const SUBJECTS_MAX: usize = 16;
 
 /// The request parameters of a run's calls, as reported by the workers.
 pub(super) struct RequestSummary {
@@ -111,6 +113,19 @@ impl RequestSummary {
             has_unknown,
         }
     }
+}
+
+/// Counts the calls that have a remark of this form, by its subject.
+pub(super) fn count_remarks(run: &RunSummary, form: RemarkForm) -> BTreeMap<String, u64> {
+    let events = run.problems.iter().flat_map(|problem| &problem.events);
+    let remarks = events.flat_map(|event| run.spec.session.remarks_of(event));
+    let mut counts = BTreeMap::new();
+    for subject in remarks.filter_map(|remark| form.subject_of(remark)) {
+        let has_room = counts.len() < SUBJECTS_MAX || counts.contains_key(subject);
+        let subject = if has_room { subject } else { "…" };
+        *counts.entry(subject.to_owned()).or_default() += 1;
+    }
+    counts
 }
 
 #[cfg(test)]

@@ -58,6 +58,7 @@ impl SummaryDocument {
             unsupported: self.judge.unsupported,
             failures: self.failures,
             answered_by: self.answered_by,
+            unknown_finish_reasons: self.unknown_finish_reasons,
             pass_at: self.pass_at_k,
             errors: self.errors,
             open: self.open,

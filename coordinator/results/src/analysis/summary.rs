@@ -284,6 +284,7 @@ fn summary(
         )),
         pass_at_k: figures.pass_at,
         answered_by: figures.answered_by,
+        unknown_finish_reasons: figures.unknown_finish_reasons,
     }
 }
 

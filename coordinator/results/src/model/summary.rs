@@ -134,6 +134,8 @@ pub struct SummaryDocument {
     /// Present only if a server named its model.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) answered_by: Vec<AnsweringModel>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) unknown_finish_reasons: BTreeMap<String, u64>,
     pub(crate) cost: Option<RunCost>,
     #[serde(skip_deserializing)]
     pub(crate) tiers: BTreeMap<Tier, TierFigures>,

@@ -169,6 +169,9 @@ impl ReportText {
         if let Some(range) = summary.score_range() {
             self.line(&texts.score_range(&range, summary.problems.unwrap_or(summary.total)));
         }
+        for line in texts.failures.unknown_finishes(&summary.unknown_finish_reasons) {
+            self.line(&format!("  ⚠️ {line}"));
+        }
         for line in texts.answered_by.lines(&summary.answered_by) {
             self.line(&line);
         }

@@ -68,7 +68,10 @@ fn totals(lang: ReportLanguage, summary: &SummaryDocument) -> Result<String, Pag
         range => of(&summary.score_range()),
         window => summary.rules().window.as_ref().map(|window| texts.window_of_run(window, summary.problems.unwrap_or(summary.total))),
         unsupported => texts.unsupported(&summary.judge.unsupported),
-        model_warnings => texts.answered_by.warnings(&summary.answered_by),
+        model_warnings => [
+            texts.failures.unknown_finishes(&summary.unknown_finish_reasons),
+            texts.answered_by.warnings(&summary.answered_by),
+        ].concat(),
         model_notes => texts.answered_by.notes(&summary.answered_by),
         unjudged => texts.unjudged,
         about_problems => texts.about_problems(&summary.rules()),

@@ -1,5 +1,7 @@
 //! The messages about why samples failed. Each line gives one message in Chinese and English.
 
+use std::collections::BTreeMap;
+
 use roundhouse_text::line::MESSAGE_CHARS_MAX;
 
 use super::{fill, report_line};
@@ -17,6 +19,7 @@ words! {
         cut_off "回答被截断" "cut off",
         other "题目没有测试" "the problem has no tests",
         warning "{} 个样本 (共 {} 个) 在测试能判断其逻辑之前就已失败, 比例异常, 得分可能偏低。最常见的信息 ({} 个样本, 例如 {}): {}" "{} of {} samples failed before a test could judge their logic. That is unusually many, so the score may be too low. The commonest message ({} sample{s}, such as {}): {}",
+        unknown_finish "{} 个回答以未知原因 `{}` 结束, 按完整回答处理; 如果这表示服务器故障, 则得分偏低" "{} answer{s} ended with the unknown reason `{}` and counted as complete. If it means that the server failed, the score is too low",
         hint "建议: {}" "Likely remedy: {}",
         more_tokens "用 `--max-tokens N` 提高上限 (推理也计入其中); 如果 transcript.jsonl 中的 token 数少于上限, 则应增大服务器的上下文" "raise the limit with `--max-tokens N`, which includes reasoning; if transcript.jsonl shows fewer tokens than the limit, raise the server's context instead",
         larger_context "在服务器上为模型设置更大的上下文" "give the model a larger context at its server",
@@ -33,6 +36,12 @@ words! {
 }
 
 impl FailureTexts {
+    /// Formats a warning for each unknown finish reason.
+    pub fn unknown_finishes(&self, counts: &BTreeMap<String, u64>) -> Vec<String> {
+        let line = |(reason, n)| report_line(&fill(self.unknown_finish, &[&n, &reason]), MESSAGE_CHARS_MAX);
+        counts.iter().map(line).collect()
+    }
+
     /// Formats one line for each cause that occurred.
     pub fn causes(&self, failures: &FailureSummary) -> Vec<String> {
         let line = |(cause, samples): (&FailureCause, &usize)| {
