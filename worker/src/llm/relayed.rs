@@ -21,6 +21,12 @@ pub struct RelayedChat {
     pub fields: String,
 }
 
+impl RelayedChat {
+    pub(super) fn has_tools(&self) -> bool {
+        serde_json::from_str::<RawFields>(&self.fields).is_ok_and(|fields| fields.contains_key("tools"))
+    }
+}
+
 /// Returns a message's text. The content may be a string or a list of parts.
 pub fn content_of(message: &Value) -> String {
     match &message["content"] {

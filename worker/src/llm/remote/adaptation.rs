@@ -25,6 +25,8 @@ pub(super) enum OptionalParameter {
     AdaptiveThinking,
     /// Anthropic's effort parameter. The fallback is a token budget.
     Effort,
+    /// Tools in the Chat Completions API. The fallback is the Responses API.
+    ChatTools,
 }
 
 impl OptionalParameter {
@@ -57,6 +59,7 @@ impl OptionalParameter {
             Self::Stream => "the answer came in one piece: the endpoint cannot stream it",
             Self::ManyStops => "the endpoint takes only four stop sequences; the worker applies the others",
             Self::Stop => "the endpoint takes no stop sequences; the worker applies them",
+            Self::ChatTools => "calls with tools use the API `responses`: the model takes them only there",
             Self::ReasoningSummary => "no summary of the reasoning is requested: the endpoint refuses that",
             Self::AdaptiveThinking | Self::Effort => {
                 "the reasoning effort is sent as a budget of tokens: the model has no adaptive thinking"

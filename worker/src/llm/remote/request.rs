@@ -63,7 +63,13 @@ impl<'a> ModelRequest<'a> {
     }
 
     pub(super) fn api(&self) -> ApiFormat {
-        self.endpoint.api_of(&self.call.kind)
+        let has_tools = || matches!(&self.call.kind, CallKind::Relayed(chat) if chat.has_tools());
+        match self.endpoint.api_of(&self.call.kind) {
+            ApiFormat::Chat if !self.sends(OptionalParameter::ChatTools) && has_tools() => {
+                ApiFormat::Responses
+            }
+            api => api,
+        }
     }
 
     pub(super) fn format(&self) -> &'static dyn WireFormat {

@@ -4,7 +4,7 @@
 
 use roundhouse_proto::ApiFormat;
 
-use super::RefusalKind;
+use super::{OptionalParameter, RefusalKind};
 
 /// A row in the table. A rule matches an error that satisfies all of its conditions.
 #[derive(Debug)]
@@ -85,6 +85,12 @@ pub(super) static RULES: &[RefusalRule] = &[
         ..ANY
     },
     // These rules must precede the unknown-model rules, which match the same statuses and codes.
+    RefusalRule {
+        texts: &["function tools"],
+        about: &["use /v1/responses"],
+        meaning: RefusalKind::Unsupported(OptionalParameter::ChatTools),
+        ..ANY
+    },
     RefusalRule {
         texts: &["v1/responses", "responses api", "responses endpoint"],
         about: &[

@@ -1,6 +1,8 @@
 //! Tests of how the client adapts to an endpoint's unsupported parameters and token limits.
 
 use super::*;
+use crate::llm::CallKind;
+use crate::llm::relayed::RelayedChat;
 
 /// Rejects the commonly unsupported parameters, one per request.
 fn reject_parameters(request: &roundhouse_tests::model_server::Request) -> ScriptedResponse {
@@ -180,4 +182,34 @@ async fn small_context_lowers_max_tokens() {
         called.result
     );
     assert_eq!(tokens_asked_for(&called.server), [4096, 2048, 1024, 512, 256]);
+}
+
+#[tokio::test]
+async fn only_calls_with_tools_move_to_the_responses_api() {
+    use ApiFormat::{Chat, Responses};
+    let server =
+        ModelServer::start(
+            |request| match request.api() == Chat && request.body["tools"].is_array() {
+                true => ScriptedResponse::refusal(400, "", "To use function tools, use /v1/responses."),
+                false => ScriptedResponse::text("yes"),
+            },
+        );
+    let model = model(&server.url(), call_options());
+    let tools = r#"{"tools": [{"type": "function", "function": {"name": "f"}}]}"#;
+    for fields in [tools, tools, "{}"] {
+        let kind = CallKind::Relayed(RelayedChat {
+            messages: vec![json!({"role": "user", "content": "Hi"})],
+            system: None,
+            fields: fields.to_owned(),
+        });
+        let reply = model.call(&ModelCall { kind, ..ask() }).await.unwrap();
+        assert_eq!(
+            (reply.text.as_str(), reply.remarks.len()),
+            ("yes", usize::from(fields == tools))
+        );
+    }
+    let requests = server.requests();
+    assert_eq!(requests[1].body["tools"][0]["name"], "f");
+    let apis = Vec::from_iter(requests.into_iter().map(|request| request.api()));
+    assert_eq!(apis, [Chat, Responses, Responses, Chat]);
 }

@@ -144,6 +144,7 @@ pub(in crate::llm::remote) const DOCUMENTED: &[DocumentedRefusal] = &[
     ("Groq", 400, r#"{"error": {"message": "Failed to call a function.", "type": "invalid_request_error", "code": "tool_use_failed"}}"#, Ended("malformed_function_call")),
     ("Ollama", 500, r#"{"error": {"message": "error parsing tool call: raw='{', err=unexpected end of JSON input"}}"#, Ended("malformed_function_call")),
     ("Ollama", 500, r#"{"error": {"message": "prediction aborted, token repeat limit reached"}}"#, Ended("repetition")),
+    ("OpenAI", 400, r#"{"error": {"message": "Function tools with reasoning_effort are not supported for m in /v1/chat/completions. To use function tools, use /v1/responses or set reasoning_effort to 'none'.", "type": "invalid_request_error", "param": "reasoning_effort", "code": null}}"#, Unsupported(OptionalParameter::ChatTools)),
     ("Alibaba", 400, r#"{"error": {"message": "Input data may contain inappropriate content.", "type": "data_inspection_failed", "param": null, "code": "data_inspection_failed"}}"#, Filtered),
     ("Alibaba", 404, r#"{"error": {"message": "The model `m` does not exist or you do not have access to it.", "type": "invalid_request_error", "param": null, "code": "model_not_found"}}"#, UnknownModel),
     ("Alibaba", 429, r#"{"error": {"message": "Allocated quota exceeded, please increase your quota limit. For details, see: https://help.aliyun.com/zh/model-studio/error-code#token-limit", "type": "insufficient_quota", "param": null, "code": "insufficient_quota"}}"#, Throttled),
