@@ -142,3 +142,23 @@ fn provider_failure_is_retried_and_unknown_endings_are_counted() {
         assert_contains(&text, "2 answers ended with the unknown reason `tired`");
     }
 }
+
+#[test]
+fn prefill_works_with_four_stops_and_a_reasoning_parser() {
+    let place = place();
+    let server = ModelServer::start(|request| match request.stop().len() {
+        4 => ScriptedResponse::Reply(Reply::text("").with_reasoning("print(2)E(").with_finish("length")),
+        _ => ScriptedResponse::refusal(400, "", "body.stop: List should have at most 4 items"),
+    });
+    server.set_models_owned_by("sglang", &["m"]);
+    let prefill = format!(
+        "[protocol.prefill]\ntext = {}\nstop = ['A', 'B', 'C', 'D', 'E']",
+        json!(PREFILL)
+    );
+    write(&place, "own/benchmark.toml", &format!("{MANIFEST}\n{prefill}"));
+    run(&place, &server, "--benchmark own:late --prefill");
+    assert_eq!(
+        (summary(&place)["passed"].as_u64(), departures(&place)),
+        (Some(1), vec![])
+    );
+}

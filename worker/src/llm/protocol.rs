@@ -4,12 +4,14 @@
 //! further ones. vLLM and SGLang take them from the model's `generation_config.json`, and llama.cpp has its own. A
 //! repetition penalty changes the answer even at temperature 0.
 
-use roundhouse_proto::{Failure, FailureClass, FinishReason, Prefill, SessionSettings};
+use roundhouse_proto::{Failure, FailureClass, FinishReason, SessionSettings};
 use serde_json::{Map, Value, json};
 
 use crate::llm::remote::RemoteModel;
 use crate::llm::{CallError, ConversationMessage, LanguageModel, ModelCall, ModelReply, SessionInterruption};
 
+/// The request field that marks a prefilled reply.
+pub(super) const PREFILL_OPTION: &str = "continue_final_message";
 /// The note on an answer from a server that could not be asked for its software.
 const UNRECOGNISED: &str =
     "the server's list of models could not be read, so its default sampling rules stay in effect";
@@ -64,11 +66,10 @@ impl<M: LanguageModel> ProtocolModel<'_, M> {
             .map_err(|why| SessionInterruption::from(Failure::new(FailureClass::Job, why)))?;
         call.messages
             .push(ConversationMessage::assistant(prefill.text.clone()));
-        let options =
-            json!({"continue_final_message": true, "add_generation_prompt": false, "stop": prefill.stop});
+        let options = json!({PREFILL_OPTION: true, "add_generation_prompt": false, "stop": prefill.stop});
         add_options(&mut call, &options);
         let mut reply = self.model.call(&call).await?;
-        reply.text = whole_reply(prefill, &reply.text, reply.finish);
+        complete_reply(&prefill.text, &stop_option(&call), &mut reply);
         Ok(reply)
     }
 }
@@ -106,16 +107,31 @@ fn add_options(call: &mut ModelCall, fields: &Value) {
     call.options = Value::Object(options).to_string();
 }
 
-/// Joins the prefill and its continuation, and closes a code block whose fence a stop sequence has removed.
-fn whole_reply(prefill: &Prefill, continuation: &str, finish: FinishReason) -> String {
-    // llama.cpp repeats the prefill in its answer.
-    let mut text = match continuation.starts_with(prefill.text.trim_end()) {
-        true => continuation.to_owned(),
-        false => format!("{}{continuation}", prefill.text),
-    };
-    let fences = text.lines().filter(|line| line.starts_with("```")).count();
-    if finish == FinishReason::Stop && fences % 2 == 1 {
-        text = format!("{}\n```\n", text.trim_end());
+/// Returns the stop sequences among a call's options, where the user's replace those of the benchmark.
+fn stop_option(call: &ModelCall) -> Vec<String> {
+    let mut options: Value = serde_json::from_str(&call.options).unwrap_or_default();
+    serde_json::from_value(options["stop"].take()).unwrap_or_default()
+}
+
+/// Joins the prefill and its continuation up to the first stop sequence, and closes a code block that is left open.
+fn complete_reply(prefill: &str, stop: &[String], reply: &mut ModelReply) {
+    let text = &mut reply.text;
+    // A reasoning parser that waits for a closing mark takes the whole continuation for reasoning.
+    if let Some(continuation) = reply.reasoning.take_if(|_| text.trim().is_empty()) {
+        *text = continuation;
+        reply.usage.iter_mut().for_each(|usage| usage.reasoning = 0);
     }
-    text
+    // llama.cpp repeats the prefill in its answer.
+    if !text.starts_with(prefill.trim_end()) {
+        text.insert_str(0, prefill);
+    }
+    let start = text.floor_char_boundary(prefill.len());
+    if let Some(end) = stop.iter().filter_map(|stop| text[start..].find(stop)).min() {
+        text.truncate(start + end);
+        reply.finish = FinishReason::Stop;
+    }
+    let fences = text.lines().filter(|line| line.starts_with("```")).count();
+    if reply.finish == FinishReason::Stop && fences % 2 == 1 {
+        *text = format!("{}\n```\n", text.trim_end());
+    }
 }

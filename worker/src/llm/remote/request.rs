@@ -7,10 +7,11 @@ use roundhouse_proto::ApiFormat;
 use roundhouse_proto::wire::PARAMETERS_MAX_BYTES;
 use serde_json::Value;
 
-use super::adaptation::{OptionalParameter, RequestAdaptation};
+use super::adaptation::{FEW_STOPS, OptionalParameter, RequestAdaptation};
 use super::format::{self, JsonFields, WireFormat};
 use super::identity::ExpectedModel;
 use crate::llm::endpoint::Endpoint;
+use crate::llm::protocol::PREFILL_OPTION;
 use crate::llm::relayed::{RawFields, raw};
 use crate::llm::{CallKind, ModelCall};
 
@@ -155,7 +156,19 @@ impl<'a> ModelRequest<'a> {
                 _ => _ = fields.insert(name.clone(), value.clone()),
             }
         }
+        if self.options.contains_key(PREFILL_OPTION) {
+            self.limit_stops(&mut fields);
+        }
         fields
+    }
+
+    /// Removes the stop sequences that the server rejects. This is only for calls whose reply the worker cuts itself.
+    pub(super) fn limit_stops(&self, fields: &mut JsonFields) {
+        match fields.get_mut("stop") {
+            Some(_) if !self.sends(OptionalParameter::Stop) => _ = fields.remove("stop"),
+            Some(Value::Array(stop)) if !self.sends(OptionalParameter::ManyStops) => stop.truncate(FEW_STOPS),
+            _ => {}
+        }
     }
 
     /// Serializes the API and the parameters as a JSON object for the transcript. If the result is too long, the

@@ -6,7 +6,6 @@ use super::chat::{read_choices, write_usage_and_seed};
 use super::{JsonFields, WireFormat, set};
 use crate::llm::CallKind;
 use crate::llm::remote::RequestFailure;
-use crate::llm::remote::adaptation::{FEW_STOPS, OptionalParameter};
 use crate::llm::remote::answer::AnswerBuilder;
 use crate::llm::remote::request::ModelRequest;
 
@@ -30,12 +29,9 @@ impl WireFormat for CompletionsFormat {
     fn write_parameters(&self, request: &ModelRequest<'_>, fields: &mut JsonFields) {
         set(fields, "max_tokens", request.max_tokens);
         write_usage_and_seed(request, fields);
-        let mut stop = request.call.stop().to_vec();
-        if !request.sends(OptionalParameter::ManyStops) {
-            stop.truncate(FEW_STOPS);
-        }
-        if !stop.is_empty() && request.sends(OptionalParameter::Stop) {
-            set(fields, "stop", stop);
+        if !request.call.stop().is_empty() {
+            set(fields, "stop", request.call.stop());
+            request.limit_stops(fields);
         }
     }
 
