@@ -56,6 +56,31 @@ fn base_model_gets_the_tokens_of_its_family() {
 }
 
 #[test]
+fn hidden_end_token_ends_the_answer() {
+    for (owner, field, value) in [
+        ("vllm", "skip_special_tokens", json!(false)),
+        ("llamacpp", "preserved_tokens", json!([" <EOT>", "<EOT>"])),
+    ] {
+        let server = ModelServer::start(move |request| {
+            let end = if request.body[field] == value {
+                " <EOT>"
+            } else {
+                ""
+            };
+            ScriptedResponse::text(format!("{MIDDLE}{end})"))
+        });
+        server.set_models_owned_by(owner, &["m"]);
+        let place = place();
+        run(
+            &place,
+            &server,
+            &format!("{BASE} --infill codellama --temperature none --limit 1"),
+        );
+        assert_eq!(summary(&place)["passed"], 1, "{owner}");
+    }
+}
+
+#[test]
 fn server_gets_the_suffix_as_a_parameter() {
     let (place, server) = (place(), filling(""));
     run(&place, &server, &format!("{BASE} --infill suffix"));

@@ -6,9 +6,10 @@ use super::format::{EventStream, WireFormat, data, invalid, unknown_field};
 use super::{Reply, Request, ScriptedResponse, chat};
 
 const OBJECT: &str = "text_completion";
-/// The fields of OpenAI, and three that vLLM adds.
+/// The fields of OpenAI, and some that vLLM and llama.cpp add.
 const FIELDS: &str = "model prompt best_of echo frequency_penalty logit_bias logprobs max_tokens n presence_penalty seed \
-                      stop stream stream_options suffix temperature top_p user repetition_penalty top_k min_p";
+                      stop stream stream_options suffix temperature top_p user repetition_penalty top_k min_p \
+                      skip_special_tokens spaces_between_special_tokens preserved_tokens";
 const STOPS_MAX: usize = 4;
 
 pub(super) struct Completions;

@@ -1,4 +1,5 @@
-//! The parts of a benchmark's protocol that depend on the server's software: neutral sampling and a prefilled reply.
+//! The parts of a benchmark's protocol that depend on the server's software: neutral sampling, a prefilled reply, and
+//! the end tokens of infilling.
 //!
 //! A benchmark's harness loads the model itself, and applies no sampling rule that it does not name. A server may apply
 //! further ones. vLLM and SGLang take them from the model's `generation_config.json`, and llama.cpp has its own. A
@@ -28,7 +29,7 @@ pub struct ProtocolModel<'a, M> {
 
 impl<M: LanguageModel> LanguageModel for ProtocolModel<'_, M> {
     async fn call(&self, call: &ModelCall) -> Result<ModelReply, CallError> {
-        if !self.settings.neutral_sampling && self.settings.prefill.is_none() {
+        if !self.settings.neutral_sampling && self.settings.prefill.is_none() && !self.has_end_tokens(call) {
             return self.model.call(call).await;
         }
         let owner = self.server.owner(&call.model).await;
@@ -51,6 +52,11 @@ impl<M: LanguageModel> LanguageModel for ProtocolModel<'_, M> {
 }
 
 impl<M: LanguageModel> ProtocolModel<'_, M> {
+    /// Whether the call fills a gap, and so must stop at special tokens.
+    fn has_end_tokens(&self, call: &ModelCall) -> bool {
+        self.settings.has_gaps && !call.stop().is_empty()
+    }
+
     async fn call_as(&self, call: &ModelCall, owner: Option<&str>) -> Result<ModelReply, CallError> {
         let mut call = call.clone();
         if let Some(neutral) = owner
@@ -58,6 +64,18 @@ impl<M: LanguageModel> ProtocolModel<'_, M> {
             .filter(|_| self.settings.neutral_sampling)
         {
             add_options(&mut call, &neutral);
+        }
+        // These servers drop special tokens before they look for stop sequences.
+        let visible_tokens = match owner.filter(|_| self.has_end_tokens(&call)) {
+            Some("vllm") => {
+                Some(json!({"skip_special_tokens": false, "spaces_between_special_tokens": false}))
+            }
+            Some("sglang") => Some(json!({"skip_special_tokens": false})),
+            Some("llamacpp") => Some(json!({"preserved_tokens": call.stop()})),
+            _ => None,
+        };
+        if let Some(options) = visible_tokens {
+            add_options(&mut call, &options);
         }
         let Some(prefill) = &self.settings.prefill else {
             return self.model.call(&call).await;
