@@ -7,6 +7,8 @@ pub struct RemarkForm(&'static str, &'static str);
 impl RemarkForm {
     /// The subject is a finish reason that the worker does not know.
     pub const UNKNOWN_FINISH: Self = Self("the answer ended with `", "`, taken as `stop`");
+    /// The subject is a parameter that was sent, but had no effect.
+    pub const IGNORED_PARAMETER: Self = Self("`", "` has no effect: the vendor ignores it for this model");
 
     /// Writes the remark about `subject`.
     pub fn about(self, subject: &str) -> String {

@@ -1,4 +1,4 @@
-//! Tests of what a protocol asks of the servers that load open models: neutral sampling, and a prefilled reply.
+//! Tests of what depends on the server: sampling, a prefilled reply, and how an answer ends.
 
 use std::sync::OnceLock;
 
@@ -161,4 +161,21 @@ fn prefill_works_with_four_stops_and_a_reasoning_parser() {
         (summary(&place)["passed"].as_u64(), departures(&place)),
         (Some(1), vec![])
     );
+}
+
+#[test]
+fn ignored_sampling_is_a_departure() {
+    let (place, server) = (
+        super::place(),
+        ModelServer::start(|_| ScriptedResponse::text(RIGHT)),
+    );
+    let command = format!(
+        "run --benchmark own:late --model gemini-3.8-flash --base-url {}",
+        server.url()
+    );
+    assert_contains(
+        &run_coordinator(&place, 0, &command).stderr,
+        "`temperature` has no effect",
+    );
+    assert_eq!(departures(&place), ["temperature none 0.3", "top-p none 0.9"]);
 }

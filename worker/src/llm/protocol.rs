@@ -29,6 +29,14 @@ pub struct ProtocolModel<'a, M> {
 
 impl<M: LanguageModel> LanguageModel for ProtocolModel<'_, M> {
     async fn call(&self, call: &ModelCall) -> Result<ModelReply, CallError> {
+        let mut reply = self.call_by_protocol(call).await?;
+        self.server.note_ignored_parameters(&call.model, &mut reply);
+        Ok(reply)
+    }
+}
+
+impl<M: LanguageModel> ProtocolModel<'_, M> {
+    async fn call_by_protocol(&self, call: &ModelCall) -> Result<ModelReply, CallError> {
         if !self.settings.neutral_sampling && self.settings.prefill.is_none() && !self.has_end_tokens(call) {
             return self.model.call(call).await;
         }
@@ -49,9 +57,7 @@ impl<M: LanguageModel> LanguageModel for ProtocolModel<'_, M> {
         }
         Ok(reply)
     }
-}
 
-impl<M: LanguageModel> ProtocolModel<'_, M> {
     /// Whether the call fills a gap, and so must stop at special tokens.
     fn has_end_tokens(&self, call: &ModelCall) -> bool {
         self.settings.has_gaps && !call.stop().is_empty()

@@ -38,6 +38,7 @@ mod exchange;
 mod fault;
 mod format;
 mod identity;
+mod ignored;
 mod prompt_loss;
 mod refusal;
 mod request;

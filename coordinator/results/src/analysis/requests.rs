@@ -23,7 +23,7 @@ pub(super) struct RequestSummary {
     pub(super) listed: Vec<RequestGroup>,
     /// The number of calls in groups that are not listed.
     pub(super) calls_left_out: u64,
-    /// The run's sampling parameters that some call left out or lowered, because the endpoint rejected them.
+    /// The run's sampling parameters that some call left out or lowered, or that the vendor ignored.
     pub(super) changed: BTreeSet<String>,
     /// Whether the parameters of some call are unknown, as those of an older worker's calls are.
     pub(super) has_unknown: bool,
@@ -95,6 +95,7 @@ impl RequestSummary {
             request.calls += calls;
             seeds.extend(seed);
         }
+        changed.extend(count_remarks(run, RemarkForm::IGNORED_PARAMETER).into_keys());
         let with_seeds = |(mut request, mut seeds): (RequestGroup, BTreeSet<u64>)| {
             if let Some(first) = seeds.pop_first() {
                 request.parameters.insert("seed".to_owned(), first.into());

@@ -213,3 +213,28 @@ async fn only_calls_with_tools_move_to_the_responses_api() {
     let apis = Vec::from_iter(requests.into_iter().map(|request| request.api()));
     assert_eq!(apis, [Chat, Responses, Responses, Chat]);
 }
+
+#[tokio::test]
+async fn ignored_temperature_is_noted_only_where_the_vendor_says_so() {
+    let (own, deepseek) = ("http://127.0.0.1/v1", "https://api.deepseek.com/v1");
+    for (url, name, reasoning, is_ignored) in [
+        (own, "gemini-3.6-flash", None, true),
+        (own, "google/gemini-3.5-flash-lite", None, true),
+        (own, "models/gemini-4-neon", None, true),
+        (own, "gemini-3.5-flash", None, false),
+        (own, "gemini-3-flash-preview", None, false),
+        (own, "qwen3-gemini-4-distill", None, false),
+        (own, "deepseek-chat", Some("hm"), false),
+        (deepseek, "deepseek-chat", Some("hm"), true),
+        (deepseek, "deepseek-chat", None, false),
+    ] {
+        let mut reply = ModelReply {
+            reasoning: reasoning.map(str::to_owned),
+            parameters: r#"{"temperature": 0.0}"#.to_owned(),
+            ..reply("yes")
+        };
+        // This sends no request.
+        model(url, call_options()).note_ignored_parameters(name, &mut reply);
+        assert_eq!(reply.remarks.len(), usize::from(is_ignored), "{name} at {url}");
+    }
+}
