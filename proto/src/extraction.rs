@@ -38,7 +38,7 @@ impl ExtractionVersion {
     /// earlier program.
     pub const THIRD: Self = Self(3);
     /// The version of new runs.
-    pub const CURRENT: Self = Self(4);
+    pub const CURRENT: Self = Self(5);
 }
 
 impl Default for ExtractionVersion {

@@ -49,6 +49,8 @@ fn replies_of_model_families_yield_their_answer() {
         "R<|end|><|start|>assistant<|channel|>final<|message|>A<|return|>",
         "analysisRassistantfinalA",
         "commentaryRassistantfinalA",
+        "R<ctrl2>A<ctrl100>",
+        "<ctrl0><ctrl1>R<ctrl2>A",
         "[THINK]R[/THINK]A</s>",
         "<mm:think>R</mm:think>A[e~[",
         "<seed:think>R</seed:think>A<seed:eos>",
@@ -195,6 +197,10 @@ fn older_version_keeps_its_marks() {
         assert_eq!(without_thinking(reply, second).text, answer);
     }
     assert_eq!(of_completion("a</s>", second).text, "a</s>");
+    assert_eq!(
+        without_thinking("a<ctrl2>b", ExtractionVersion(4)).text,
+        "a<ctrl2>b"
+    );
 }
 
 #[test]
