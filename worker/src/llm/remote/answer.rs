@@ -171,6 +171,17 @@ impl AnswerBuilder {
     /// # Errors
     /// Fails if the chunk cannot be parsed, is an error message, or makes the answer too long.
     pub(super) fn add_chunk(&mut self, format: &dyn WireFormat, json: &str) -> Result<(), RequestFailure> {
+        // The first chunks are read in full, until one has named the model.
+        if self.model.is_empty() || format.read_token(json, self).is_none() {
+            self.read_chunk(format, json)?;
+        }
+        match self.parts.len().max(self.items.1) + self.tool_calls.bytes > ANSWER_BYTES_MAX {
+            true => Err(RequestFailure::TooLong),
+            false => Ok(()),
+        }
+    }
+
+    fn read_chunk(&mut self, format: &dyn WireFormat, json: &str) -> Result<(), RequestFailure> {
         let piece = serde_json::from_str(json).map(Value::Object);
         let piece = piece.map_err(|error| RequestFailure::Unreadable {
             // Omit the parser's message, which may quote the answer.
@@ -192,11 +203,7 @@ impl AnswerBuilder {
             self.model
                 .extend(objects.iter().find_map(|object| object["model"].as_str()));
         }
-        format.read(&piece, self)?;
-        match self.parts.len().max(self.items.1) + self.tool_calls.bytes > ANSWER_BYTES_MAX {
-            true => Err(RequestFailure::TooLong),
-            false => Ok(()),
-        }
+        format.read(&piece, self)
     }
 
     /// Builds the answer after the stream or body has ended normally.
@@ -298,7 +305,10 @@ fn has_code_block(text: &str) -> bool {
 /// case, all tokens outside the prompt are treated as output. `prompt_tokens` includes tokens read from or written to a
 /// cache, but Anthropic's `input_tokens` does not.
 fn usage(value: &Value) -> Option<Usage> {
-    let count = |path: &str| value.pointer(path)?.as_u64().filter(|n| *n <= TOKENS_MAX);
+    value.as_object()?;
+    // Some servers count in every chunk, and `Value::pointer` would allocate for each step.
+    let at = |path: &str| path[1..].split('/').try_fold(value, |value, key| value.get(key));
+    let count = |path: &str| at(path)?.as_u64().filter(|n| *n <= TOKENS_MAX);
     let first = |paths: &[&str]| paths.iter().find_map(|path| count(path));
     let cache_write = first(&[
         "/prompt_tokens_details/cache_write_tokens",

@@ -57,6 +57,11 @@ pub(super) trait WireFormat: Sync {
     /// # Errors
     /// Fails if `piece` reports an error or does not match this API's format.
     fn read(&self, piece: &Value, answer: &mut AnswerBuilder) -> Result<(), RequestFailure>;
+
+    /// A faster [`Self::read`] for an event that only adds text. Returns `None`, without effect, for any other event.
+    fn read_token(&self, _json: &str, _answer: &mut AnswerBuilder) -> Option<()> {
+        None
+    }
 }
 
 /// Returns the wire format of `api`.

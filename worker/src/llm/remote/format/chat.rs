@@ -3,6 +3,7 @@
 //! Nearly every server supports this API, but servers differ in where they put usage and reasoning.
 
 use roundhouse_runtime::endpoint::DEEPSEEK_ENDPOINT;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{JsonFields, WireFormat, items, message_of, set, text};
@@ -71,6 +72,53 @@ impl WireFormat for ChatFormat {
             }
         })
     }
+
+    fn read_token(&self, json: &str, answer: &mut AnswerBuilder) -> Option<()> {
+        let [choice] = serde_json::from_str::<TokenEvent>(json).ok()?.choices;
+        let delta = choice.delta.filter(|_| choice.index == 0)?;
+        let parts = AnswerParts {
+            text: delta.content.unwrap_or_default(),
+            reasoning: delta.reasoning_content.or(delta.reasoning).unwrap_or_default(),
+            refusal: String::new(),
+        };
+        answer.has_body = true;
+        answer.has_deltas |= !parts.is_empty();
+        answer.parts.append(&parts);
+        Some(())
+    }
+}
+
+/// An event that only adds text. Every other field that has a meaning is listed with the type `()`, so that parsing
+/// fails unless it is null or missing.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct TokenEvent {
+    choices: [TokenChoice; 1],
+    usage: (),
+    error: (),
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct TokenChoice {
+    index: u64,
+    delta: Option<TokenDelta>,
+    finish_reason: (),
+    native_finish_reason: (),
+    provider_specific_fields: (),
+    message: (),
+    usage: (),
+    error: (),
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct TokenDelta {
+    content: Option<String>,
+    reasoning_content: Option<String>,
+    reasoning: Option<String>,
+    refusal: (),
+    tool_calls: (),
 }
 
 fn is_deepseek(endpoint: &Endpoint) -> bool {

@@ -384,3 +384,43 @@ fn unfinished_or_wrongly_formatted_response_fails() {
         assert_eq!(answer(api, &chat), Err(RequestFailure::OtherForm), "{api}");
     }
 }
+
+#[test]
+fn only_plain_tokens_take_the_fast_path() {
+    let read = |event: &Value| {
+        let [mut fast, mut full] = [(); 2].map(|()| AnswerBuilder::default());
+        let is_fast = of(ApiFormat::Chat)
+            .read_token(&event.to_string(), &mut fast)
+            .is_some();
+        if is_fast {
+            of(ApiFormat::Chat).read(event, &mut full).unwrap();
+        }
+        assert_eq!(format!("{fast:?}"), format!("{full:?}"), "{event}");
+        is_fast
+    };
+    for delta in [
+        json!({}),
+        json!({"role": "assistant", "content": "é\n", "reasoning": "a"}),
+        json!({"content": null, "reasoning_content": "a", "reasoning": "b", "tool_calls": null}),
+    ] {
+        assert!(read(
+            &json!({"id": "a", "choices": [{"delta": delta}], "usage": null})
+        ));
+    }
+    for (place, fields) in [
+        ("", "choices usage error"),
+        ("/choices/0", "index delta message usage error"),
+        (
+            "/choices/0",
+            "finish_reason native_finish_reason provider_specific_fields",
+        ),
+        ("/choices/0/delta", "content refusal tool_calls"),
+    ] {
+        for field in fields.split(' ') {
+            let mut event = json!({"choices": [{"delta": {"content": "a"}}]});
+            event.pointer_mut(place).unwrap()[field] = 1.into();
+            assert!(!read(&event), "{event}");
+        }
+    }
+    assert!(!read(&json!({"detail": "failed"})));
+}
