@@ -34,6 +34,7 @@ mod adaptation;
 mod answer;
 mod calls;
 mod check;
+mod events;
 mod exchange;
 mod fault;
 mod format;

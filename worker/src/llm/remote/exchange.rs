@@ -3,9 +3,6 @@
 use std::error::Error as _;
 use std::time::{Duration, SystemTime};
 
-use bytes::{Buf, Bytes};
-use eventsource_stream::{EventStreamError, Eventsource};
-use futures_util::{Stream, StreamExt, stream};
 use reqwest::header::{CONTENT_TYPE, HeaderMap};
 use reqwest::{Client, Response};
 use roundhouse_proto::link::OutputVisibility;
@@ -14,6 +11,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::RequestFailure;
 use super::answer::{ANSWER_BYTES_MAX, AnswerBuilder, AnswerParts, ServerAnswer};
+use super::events::EventReader;
 use super::format::WireFormat;
 use super::refusal::{RefusalKind, ServerRefusal};
 use super::request::{DeliveryMode, ModelRequest};
@@ -21,12 +19,6 @@ use super::visibility::HiddenOutput;
 use crate::llm::progress::AnswerProgress;
 use crate::llm::retry::parse_retry_after;
 
-/// The maximum size of one stream event in bytes, including any comments before it.
-const EVENT_BYTES_MAX: usize = 4 << 20;
-/// The byte order mark that some servers send first.
-const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
-/// The maximum size of a stream in bytes. The stream's framing overhead is many times larger than the answer itself.
-const STREAM_BYTES_MAX: usize = 512 << 20;
 /// The maximum body size of a non-streamed answer in bytes, including framing and escapes.
 const WHOLE_BYTES_MAX: usize = 2 * ANSWER_BYTES_MAX;
 /// The maximum number of bytes to read from an error response.
@@ -222,7 +214,7 @@ impl ChunkDeadline {
     }
 }
 
-fn broken(error: reqwest::Error) -> RequestFailure {
+pub(super) fn broken(error: reqwest::Error) -> RequestFailure {
     RequestFailure::Broken { why: chain(error) }
 }
 
@@ -235,29 +227,17 @@ async fn streamed(
     progress: &AnswerProgress,
 ) -> Result<ServerAnswer, RequestFailure> {
     let (format, hidden, mut bytes) = (request.format(), HiddenOutput::of(request), 0);
-    let events = chunks(response).eventsource();
-    let mut events = std::pin::pin!(events);
+    let mut events = EventReader::new(response);
     let mut gathered = AnswerBuilder::default();
     loop {
-        let event = match wait.over(events.next()).await? {
+        let event = match wait.over(events.next()).await?? {
             // The answer is complete, and only the final event is missing.
             None if gathered.has_reason() => return gathered.end(DeliveryMode::Stream),
             None => return Err(RequestFailure::Truncated),
-            Some(Err(EventStreamError::Transport(fault))) => return Err(fault),
-            Some(Err(EventStreamError::Utf8(_))) => {
-                return Err(RequestFailure::unreadable("it is not UTF-8"));
-            }
-            Some(Err(EventStreamError::Parser(_))) => {
-                return Err(RequestFailure::unreadable("it is not an event stream"));
-            }
-            Some(Ok(event)) => event,
+            Some(event) => event,
         };
-        if event.data.trim().is_empty() {
-            // An empty event only keeps the connection alive.
-            continue;
-        }
         match event.data.trim() {
-            error if event.event == "error" => {
+            error if event.is_error => {
                 let error = serde_json::from_str(error).unwrap_or_else(|_| Value::from(error));
                 gathered.add_error(ServerRefusal::of(&error))?;
             }
@@ -279,72 +259,4 @@ async fn streamed(
             progress.advance(wait.by, visibility);
         }
     }
-}
-
-/// Yields the bytes of a response until the first error. At EOF, appends a blank line to terminate the last event,
-/// because some servers omit that line.
-fn chunks(response: Response) -> impl Stream<Item = Result<Bytes, RequestFailure>> {
-    struct StreamState {
-        response: Response,
-        bytes_n: usize,
-        event_bytes: usize,
-        /// Whether the current line is empty so far.
-        line_is_blank: bool,
-        is_over: bool,
-    }
-    let state = StreamState {
-        response,
-        bytes_n: 0,
-        event_bytes: 0,
-        line_is_blank: true,
-        is_over: false,
-    };
-    let bytes = stream::unfold(state, |mut state| async move {
-        if state.is_over {
-            return None;
-        }
-        let chunk = match state.response.chunk().await {
-            Err(error) => Err(broken(error)),
-            Ok(None) => {
-                state.is_over = true;
-                Ok(Bytes::from_static(b"\n\n"))
-            }
-            Ok(Some(mut chunk)) => {
-                if state.bytes_n == 0 {
-                    while chunk.len() < UTF8_MARK.len() && UTF8_MARK.starts_with(&chunk) {
-                        let Ok(Some(more)) = state.response.chunk().await else {
-                            break;
-                        };
-                        chunk = [chunk, more].concat().into();
-                    }
-                    while chunk.starts_with(UTF8_MARK) {
-                        chunk.advance(UTF8_MARK.len());
-                    }
-                }
-                state.bytes_n += chunk.len();
-                for line in chunk.split_inclusive(|byte| *byte == b'\n') {
-                    state.event_bytes += line.len();
-                    if state.event_bytes > EVENT_BYTES_MAX {
-                        break;
-                    }
-                    state.line_is_blank &= line.iter().all(|byte| matches!(byte, b'\r' | b'\n'));
-                    if line.ends_with(b"\n") {
-                        if state.line_is_blank {
-                            state.event_bytes = 0;
-                        }
-                        state.line_is_blank = true;
-                    }
-                }
-                if state.bytes_n > STREAM_BYTES_MAX || state.event_bytes > EVENT_BYTES_MAX {
-                    Err(RequestFailure::TooLong)
-                } else {
-                    Ok(chunk)
-                }
-            }
-        };
-        state.is_over |= chunk.is_err();
-        Some((chunk, state))
-    });
-    // Prepend a newline, because the event parser panics on a byte order mark at the very start of a stream.
-    stream::once(async { Ok(Bytes::from_static(b"\n")) }).chain(bytes)
 }
