@@ -32,8 +32,7 @@ pub(super) enum HiddenOutput {
 
 impl HiddenOutput {
     pub(super) fn of(request: &ModelRequest<'_>) -> Self {
-        let has_tools =
-            matches!(&request.call.kind, CallKind::Relayed(chat) if chat.fields.contains("\"tools\""));
+        let has_tools = matches!(&request.call.kind, CallKind::Relayed(chat) if chat.has_tools());
         match request.api() {
             _ if has_tools || !request.is_stream() => Self::Anywhere,
             ApiFormat::Responses | ApiFormat::Messages => Self::BeforeText,
