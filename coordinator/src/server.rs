@@ -14,6 +14,7 @@ pub mod watchers;
 
 mod listener;
 pub(crate) mod recovery;
+mod samples;
 mod state;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,7 +37,7 @@ use roundhouse_runtime::rpc::blobs_server::BlobsServer;
 use roundhouse_runtime::rpc::control_server::ControlServer;
 use roundhouse_runtime::rpc::link_server::LinkServer;
 use tokio::net::TcpListener;
-use tokio::sync::{Mutex, mpsc, watch};
+use tokio::sync::{Mutex, OnceCell, mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::service::Routes;
@@ -260,13 +261,20 @@ impl CoordinatorServer {
     /// # Errors
     /// Fails if the state was created by `coordinator run`, or if a thread cannot be created.
     pub async fn start_for_many(
-        state: PersistentState<impl ServerStore>,
+        mut state: PersistentState<impl ServerStore>,
         setting: ServerSettings,
     ) -> anyhow::Result<Self> {
         let registry = RunRegistry::open(&state.data_dir)?.shared_through(state.store.shared());
         let mut without_files = BTreeSet::from_iter(registry.move_to(&setting.output_dir)?);
         if state.store.shared().is_some() {
             without_files.extend(recovery::possibly_outdated(&state.stored, &registry));
+        }
+        for record in &mut state.stored.runs {
+            if without_files.contains(&record.run) && record.totals.take().is_some() {
+                let samples = state.store.reader().samples_of(record.run)?;
+                state.stored.jobs.extend(samples.jobs);
+                state.stored.sessions.extend(samples.sessions);
+            }
         }
         let (mut without_files, open) = (Vec::from_iter(without_files), state.stored.open_runs());
         without_files.sort_by_key(|run| !open.contains(run));
@@ -293,6 +301,11 @@ impl CoordinatorServer {
             for run in without_files {
                 events.send(Event::FilesMissing { run }).await;
             }
+            let sources = events.query(|core, _| core.awaited_sources()).await;
+            for run in sources.unwrap_or_default() {
+                // The loader logs a failure.
+                let _ = events.load(run).await;
+            }
             for run in runs.deleting {
                 if let Err(status) = finish_deletion(&events, &registry, run).await {
                     tracing::error!(%run, %status, "a deleted run is not completely removed yet");
@@ -311,7 +324,14 @@ impl CoordinatorServer {
         let blobs = state.blobs;
         state.store.announce(&plan.url.to_string());
         let registry = Arc::new(plan.registry);
-        let channels = DriverChannels::default();
+        let mut channels = DriverChannels::default();
+        let reader = Arc::new(parking_lot::Mutex::new(state.store.reader()));
+        let unloaded = state.stored.runs.iter().filter(|record| record.totals.is_some());
+        channels.events.loader = Some(Arc::new(samples::SampleLoader {
+            runs: unloaded.map(|it| (it.run, (it.spec, OnceCell::new()))).collect(),
+            reader: Arc::clone(&reader),
+            blobs: blobs.clone(),
+        }));
         let (progress_in, progress) = mpsc::channel(PROGRESS_MAX);
         let links = WorkerLinks::default();
         let watchers = RunWatchers::default();
@@ -347,7 +367,7 @@ impl CoordinatorServer {
             state.store,
             move || {
                 partial_uploads.make_room();
-                reopen()
+                reopen().inspect(|store| *reader.lock() = store.reader())
             },
             move |releases| executor.execute(releases),
         )
@@ -358,6 +378,9 @@ impl CoordinatorServer {
         let mut first = Effects::default();
         let mut core = Coordinator::start(plan.timing, state.stored, &specs, clock.now(), &mut first);
         core.limit_calls(plan.limits);
+        if plan.output_dir.is_some() {
+            core.keep_totals(clock.now(), &mut first);
+        }
         if is_batched {
             core.fill_slots();
         }

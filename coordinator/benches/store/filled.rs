@@ -161,6 +161,7 @@ fn run_record(spec: Digest) -> RunRecord {
         defers_judging: false,
         awaits_source: false,
         continued_group: None,
+        totals: None,
         owner: None,
         run: RUN,
         spec,

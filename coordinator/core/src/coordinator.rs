@@ -113,6 +113,8 @@ pub struct Coordinator {
     /// The operator's limits on the calls to each model.
     pub(crate) fleet_limits: CallLimits,
     pub(crate) pending_files: PendingFiles,
+    /// See [`Self::keep_totals`].
+    pub(crate) keeps_totals: bool,
     /// Time of the last tick.
     pub(crate) ticked_ms: u64,
     /// Whether the last tick was late.
@@ -273,7 +275,8 @@ impl Coordinator {
             }
             Event::LinkLost { link } => self.remove_worker(now, link, RemovalReason::Lost, effects),
             Event::FilesMissing { run } => self.write_all_files(run, effects),
-            Event::FileWritten(pending) => self.file_written(pending, effects),
+            Event::FileWritten(pending) => self.file_written(now, pending, effects),
+            Event::SamplesLoaded { spec, stored } => self.samples_loaded(now, spec, stored),
             Event::Ticked => self.ticked(now, effects),
         }
         self.send_shares(effects);

@@ -9,7 +9,7 @@ use roundhouse_proto::{Digest, RunId, WorkerId};
 
 use crate::limits::pricing::RunBudget;
 use crate::owner::Owner;
-use crate::record::{PendingFile, UserPause};
+use crate::record::{PendingFile, StoredRecords, UserPause};
 use crate::run::RunSpec;
 
 /// Identifies one connection from a worker. A worker that reconnects gets a new id.
@@ -88,6 +88,11 @@ pub enum Event {
     FilesMissing { run: RunId },
     /// Files were written to the run directory.
     FileWritten(PendingFile),
+    /// The whole specification, the jobs and the sessions of a finished run were read. Ignored if they are in memory.
+    SamplesLoaded {
+        spec: Arc<RunSpec>,
+        stored: StoredRecords,
+    },
     /// Time has passed.
     Ticked,
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use roundhouse_proto::{
-    Audit, Digest, Failure, GenerationOutcome, JobId, LeaseId, Payload, RunId, SessionEvent, WorkerId,
+    Audit, Digest, Failure, GenerationOutcome, JobId, LeaseId, Payload, RunId, SessionEvent, Usage, WorkerId,
     is_default,
 };
 use serde::{Deserialize, Serialize};
@@ -91,6 +91,29 @@ pub struct RunRecord {
     /// The budget group of the earlier run that this run adds to. It replaces the group of this run's owner.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub continued_group: Option<BudgetGroup>,
+    /// The totals of a run that has ended. They may be outdated while the run has pending files. Older releases ignore
+    /// them, and drop them when they reopen the run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub totals: Option<Box<RunTotals>>,
+}
+
+/// What a run's status and budget need from its samples. No report is ever made from these numbers.
+#[expect(missing_docs, reason = "`RunView` and `Spending` describe the fields")]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RunTotals {
+    pub problems_n: usize,
+    pub passed_n: u32,
+    pub failed_n: u32,
+    pub errors_n: u32,
+    pub generated_n: u32,
+    pub usage: Usage,
+    pub calls_n: u32,
+    pub calls_unaccounted_n: u32,
+    pub lost: LostCalls,
+    pub spent_tokens: u64,
+    pub spent_micros: u64,
+    pub active_ms: u64,
+    pub generation_ms: Option<u64>,
 }
 
 /// Identifies the runs that share a budget.

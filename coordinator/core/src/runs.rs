@@ -13,3 +13,4 @@ pub(crate) mod shared_budget;
 mod sources;
 pub(crate) mod stalls;
 pub(crate) mod submit;
+mod totals;

@@ -197,7 +197,7 @@ async fn serve(args: &StartArgs) -> anyhow::Result<ExitCode> {
     let (listener, bound) = address::listen(&args.listen).await?;
     let state = match standby {
         Some(standby) => StartingState::Shared(standby),
-        None => StartingState::Embedded(Box::new(PersistentState::open(&args.data_dir)?)),
+        None => StartingState::Embedded(Box::new(PersistentState::open_for_many(&args.data_dir)?)),
     };
     std::fs::create_dir_all(&output_dir).map_err(|error| {
         anyhow!(

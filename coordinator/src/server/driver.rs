@@ -261,6 +261,8 @@ type ImmediateQuery = Box<dyn FnOnce(&Coordinator, EventTime) + Send>;
 pub struct DriverHandle {
     requests: mpsc::Sender<DriverRequest>,
     looks: mpsc::Sender<ImmediateQuery>,
+    /// Set if the core started without the samples of finished runs.
+    pub(super) loader: Option<Arc<super::samples::SampleLoader>>,
 }
 
 impl DriverHandle {
@@ -337,7 +339,11 @@ impl Default for DriverChannels {
         let (looks, looks_out) = mpsc::channel(LOOKS_MAX);
         let (written, written_out) = mpsc::channel(WRITTEN_MAX);
         Self {
-            events: DriverHandle { requests, looks },
+            events: DriverHandle {
+                requests,
+                looks,
+                loader: None,
+            },
             written,
             requests_out,
             looks_out,

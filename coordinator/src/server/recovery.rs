@@ -9,7 +9,7 @@ use roundhouse_core::record::{RunRecord, StoredRecords};
 use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::status::RunView;
 use roundhouse_core::{Coordinator, CoordinatorTimeouts, Effects, Event};
-use roundhouse_proto::{Digest, RunId, is_default};
+use roundhouse_proto::{RunId, is_default};
 
 use super::PersistentState;
 use crate::server::driver::CoreClock;
@@ -69,14 +69,18 @@ impl StoredRuns {
                 registry.mark_unreadable(record.run, reason);
                 continue;
             }
-            if let Some(spec) = read_spec(state, registry, record.run, &record.spec)? {
+            let spec = match record.totals {
+                Some(_) => state.settings(&record.spec),
+                None => state.spec(&record.spec),
+            };
+            if let Some(spec) = if_readable(spec, registry, record.run)? {
                 runs.specs.insert(record.run, spec);
             }
         }
         for entry in entries {
             if entry.deleting.is_none()
                 && !stored.contains(&entry.run)
-                && let Some(spec) = read_spec(state, registry, entry.run, &entry.spec)?
+                && let Some(spec) = if_readable(state.spec(&entry.spec), registry, entry.run)?
             {
                 let (spec_blob, owner) = (entry.spec, entry.owner.clone());
                 runs.unstored.push(Event::Submitted {
@@ -90,14 +94,13 @@ impl StoredRuns {
     }
 }
 
-/// Reads a run's specification. If it is damaged, marks the run as unreadable in the registry and returns `None`.
-fn read_spec(
-    state: &PersistentState<impl RecordStore>,
+/// Returns a run's specification. If it is damaged, marks the run as unreadable in the registry and returns `None`.
+fn if_readable(
+    spec: anyhow::Result<RunSpec>,
     registry: &RunRegistry,
     run: RunId,
-    blob: &Digest,
 ) -> anyhow::Result<Option<Arc<RunSpec>>> {
-    match state.spec(blob) {
+    match spec {
         Ok(spec) => Ok(Some(Arc::new(spec))),
         Err(error) if error.chain().any(<dyn std::error::Error>::is::<StoreError>) => Err(error),
         Err(error) => {
@@ -121,10 +124,9 @@ pub(super) fn possibly_outdated(stored: &StoredRecords, registry: &RunRegistry) 
             .ok()?;
         Some(jiff::Timestamp::try_from(written).ok()?.as_microsecond() >= record.finished?.unix_us)
     };
-    let outdated = stored
-        .runs
-        .iter()
-        .filter(|record| is_complete(record) != Some(true));
+    let outdated = stored.runs.iter().filter(|record| {
+        is_complete(record) != Some(true) || record.totals.iter().any(|it| it.lost.calls > 0)
+    });
     let late = stored.jobs.iter().filter(|job| !is_default(&job.history.lost));
     outdated
         .map(|record| record.run)

@@ -281,6 +281,10 @@ impl LinkService {
             self.ping(link, seq).await;
             return Ok(None);
         }
+        if let WorkerMsg::Session { job, .. } = &msg {
+            // A late answer adds to a finished run's cost. If that run is unreadable, the call stays unaccounted for.
+            let _ = self.events.load(job.run).await;
+        }
         self.store_large_values_with_retry(link, msg).await.map(Some)
     }
 

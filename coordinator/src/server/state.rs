@@ -11,7 +11,7 @@ use roundhouse_core::{Coordinator, CoordinatorTimeouts, Effects, EventTime};
 use roundhouse_proto::{Digest, RunId};
 use roundhouse_storage::blobs::BlobStore;
 use roundhouse_storage::data_dir::STATE_DIR;
-use roundhouse_storage::store::{PostgresStore, RecordStore, SledStore, StoreError};
+use roundhouse_storage::store::{PostgresStore, RecordReader, RecordStore, SledStore, StoreError};
 use roundhouse_text::quote::quoted;
 
 /// The state of a coordinator, opened for exclusive use by this process.
@@ -20,7 +20,7 @@ pub struct PersistentState<S = SledStore> {
     pub data_dir: PathBuf,
     /// The blob store, for large values.
     pub blobs: BlobStore,
-    /// The records that were loaded when the state was opened.
+    /// The records that were loaded when the state was opened. The samples of runs with totals may be missing.
     pub stored: StoredRecords,
     pub(super) store: S,
 }
@@ -35,7 +35,18 @@ impl PersistentState {
             refuse_links(data_dir)?;
         }
         let mut store = SledStore::open(data_dir)?;
-        let stored = store.load()?;
+        let mut stored = store.load()?;
+        stored.runs.iter_mut().for_each(|record| record.totals = None);
+        Self::new(store, stored, data_dir, BlobStore::open(data_dir))
+    }
+
+    /// Like [`Self::open`], but leaves the samples of finished runs in the store.
+    ///
+    /// # Errors
+    /// Same as [`Self::open`].
+    pub fn open_for_many(data_dir: &Path) -> anyhow::Result<Self> {
+        let store = SledStore::open(data_dir)?;
+        let stored = store.reader().without_finished_samples()?;
         Self::new(store, stored, data_dir, BlobStore::open(data_dir))
     }
 
@@ -105,6 +116,15 @@ impl<S: RecordStore> PersistentState<S> {
         let text = self.blobs.read(blob).context("read the settings of the run")?;
         serde_json::from_slice(&text).context("read the settings of the run")
     }
+
+    /// Like [`Self::spec`], but skips the parts that grow with the number of samples.
+    pub(super) fn settings(&self, blob: &Digest) -> anyhow::Result<RunSpec> {
+        let text = self.blobs.read(blob).context("read the settings of the run")?;
+        let mut fields: BTreeMap<&str, &serde_json::value::RawValue> = serde_json::from_slice(&text)?;
+        fields.retain(|name, _| !["categories", "quarantine"].contains(name));
+        fields.insert("problems", serde_json::from_str("[]")?);
+        serde_json::from_slice(&serde_json::to_vec(&fields)?).context("read the settings of the run")
+    }
 }
 
 /// A store that a server can run on.
@@ -113,6 +133,8 @@ pub trait ServerStore: RecordStore + Sized + 'static {
     fn announce(&self, _address: &str) {}
     /// Returns a function that opens the store again after a failure.
     fn reopener(&self) -> impl FnMut() -> Result<Self, StoreError> + Send + 'static;
+    /// Returns a reader of the records.
+    fn reader(&self) -> RecordReader;
     /// Returns the store if other coordinators can use it too.
     fn shared(&self) -> Option<PostgresStore>;
 }
@@ -127,6 +149,10 @@ impl ServerStore for SledStore {
         move || Self::reopen(&data_dir)
     }
 
+    fn reader(&self) -> RecordReader {
+        self.reader()
+    }
+
     fn shared(&self) -> Option<PostgresStore> {
         None
     }
@@ -137,6 +163,10 @@ impl ServerStore for PostgresStore {
         // The store reconnects by itself.
         let store = self.clone();
         move || Ok(store.clone())
+    }
+
+    fn reader(&self) -> RecordReader {
+        self.reader()
     }
 
     fn shared(&self) -> Option<PostgresStore> {

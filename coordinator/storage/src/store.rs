@@ -2,8 +2,8 @@
 //!
 //! The driver passes each event's writes and commands to the [`committer::Committer`], which commits the writes in
 //! groups and then releases the commands for execution. A [`RecordStore`] deals only with records, and knows nothing about
-//! queues, leases or workers. It is read once, on startup. Values too large for a record are stored as blobs
-//! ([`crate::blobs`]).
+//! queues, leases or workers. It is read on startup, and later only for the samples of a finished run. Values too large
+//! for a record are stored as blobs ([`crate::blobs`]).
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -22,6 +22,7 @@ mod layout;
 mod lock;
 pub mod memory;
 pub mod postgres;
+mod reader;
 pub mod repair;
 mod replace;
 pub mod sled_store;
@@ -36,6 +37,7 @@ pub use layout::RECORD_BYTES_MAX;
 pub use lock::LockHolder;
 pub use memory::MemoryStore;
 pub use postgres::PostgresStore;
+pub use reader::RecordReader;
 pub use sled_store::SledStore;
 
 /// A durable store of the core's records.

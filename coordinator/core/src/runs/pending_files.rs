@@ -66,6 +66,12 @@ impl PendingFiles {
         of_run.is_some_and(|of_run| of_run.requested.contains(&file) || of_run.waiting.contains(&file))
     }
 
+    /// Whether all of a run's files are written.
+    pub(crate) fn is_done(&self, run: RunId) -> bool {
+        let of_run = self.runs.get(&run);
+        of_run.is_none_or(|of_run| of_run.requested.is_empty() && of_run.waiting.is_empty())
+    }
+
     /// Forgets a deleted run.
     pub(crate) fn forget(&mut self, run: RunId) {
         self.runs.remove(&run);

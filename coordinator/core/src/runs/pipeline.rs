@@ -137,6 +137,7 @@ impl Run {
             .collect();
         let mut clock = RunClock::started(now.monotonic_ms);
         clock.advance_to(record.first_grant_ms.unwrap_or(0));
+        clock.advance_to(record.totals.as_ref().map_or(0, |totals| totals.active_ms));
         let mut run = Self {
             group_spent: None,
             session_feature: session_feature(&spec),
@@ -412,7 +413,7 @@ impl Run {
     /// Recounts the unfinished jobs and problems. Called after records are restored or jobs are reopened.
     pub(crate) fn count_open(&mut self) {
         (self.generation_open, self.problems_open) = (0, 0);
-        (self.errors_n, self.rounds_open) = (0, 0);
+        (self.errors_n, self.rounds_open) = (self.unloaded().map_or(0, |totals| totals.errors_n), 0);
         for (spec, problem) in self.spec.problems.iter().zip(&mut self.problems) {
             problem.counted = problem.is_settled(spec);
             self.generation_open += usize::from(!problem.generate.is_settled());
@@ -475,7 +476,7 @@ impl Run {
         let is_changed = was_cancelled || !reopened.is_empty();
         if is_changed {
             self.count_open();
-            self.record.finished = None;
+            (self.record.finished, self.record.totals) = (None, None);
             let may_have_answered = |problem: &ProblemState| {
                 !problem.events.is_empty() || problem.generate.history().lapsed.is_some()
             };

@@ -20,6 +20,12 @@ impl Coordinator {
         self.runs.get(&run).is_some_and(Run::has_all_answers)
     }
 
+    /// Returns the runs whose sessions other runs have yet to copy. Those runs wait until their sources are loaded.
+    pub fn awaited_sources(&self) -> Vec<RunId> {
+        let sources = self.runs.values().filter_map(|run| self.awaited_source(run));
+        sources.map(|source| source.spec.run).collect()
+    }
+
     /// Returns the run whose sessions `run` is waiting for. A source must not be waiting itself, so runs never wait in a circle.
     pub(crate) fn awaited_source(&self, run: &Run) -> Option<&Run> {
         let source = self
@@ -53,8 +59,8 @@ impl Coordinator {
             );
         };
         let has_errors = matches!(source.state_as_counted(), RunState::Incomplete { .. });
-        if has_errors && run.idle.is_some() {
-            // Nothing changes until a retry, and the check below would search all sessions after every event.
+        if source.unloaded().is_some() || (has_errors && run.idle.is_some()) {
+            // Nothing changes until it is loaded or retried, and the check below would search all sessions after every event.
             return;
         }
         if source.record.cancelled.is_none() && !source.has_all_answers() {

@@ -47,6 +47,7 @@ impl Coordinator {
             priority: spec.priority.clamp(-PRIORITY_MAX, PRIORITY_MAX),
             pause: None,
             budget: None,
+            totals: None,
         };
         // Use the highest `order` plus one. The number of runs is unsuitable, because after a deletion it could equal
         // an existing run's `order`.
@@ -75,7 +76,9 @@ impl Coordinator {
 
     pub(crate) fn retry_requested(&mut self, now: EventTime, id: RunId, effects: &mut Effects) {
         let holds_session = self.holds_session(id);
-        let Some(run) = self.runs.get_mut(&id) else { return };
+        let Some(run) = self.runs.get_mut(&id).filter(|run| run.unloaded().is_none()) else {
+            return;
+        };
         run.mode = RunMode::Running;
         let (reopened, is_changed) = run.reopen(now, holds_session);
         let sessions = reopened.iter().filter(|job| job.kind == JobKind::Generate);
@@ -119,7 +122,9 @@ impl Coordinator {
 
     /// Requests every file that a run's directory should contain at this point. Clients wait for its reports again.
     pub(crate) fn write_all_files(&mut self, id: RunId, effects: &mut Effects) {
-        let Some(run) = self.runs.get_mut(&id) else { return };
+        let Some(run) = self.runs.get_mut(&id).filter(|run| run.unloaded().is_none()) else {
+            return;
+        };
         run.reports_written = false;
         for pending in run.existing_files() {
             effects.write(StoreWrite::Pending(pending));
@@ -145,7 +150,7 @@ impl Coordinator {
 
     /// Handles a completed file write. Files that changed since they were requested stay pending and are requested
     /// again.
-    pub(crate) fn file_written(&mut self, pending: PendingFile, effects: &mut Effects) {
+    pub(crate) fn file_written(&mut self, now: EventTime, pending: PendingFile, effects: &mut Effects) {
         if self.pending_files.written(pending) {
             effects.write(StoreWrite::Written(pending));
             if let PendingFile::Reports { run } = pending {
@@ -153,6 +158,7 @@ impl Coordinator {
             }
         }
         self.request_files(pending.run(), effects);
+        self.store_totals(now, pending.run(), effects);
     }
 
     /// Announces the end or suspension of a run exactly once, even if a late answer causes its reports to be rewritten.

@@ -213,6 +213,8 @@ pub struct RunView {
     pub stuck: Vec<StallReason>,
     /// Why calls and queued jobs wait although the run is not stalled, for display only.
     pub waits: Vec<String>,
+    /// The number of samples. `spec` lacks them if the run has finished and is not loaded.
+    pub problems_n: usize,
     /// Problems whose program passed every case.
     pub passed_n: u32,
     /// The number of problems with a failed program or no program.

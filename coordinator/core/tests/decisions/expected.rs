@@ -241,6 +241,7 @@ pub(crate) fn run_record(spec: &RunSpec) -> RunRecord {
         defers_judging: false,
         awaits_source: false,
         continued_group: None,
+        totals: None,
         owner: None,
         run: spec.run,
         spec: spec_blob(spec),

@@ -16,6 +16,7 @@ fn new_run_has_all_sessions_queued() {
     bench.on(submitted(&spec));
     bench.pass(40);
     let expected = RunView {
+        problems_n: 3,
         owner: None,
         spec: spec.clone(),
         spec_blob: spec_blob(&spec),

@@ -105,6 +105,7 @@ mod tests {
             defers_judging: false,
             awaits_source: false,
             continued_group: None,
+            totals: None,
             owner: None,
             run: spec.run,
             spec: roundhouse_proto::Digest::of(b"spec"),

@@ -31,7 +31,7 @@ impl OfflineRuns {
         if !data_dir.is_dir() {
             bail!("`{}` is not a directory", data_dir.display());
         }
-        let mut state = PersistentState::open(data_dir)?;
+        let mut state = PersistentState::open_for_many(data_dir)?;
         let registry = RunRegistry::open(data_dir)?;
         let views = views(&mut state, &registry)?;
         Ok(Self {

@@ -52,14 +52,14 @@ pub(super) fn introduction(run: &RunView, has_polled: bool) -> String {
     if !has_polled {
         return format!("resumed: {}{owner}", progress_of(run));
     }
-    let problems = counted(run.spec.problems.len(), "problem");
+    let problems = counted(run.problems_n, "problem");
     let model = one_line(&run.spec.session.model, MESSAGE_CHARS_MAX);
     format!("submitted: {problems}, model {model}{owner}")
 }
 
 /// Formats a run's progress, such as `generation 14/100, evaluation 10/100`.
 pub(super) fn progress_of(run: &RunView) -> String {
-    let (n, generated) = (run.spec.problems.len(), run.generated_n);
+    let (n, generated) = (run.problems_n, run.generated_n);
     let settled = run.passed_n + run.failed_n + run.errors_n;
     format!("generation {generated}/{n}, evaluation {settled}/{n}")
 }

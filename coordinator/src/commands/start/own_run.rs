@@ -136,6 +136,10 @@ impl OwnRun {
 /// Counts the samples that each stored run has generated.
 pub(super) fn answered_n(stored: &StoredRecords) -> BTreeMap<RunId, u64> {
     let mut counts = BTreeMap::new();
+    for record in &stored.runs {
+        let totals = record.totals.iter();
+        counts.extend(totals.map(|it| (record.run, it.generated_n.saturating_sub(it.errors_n).into())));
+    }
     for record in &stored.jobs {
         let is_answered = matches!(record.state.outcome(), Some(JobOutcome::Generated(_)));
         *counts.entry(record.job.run).or_default() += u64::from(is_answered);

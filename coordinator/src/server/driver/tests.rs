@@ -205,6 +205,7 @@ fn backlog() -> (Arc<RunSpec>, Vec<StoreWrite>) {
         defers_judging: false,
         awaits_source: false,
         continued_group: None,
+        totals: None,
         owner: None,
         run,
         spec: Digest::of(b"spec"),

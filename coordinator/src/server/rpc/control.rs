@@ -296,6 +296,7 @@ impl control_server::Control for ControlService {
     ) -> Result<Response<Self::WatchRunStream>, Status> {
         let caller = request.extensions().get::<AuthenticatedCaller>().cloned();
         let run = run_of(FieldReader::of("WatchRunRequest"), &request.into_inner().run)?;
+        self.events.load(run).await?;
         let updates = watch::watch(self.clone(), run).await?;
         let updates = updates.take_until(AuthenticatedCaller::revoked(caller));
         Ok(Response::new(Box::pin(updates)))
@@ -318,6 +319,7 @@ impl control_server::Control for ControlService {
         let _busy = self.activity.begin();
         let run = run_of(FieldReader::of("RetryRequest"), &request.get_ref().run)?;
         self.authorize(&request, run, RunAction::Retry)?;
+        self.events.load(run).await?;
         let before = self.settled(run).await?;
         send(&self.events, Event::RetryRequested { run }).await?;
         let after = self.settled(run).await?;
@@ -391,6 +393,7 @@ impl control_server::Control for ControlService {
     ) -> Result<Response<v1::ListProblemsReply>, Status> {
         let _busy = self.activity.begin();
         let run = run_of(FieldReader::of("ListProblemsRequest"), &request.get_ref().run)?;
+        self.events.load(run).await?;
         let views = query(&self.events, move |core, now| {
             core.run_view(now, run).map(|_| core.problem_views(run))
         });

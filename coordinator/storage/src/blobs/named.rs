@@ -117,6 +117,7 @@ mod tests {
                 defers_judging: false,
                 awaits_source: false,
                 continued_group: None,
+                totals: None,
                 owner: None,
                 run: spec.run,
                 spec: spec_blob,

@@ -95,7 +95,7 @@ pub(super) fn read<K: AsRef<[u8]> + Send, V: AsRef<[u8]> + Send>(
     Ok(joined(parts))
 }
 
-fn joined(parts: Vec<StoredRecords>) -> StoredRecords {
+pub(super) fn joined(parts: Vec<StoredRecords>) -> StoredRecords {
     let mut all = StoredRecords::default();
     let len = |of: fn(&StoredRecords) -> usize| parts.iter().map(of).sum();
     all.runs.reserve_exact(len(|part| part.runs.len()));

@@ -13,6 +13,8 @@
 //! D worker:16                                         draining workers
 //! ```
 
+use std::ops::Range;
+
 use roundhouse_core::record::{JobRecord, PendingFile, RunRecord, SessionRecord, StoreWrite, StoredRecords};
 use roundhouse_proto::{JobId, JobKind, RunId, WorkerId};
 use serde::de::DeserializeOwned;
@@ -99,6 +101,16 @@ fn prefixes_of(run: RunId) -> Vec<Vec<u8>> {
     let tables = [RUN, JOB, SESSION].map(|table| key(table, run));
     let files = (0..PENDING_FILES).map(|file| pending_prefix(file, run));
     tables.into_iter().chain(files).collect()
+}
+
+/// Returns the key ranges of a run's jobs and sessions. The byte for a job's kind is always below 255.
+pub(super) fn samples_of(run: RunId) -> [Range<Vec<u8>>; 2] {
+    [JOB, SESSION].map(|table| key(table, run)..[key(table, run), vec![u8::MAX; 5]].concat())
+}
+
+/// Returns the key ranges of everything but jobs and sessions.
+pub(super) fn outside_samples() -> [Range<Vec<u8>>; 3] {
+    [(0, JOB), (JOB + 1, SESSION), (SESSION + 1, u8::MAX)].map(|(from, to)| vec![from]..vec![to])
 }
 
 /// Decodes an entry and adds it to `stored`.

@@ -31,7 +31,7 @@ use tokio_postgres::types::ToSql;
 use uuid::Uuid;
 
 pub use self::address::StoreAddress;
-use self::connection::{PostgresServer, SqlConnection};
+use self::connection::{PostgresServer, SqlConnection, pages};
 pub use self::data_dir::SharedDataDir;
 pub use self::files::{AUTHORITY_FILE, CREDENTIALS_FILE};
 use self::history::CommitWitness;
@@ -39,7 +39,7 @@ use self::lease::LeaseState;
 pub use self::lease::{LeaseAttempt, StoreLease};
 use super::layout::{self, SCHEMA, SCHEMA_KEY};
 use super::texts::EncodedWrites;
-use super::{RecordStore, StoreError, decode};
+use super::{RecordReader, RecordStore, StoreError, decode};
 
 /// The version of the tables. The records in them have the same version as in any other store.
 const TABLES_VERSION: i32 = 1;
@@ -191,6 +191,20 @@ impl PostgresStore {
                 rows => return rows,
             }
         }
+    }
+
+    /// Returns a reader of the records.
+    pub fn reader(&self) -> RecordReader {
+        let sql =
+            "SELECT key, value FROM roundhouse_records WHERE key > $1 AND key < $2 ORDER BY key LIMIT $3";
+        let store = self.clone();
+        RecordReader(Arc::new(move |keys| {
+            let rows = pages(keys.start, |after| {
+                store.patiently(sql, &[&after, &keys.end, &PAGE_ROWS])
+            });
+            let entries = rows.map(|row| row.map(|row| -> RecordEntry { (row.get(0), row.get(1)) }));
+            decode::read(entries, |detail| store.damaged(&detail))
+        }))
     }
 
     fn holder(&self) -> &[u8] {

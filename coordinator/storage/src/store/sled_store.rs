@@ -11,10 +11,12 @@ use std::fs::{self, File};
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use roundhouse_core::record::{StoreWrite, StoredRecords};
+use sled::IVec;
 use tracing::warn;
 
 use super::journal::EventJournal;
@@ -23,11 +25,11 @@ use super::lock::{DataDirLock, LOCK_PAUSE};
 use super::postgres::StoreAddress;
 use super::replace::{self, OldDatabase, bytes_of};
 use super::texts::EncodedWrites;
-use super::{RecordStore, StoreError, decode};
+use super::{RecordReader, RecordStore, StoreError, decode};
 use crate::disk::{DiskError, cannot, if_found, sync_dir};
 use crate::failpoint;
 
-/// The size of sled's page cache, in bytes. It can be small, because the store is read only on startup. sled
+/// The size of sled's page cache, in bytes. It can be small, because the store is rarely read. sled
 /// takes several times this much memory.
 const CACHE_BYTES: u64 = 8 * 1024 * 1024;
 /// How often sled's background thread syncs and collects garbage, in milliseconds. Commits do not wait for that thread.
@@ -40,7 +42,7 @@ pub(super) const CLOSING_WAIT_MAX: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub struct SledStore {
     // Fields are dropped in declaration order, so the lock is released last.
-    db: sled::Db,
+    db: Arc<sled::Db>,
     /// A handle to sled's data file, used for syncing.
     db_file: File,
     db_dir: PathBuf,
@@ -94,7 +96,7 @@ impl SledStore {
     pub(super) fn open_locked(data_dir: &Path, lock: DataDirLock) -> Result<Self, (StoreError, DataDirLock)> {
         match Self::parts(data_dir) {
             Ok((db, db_file, journal, commit)) => Ok(Self {
-                db,
+                db: Arc::new(db),
                 db_file,
                 db_dir: replace::db_dir(data_dir),
                 journal,
@@ -160,9 +162,17 @@ impl SledStore {
     }
 
     /// Returns all raw entries in key order.
-    pub(super) fn entries(&self) -> impl Iterator<Item = Result<(sled::IVec, sled::IVec), StoreError>> + '_ {
-        let mut entries = self.db.iter();
-        std::iter::from_fn(move || catch_sled_panic(&self.db_dir, || entries.next().transpose()).transpose())
+    pub(super) fn entries(&self) -> impl Iterator<Item = Result<(IVec, IVec), StoreError>> + '_ {
+        guarded(self.db.iter(), &self.db_dir)
+    }
+
+    /// Returns a reader, which works until this store is closed. It does not keep the store from being reopened.
+    pub fn reader(&self) -> RecordReader {
+        let (db, dir) = (Arc::downgrade(&self.db), self.db_dir.clone());
+        RecordReader(Arc::new(move |keys| {
+            let db = db.upgrade().ok_or(StoreError::Closed)?;
+            read(db.range(keys), &dir)
+        }))
     }
 
     /// Returns the keys that start with `prefix`.
@@ -194,11 +204,7 @@ impl SledStore {
 
 impl RecordStore for SledStore {
     fn load(&mut self) -> Result<StoredRecords, StoreError> {
-        let damaged = |detail| StoreError::Damaged {
-            path: self.db_dir.clone(),
-            detail,
-        };
-        decode::read(self.entries(), damaged)
+        read(self.db.iter(), &self.db_dir)
     }
 
     fn commit(&mut self, writes: &[StoreWrite]) -> Result<u64, StoreError> {
@@ -231,6 +237,17 @@ impl RecordStore for SledStore {
         }
         Ok(commit)
     }
+}
+
+fn guarded(mut entries: sled::Iter, dir: &Path) -> impl Iterator<Item = Result<(IVec, IVec), StoreError>> {
+    std::iter::from_fn(move || catch_sled_panic(dir, || entries.next().transpose()).transpose())
+}
+
+fn read(entries: sled::Iter, dir: &Path) -> Result<StoredRecords, StoreError> {
+    decode::read(guarded(entries, dir), |detail| StoreError::Damaged {
+        path: dir.to_owned(),
+        detail,
+    })
 }
 
 /// Returns the sled configuration used for every database.

@@ -15,7 +15,7 @@ use crate::effects::RunFiles;
 use crate::job::Job;
 use crate::leases::history::LostCalls;
 use crate::limits::pricing::{Money, Spending, cost_of};
-use crate::record::{JobOutcome, PendingFile, UserPause};
+use crate::record::{JobOutcome, PendingFile, RunTotals, UserPause};
 use crate::run::RunFileSet;
 use crate::views::status::{PauseCause, ProblemState, ProblemView, RunState, RunView, StallReason};
 use crate::views::summary::{ProblemOutcome, ProblemSummary, RunSummary, RunTimes};
@@ -88,47 +88,64 @@ impl Run {
         ([generations_ready_n, evaluations_ready_n], jobs_leased_n): ([u32; 2], u32),
         stuck: Vec<StallReason>,
     ) -> RunView {
-        let mut view = RunView {
+        let totals = self.unloaded().cloned().unwrap_or_else(|| self.totals(now));
+        RunView {
             spec: Arc::clone(&self.spec),
             spec_blob: self.record.spec,
             owner: self.record.owner.clone(),
-            state: RunState::Active,
+            state: self.state(self.record.finished.is_some(), totals.errors_n),
             priority: self.record.priority,
             pause: self.record.pause.clone(),
             stuck,
             waits: Vec::new(),
-            passed_n: 0,
-            failed_n: 0,
-            errors_n: 0,
-            generated_n: 0,
+            problems_n: totals.problems_n,
+            passed_n: totals.passed_n,
+            failed_n: totals.failed_n,
+            errors_n: totals.errors_n,
+            generated_n: totals.generated_n,
             jobs_ready_n: generations_ready_n.saturating_add(evaluations_ready_n),
             evaluations_ready_n,
             jobs_leased_n,
-            usage: self.calls.usage,
-            calls_n: self.calls.answers_n,
-            calls_unaccounted_n: self.calls_unaccounted_n(),
+            usage: totals.usage,
+            calls_n: totals.calls_n,
+            calls_unaccounted_n: totals.calls_unaccounted_n,
             cost_may_be_incomplete: self.cost_may_be_incomplete(),
-            lost: self.lost,
+            lost: totals.lost,
             cost: self.cost(),
-            active_ms: self.clock_ms(now),
-            generation_ms: self.generation_is_over().then(|| self.times().generation_ms),
+            active_ms: totals.active_ms,
+            generation_ms: totals.generation_ms,
             endpoint: self.record.endpoint.clone(),
             generation_slots: self.record.generation_slots,
             evaluation_slots: self.record.evaluation_slots,
             cores: self.record.cores,
             reports_written: self.reports_written,
+        }
+    }
+
+    /// Adds up the samples that are in memory.
+    pub(crate) fn totals(&self, now: EventTime) -> RunTotals {
+        let mut totals = RunTotals {
+            problems_n: self.problems.len(),
+            usage: self.calls.usage,
+            calls_n: self.calls.answers_n,
+            calls_unaccounted_n: self.calls_unaccounted_n(),
+            lost: self.lost,
+            active_ms: self.clock_ms(now),
+            generation_ms: self.generation_is_over().then(|| self.times().generation_ms),
+            spent_tokens: self.spent().tokens,
+            spent_micros: self.spent().cost.micros(),
+            ..RunTotals::default()
         };
         for (spec, problem) in self.spec.problems.iter().zip(&self.problems) {
             match ProblemState::from(&self.interim_outcome(spec, problem)) {
                 ProblemState::Open => {}
-                ProblemState::Error => view.errors_n += 1,
-                ProblemState::Passed => view.passed_n += 1,
-                ProblemState::Failed => view.failed_n += 1,
+                ProblemState::Error => totals.errors_n += 1,
+                ProblemState::Passed => totals.passed_n += 1,
+                ProblemState::Failed => totals.failed_n += 1,
             }
-            view.generated_n += u32::from(problem.generate.is_settled());
+            totals.generated_n += u32::from(problem.generate.is_settled());
         }
-        view.state = self.state(self.record.finished.is_some(), view.errors_n);
-        view
+        totals
     }
 
     /// Whether a model may have billed calls that a restore has lost.
@@ -205,6 +222,10 @@ impl Run {
     /// Returns the tokens and known cost of all answers, including late ones. An answer without a token count is
     /// assumed to have used the maximum, so that budgets also work with servers that do not report usage.
     pub(crate) fn spent(&self) -> Spending {
+        if let Some(totals) = self.unloaded() {
+            let (tokens, cost) = (totals.spent_tokens, Money::of_micros(totals.spent_micros));
+            return Spending { tokens, cost };
+        }
         let lost = self.lost.usage;
         let cost = cost_of(&self.spec.calls.prices, &self.spec.session.model, lost, None);
         let usage = self.calls.usage.plus(self.calls.guessed).plus(lost);

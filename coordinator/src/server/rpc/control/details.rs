@@ -44,6 +44,9 @@ pub(super) async fn of_run(
         )
         .map_err(invalid)?;
     let needs_results = request.with_results || !request.evaluation_of.is_empty();
+    if needs_results {
+        control.events.load(run).await?;
+    }
     let found = control.read(move |core, now| {
         let results = needs_results.then(|| core.interim_results(run));
         Some((core.run_details(now, run)?, results.flatten()))

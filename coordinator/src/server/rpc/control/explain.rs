@@ -38,6 +38,7 @@ pub(super) async fn explain(
         .bounded("problem", request.problem.len(), NAME_MAX_BYTES, "bytes")
         .map_err(invalid)?;
     let asked = request.problem.clone();
+    control.events.load(run).await?;
     let found = query(&control.events, move |core, now| {
         let spec = core.run_view(now, run)?.spec;
         let found = find(&spec.problems, &asked);

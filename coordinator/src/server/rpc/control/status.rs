@@ -30,7 +30,7 @@ pub(crate) fn of_run(view: &RunView, dir: &str, url: Option<&CoordinatorUrl>) ->
         state: state.into(),
         reason: cut(view.state.reason().to_owned()),
         pause_cause: pause_cause(&view.state).into(),
-        problems_n: view.spec.problems.len() as u64,
+        problems_n: view.problems_n as u64,
         passed_n: view.passed_n.into(),
         failed_n: view.failed_n.into(),
         errors_n: view.errors_n.into(),

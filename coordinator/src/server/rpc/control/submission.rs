@@ -161,6 +161,9 @@ impl RunSubmitter {
                 spec.priority
             )));
         }
+        if let Some(source) = &spec.source {
+            self.events.load(source.run).await?;
+        }
         let repeated = known.is_some();
         let entry = match known {
             Some(known) => known,

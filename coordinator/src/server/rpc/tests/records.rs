@@ -275,6 +275,7 @@ fn largest_run_record_fits() {
             defers_judging: false,
             awaits_source: false,
             continued_group: None,
+            totals: cancelled.is_some().then(Box::default),
             owner: None,
             run: RunId(Uuid::from_u128(1)),
             spec: Digest::of(b"spec"),

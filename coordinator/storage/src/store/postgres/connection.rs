@@ -168,16 +168,7 @@ impl SqlConnection {
         sql: &'static str,
         key: Vec<u8>,
     ) -> impl Iterator<Item = Result<Row, StoreError>> {
-        let mut next = Some(key);
-        let page = move || {
-            let rows = match self.query(sql, &[&next.take()?, &PAGE_ROWS]) {
-                Ok(rows) => rows,
-                Err(error) => return Some(vec![Err(error)]),
-            };
-            next = rows.last().map(|row| row.get(0));
-            Some(rows.into_iter().map(Ok).collect())
-        };
-        std::iter::from_fn(page).flatten()
+        pages(key, move |after| self.query(sql, &[&after, &PAGE_ROWS]))
     }
 
     fn run<T>(
@@ -234,4 +225,21 @@ impl SqlConnection {
         let statements = HashMap::new();
         Ok((SqlSession { client, statements }, runtime))
     }
+}
+
+/// Returns the rows after `key`. `read` returns a page of the rows after a key, which is their first column.
+pub(super) fn pages(
+    key: Vec<u8>,
+    mut read: impl FnMut(Vec<u8>) -> Result<Vec<Row>, StoreError>,
+) -> impl Iterator<Item = Result<Row, StoreError>> {
+    let mut next = Some(key);
+    let page = move || {
+        let rows = match read(next.take()?) {
+            Ok(rows) => rows,
+            Err(error) => return Some(vec![Err(error)]),
+        };
+        next = rows.last().map(|row| row.get(0));
+        Some(rows.into_iter().map(Ok).collect())
+    };
+    std::iter::from_fn(page).flatten()
 }

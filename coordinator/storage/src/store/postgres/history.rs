@@ -104,7 +104,8 @@ impl PostgresStore {
     /// # Errors
     /// Fails if the server is unreachable, the lease is lost, or a record cannot be read.
     pub fn begin_term(&mut self) -> Result<(StoredRecords, Option<usize>), StoreError> {
-        let mut stored = self.load()?;
+        self.check_versions(&mut self.0.commits.lock().0)?;
+        let mut stored = self.reader().without_finished_samples()?;
         // A connection of the pool may have died while this process was a standby.
         let history = self.history(&mut self.0.commits.lock().0)?;
         let mut marked = None;
@@ -119,7 +120,7 @@ impl PostgresStore {
             let diverged = history.takeover.iter().filter(|_| history.has_diverged);
             runs.extend(diverged.flat_map(|takeover| &takeover.open_runs));
             self.commit(&stored.writes_after_restore(&runs, now_s()))?;
-            (stored, marked) = (self.load()?, Some(runs.len()));
+            (stored, marked) = (self.reader().without_finished_samples()?, Some(runs.len()));
         }
         let at = StorePosition {
             store: history.takeover.map_or_else(Uuid::new_v4, |last| last.at.store),

@@ -73,6 +73,7 @@ pub(in crate::store) fn run_record(n: u128, slots: u32) -> RunRecord {
         defers_judging: false,
         awaits_source: false,
         continued_group: None,
+        totals: None,
         owner: None,
         run: run(n),
         spec: Digest::of(b"spec"),

@@ -21,7 +21,7 @@ pub(super) async fn up(dir: tempfile::TempDir) -> ControlFixture {
         timing: roundhouse_core::CoordinatorTimeouts::default(),
         limits: Default::default(),
     };
-    let state = PersistentState::open(&dir.path().join("data")).unwrap();
+    let state = PersistentState::open_for_many(&dir.path().join("data")).unwrap();
     let mut server = CoordinatorServer::start_for_many(state, setting).await.unwrap();
     // The progress messages must be read, or the coordinator blocks.
     let (_, closed) = mpsc::channel(1);

@@ -1,0 +1,70 @@
+//! Lets a restarted coordinator leave the samples of finished runs in the store.
+//!
+//! Once a run's last file is written, its record gets the run's totals. A run that starts with totals, and without the
+//! problems of its specification, is *unloaded*. It has a status and counts toward budgets. For anything else, the caller
+//! must first send [`crate::Event::SamplesLoaded`].
+
+use std::sync::Arc;
+
+use roundhouse_proto::RunId;
+
+use crate::clock::EventTime;
+use crate::coordinator::Coordinator;
+use crate::effects::Effects;
+use crate::record::{RunTotals, StoreWrite, StoredRecords};
+use crate::run::RunSpec;
+use crate::runs::pipeline::Run;
+
+impl Coordinator {
+    /// Stores the totals of the finished runs that lack them, and of every run that finishes from now on.
+    pub fn keep_totals(&mut self, now: EventTime, effects: &mut Effects) {
+        self.keeps_totals = true;
+        for run in self.runs() {
+            self.store_totals(now, run, effects);
+        }
+    }
+
+    /// Updates a loaded run's totals, once it is over and all of its files are written.
+    pub(crate) fn store_totals(&mut self, now: EventTime, id: RunId, effects: &mut Effects) {
+        let is_due = self.keeps_totals && self.pending_files.is_done(id) && !self.is_leased(id);
+        let run = self.runs.get_mut(&id).filter(|run| is_due && run.is_over());
+        let Some(run) = run.filter(|run| run.unloaded().is_none()) else {
+            return;
+        };
+        run.record.totals = Some(Box::new(run.totals(now)));
+        effects.write(StoreWrite::Run(run.record.clone()));
+    }
+
+    pub(crate) fn samples_loaded(&mut self, now: EventTime, spec: Arc<RunSpec>, stored: StoredRecords) {
+        let Some(run) = self
+            .runs
+            .get_mut(&spec.run)
+            .filter(|run| run.unloaded().is_some())
+        else {
+            return;
+        };
+        *run = Run::new(spec, run.record.clone(), run.order, now);
+        stored.jobs.into_iter().for_each(|job| run.restore_job(job, now));
+        stored
+            .sessions
+            .into_iter()
+            .for_each(|event| run.restore_session(event));
+        run.count_open();
+        (
+            run.generation_end_reported,
+            run.verdicts_reported,
+            run.reports_written,
+        ) = (true, true, true);
+        self.share_spending();
+    }
+}
+
+impl Run {
+    /// Returns the totals that stand in for the run's samples, if those are not in memory.
+    pub(crate) fn unloaded(&self) -> Option<&RunTotals> {
+        self.record
+            .totals
+            .as_deref()
+            .filter(|_| self.spec.problems.is_empty())
+    }
+}
