@@ -123,6 +123,7 @@ pub(crate) fn event(event: &Event) -> String {
         | Event::ResumeRequested { .. }
         | Event::PriorityRequested { .. }
         | Event::BudgetRequested { .. }
+        | Event::LimitsRequested { .. }
         | Event::SamplesLoaded { .. }
         | Event::RemovalRequested { .. }
         | Event::FilesMissing { .. }

@@ -247,6 +247,7 @@ impl Coordinator {
             Event::ResumeRequested { run } => self.resume_requested(now, run, effects),
             Event::PriorityRequested { run, priority } => self.priority_requested(run, priority, effects),
             Event::BudgetRequested { run, budget } => self.budget_requested(now, run, budget, effects),
+            Event::LimitsRequested { run, limits } => self.limits_requested(now, run, limits, effects),
             Event::DrainRequested { worker } => self.drain_requested(worker, effects),
             Event::RemovalRequested {
                 worker,

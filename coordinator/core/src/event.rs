@@ -10,7 +10,7 @@ use roundhouse_proto::{Digest, RunId, WorkerId};
 use crate::limits::pricing::RunBudget;
 use crate::owner::Owner;
 use crate::record::{PendingFile, StoredRecords, UserPause};
-use crate::run::RunSpec;
+use crate::run::{CallLimits, RunSpec};
 
 /// Identifies one connection from a worker. A worker that reconnects gets a new id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -59,6 +59,8 @@ pub enum Event {
         /// The new total budget, including the amount already spent.
         budget: RunBudget,
     },
+    /// The user changes the rate limits of a run. A limit that is not given stays as it is.
+    LimitsRequested { run: RunId, limits: CallLimits },
     /// The operator drains a worker, which then gets no new jobs and exits once it is idle. The request stays in the
     /// store until the worker sends its goodbye message. Ignored for an unknown worker.
     DrainRequested { worker: WorkerId },

@@ -47,7 +47,7 @@ pub enum OwnerKind {
 pub enum RunAction {
     /// Retrying its errors.
     Retry,
-    /// Pausing, resuming, cancelling or deleting it, or changing its budget.
+    /// Pausing, resuming, cancelling or deleting it, or changing its budget or its rate limits.
     Control,
 }
 

@@ -1,5 +1,6 @@
-//! `coordinator resume RUN`: resumes a run that was paused by a user or has reached its budget.
+//! `coordinator resume RUN`: resumes a run that was paused by a user or has reached its budget, or changes its limits.
 
+use std::num::NonZeroU32;
 use std::process::ExitCode;
 
 use clap::Args;
@@ -23,6 +24,15 @@ pub struct ResumeArgs {
     /// New total budget in tokens, including what the run has already used
     #[arg(long, value_name = "N")]
     pub budget_tokens: Option<u64>,
+    /// New maximum of requests per minute to each model
+    #[arg(long, value_name = "N")]
+    pub rpm: Option<NonZeroU32>,
+    /// New maximum of tokens per minute to each model
+    #[arg(long, value_name = "N")]
+    pub tpm: Option<NonZeroU32>,
+    /// New maximum of concurrent calls to each model
+    #[arg(long, value_name = "N")]
+    pub max_connections: Option<NonZeroU32>,
     #[command(flatten)]
     of: RunAt,
 }
@@ -30,15 +40,26 @@ pub struct ResumeArgs {
 /// Resumes the run if a user paused it, or if a new budget lets it continue.
 pub async fn run(args: &ResumeArgs) -> anyhow::Result<ExitCode> {
     let (client, before) = args.of.find().await?;
+    let limits = [args.rpm, args.tpm, args.max_connections].map(|n| n.map_or(0, |n| n.get().into()));
+    let [requests_per_minute, tokens_per_minute, connections] = limits;
     let request = v1::ResumeRequest {
         run: before.run.into(),
         budget_micros: args.budget.map(|DollarAmount(micros)| micros),
         budget_tokens: args.budget_tokens,
+        requests_per_minute,
+        tokens_per_minute,
+        connections,
     };
-    let after = SeenRun::try_from(client.call(ControlClient::resume, request).await?)?;
+    let status = client.call(ControlClient::resume, request).await?;
+    anyhow::ensure!(
+        status.limits_changed || limits == [0; 3],
+        "the run keeps its rate limits, because the coordinator is too old to change them\n\
+         hint: use the same release for client and coordinator"
+    );
+    let after = SeenRun::try_from(status)?;
     args.of.print(&after)?;
-    let has_budget = args.budget.is_some() || args.budget_tokens.is_some();
-    if before.pause.is_some() || (has_budget && after.state == RunState::Active) {
+    let is_changed = args.budget.is_some() || args.budget_tokens.is_some() || limits != [0; 3];
+    if before.pause.is_some() || (is_changed && after.state == RunState::Active) {
         hint_status(&client, after.run);
         return Ok(ExitCode::SUCCESS);
     }

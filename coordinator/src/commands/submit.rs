@@ -216,13 +216,18 @@ fn explain_repeated(client: &CoordinatorConnection, args: &SubmitArgs, known: &S
     note!("{text}");
     hint!("{next}");
     let run = brief(known.run);
-    if args.spec.calls.budget().is_some() || args.spec.calls.limits().is_some() {
-        let flag = match args.spec.calls.budget_tokens {
-            Some(_) => "--budget-tokens",
-            None => "--budget",
-        };
-        let change = client.command(&format!("resume {run} {flag} MORE"));
-        hint!("the limits of the existing run are unchanged; to raise its budget, run `{change}`");
+    let calls = &args.spec.calls;
+    let flags = [
+        calls.budget.map(|_| " --budget MORE".to_owned()),
+        calls.budget_tokens.map(|_| " --budget-tokens MORE".to_owned()),
+        calls.rpm.map(|n| format!(" --rpm {n}")),
+        calls.tpm.map(|n| format!(" --tpm {n}")),
+        calls.max_connections.map(|n| format!(" --max-connections {n}")),
+    ];
+    let flags = String::from_iter(flags.into_iter().flatten());
+    if !flags.is_empty() {
+        let change = client.command(&format!("resume {run}{flags}"));
+        hint!("the limits of the existing run are unchanged; to change them, run `{change}`");
     }
     if let Some(asked) = args.priority.filter(|asked| *asked != known.priority) {
         let change = client.command(&format!("priority {run} {asked}"));

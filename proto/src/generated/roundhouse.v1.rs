@@ -2361,6 +2361,9 @@ pub struct RunStatus {
     /// The `name` with which the run was submitted; unset from an older coordinator.
     #[prost(string, optional, tag = "70")]
     pub subdirectory: ::core::option::Option<::prost::alloc::string::String>,
+    /// Whether the `Resume` that this status answers has set rate limits. An older coordinator ignores them.
+    #[prost(bool, tag = "80")]
+    pub limits_changed: bool,
 }
 /// Asks for the details of a run.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2649,6 +2652,15 @@ pub struct ResumeRequest {
     /// The new token budget, including the tokens already used.
     #[prost(uint64, optional, tag = "3")]
     pub budget_tokens: ::core::option::Option<u64>,
+    /// The new limit on calls per minute. As in the next two fields, 0 keeps the previous limit.
+    #[prost(uint64, tag = "4")]
+    pub requests_per_minute: u64,
+    /// The new limit on tokens per minute.
+    #[prost(uint64, tag = "5")]
+    pub tokens_per_minute: u64,
+    /// The new limit on concurrent calls.
+    #[prost(uint64, tag = "6")]
+    pub connections: u64,
 }
 /// Changes the priority of a run.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

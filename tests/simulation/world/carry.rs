@@ -60,6 +60,7 @@ impl World {
             | Event::ResumeRequested { .. }
             | Event::PriorityRequested { .. }
             | Event::BudgetRequested { .. }
+            | Event::LimitsRequested { .. }
             | Event::SamplesLoaded { .. }
             | Event::RemovalRequested { .. }
             | Event::FilesMissing { .. }

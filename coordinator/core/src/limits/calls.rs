@@ -44,6 +44,27 @@ impl Coordinator {
         self.fleet_limits = limits;
     }
 
+    /// Changes a run's limits, also for the calls that are already waiting.
+    pub(crate) fn limits_requested(
+        &mut self,
+        now: EventTime,
+        id: RunId,
+        new: CallLimits,
+        effects: &mut Effects,
+    ) {
+        let Some(run) = self.runs.get_mut(&id) else { return };
+        let (old, owner) = (run.call_limits(), run.record.owner.clone());
+        run.record.limits = Some(CallLimits {
+            requests_per_minute: new.requests_per_minute.or(old.requests_per_minute),
+            tokens_per_minute: new.tokens_per_minute.or(old.tokens_per_minute),
+            connections: new.connections.or(old.connections),
+        });
+        effects.write(StoreWrite::Run(run.record.clone()));
+        let mut limiter = std::mem::take(&mut self.limiter);
+        limiter.limit(now.monotonic_ms, &owner, |to| self.limits_of(to, owner.as_ref()));
+        self.limiter = limiter;
+    }
+
     /// Handles a worker's request to make a call, or its report of a call that began on an earlier link.
     pub(crate) fn call_wanted(
         &mut self,

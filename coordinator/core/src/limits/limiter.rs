@@ -300,6 +300,18 @@ impl CallLimiter {
         }
     }
 
+    /// Applies the limits that `of` returns for each model to an owner's calls.
+    pub(crate) fn limit(
+        &mut self,
+        now_ms: u64,
+        owner: &Option<Owner>,
+        of: impl Fn(&ModelAddress) -> ScopedLimits,
+    ) {
+        for (address, lane) in &mut self.lanes {
+            lane.limit(now_ms, owner, of(address));
+        }
+    }
+
     /// Records that a call ended or was withdrawn. Returns the new concurrency limit if that limit decreased.
     pub(crate) fn ended(
         &mut self,

@@ -182,6 +182,7 @@ async fn continue_run(client: &CoordinatorConnection, run: RunId, budget: RunBud
         run: run.into(),
         budget_micros: budget.micros,
         budget_tokens: budget.tokens,
+        ..Default::default()
     };
     // Only an admin or the run's personal credential may change a budget.
     if budget != RunBudget::default()

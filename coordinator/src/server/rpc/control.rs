@@ -17,13 +17,14 @@ mod status;
 mod submission;
 mod watch;
 
+use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use roundhouse_core::limits::pricing::RunBudget;
 use roundhouse_core::record::UserPause;
-use roundhouse_core::run::PRIORITY_MAX;
+use roundhouse_core::run::{CallLimits, PRIORITY_MAX};
 use roundhouse_core::views::status::{RunState, RunView};
 use roundhouse_core::{Coordinator, Event, EventTime, OwnerKind, RunAction};
 use roundhouse_proto::wire::{FieldReader, NAME_MAX_BYTES, REASON_MAX_BYTES, v1};
@@ -354,7 +355,7 @@ impl control_server::Control for ControlService {
         self.change(run, Event::PauseRequested { run, pause }).await
     }
 
-    /// Resumes a run, optionally with a new budget.
+    /// Resumes a run, optionally with a new budget or new rate limits.
     async fn resume(&self, request: Request<v1::ResumeRequest>) -> Result<Response<v1::RunStatus>, Status> {
         let _busy = self.activity.begin();
         let run = run_of(FieldReader::of("ResumeRequest"), &request.get_ref().run)?;
@@ -368,8 +369,19 @@ impl control_server::Control for ControlService {
         if budget != RunBudget::default() {
             send(&self.events, Event::BudgetRequested { run, budget }).await?;
         }
-        send(&self.events, Event::ResumeRequested { run }).await?;
-        self.status(run).await.map(Response::new)
+        let limit = |n: u64| NonZeroU32::new(n.try_into().unwrap_or(u32::MAX));
+        let limits = CallLimits {
+            requests_per_minute: limit(request.requests_per_minute),
+            tokens_per_minute: limit(request.tokens_per_minute),
+            connections: limit(request.connections),
+        };
+        let has_limits = limits != CallLimits::default();
+        if has_limits {
+            send(&self.events, Event::LimitsRequested { run, limits }).await?;
+        }
+        let mut status = self.change(run, Event::ResumeRequested { run }).await?;
+        status.get_mut().limits_changed = has_limits;
+        Ok(status)
     }
 
     /// Changes the priority of a run.

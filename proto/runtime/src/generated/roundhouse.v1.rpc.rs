@@ -1168,7 +1168,7 @@ pub mod control_client {
                 .insert(GrpcMethod::new("roundhouse.v1.Control", "Pause"));
             self.inner.unary(req, path, codec).await
         }
-        /// Resumes a run that an operator paused.
+        /// Resumes a run that an operator paused, and changes its budget or its rate limits.
         pub async fn resume(
             &mut self,
             request: impl tonic::IntoRequest<crate::wire::v1::ResumeRequest>,
@@ -1510,7 +1510,7 @@ pub mod control_server {
             tonic::Response<crate::wire::v1::RunStatus>,
             tonic::Status,
         >;
-        /// Resumes a run that an operator paused.
+        /// Resumes a run that an operator paused, and changes its budget or its rate limits.
         async fn resume(
             &self,
             request: tonic::Request<crate::wire::v1::ResumeRequest>,

@@ -61,6 +61,7 @@ pub(crate) fn of_run(view: &RunView, dir: &str, url: Option<&CoordinatorUrl>) ->
         unwritten: String::new(),
         failure_warning: String::new(),
         subdirectory: None,
+        limits_changed: false,
         cost_micros: view.cost.map(Money::micros),
         evaluation_jobs_ready_n: Some(view.evaluations_ready_n.into()),
     }
