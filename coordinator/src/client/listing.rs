@@ -14,6 +14,8 @@ const PAGES_MAX: usize = 1_024;
 pub enum RunScope {
     /// Every run.
     All,
+    /// Every run, and the usage of the deleted ones.
+    WithDeleted,
     /// The newest [`RUNS_MAX`] runs, and all older ones that are open. This keeps polling cheap.
     Current,
 }
@@ -43,6 +45,7 @@ impl RunPages {
             limit: RUNS_MAX,
             after: self.next,
             open_only: self.skips_finished_runs(),
+            with_deleted: self.scope == RunScope::WithDeleted,
             user: user_name().unwrap_or_default(),
         })
     }
@@ -53,6 +56,7 @@ impl RunPages {
         let page = RunList::try_from(reply)?;
         self.list.runs.extend(page.runs);
         self.list.damaged.extend(page.damaged);
+        self.list.deleted.extend(page.deleted);
         self.list.caller = page.caller;
         Ok(())
     }

@@ -75,6 +75,7 @@ impl RunList {
     pub fn keep_mine(&mut self) -> anyhow::Result<()> {
         let me = self.me()?.clone();
         self.runs.retain(|run| run.owner.as_ref() == Some(&me));
+        self.deleted.retain(|run| run.owner.as_ref() == Some(&me));
         self.damaged.clear();
         Ok(())
     }

@@ -120,6 +120,9 @@ pub struct RunList {
     /// The client as an owner of runs, if the coordinator reports that.
     #[serde(skip)]
     pub caller: Option<Owner>,
+    /// The last status of each deleted run, if that was requested.
+    #[serde(skip)]
+    pub deleted: Vec<SeenRun>,
 }
 
 impl TryFrom<v1::ListRunsReply> for RunList {
@@ -129,6 +132,7 @@ impl TryFrom<v1::ListRunsReply> for RunList {
         Ok(Self {
             runs: fields.each("runs", reply.runs, RUNS_MAX)?,
             more: reply.more,
+            deleted: fields.each("deleted", reply.deleted, usize::MAX)?,
             caller: reply.caller.as_ref().and_then(owner_of),
             damaged: fields.each("damaged", reply.damaged, RUNS_MAX)?,
         })

@@ -31,7 +31,7 @@ use crate::console::messages::{self, note};
 pub enum RunsCommand {
     /// List all runs, newest first
     List(ListArgs),
-    /// Add up the tokens and the cost of the runs by owner
+    /// Add up the tokens and the cost of the runs by owner, including deleted runs
     Usage(ListArgs),
     /// Delete finished runs; their directories are kept unless `--with-results` is given
     Delete(DeleteArgs),
@@ -103,7 +103,7 @@ async fn delete_chosen(args: &DeleteArgs) -> anyhow::Result<ExitCode> {
     args.check()?;
     if let Some(data_dir) = &args.data_dir {
         let mut offline = OfflineRuns::open(data_dir)?;
-        let listed = offline.listed();
+        let listed = offline.listed(RunScope::All)?;
         return delete_each(args, &listed, async |run| offline.delete(run, args)).await;
     }
     let client = CoordinatorConnection::new(&args.at)?;
@@ -111,10 +111,10 @@ async fn delete_chosen(args: &DeleteArgs) -> anyhow::Result<ExitCode> {
     delete_each(args, &listed, async |run| delete(&client, run, args).await).await
 }
 
-async fn listed(args: &ListArgs) -> anyhow::Result<RunList> {
+async fn listed(args: &ListArgs, scope: RunScope) -> anyhow::Result<RunList> {
     let mut listed = match &args.data_dir {
-        Some(data_dir) => OfflineRuns::open(data_dir)?.listed(),
-        None => CoordinatorConnection::new(&args.at)?.runs(RunScope::All).await?,
+        Some(data_dir) => OfflineRuns::open(data_dir)?.listed(scope)?,
+        None => CoordinatorConnection::new(&args.at)?.runs(scope).await?,
     };
     if args.mine {
         listed.keep_mine()?;
@@ -123,11 +123,17 @@ async fn listed(args: &ListArgs) -> anyhow::Result<RunList> {
 }
 
 async fn add_up(args: &ListArgs) -> anyhow::Result<()> {
-    let listed = listed(args).await?;
-    let owners = usage::by_owner(&listed.runs);
+    let listed = listed(args, RunScope::WithDeleted).await?;
+    let owners = usage::by_owner(&listed);
     print_json_or(args.json, &owners, &usage::usage_table(&owners))?;
     if listed.more {
         note!("only the newest {RUNS_MAX} runs are counted");
+    }
+    if !listed.deleted.is_empty() {
+        note!(
+            "the sums include {}",
+            counted(listed.deleted.len(), "deleted run")
+        );
     }
     if !listed.damaged.is_empty() {
         note!("the sums omit {}", counted(listed.damaged.len(), "damaged run"));
@@ -136,7 +142,7 @@ async fn add_up(args: &ListArgs) -> anyhow::Result<()> {
 }
 
 async fn list(args: &ListArgs) -> anyhow::Result<()> {
-    let listed = listed(args).await?;
+    let listed = listed(args, RunScope::All).await?;
     if args.json {
         return print_json(&listed);
     }

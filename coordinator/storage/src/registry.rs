@@ -9,6 +9,9 @@
 //! registry file. A deletion that was interrupted by a crash is completed on the next startup. An unreadable run is set
 //! aside (skipped but left untouched), and the reason is recorded.
 //!
+//! What a deleted run has used stays in `DATA/runs/SPEC.usage`, which older releases ignore. The file is named by the digest
+//! of the specification, because a later run may have the same id.
+//!
 //! With a store in PostgreSQL, each change goes there first, and the files are a cache.
 //!
 //! ```text
@@ -35,6 +38,8 @@ use crate::store::{PostgresStore, StoreError};
 const VERSION: u32 = 1;
 /// The file name suffix of a registry file.
 const FILE_SUFFIX: &str = ".json";
+/// The file name suffix of the usage of a deleted run.
+pub(crate) const USAGE_SUFFIX: &str = ".usage";
 /// The file name suffix of an incomplete registry file.
 const TEMP_SUFFIX: &str = ".tmp";
 
@@ -195,8 +200,8 @@ impl RunRegistry {
         }
     }
 
-    fn share(&self, run: RunId, content: Option<&[u8]>) -> Result<(), StoreError> {
-        let write = |store: &PostgresStore| store.write_file(&format!("runs/{run}{FILE_SUFFIX}"), content);
+    fn share(&self, name: &str, content: Option<&[u8]>) -> Result<(), StoreError> {
+        let write = |store: &PostgresStore| store.write_file(&format!("runs/{name}"), content);
         self.shared.as_ref().map_or(Ok(()), write)
     }
 
@@ -293,28 +298,61 @@ impl RunRegistry {
     /// # Panics
     /// Panics if this is a single-run registry.
     pub fn add(&self, entry: RegistryEntry) -> Result<(), RegistryError> {
-        let RegistryLocation::Many(place) = &self.place else {
-            panic!("a registry of one run takes no other in");
-        };
-        let path = place.join(format!("{}{FILE_SUFFIX}", entry.run));
-        let unfinished = place.join(format!("{}{TEMP_SUFFIX}", entry.run));
-        let version = VERSION;
+        let (name, version) = (format!("{}{FILE_SUFFIX}", entry.run), VERSION);
         let stored = RegistryFile { version, entry };
         let text = serde_json::to_vec(&stored).map_err(|error| RegistryError::Damaged {
-            path: path.clone(),
+            path: PathBuf::from(&name),
             detail: error.to_string(),
         })?;
-        self.share(stored.entry.run, Some(&text))?;
-        failpoint::reach("registry.write");
-        write_synced(&unfinished, &text).map_err(cannot("write", &unfinished))?;
-        failpoint::reach("registry.rename");
-        fs::rename(&unfinished, &path).map_err(cannot("rename", &path))?;
-        failpoint::reach("registry.sync");
-        sync_dir(place).map_err(cannot("sync", place))?;
+        self.write(&name, &text)?;
         self.entries
             .lock()
             .insert(stored.entry.run, Arc::new(stored.entry));
         Ok(())
+    }
+
+    fn write(&self, name: &str, content: &[u8]) -> Result<(), RegistryError> {
+        let RegistryLocation::Many(place) = &self.place else {
+            panic!("a registry of one run takes no other in");
+        };
+        let (path, unfinished) = (place.join(name), place.join(format!("{name}{TEMP_SUFFIX}")));
+        self.share(name, Some(content))?;
+        failpoint::reach("registry.write");
+        write_synced(&unfinished, content).map_err(cannot("write", &unfinished))?;
+        failpoint::reach("registry.rename");
+        fs::rename(&unfinished, &path).map_err(cannot("rename", &path))?;
+        failpoint::reach("registry.sync");
+        Ok(sync_dir(place).map_err(cannot("sync", place))?)
+    }
+
+    /// Durably stores the usage of the run with the specification `spec`, before that run is deleted.
+    ///
+    /// # Errors
+    /// Fails if an I/O error occurs.
+    pub fn keep_usage(&self, spec: Digest, usage: &[u8]) -> Result<(), RegistryError> {
+        self.write(&format!("{spec}{USAGE_SUFFIX}"), usage)
+    }
+
+    /// Reads the usage of the deleted runs. A run that still exists, because its deletion failed, is omitted.
+    ///
+    /// # Errors
+    /// Fails if a file cannot be read or decoded.
+    pub fn kept_usage<T>(&self, decode: fn(&[u8]) -> io::Result<T>) -> Result<Vec<T>, RegistryError> {
+        let RegistryLocation::Many(place) = &self.place else {
+            return Ok(Vec::new());
+        };
+        let existing = self.entries().into_iter().filter(|it| it.deleting.is_none());
+        let existing =
+            BTreeSet::from_iter(existing.map(|it| place.join(format!("{}{USAGE_SUFFIX}", it.spec))));
+        let mut kept = Vec::new();
+        for file in fs::read_dir(place).map_err(cannot("list", place))? {
+            let path = file.map_err(cannot("list", place))?.path();
+            if path.to_string_lossy().ends_with(USAGE_SUFFIX) && !existing.contains(&path) {
+                let usage = fs::read(&path).and_then(|bytes| decode(&bytes));
+                kept.push(usage.map_err(cannot("read", &path))?);
+            }
+        }
+        Ok(kept)
     }
 
     /// Durably marks a run as being deleted. The coordinator stops listing the run, and [`Self::remove`] completes the
@@ -341,7 +379,7 @@ impl RunRegistry {
             return Ok(());
         };
         let path = place.join(format!("{run}{FILE_SUFFIX}"));
-        self.share(run, None)?;
+        self.share(&format!("{run}{FILE_SUFFIX}"), None)?;
         failpoint::reach("registry.remove");
         if_found(fs::remove_file(&path)).map_err(cannot("remove", &path))?;
         sync_dir(place).map_err(cannot("sync", place))?;

@@ -2198,6 +2198,9 @@ pub struct ListRunsRequest {
     /// The client's user name, as in `SubmitRequest`.
     #[prost(string, tag = "4")]
     pub user: ::prost::alloc::string::String,
+    /// Whether to include `deleted` in the reply.
+    #[prost(bool, tag = "5")]
+    pub with_deleted: bool,
 }
 /// A place in the list of runs. It is valid until the coordinator restarts.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2224,6 +2227,9 @@ pub struct ListRunsReply {
     /// The caller as an owner; unset if it has neither a credential nor a user name, and from an older coordinator.
     #[prost(message, optional, tag = "4")]
     pub caller: ::core::option::Option<Owner>,
+    /// The last status of each deleted run; only on the first page, and empty from an older coordinator.
+    #[prost(message, repeated, tag = "5")]
+    pub deleted: ::prost::alloc::vec::Vec<RunStatus>,
     /// Unreadable runs, which the coordinator leaves untouched; at most 1024, and only on the first page.
     #[prost(message, repeated, tag = "40")]
     pub damaged: ::prost::alloc::vec::Vec<DamagedRun>,

@@ -205,6 +205,7 @@ mod tests {
             runs,
             more: false,
             caller: None,
+            deleted: Vec::new(),
             damaged: vec![damaged(5)],
         };
         change(&mut choice);

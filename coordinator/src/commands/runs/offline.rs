@@ -11,10 +11,11 @@ use roundhouse_core::views::status::RunView;
 use roundhouse_proto::RunId;
 
 use super::{DeleteArgs, directory_suffix};
+use crate::client::listing::RunScope;
 use crate::client::seen::RunList;
 use crate::server::PersistentState;
 use crate::server::recovery::views;
-use crate::server::rpc::{of_damaged, of_run, remove_results};
+use crate::server::rpc::{deleted_runs, keep_usage, of_damaged, of_run, remove_results};
 use roundhouse_storage::registry::{ResultRetention, RunRegistry};
 use roundhouse_storage::store::{RecordStore, SledStore};
 
@@ -41,13 +42,16 @@ impl OfflineRuns {
         })
     }
 
-    pub(super) fn listed(&self) -> RunList {
+    pub(super) fn listed(&self, scope: RunScope) -> anyhow::Result<RunList> {
         let run = |view: &RunView| {
             let dir = self.registry.dir_of(view.run()).unwrap_or_default();
             of_run(view, &dir.display().to_string(), None).try_into().ok()
         };
         let set_aside = self.registry.set_aside();
-        RunList {
+        let deleted = (scope == RunScope::WithDeleted).then(|| deleted_runs(&self.registry));
+        let deleted = deleted.transpose()?.into_iter().flatten();
+        Ok(RunList {
+            deleted: deleted.map(TryInto::try_into).collect::<Result<_, _>>()?,
             runs: self.views.iter().filter_map(run).collect(),
             more: false,
             caller: None,
@@ -55,7 +59,7 @@ impl OfflineRuns {
                 .iter()
                 .filter_map(|aside| of_damaged(aside).try_into().ok())
                 .collect(),
-        }
+        })
     }
 
     /// Deletes a run. Returns a message suffix that describes what happened to the run directory.
@@ -69,6 +73,7 @@ impl OfflineRuns {
             true => ResultRetention::RemoveResults,
             false => ResultRetention::KeepResults,
         };
+        keep_usage(&self.registry, self.views.iter().find(|view| view.run() == run))?;
         self.registry.begin_deletion(run, results)?;
         self.store.commit(&[StoreWrite::Deleted(run)])?;
         let removed = dir.is_some() && args.with_results;

@@ -8,7 +8,7 @@ use roundhouse_proto::amounts::{counted, usd};
 use roundhouse_text::number::thousands;
 use serde::Serialize;
 
-use crate::client::seen::SeenRun;
+use crate::client::seen::RunList;
 use crate::client::table::table;
 
 /// What the runs of one owner have used. The field names are the keys in `--json` output.
@@ -27,9 +27,9 @@ pub(super) struct OwnerUsage<'a> {
 }
 
 /// Returns the usage of each owner, sorted by name. The runs without an owner come first.
-pub(super) fn by_owner(runs: &[SeenRun]) -> Vec<OwnerUsage<'_>> {
+pub(super) fn by_owner(list: &RunList) -> Vec<OwnerUsage<'_>> {
     let mut owners = BTreeMap::<_, OwnerUsage<'_>>::new();
-    for run in runs {
+    for run in list.runs.iter().chain(&list.deleted) {
         let sum = owners.entry(&run.owner).or_default();
         sum.owner = run.owner.as_ref();
         sum.runs_n += 1;

@@ -49,7 +49,7 @@ use crate::server::{CoordinatorServer, CoordinatorUrl};
 
 pub use self::activity::RequestTracker;
 pub use self::deletion::finish_deletion;
-pub(crate) use self::deletion::remove_results;
+pub(crate) use self::deletion::{deleted_runs, keep_usage, remove_results};
 pub(crate) use self::spec::blobs_of;
 pub use self::status::warning;
 pub(crate) use self::status::{of_damaged, of_run};

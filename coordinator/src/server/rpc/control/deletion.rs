@@ -8,7 +8,9 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use prost::Message as _;
 use roundhouse_core::Event;
+use roundhouse_core::views::status::RunView;
 use roundhouse_proto::RunId;
 use roundhouse_proto::wire::v1;
 use tonic::Status;
@@ -19,7 +21,7 @@ use crate::client::find::brief;
 use crate::server::driver::DriverHandle;
 use crate::server::rpc::blobs::blocking;
 use roundhouse_storage::failpoint;
-use roundhouse_storage::registry::{RegistryEntry, ResultRetention, RunRegistry};
+use roundhouse_storage::registry::{RegistryEntry, RegistryError, ResultRetention, RunRegistry};
 
 /// The maximum number of attempts to remove a directory, since the file writer may still be adding its last file.
 const REMOVALS_MAX: usize = 5;
@@ -35,12 +37,12 @@ pub(super) async fn delete(
     // Hold the lock to prevent a concurrent submission of the same run.
     let _lock = submissions.lock().await;
     let (events, registry) = (&control.events, &control.registry);
-    let view = query(events, move |core, now| core.run_view(now, run)).await?;
+    let mut view = query(events, move |core, now| core.run_view(now, run)).await?;
     let entry = registry.entry(run);
     if view.is_none() && entry.is_none() && !registry.is_set_aside(run) {
         return Err(unknown(run));
     }
-    if view.is_some_and(|view| !view.state.is_over()) {
+    if view.as_ref().is_some_and(|view| !view.state.is_over()) {
         if !force {
             let name = brief(run);
             return Err(Status::failed_precondition(format!(
@@ -52,11 +54,12 @@ pub(super) async fn delete(
         let reason = "the run is being deleted".to_owned();
         send(events, Event::CancelRequested { run, reason }).await?;
         control.wait_for_reports(run).await?;
+        view = Some(control.view(run).await?);
     }
     let marking = Arc::clone(registry);
     let marked = move || {
-        marking
-            .begin_deletion(run, results)
+        keep_usage(&marking, view.as_ref())
+            .and_then(|()| marking.begin_deletion(run, results))
             .map_err(|error| registry_error_status(&error))
     };
     blocking(marked).await?;
@@ -69,6 +72,19 @@ pub(super) async fn delete(
             .unwrap_or_default(),
         results_removed: entry.is_some() && results == ResultRetention::RemoveResults,
     })
+}
+
+/// Stores what a run has used, in the wire form of its status. A damaged run has no status.
+pub(crate) fn keep_usage(registry: &RunRegistry, view: Option<&RunView>) -> Result<(), RegistryError> {
+    let Some(view) = view else { return Ok(()) };
+    let mut status = super::of_run(view, "", None);
+    (status.reason, status.pause) = (String::new(), None);
+    registry.keep_usage(view.spec_blob, &status.encode_to_vec())
+}
+
+/// Returns the last status of each deleted run.
+pub(crate) fn deleted_runs(registry: &RunRegistry) -> Result<Vec<v1::RunStatus>, RegistryError> {
+    registry.kept_usage(|bytes| Ok(v1::RunStatus::decode(bytes)?))
 }
 
 /// Completes the deletion of a run that is marked for deletion.

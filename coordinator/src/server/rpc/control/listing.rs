@@ -5,8 +5,10 @@ use roundhouse_runtime::rpc::invalid;
 use tonic::{Request, Status};
 
 use super::spec::in_range;
-use super::{ControlService, owners, status};
+use super::submission::registry_error_status;
+use super::{ControlService, deleted_runs, owners, status};
 use crate::client::RUNS_MAX;
+use crate::server::rpc::blobs::blocking;
 
 /// Returns the requested page.
 pub(super) async fn page(
@@ -19,6 +21,7 @@ pub(super) async fn page(
         limit,
         after,
         open_only,
+        with_deleted,
         ..
     } = request.into_inner();
     in_range(fields, "limit", limit, 1..=RUNS_MAX).map_err(invalid)?;
@@ -52,7 +55,12 @@ pub(super) async fn page(
     } else {
         Vec::new()
     };
+    let (registry, mut deleted) = (control.registry.clone(), Vec::new());
+    if with_deleted && after.is_none() {
+        deleted = blocking(move || deleted_runs(&registry).map_err(|it| registry_error_status(&it))).await?;
+    }
     Ok(v1::ListRunsReply {
+        deleted,
         runs: views.iter().map(|view| control.status_of(view)).collect(),
         more: next.is_some(),
         next,

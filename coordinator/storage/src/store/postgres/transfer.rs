@@ -15,6 +15,7 @@ use super::{
 use crate::blobs::{BlobError, BlobStore};
 use crate::disk::{cannot, if_found};
 use crate::identity::ID_FILE;
+use crate::registry::USAGE_SUFFIX;
 use crate::store::journal::JOURNAL_FILE;
 use crate::store::layout::{self, COMMIT_KEY, SCHEMA_KEY};
 use crate::store::{RecordStore, SledStore, StoreError};
@@ -160,7 +161,7 @@ fn shared_files(dir: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
     let mut names = Vec::from([ID_FILE, CREDENTIALS_FILE, AUTHORITY_FILE].map(str::to_owned));
     for entry in if_found(fs::read_dir(dir.join("runs")))?.into_iter().flatten() {
         let name = format!("runs/{}", entry?.file_name().to_string_lossy());
-        names.extend(name.ends_with(".json").then_some(name));
+        names.extend((name.ends_with(".json") || name.ends_with(USAGE_SUFFIX)).then_some(name));
     }
     let read = |name: String| {
         if_found(fs::read(dir.join(&name)))
