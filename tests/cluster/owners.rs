@@ -199,7 +199,14 @@ fn reused_name_gains_runs_only_on_request() {
             ask(&fleet, "anna", "status").code == Some(0)
         });
     };
-    assert_code(&credential(&fleet, "revoke anna"), 0);
+    submit(&fleet, "ben");
+    let revoked = credential(&fleet, "revoke anna");
+    assert_code(&revoked, 0);
+    let named = Vec::from_iter(revoked.stderr.lines().filter(|line| line.contains("is still")));
+    assert_eq!(
+        named,
+        [format!("warning: run {} of `anna` is still active", &run[..8])]
+    );
     renew("");
     assert_code(&ask(&fleet, "anna", &format!("retry {run}")), 1);
     assert_code(&credential(&fleet, "revoke anna"), 0);

@@ -2,16 +2,22 @@
 //! directory. A running coordinator picks up a change within a second or two.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
-use anyhow::bail;
+use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
 use jiff::{SignedDuration, Timestamp};
 use roundhouse_runtime::access::CredentialRole;
 use roundhouse_runtime::address::AddressList;
 use serde::Serialize;
 
+use crate::client::find::brief;
+use crate::client::listing::RunScope;
+use crate::client::snapshot::CoordinatorSnapshot;
 use crate::client::table::{print, print_json};
+use crate::client::{CoordinatorArgs, CoordinatorConnection, block_on};
 use crate::console::exit_code::usage;
+use crate::console::messages::{hint, warning};
 use crate::server::auth::{
     ConnectionInfo, CredentialEntry, CredentialList, CredentialSource, CredentialTerms, SecurityDir,
     credential_name, credentials_file, new_credential, write_private,
@@ -54,7 +60,7 @@ pub struct NewArgs {
     /// Name of the credential [default: the role, followed by a number]
     #[arg(long, value_name = "NAME", value_parser = credential_name)]
     pub name: Option<String>,
-    /// Let this client pause, resume, cancel and delete its own runs, and change their budgets
+    /// Let this client pause, resume, cancel and delete its own runs, and change their budgets and rate limits
     #[arg(long, requires = "name")]
     pub personal: bool,
     /// Give it the runs of a revoked personal credential with the same name
@@ -218,7 +224,42 @@ fn revoke(args: &RevokeArgs) -> anyhow::Result<()> {
     let (path, mut book) = read(&args.of)?;
     let gone = book.remove(&args.name)?;
     lock.save(&book, &path)?;
-    print(&format!("revoked {} {}\n", gone.role, gone.name))
+    drop(lock);
+    print(&format!("revoked {} {}\n", gone.role, gone.name))?;
+    if gone.role != CredentialRole::Worker && block_on(name_open_runs(&args.of, &book, &gone)).is_err() {
+        hint!(
+            "any open runs of `{}` continue; find them with `coordinator runs list`",
+            gone.name
+        );
+    }
+    Ok(())
+}
+
+/// Warns of the open runs of a revoked credential. It asks the coordinator, with an access file that is still valid.
+async fn name_open_runs(
+    of: &OfCoordinatorArgs,
+    book: &CredentialList,
+    gone: &CredentialEntry,
+) -> anyhow::Result<()> {
+    let dir = SecurityDir::of(&of.data_dir).access_dir();
+    let admins = book
+        .entries()
+        .iter()
+        .filter(|it| it.role == CredentialRole::Admin);
+    let mut files = admins.map(|it| dir.join(format!("{}.access", it.name)));
+    let client = CoordinatorConnection::new(&CoordinatorArgs {
+        access: Some(files.find(|file| file.exists()).context("no access file")?),
+        ..CoordinatorArgs::default()
+    })?;
+    let CoordinatorSnapshot { client, list, .. } = Arc::new(client).snapshot(RunScope::Current).await?;
+    for run in list.runs {
+        if run.owner == Some(gone.owner()) && !run.state.is_over() {
+            let id = brief(run.run);
+            warning!("run {id} of `{}` is still {}", gone.name, run.as_str());
+            hint!("cancel it with `{}`", client.command(&format!("cancel {id}")));
+        }
+    }
+    Ok(())
 }
 
 fn read(of: &OfCoordinatorArgs) -> anyhow::Result<(PathBuf, CredentialList)> {
