@@ -92,3 +92,22 @@ fn limits_of_an_admin_and_of_start_apply_to_everyone() {
         });
     }
 }
+
+#[test]
+fn owner_changes_one_limit_and_keeps_the_others() {
+    let mut fleet = lab();
+    write_sums(&fleet.place, 4);
+    let run = submit_sums(&fleet, "anna", "--model m --rpm 1 --max-connections 1");
+    let server = join(&mut fleet, "4");
+    let wait_for = |limit: &str| {
+        wait_until(limit, || done(&fleet, "anna", "status").stdout.contains(limit));
+    };
+    wait_for("`--rpm 1`");
+    assert_code(&ask(&fleet, "ben", &format!("resume {run} --rpm 2")), 1);
+    done(&fleet, "anna", &format!("resume {run} --rpm 2"));
+    done(&fleet, "anna", &format!("resume {run} --tpm 1000000000"));
+    wait_for("`--rpm 2`");
+    done(&fleet, "anna", &format!("resume {run} --rpm 60000"));
+    wait_until("all answers have arrived", || generated(&fleet, &run) == 4);
+    assert_eq!((server.calls_n(), server.in_flight_max()), (4, 1));
+}

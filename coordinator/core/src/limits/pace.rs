@@ -24,10 +24,23 @@ impl CallPace {
     /// Applies new limits. Calls made under the old limits can delay later calls by at most a minute.
     pub(super) fn limit(&mut self, now_ms: u64, limits: CallLimits) {
         if self.limits != limits {
-            let soon_us = now_ms * 1_000 + MINUTE_US;
-            let within = |next_us: u64, rate: Option<NonZeroU32>| rate.map_or(0, |_| next_us.min(soon_us));
-            self.next_request_us = within(self.next_request_us, limits.requests_per_minute);
-            self.next_tokens_us = within(self.next_tokens_us, limits.tokens_per_minute);
+            let (now_us, old) = (now_ms * 1_000, self.limits);
+            let within = |next_us: u64, old: Option<NonZeroU32>, new: Option<NonZeroU32>| {
+                let Some((old, new)) = old.zip(new) else { return 0 };
+                // A higher rate shortens the remaining wait in proportion.
+                let wait_us = next_us.saturating_sub(now_us).min(MINUTE_US);
+                next_us.min(now_us + wait_us * u64::from(old.min(new).get()) / u64::from(new.get()))
+            };
+            self.next_request_us = within(
+                self.next_request_us,
+                old.requests_per_minute,
+                limits.requests_per_minute,
+            );
+            self.next_tokens_us = within(
+                self.next_tokens_us,
+                old.tokens_per_minute,
+                limits.tokens_per_minute,
+            );
             self.limits = limits;
         }
     }
