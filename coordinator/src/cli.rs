@@ -79,7 +79,7 @@ pub enum CoordinatorCommand {
     Fetch(fetch::FetchArgs),
     /// Pause a run, letting its running jobs finish
     Pause(pause::PauseArgs),
-    /// Resume a paused run
+    /// Resume a paused run, or change its budget or its rate limits
     Resume(resume::ResumeArgs),
     /// Change a run's priority
     Priority(priority::PriorityArgs),

@@ -17,6 +17,7 @@ pub mod model_source;
 pub mod presets;
 pub mod protocol;
 pub mod single_run;
+pub mod size;
 pub mod survey;
 #[cfg(feature = "local")]
 pub mod test_packages;

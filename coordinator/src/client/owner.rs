@@ -18,6 +18,8 @@ pub struct ResolvedRun {
     /// The number of runs that share the run's budget, including itself. `None` if the coordinator is too old to know
     /// owners.
     pub budget_runs_n: Option<u64>,
+    /// The most memory that the coordinator could give a new run, if it reports that.
+    pub memory_bytes: Option<u64>,
 }
 
 /// Returns the user's name from the environment.
@@ -42,11 +44,13 @@ impl CoordinatorConnection {
                 run: RunId(fields.uuid("run", &reply.run)?),
                 known: fields.optional("status", reply.status)?,
                 budget_runs_n: Some(reply.budget_runs_n),
+                memory_bytes: reply.memory_bytes,
             }),
             Err(ClientError::Unknown { .. }) => Ok(ResolvedRun {
                 run: asked,
                 known: self.run(asked).await?,
                 budget_runs_n: None,
+                memory_bytes: None,
             }),
             Err(error) => Err(error),
         }

@@ -46,6 +46,7 @@ use crate::spec::estimate::RunEstimate;
 use crate::spec::inputs::{ProblemOrigin, RunInputs};
 use crate::spec::model_servers::ModelServers;
 use crate::spec::single_run;
+use crate::spec::size;
 use crate::spec::test_packages::{self, BackgroundCheck};
 use roundhouse_dataset::LoadedDataset;
 use roundhouse_dataset::benchmark::environment::PythonEnvironment;
@@ -238,6 +239,9 @@ async fn begin(
     }
     let mut started = stamp();
     let mut plan = RunPlan::of(spec, inputs, templates, (&loaded, &source), given.as_ref())?;
+    if !args.dry_run {
+        size::check_memory(plan.sample_counts().map(|(_, n)| n).sum(), size::memory_bytes(0))?;
+    }
     plan.workers = if given.is_some() { 0 } else { args.workers(cores()) };
     plan.eval_workers = args.eval_workers(cores());
     let _package_check = interpreter

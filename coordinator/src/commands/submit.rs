@@ -43,6 +43,7 @@ use crate::spec::args::config::ConfigArgs;
 use crate::spec::args::{SpecArgs, percent};
 use crate::spec::build::GivenSamples;
 use crate::spec::inputs::RunInputs;
+use crate::spec::size;
 use roundhouse_dataset::{BlobSpool, LoadedDataset};
 use roundhouse_results::analysis::saved_figures::RunFigures;
 use roundhouse_results::files::results_copy::ResultsCopy;
@@ -274,6 +275,7 @@ pub(crate) async fn upload_and_submit(
                 repeated: true,
             });
         }
+        size::check_memory(spec.problems.len(), resolved.memory_bytes.unwrap_or(u64::MAX))?;
         let text = serde_json::to_vec(spec).context("encode the run")?;
         let digest = blobs.put(&text).context("store the settings of the run")?;
         let request = v1::SubmitRequest {

@@ -25,7 +25,7 @@ use crate::spec::checker::{ComparatorRules, read_quarantine};
 use crate::spec::inputs::{ProblemOrigin, RunInputs};
 use crate::spec::presets;
 use crate::spec::survey::ProblemSurvey;
-use crate::spec::{estimate, protocol, single_run};
+use crate::spec::{estimate, protocol, single_run, size};
 use roundhouse_answers::assembly::CodeAssembler;
 use roundhouse_dataset::judging::{self, JudgingChoices, ProblemRule};
 use roundhouse_dataset::quarantine::QuarantineFile;
@@ -300,8 +300,9 @@ impl<'a> RunPlan<'a> {
     /// Builds the specification and its blobs. The run id is random.
     ///
     /// # Errors
-    /// Fails if a blob cannot be written to the temporary file.
+    /// Fails if there are too many samples, or if a blob cannot be written to the temporary file.
     pub fn build_spec(mut self, started: WallTimestamp) -> anyhow::Result<(RunSpec, BlobSpool)> {
+        size::check_list(self.sample_counts())?;
         let mut spec = self.spec(started);
         if let Some(completion) = &spec.session.completion {
             presets::check_stop(&completion.stop)?;
@@ -362,6 +363,13 @@ impl<'a> RunPlan<'a> {
         let protocol = self.source.protocol.filter(|_| is_sampled);
         let usual = protocol.map_or(1, |protocol| protocol.samples);
         self.args.samples.or(recorded).or(given).unwrap_or(usual)
+    }
+
+    /// Returns each problem with its number of samples.
+    pub fn sample_counts(&self) -> impl Iterator<Item = (&ProblemSpec, usize)> {
+        let most = self.samples() as usize;
+        let problems = self.stored.iter();
+        problems.map(move |(problem, given)| (problem, self.given.map_or(most, |_| given.len().min(most))))
     }
 
     /// Adds one sample of each problem. All first samples are queued before all second samples, so a run that stops

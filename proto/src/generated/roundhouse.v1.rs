@@ -2152,6 +2152,9 @@ pub struct ResolveRunReply {
     /// The number of runs that share the run's budget, including itself; 0 unless it is part of an experiment.
     #[prost(uint64, tag = "3")]
     pub budget_runs_n: u64,
+    /// The most memory that the coordinator could give a new run, in bytes; unset from an older coordinator.
+    #[prost(uint64, optional, tag = "4")]
+    pub memory_bytes: ::core::option::Option<u64>,
 }
 /// Submits a run.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -24,6 +24,11 @@ impl Coordinator {
         }
     }
 
+    /// Returns the number of samples in memory, over all runs.
+    pub fn loaded_samples_n(&self) -> usize {
+        self.runs.values().map(|run| run.spec.problems.len()).sum()
+    }
+
     /// Updates a loaded run's totals, once it is over and all of its files are written.
     pub(crate) fn store_totals(&mut self, now: EventTime, id: RunId, effects: &mut Effects) {
         let is_due = self.keeps_totals && self.pending_files.is_done(id) && !self.is_leased(id);

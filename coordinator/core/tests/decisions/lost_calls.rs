@@ -201,3 +201,25 @@ fn late_answer_from_offline_model_is_ignored() {
     assert_effects(&effects, &[], &[forget(3, lease(1))]);
     assert_eq!(figures(&bench), (0, LostCalls::default()));
 }
+
+#[test]
+fn late_answer_reaches_the_totals_of_an_ended_run() {
+    let mut bench = taken_from_worker_1(&paid(1, |_| {}));
+    bench
+        .coordinator
+        .keep_totals(at(bench.now_ms), &mut roundhouse_core::Effects::default());
+    bench.on(Event::FileWritten(PendingFile::Statements { run: run() }));
+    bench.on(Event::CancelRequested {
+        run: run(),
+        reason: String::new(),
+    });
+    bench.on(Event::FileWritten(pending_reports()));
+    late(&mut bench, lease(1), 1, answer(1, 0, Some(tokens(7)), 0));
+    bench.on(Event::FileWritten(pending_reports()));
+    let unloaded = bench.restart(&paid(1, |spec| spec.problems.clear()), 9);
+    assert_eq!(unloaded.view().lost.calls, 1);
+    assert_eq!(
+        unloaded.coordinator.spent(run()).map(|it| it.tokens),
+        Some(tokens(7).total())
+    );
+}

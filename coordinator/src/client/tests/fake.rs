@@ -49,6 +49,7 @@ pub(crate) fn status(id: u128) -> v1::RunStatus {
         calls_unaccounted_n: 0,
         cost_may_be_incomplete: false,
         cost_micros: None,
+        limits_changed: false,
         active_ms: 61_500,
         started: "2026-02-09 15:30:45".to_owned(),
         model: "deepseek-chat".to_owned(),

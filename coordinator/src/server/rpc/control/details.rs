@@ -25,7 +25,7 @@ use super::{ControlService, joined, run_of, unknown};
 /// How long one request may spend reading verdicts from evaluation reports on disk. Any remaining reports are left for
 /// later requests.
 const READING_MAX: Duration = Duration::from_millis(40);
-/// The maximum number of cached verdicts, enough for two runs of the maximum size.
+/// The maximum number of cached verdicts.
 const VERDICTS_MAX: usize = 200_000;
 
 /// Handles `GetRunDetails`.

@@ -79,13 +79,14 @@ pub(super) async fn resolve(
         let view = core
             .run_view(now, run)
             .filter(|view| is_continued(view.owner.as_ref()));
-        (run, view, core.budget_runs_n(run))
+        (run, view, core.budget_runs_n(run), core.loaded_samples_n())
     });
-    let (run, view, budget_runs_n) = resolved.await?;
+    let (run, view, budget_runs_n, held_n) = resolved.await?;
     Ok(v1::ResolveRunReply {
         run: run.into(),
         status: view.map(|view| control.status_of(&view)),
         budget_runs_n: budget_runs_n as u64,
+        memory_bytes: Some(crate::spec::size::memory_bytes(held_n)),
     })
 }
 

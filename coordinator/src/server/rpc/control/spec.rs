@@ -30,8 +30,8 @@ use tonic::Status;
 use roundhouse_results::files::run_dir::name;
 use roundhouse_text::line::one_line;
 
-/// The maximum number of problems in a run.
-const PROBLEMS_MAX: usize = 100_000;
+/// The maximum number of problems in a data set. Only memory and the size of a specification limit their samples.
+const PROBLEMS_MAX: usize = 2_000_000;
 /// The maximum number of rounds in a session (`--max-rounds`).
 const ROUNDS_MAX: u32 = 64;
 /// The maximum number of slots for a run (`--workers`).
@@ -204,9 +204,8 @@ pub(super) fn check(spec: &RunSpec, run: RunId) -> Result<(), WireError> {
     for label in rules.scores.keys().chain(&rules.id_prefix) {
         plain_text("data_set.benchmark", label, NAME_MAX_BYTES)?;
     }
-    if !(1..=PROBLEMS_MAX).contains(&spec.problems.len()) {
-        let expected = format!("1 to {PROBLEMS_MAX} entries");
-        return Err(SPEC.refuse("problems", expected, spec.problems.len()));
+    if spec.problems.is_empty() {
+        return Err(SPEC.refuse("problems", "at least one entry", 0));
     }
     let mut positions = BTreeSet::new();
     let mut names: BTreeSet<String> = name::RESERVED_NAMES.map(str::to_owned).into();
@@ -586,14 +585,23 @@ mod tests {
     }
 
     #[test]
+    fn run_may_have_many_samples() {
+        let mut spec = good();
+        let sample = |position| ProblemSpec {
+            position,
+            name: format!("p{position}"),
+            ..spec.problems[0].clone()
+        };
+        spec.problems = (1..=100_001).map(sample).collect();
+        check(&spec, spec.run).unwrap();
+    }
+
+    #[test]
     fn error_identifies_invalid_field() {
         type Change = fn(&mut RunSpec);
-        let changes: [(&str, Change); 31] = [
+        let changes: [(&str, Change); 30] = [
             ("`run`", |spec| spec.run = RunId(uuid::Uuid::from_u128(1))),
             ("`problems`", |spec| spec.problems.clear()),
-            ("`problems`", |spec| {
-                spec.problems = vec![spec.problems[0].clone(); PROBLEMS_MAX + 1];
-            }),
             ("`problems[1].position`", |spec| spec.problems[1].position = 1),
             ("`problems[1].position`", |spec| spec.problems[1].position = 0),
             ("`problems[0].name`", |spec| {

@@ -15,7 +15,7 @@ use roundhouse_proto::{Digest, RunId};
 use roundhouse_results::files::run_dir::error::RunDirError;
 use roundhouse_results::files::run_dir::{RunDir, name};
 use roundhouse_runtime::rpc::invalid;
-use roundhouse_storage::blobs::{BlobError, BlobStore};
+use roundhouse_storage::blobs::{BLOB_BYTES_MAX, BlobError, BlobStore};
 use roundhouse_storage::registry::{RegistryEntry, RegistryError, RunRegistry};
 use roundhouse_storage::store::format_error_chain;
 use tokio::sync::{Mutex, MutexGuard};
@@ -25,9 +25,10 @@ use super::{joined, query, run_of, send, spec};
 use crate::client::find::brief;
 use crate::server::driver::DriverHandle;
 use crate::server::rpc::blobs::{blocking, refuse as refuse_blob};
+use crate::spec::size;
 
-/// The maximum size of a specification, in bytes. This is enough for 100,000 problems.
-pub const SPEC_BYTES_MAX: usize = 256 << 20;
+/// The maximum size of a specification, in bytes. This is enough for about two million samples.
+pub const SPEC_BYTES_MAX: usize = BLOB_BYTES_MAX as usize;
 /// The name prefix of run directories. The name of a subdirectory that groups runs must not start with it.
 pub const RUN_DIR_PREFIX: &str = "run_";
 
@@ -168,6 +169,10 @@ impl RunSubmitter {
         let entry = match known {
             Some(known) => known,
             None => {
+                // An older client has not checked this.
+                let held_n = query(&self.events, |core, _| core.loaded_samples_n()).await?;
+                size::check_memory(spec.problems.len(), size::memory_bytes(held_n))
+                    .map_err(|error| Status::failed_precondition(error.to_string()))?;
                 let submissions = self.clone();
                 let started = spec.started;
                 blocking(move || submissions.register(run, digest, name, owner, started)).await?
@@ -226,10 +231,11 @@ impl RunSubmitter {
 /// Reads and validates a specification, and checks that its blobs are stored.
 fn read(blobs: &BlobStore, run: RunId, digest: &Digest) -> Result<SpecAvailability, Status> {
     match blobs.len(digest) {
-        Ok(bytes) if bytes > SPEC_BYTES_MAX as u64 => {
-            return Err(Status::invalid_argument(format!(
-                "the settings of the run have {bytes} bytes; the maximum is {SPEC_BYTES_MAX}"
-            )));
+        // Reading holds both the text and the samples in it.
+        Ok(bytes) if bytes > size::memory_bytes(0) / 2 => {
+            return Err(Status::failed_precondition(
+                "the run has too many samples for the coordinator's memory",
+            ));
         }
         Ok(_) => {}
         Err(BlobError::Missing { digest }) => return Ok(SpecAvailability::Incomplete(vec![digest])),

@@ -6,6 +6,7 @@ mod bench;
 mod changes;
 mod deleting;
 mod listing;
+mod loading;
 
 use std::collections::BTreeMap;
 use std::path::Path;

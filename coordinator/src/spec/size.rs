@@ -1,0 +1,64 @@
+//! Refuses a run that has too many samples, before it costs time or money.
+//!
+//! The refusals rest on lower bounds, so that every run that could finish is accepted.
+
+use anyhow::ensure;
+use roundhouse_proto::ProblemSpec;
+use roundhouse_storage::blobs::BLOB_BYTES_MAX;
+use roundhouse_text::number::{bytes, thousands};
+use rustix::process::{Resource, getrlimit};
+
+use crate::console::messages::warning;
+
+/// The least memory that a coordinator needs for a sample until the reports are written.
+const SAMPLE_BYTES_MIN: u64 = 2 << 10;
+/// The same for a sample with one answer of the usual length.
+const SAMPLE_BYTES_USUAL: u64 = 12 << 10;
+const HINT: &str = "hint: use fewer samples or problems in one run";
+
+/// Returns the most memory that this process can get, including swap, beside `held_n` samples of other runs.
+pub fn memory_bytes(held_n: usize) -> u64 {
+    let host = rustix::system::sysinfo();
+    let [memory, swap] = [host.totalram, host.totalswap].map(|n| n.saturating_mul(host.mem_unit.into()));
+    #[cfg(feature = "local")]
+    let memory = memory.min(roundhouse_judge::memory_limit_bytes().unwrap_or(u64::MAX));
+    let limits = [Resource::As, Resource::Data].map(|resource| getrlimit(resource).current);
+    let most = limits.into_iter().flatten().fold(memory + swap, u64::min);
+    most.saturating_sub(held_n as u64 * SAMPLE_BYTES_MIN / 2)
+}
+
+/// Checks that a coordinator with `memory_bytes` can hold a run, and warns if that is unlikely.
+///
+/// # Errors
+/// Fails if the run cannot fit.
+pub fn check_memory(samples_n: usize, memory_bytes: u64) -> anyhow::Result<()> {
+    let [least, usual] = [SAMPLE_BYTES_MIN, SAMPLE_BYTES_USUAL].map(|each| each * samples_n as u64);
+    let [at_least, usually, has] = [least, usual, memory_bytes].map(bytes);
+    let text = format!(
+        "{} samples need at least {at_least} of memory, and usually {usually}, but the coordinator has {has} for them",
+        thousands(samples_n as u64)
+    );
+    ensure!(
+        least <= memory_bytes,
+        "{text}\n{HINT}, or give the coordinator more memory"
+    );
+    if usual > memory_bytes {
+        warning!("{text}");
+    }
+    Ok(())
+}
+
+/// Checks that a specification can be built and stored, given each problem with its number of samples.
+pub(super) fn check_list<'a>(problems: impl Iterator<Item = (&'a ProblemSpec, usize)>) -> anyhow::Result<()> {
+    let mut length = 0;
+    for (problem, samples_n) in problems {
+        length += (serde_json::to_vec(problem)?.len() * samples_n) as u64;
+    }
+    ensure!(
+        length <= BLOB_BYTES_MAX,
+        "the list of the run's samples would take {}; the maximum is {}\n{HINT}",
+        bytes(length),
+        bytes(BLOB_BYTES_MAX)
+    );
+    Ok(())
+}
