@@ -379,7 +379,7 @@ impl CoordinatorServer {
         let mut core = Coordinator::start(plan.timing, state.stored, &specs, clock.now(), &mut first);
         core.limit_calls(plan.limits);
         if plan.output_dir.is_some() {
-            core.keep_totals(clock.now(), &mut first);
+            core.serve_many(clock.now(), &mut first);
         }
         if is_batched {
             core.fill_slots();

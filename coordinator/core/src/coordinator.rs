@@ -113,8 +113,8 @@ pub struct Coordinator {
     /// The operator's limits on the calls to each model.
     pub(crate) fleet_limits: CallLimits,
     pub(crate) pending_files: PendingFiles,
-    /// See [`Self::keep_totals`].
-    pub(crate) keeps_totals: bool,
+    /// See [`Self::serve_many`].
+    pub(crate) serves_many: bool,
     /// Time of the last tick.
     pub(crate) ticked_ms: u64,
     /// Whether the last tick was late.

@@ -120,6 +120,8 @@ pub(crate) struct Run {
     failed_at: BTreeMap<JobId, Vec<WorkerId>>,
     /// Whether any of the run's programs has been judged.
     pub(crate) has_verdicts: bool,
+    /// How many sessions have been copied from the run's source since startup, and when the last ones were.
+    pub(crate) last_copy: Option<(usize, u64)>,
 }
 
 impl Run {
@@ -167,6 +169,7 @@ impl Run {
             clock,
             failed_at: BTreeMap::new(),
             has_verdicts: false,
+            last_copy: None,
         };
         run.take_given_programs();
         run.count_open();
@@ -566,11 +569,11 @@ impl Run {
     /// for a session that has ended, if the run waits for its source, if judging is deferred, or if
     /// a staged run is still generating.
     pub(crate) fn is_blocked(&self, id: &JobId) -> bool {
-        if self.record.cancelled.is_some() {
+        if self.record.cancelled.is_some() || self.record.awaits_source {
             return true;
         }
         match id.kind {
-            JobKind::Generate => self.record.awaits_source,
+            JobKind::Generate => false,
             JobKind::RoundTests { .. } => self.is_abandoned(id),
             JobKind::Evaluate | JobKind::EvaluateRound { .. } => {
                 self.record.defers_judging

@@ -1,7 +1,7 @@
 //! Runs that judge the answers of another run, their source, so that those answers are paid for only once.
 //!
-//! Such a run starts no session until its source has all answers, or is cancelled. It then copies the sessions in one
-//! batch, and from there on it is an ordinary run that no longer needs its source. It calls the model only for the
+//! Such a run starts no session until its source has all answers, or is cancelled. It then copies the sessions,
+//! and from there on it is an ordinary run that no longer needs its source. It calls the model only for the
 //! answers that a cancelled source lacks. Copied calls count as the source's spending.
 
 use roundhouse_proto::RunId;
@@ -13,6 +13,12 @@ use crate::record::StoreWrite;
 use crate::run::fingerprint::RunFingerprints;
 use crate::runs::pipeline::{IdleReason, Run};
 use crate::views::status::RunState;
+
+/// The most sessions that a coordinator of many runs copies in one batch. A batch delays all other runs, and PostgreSQL
+/// refuses one above 1 GB.
+const COPIES_MAX: usize = 500;
+/// The least time between two such batches.
+const COPY_PAUSE_MS: u64 = 200;
 
 impl Coordinator {
     /// Whether a new run could copy all of its answers from `run` now.
@@ -73,16 +79,29 @@ impl Coordinator {
             }
             return;
         }
-        if RunFingerprints::of(&run.spec).asked != RunFingerprints::of(&source.spec).asked {
+        let from = match run.last_copy {
+            Some((_, at_ms)) if now.monotonic_ms < at_ms + COPY_PAUSE_MS => return,
+            last => last.map_or(0, |(copied_n, _)| copied_n),
+        };
+        if from == 0 && RunFingerprints::of(&run.spec).asked != RunFingerprints::of(&source.spec).asked {
             return self.cancel_requested(now, id, "its source asked the model something else", effects);
         }
-        let copies = source.sessions_for(run);
+        let until = if self.serves_many {
+            from + COPIES_MAX
+        } else {
+            usize::MAX
+        };
+        let part = from..until.min(run.spec.problems.len());
+        let copies = source.sessions_for(run, part.clone());
         let Some(run) = self.runs.get_mut(&id) else { return };
-        let evaluations = run.take_sessions(&copies, now);
+        let evaluations = run.take_sessions(&copies, part, now);
         effects.writes.extend(copies);
         effects
             .writes
             .extend(evaluations.into_iter().map(StoreWrite::Job));
+        if run.record.awaits_source {
+            return;
+        }
         self.write_all_files(id, effects);
         self.sort_jobs(id);
         self.after_settling(id, now, effects);

@@ -16,9 +16,9 @@ use crate::run::RunSpec;
 use crate::runs::pipeline::Run;
 
 impl Coordinator {
-    /// Stores the totals of the finished runs that lack them, and of every run that finishes from now on.
-    pub fn keep_totals(&mut self, now: EventTime, effects: &mut Effects) {
-        self.keeps_totals = true;
+    /// Makes this a coordinator of many runs, which stores the totals of finished runs and copies sessions in parts.
+    pub fn serve_many(&mut self, now: EventTime, effects: &mut Effects) {
+        self.serves_many = true;
         for run in self.runs() {
             self.store_totals(now, run, effects);
         }
@@ -31,7 +31,7 @@ impl Coordinator {
 
     /// Updates a loaded run's totals, once it is over and all of its files are written.
     pub(crate) fn store_totals(&mut self, now: EventTime, id: RunId, effects: &mut Effects) {
-        let is_due = self.keeps_totals && self.pending_files.is_done(id) && !self.is_leased(id);
+        let is_due = self.serves_many && self.pending_files.is_done(id) && !self.is_leased(id);
         let run = self.runs.get_mut(&id).filter(|run| is_due && run.is_over());
         let Some(run) = run.filter(|run| run.unloaded().is_none()) else {
             return;

@@ -207,7 +207,7 @@ fn late_answer_reaches_the_totals_of_an_ended_run() {
     let mut bench = taken_from_worker_1(&paid(1, |_| {}));
     bench
         .coordinator
-        .keep_totals(at(bench.now_ms), &mut roundhouse_core::Effects::default());
+        .serve_many(at(bench.now_ms), &mut roundhouse_core::Effects::default());
     bench.on(Event::FileWritten(PendingFile::Statements { run: run() }));
     bench.on(Event::CancelRequested {
         run: run(),

@@ -190,3 +190,46 @@ fn unfit_source_cancels_the_copy() {
         assert!(matches!(state(&bench), Some(RunState::Cancelled { .. })));
     }
 }
+
+#[test]
+fn large_copy_continues_after_a_restart() {
+    let source = paid(501, |_| {});
+    let again = judging_again(|spec| {
+        (spec.problems, spec.data_set) = (source.problems.clone(), source.data_set.clone())
+    });
+    let mut bench = TestBench::asking(&source, 501);
+    for problem in 1..=501 {
+        let lease = lease(problem.into());
+        bench.sessions(problem, lease, 1, &[answer(problem, 0, Some(TOKENS), 0)]);
+        bench.finish(problem, lease, 2);
+    }
+    let (now, effects) = (at(bench.now_ms), &mut Effects::default());
+    bench.coordinator.serve_many(now, effects);
+    bench.on(submitted(&again));
+    let progress = |bench: &TestBench| {
+        let view = bench.coordinator.run_view(now, copy());
+        view.map(|view| (view.generated_n, view.jobs_ready_n))
+    };
+    assert_eq!(progress(&bench), Some((500, 0)));
+
+    let specs = BTreeMap::from([(run(), source), (copy(), again)]);
+    let stored = FakeDisk::of(&bench.batches).stored();
+    bench.coordinator = Coordinator::start(bench.timing, stored, &specs, now, effects);
+    bench.coordinator.serve_many(now, effects);
+    for _ in 0..2 {
+        bench.pass(500);
+        bench.on(Event::Ticked);
+    }
+    assert_eq!(progress(&bench), Some((501, 501)));
+    let copied = bench
+        .coordinator
+        .summary(copy())
+        .expect("the run exists")
+        .problems;
+    assert!(
+        copied
+            .iter()
+            .zip(&bench.summary().problems)
+            .all(|(a, b)| a.events == b.events)
+    );
+}

@@ -1,5 +1,6 @@
 //! Copies the sessions of a run into another run that asks the same questions in the same order.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use roundhouse_proto::{JobId, JobKind, SessionEvent};
@@ -18,17 +19,21 @@ impl Run {
             && (self.errors_n == 0 || (self.is_over() && sessions.all(|it| matches!(it, Some(Ok(_))))))
     }
 
-    /// Returns the records that give `target` this run's sessions, with the tests between their rounds.
-    pub(crate) fn sessions_for(&self, target: &Self) -> Vec<StoreWrite> {
+    /// Returns the records that give `target` a part of this run's sessions, with the tests between their rounds.
+    pub(crate) fn sessions_for(&self, target: &Self, part: Range<usize>) -> Vec<StoreWrite> {
         let mut writes = vec![StoreWrite::Run(RunRecord {
-            awaits_source: false,
+            awaits_source: part.end < target.problems.len(),
             first_grant_ms: self.record.first_grant_ms,
             generation_slots: self.record.generation_slots,
             endpoint: self.record.endpoint.clone(),
             is_restored: self.record.is_restored,
             ..target.record.clone()
         })];
-        for (problem, copy) in self.problems.iter().zip(&target.problems) {
+        for (problem, copy) in self.problems.iter().skip(part.start).zip(&target.problems[part]) {
+            if !copy.events.is_empty() {
+                // It was copied before a restart.
+                continue;
+            }
             let session = copy.generate.id;
             for job in problem.jobs() {
                 let kind @ (JobKind::Generate | JobKind::RoundTests { .. }) = job.id.kind else {
@@ -66,9 +71,17 @@ impl Run {
     }
 
     /// Applies the result of [`Self::sessions_for`]. Returns the evaluations that follow, for the caller to store.
-    pub(crate) fn take_sessions(&mut self, copies: &[StoreWrite], now: EventTime) -> Vec<JobRecord> {
+    pub(crate) fn take_sessions(
+        &mut self,
+        copies: &[StoreWrite],
+        part: Range<usize>,
+        now: EventTime,
+    ) -> Vec<JobRecord> {
         // The time spent waiting is part of the source's time, which the records bring along.
         self.clock = RunClock::started(now.monotonic_ms);
+        self.clock
+            .advance_to(self.jobs().map(|job| job.at_ms).max().unwrap_or(0));
+        self.last_copy = Some((part.end, now.monotonic_ms));
         match self.idle {
             Some(IdleReason::Paused) => self.clock.stop(now.monotonic_ms),
             _ => self.resume(now),
@@ -82,8 +95,7 @@ impl Run {
             }
         }
         let spec = Arc::clone(&self.spec);
-        let evaluations = spec
-            .problems
+        let evaluations = spec.problems[part]
             .iter()
             .flat_map(|problem| self.add_evaluations(problem.position));
         let evaluations = evaluations.collect();
