@@ -193,11 +193,12 @@ fn only_nonempty_run(outputs: &Path) -> PathBuf {
 #[test]
 #[ignore = "slow tier"]
 fn deletion_is_atomic_despite_crash() {
-    let mut fleet = Fleet::start();
+    let (mut fleet, mut deleted_n) = (Fleet::start(), 0);
     for (point, is_begun) in [
         ("registry.write:1", false),
-        ("registry.rename:1", false),
-        ("registry.sync:1", true),
+        // The first file has the run's usage, and the second one marks the run as deleted.
+        ("registry.rename:2", false),
+        ("registry.sync:2", true),
         ("sled.batch:2", true),
         ("sled.sync:2", true),
         ("journal.remove:1", true),
@@ -218,7 +219,16 @@ fn deletion_is_atomic_despite_crash() {
         delete.wait().unwrap();
         fleet.restart_coordinator();
         let state = fleet.place.path().join("roundhouse_data");
-        let journals = || fs::read_dir(state.join("runs")).unwrap().count();
+        let journals = || {
+            entries(&state.join("runs"))
+                .iter()
+                .filter(|name| !name.ends_with(".usage"))
+                .count()
+        };
+        deleted_n += 1;
+        let usage = fleet.client(&["runs", "usage", "--json"]).stdout;
+        let usage: serde_json::Value = serde_json::from_str(&usage).unwrap();
+        assert_eq!(usage[0]["runs_n"], deleted_n, "{point}");
         if is_begun {
             wait_until("nothing is left of the run", || {
                 journals() == 0 && !run_dir.exists()
