@@ -11,9 +11,9 @@ use rustix::process::{Resource, getrlimit};
 use crate::console::messages::warning;
 
 /// The least memory that a coordinator needs for a sample until the reports are written.
-const SAMPLE_BYTES_MIN: u64 = 2 << 10;
+const SAMPLE_BYTES_MIN: u64 = 1_536;
 /// The same for a sample with one answer of the usual length.
-const SAMPLE_BYTES_USUAL: u64 = 12 << 10;
+const SAMPLE_BYTES_USUAL: u64 = 16 << 10;
 const HINT: &str = "hint: use fewer samples or problems in one run";
 
 /// Returns the most memory that this process can get, including swap, beside `held_n` samples of other runs.
