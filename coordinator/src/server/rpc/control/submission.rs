@@ -143,6 +143,16 @@ impl RunSubmitter {
                 "run {run} already exists with different settings\nhint: give every run its own id"
             )));
         }
+        // A client repeats a request that takes long, and reading a large run again would take as long.
+        if let Some(known) = &known
+            && query(&self.events, move |core, _| core.runs().contains(&run)).await?
+        {
+            return Ok(v1::SubmitReply {
+                repeated: true,
+                missing: Vec::new(),
+                dir: known.dir.display().to_string(),
+            });
+        }
         let blobs = self.blobs.clone();
         let spec = match blocking(move || read(&blobs, run, &digest)).await? {
             SpecAvailability::Complete(spec) => spec,
