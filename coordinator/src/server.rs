@@ -80,6 +80,8 @@ pub const STOP_MAX: Duration = SHUTDOWN_TIMEOUT.saturating_add(DRIVER_END_TIMEOU
 const RETRY_AFTER_MS: u64 = 1_000;
 /// The maximum size of a request in bytes, excluding worker messages. The largest request is a blob chunk.
 const REQUEST_BYTES_MAX: usize = 1 << 20;
+/// How often to check whether a run has begun to copy the answers of its source.
+const COPY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a verdict waits for the rest of its worker's batch before it is stored, with [`ServerPace::Batched`].
 const BATCH_LINGER: Duration = Duration::from_millis(2);
 
@@ -312,6 +314,7 @@ impl CoordinatorServer {
                 }
             }
         });
+        tokio::spawn(pace_copies(server.events.clone()));
         Ok(server)
     }
 
@@ -469,6 +472,17 @@ impl CoordinatorServer {
         };
         drop(self.socket);
         is_stored
+    }
+}
+
+/// Lets each part of a copy begin once the previous one is durable, so that heartbeats never queue behind a whole run.
+async fn pace_copies(events: DriverHandle) {
+    while let Some(is_copying) = events.query(|core, _| core.is_copying()).await {
+        if is_copying {
+            events.send(Event::CopiesStored).await;
+        } else {
+            tokio::time::sleep(COPY_CHECK_INTERVAL).await;
+        }
     }
 }
 

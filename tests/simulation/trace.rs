@@ -124,6 +124,7 @@ pub(crate) fn event(event: &Event) -> String {
         | Event::PriorityRequested { .. }
         | Event::BudgetRequested { .. }
         | Event::LimitsRequested { .. }
+        | Event::CopiesStored
         | Event::SamplesLoaded { .. }
         | Event::RemovalRequested { .. }
         | Event::FilesMissing { .. }

@@ -115,6 +115,8 @@ pub struct Coordinator {
     pub(crate) pending_files: PendingFiles,
     /// See [`Self::serve_many`].
     pub(crate) serves_many: bool,
+    /// See [`Self::is_copying`].
+    pub(crate) is_copying: bool,
     /// Time of the last tick.
     pub(crate) ticked_ms: u64,
     /// Whether the last tick was late.
@@ -278,6 +280,7 @@ impl Coordinator {
             Event::FilesMissing { run } => self.write_all_files(run, effects),
             Event::FileWritten(pending) => self.file_written(now, pending, effects),
             Event::SamplesLoaded { spec, stored } => self.samples_loaded(now, spec, stored),
+            Event::CopiesStored => self.is_copying = false,
             Event::Ticked => self.ticked(now, effects),
         }
         self.send_shares(effects);

@@ -95,6 +95,8 @@ pub enum Event {
         spec: Arc<RunSpec>,
         stored: StoredRecords,
     },
+    /// The sessions that runs have copied from their sources so far are durable.
+    CopiesStored,
     /// Time has passed.
     Ticked,
 }

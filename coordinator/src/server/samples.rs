@@ -14,7 +14,7 @@ use tonic::Status;
 use super::driver::DriverHandle;
 
 /// Reads finished runs from the store, and passes them to the core.
-pub struct SampleLoader {
+pub(super) struct SampleLoader {
     /// The specification of each run that started unloaded, and whether the core has received that run since.
     pub(super) runs: BTreeMap<RunId, (Digest, OnceCell<()>)>,
     /// The committer replaces the reader when it reopens the store.

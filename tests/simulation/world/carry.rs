@@ -61,6 +61,7 @@ impl World {
             | Event::PriorityRequested { .. }
             | Event::BudgetRequested { .. }
             | Event::LimitsRequested { .. }
+            | Event::CopiesStored
             | Event::SamplesLoaded { .. }
             | Event::RemovalRequested { .. }
             | Event::FilesMissing { .. }

@@ -120,8 +120,8 @@ pub(crate) struct Run {
     failed_at: BTreeMap<JobId, Vec<WorkerId>>,
     /// Whether any of the run's programs has been judged.
     pub(crate) has_verdicts: bool,
-    /// How many sessions have been copied from the run's source since startup, and when the last ones were.
-    pub(crate) last_copy: Option<(usize, u64)>,
+    /// How many sessions have been copied from the run's source since startup.
+    pub(crate) copied_n: usize,
 }
 
 impl Run {
@@ -169,7 +169,7 @@ impl Run {
             clock,
             failed_at: BTreeMap::new(),
             has_verdicts: false,
-            last_copy: None,
+            copied_n: 0,
         };
         run.take_given_programs();
         run.count_open();

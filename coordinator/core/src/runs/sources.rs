@@ -17,13 +17,16 @@ use crate::views::status::RunState;
 /// The most sessions that a coordinator of many runs copies in one batch. A batch delays all other runs, and PostgreSQL
 /// refuses one above 1 GB.
 const COPIES_MAX: usize = 500;
-/// The least time between two such batches.
-const COPY_PAUSE_MS: u64 = 200;
 
 impl Coordinator {
     /// Whether a new run could copy all of its answers from `run` now.
     pub fn has_all_answers(&self, run: RunId) -> bool {
         self.runs.get(&run).is_some_and(Run::has_all_answers)
+    }
+
+    /// Whether the next part of a copy waits for [`crate::Event::CopiesStored`].
+    pub fn is_copying(&self) -> bool {
+        self.is_copying
     }
 
     /// Returns the runs whose sessions other runs have yet to copy. Those runs wait until their sources are loaded.
@@ -79,10 +82,10 @@ impl Coordinator {
             }
             return;
         }
-        let from = match run.last_copy {
-            Some((_, at_ms)) if now.monotonic_ms < at_ms + COPY_PAUSE_MS => return,
-            last => last.map_or(0, |(copied_n, _)| copied_n),
-        };
+        if self.is_copying {
+            return;
+        }
+        let from = run.copied_n;
         if from == 0 && RunFingerprints::of(&run.spec).asked != RunFingerprints::of(&source.spec).asked {
             return self.cancel_requested(now, id, "its source asked the model something else", effects);
         }
@@ -100,6 +103,7 @@ impl Coordinator {
             .writes
             .extend(evaluations.into_iter().map(StoreWrite::Job));
         if run.record.awaits_source {
+            self.is_copying = true;
             return;
         }
         self.write_all_files(id, effects);

@@ -195,7 +195,7 @@ fn unfit_source_cancels_the_copy() {
 fn large_copy_continues_after_a_restart() {
     let source = paid(501, |_| {});
     let again = judging_again(|spec| {
-        (spec.problems, spec.data_set) = (source.problems.clone(), source.data_set.clone())
+        (spec.problems, spec.data_set) = (source.problems.clone(), source.data_set.clone());
     });
     let mut bench = TestBench::asking(&source, 501);
     for problem in 1..=501 {
@@ -206,6 +206,7 @@ fn large_copy_continues_after_a_restart() {
     let (now, effects) = (at(bench.now_ms), &mut Effects::default());
     bench.coordinator.serve_many(now, effects);
     bench.on(submitted(&again));
+    bench.on(Event::Ticked);
     let progress = |bench: &TestBench| {
         let view = bench.coordinator.run_view(now, copy());
         view.map(|view| (view.generated_n, view.jobs_ready_n))
@@ -217,8 +218,7 @@ fn large_copy_continues_after_a_restart() {
     bench.coordinator = Coordinator::start(bench.timing, stored, &specs, now, effects);
     bench.coordinator.serve_many(now, effects);
     for _ in 0..2 {
-        bench.pass(500);
-        bench.on(Event::Ticked);
+        bench.on(Event::CopiesStored);
     }
     assert_eq!(progress(&bench), Some((501, 501)));
     let copied = bench

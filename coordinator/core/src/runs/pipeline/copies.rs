@@ -81,7 +81,7 @@ impl Run {
         self.clock = RunClock::started(now.monotonic_ms);
         self.clock
             .advance_to(self.jobs().map(|job| job.at_ms).max().unwrap_or(0));
-        self.last_copy = Some((part.end, now.monotonic_ms));
+        self.copied_n = part.end;
         match self.idle {
             Some(IdleReason::Paused) => self.clock.stop(now.monotonic_ms),
             _ => self.resume(now),
