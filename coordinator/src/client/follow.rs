@@ -30,6 +30,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const POLL_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long to wait for the reports after a run has ended or paused.
 const REPORTS_MAX: Duration = Duration::from_secs(120);
+/// How much longer to wait for each sample, in milliseconds.
+const REPORTS_MS_PER_SAMPLE: u64 = 20;
 /// The minimum delay before reconnecting.
 const PAUSE_MIN: Duration = Duration::from_millis(200);
 /// How long a run must be blocked before a warning is printed. The delay lets workers rejoin after a coordinator
@@ -219,7 +221,8 @@ struct ClientWatcher<'a, W: Write> {
 
 impl<W: Write> ClientWatcher<'_, W> {
     fn is_done(&self) -> bool {
-        let is_late = |since: Instant| since.elapsed() >= REPORTS_MAX;
+        let more_ms = REPORTS_MS_PER_SAMPLE.saturating_mul(self.follower.run().problems_n);
+        let is_late = |since: Instant| since.elapsed() >= REPORTS_MAX + Duration::from_millis(more_ms);
         self.follower.is_over() || self.at_rest_since.is_some_and(is_late)
     }
 
