@@ -31,7 +31,8 @@ impl Coordinator {
 
     /// Returns the runs whose sessions other runs have yet to copy. Those runs wait until their sources are loaded.
     pub fn awaited_sources(&self) -> Vec<RunId> {
-        let sources = self.runs.values().filter_map(|run| self.awaited_source(run));
+        let open = self.runs.values().filter(|run| !run.is_over());
+        let sources = open.filter_map(|run| self.awaited_source(run));
         sources.map(|source| source.spec.run).collect()
     }
 

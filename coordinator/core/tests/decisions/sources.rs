@@ -212,6 +212,7 @@ fn large_copy_continues_after_a_restart() {
         view.map(|view| (view.generated_n, view.jobs_ready_n))
     };
     assert_eq!(progress(&bench), Some((500, 0)));
+    assert_eq!(bench.coordinator.awaited_sources(), [run()]);
 
     let specs = BTreeMap::from([(run(), source), (copy(), again)]);
     let stored = FakeDisk::of(&bench.batches).stored();
@@ -221,6 +222,7 @@ fn large_copy_continues_after_a_restart() {
         bench.on(Event::CopiesStored);
     }
     assert_eq!(progress(&bench), Some((501, 501)));
+    assert_eq!(bench.coordinator.awaited_sources(), []);
     let copied = bench
         .coordinator
         .summary(copy())

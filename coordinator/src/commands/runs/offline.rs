@@ -68,6 +68,14 @@ impl OfflineRuns {
         if !args.force && self.views.iter().any(is_open) {
             bail!("it has not finished\nhint: delete it anyway with `--force`");
         }
+        let needs_answers = |view: &RunView| {
+            view.spec.source.as_ref().is_some_and(|source| source.run == run)
+                && !view.state.is_over()
+                && (view.generated_n as usize) < view.spec.problems.len()
+        };
+        if !args.force && self.views.iter().any(needs_answers) {
+            bail!("another run has yet to copy its answers\nhint: delete it anyway with `--force`");
+        }
         let dir = self.registry.entry(run).map(|entry| entry.dir.clone());
         let results = match args.with_results {
             true => ResultRetention::RemoveResults,

@@ -56,6 +56,16 @@ pub(super) async fn delete(
         control.wait_for_reports(run).await?;
         view = Some(control.view(run).await?);
     }
+    if !force
+        && query(events, |core, _| core.awaited_sources())
+            .await?
+            .contains(&run)
+    {
+        return Err(Status::failed_precondition(format!(
+            "another run has yet to copy the answers of run {}\nhint: wait for that run, or cancel it",
+            brief(run)
+        )));
+    }
     let marking = Arc::clone(registry);
     let marked = move || {
         keep_usage(&marking, view.as_ref())
