@@ -23,6 +23,13 @@ pub(super) struct SampleLoader {
 }
 
 impl DriverHandle {
+    /// Stops loading a deleted run, whose id a new run may get.
+    pub(super) fn forget_samples(&self, run: RunId) {
+        if let Some((_, loaded)) = self.loader.as_ref().and_then(|loader| loader.runs.get(&run)) {
+            let _ = loaded.set(());
+        }
+    }
+
     /// Makes sure that the core has a run's samples when it handles the caller's next event or query.
     pub(super) async fn load(&self, run: RunId) -> Result<(), Status> {
         let Some(loader) = self.loader.clone().filter(|it| it.runs.contains_key(&run)) else {

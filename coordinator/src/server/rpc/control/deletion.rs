@@ -117,6 +117,7 @@ pub async fn finish_deletion(
             brief(run)
         )));
     }
+    events.forget_samples(run);
     let removed = move || {
         if let Some(entry) = registry.entry(run)
             && entry.deleting == Some(ResultRetention::RemoveResults)
