@@ -275,7 +275,7 @@ pub(crate) async fn upload_and_submit(
                 repeated: true,
             });
         }
-        size::check_memory(spec.problems.len(), resolved.memory_bytes.unwrap_or(u64::MAX))?;
+        size::check_shared_memory(spec.problems.len(), resolved.memory_bytes.unwrap_or(u64::MAX))?;
         let text = serde_json::to_vec(spec).context("encode the run")?;
         let digest = blobs.put(&text).context("store the settings of the run")?;
         let request = v1::SubmitRequest {

@@ -1,6 +1,6 @@
 //! Refuses a run that has too many samples, before it costs time or money.
 //!
-//! The refusals rest on lower bounds, so that every run that could finish is accepted.
+//! Most refusals rest on lower bounds, so that a run that could finish is accepted.
 
 use anyhow::ensure;
 use roundhouse_proto::ProblemSpec;
@@ -14,6 +14,8 @@ use crate::console::messages::warning;
 const SAMPLE_BYTES_MIN: u64 = 1_536;
 /// The same for a sample with one answer of the usual length.
 const SAMPLE_BYTES_USUAL: u64 = 16 << 10;
+/// A shared coordinator accepts more samples than this only if they are likely to fit.
+const SHARED_RISK_SAMPLES_MAX: usize = 100_000;
 const HINT: &str = "hint: use fewer samples or problems in one run";
 
 /// Returns the most memory that this process can get, including swap, beside `held_n` samples of other runs.
@@ -32,6 +34,22 @@ pub fn memory_bytes(held_n: usize) -> u64 {
 /// # Errors
 /// Fails if the run cannot fit.
 pub fn check_memory(samples_n: usize, memory_bytes: u64) -> anyhow::Result<()> {
+    require_memory(samples_n, SAMPLE_BYTES_MIN, memory_bytes)
+}
+
+/// Like [`check_memory`], but for a shared coordinator. There, a run that does not fit would stop everyone's runs, and
+/// do so again after each restart.
+///
+/// # Errors
+/// Fails if the run cannot fit, or is very large and unlikely to fit.
+pub fn check_shared_memory(samples_n: usize, memory_bytes: u64) -> anyhow::Result<()> {
+    match samples_n > SHARED_RISK_SAMPLES_MAX {
+        true => require_memory(samples_n, SAMPLE_BYTES_USUAL, memory_bytes),
+        false => check_memory(samples_n, memory_bytes),
+    }
+}
+
+fn require_memory(samples_n: usize, sample_bytes: u64, memory_bytes: u64) -> anyhow::Result<()> {
     let [least, usual] = [SAMPLE_BYTES_MIN, SAMPLE_BYTES_USUAL].map(|each| each * samples_n as u64);
     let [at_least, usually, has] = [least, usual, memory_bytes].map(bytes);
     let text = format!(
@@ -39,7 +57,7 @@ pub fn check_memory(samples_n: usize, memory_bytes: u64) -> anyhow::Result<()> {
         thousands(samples_n as u64)
     );
     ensure!(
-        least <= memory_bytes,
+        sample_bytes * samples_n as u64 <= memory_bytes,
         "{text}\n{HINT}, or give the coordinator more memory"
     );
     if usual > memory_bytes {
@@ -61,4 +79,16 @@ pub(super) fn check_list<'a>(problems: impl Iterator<Item = (&'a ProblemSpec, us
         bytes(BLOB_BYTES_MAX)
     );
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shared_coordinator_takes_no_chance_on_a_very_large_run() {
+        let accepted = [100_000, 500_000, 5_000_000]
+            .map(|n| [check_memory, check_shared_memory].map(|check| check(n, 1 << 30).is_ok()));
+        assert_eq!(accepted, [[true, true], [true, false], [false, false]]);
+    }
 }

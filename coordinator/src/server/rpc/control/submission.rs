@@ -181,7 +181,7 @@ impl RunSubmitter {
             None => {
                 // An older client has not checked this.
                 let held_n = query(&self.events, |core, _| core.loaded_samples_n()).await?;
-                size::check_memory(spec.problems.len(), size::memory_bytes(held_n))
+                size::check_shared_memory(spec.problems.len(), size::memory_bytes(held_n))
                     .map_err(|error| Status::failed_precondition(error.to_string()))?;
                 let submissions = self.clone();
                 let started = spec.started;
