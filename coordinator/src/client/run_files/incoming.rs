@@ -15,8 +15,8 @@ use roundhouse_results::files::run_dir::{name, remove_unfinished};
 
 /// The name prefix of the hidden directory.
 const HIDDEN_PREFIX: &str = ".fetching-";
-/// The maximum number of files in a run.
-pub(crate) const FILES_MAX: u64 = 2_000_000;
+/// The maximum number of files in a run: twenty for each sample of the largest one.
+pub(crate) const FILES_MAX: u64 = 40_000_000;
 /// The maximum number of path components. A run uses up to four: problem, sample, round and file.
 const PARTS_MAX: usize = 8;
 /// The maximum length of a path, in bytes.
