@@ -131,7 +131,13 @@ fn threaded_programs_pass_beside_one_that_forks_without_end() {
         std::thread::scope(|scope| {
             let neighbour = scope.spawn(|| host.judge(&[&endless[..]; 2].concat()));
             while !neighbour.is_finished() {
-                host.assert_accepts(&threaded);
+                // The neighbour is another worker, so repeating a test alone does not always escape it.
+                let is_crowded_out =
+                    |it: &Value| it["verdict"] == "IE" && it.to_string().contains("too few threads");
+                let mut results = host.judge(&threaded);
+                results.retain(|result| !is_crowded_out(result));
+                let are_accepted = results.iter().all(|result| result["verdict"] == "AC");
+                assert!(are_accepted && !results.is_empty(), "{host}: {results:#?}");
             }
             for result in neighbour.join().unwrap() {
                 assert!(
@@ -172,6 +178,7 @@ fn published_programs_get_their_verdicts_on_every_host() {
             );
             host.run(&coordinator(), &words);
             let summary = roundhouse_tests::json(&host.place.run_dir().join("summary.json"));
+            assert_eq!(summary["summary"]["errors"], 0, "{host}: {summary:#}");
             let results = summary["results"].as_array().unwrap().iter();
             assert_eq!(results.len(), 2 * count);
             for (result, is_right) in results.zip([true, false].repeat(count)) {

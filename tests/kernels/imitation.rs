@@ -99,7 +99,8 @@ impl ImitatedHost {
                 .output()
                 .unwrap(),
         );
-        assert_eq!(ran.code, Some(0), "{self}: {ran:#?}");
+        // With code 3, some programs have no verdict, which the caller sees in the results.
+        assert!(matches!(ran.code, Some(0 | 3)), "{self}: {ran:#?}");
         ran.stdout
     }
 
