@@ -303,7 +303,7 @@ impl CoordinatorServer {
             for run in without_files {
                 events.send(Event::FilesMissing { run }).await;
             }
-            let sources = events.query(|core, _| core.awaited_sources()).await;
+            let sources = events.look(|core, _| core.awaited_sources()).await;
             for run in sources.unwrap_or_default() {
                 // The loader logs a failure.
                 let _ = events.load(run).await;
@@ -477,8 +477,9 @@ impl CoordinatorServer {
 
 /// Lets each part of a copy begin once the previous one is durable, so that heartbeats never queue behind a whole run.
 async fn pace_copies(events: DriverHandle) {
-    while let Some(is_copying) = events.query(|core, _| core.is_copying()).await {
-        if is_copying {
+    while let Some(is_copying) = events.look(|core, _| core.is_copying()).await {
+        // Unlike a look, a query waits for the store.
+        if is_copying && events.query(|core, _| core.is_copying()).await == Some(true) {
             events.send(Event::CopiesStored).await;
         } else {
             tokio::time::sleep(COPY_CHECK_INTERVAL).await;
