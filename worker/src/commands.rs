@@ -9,15 +9,15 @@ mod labels;
 
 /// Exit code for an invalid command line.
 pub(crate) const EXIT_USAGE: u8 = 2;
-/// Number of cores per thread of [`judging_runtime`].
+/// Number of cores per thread of [`io_runtime`].
 const CORES_PER_THREAD: usize = 8;
 
-/// Creates the runtime of a process that only passes programs and verdicts to and from `cores` sandboxes. With a thread
-/// for each core, the threads would spend more time on waking each other than on this work.
+/// Creates the runtime of a process that mostly passes on tokens, programs and verdicts. With a thread for each
+/// of the `cores`, the threads would spend more time on waking each other than on this work.
 ///
 /// # Errors
 /// Fails if the operating system refuses a resource.
-pub fn judging_runtime(cores: usize) -> std::io::Result<tokio::runtime::Runtime> {
+pub fn io_runtime(cores: usize) -> std::io::Result<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_multi_thread()
         .worker_threads(cores.div_ceil(CORES_PER_THREAD))
         .enable_all()

@@ -55,7 +55,7 @@ use roundhouse_results::files::run_dir::RunDir;
 use roundhouse_results::output::sentences::Texts;
 use roundhouse_storage::blobs::BlobStore;
 use roundhouse_storage::data_dir::{STATE_DIR, write_state_link};
-use roundhouse_worker::commands::{cores, judging_runtime};
+use roundhouse_worker::commands::{cores, io_runtime};
 
 /// The number of concurrent evaluations per core. Writing a result to disk usually takes longer than running the
 /// program, and sandboxes should not sit idle during that write.
@@ -117,7 +117,7 @@ pub(super) fn judge_given(
     let args = with_judging_slots(args);
     let interpreter = Some(find_interpreter(&args)?);
     let judging = begin(&args, interpreter, inputs, ModelServers::default(), given);
-    block_on_with(judging_runtime(cores() as usize), judging)
+    block_on_with(io_runtime(cores() as usize), judging)
 }
 
 /// Finds the Python 3 interpreter: the one specified by `--python`, or else the one on the PATH.

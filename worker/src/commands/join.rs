@@ -181,11 +181,7 @@ pub fn run(args: &JoinArgs) -> anyhow::Result<ExitCode> {
         args.methods.len() <= TRAITS_MAX,
         "a worker can have at most {TRAITS_MAX} methods"
     );
-    let runtime = match args.roles.contains(&Role::Gen) {
-        true => tokio::runtime::Runtime::new(),
-        false => super::judging_runtime(super::cores() as usize),
-    };
-    let runtime = runtime.context("start the runtime")?;
+    let runtime = super::io_runtime(super::cores() as usize).context("start the runtime")?;
     let code = runtime.block_on(async {
         let end = args.time_limit.map(|limit| Instant::now() + limit);
         let mut known = None;

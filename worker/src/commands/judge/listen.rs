@@ -17,7 +17,7 @@ use roundhouse_runtime::access::Credential;
 use roundhouse_runtime::log::Message;
 
 use super::JudgeArgs;
-use crate::commands::{EXIT_USAGE, judging_runtime};
+use crate::commands::{EXIT_USAGE, io_runtime};
 use crate::link::leaving::StopSignals;
 use crate::log::print_message;
 use crate::service::{HttpJudgeService, QueueLimits, ServiceCapabilities, ShutdownPhase};
@@ -108,7 +108,7 @@ pub(super) fn run(address: SocketAddr, judge: &JudgeArgs) -> anyhow::Result<Exit
         wait: args.queue_timeout,
     };
     let service = HttpJudgeService::new(pool, offer, limits, credential);
-    let runtime = judging_runtime(sandboxes.get());
+    let runtime = io_runtime(sandboxes.get());
     runtime.context("start the runtime")?.block_on(async {
         let signals = StopSignals::watch(false)?;
         let listener = HttpJudgeService::listen(address).with_context(|| format!("listen on `{address}`"))?;
