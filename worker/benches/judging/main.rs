@@ -71,7 +71,7 @@ fn main() {
                 "mbpp" => functions::mbpp_plus(),
                 "leetcode" => functions::leetcode(),
                 "livecodebench" => functions::live_code_bench(),
-                "overtime" => overtime::all(),
+                "overtime" => overtime::all().await,
                 "failing" => failing::all().await,
                 "timeouts" => whole::timeouts(),
                 _ => parts::tools().await,

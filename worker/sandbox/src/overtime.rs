@@ -5,14 +5,16 @@
 //! CPU time excludes time spent waiting for a CPU, but the same work still takes more CPU time on a busy host, because
 //! of a busy sibling hyperthread, a lower clock rate and less available cache.
 //!
-//! The init process runs on the same CPU as the program, so it can use a short benchmark loop to measure the effects of
-//! the sibling hyperthread and the clock rate. Fixed margins cover effects that the loop cannot detect. A program that
-//! ran on an otherwise idle host gets almost no overtime, since a second run would face the same conditions.
+//! The init process runs a short benchmark loop on the program's CPU, to measure the effects of the sibling hyperthread
+//! and the clock rate. If the sandbox is not pinned, the init moves to that CPU for each measurement. Fixed margins
+//! cover effects that the loop cannot detect. A program that ran on an otherwise idle host gets almost no overtime,
+//! since a second run would face the same conditions.
 
 use std::hint::black_box;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
+use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use serde::{Deserialize, Serialize};
 
 /// The maximum CPU time of a run that is granted overtime, as a multiple of its CPU limit.
@@ -34,8 +36,8 @@ const TINY_FAULTS_MAX: u64 = 384;
 const TINY_BYTES_MAX: u64 = 1 << 20;
 /// The same for a forked interpreter. This leaves room for at most one huge page on top of the server's data.
 const TINY_FORK_BYTES_MAX: u64 = 9 << 20;
-/// The CPU time that a program must use before the init starts to monitor the host's load. Reading the load is slow on
-/// hosts with many CPUs.
+/// The CPU time that a program must use before the init starts to monitor the host's load, and to follow an unpinned
+/// program to its CPU. Both would slow down a quick test.
 pub(crate) const WATCH_LOAD_AFTER_US: u64 = 50_000;
 /// The slowdown assumed when none was measured. It is the worst case for two busy threads on one core.
 const SLOWDOWN_ASSUMED: f64 = 2.0;
@@ -67,12 +69,10 @@ pub(crate) struct CpuSpeed {
 }
 
 impl CpuSpeed {
-    /// Measures the speed of the caller's CPU, records the result and returns it.
-    pub(crate) fn sample(&mut self) -> u64 {
-        let pace = best_of(SAMPLE_LOOPS);
+    /// Records a measurement.
+    pub(crate) fn record(&mut self, pace: u64) {
         self.sum += pace;
         self.samples += 1;
-        pace
     }
 
     /// Returns a multiplier for the CPU limit. A program that exceeds the multiplied limit would also have exceeded the
@@ -145,6 +145,36 @@ pub(crate) fn idle_pace() -> u64 {
     *PACE.get_or_init(|| best_of(IDLE_LOOPS))
 }
 
+/// Measures the speed of the caller's CPU.
+pub(crate) fn own_pace() -> u64 {
+    best_of(SAMPLE_LOOPS)
+}
+
+/// Returns the speed of an unpinned program whose runnable threads are on `cpus`, or `None` if it has none.
+///
+/// A measurement can only lower [`SLOWDOWN_ASSUMED`]. A larger slowdown would push programs with much data beyond
+/// [`FACTOR_MAX`], and their repetitions would stop the large hosts on which most unpinned sandboxes run.
+pub(crate) fn unpinned_pace(cpus: &[usize], best: u64) -> Option<u64> {
+    let measured = match cpus {
+        [] => return None,
+        [cpu] => pace_of(*cpu),
+        // The threads may slow each other down in ways that no single CPU shows.
+        [_, _, ..] => None,
+    };
+    measured.max(Some((best as f64 / SLOWDOWN_ASSUMED) as u64))
+}
+
+/// Moves the calling thread to `cpu`, measures its speed, and restores the thread's affinity.
+fn pace_of(cpu: usize) -> Option<u64> {
+    let allowed = sched_getaffinity(None).ok().filter(|_| cpu < CpuSet::MAX_CPU)?;
+    let mut only = CpuSet::new();
+    only.set(cpu);
+    sched_setaffinity(None, &only).ok()?;
+    let pace = own_pace();
+    sched_setaffinity(None, &allowed).ok()?;
+    Some(pace)
+}
+
 fn best_of(loops: u32) -> u64 {
     (0..loops).map(|_| pace()).max().unwrap_or(0)
 }
@@ -168,6 +198,8 @@ fn pace() -> u64 {
 
 #[cfg(test)]
 mod tests {
+    #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
+
     use super::*;
 
     #[test]
@@ -193,6 +225,25 @@ mod tests {
         assert_eq!(factor(100, 50, 1024, 200, true), MARGIN_LARGE);
         assert_eq!(factor(100, 2, 1024, 200, true), 3.0);
         assert_eq!(factor(0, 50, 1, 200, true), f64::INFINITY);
+    }
+
+    #[test]
+    fn unpinned_program_with_one_busy_thread_is_measured() {
+        let allowed = sched_getaffinity(None).unwrap();
+        for cpu in (0..CpuSet::MAX_CPU).filter(|cpu| allowed.is_set(*cpu)) {
+            assert!(unpinned_pace(&[cpu], 0) > Some(0), "CPU {cpu}");
+            assert_eq!(sched_getaffinity(None).unwrap(), allowed);
+        }
+    }
+
+    #[test]
+    fn unpinned_program_is_at_worst_twice_as_slow() {
+        let (cpu, best) = (rustix::thread::sched_getcpu(), 1 << 50);
+        for cpus in [&[cpu][..], &[cpu, cpu], &[CpuSet::MAX_CPU]] {
+            assert_eq!(unpinned_pace(cpus, best), Some(best / 2), "{cpus:?}");
+        }
+        assert_eq!(unpinned_pace(&[cpu, cpu], 2), Some(1));
+        assert_eq!(unpinned_pace(&[], best), None);
     }
 
     #[test]

@@ -87,6 +87,8 @@ struct ProcessStat {
     waited_us: u64,
     threads: u64,
     resident_pages: u64,
+    /// The CPU on which it ran last.
+    cpu: Option<usize>,
 }
 
 impl ProgramProcesses {
@@ -121,8 +123,7 @@ impl ProgramProcesses {
         if self.proc.is_none() {
             return ThreadActivity::Unknown;
         }
-        let lines = pids.iter().flat_map(|pid| self.read_of_threads(*pid, "stat"));
-        let mut states = Vec::from_iter(lines.filter_map(|line| Some(ProcessStat::parse(&line)?.state)));
+        let mut states = Vec::from_iter(self.thread_stats(pids).map(|stat| stat.state));
         states.retain(|state| *state != ZOMBIE);
         // With several processes, a blocked thread does not count as runnable, because it may just be waiting for a
         // sleeping child.
@@ -133,6 +134,12 @@ impl ProgramProcesses {
         } else {
             ThreadActivity::Halted
         }
+    }
+
+    /// Returns the CPU of each thread of `pids` that is running or waiting for a CPU.
+    pub(super) fn busy_cpus(&self, pids: &[ProcessId]) -> Vec<usize> {
+        let busy = self.thread_stats(pids).filter(|stat| stat.state == RUNNABLE);
+        busy.filter_map(|stat| stat.cpu).collect()
     }
 
     /// Returns the memory usage of `pids` in bytes, counting shared pages once. This is slow because the kernel walks
@@ -325,6 +332,11 @@ impl ProgramProcesses {
         ProcessStat::parse(&self.read(&format!("{pid}/stat"))?)
     }
 
+    fn thread_stats(&self, pids: &[ProcessId]) -> impl Iterator<Item = ProcessStat> {
+        let lines = pids.iter().flat_map(|pid| self.read_of_threads(*pid, "stat"));
+        lines.filter_map(|line| ProcessStat::parse(&line))
+    }
+
     /// Reads a file of each thread of a process. Skips any thread that has exited in the meantime.
     fn read_of_threads(&self, pid: ProcessId, name: &str) -> impl Iterator<Item = Vec<u8>> {
         self.threads(pid)
@@ -390,6 +402,7 @@ impl ProcessStat {
             waited_us: (number(16)? + number(17)?) * TICK_US,
             threads: number(20)?,
             resident_pages: number(24)?,
+            cpu: number(39).and_then(|cpu| cpu.try_into().ok()),
         })
     }
 }
@@ -424,6 +437,8 @@ fn descendants(all: &[(ProcessId, ProcessStat)], root: ProcessId) -> Vec<(Proces
 
 #[cfg(test)]
 mod tests {
+    #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
+
     use super::*;
 
     fn stat(parent: ProcessId) -> ProcessStat {
@@ -435,6 +450,7 @@ mod tests {
             waited_us: 0,
             threads: 1,
             resident_pages: 1,
+            cpu: None,
         }
     }
 
@@ -452,10 +468,25 @@ mod tests {
                 waited_us: 150_000,
                 threads: 2,
                 resident_pages: 55,
+                cpu: None,
             })
         );
         assert_eq!(ProcessStat::parse(b"7 (a) R 9"), None);
         assert_eq!(ProcessStat::parse(b""), None);
+    }
+
+    #[test]
+    fn stat_names_the_cpu_of_a_pinned_thread() {
+        let allowed = rustix::thread::sched_getaffinity(None).unwrap();
+        let pinned = |cpu| {
+            let mut only = rustix::thread::CpuSet::new();
+            only.set(cpu);
+            rustix::thread::sched_setaffinity(None, &only).unwrap();
+            let stat = ProcessStat::parse(&std::fs::read("/proc/thread-self/stat").unwrap()).unwrap();
+            assert_eq!((stat.state, stat.cpu), (RUNNABLE, Some(cpu)));
+        };
+        let cpus = (0..rustix::thread::CpuSet::MAX_CPU).filter(|cpu| allowed.is_set(*cpu));
+        std::thread::scope(|scope| scope.spawn(|| cpus.for_each(pinned)).join().unwrap());
     }
 
     #[test]

@@ -22,7 +22,10 @@ use super::wall_clock::WallClock;
 use crate::channel::{MessageChannel, timespec};
 use crate::laps::{CpuAndWallTime, LapClock, LapTracker};
 use crate::message::InitRequest;
-use crate::overtime::{CpuSpeed, FACTOR_MAX, HostLoad, MemoryFootprint, OvertimePolicy, WATCH_LOAD_AFTER_US};
+use crate::overtime::{
+    CpuSpeed, FACTOR_MAX, HostLoad, MemoryFootprint, OvertimePolicy, WATCH_LOAD_AFTER_US, own_pace,
+    unpinned_pace,
+};
 use crate::process_end::ProcessEnd;
 use crate::run::{CrossedLimit, ProcessTermination, RunContinuation, RunEnd, RunLimits};
 use crate::sys::{self, ProcessId, ReapedChild, WaitMode, WaitOutcome};
@@ -388,12 +391,12 @@ impl RunWatchdog<'_> {
         let has_moved_on = self.follow_laps(seen, elapsed);
         let (cpu_share, wall_share) = seen.laps.shares(self.lap_limits(), seen.times());
         if self.limits.overtime == OvertimePolicy::Granted {
-            // Measure CPU speed only if there is one CPU. Otherwise the program and the init may be on different CPUs.
+            let is_long = micros(seen.laps.lap_cpu(seen.times())) >= WATCH_LOAD_AFTER_US;
             // A pause has no load, and would hide the slowdown that the program has met.
-            if self.processors == 1 && seen.paused_until.is_none() {
-                self.best_pace.set(self.best_pace.get().max(seen.pace.sample()));
+            if seen.paused_until.is_none() && (is_long || self.processors == 1) {
+                self.measure_pace(seen, &count.pids);
             }
-            if seen.first_load.is_none() && micros(seen.laps.lap_cpu(seen.times())) >= WATCH_LOAD_AFTER_US {
+            if seen.first_load.is_none() && is_long {
                 seen.first_load = self.load(seen);
             }
         }
@@ -414,6 +417,18 @@ impl RunWatchdog<'_> {
             seen.limit.get_or_insert(CrossedLimit::Starved);
         } else if lacks_memory {
             seen.limit.get_or_insert(CrossedLimit::HostMemory);
+        }
+    }
+
+    /// Measures the speed of the program's CPU.
+    fn measure_pace(&self, seen: &mut RunObservations, pids: &[ProcessId]) {
+        let pace = match self.processors {
+            1 => Some(own_pace()),
+            _ => unpinned_pace(&self.processes.busy_cpus(pids), self.best_pace.get()),
+        };
+        if let Some(pace) = pace {
+            self.best_pace.update(|best| best.max(pace));
+            seen.pace.record(pace);
         }
     }
 

@@ -7,6 +7,8 @@ use roundhouse_sandbox::{
     SandboxConfig, SandboxError, seal,
 };
 
+use roundhouse_tests::skip::Need;
+
 use crate::fixture::{Fixture, LIMITS, config, fixture, own_ms};
 use crate::life::pids_below;
 
@@ -90,6 +92,41 @@ fn overtime_lets_program_run_past_cpu_limit() {
     let (end, _) = fixture.run(&["spin"], b"", limits);
     assert_eq!(end.crossed, Some(CrossedLimit::Overtime));
     assert!(end.cpu_ms >= 105, "{} ms", end.cpu_ms);
+}
+
+#[test]
+fn overtime_of_an_unpinned_program_is_measured() {
+    let Some(mut fixture) = fixture() else {
+        return;
+    };
+    let cpus = rustix::thread::sched_getaffinity(None).unwrap().count();
+    if !Need::HOST.check(cpus > 1, "the host has only one CPU") {
+        return;
+    }
+    let limits = RunLimits {
+        cpu_ms: 400,
+        overtime: roundhouse_sandbox::OvertimePolicy::Granted,
+        ..LIMITS
+    };
+    // On an idle host, there would be almost no overtime in any case.
+    let mut neighbour = Fixture::with(Sandbox::start(&config()).unwrap());
+    let mut overtime_percent = || {
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                neighbour.run(
+                    &["spin"],
+                    b"",
+                    RunLimits {
+                        cpu_ms: 700,
+                        ..LIMITS
+                    },
+                )
+            });
+            fixture.run(&["spin"], b"", limits).0.overtime_percent.unwrap()
+        })
+    };
+    // Without a measurement, it is twice one of the margins. A busy host can really be that slow for a while.
+    assert!((0..20).any(|_| ![210, 230, 300].contains(&overtime_percent())));
 }
 
 #[test]
