@@ -1,7 +1,7 @@
 //! How much of a run's judging time went into programs that had already failed.
 
 use roundhouse_core::views::summary::RunSummary;
-use roundhouse_proto::Verdict;
+use roundhouse_proto::{EvaluationReport, Verdict};
 use roundhouse_text::number::percent;
 
 use crate::files::blobs::BlobReader;
@@ -15,23 +15,40 @@ const LARGE_PERCENT: f64 = 25.0;
 /// Returns the percentage of the judging time that the tests after a program's first failure took, if it is a large
 /// share of a long run. Skips evaluation reports that cannot be read.
 pub fn percent_after_failures(run: &RunSummary, blobs: &dyn BlobReader) -> Option<f64> {
-    // Without a limit on timeouts, either the user or one of the benchmark's scores needs all tests.
-    if run.times.evaluation_busy_ms < LONG_MS || run.spec.evaluation.timeouts_max == 0 {
-        return None;
-    }
-    let after_ms: u64 = (run.spec.problems.iter().zip(&run.problems))
-        .filter(|(_, problem)| !problem.outcome.is_pass())
+    let mut time = TimeAfterFailures::default();
+    (run.spec.problems.iter().zip(&run.problems))
+        .filter(|(_, problem)| could_gain(run) && !problem.outcome.is_pass())
         .filter_map(|(spec, problem)| report_of(spec, problem, blobs).ok()?)
-        .filter(|report| !report.reused)
-        .flat_map(|report| {
-            report
+        .for_each(|report| time.add(&report));
+    time.large_percent(run)
+}
+
+/// The total time of the tests that ran after their program's first failure.
+#[derive(Default)]
+pub(super) struct TimeAfterFailures {
+    wall_ms: u64,
+}
+
+impl TimeAfterFailures {
+    pub(super) fn add(&mut self, report: &EvaluationReport) {
+        if !report.reused {
+            let from_failure = report
                 .cases
-                .into_iter()
-                .skip_while(|case| case.verdict == Verdict::Accepted)
-                .skip(1)
-        })
-        .map(|case| case.wall_ms)
-        .sum();
-    Some(percent(after_ms as f64, run.times.evaluation_busy_ms as f64))
-        .filter(|share| *share >= LARGE_PERCENT)
+                .iter()
+                .skip_while(|case| case.verdict == Verdict::Accepted);
+            self.wall_ms += from_failure.skip(1).map(|case| case.wall_ms).sum::<u64>();
+        }
+    }
+
+    /// Returns this time as a whole percentage of the judging time, if it is a large share of a long run.
+    pub(super) fn large_percent(&self, run: &RunSummary) -> Option<f64> {
+        let share = percent(self.wall_ms as f64, run.times.evaluation_busy_ms as f64);
+        (could_gain(run) && share >= LARGE_PERCENT).then(|| share.round())
+    }
+}
+
+/// Whether stopping at the first failure is both possible and worth a hint.
+fn could_gain(run: &RunSummary) -> bool {
+    // Without a limit on timeouts, either the user or one of the benchmark's scores needs all tests.
+    run.times.evaluation_busy_ms >= LONG_MS && run.spec.evaluation.timeouts_max > 0
 }

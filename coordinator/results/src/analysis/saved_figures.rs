@@ -55,7 +55,7 @@ impl SummaryDocument {
             problems: self.problems.unwrap_or(self.total),
             problems_joined: self.problems_joined,
             samples_uncopied: self.samples_uncopied,
-            percent_after_failures: None,
+            percent_after_failures: self.judge.percent_after_failures,
             unsupported: self.judge.unsupported,
             failures: self.failures,
             answered_by: self.answered_by,

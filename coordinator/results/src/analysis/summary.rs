@@ -13,6 +13,7 @@ use roundhouse_text::number::{ratio, seconds_value};
 
 use super::failures::FailureTally;
 use super::figures::{RunStatistics, TokenTotals, USD_PER_MILLION_TOKENS};
+use super::judging_time::TimeAfterFailures;
 use super::requests::RequestSummary;
 use super::retry::{JudgedSamples, has_unjudged_examples};
 use super::suites::SuitesCount;
@@ -69,6 +70,7 @@ struct EvaluationTotals {
     interpreters: BTreeSet<String>,
     reused: usize,
     uncopied: usize,
+    after_failures: TimeAfterFailures,
     failures: FailureTally,
     samples: JudgedSamples,
 }
@@ -94,6 +96,7 @@ impl EvaluationTotals {
         if let Some(report) = report {
             self.reused += usize::from(report.reused);
             self.uncopied += usize::from(report.has_uncopied());
+            self.after_failures.add(report);
             let weakest = self.isolation.unwrap_or(report.isolation);
             self.isolation = Some(weakest.min(report.isolation));
             self.missing_layers.extend(report.missing_layers.iter().cloned());
@@ -269,6 +272,7 @@ fn summary(
         judge: JudgeSummary {
             audit: figures.audit,
             reused: judging.reused,
+            percent_after_failures: judging.after_failures.large_percent(run),
             missing_layers: judging.missing_layers,
             unsupported: judging.unsupported,
         },

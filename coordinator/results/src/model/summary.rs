@@ -261,6 +261,10 @@ pub(crate) struct JudgeSummary {
     pub(crate) audit: Audit,
     /// The number of final programs that reused the evaluation report of an identical program.
     pub(crate) reused: usize,
+    /// The percentage of the judging time that tests after a first failure took. Present only if it is a large share of
+    /// a long run.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) percent_after_failures: Option<f64>,
     /// The sandbox layers that any final program ran without. Present only if there are any.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) missing_layers: BTreeSet<String>,

@@ -245,7 +245,11 @@ fn time_after_first_failures_counts_in_long_runs() {
     }
     let shares = [100_000, 125_000, 250_000].map(|busy_ms| {
         fixture.run.times.evaluation_busy_ms = busy_ms;
-        crate::analysis::judging_time::percent_after_failures(&fixture.run, &fixture.reader()).map(f64::round)
+        let share = crate::analysis::judging_time::percent_after_failures(&fixture.run, &fixture.reader());
+        // A client of a cluster knows only summary.json.
+        let saved = RunFigures::from_summary(&summary_json(&fixture)).unwrap();
+        assert_eq!(saved.figures.percent_after_failures, share);
+        share
     });
     assert_eq!(shares, [None, Some(40.0), None]);
 }
