@@ -26,6 +26,7 @@ import json
 import multiprocessing
 import os
 import random
+import re
 import resource
 import statistics
 import sys
@@ -54,6 +55,8 @@ STEP_PROBLEMS = 32
 STEP_SEED = 0
 VERL_LIMIT_S = 5
 VERL_MEMORY_BYTES = 4 << 30
+# The log filter that shows overtime and repetitions.
+TIMEOUT_LOG = "warn,roundhouse_worker::evaluate::pool=debug,roundhouse_worker::evaluate::judge=debug"
 CORES = len(os.sched_getaffinity(0))
 FORK = multiprocessing.get_context("fork")
 
@@ -253,14 +256,26 @@ def read_step(data: Path) -> tuple[list[str], list[str]]:
     return answers, tests
 
 
+def logged_seconds(field: str) -> float:
+    """Adds up a field in milliseconds over the log of the default judge, which is a file without a name."""
+    child = Judge()._service._child
+    assert child
+    log = Path(f"/proc/{child._process.pid}/fd/2").read_text()
+    return sum(map(int, re.findall(rf"{field}=(\d+)", log))) / 1000
+
+
 def print_step(answers: list[str], tests: list[str], peers: dict[str, Callable[[str, str], float]]) -> None:
     start_judge()
     limit = f"{VERL_LIMIT_S}s"
+    fields = ("overtime_ms", "alone_ms")
+    before = list(map(logged_seconds, fields))
     our_s, ours = timed(lambda: compute_score_batch(None, answers, tests, metrics=True, time_limit=limit))
+    overtime_s, alone_s = (logged_seconds(field) - earlier for field, earlier in zip(fields, before))
     passed, timeouts = (sum(int(it[key]) for it in ours) for key in ("accepted", "time_limit"))
     duplicates = len(answers) - len(set(zip(map(code_of, answers), tests)))
     print(f"\nOf {len(answers)} answers, {passed} pass, {timeouts} time out and {duplicates} are duplicates.")
-    print(f"Roundhouse takes {our_s:.1f} s.", flush=True)
+    print(f"Roundhouse takes {our_s:.1f} s.", end=" ")
+    print(f"Overtime is {overtime_s / CORES:.1f} s of that on each core, and repetitions {alone_s:.1f} s.", flush=True)
     print("\n| verl | time | speed | only verl accepts | only Roundhouse accepts |\n" + "|---" * 5 + "|")
     for name, reward in peers.items():
         their_s, theirs = time_verl(reward, answers, tests, CORES)
@@ -301,6 +316,7 @@ def main() -> None:
     parser.add_argument("--without-torch", action="store_true")
     parser.add_argument("--whole-reward", action="store_true")
     arguments = parser.parse_args()
+    os.environ["ROUNDHOUSE_LOG"] = TIMEOUT_LOG
     if arguments.whole_reward:
         peers["its whole reward"] = verl_reward
     data = {"light": arguments.shared, "step": arguments.step_data}

@@ -59,6 +59,10 @@ pub(crate) enum JudgeCommand {
 /// The results of one Roundhouse invocation.
 struct JudgeResults {
     ms: f64,
+    /// The CPU time that tests used beyond their limit, divided by the number of cores.
+    overtime_ms: f64,
+    /// The time during which tests were repeated alone.
+    alone_ms: f64,
     /// For each program: its problem, whether it passed, and its CPU time in milliseconds if the command reports that.
     programs: Vec<(String, bool, f64)>,
 }
@@ -66,7 +70,12 @@ struct JudgeResults {
 impl JudgeResults {
     fn of(ms: f64, list: &Value, program: impl FnMut(&Value) -> (String, bool, f64)) -> Self {
         let programs = list.as_array().unwrap().iter().map(program).collect();
-        Self { ms, programs }
+        Self {
+            ms,
+            overtime_ms: 0.0,
+            alone_ms: 0.0,
+            programs,
+        }
     }
 }
 
@@ -105,6 +114,12 @@ impl Comparison<'_> {
         Some(slow.map(|(problem, ..)| problem).collect())
     }
 
+    /// Names the programs and the command with its flags.
+    fn work(&self) -> String {
+        let (name, programs) = (self.name, self.samples.len());
+        format!("{name}, {programs} programs, `{}`", self.judge.command())
+    }
+
     /// Returns the median time of the runs that count.
     fn typical_ms(&self, times: impl Iterator<Item = f64>) -> f64 {
         median(&mut Vec::from_iter(times.skip(self.rounds.min(1))))
@@ -122,12 +137,7 @@ impl Comparison<'_> {
             differing.extend(passed.into_keys());
         }
         let peer = format!("{} {}", self.package, text(&answer["version"]));
-        let mut work = format!(
-            "{}, {} programs, `{}`",
-            self.name,
-            self.samples.len(),
-            self.judge.command()
-        );
+        let mut work = self.work();
         let passed: u64 = expected.values().sum();
         println!("{work}: {passed} pass; verdicts that differ: {differing:?}");
         if !differing.is_empty() {
@@ -147,6 +157,28 @@ impl Comparison<'_> {
             &format!(">= {}", self.goal),
         );
         row(&work, ours_ms, &peer, theirs_ms);
+        if ours
+            .iter()
+            .any(|judged| judged.overtime_ms + judged.alone_ms > 0.0)
+        {
+            self.report_timeouts(ours, theirs);
+        }
+    }
+
+    /// Prints each round that counts, with its overtime and repetitions apart.
+    fn report_timeouts(&self, ours: &[JudgeResults], theirs: &[f64]) {
+        println!(
+            "| Roundhouse | overtime per core | repetitions | the harness | speed | without those two |"
+        );
+        for (judged, theirs_ms) in ours.iter().zip(theirs).skip(self.rounds.min(1)) {
+            let times = [judged.ms, judged.overtime_ms, judged.alone_ms, *theirs_ms];
+            println!(
+                "| {} | {:.2}x | {:.2}x |",
+                times.map(|ms| format!("{:.1} s", ms / 1e3)).join(" | "),
+                theirs_ms / judged.ms,
+                theirs_ms / (judged.ms - judged.overtime_ms - judged.alone_ms)
+            );
+        }
     }
 
     /// Adds a row with a lower bound on Roundhouse's time, unless Roundhouse reaches its goal.
@@ -155,11 +187,10 @@ impl Comparison<'_> {
         if ours_ms < theirs_ms / self.goal || matches!(self.judge, JudgeCommand::Verify) {
             return;
         }
-        let work = format!("{}, {} programs, `evaluate`", self.name, self.samples.len());
         let times = Vec::from_iter(ours[ours.len() - 1].programs.iter().map(|(.., ms)| *ms));
         let own_ms = best_schedule_ms(times.iter().sum(), times);
         if own_ms > LONG_MS {
-            return row(&work, ours_ms, OWN_TIME, own_ms);
+            return row(&self.work(), ours_ms, OWN_TIME, own_ms);
         }
         let mut bare = Command::new(&interpreter().executable);
         bare.args(["-c", TWO_FORKS, &cores().to_string()])
@@ -200,48 +231,30 @@ fn write(place: &TestDir, file: &str, rows: impl IntoIterator<Item = impl Displa
     std::fs::write(place.path().join(file), lines).unwrap();
 }
 
-/// Also prints what overtime and repetitions cost, if anything.
 fn evaluate(place: &TestDir, arguments: &[&str]) -> JudgeResults {
     let (ms, ran) = coordinator(place, arguments);
     let summary = json(&place.path().join("baseline_results.json"));
-    let limit_s = summary["summary"]["provenance"]["limits"]["cpu_ms"]
-        .as_f64()
-        .unwrap()
-        / 1e3;
-    let (mut timeouts, mut overtime_s) = (0, 0.0);
     let program = |result: &Value| {
-        let evaluation = json(
-            &place
-                .path()
-                .join(text(&result["problem_dir"]))
-                .join("evaluation.json"),
-        );
+        let directory = place.path().join(text(&result["problem_dir"]));
+        let evaluation = json(&directory.join("evaluation.json"));
         let tests = evaluation["tests"].as_array().unwrap().iter();
-        let times = tests.map(|test| test["cpu_s"].as_f64().unwrap());
-        timeouts += u32::from(evaluation["verdict"] == "TLE");
-        overtime_s += times
-            .clone()
-            .map(|seconds| (seconds - limit_s).max(0.0))
-            .sum::<f64>();
-        let seconds: f64 = times.sum();
+        let seconds: f64 = tests.map(|test| test["cpu_s"].as_f64().unwrap()).sum();
         (
             text(&result["source_id"]),
             result["passed"] == true,
             seconds * 1e3,
         )
     };
-    let results = JudgeResults::of(ms, &summary["results"], program);
-    let alone = ran.stderr.split("alone_ms=").skip(1);
-    let alone_ms =
-        Vec::from_iter(alone.map(|rest| rest.split_whitespace().next().unwrap().parse::<u32>().unwrap()));
-    if timeouts > 0 || !alone_ms.is_empty() {
-        println!(
-            "  {:.1} s; {timeouts} programs time out; overtime: {:.1} s per core; repetitions: {alone_ms:?} ms",
-            ms / 1e3,
-            overtime_s / cores() as f64
-        );
+    let logged = |field: &str| -> f64 {
+        let values = ran.stderr.split(field).skip(1);
+        let number = |rest: &str| rest.split_whitespace().next().unwrap().parse::<f64>().unwrap();
+        values.map(number).fold(0.0, |sum, value| sum + value)
+    };
+    JudgeResults {
+        overtime_ms: logged("overtime_ms=") / cores() as f64,
+        alone_ms: logged("alone_ms="),
+        ..JudgeResults::of(ms, &summary["results"], program)
     }
-    results
 }
 
 /// Also prints what the run costs the coordinator. The programs' CPU times are not read.

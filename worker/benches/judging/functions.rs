@@ -17,6 +17,8 @@ use crate::recorded::{rows, text};
 const LEETCODE: &str = include_str!("leetcode.py");
 /// Number of tests in each synthetic problem.
 const TESTS: usize = 15;
+/// The rounds of the whole LeetCode set. Its time depends on whether a test near its limit is repeated.
+const WHOLE_ROUNDS: usize = 3;
 /// The MBPP+ tasks with the slowest reference solutions. They account for 95 % of the CPU time of all 378 tasks.
 const MBPP_SLOW: [u32; 20] = [
     84, 96, 123, 162, 247, 255, 256, 271, 300, 301, 389, 392, 453, 583, 589, 592, 599, 603, 630, 745,
@@ -97,7 +99,7 @@ pub(crate) fn mbpp_plus() {
         }
     }
     let slow = MBPP_SLOW.map(|number| format!("Mbpp/{number}"));
-    all_and_quick("MBPP+", ("evalplus", 5.0), (&problems, &samples), slow.into());
+    all_and_quick("MBPP+", ("evalplus", 5.0, 1), (&problems, &samples), slow.into());
 }
 
 /// Compares the judges on a model's answers to LeetCode problems. These problems stand in for the LiveCodeBench tasks
@@ -126,12 +128,12 @@ pub(crate) fn leetcode() {
         samples: &samples,
         judge: JudgeCommand::EvaluateDefault,
         goal: 1.0,
-        rounds: 0,
+        rounds: WHOLE_ROUNDS,
     };
     by_default.run();
     all_and_quick(
         "LeetCode",
-        ("livecodebench", 1.0),
+        ("livecodebench", 1.0, WHOLE_ROUNDS),
         (&problems, &samples),
         BTreeSet::new(),
     );
@@ -181,7 +183,7 @@ pub(crate) fn live_code_bench() {
 /// the time in the first comparison.
 fn all_and_quick(
     name: &str,
-    (package, goal): (&str, f64),
+    (package, goal, rounds): (&str, f64, usize),
     (problems, samples): (&[String], &[Value]),
     slow: BTreeSet<String>,
 ) {
@@ -192,7 +194,7 @@ fn all_and_quick(
         samples,
         judge: JudgeCommand::Evaluate,
         goal,
-        rounds: 1,
+        rounds,
     };
     let Some(mut found) = all.run() else { return };
     found.extend(slow);

@@ -14,6 +14,9 @@ use crate::table::{OWN_TIME, best_schedule_ms, row};
 
 const PROBLEMS: usize = 200;
 const CASES: usize = 50;
+/// The log filter that shows overtime and repetitions.
+const TIMEOUT_LOG: &str =
+    "warn,roundhouse_worker::evaluate::pool=debug,roundhouse_worker::evaluate::judge=debug";
 
 /// Runs many tiny test cases with `coordinator run`.
 pub(crate) fn run() {
@@ -120,7 +123,7 @@ pub(crate) fn verify(place: &TestDir, problems: &str) -> (f64, Value) {
 /// milliseconds and the output.
 pub(crate) fn coordinator(place: &TestDir, arguments: &[&str]) -> (f64, ProcessOutput) {
     let mut command = coordinator_command(place, arguments);
-    command.env("ROUNDHOUSE_LOG", "warn,roundhouse_worker::evaluate::pool=debug");
+    command.env("ROUNDHOUSE_LOG", TIMEOUT_LOG);
     let begun = std::time::Instant::now();
     let ran = ProcessOutput::of(command.output().unwrap());
     assert!(matches!(ran.code, Some(0 | 3)), "{}", ran.stderr);

@@ -1,4 +1,4 @@
-//! Pure functions that identify conclusive failures, which need no second run.
+//! Identifies conclusive failures, which need no second run.
 //!
 //! A timeout is conclusive if the program also used up its overtime: extra time beyond the limit, granted to compensate
 //! for host load. So is one during which the program only slept. A failed function test is conclusive if its process
@@ -6,7 +6,9 @@
 
 use roundhouse_proto::EvaluateWork;
 use roundhouse_sandbox::{CrossedLimit, OvertimePolicy, ProcessTermination, RunEnd, RunLimits};
+use tracing::debug;
 
+use super::LOG_TARGET;
 use crate::output::verdict::CALL_OVERTIME_SIGNAL;
 use crate::plan::step::SIGKILL;
 
@@ -35,6 +37,10 @@ pub(crate) fn is_proven(end: &RunEnd, work: &EvaluateWork) -> bool {
 pub(crate) fn discount_overtime(end: &mut RunEnd, limits: &RunLimits) -> bool {
     let is_overtime = limits.overtime == OvertimePolicy::Granted
         && (end.cpu_ms > limits.cpu_ms || end.crossed == Some(CrossedLimit::Cpu));
+    if is_overtime {
+        let overtime_ms = end.cpu_ms.saturating_sub(limits.cpu_ms);
+        debug!(target: LOG_TARGET, overtime_ms, "a case has run into overtime");
+    }
     if is_overtime && end.crossed != Some(CrossedLimit::Overtime) {
         end.crossed = Some(CrossedLimit::Cpu);
         end.ended = ProcessTermination::Signal(SIGKILL);
