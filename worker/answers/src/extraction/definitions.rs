@@ -132,10 +132,12 @@ mod tests {
             of("    return g(x)\ndef g(x): pass\nprint(f(1))\n"),
             "    return g(x)\ndef g(x): pass\n"
         );
-        assert_eq!(
-            of("def f(x):\n    '''Doubles.'''\ndef f(x):\n    return x\n"),
-            "def f(x):\n    return x\n"
-        );
+        for stub in ["'''Doubles.'''", "import math\n    '''Doubles.'''"] {
+            assert_eq!(
+                of(&format!("def f(x):\n    {stub}\ndef f(x):\n    return x\n")),
+                "def f(x):\n    return x\n"
+            );
+        }
         assert_eq!(of("print(1)\n"), "print(1)\n");
     }
 }

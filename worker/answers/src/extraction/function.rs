@@ -32,7 +32,7 @@ pub(super) fn is_in(code: &str, function: RequestedFunction<'_>) -> bool {
     shown.lines().any(|line| defined(line.trim_start()) == name)
 }
 
-/// Whether the function's body is only `...` or `pass`.
+/// Whether the function's body has nothing but imports, `...` and `pass`.
 pub(super) fn is_stub(piece: &str, name: &str) -> bool {
     let mut definitions = top_level(piece).into_iter();
     let last = definitions.rfind(|text| defined(text) == Some(name));
@@ -40,7 +40,10 @@ pub(super) fn is_stub(piece: &str, name: &str) -> bool {
         let shown = python::without_text(text);
         let mut lines = shown.lines().map(str::trim).filter(|line| !line.is_empty());
         let is_header = |line: &str| line.ends_with(':');
-        lines.next().is_some_and(is_header) && lines.all(|line| matches!(line, "..." | "pass"))
+        let is_idle = |line: &str| {
+            matches!(line, "..." | "pass") || python::is_import_statement(line) && !line.contains(';')
+        };
+        lines.next().is_some_and(is_header) && lines.all(is_idle)
     })
 }
 
