@@ -51,6 +51,14 @@ pub struct TestSet {
     pub cases: Vec<Case>,
 }
 
+impl TestSet {
+    /// Returns the set's approximate size in memory.
+    pub fn memory_bytes(&self) -> usize {
+        let of_case = |case: &Case| size_of::<Case>() + case.input.len() + case.expected.len();
+        size_of::<Self>() + self.cases.iter().map(of_case).sum::<usize>()
+    }
+}
+
 /// A solution, correct or incorrect, that is included in the data set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Program {

@@ -62,9 +62,7 @@ impl PreparedProblem {
 
     /// Returns the problem's approximate size in memory.
     pub(crate) fn bytes(&self) -> usize {
-        let cases = self.tests.cases.iter();
-        let of_cases = cases.map(|case| size_of_val(case) + case.input.len() + case.expected.len());
-        self.statement.len() + self.checker.as_ref().map_or(0, Bytes::len) + of_cases.sum::<usize>()
+        self.statement.len() + self.checker.as_ref().map_or(0, Bytes::len) + self.tests.memory_bytes()
     }
 
     /// Assembles the program, and joins it with the problem's tests, limits, checker and harness.

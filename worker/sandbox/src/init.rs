@@ -45,13 +45,13 @@ use rustix::event::{PollFd, PollFlags, poll};
 use rustix::fs::{CWD, Mode, OFlags};
 use rustix::io::retry_on_intr;
 use rustix::process::{chdir, umask};
-use rustix::thread::{CpuSet, sched_setaffinity};
 
 use cgroup::Cgroup;
 
 use crate::channel::{self, MessageChannel};
 use crate::files::open_at;
 use crate::message::{InitReply, InitRequest, SandboxSetup, SetupStrategy};
+use crate::overtime::pin_to;
 use crate::process_end::ProcessEnd;
 use crate::sys;
 
@@ -112,10 +112,8 @@ fn supervise() -> io::Result<()> {
         None => return Ok(()),
     };
     if let Some(cpu) = setup.cpu {
-        let mut only = CpuSet::new();
-        only.set(cpu.min(CpuSet::MAX_CPU - 1));
         // If this CPU is unavailable, programs run on any other CPU.
-        let _ = sched_setaffinity(None, &only);
+        let _ = pin_to(cpu);
     }
     let mut cgroup = Cgroup::make(privileges::supervisor_identity(setup.attempt));
     let end = match setup.attempt {

@@ -167,12 +167,17 @@ pub(crate) fn unpinned_pace(cpus: &[usize], best: u64) -> Option<u64> {
 /// Moves the calling thread to `cpu`, measures its speed, and restores the thread's affinity.
 fn pace_of(cpu: usize) -> Option<u64> {
     let allowed = sched_getaffinity(None).ok().filter(|_| cpu < CpuSet::MAX_CPU)?;
-    let mut only = CpuSet::new();
-    only.set(cpu);
-    sched_setaffinity(None, &only).ok()?;
+    pin_to(cpu).ok()?;
     let pace = own_pace();
     sched_setaffinity(None, &allowed).ok()?;
     Some(pace)
+}
+
+/// Moves the calling thread to one CPU.
+pub(crate) fn pin_to(cpu: usize) -> rustix::io::Result<()> {
+    let mut only = CpuSet::new();
+    only.set(cpu.min(CpuSet::MAX_CPU - 1));
+    sched_setaffinity(None, &only)
 }
 
 fn best_of(loops: u32) -> u64 {

@@ -11,7 +11,7 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use roundhouse_proto::lru_cache::LruCache;
-use roundhouse_proto::{Case, Digest, Failure, TestSet};
+use roundhouse_proto::{Digest, Failure, TestSet};
 use tokio::sync::OnceCell;
 
 /// The maximum total size of the cached test sets.
@@ -130,9 +130,8 @@ impl CacheState {
 
 /// Returns a set's approximate size in memory.
 fn bytes_of(set: &TestSet) -> usize {
-    let of_case = |case: &Case| size_of::<Case>() + case.input.len() + case.expected.len();
     // Include the set's key, which is stored in two maps.
-    size_of::<TestSet>() + 4 * size_of::<Digest>() + set.cases.iter().map(of_case).sum::<usize>()
+    set.memory_bytes() + 4 * size_of::<Digest>()
 }
 
 #[cfg(test)]
@@ -142,6 +141,7 @@ mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
 
     use bytes::Bytes;
+    use roundhouse_proto::Case;
     use roundhouse_proto::{FailureClass, Tier};
     use tokio::sync::Semaphore;
 
