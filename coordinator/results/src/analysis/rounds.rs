@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use roundhouse_core::limits::pricing::Money;
 use roundhouse_core::views::summary::{ProblemSummary, RoundOutcome, RoundSummary, RunSummary};
-use roundhouse_proto::SessionEvent;
+use roundhouse_proto::{SessionEvent, Speaker};
 use roundhouse_text::number::percent;
 
 use crate::files::ledger;
@@ -77,9 +77,11 @@ fn passes_after(problem: &ProblemSummary, round: u32) -> Option<bool> {
 }
 
 /// Returns the tokens and the dollars of a round's calls, if all of them are known. A reused answer has its full price.
-/// The `last` round includes any later calls, which gave no program.
+/// The built-in tester speaks after a round's program is written, so its calls count for the next round. The `last` round
+/// includes any later calls, which gave no program.
 fn spent_in(run: &RunSummary, round: u32, last: u32) -> (Option<u64>, Option<f64>) {
     let spec = &run.spec;
+    let is_later = |speaker| speaker == Speaker::Tester && spec.session.external.is_none();
     let (mut tokens, mut usd) = (Some(0_u64), (!spec.calls.prices.is_empty()).then(Money::default));
     for problem in &run.problems {
         let (mut ended_n, mut callers) = (0, problem.callers.iter());
@@ -87,7 +89,7 @@ fn spent_in(run: &RunSummary, round: u32, last: u32) -> (Option<u64>, Option<f64
             ended_n += u32::from(matches!(event, SessionEvent::RoundEnd { .. }));
             if let SessionEvent::Said { speaker, usage, .. } = event
                 && let caller = callers.next().copied().flatten()
-                && ended_n.min(last) == round
+                && (ended_n + u32::from(is_later(*speaker))).min(last) == round
             {
                 let cost = ledger::cost(spec, spec.session.model_of(*speaker), *usage, caller);
                 tokens = tokens.zip(*usage).map(|(sum, it)| sum.saturating_add(it.total()));
@@ -119,10 +121,10 @@ impl RoundResult {
 mod tests {
     use std::sync::Arc;
 
-    use roundhouse_proto::{Failure, FailureClass};
+    use roundhouse_proto::{Failure, FailureClass, Payload, Usage};
 
     use super::*;
-    use roundhouse_tests::run_fixture::Fixture;
+    use roundhouse_tests::run_fixture::{Fixture, reply_event};
 
     fn round(round: u32, tester: Option<bool>, outcome: RoundOutcome) -> RoundSummary {
         RoundSummary {
@@ -209,6 +211,45 @@ mod tests {
             (problem.sample, problem.position) = (sample, spec.data_set.position_of(1, sample));
         }
         assert_eq!(p_value(&run).as_deref(), Some("1.000"));
+    }
+
+    #[test]
+    fn tester_counts_for_the_next_round() {
+        let said = |speaker, output| {
+            reply_event(
+                speaker,
+                "",
+                Some(Usage {
+                    output,
+                    ..Usage::NONE
+                }),
+            )
+        };
+        let end = SessionEvent::RoundEnd {
+            round: 0,
+            code: Payload::text(""),
+            report: Payload::text(""),
+            tests_raw: Payload::text(""),
+            tests_used: None,
+            program: None,
+            passed: None,
+        };
+        let mut run = run(vec![Vec::new()]);
+        let first = [
+            said(Speaker::Analyst, 1),
+            said(Speaker::Coder, 10),
+            said(Speaker::Tester, 100),
+            end,
+        ];
+        run.problems[0].events = [
+            &first[..],
+            &[said(Speaker::Coder, 1_000), said(Speaker::Tester, 10_000)],
+        ]
+        .concat();
+        assert_eq!(
+            [0, 1].map(|round| spent_in(&run, round, 1).0),
+            [Some(11), Some(11_100)]
+        );
     }
 
     #[test]
