@@ -1,6 +1,7 @@
 //! Words the curve of retrying, and the conclusion of a method's comparison with it.
 
 use roundhouse_core::run::ReportLanguage;
+use roundhouse_proto::GenerationMethod;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, NAME_CHARS_MAX, one_line};
 use roundhouse_text::number::thousands;
 
@@ -23,8 +24,10 @@ impl RunPair {
     /// `all` has the comparisons with the same baseline.
     pub fn conclusion(&self, lang: ReportLanguage, all: &[Self]) -> Vec<String> {
         let words = &Texts::of(lang).retry;
+        let retried = self.measured[0].method.as_deref();
+        let retried = retried.filter(|it| !it.is_empty() && *it != <&str>::from(GenerationMethod::Direct));
         match &self.against_sampling {
-            Some(comparison) => words.conclusion(&self.method_name(all), comparison),
+            Some(comparison) => words.conclusion(&self.method_name(all), retried, comparison),
             None if self.lacks_public_verdicts => vec![words.unrecorded.to_owned()],
             None => Vec::from_iter(self.has_samples[0].then(|| words.no_curve.to_owned())),
         }
@@ -84,9 +87,16 @@ impl RetryTexts {
         lines
     }
 
-    fn conclusion(&self, name: &str, of: &SamplingComparison) -> Vec<String> {
+    /// `retried` is the baseline's method, unless that is plain sampling.
+    fn conclusion(&self, name: &str, retried: Option<&str>, of: &SamplingComparison) -> Vec<String> {
         let test = &of.test;
-        let mut lines = vec![fill(self.heading, &[&name, &of.problems])];
+        let mut lines = vec![match retried {
+            Some(other) => fill(
+                self.heading_of_methods,
+                &[&name, &one_line(other, NAME_CHARS_MAX), &of.problems],
+            ),
+            None => fill(self.heading, &[&name, &of.problems]),
+        }];
         lines.extend((of.without_verdict > 0).then(|| fill(self.unfinished, &[&of.without_verdict])));
         let [own, plain, points] = [test.method_rate, test.retry_rate, test.difference.abs()].map(tenths);
         let amount = |cost| of.unit.and_then(|unit| self.amount(unit, cost));

@@ -61,7 +61,10 @@ fn conclusion_depends_on_the_cost() {
     says(
         "P",
         json!({"tokens": 1375, "cost_usd": 0.000_339}),
-        &["$0.000339", "one plain sample, which scores 25.0 % with $1.00"],
+        &[
+            "$0.000339",
+            "one sample of the baseline, which scores 25.0 % with $1.00",
+        ],
     );
     says(
         "f",
@@ -77,6 +80,24 @@ fn conclusion_depends_on_the_cost() {
         "P",
         json!({}),
         &["Retrying scores 50.0 % at k = 2. Token counts are missing"],
+    );
+}
+
+#[test]
+fn heading_names_a_baseline_that_is_a_method() {
+    let cost = json!({"tokens": 1000});
+    let own = run("mine.py", &["P"], &cost, "private");
+    let heading = |method| {
+        let baseline = run(method, &["Pf"], &cost, "private");
+        let pairs = RunPair::with_first(&[("a", &baseline), ("b", &own)]);
+        pairs[0].conclusion(ReportLanguage::En, &[]).remove(0)
+    };
+    assert_eq!(
+        ["direct", "self-repair"].map(heading),
+        [
+            "mine.py against plain sampling, on 10 problems:",
+            "mine.py against retrying self-repair, on 10 problems:"
+        ]
     );
 }
 
