@@ -7,7 +7,7 @@ mod sample;
 use std::collections::{BTreeMap, BTreeSet};
 
 use roundhouse_core::run::RunSpec;
-use roundhouse_core::views::summary::{ProblemSummary, RunSummary};
+use roundhouse_core::views::summary::ProblemSummary;
 use roundhouse_proto::{EvaluationReport, ProblemSpec};
 use roundhouse_text::number::percent;
 
@@ -29,17 +29,6 @@ const PROBLEMS_MIN: usize = 5;
 const SAMPLES_MIN: usize = 3;
 /// The number of exceptions that are listed.
 const EXCEPTIONS_MAX: usize = 5;
-
-impl FailureSummary {
-    /// Summarises a run. Skips samples whose evaluation report cannot be read.
-    pub fn of(run: &RunSummary, blobs: &dyn BlobReader) -> Self {
-        let mut tally = FailureTally::default();
-        for (spec, problem) in run.spec.problems.iter().zip(&run.problems) {
-            tally.read(&run.spec, spec, problem, blobs);
-        }
-        tally.summary(&run.spec)
-    }
-}
 
 /// Counts failures, one sample at a time.
 #[derive(Debug, Default)]

@@ -5,11 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use roundhouse_core::record::LostCalls;
 use roundhouse_core::run::{ModelAt, RunSpec};
 use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary, RunSummary, RunTimes};
-use roundhouse_proto::{Audit, EvaluationReport, RemarkForm, SessionEvent, Usage};
+use roundhouse_proto::{Audit, RemarkForm, SessionEvent, Usage};
 use roundhouse_text::number::{percent, ratio};
 
-use crate::files::blobs::BlobReader;
-use crate::files::judged::report_of;
 use crate::files::ledger::{self, PaidTotals};
 use crate::model::answered_by::AnsweringModel;
 use crate::model::failures::FailureSummary;
@@ -31,13 +29,13 @@ pub struct RunStatistics {
     pub problems: usize,
     /// The number of problems whose tests run in the program's process.
     pub problems_joined: usize,
-    /// The result of [`samples_uncopied`]. [`Self::of`] leaves this at 0, because it requires the evaluation reports.
+    /// The number of samples that may have failed a test only because a value could not be copied between the processes.
     pub samples_uncopied: usize,
-    /// The result of [`unsupported`]. [`Self::of`] leaves this empty, because it requires the evaluation reports.
+    /// What a correct program could not use in the run's sandboxes.
     pub unsupported: BTreeSet<String>,
-    /// The result of [`super::judging_time::percent_after_failures`]. [`Self::of`] leaves this unset too.
+    /// The percentage of the judging time that went into tests after a failure, if it is a large share of a long run.
     pub percent_after_failures: Option<f64>,
-    /// Why the samples failed. [`Self::of`] leaves this empty, because it requires the evaluation reports.
+    /// Why the samples failed.
     pub failures: FailureSummary,
     /// The models that answered, according to their servers.
     pub answered_by: Vec<AnsweringModel>,
@@ -52,10 +50,9 @@ pub struct RunStatistics {
     /// Counts for the problems that can be judged. `None` if there is no quarantine file and every problem can be
     /// judged.
     pub judgeable: Option<JudgeableCounts>,
-    /// The benchmark's named scores. [`Self::of`] leaves this unset, because it requires the evaluation reports.
+    /// The benchmark's named scores.
     pub suites: Option<SuiteScores>,
-    /// Counts of programs that might fail under the benchmark's own harness, if the benchmark opts in. [`Self::of`]
-    /// leaves this unset, because counting requires the programs' source code.
+    /// Counts of programs that might fail under the benchmark's own harness, if the benchmark opts in.
     pub harness_idioms: Option<HarnessIdioms>,
     /// The results of the rounds, if the run has judged them.
     pub rounds: Option<RoundStatistics>,
@@ -84,7 +81,7 @@ pub struct RunStatistics {
 }
 
 impl RunStatistics {
-    /// Computes the statistics for a run.
+    /// Computes the statistics that need no evaluation report or program. [`Self::with_reports`] has the others too.
     pub fn of(run: &RunSummary) -> Self {
         let count = |test: fn(&ProblemOutcome) -> bool| {
             run.problems
@@ -174,24 +171,6 @@ impl RunStatistics {
             .total()
             .map(|total| ratio(total as f64, self.problems as f64))
     }
-}
-
-/// Counts the samples that may have failed a test only because a value could not be copied between the processes. Skips
-/// evaluation reports that cannot be read.
-pub fn samples_uncopied(run: &RunSummary, blobs: &dyn BlobReader) -> usize {
-    (run.spec.problems.iter().zip(&run.problems))
-        .filter(|(spec, problem)| spec.task.is_separate() && !problem.outcome.is_pass())
-        .filter_map(|(spec, problem)| report_of(spec, problem, blobs).ok()?)
-        .filter(EvaluationReport::has_uncopied)
-        .count()
-}
-
-/// Lists what a correct program could not use in the run's sandboxes. Skips evaluation reports that cannot be read.
-pub fn unsupported(run: &RunSummary, blobs: &dyn BlobReader) -> BTreeSet<String> {
-    (run.spec.problems.iter().zip(&run.problems))
-        .filter_map(|(spec, problem)| report_of(spec, problem, blobs).ok()?)
-        .flat_map(|report| report.unsupported)
-        .collect()
 }
 
 /// Counts the problems whose tests run in the program's process. Each counts once, however many samples it has.

@@ -4,24 +4,10 @@ use roundhouse_core::views::summary::RunSummary;
 use roundhouse_proto::{EvaluationReport, Verdict};
 use roundhouse_text::number::percent;
 
-use crate::files::blobs::BlobReader;
-use crate::files::judged::report_of;
-
 /// The judging time, summed over all sandboxes, from which a run counts as long.
 const LONG_MS: u64 = 120_000;
 /// The smallest percentage that is worth a hint.
 const LARGE_PERCENT: f64 = 25.0;
-
-/// Returns the percentage of the judging time that the tests after a program's first failure took, if it is a large
-/// share of a long run. Skips evaluation reports that cannot be read.
-pub fn percent_after_failures(run: &RunSummary, blobs: &dyn BlobReader) -> Option<f64> {
-    let mut time = TimeAfterFailures::default();
-    (run.spec.problems.iter().zip(&run.problems))
-        .filter(|(_, problem)| could_gain(run) && !problem.outcome.is_pass())
-        .filter_map(|(spec, problem)| report_of(spec, problem, blobs).ok()?)
-        .for_each(|report| time.add(&report));
-    time.large_percent(run)
-}
 
 /// The total time of the tests that ran after their program's first failure.
 #[derive(Default)]

@@ -120,7 +120,6 @@ mod tests {
     #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
     use super::*;
-    use crate::model::failures::FailureSummary;
     use crate::writer::report_builder::collect;
     use roundhouse_tests::run_fixture::Fixture;
     use roundhouse_text::number;
@@ -130,10 +129,7 @@ mod tests {
         for fixture in [Fixture::sample(), Fixture::empty()] {
             let file = collect(&fixture.run, "d", &fixture.reader()).unwrap();
             let found = RunFigures::from_summary(&file.summary).unwrap();
-            let expected = RunStatistics {
-                failures: FailureSummary::of(&fixture.run, &fixture.reader()),
-                ..RunStatistics::of(&fixture.run)
-            };
+            let expected = RunStatistics::with_reports(&fixture.run, &fixture.reader());
             assert_eq!(found.figures, expected);
             let busy_ms = fixture.run.times.evaluation_busy_ms;
             assert_eq!(found.times.evaluation_busy_ms, busy_ms);

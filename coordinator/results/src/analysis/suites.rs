@@ -3,24 +3,11 @@
 use std::collections::BTreeMap;
 
 use roundhouse_core::run::RunSpec;
-use roundhouse_core::views::summary::RunSummary;
 use roundhouse_proto::run::benchmark::ScoreTiers;
 use roundhouse_proto::{CaseResult, ProblemSpec};
 use roundhouse_text::number::percent;
 
-use crate::files::blobs::BlobReader;
-use crate::files::judged::report_of;
 use crate::model::scores::{SuiteScore, SuiteScores};
-
-/// Computes a run's named scores. Returns `None` if the run has none or an evaluation report cannot be read.
-pub fn of(run: &RunSummary, blobs: &dyn BlobReader) -> Option<SuiteScores> {
-    let mut count = Some(SuitesCount::new(&run.spec)).filter(|count| !count.scores.is_empty())?;
-    for (spec, problem) in run.spec.problems.iter().zip(&run.problems) {
-        let report = report_of(spec, problem, blobs).ok()?;
-        count.add(spec, report.as_ref().map_or(&[], |report| &report.cases));
-    }
-    count.finish(run.problems.len())
-}
 
 /// Accumulates the number of passing programs per score as reports are read.
 #[derive(Default)]

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::status::{PauseCause, RunState};
 use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary, RunSummary};
 use roundhouse_proto::run::judging::ProblemLimits;
@@ -39,23 +40,41 @@ pub(crate) fn document(
     run_dir: &str,
     blobs: &dyn BlobReader,
 ) -> Result<SummaryDocument, ReportError> {
-    let mut judging = EvaluationTotals {
-        suites: SuitesCount::new(&run.spec),
-        ..EvaluationTotals::default()
-    };
+    let mut judging = EvaluationTotals::new(&run.spec);
     for (spec, problem) in run.spec.problems.iter().zip(&run.problems) {
         let report = report_of(spec, problem, blobs)?;
-        judging.add(spec, report.as_ref());
+        judging.add(&run.spec, spec, problem, report.as_ref());
         let examples = examples_of(spec, problem, blobs)?;
         let public = examples.as_ref().or(report.as_ref());
         judging.samples.add(&run.spec, spec, problem, public);
-        judging.failures.add(&run.spec, spec, problem, report.as_ref());
     }
     let mut document = summary(run, run_dir, judging, HarnessIdioms::of(run, blobs)?);
     if run.is_unjudged {
         remove_scores(&mut document);
     }
     Ok(document)
+}
+
+impl RunStatistics {
+    /// Computes all statistics of a run. Skips evaluation reports that cannot be read, and then has no named scores.
+    pub fn with_reports(run: &RunSummary, blobs: &dyn BlobReader) -> Self {
+        let (mut judging, mut is_whole) = (EvaluationTotals::new(&run.spec), true);
+        for (spec, problem) in run.spec.problems.iter().zip(&run.problems) {
+            match report_of(spec, problem, blobs) {
+                Ok(report) => judging.add(&run.spec, spec, problem, report.as_ref()),
+                Err(_) => is_whole = false,
+            }
+        }
+        Self {
+            suites: judging.suites.finish(run.problems.len()).filter(|_| is_whole),
+            samples_uncopied: judging.uncopied,
+            percent_after_failures: judging.after_failures.large_percent(run),
+            unsupported: judging.unsupported,
+            failures: judging.failures.summary(&run.spec),
+            harness_idioms: HarnessIdioms::of(run, blobs).ok().flatten(),
+            ..Self::of(run)
+        }
+    }
 }
 
 /// Totals over the evaluation reports of a run.
@@ -76,7 +95,21 @@ struct EvaluationTotals {
 }
 
 impl EvaluationTotals {
-    fn add(&mut self, spec: &ProblemSpec, report: Option<&EvaluationReport>) {
+    fn new(run: &RunSpec) -> Self {
+        Self {
+            suites: SuitesCount::new(run),
+            ..Self::default()
+        }
+    }
+
+    fn add(
+        &mut self,
+        run: &RunSpec,
+        spec: &ProblemSpec,
+        problem: &ProblemSummary,
+        report: Option<&EvaluationReport>,
+    ) {
+        self.failures.add(run, spec, problem, report);
         let cases = report.map_or(&[][..], |report| &report.cases);
         self.suites.add(spec, cases);
         let mut verdicts = cases.iter();

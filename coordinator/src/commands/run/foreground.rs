@@ -35,15 +35,11 @@ use crate::server::{CoordinatorServer, PersistentState, ServerPace};
 use crate::spec::args::RunArgs;
 use crate::spec::model_servers::ModelServers;
 use roundhouse_dataset::bundled::BUNDLED;
-use roundhouse_results::analysis::figures::{RunStatistics, samples_uncopied, unsupported};
-use roundhouse_results::analysis::judging_time::percent_after_failures;
-use roundhouse_results::analysis::suites;
+use roundhouse_results::analysis::figures::RunStatistics;
 use roundhouse_results::files::recording::{self, RecordingError};
 use roundhouse_results::files::results_copy::ResultsCopy;
 use roundhouse_results::files::run_dir::RunDir;
-use roundhouse_results::model::failures::FailureSummary;
 use roundhouse_results::model::provenance::REFERENCE_MODEL;
-use roundhouse_results::model::scores::HarnessIdioms;
 use roundhouse_storage::blobs::BlobStore;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
@@ -362,7 +358,7 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
 
     /// Prints the results and where they are saved. Returns the run's statistics.
     fn print_end(&mut self, summary: &RunSummary, copy: Option<&str>) -> RunStatistics {
-        let figures = figures(summary, &self.blobs);
+        let figures = RunStatistics::with_reports(summary, &self.blobs);
         let saved = (&*self.run_dir.shown(), copy);
         self.printer.end(&summary.times, &figures, saved, &summary.status);
         without_program(summary, &figures.failures);
@@ -452,7 +448,10 @@ impl<W: Write> ServerObserver for ForegroundRun<'_, W> {
             | ProgressEvent::GenerationDone { .. }
             | ProgressEvent::Judged { .. } => printer.print(&progress),
             ProgressEvent::AllJudged(summary) => {
-                printer.results(&summary.times, &figures(&summary, &self.blobs));
+                printer.results(
+                    &summary.times,
+                    &RunStatistics::with_reports(&summary, &self.blobs),
+                );
                 printer.print_line("note: still judging the programs of individual rounds");
             }
             ProgressEvent::Retried { index, job, reason } => {
@@ -497,19 +496,6 @@ impl<W: Write> ServerObserver for ForegroundRun<'_, W> {
 
     fn print(&self, line: impl Into<Message>) {
         self.printer.print_line(line);
-    }
-}
-
-/// Computes a run's statistics, including those that require reading its programs and evaluation reports.
-fn figures(summary: &RunSummary, blobs: &BlobStore) -> RunStatistics {
-    RunStatistics {
-        suites: suites::of(summary, blobs),
-        samples_uncopied: samples_uncopied(summary, blobs),
-        percent_after_failures: percent_after_failures(summary, blobs),
-        unsupported: unsupported(summary, blobs),
-        failures: FailureSummary::of(summary, blobs),
-        harness_idioms: HarnessIdioms::of(summary, blobs).ok().flatten(),
-        ..RunStatistics::of(summary)
     }
 }
 

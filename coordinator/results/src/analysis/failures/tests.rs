@@ -9,6 +9,7 @@ use roundhouse_proto::{Language, Payload, StopReason, Verdict};
 use roundhouse_tests::run_fixture::Fixture;
 
 use super::*;
+use crate::analysis::figures::RunStatistics;
 use crate::model::failures::FailureRemedy;
 
 /// A sample's verdict and standard error. An accepted sample with a message stands for one without a program.
@@ -51,7 +52,8 @@ fn run_of(language: Language, samples: &[(usize, Ending)]) -> Fixture {
 
 fn warns(language: Language, samples: &[(usize, Ending)]) -> bool {
     let fixture = run_of(language, samples);
-    FailureSummary::of(&fixture.run, &fixture.reader())
+    RunStatistics::with_reports(&fixture.run, &fixture.reader())
+        .failures
         .warning
         .is_some()
 }
@@ -115,7 +117,9 @@ fn ordinary_exceptions_count_only_with_one_message() {
         remedy: FailureRemedy::CompareWithAnswer,
     };
     assert_eq!(
-        FailureSummary::of(&fixture.run, &fixture.reader()).warning,
+        RunStatistics::with_reports(&fixture.run, &fixture.reader())
+            .failures
+            .warning,
         Some(expected)
     );
 }

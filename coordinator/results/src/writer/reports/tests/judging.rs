@@ -6,7 +6,7 @@ use roundhouse_proto::{
 };
 
 use super::*;
-use crate::analysis::figures::{RunStatistics, samples_uncopied};
+use crate::analysis::figures::RunStatistics;
 use crate::analysis::saved_figures::RunFigures;
 
 /// Returns the mixed fixture, in which only problem 1 passes, with the given problems quarantined.
@@ -63,7 +63,10 @@ fn samples_with_uncopied_values_are_marked_and_counted() {
         value["results"][1]["test_results"][1]["uncopied"],
         "é".repeat(100)
     );
-    assert_eq!(samples_uncopied(&fixture.run, &fixture.reader()), 1);
+    assert_eq!(
+        RunStatistics::with_reports(&fixture.run, &fixture.reader()).samples_uncopied,
+        1
+    );
     for (lang, line) in [
         (ReportLanguage::Zh, ": 1 (计为失败, 但可能是正确的"),
         (ReportLanguage::En, ": 1 (they count as failed but may be right"),
@@ -245,7 +248,7 @@ fn time_after_first_failures_counts_in_long_runs() {
     }
     let shares = [100_000, 125_000, 250_000].map(|busy_ms| {
         fixture.run.times.evaluation_busy_ms = busy_ms;
-        let share = crate::analysis::judging_time::percent_after_failures(&fixture.run, &fixture.reader());
+        let share = RunStatistics::with_reports(&fixture.run, &fixture.reader()).percent_after_failures;
         // A client of a cluster knows only summary.json.
         let saved = RunFigures::from_summary(&summary_json(&fixture)).unwrap();
         assert_eq!(saved.figures.percent_after_failures, share);

@@ -1,7 +1,7 @@
 //! Tests how reports describe what the sandboxes of a run lacked.
 
 use super::*;
-use crate::analysis::figures::unsupported;
+use crate::analysis::figures::RunStatistics;
 use crate::files::judged::report_of;
 
 #[test]
@@ -22,7 +22,7 @@ fn gaps_of_any_worker_are_named_beside_the_score() {
     let summary: Value = serde_json::from_slice(&bytes).unwrap();
     assert_eq!(summary["summary"]["judge"]["missing_layers"], json!(["own_proc"]));
     assert_eq!(
-        Vec::from_iter(unsupported(&fixture.run, &fixture.reader())),
+        Vec::from_iter(RunStatistics::with_reports(&fixture.run, &fixture.reader()).unsupported),
         weaker.unsupported
     );
     let text = readable(&bytes);
