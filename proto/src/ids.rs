@@ -101,6 +101,22 @@ pub enum JobKind {
     },
 }
 
+impl JobKind {
+    /// The round number of the job that runs the examples. Older workers can run this job, unlike one of a new kind.
+    const EXAMPLES_ROUND: u32 = u32::MAX;
+
+    /// Returns the job that runs a final program on the examples that do not count for its score.
+    pub fn examples(program: Digest) -> Self {
+        let round = Self::EXAMPLES_ROUND;
+        Self::EvaluateRound { round, program }
+    }
+
+    /// Whether this is a job of [`Self::examples`].
+    pub fn is_examples(self) -> bool {
+        matches!(self, Self::EvaluateRound { round, .. } if round == Self::EXAMPLES_ROUND)
+    }
+}
+
 /// Identifies a job, the unit of work that is queued, leased and completed. A job covers one problem and one worker
 /// role.
 #[derive(
@@ -130,6 +146,7 @@ impl fmt::Display for JobId {
             JobKind::Generate => write!(f, "generate:{:03}", self.problem),
             JobKind::RoundTests { round, .. } => write!(f, "tests:{:03}:{round}", self.problem),
             JobKind::Evaluate => write!(f, "evaluate:{:03}", self.problem),
+            kind if kind.is_examples() => write!(f, "examples:{:03}", self.problem),
             JobKind::EvaluateRound { round, .. } => write!(f, "evaluate:{:03}:{round}", self.problem),
         }
     }

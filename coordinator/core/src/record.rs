@@ -105,6 +105,9 @@ pub struct RunTotals {
     pub passed_n: u32,
     pub failed_n: u32,
     pub errors_n: u32,
+    /// The number of samples whose examples ended with an infrastructure error.
+    #[serde(default)]
+    pub examples_errors_n: u32,
     pub generated_n: u32,
     pub usage: Usage,
     pub calls_n: u32,

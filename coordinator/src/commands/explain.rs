@@ -37,6 +37,8 @@ pub enum JobKindArg {
     Evaluate,
     /// Running the tests whose results the model sees between rounds
     Tests,
+    /// Running the final program on the examples that do not count for its score
+    Examples,
 }
 
 /// The requested jobs.

@@ -2714,7 +2714,7 @@ pub struct ExplainRequest {
     /// The problem: its name or its position, at most 256 bytes.
     #[prost(string, tag = "2")]
     pub problem: ::prost::alloc::string::String,
-    /// Only jobs of this kind: generate, tests or evaluate; empty for all.
+    /// Only jobs of this kind: generate, tests, evaluate or examples; empty for all.
     #[prost(string, tag = "3")]
     pub kind: ::prost::alloc::string::String,
     /// Only jobs of this round, from 0.

@@ -113,6 +113,8 @@ pub(crate) struct Run {
     problems_open: usize,
     /// The number of problems that ended with an infrastructure error.
     errors_n: u32,
+    /// The number of samples whose examples ended with one. They have their scores, but the run is incomplete.
+    examples_errors_n: u32,
     /// The number of round evaluations that have not finished.
     rounds_open: usize,
     clock: RunClock,
@@ -163,6 +165,7 @@ impl Run {
             generation_open: 0,
             problems_open: 0,
             errors_n: 0,
+            examples_errors_n: 0,
             rounds_open: 0,
             problems,
             index_of,
@@ -417,11 +420,13 @@ impl Run {
     pub(crate) fn count_open(&mut self) {
         (self.generation_open, self.problems_open) = (0, 0);
         (self.errors_n, self.rounds_open) = (self.unloaded().map_or(0, |totals| totals.errors_n), 0);
+        self.examples_errors_n = self.unloaded().map_or(0, |totals| totals.examples_errors_n);
         for (spec, problem) in self.spec.problems.iter().zip(&mut self.problems) {
             problem.counted = problem.is_settled(spec);
             self.generation_open += usize::from(!problem.generate.is_settled());
             self.problems_open += usize::from(!problem.counted);
             self.errors_n += u32::from(problem.is_error(spec));
+            self.examples_errors_n += u32::from(problem.has_examples_error());
             self.rounds_open += problem.rounds().filter(|job| !job.is_settled()).count();
         }
     }
@@ -634,6 +639,7 @@ impl Run {
         job.update_history(|history| (history.alias, history.lapsed) = (None, None));
         self.failed_at.remove(id);
         self.has_verdicts |= is_verdict;
+        self.examples_errors_n += u32::from(id.kind.is_examples() && !is_verdict);
         self.lengths.note(id, held_ms);
         self.generation_open -= usize::from(id.kind == JobKind::Generate);
         self.rounds_open -= usize::from(matches!(id.kind, JobKind::EvaluateRound { .. }));

@@ -10,7 +10,7 @@ use roundhouse_core::views::summary::{RoundOutcome, RoundSummary};
 use roundhouse_core::{Command, Effects, Event, ProgressEvent};
 use roundhouse_proto::link::CoordMsg;
 use roundhouse_proto::work::Priority;
-use roundhouse_proto::{FailureClass, JobId, JobKind, Payload, Role, SessionEvent, Work};
+use roundhouse_proto::{FailureClass, JobId, JobKind, Payload, Role, SessionEvent, Tier, Work};
 
 use crate::expected::*;
 use crate::spec::*;
@@ -236,6 +236,46 @@ fn failed_round_evaluation_is_harmless_and_retryable() {
     assert_eq!(bench.view().state, RunState::Active);
     judge_round(&mut bench, 1, 5, CASES);
     assert_eq!(rounds(&bench)[1], judged_to(CASES));
+    assert_eq!(bench.view().state, RunState::Complete);
+}
+
+#[test]
+fn unjudged_examples_leave_the_run_incomplete() {
+    let spec = spec(1, |spec| {
+        let problem = &mut spec.problems[0];
+        (problem.tiers, problem.public_cases) = (vec![(Tier::Private, CASES)], problem.tests);
+        spec.judges_examples = true;
+    });
+    let mut bench = TestBench::serving(&spec, 1, 8);
+    bench.finish(1, lease(1), 1);
+    bench.judge(1, lease(2));
+    let examples = JobId {
+        kind: JobKind::examples(program(1, 9).digest()),
+        ..generate(1)
+    };
+    assert_eq!(examples.to_string(), "examples:001");
+    bench.on(result(
+        1,
+        examples,
+        lease(3),
+        failed(FailureClass::Job, "unreadable"),
+    ));
+    let reason = "1 error in judging examples".to_owned();
+    let incomplete = RunState::Incomplete { reason };
+    assert_eq!([&bench.summary().status, &bench.view().state], [&incomplete; 2]);
+    assert_eq!((bench.view().passed_n, bench.view().errors_n), (1, 0));
+
+    bench.on(Event::FileWritten(pending_reports()));
+    assert_eq!(
+        granted_jobs(&bench.on(Event::RetryRequested { run: run() })),
+        [examples]
+    );
+    bench.on(result(
+        1,
+        examples,
+        lease(4),
+        evaluated(round_report(1, 0), CASES),
+    ));
     assert_eq!(bench.view().state, RunState::Complete);
 }
 

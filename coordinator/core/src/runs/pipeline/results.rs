@@ -126,6 +126,7 @@ impl Run {
     pub(crate) fn totals(&self, now: EventTime) -> RunTotals {
         let mut totals = RunTotals {
             problems_n: self.problems.len(),
+            examples_errors_n: self.examples_errors_n,
             usage: self.calls.usage,
             calls_n: self.calls.answers_n,
             calls_unaccounted_n: self.calls_unaccounted_n(),
@@ -162,11 +163,14 @@ impl Run {
         if let Some(reason) = &self.record.cancelled {
             let reason = reason.clone();
             RunState::Cancelled { reason }
-        } else if is_settled && errors_n == 0 {
-            RunState::Complete
-        } else if is_settled {
+        } else if is_settled && errors_n > 0 {
             let reason = counted(errors_n, "error");
             RunState::Incomplete { reason }
+        } else if is_settled && self.examples_errors_n > 0 {
+            let reason = format!("{} in judging examples", counted(self.examples_errors_n, "error"));
+            RunState::Incomplete { reason }
+        } else if is_settled {
+            RunState::Complete
         } else if let Some((cause, reason)) = self.suspension() {
             RunState::Paused { cause, reason }
         } else {

@@ -16,15 +16,12 @@ use crate::job::Job;
 use crate::record::{EvaluationSubject, JobOutcome, JobRecord};
 use crate::views::summary::{RoundOutcome, RoundSummary};
 
-/// The round number of the job that runs the examples. Older workers can run this job, unlike one of a new kind.
-const EXAMPLES_ROUND: u32 = u32::MAX;
 /// The number of examples that is assumed when a job's longest duration is estimated.
 const EXAMPLES_ASSUMED: u32 = 16;
 
 /// Whether a job runs its tests as a method does, and not as the final evaluation does.
 pub(super) fn has_round_rules(kind: JobKind) -> bool {
-    matches!(kind, JobKind::RoundTests { .. })
-        || matches!(kind, JobKind::EvaluateRound { round, .. } if round == EXAMPLES_ROUND)
+    matches!(kind, JobKind::RoundTests { .. }) || kind.is_examples()
 }
 
 /// A finished round.
@@ -66,14 +63,19 @@ impl ProblemState {
 
     /// The encoded report on the examples, once they have verdicts.
     pub(super) fn examples(&self) -> Option<Payload> {
-        match self
-            .rounds()
-            .find(|job| has_round_rules(job.id.kind))?
-            .outcome()?
-        {
+        match self.outcome_of_examples()? {
             JobOutcome::Evaluated { report, .. } => Some(report.clone()),
             JobOutcome::Generated(_) | JobOutcome::Error(_) => None,
         }
+    }
+
+    /// Whether an infrastructure error has left the examples without verdicts.
+    pub(super) fn has_examples_error(&self) -> bool {
+        matches!(self.outcome_of_examples(), Some(JobOutcome::Error(_)))
+    }
+
+    fn outcome_of_examples(&self) -> Option<&JobOutcome> {
+        self.rounds().find(|job| job.id.kind.is_examples())?.outcome()
     }
 
     /// The session's final program.
@@ -124,8 +126,7 @@ impl Run {
         let tests = (spec.tests?, spec.cases_n());
         let mut jobs = Vec::from_iter(final_program.map(|program| job(JobKind::Evaluate, program, tests)));
         if let Some((source, examples)) = final_program.zip(self.spec.examples_of(spec)) {
-            let (round, program) = (EXAMPLES_ROUND, source.digest());
-            let kind = JobKind::EvaluateRound { round, program };
+            let kind = JobKind::examples(source.digest());
             jobs.push(job(kind, source, (examples, EXAMPLES_ASSUMED)));
         }
         if self.spec.evaluate_rounds {

@@ -84,6 +84,7 @@ fn kind_and_round(kind: &JobKind) -> (&'static str, Option<u32>) {
         JobKind::Generate => ("generate", None),
         JobKind::RoundTests { round, .. } => ("tests", Some(*round)),
         JobKind::Evaluate => ("evaluate", None),
+        JobKind::EvaluateRound { .. } if kind.is_examples() => ("examples", None),
         JobKind::EvaluateRound { round, .. } => ("evaluate", Some(*round)),
     }
 }
