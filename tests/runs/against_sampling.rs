@@ -139,6 +139,24 @@ fn larger_baseline_pays_only_for_new_samples() {
 }
 
 #[test]
+fn smaller_baseline_takes_the_samples_that_exist() {
+    let (place, server) = prepared();
+    let command = format!("run {FLAGS} --method self-repair --base-url {}", server.url());
+    let run = |flags: &str, code, part| {
+        ran(&place, &format!("{command} {flags}"), code, part);
+        server.calls_n()
+    };
+    let plain_n = run("--budget-tokens 700", 3, "did not finish") - 1;
+    assert!(
+        (3..8).contains(&plain_n),
+        "the budget allowed {plain_n} plain samples"
+    );
+    assert_eq!(run("--baseline-samples 2", 0, "at that cost"), 1 + plain_n);
+    assert_eq!(run("--baseline-samples 9", 0, "at that cost"), 10);
+    assert_eq!(run("--baseline-samples 8 --dry-run", 0, "for 0 samples"), 10);
+}
+
+#[test]
 fn one_sample_costs_the_same_in_any_run() {
     let (place, server) = prepared();
     let flags = "--method direct --temperature 0.8 --baseline-samples 4 --answers cache --output-dir out";
@@ -190,13 +208,13 @@ fn methods_share_a_baseline_on_a_fleet() {
         ],
         &[],
     );
-    for samples in [2, 3] {
+    for (samples, calls_n) in [(2, 4), (4, 6), (3, 6)] {
         let words = format!("submit --config two.toml --wait --lang en {FLAGS} --baseline-samples {samples}");
         let ran = fleet.client_in(place.path(), &Vec::from_iter(words.split(' ')));
         let conclusions = ran.stdout.matches("corrected for 2 methods").count();
         assert_eq!(
             (ran.code, server.calls_n(), conclusions),
-            (Some(0), 2 + samples, 2),
+            (Some(0), calls_n, 2),
             "{}",
             ran.stderr
         );

@@ -174,8 +174,8 @@ pub struct ExperimentPart {
     pub fingerprints: RunFingerprints,
     /// The model's servers. They replace any that are stored, because the directory may come from another user.
     pub servers: ModelServers,
-    /// Whether the run draws more samples than its source has.
-    pub extends_source: bool,
+    /// Whether the run has another number of samples than its source, which may then lack some answers.
+    pub resizes_source: bool,
     /// The command that continues the experiment, and with it the run.
     pub command: String,
 }
@@ -481,7 +481,7 @@ impl SpecArgs {
 impl RunArgs {
     /// Whether a new run takes all of its answers from its source.
     pub fn has_answers(&self) -> bool {
-        self.source.is_some() && !self.experiment.as_ref().is_some_and(|part| part.extends_source)
+        self.source.is_some() && !self.experiment.as_ref().is_some_and(|part| part.resizes_source)
     }
 
     /// Returns the number of concurrent sessions.

@@ -3,11 +3,12 @@
 use std::cmp::Reverse;
 
 use roundhouse_core::limits::pricing::PriceTable;
-use roundhouse_core::run::fingerprint::{RunFingerprints, RunRelation};
+use roundhouse_core::run::fingerprint::{Fingerprint, RunFingerprints, RunRelation};
 use roundhouse_core::run::{ModelAt, RunSource, RunSpec};
 use roundhouse_proto::RunId;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, NAME_CHARS_MAX, one_line};
 
+use super::args::baseline::RunPurpose;
 use super::earlier::{self, EarlierSettings};
 use crate::console::messages::note;
 
@@ -24,6 +25,8 @@ pub struct KnownRun {
     pub source: Option<RunSource>,
     /// The number of samples of all problems.
     pub samples_n: usize,
+    /// What the first sample of each problem asks.
+    first_samples: Fingerprint,
     prices: PriceTable,
     model: String,
     /// The benchmark, or else the file of problems.
@@ -53,6 +56,7 @@ impl KnownRun {
             fingerprints: RunFingerprints::of(spec),
             source: spec.source.clone(),
             samples_n: spec.problems.len(),
+            first_samples: RunFingerprints::of_first(spec, spec.problems_n()).asked,
             prices: spec.calls.prices.clone(),
             title: spec.data_set.name.clone(),
             model: spec.session.model.clone(),
@@ -68,6 +72,12 @@ impl KnownRun {
             samples: Some(self.samples_n).filter(|n| *n < spec.problems.len()),
         });
         spec.calls.prices.extend(self.prices.clone());
+    }
+
+    /// Returns the most answers that a run of `samples_n` samples has to ask for, if this source has `answered_n`.
+    pub fn lacks_n(&self, samples_n: usize, answered_n: u64) -> usize {
+        let lacking_n = samples_n.max(self.samples_n).saturating_sub(answered_n as usize);
+        lacking_n.min(samples_n)
     }
 
     /// Tells the user which setting keeps this new run from using the answers of the most similar one.
@@ -97,16 +107,18 @@ impl KnownRun {
     }
 }
 
-/// Looks for `spec`, whose fingerprints are `wanted`, among the `known` runs, and tells the user how the run that it finds
+/// Looks for `spec`, which `wanted` describes, among the `known` runs, and tells the user how the run that it finds
 /// differs. `answered_n` counts the samples that a run has generated. If the run began under an earlier protocol, `spec`
 /// gets its settings.
 pub fn find(
     spec: &mut RunSpec,
-    wanted: &RunFingerprints,
+    wanted: &KnownRun,
+    purpose: RunPurpose,
     earlier: Option<EarlierSettings>,
     known: &[KnownRun],
     answered_n: impl Fn(&KnownRun) -> u64,
 ) -> FoundRun {
+    let (new, wanted) = (wanted, &wanted.fingerprints);
     let related = |wanted: &RunFingerprints, relation| {
         Vec::from_iter(
             known
@@ -158,7 +170,11 @@ pub fn find(
     let Some((run, answered_n)) =
         sources.min_by_key(|(run, answered_n)| (Reverse(*answered_n), run.source.is_some()))
     else {
-        return FoundRun::Nothing;
+        // Any other run with more or fewer samples is a new measurement.
+        return match purpose {
+            RunPurpose::Baseline => other_baseline(new, spec.problems_n(), known, answered_n),
+            RunPurpose::Measured => FoundRun::Nothing,
+        };
     };
     let changes = wanted.judged.changes_since(&run.fingerprints.judged);
     run.note(
@@ -172,34 +188,28 @@ pub fn find(
     FoundRun::Source(run.clone())
 }
 
-impl FoundRun {
-    /// If nothing was found, looks for the run that has the most of the first samples of `spec`, at least two of each
-    /// problem. Only a baseline may take these: any other run with more samples is a new measurement.
-    #[must_use]
-    pub fn or_smaller(
-        self,
-        spec: &RunSpec,
-        known: &[KnownRun],
-        answered_n: impl Fn(&KnownRun) -> u64,
-    ) -> Self {
-        if !matches!(self, Self::Nothing) || spec.model_at == ModelAt::Offline {
-            return self;
-        }
-        let sizes = 2 * spec.problems_n()..spec.problems.len();
-        let smaller = known.iter().filter(|run| {
-            sizes.contains(&run.samples_n)
-                && run.fingerprints.asked == RunFingerprints::of_first(spec, run.samples_n).asked
-                && answered_n(run) > 0
-        });
-        smaller.max_by_key(|run| answered_n(run)).map_or(self, |run| {
-            let name = one_line(&run.name, NAME_CHARS_MAX);
-            note!(
-                "the baseline takes {} samples of each problem from `{name}`",
-                run.samples_n / spec.problems_n()
-            );
-            Self::Source(run.clone())
-        })
-    }
+/// Looks for the run with another number of samples that leaves the least to pay for a baseline. It must have several
+/// samples of each problem, because a run with one may be the method itself.
+fn other_baseline(
+    wanted: &KnownRun,
+    problems_n: usize,
+    known: &[KnownRun],
+    answered_n: impl Fn(&KnownRun) -> u64,
+) -> FoundRun {
+    let others = known
+        .iter()
+        .filter(|run| run.samples_n >= 2 * problems_n && run.first_samples == wanted.first_samples)
+        .map(|run| (run, answered_n(run)))
+        .filter(|(_, answered_n)| *answered_n > 0);
+    let best = others.min_by_key(|(run, n)| (run.lacks_n(wanted.samples_n, *n), Reverse(*n)));
+    best.map_or(FoundRun::Nothing, |(run, _)| {
+        note!(
+            "the baseline takes up to {} samples of each problem from `{}`",
+            run.samples_n.min(wanted.samples_n) / problems_n,
+            one_line(&run.name, NAME_CHARS_MAX)
+        );
+        FoundRun::Source(run.clone())
+    })
 }
 
 #[cfg(test)]

@@ -67,6 +67,13 @@ impl RunFingerprints {
         all
     }
 
+    /// Whether two runs ask the same questions, apart from the further samples that one of them draws of each problem.
+    pub fn begin_alike(a: &RunSpec, b: &RunSpec) -> bool {
+        let shared_n = a.problems.len().min(b.problems.len());
+        a.problems_n() == b.problems_n()
+            && Self::of_first(a, shared_n).asked == Self::of_first(b, shared_n).asked
+    }
+
     /// Compares two runs.
     pub fn relation_to(&self, other: &Self) -> RunRelation {
         if self.judged == other.judged && self.asked.chosen_parts().eq(other.asked.chosen_parts()) {

@@ -2,7 +2,8 @@
 //!
 //! Such a run starts no session until its source has all answers, or is cancelled. It then copies the sessions,
 //! and from there on it is an ordinary run that no longer needs its source. It calls the model only for the
-//! answers that a cancelled or smaller source lacks. Copied calls count as the source's spending.
+//! answers that a cancelled or smaller source lacks. A larger source may never be finished, so the run takes the answers
+//! that exist, without waiting. Copied calls count as the source's spending.
 
 use roundhouse_proto::RunId;
 
@@ -73,7 +74,8 @@ impl Coordinator {
             // Nothing changes until it is loaded or retried, and the check below would search all sessions after every event.
             return;
         }
-        if source.record.cancelled.is_none() && !source.has_all_answers() {
+        let (own_n, source_n) = (run.spec.problems.len(), source.spec.problems.len());
+        if source.record.cancelled.is_none() && source_n <= own_n && !source.has_all_answers() {
             let is_stopped =
                 has_errors || matches!(source.idle, Some(IdleReason::Paused | IdleReason::Budget));
             match (is_stopped, &run.idle) {
@@ -87,15 +89,7 @@ impl Coordinator {
             return;
         }
         let from = run.copied_n;
-        let shared_n = run
-            .spec
-            .source
-            .as_ref()
-            .and_then(|it| it.samples)
-            .unwrap_or(usize::MAX);
-        if from == 0
-            && RunFingerprints::of_first(&run.spec, shared_n).asked != RunFingerprints::of(&source.spec).asked
-        {
+        if from == 0 && !RunFingerprints::begin_alike(&run.spec, &source.spec) {
             return self.cancel_requested(now, id, "its source asked the model something else", effects);
         }
         let until = if self.serves_many {
@@ -103,7 +97,7 @@ impl Coordinator {
         } else {
             usize::MAX
         };
-        let part = from..until.min(run.spec.problems.len());
+        let part = from..until.min(own_n);
         let copies = source.sessions_for(run, part.clone());
         let Some(run) = self.runs.get_mut(&id) else { return };
         let evaluations = run.take_sessions(&copies, part, now);

@@ -175,7 +175,7 @@ fn estimate(runs: &[PlannedRun], dir: &Path) -> anyhow::Result<String> {
     Ok(text)
 }
 
-/// Calls `proceed` for a run. If its source has yet to generate some answers, finishes that source first.
+/// Calls `proceed` for a run. If its source has yet to generate some answers, and is no larger, finishes it first.
 fn after_source(
     planned: &PlannedRun,
     dir: &Path,
@@ -189,7 +189,7 @@ fn after_source(
             source.name
         );
         let lacks_answers = || anyhow::Ok(progress_of(&path)?.is_none_or(|it| !it.has_all_answers));
-        if lacks_answers()? {
+        if source.samples_n <= planned.run.samples_n && lacks_answers()? {
             note!(
                 "finishing `{}` first, because this run judges its answers",
                 source.name
@@ -237,10 +237,10 @@ fn continue_run(
             servers: server
                 .as_ref()
                 .map_or_else(|| planned.servers.clone(), |it| planned.servers.at(&it.url())),
-            extends_source: planned
+            resizes_source: planned
                 .source
                 .as_ref()
-                .is_some_and(|it| it.samples_n < run.samples_n),
+                .is_some_and(|it| it.samples_n != run.samples_n),
             command: command.to_owned(),
         }),
         ..planned.args.clone()

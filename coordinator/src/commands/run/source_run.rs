@@ -46,7 +46,7 @@ pub(super) struct SourceRun {
 impl SourceRun {
     /// Makes the run in `dir` the source of `spec`, which is a run of the same experiment.
     pub(super) fn for_experiment(dir: &Path, spec: &mut RunSpec) -> anyhow::Result<Self> {
-        let mut source = Self::open(dir)?;
+        let mut source = Self::open(dir, spec)?;
         source.servers = ModelServers::read(&dir.join(STATE_DIR))?.unwrap_or_default();
         source.attach(spec).map(|()| source)
     }
@@ -58,7 +58,7 @@ impl SourceRun {
         spec: &mut RunSpec,
         parts: &mut BlobSpool,
     ) -> anyhow::Result<Option<Self>> {
-        let adopted = Self::open(dir).and_then(|source| {
+        let adopted = Self::open(dir, spec).and_then(|source| {
             let with_sessions = (!source.spec.only_judges()).then(|| source.with_sessions(spec));
             Ok(with_sessions.transpose()?.map(|spec| (spec, source)))
         });
@@ -118,7 +118,7 @@ impl SourceRun {
         Ok(unread?)
     }
 
-    fn open(dir: &Path) -> anyhow::Result<Self> {
+    fn open(dir: &Path, target: &RunSpec) -> anyhow::Result<Self> {
         let data_dir = dir.join(STATE_DIR);
         ensure!(
             single_run::is_of_one_run(&data_dir),
@@ -129,7 +129,7 @@ impl SourceRun {
         let (core, run) = state.inspect(now)?.context("the run has not begun")?;
         let view = core.run_view(now, run).context("the run has not begun")?;
         ensure!(
-            core.has_all_answers(run),
+            core.has_all_answers(run) || view.spec.problems.len() > target.problems.len(),
             "the run has not generated all of its samples"
         );
         let name = dir
@@ -149,15 +149,15 @@ impl SourceRun {
     }
 
     fn attach(&self, spec: &mut RunSpec) -> anyhow::Result<()> {
-        let (asked, answered) = (
-            RunFingerprints::of_first(spec, self.known.samples_n).asked,
-            &self.known.fingerprints.asked,
-        );
-        ensure!(
-            asked == *answered,
-            "the answers depend on settings that have changed: {}",
-            asked.changes_since(answered).join(", ")
-        );
+        if !RunFingerprints::begin_alike(spec, &self.spec) {
+            let changes = RunFingerprints::of(spec)
+                .asked
+                .changes_since(&self.known.fingerprints.asked);
+            bail!(
+                "the answers depend on settings that have changed: {}",
+                changes.join(", ")
+            );
+        }
         self.known.become_source_of(spec);
         if spec.problems.len() == self.known.samples_n {
             (spec.parallel, spec.workers) = (self.spec.parallel, self.spec.workers);

@@ -168,7 +168,16 @@ pub(super) async fn continue_source(
     // A source that this command has just submitted may have got an id of its owner's.
     source.run = client.resolve(source.run).await?.run;
     source.name = brief(source.run);
-    continue_run(client, source.run, spec.calls.budget).await
+    // The further samples of a larger source are not wanted.
+    let (source, samples_n) = (source.run, spec.problems.len() as u64);
+    if client
+        .run(source)
+        .await?
+        .is_some_and(|it| it.problems_n > samples_n)
+    {
+        return Ok(());
+    }
+    continue_run(client, source, spec.calls.budget).await
 }
 
 /// Gives a run from an earlier submission the current budget, and retries its errors. A run that a user has paused or

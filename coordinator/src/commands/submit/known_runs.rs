@@ -94,11 +94,7 @@ impl KnownRuns {
         let wanted = KnownRun::new("", spec);
         spec.run = wanted.fingerprints.run_id(&self.subdirectory);
         let answered_n = |run: &KnownRun| self.answered_n.get(&run.run).copied().unwrap_or(0);
-        let mut found = identity::find(spec, &wanted.fingerprints, earlier, &self.runs, answered_n);
-        if purpose == RunPurpose::Baseline {
-            found = found.or_smaller(spec, &self.runs, answered_n);
-        }
-        match found {
+        match identity::find(spec, &wanted, purpose, earlier, &self.runs, answered_n) {
             FoundRun::Same(run) => (spec.run, spec.source) = (run.run, run.source),
             FoundRun::Earlier(run, changes) => {
                 earlier::warn(&[(&run.name, &changes)], again);

@@ -89,10 +89,11 @@ fn built(dir: &Path, items: &[&str]) -> anyhow::Result<BuiltRun> {
 }
 
 fn outcome(stored: &RunSpec, mut spec: RunSpec, earlier: Option<EarlierSettings>) -> &'static str {
-    let wanted = RunFingerprints::of(&spec);
+    let wanted = KnownRun::new("", &spec);
     match find(
         &mut spec,
         &wanted,
+        RunPurpose::Measured,
         earlier,
         &[KnownRun::new("stored", stored)],
         |_| 1,
@@ -199,10 +200,15 @@ fn duplicates_of_older_releases_are_each_found() {
     let with = |attempts_max| paid_run(|spec| spec.attempts_max = attempts_max);
     let known = [3, 5].map(|attempts_max| KnownRun::new(&attempts_max.to_string(), &with(attempts_max)));
     let found = [3, 5, 7].map(|attempts_max| {
-        let wanted = RunFingerprints::of(&with(attempts_max));
-        match find(&mut with(attempts_max), &wanted, None, &known, |run| {
-            (run.name == "5").into()
-        }) {
+        let wanted = KnownRun::new("", &with(attempts_max));
+        match find(
+            &mut with(attempts_max),
+            &wanted,
+            RunPurpose::Measured,
+            None,
+            &known,
+            |run| (run.name == "5").into(),
+        ) {
             FoundRun::Same(run) => run.name,
             _ => String::new(),
         }

@@ -148,11 +148,7 @@ impl ExperimentPlanner<'_> {
 
         let (mut source, mut changes) = (None, None);
         let (known, answered_n) = (self.candidates(&args, &servers), |run: &_| self.answered_n(run));
-        let mut found = identity::find(&mut spec, &wanted.fingerprints, earlier, &known, answered_n);
-        if purpose == RunPurpose::Baseline {
-            found = found.or_smaller(&spec, &known, answered_n);
-        }
-        match found {
+        match identity::find(&mut spec, &wanted, purpose, earlier, &known, answered_n) {
             FoundRun::Same(run) => wanted.name = run.name,
             FoundRun::Earlier(run, text) => (wanted, changes) = (KnownRun::new(&run.name, &spec), Some(text)),
             FoundRun::Source(run) => source = Some(run),
@@ -163,8 +159,10 @@ impl ExperimentPlanner<'_> {
             }
             FoundRun::Nothing => {}
         }
-        let smaller = source.as_ref().filter(|run| run.samples_n < statements.len());
-        let unpaid = &statements[smaller.map_or(0, answered_n) as usize..];
+        let samples_n = statements.len();
+        let resized = source.as_ref().filter(|run| run.samples_n != samples_n);
+        let unpaid_n = resized.map_or(samples_n, |run| run.lacks_n(samples_n, answered_n(run)));
+        let unpaid = &statements[samples_n - unpaid_n..];
         let estimate = RunEstimate::of(&spec.session, &spec.calls, unpaid, args.workers(cores()));
         Ok(PlannedRun {
             run: wanted,
