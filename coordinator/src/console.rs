@@ -266,6 +266,13 @@ impl<W: Write> RunConsole<W> {
         if let Some(range) = figures.score_range() {
             self.line(&texts.score_range(&range, figures.problems));
         }
+        for line in
+            texts
+                .packages
+                .beside_score(figures.points, figures.without_time_limit, figures.unused_scores)
+        {
+            self.line(&line);
+        }
         if let Some(line) = texts.unsupported(&figures.unsupported) {
             self.line(&format!("  ⚠️ {line}"));
         }

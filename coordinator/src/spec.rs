@@ -14,6 +14,7 @@ pub mod identity;
 pub mod inputs;
 pub mod model_servers;
 pub mod model_source;
+pub mod packages;
 pub mod presets;
 pub mod protocol;
 pub mod single_run;

@@ -14,6 +14,8 @@ use crate::text::{decode, read_bounded, too_large};
 
 /// The maximum size of a checker together with its includes, in bytes.
 pub const CHECKER_BYTES_MAX: usize = 1 << 20;
+/// The maximum number of files that a checker includes from its own directory.
+const INCLUDES_MAX: usize = 200;
 /// File name extensions of C++ checkers.
 pub const CPP_EXTENSIONS: [&str; 3] = ["cpp", "cc", "cxx"];
 /// The file name of the testlib header.
@@ -150,8 +152,25 @@ pub fn of_data_set(source: &str, directory: &Path) -> io::Result<(Comparator, Ve
 }
 
 fn with_includes(text: &[u8], path: &Path, is_allowed: fn(&str) -> bool) -> io::Result<Vec<u8>> {
+    let read = |name: &str, file: &Path| {
+        let is_wanted = is_allowed(name) && file.is_file();
+        is_wanted
+            .then(|| read_bounded(file, CHECKER_BYTES_MAX))
+            .transpose()
+    };
+    inlined(text, path, &read)
+}
+
+/// Returns the text of an included file, given its name in the source and its path. `None` leaves it to the compiler.
+pub type IncludeReader<'r> = dyn Fn(&str, &Path) -> io::Result<Option<Vec<u8>>> + 'r;
+
+/// Returns the C++ source `text`, which is at `path`, with the files that `read` finds in place of their `#include` lines.
+///
+/// # Errors
+/// Fails if `read` does, or with `FileTooLarge` if the result exceeds [`CHECKER_BYTES_MAX`] bytes.
+pub fn inlined(text: &[u8], path: &Path, read: &IncludeReader<'_>) -> io::Result<Vec<u8>> {
     let mut whole = format!("#define PC_BASE_EXIT_CODE {PARTIAL_SCORE_EXIT_MIN}\n").into_bytes();
-    append(text, path, is_allowed, &mut whole, &mut BTreeSet::new())?;
+    append(text, path, read, &mut whole, &mut BTreeSet::new())?;
     Ok(whole)
 }
 
@@ -160,7 +179,7 @@ fn with_includes(text: &[u8], path: &Path, is_allowed: fn(&str) -> bool) -> io::
 fn append(
     text: &[u8],
     path: &Path,
-    is_allowed: fn(&str) -> bool,
+    read: &IncludeReader<'_>,
     whole: &mut Vec<u8>,
     seen: &mut BTreeSet<PathBuf>,
 ) -> io::Result<()> {
@@ -171,15 +190,21 @@ fn append(
     let place = |line: usize| format!("#line {line} \"{}\"\n", name.replace(['"', '\\'], "_"));
     whole.extend(place(1).as_bytes());
     for (line, number) in text.split_inclusive(|byte| *byte == b'\n').zip(2..) {
-        let included = included(line)
-            .filter(|name| is_allowed(name))
-            .map(|name| path.with_file_name(name));
-        match included.filter(|file| file.is_file()) {
+        let mut found = None;
+        if let Some(name) = included(line) {
+            let file = path.with_file_name(name);
+            found = read(name, &file)?.map(|text| (file, text));
+        }
+        match found {
             None => whole.extend(line),
-            Some(file) => {
+            Some((file, _)) if seen.len() >= INCLUDES_MAX && !seen.contains(&file) => {
+                return Err(io::Error::other(format!(
+                    "it includes more than {INCLUDES_MAX} files"
+                )));
+            }
+            Some((file, text)) => {
                 if seen.insert(file.clone()) {
-                    let left = CHECKER_BYTES_MAX.saturating_sub(whole.len());
-                    append(&read_bounded(&file, left)?, &file, is_allowed, whole, seen)?;
+                    append(&text, &file, read, whole, seen)?;
                 }
                 whole.extend(format!("\n{}", place(number)).as_bytes());
             }
@@ -189,6 +214,13 @@ fn append(
         }
     }
     Ok(())
+}
+
+/// Whether a C++ source still has a line that includes [`TESTLIB`].
+pub fn lacks_testlib(source: &str) -> bool {
+    source
+        .lines()
+        .any(|line| included(line.as_bytes()) == Some(TESTLIB))
 }
 
 /// Returns the file name from a line such as `#include "testlib.h"`.

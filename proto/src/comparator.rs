@@ -72,17 +72,27 @@ pub enum Comparator {
         /// Whether either program is written in C++.
         has_cpp: bool,
     },
+    /// The rules of a contest package decide the verdicts and the points. Older workers do not support this comparator.
+    Package {
+        /// Digest of the encoded [`crate::package::PackageRules`].
+        rules: Digest,
+        /// Whether the package's validator is written in C++.
+        has_cpp: bool,
+        /// Whether that validator is an interactor.
+        is_interactive: bool,
+    },
 }
 
 impl Comparator {
-    /// Returns the digest of the checker's or interactor's source, if this comparator runs one.
+    /// Returns the digest of the checker's or interactor's source, or of a package's rules.
     pub fn checker(self) -> Option<Digest> {
         match self {
             Self::Checker { program }
             | Self::Testlib { program }
             | Self::Interactor { program }
             | Self::TestlibInteractor { program }
-            | Self::CheckedInteractor { program, .. } => Some(program),
+            | Self::CheckedInteractor { program, .. }
+            | Self::Package { rules: program, .. } => Some(program),
             Self::CodeContests
             | Self::Tokens
             | Self::Lines
@@ -103,6 +113,7 @@ impl Comparator {
             Self::Testlib { .. }
                 | Self::TestlibInteractor { .. }
                 | Self::CheckedInteractor { has_cpp: true, .. }
+                | Self::Package { has_cpp: true, .. }
         );
         has_cpp.then_some(Language::Cpp)
     }
@@ -114,8 +125,20 @@ impl Comparator {
 
     /// Whether the judged program communicates with an interactor.
     pub fn is_interactive(self) -> bool {
-        matches!(self, Self::Interactor { .. } | Self::TestlibInteractor { .. })
-            || self.is_checked_interactor()
+        matches!(
+            self,
+            Self::Interactor { .. }
+                | Self::TestlibInteractor { .. }
+                | Self::Package {
+                    is_interactive: true,
+                    ..
+                }
+        ) || self.is_checked_interactor()
+    }
+
+    /// Whether these are the rules of a contest package.
+    pub fn is_package(self) -> bool {
+        matches!(self, Self::Package { .. })
     }
 
     /// Whether a checker runs after the interactor.
@@ -154,6 +177,15 @@ impl fmt::Display for Comparator {
                 false => write!(f, "checked-interactor:{program}"),
                 true => write!(f, "testlib-checked-interactor:{program}"),
             },
+            Self::Package {
+                rules,
+                has_cpp,
+                is_interactive,
+            } => {
+                let language = if *has_cpp { "cpp-" } else { "" };
+                let kind = if *is_interactive { "interactive-" } else { "" };
+                write!(f, "{language}{kind}package:{rules}")
+            }
         }
     }
 }
@@ -189,6 +221,13 @@ impl FromStr for Comparator {
                     program,
                     has_cpp: name.starts_with("testlib"),
                 }),
+                "package" | "cpp-package" | "interactive-package" | "cpp-interactive-package" => {
+                    Ok(Self::Package {
+                        rules: program,
+                        has_cpp: name.starts_with("cpp"),
+                        is_interactive: name.contains("interactive"),
+                    })
+                }
                 _ => Err(unknown()),
             };
         }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use strum::{Display, IntoStaticStr};
 
 use crate::is_default;
+use crate::package::scoring::Points;
 use crate::text::last_chars;
 use crate::verdict::Verdict;
 
@@ -108,6 +109,32 @@ pub struct CaseResult {
     pub uncopied: Option<String>,
 }
 
+impl CaseResult {
+    /// Returns the result of a test case that was not run.
+    pub fn not_run(case: u32, verdict: Verdict) -> Self {
+        Self {
+            case,
+            verdict,
+            not_run: true,
+            cpu_ms: 0,
+            wall_ms: 0,
+            memory_bytes: 0,
+            exit_code: None,
+            signal: None,
+            stdout: Clip::default(),
+            stderr_tail: String::new(),
+            assessment: None,
+            call: None,
+            uncopied: None,
+        }
+    }
+
+    /// Returns the score that a checker gave to the output.
+    pub fn score(&self) -> Option<f64> {
+        self.assessment.as_ref()?.points()
+    }
+}
+
 /// The last function call in a failed test. Both fields hold untrusted Python source of limited length.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FailedCall {
@@ -124,19 +151,39 @@ impl FailedCall {
     }
 }
 
-/// Feedback from a checker or interactor about an output that it rejected.
+/// Feedback from a checker or interactor about an output that it rejected or scored.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckerFeedback {
     /// The tail of the checker's stderr.
     pub message: String,
     /// The partial score, as a decimal number on the checker's own scale.
     pub score: Option<String>,
+    /// Whether the score is a share of the test's points, from 0 to 1.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_share: bool,
 }
 
 impl CheckerFeedback {
     /// Creates the feedback. Returns `None` if there is neither a message nor a score.
     pub fn new(message: String, score: Option<String>) -> Option<Box<Self>> {
-        (!message.is_empty() || score.is_some()).then(|| Box::new(Self { message, score }))
+        (!message.is_empty() || score.is_some()).then(|| {
+            Box::new(Self {
+                message,
+                score,
+                is_share: false,
+            })
+        })
+    }
+
+    /// Creates the feedback on an output that has earned a score.
+    pub fn scored(message: String, score: f64, is_share: bool) -> Box<Self> {
+        // Without an exponent, a very small or large number would take hundreds of digits.
+        let score = Some(format!("{score:?}"));
+        Box::new(Self {
+            message,
+            score,
+            is_share,
+        })
     }
 
     /// The partial score as a number.
@@ -202,6 +249,9 @@ pub struct EvaluationReport {
     pub audit: Audit,
     /// Whether the report was reused from an earlier evaluation of an identical program.
     pub reused: bool,
+    /// The program's points, if the problem has any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub points: Option<Points>,
 }
 
 impl EvaluationReport {
@@ -214,11 +264,19 @@ impl EvaluationReport {
         }
     }
 
-    /// Returns the test that decides the program's verdict, unless all passed. An infrastructure error takes precedence
-    /// over the first failure, because the sandbox may have caused that failure too.
+    /// Returns the test that decides the program's verdict, unless the program has passed. An infrastructure error takes
+    /// precedence over the first failure, because the sandbox may have caused that failure too.
     pub fn deciding_failure(&self) -> Option<&CaseResult> {
         let failures = self.cases.iter().filter(|case| case.verdict != Verdict::Accepted);
-        failures.min_by_key(|case| case.verdict != Verdict::InternalError)
+        let first = failures.min_by_key(|case| case.verdict != Verdict::InternalError);
+        first.filter(|case| {
+            case.verdict == Verdict::InternalError || !self.points.is_some_and(Points::are_full)
+        })
+    }
+
+    /// Whether a checker's score was counted as a wrong answer, because the problem has no points.
+    pub fn has_unused_score(&self) -> bool {
+        self.points.is_none() && self.cases.iter().any(|case| case.score() > Some(0.0))
     }
 
     /// Returns the first test that an infrastructure error left without a verdict.
@@ -232,11 +290,12 @@ impl EvaluationReport {
         self.cases.iter().any(|case| case.uncopied.is_some())
     }
 
-    /// Returns the number of cases that passed.
+    /// Returns the number of cases that passed. With full marks, that includes any failed case that does not count.
     pub fn passed(&self) -> u32 {
+        let is_pass = self.deciding_failure().is_none();
         self.cases
             .iter()
-            .map(|case| u32::from(case.verdict == Verdict::Accepted))
+            .map(|case| u32::from(is_pass || case.verdict == Verdict::Accepted))
             .sum()
     }
 }
@@ -266,6 +325,7 @@ mod tests {
             cases: (0..).zip(verdicts).map(result).collect(),
             missing_layers: Vec::new(),
             unsupported: Vec::new(),
+            points: None,
             isolation: Isolation::Full,
             interpreter: String::new(),
             busy_ms: 0,

@@ -41,13 +41,15 @@ pub enum WorkerFeature {
     Protocols,
     /// A session puts the answer into a gap of the statement's code.
     Infilling,
+    /// A program is judged by the rules of a contest package.
+    Packages,
 }
 
 impl WorkerFeature {
     /// Returns the worker role whose jobs use this feature.
     pub fn role(self) -> Role {
         match self {
-            Self::Harness | Self::Separation | Self::JoinedTasks => Role::Eval,
+            Self::Harness | Self::Separation | Self::JoinedTasks | Self::Packages => Role::Eval,
             Self::OmittedSampling
             | Self::SystemMessage
             | Self::Completion

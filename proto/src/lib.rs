@@ -20,6 +20,7 @@ pub mod limits;
 pub mod link;
 pub mod lru_cache;
 pub mod names;
+pub mod package;
 pub mod problem;
 pub mod recording;
 pub mod release;

@@ -53,6 +53,9 @@ pub struct ProblemSpec {
     /// Whether the problem is interactive but has no interactor. If so, a failed test is meaningless.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lacks_interactor: bool,
+    /// The points for full marks, if the problem has points.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub points_max: Option<f64>,
     /// The prompt for a base model. Only set in runs that use a base model.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub completion: Option<CompletionPrompt>,

@@ -38,7 +38,10 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, TextError> {
 }
 
 /// Reads a file of at most `bytes_max` bytes.
-pub(crate) fn read_bounded(path: &Path, bytes_max: usize) -> io::Result<Vec<u8>> {
+///
+/// # Errors
+/// Fails if the file cannot be read, or with `FileTooLarge`.
+pub fn read_bounded(path: &Path, bytes_max: usize) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     File::open(path)?
         .take(bytes_max as u64 + 1)

@@ -118,6 +118,7 @@ fn problem(position: u32, is_tested: bool) -> ProblemSpec {
         given: None,
         comparator: None,
         lacks_interactor: false,
+        points_max: None,
         completion: None,
         task: TaskType::Stdio,
         time_limit_ms: Some(2_000),

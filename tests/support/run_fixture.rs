@@ -231,6 +231,7 @@ impl Fixture {
             given: None,
             comparator: None,
             lacks_interactor: false,
+            points_max: None,
             completion: None,
         };
         Arc::make_mut(&mut self.run.spec).problems.push(problem);
@@ -298,6 +299,7 @@ impl Fixture {
             cases: (0..).zip(verdicts).map(case).collect(),
             missing_layers: Vec::new(),
             unsupported: Vec::new(),
+            points: None,
             isolation: if self.run.problems.is_empty() {
                 Isolation::FullNocg
             } else {

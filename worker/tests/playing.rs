@@ -65,6 +65,7 @@ impl SessionPort for MemoryPort {
             cases: (0..n).map(result).collect(),
             missing_layers: Vec::new(),
             unsupported: Vec::new(),
+            points: None,
             isolation: Isolation::None,
             interpreter: String::new(),
             busy_ms: 1,

@@ -201,6 +201,7 @@ fn report() -> EvaluationReport {
         cases: vec![case],
         missing_layers: Vec::new(),
         unsupported: Vec::new(),
+        points: None,
         isolation: Isolation::Full,
         interpreter: "CPython 3.11.7".to_owned(),
         busy_ms: 1,

@@ -198,6 +198,7 @@ fn problem(position: u32) -> ProblemSpec {
         given: None,
         comparator: None,
         lacks_interactor: false,
+        points_max: None,
         completion: None,
     }
 }

@@ -37,7 +37,7 @@ pub struct CompareArgs {
     /// Print one table of all runs below the given directories: models by benchmarks
     #[arg(long)]
     table: bool,
-    /// What the cells of the table show: `pass@K`, `cost`, or a named score such as `base` [default: pass@1]
+    /// What the cells of the table show: `pass@K`, `points`, `cost`, or a named score such as `base` [default: pass@1]
     #[arg(long, value_name = "MEASURE", requires = "table")]
     cells: Option<CellMeasure>,
     /// Output language [default: the language of the baseline's report]

@@ -8,7 +8,7 @@ use roundhouse_dataset::benchmark::download::{BenchmarkVariant, VariantSource, f
 use roundhouse_dataset::benchmark::protocol::BenchmarkProtocol;
 use roundhouse_dataset::{Benchmark, LoadedDataset};
 use roundhouse_proto::run::benchmark::BenchmarkRules;
-use roundhouse_text::line::one_line;
+use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 use roundhouse_text::number::bytes;
 use roundhouse_text::quote::quoted;
 
@@ -190,6 +190,16 @@ impl BenchmarkChoice {
     /// Fails if the benchmark specifies no data.
     pub fn announce_variant(&self, hub: &Hub) -> anyhow::Result<(&'static str, &'static BenchmarkVariant)> {
         let name = self.name();
+        if let Some(source) = self.benchmark.layouts()[0]
+            .packages
+            .as_ref()
+            .and_then(|it| it.source.as_ref())
+        {
+            let source = one_line(source, MESSAGE_CHARS_MAX);
+            return Err(usage(format!(
+                "the problems of `{name}` cannot be downloaded by name\nhint: {source}"
+            )));
+        }
         let (chosen, variant) = self.variant(hub).ok_or_else(|| {
             let mut variants = self.benchmark.variants.iter().map(|(name, _)| name);
             let all = in_backticks(variants.clone());

@@ -25,14 +25,14 @@ use crate::spec::checker::{ComparatorRules, read_quarantine};
 use crate::spec::inputs::{ProblemOrigin, RunInputs};
 use crate::spec::presets;
 use crate::spec::survey::ProblemSurvey;
-use crate::spec::{estimate, protocol, single_run, size};
+use crate::spec::{estimate, packages, protocol, single_run, size};
 use roundhouse_answers::assembly::CodeAssembler;
 use roundhouse_dataset::judging::{self, JudgingChoices, ProblemRule};
 use roundhouse_dataset::quarantine::QuarantineFile;
 use roundhouse_dataset::samples::{ProgramSample, SampleSet};
 use roundhouse_dataset::{
     BasePrompt, BlobSpool, HashedBlob, InfillFormat, LoadedDataset, ProblemHead, ProblemSelection,
-    UnpackedProblem,
+    UnpackedProblem, UnsupportedRule,
 };
 use roundhouse_results::files::recording::playback::LoadedRecording;
 use roundhouse_results::files::run_dir::name::safe_names;
@@ -139,7 +139,11 @@ impl<'a> RunPlan<'a> {
             )));
         }
         let selection = source.selection(args.selection.criteria())?;
-        let mut problems = roundhouse_dataset::select(loaded, &selection)?;
+        let unsupported = UnsupportedRule {
+            are_skipped: args.selection.skip_unsupported,
+            needs_statements: given.is_none() && inputs.model_at != ModelAt::Offline,
+        };
+        let (mut problems, left_out) = packages::select(loaded, &selection, unsupported)?;
         if let Some(given) = given {
             given.samples.check(&problems, given.is_partial)?;
             problems.retain(|problem| given.samples.count(problem) > 0);
@@ -188,6 +192,7 @@ impl<'a> RunPlan<'a> {
             eval_workers: 0,
             environment: None,
         };
+        plan.survey.package_notes.left_out = left_out;
         let mut names = plan.source_names();
         // Only the `reference` model needs the solutions that come with the data set.
         let languages = Vec::from_iter((plan.model == REFERENCE_MODEL).then(|| plan.language()));
@@ -281,6 +286,7 @@ impl<'a> RunPlan<'a> {
             ..self.selection
         };
         let of = roundhouse_dataset::select(self.loaded, &whole).ok()?.len();
+        let of = of - self.survey.package_notes.left_out.len();
         (problems < of).then_some(PartOfProblems { problems, of, seed })
     }
 
@@ -544,6 +550,7 @@ impl<'a> RunPlan<'a> {
                 window: roundhouse_dataset::window(self.loaded, &self.selection),
                 faulty: self.faulty(),
                 part: self.part(),
+                packages: packages::notes(self, judging.limits_rule.time),
                 ..layout.rules(&args.judging.tests.0)
             }),
         };

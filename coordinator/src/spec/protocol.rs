@@ -46,8 +46,11 @@ pub fn prompts(protocol: Option<&BenchmarkProtocol>, method: GenerationMethod) -
         .unwrap_or_default()
 }
 
-/// Returns a fallback protocol if the problems have no protocol of their own and the default method cannot handle them.
+/// Returns a fallback protocol if the problems have no protocol of their own and the default method does not suit them.
 pub fn fallback(loaded: &LoadedDataset) -> Option<BenchmarkProtocol> {
+    if loaded.info.layout.packages.is_some() {
+        return Some(BenchmarkProtocol::default());
+    }
     // Tests can run in the program's process only if the data set's rows specify a language.
     loaded.info.language?;
     // Ignore an unusable row here. It is reported later, when the selected problems are read.

@@ -7,6 +7,7 @@ use roundhouse_dataset::{RowLayout, RowWarning, UnpackedProblem, packages};
 #[cfg(feature = "local")]
 use roundhouse_judge::language::{JoinedTestsError, Toolchain};
 use roundhouse_proto::amounts::{counted, plural};
+use roundhouse_proto::run::benchmark::PackageNotes;
 use roundhouse_proto::{Language, Problem, TaskType};
 use roundhouse_text::quote::quoted;
 
@@ -23,6 +24,8 @@ pub struct ProblemSurvey {
     pub joined: Option<Language>,
     /// The libraries needed by the tasks whose tests run in the program's process.
     pub libraries: BTreeSet<&'static str>,
+    /// What the report says about the contest packages among the problems.
+    pub package_notes: PackageNotes,
     problems_n: usize,
     functions_n: usize,
     warnings: Vec<RowWarning>,
@@ -50,6 +53,14 @@ impl ProblemSurvey {
             .skip_mark
             .map(|mark| (unpacked.problem.source_id.clone(), mark));
         self.with_skips.extend(skip);
+        if let Some(package) = &unpacked.package {
+            let notes = &mut self.package_notes;
+            notes
+                .formats
+                .extend(rule.comparator.is_package().then_some(package.format));
+            notes.without_time_limit += usize::from(unpacked.problem.time_limit_ms.is_none());
+            notes.with_pictures += usize::from(package.has_pictures);
+        }
         if rule.lacks_interactor {
             self.without_interactor.push(unpacked.problem.source_id.clone());
         }

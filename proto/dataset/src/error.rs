@@ -7,6 +7,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 use roundhouse_text::quote::{plain, quoted};
 
 use crate::files::FileSetIssue;
@@ -22,7 +23,7 @@ pub enum DatasetError {
     NotFound { path: PathBuf },
     /// A directory contains no files with a supported extension.
     #[error(
-        "the directory `{}` has no JSON Lines, JSON, parquet or Arrow files",
+        "the directory `{}` has no JSON Lines, JSON, parquet or Arrow files, and no contest packages",
         display_path(path)
     )]
     NoFiles { path: PathBuf },
@@ -35,6 +36,26 @@ pub enum DatasetError {
     /// Two paths refer to the same file.
     #[error("`{}` and `{}` are the same file", display_path(first), display_path(path))]
     Twice { path: PathBuf, first: PathBuf },
+    /// Two contest packages have the same name.
+    #[error(
+        "the packages `{}` and `{}` have the same id",
+        display_path(first),
+        display_path(path)
+    )]
+    SameId { path: PathBuf, first: PathBuf },
+    /// The benchmark's problems are contest packages, and there are none.
+    #[error("`{}` has no package of this benchmark", display_path(path))]
+    NoPackages {
+        path: PathBuf,
+        source_hint: Option<String>,
+    },
+    /// A contest package cannot be judged.
+    #[error(
+        "problem {} is not supported: {}",
+        quoted(id),
+        one_line(why, MESSAGE_CHARS_MAX)
+    )]
+    Package { id: String, why: String },
     /// Two files have rows with different layouts.
     #[error(
         "`{}` has rows of {}, but `{}` has rows of {}{}",
@@ -213,6 +234,8 @@ impl DatasetError {
                 "name the directory or the files of one data set, for instance with a pattern such as `DIR/test*`"
             }
             Self::Twice { .. } => "name each file once",
+            Self::SameId { .. } => "rename or remove one of them",
+            Self::NoPackages { source_hint, .. } => source_hint.as_deref()?,
             Self::Changed { .. } => "wait until the file is complete, and try again",
             Self::Truncated { .. } | Self::Damaged { .. } | Self::Inflated { .. } => {
                 "copy or download the file again and compare its size and checksum"
@@ -223,7 +246,7 @@ impl DatasetError {
                 "describe the rows in a `benchmark.toml` and pass its directory with `--benchmark DIR`; `coordinator dataset \
                  export NAME DIR` writes an example"
             }
-            Self::Read { .. } | Self::TooMuchSpace { .. } => return None,
+            Self::Read { .. } | Self::TooMuchSpace { .. } | Self::Package { .. } => return None,
         };
         Some(hint.to_owned())
     }

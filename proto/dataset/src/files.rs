@@ -76,6 +76,9 @@ pub enum FileSetIssue {
     /// A file in the directory was skipped because it contains no problems.
     #[error("`{}` is left out: it has no rows of a known benchmark", display_path(.0))]
     LeftOut(PathBuf),
+    /// A directory or a zip beside contest packages was skipped.
+    #[error("`{}` is left out: it is no contest package", display_path(.0))]
+    NoPackage(PathBuf),
 }
 
 /// A file that might contain rows.

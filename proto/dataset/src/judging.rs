@@ -3,6 +3,8 @@
 //! This module is shared by runs, `coordinator dataset verify` and the judging service, so all give the same verdicts.
 
 use bytes::Bytes;
+use roundhouse_proto::checker::lacks_testlib;
+use roundhouse_proto::package::Validator;
 use roundhouse_proto::{
     AssemblyRules, Comparator, Digest, EvaluationSettings, ExtractionVersion, Language, LimitsRule,
     MemoryRule, Problem, ProblemSpec, TestSet, Tier, TimeRule,
@@ -46,6 +48,8 @@ pub struct ProblemRule {
     pub is_own: bool,
     /// Whether the problem is interactive and has no interactor.
     pub lacks_interactor: bool,
+    /// The points for full marks, if the rule gives points.
+    pub points_max: Option<f64>,
 }
 
 impl JudgingChoices {
@@ -97,10 +101,18 @@ impl JudgingChoices {
     pub fn settings(&self, layout: &RowLayout) -> EvaluationSettings {
         let usual = EvaluationSettings::default();
         let mut limits = layout.limits;
-        let time = self
-            .time_limit
-            .map_or(TimeRule::Run, |limit| limit.apply(&mut limits, self.language));
-        let memory = match self.memory_limit {
+        let [has_own_time, has_own_memory] = layout.has_own_limits;
+        let time = match self.time_limit {
+            Some(limit) => limit.apply(&mut limits, self.language),
+            None if has_own_time => TimeRule::Problem {
+                factor_per_mille: 1_000,
+            },
+            None => TimeRule::Run,
+        };
+        let memory = match self
+            .memory_limit
+            .or(has_own_memory.then_some(MemoryLimit::Problem))
+        {
             None => MemoryRule::Run,
             Some(MemoryLimit::Fixed { bytes }) => {
                 limits.memory_bytes = bytes;
@@ -136,8 +148,8 @@ impl JudgingChoices {
 
 impl ProblemRule {
     /// Determines how a problem's outputs are compared. The order of precedence is: the user's `chosen` comparator, the
-    /// row's checker (whose source is passed through `read_checker`), the benchmark's checker, and the `usual`
-    /// comparator. A reward replaces a lenient usual comparator with the strict one.
+    /// rules of its package, the row's checker, the benchmark's checker, and the `usual` comparator. `read_checker` adds
+    /// `testlib.h` to a source. A reward replaces a lenient usual comparator with the strict one.
     ///
     /// # Errors
     /// Propagates errors from `read_checker`.
@@ -146,6 +158,7 @@ impl ProblemRule {
         UnpackedProblem {
             problem,
             checker,
+            package,
             purpose,
             ..
         }: &UnpackedProblem,
@@ -153,6 +166,21 @@ impl ProblemRule {
         usual: Comparator,
         read_checker: impl FnOnce(&str) -> Result<(Comparator, Vec<u8>), E>,
     ) -> Result<Self, E> {
+        if let Some(package) = package.as_ref().filter(|_| chosen.is_none()) {
+            let mut rules = package.rules.clone();
+            if let Validator::Program(program) = &mut rules.validator
+                && program.is_cpp
+                && lacks_testlib(&program.source)
+            {
+                program.source = String::from_utf8_lossy(&read_checker(&program.source)?.1).into_owned();
+            }
+            let (comparator, text) = rules.to_comparator();
+            return Ok(Self {
+                lacks_interactor: false,
+                points_max: rules.scoring.map(|scoring| scoring.max),
+                ..Self::own(problem, comparator, text.into())
+            });
+        }
         let of_benchmark = layout.checker.as_ref().filter(|_| problem.task.is_stdio());
         Ok(match (chosen, checker, of_benchmark) {
             (Some((comparator, text)), ..) => Self::common(problem, comparator, text),
@@ -189,6 +217,7 @@ impl ProblemRule {
             comparator,
             text,
             is_own: false,
+            points_max: None,
             lacks_interactor: problem.task.is_stdio()
                 && !comparator.is_interactive()
                 && is_interactive(&problem.statement),
@@ -246,6 +275,9 @@ pub fn spec_of(problem: &Problem, rule: &ProblemRule, tests: &TestSet) -> Proble
         given: None,
         comparator: rule.is_own.then_some(rule.comparator),
         lacks_interactor: rule.lacks_interactor,
+        points_max: rule
+            .points_max
+            .filter(|_| tests.cases.len() == problem.tests.cases.len()),
         completion: None,
         task: problem.task.by_digest(),
         time_limit_ms: problem.time_limit_ms,

@@ -12,6 +12,7 @@
 
 pub mod benchmark;
 pub mod bundled;
+pub mod contest;
 pub mod draft;
 pub mod judging;
 pub mod quarantine;
@@ -51,7 +52,9 @@ pub use fields::RowFields;
 pub use files::{FileSetIssue, is_one_series, missing_shards, sort_key as natural_order};
 pub use listing::{LoadedDataset, ProblemHead, UnpackedProblem};
 pub use rows::python::to_json as python_to_json;
-pub use selection::{ProblemSelection, SelectionError, select, window};
+pub use selection::{
+    ProblemSelection, SelectionError, SupportedProblems, UnsupportedRule, select, select_supported, window,
+};
 pub use spool::{BlobSpool, HashedBlob};
 
 /// Metadata about a data set's files.
@@ -97,6 +100,8 @@ pub enum ContainerFormat {
     JsonArray,
     /// Apache Arrow, in either the stream format or the file format.
     Arrow,
+    /// A directory or a zip for each problem.
+    Packages,
 }
 
 /// The compression of a file.
@@ -186,7 +191,7 @@ impl DataSetLimits {
 }
 
 /// Lists the problems in the given files, pipes and directories. Rows are read according to `benchmark`. If that is
-/// `None`, the benchmark is detected from the first row.
+/// `None`, the benchmark is detected from the first row, and paths without rows may hold contest packages.
 ///
 /// # Errors
 /// The error identifies the file, the row and the expected value. [`DatasetError::hint`] suggests a next step to the
@@ -204,7 +209,7 @@ pub fn load_for(
     paths: &[PathBuf],
     benchmark: Option<&Benchmark>,
 ) -> Result<LoadedDataset, DatasetError> {
-    listing::of_paths(paths, LayoutChoice { benchmark, purpose }, DataSetLimits::DEFAULT)
+    listing::of_any(paths, LayoutChoice { benchmark, purpose }, DataSetLimits::DEFAULT)
 }
 
 /// Lists the problems in a byte stream. Errors refer to the stream as `name`.
@@ -225,9 +230,11 @@ pub fn load_bytes(name: &str, file: impl Read + Send + 'static) -> Result<Loaded
 /// Fails in the same cases as [`load`].
 pub fn digest(paths: &[PathBuf], benchmark: Option<&Benchmark>) -> Result<Digest, DatasetError> {
     match paths {
-        [file] if file.is_file() => Ok(DataFile::open(file, DataSetLimits::DEFAULT)?
-            .hashed_during(|| Ok(()))?
-            .0),
+        [file] if file.is_file() && !contest::search::is_zip(file) => {
+            Ok(DataFile::open(file, DataSetLimits::DEFAULT)?
+                .hashed_during(|| Ok(()))?
+                .0)
+        }
         _ => Ok(load(paths, benchmark)?.info.sha256),
     }
 }

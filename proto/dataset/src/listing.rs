@@ -11,15 +11,18 @@ use roundhouse_proto::run::category::ProblemCategory;
 use roundhouse_proto::{Digest, Language, Problem, Tier};
 
 use crate::ahead::AheadQueue;
-use crate::benchmark::{LayoutChoice, RowLayout};
+use crate::benchmark::{Benchmark, LayoutChoice, RowLayout};
 use crate::container::{DataFile, RowPosition, RowReader};
+use crate::contest::{self, PackageDetails, PackageSource};
 use crate::error::{DatasetError, RowError};
 use crate::fields::PROGRAM_FIELDS;
 use crate::files::{self, CandidateFile, FileSetIssue};
 use crate::judging::tests_of;
 use crate::rows::{InflationBudget, with_roots};
 use crate::value::{FieldProjection, JsonObject};
-use crate::{ContainerFormat, DataSetLimits, DatasetInfo, HashedBlob, RowFields, RowPurpose, RowWarning};
+use crate::{
+    Compression, ContainerFormat, DataSetLimits, DatasetInfo, HashedBlob, RowFields, RowPurpose, RowWarning,
+};
 
 /// The field in which data sets for infilling have the code after the answer.
 pub(crate) const SUFFIX_FIELD: &str = "suffix";
@@ -38,6 +41,8 @@ pub struct LoadedDataset {
     /// Metadata about the files.
     pub info: DatasetInfo,
     files: Vec<DataFile>,
+    /// The contest packages, if the data set has those instead of files.
+    packages: Vec<PackageSource>,
     /// The fields needed to unpack a problem.
     projection: FieldProjection,
     bounds: DataSetLimits,
@@ -57,7 +62,11 @@ pub struct ProblemHead {
     pub(crate) date_error: Option<Box<RowError>>,
     /// The difficulty and tags, if any.
     pub category: Option<Box<ProblemCategory>>,
-    /// The index of the file that contains the problem.
+    /// Why the problem's contest package cannot be judged. The text is untrusted.
+    pub refusal: Option<Box<str>>,
+    /// Whether its package has no statement that a model could be given.
+    pub(crate) lacks_statement: bool,
+    /// The index of the file or the package that contains the problem.
     pub(crate) file: usize,
     pub(crate) place: RowPosition,
 }
@@ -69,6 +78,8 @@ pub struct UnpackedProblem {
     pub problem: Problem,
     /// The C++ source of the problem's own checker.
     pub checker: Option<String>,
+    /// What the problem has from its contest package, if it is one.
+    pub package: Option<Box<PackageDetails>>,
     /// The language in which the problem must be solved, if its row specifies one.
     pub language: Option<Language>,
     /// The errors of the fields that are treated as missing: programs, limits and the date.
@@ -113,7 +124,7 @@ impl UnpackedProblem {
         });
         no_tests
             .into_iter()
-            .chain(problem.statement.trim().is_empty().then(no_statement))
+            .chain((problem.statement.trim().is_empty() && self.package.is_none()).then(no_statement))
             .chain(ignored)
     }
 }
@@ -164,7 +175,20 @@ impl LoadedDataset {
         let (mut heads, mut queue) = (VecDeque::new(), AheadQueue::new(cores));
         let mut inflated = InflationBudget::new(self.bounds.decoded_bytes_max(self.info.bytes));
         let mut has_failed = false;
+        let keep_languages = move |problem: &mut Problem| {
+            for programs in [&mut problem.solutions, &mut problem.incorrect_solutions] {
+                programs.retain(|program| languages.contains(&program.language));
+            }
+        };
         std::iter::from_fn(move || {
+            if !self.packages.is_empty() {
+                let head = problems.next()?;
+                return Some(self.packages[head.file].unpack(head).map(|mut unpacked| {
+                    keep_languages(&mut unpacked.problem);
+                    let blob = HashedBlob::of_tests(&tests_of(&unpacked.problem, tiers));
+                    (unpacked, blob)
+                }));
+            }
             // After a row that cannot be read, each further row would read its file from the start.
             has_failed &= !heads.is_empty();
             while queue.has_room()
@@ -200,9 +224,7 @@ impl LoadedDataset {
                 if problem.source_id != head.source_id {
                     return Err(file.changed());
                 }
-                for programs in [&mut problem.solutions, &mut problem.incorrect_solutions] {
-                    programs.retain(|program| languages.contains(&program.language));
-                }
+                keep_languages(problem);
                 Ok((unpacked, blob))
             }))
         })
@@ -232,6 +254,60 @@ struct RecognisedFile {
     container: ContainerFormat,
     /// `None` if the file has no rows.
     layout: Option<Arc<RowLayout>>,
+}
+
+/// Lists rows or contest packages. Without a benchmark, paths are searched for packages only if they have no usable rows.
+pub(crate) fn of_any(
+    paths: &[PathBuf],
+    choice: LayoutChoice<'_>,
+    bounds: DataSetLimits,
+) -> Result<LoadedDataset, DatasetError> {
+    let Some(benchmark) = choice.benchmark else {
+        let contest = Benchmark::named("contest").filter(|_| choice.purpose == RowPurpose::Score);
+        return of_paths(paths, choice, bounds).or_else(|error| match contest {
+            Some(contest) => of_packages(paths, contest, bounds)?.ok_or(error),
+            None => Err(error),
+        });
+    };
+    let Some(keys) = &benchmark.layouts()[0].packages else {
+        return of_paths(paths, choice, bounds);
+    };
+    of_packages(paths, benchmark, bounds)?.ok_or_else(|| DatasetError::NoPackages {
+        path: paths.last().cloned().unwrap_or_default(),
+        source_hint: keys.source.clone(),
+    })
+}
+
+fn of_packages(
+    paths: &[PathBuf],
+    benchmark: &Benchmark,
+    bounds: DataSetLimits,
+) -> Result<Option<LoadedDataset>, DatasetError> {
+    let layout = &benchmark.layouts()[0];
+    let listing = layout
+        .packages
+        .as_ref()
+        .map(|keys| contest::search::list(paths, (layout, keys), bounds));
+    Ok(listing.transpose()?.flatten().map(|listing| LoadedDataset {
+        info: DatasetInfo {
+            layout: Arc::clone(layout),
+            language: layout.usual_language(),
+            container: ContainerFormat::Packages,
+            compression: Compression::None,
+            sha256: joint_digest(&listing.digests),
+            bytes: listing.bytes,
+            rows: listing.problems.last().map_or(0, |last| last.position),
+        },
+        problems: listing.problems,
+        paths: paths.to_vec(),
+        fields: RowFields::default(),
+        doubts: listing.doubts,
+        files: Vec::new(),
+        packages: listing.sources,
+        projection: FieldProjection::All,
+        bounds,
+        purpose: RowPurpose::Score,
+    }))
 }
 
 /// Lists the problems in files and directories.
@@ -381,6 +457,7 @@ fn list(files: Vec<RecognisedFile>) -> Result<LoadedDataset, DatasetError> {
         doubts: Vec::new(),
         purpose: RowPurpose::Score,
         files,
+        packages: Vec::new(),
         bounds,
     })
 }

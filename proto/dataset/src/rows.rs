@@ -70,6 +70,20 @@ impl RowLayout {
         Ok((head, language))
     }
 
+    /// Returns the problem and the statement of a row that belongs to a contest package, unless its id is empty.
+    pub(crate) fn statement_of(&self, row: &JsonObject) -> Result<Option<(ProblemHead, String)>, RowError> {
+        let id = self.mapping.id.as_ref().and_then(|id| id.value(row).ok());
+        if id.is_some_and(|(_, id)| id.as_text() == Some("")) {
+            return Ok(None);
+        }
+        Ok(Some((self.head(row, 1)?.0, self.mapping.statement.text(row)?)))
+    }
+
+    /// Returns the language that the benchmark has without any row.
+    pub(crate) fn usual_language(&self) -> Option<Language> {
+        self.mapping.language(&JsonObject::default()).ok()?
+    }
+
     /// Returns the row's id. If the id is missing and the layout numbers its rows, returns the 0-based row number.
     fn id(&self, row: &JsonObject, position: u32) -> Result<String, RowError> {
         let (field, id) = match self
@@ -229,6 +243,7 @@ impl RowLayout {
             excerpts: Vec::new(),
             purpose,
             is_forgeable: mapping.is_forgeable,
+            package: None,
             base_fields,
         })
     }

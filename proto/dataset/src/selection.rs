@@ -11,6 +11,7 @@ use roundhouse_proto::run::benchmark::DateWindow;
 
 use super::error::{RowError, joined};
 use super::{LoadedDataset, ProblemHead};
+use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 use roundhouse_text::quote::quoted;
 
 /// The maximum number of suggestions for an unknown id.
@@ -105,6 +106,12 @@ pub enum SelectionError {
         until: Option<Date>,
         candidates: usize,
     },
+    /// Some contest packages cannot be judged. Each id is listed with the reason.
+    #[error("{} of {} cannot be used:{}", problems.len(), counted(candidates, "problem"), reasons(problems))]
+    Unsupported {
+        problems: Vec<(String, String)>,
+        candidates: usize,
+    },
     /// The data set is empty.
     #[error("there are no problems to select from")]
     NoProblems,
@@ -133,7 +140,10 @@ impl SelectionError {
                 "`coordinator dataset show FILE` lists the problems"
             }
             Self::UnreadableDate { .. } => "correct the row or remove it",
-            Self::NoProblems => return None,
+            Self::Unsupported { problems, candidates } if problems.len() < *candidates => {
+                "to use the other problems, add `--skip-unsupported`"
+            }
+            Self::NoProblems | Self::Unsupported { .. } => return None,
         };
         Some(hint.to_owned())
     }
@@ -208,13 +218,71 @@ pub fn select<'p>(
             });
         }
     }
+    Ok(limited(selected, selection))
+}
+
+/// What to do about contest packages that cannot be used.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct UnsupportedRule {
+    /// Whether they are left out. Otherwise they are an error.
+    pub are_skipped: bool,
+    /// Whether a model will be asked, so that a package needs a statement.
+    pub needs_statements: bool,
+}
+
+/// A selection without the contest packages that cannot be used.
+#[derive(Debug)]
+pub struct SupportedProblems<'p> {
+    /// The selected problems.
+    pub problems: Vec<&'p ProblemHead>,
+    /// The id of each package that was left out, with the reason in one line.
+    pub left_out: Vec<(String, String)>,
+}
+
+/// Like [`select`], for problems that will be judged. A limit applies after unsupported packages have been left out.
+///
+/// # Errors
+/// Also fails if a selected package is unsupported and may not be left out, or if no other remains.
+pub fn select_supported<'p>(
+    loaded: &'p LoadedDataset,
+    selection: &ProblemSelection<'_>,
+    rule: UnsupportedRule,
+) -> Result<SupportedProblems<'p>, SelectionError> {
+    let limit = selection.limit.filter(|limit| !rule.are_skipped || *limit == 0);
+    let mut problems = select(loaded, &ProblemSelection { limit, ..*selection })?;
+    let (candidates, mut left_out) = (problems.len(), Vec::new());
+    problems.retain(|problem| {
+        let unasked = "it has no statement as text, so its programs can be judged but no model can be asked";
+        let why = (problem.refusal.as_deref())
+            .or((rule.needs_statements && problem.lacks_statement).then_some(unasked));
+        left_out.extend(why.map(|why| (problem.source_id.clone(), one_line(why, MESSAGE_CHARS_MAX))));
+        why.is_none()
+    });
+    if problems.is_empty() || !rule.are_skipped && !left_out.is_empty() {
+        let problems = left_out;
+        return Err(SelectionError::Unsupported { problems, candidates });
+    }
+    let problems = limited(problems, selection);
+    Ok(SupportedProblems { problems, left_out })
+}
+
+fn reasons(problems: &[(String, String)]) -> String {
+    String::from_iter(
+        problems
+            .iter()
+            .map(|(id, why)| format!("\n  - {}: {why}", quoted(id))),
+    )
+}
+
+/// Applies the selection's limit.
+fn limited<'p>(mut selected: Vec<&'p ProblemHead>, selection: &ProblemSelection<'_>) -> Vec<&'p ProblemHead> {
     if let Some(seed) = selection.seed {
         // The order depends only on the seed and the ids, so a larger subset contains every smaller one.
         selected.sort_by_cached_key(|problem| Digest::of(format!("{seed} {}", problem.source_id).as_bytes()));
     }
     selected.truncate(selection.limit.unwrap_or(usize::MAX));
     selected.sort_by_key(|problem| problem.position);
-    Ok(selected)
+    selected
 }
 
 /// Returns the selection's date range. A missing bound defaults to the date of the first or last contest. Returns

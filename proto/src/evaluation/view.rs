@@ -3,6 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::package::scoring::Points;
 use crate::{Case, CaseResult, Clip, Comparator, EvaluationReport, FailedCall, TaskType, TestSet, Verdict};
 
 /// The maximum number of characters shown for a differing output line, or for a value in a function call.
@@ -22,6 +23,12 @@ pub struct EvaluationView {
     /// The 1-based number of the first failed test.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first_failed: Option<u32>,
+    /// The program's points, if the problem has any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub points: Option<f64>,
+    /// The points for full marks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub points_max: Option<f64>,
     /// The result of each test, ordered by test number.
     pub tests: Vec<TestOutcome>,
 }
@@ -31,6 +38,9 @@ pub struct EvaluationView {
 pub struct TestOutcome {
     /// The 1-based test number.
     pub test: u32,
+    /// The test's name in its contest package.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub name: String,
     /// The test's tier: `public`, `private` or `generated`.
     pub tier: String,
     /// The verdict, such as `WA`.
@@ -107,6 +117,8 @@ impl EvaluationView {
             passed: report.passed(),
             total: u32::try_from(report.cases.len()).unwrap_or(u32::MAX),
             first_failed: report.deciding_failure().map(|result| result.case + 1),
+            points: report.points.map(Points::earned),
+            points_max: report.points.map(Points::max),
             tests,
         }
     }
@@ -124,6 +136,7 @@ impl TestOutcome {
         let assessment = result.assessment.as_ref();
         Self {
             test: result.case + 1,
+            name: String::new(),
             tier: case.map_or("", |case| case.tier.into()).to_owned(),
             verdict: result.verdict.to_string(),
             not_run: result.not_run,

@@ -3186,6 +3186,9 @@ pub struct CaseResult {
     /// A value that could not be copied exactly between the processes, if that may be why the case failed; at most 4 KiB.
     #[prost(string, optional, tag = "14")]
     pub uncopied: ::core::option::Option<::prost::alloc::string::String>,
+    /// Whether `score` is a share of the case's points, from 0 to 1.
+    #[prost(bool, tag = "15")]
+    pub score_is_share: bool,
 }
 /// The last call of a function in a case that failed.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3227,6 +3230,19 @@ pub struct EvaluationReport {
     /// What a correct program cannot use in this sandbox, as noun phrases.
     #[prost(string, repeated, tag = "9")]
     pub unsupported: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The program's points, if the problem has any.
+    #[prost(message, optional, tag = "10")]
+    pub points: ::core::option::Option<Points>,
+}
+/// The points of one program, in millionths.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Points {
+    /// What the program earned.
+    #[prost(uint64, tag = "1")]
+    pub earned_micros: u64,
+    /// The points for full marks.
+    #[prost(uint64, tag = "2")]
+    pub max_micros: u64,
 }
 /// A program's outcome on one test case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

@@ -1,7 +1,7 @@
 //! The benchmark details that a run keeps for reports and exports. The judging rules are kept in the run's settings
 //! instead.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -69,6 +69,73 @@ pub struct BenchmarkRules {
     /// Set if `--limit` or `--subset` left out some problems.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub part: Option<PartOfProblems>,
+    /// Set if the problems are contest packages.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub packages: Option<PackageNotes>,
+}
+
+impl BenchmarkRules {
+    /// Returns the number of contest packages that are judged with the default time limit.
+    pub fn without_time_limit(&self) -> usize {
+        self.packages.as_ref().map_or(0, |notes| notes.without_time_limit)
+    }
+}
+
+/// What the reader of a score should know about a run's contest packages.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PackageNotes {
+    /// The formats whose rules the problems are judged by.
+    pub formats: BTreeSet<PackageFormat>,
+    /// Which points the problems have.
+    pub points: PackagePoints,
+    /// The ids of the problems that were left out, because they are not supported.
+    pub left_out: Vec<String>,
+    /// The number of problems that have the default time limit, because they have none of their own.
+    pub without_time_limit: usize,
+    /// The number of problems whose statements refer to pictures.
+    pub with_pictures: usize,
+    /// The benchmark's caveat.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
+}
+
+/// The format of a contest package.
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Serialize,
+    Deserialize,
+    strum::Display
+)]
+#[serde(rename_all = "lowercase")]
+pub enum PackageFormat {
+    /// The format of ICPC and Kattis, with a `problem.yaml`.
+    Kattis,
+    /// DMOJ's format, with an `init.yml`.
+    #[strum(serialize = "DMOJ")]
+    Dmoj,
+    /// LightCPVerifier's format, with a `config.yaml`.
+    #[strum(serialize = "LightCPVerifier")]
+    LightCpVerifier,
+}
+
+/// Which points the problems of a benchmark have.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum PackagePoints {
+    /// Those that the package's format gives.
+    #[default]
+    Format,
+    /// None: a program passes all tests, or fails.
+    None,
+    /// As with `Format`, but a LightCPVerifier package has the mean of its tests' scores, out of 100.
+    Mean,
 }
 
 /// The part of the selected problems that a small run uses.

@@ -228,6 +228,7 @@ mod tests {
             given: None,
             comparator: None,
             lacks_interactor: false,
+            points_max: None,
             completion: None,
             task: TaskType::Stdio,
             time_limit_ms,

@@ -4,6 +4,7 @@ use super::bounds::CASES_MAX;
 use super::fields::{cut, number_of, same_words};
 use super::{FieldReader, WireError, v1};
 use crate::evaluation::{Audit, CaseResult, CheckerFeedback, Clip, EvaluationReport, FailedCall};
+use crate::package::scoring::Points;
 use crate::verdict::Verdict;
 
 same_words!(Verdict {
@@ -39,6 +40,7 @@ impl From<CaseResult> for v1::CaseResult {
             stderr_tail: result.stderr_tail,
             checker_message: assessment.message,
             score: assessment.score,
+            score_is_share: assessment.is_share,
             call: result.call.map(|call| (*call).into()),
             uncopied: result.uncopied.map(cut),
         }
@@ -51,6 +53,13 @@ impl TryFrom<v1::CaseResult> for CaseResult {
         let fields = FieldReader::of("CaseResult");
         let status = |field, value: Option<i64>| value.map(|value| fields.signed(field, value)).transpose();
         let uncopied = result.uncopied.map(|text| fields.reason("uncopied", text));
+        let mut assessment = CheckerFeedback::new(
+            fields.reason("checker_message", result.checker_message)?,
+            fields.optional_name("score", result.score)?,
+        );
+        if let Some(assessment) = &mut assessment {
+            assessment.is_share = result.score_is_share;
+        }
         Ok(Self {
             case: fields.number("case", result.case)?,
             verdict: fields.choice::<v1::Verdict, _>("verdict", result.verdict)?,
@@ -62,10 +71,7 @@ impl TryFrom<v1::CaseResult> for CaseResult {
             signal: status("signal", result.signal)?,
             stdout: fields.required("stdout", result.stdout)?,
             stderr_tail: fields.text("stderr_tail", result.stderr_tail)?,
-            assessment: CheckerFeedback::new(
-                fields.reason("checker_message", result.checker_message)?,
-                fields.optional_name("score", result.score)?,
-            ),
+            assessment,
             call: fields.optional("call", result.call)?.map(Box::new),
             uncopied: uncopied.transpose()?,
         })
@@ -86,6 +92,12 @@ message!(EvaluationReport with version {
     reused,
     missing_layers: notes,
     unsupported: notes,
+    points: if_present,
+});
+
+message!(Points {
+    earned_micros,
+    max_micros
 });
 
 message!(Audit {

@@ -100,6 +100,9 @@ macro_rules! read_field {
     ($fields:ident, $field:ident, $wire:expr, unchecked) => {
         $wire.into()
     };
+    ($fields:ident, $field:ident, $wire:expr, if_present) => {
+        $fields.optional(stringify!($field), $wire)?
+    };
     ($fields:ident, $field:ident, $wire:expr, boxed) => {
         Box::new($fields.part(stringify!($field), $wire)?)
     };
@@ -124,6 +127,7 @@ macro_rules! read_field {
 /// `Into` here.
 macro_rules! write_field {
     ($value:ident optional($($form:tt)+)) => { $value.map(|present| write_field!(present $($form)+)) };
+    ($value:ident if_present) => { $value.map(Into::into) };
     ($value:ident boxed) => { (*$value).into() };
     ($value:ident required) => { Some($value.into()) };
     ($value:ident or_default) => { Some($value.into()) };

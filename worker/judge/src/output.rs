@@ -9,6 +9,7 @@ pub(crate) mod clip;
 pub(crate) mod comparator;
 pub(crate) mod function;
 pub(crate) mod joined;
+pub(crate) mod package;
 pub(crate) mod verdict;
 
 use roundhouse_proto::{Case, Clip, EvaluateWork, Harness, TaskType};

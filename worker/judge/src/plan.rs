@@ -24,13 +24,17 @@
 //!   rerun in isolation. This applies to every such kill, until a rerun shows that the program itself is the cause.
 //! - After `timeouts_max` timeouts, the remaining test cases count as timeouts. With `stop_on_first_failure`, they get
 //!   the failed test case's verdict. In both cases they are marked as not run.
+//! - A problem with points has neither of those two rules. Instead, a test case is skipped once it cannot change the
+//!   points, unless it is public. Every timeout may cost points, so each is treated like the first.
 
 pub(crate) mod audit;
 pub(crate) mod step;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use roundhouse_proto::{Audit, CaseResult, Clip, StartMode, Verdict};
+use roundhouse_proto::package::PackageRules;
+use roundhouse_proto::{Audit, CaseResult, StartMode, Tier, Verdict};
 use roundhouse_sandbox::OvertimePolicy;
 use tracing::{debug, warn};
 
@@ -86,6 +90,10 @@ pub(crate) enum ReportStability {
 pub(crate) struct TestPlan {
     rules: PlanRules,
     total: u32,
+    /// Set if the problem has points.
+    package: Option<Arc<PackageRules>>,
+    /// For each test case, whether it can no longer change the points. Empty until one has failed.
+    is_needless: Vec<bool>,
     settled: Vec<CaseResult>,
     /// The state of the head, which is the first test case that has no result yet.
     stage: HeadStage,
@@ -170,6 +178,8 @@ impl TestPlan {
         Self {
             rules,
             total,
+            package: None,
+            is_needless: Vec::new(),
             settled: Vec::with_capacity(total as usize),
             stage: HeadStage::Judging,
             start,
@@ -193,6 +203,14 @@ impl TestPlan {
             parallelism: CaseParallelism::Forbidden,
             ..self
         }
+    }
+
+    /// Makes the plan run exactly the test cases that can earn points, if the package has any.
+    pub(crate) fn for_package(mut self, package: Option<&Arc<PackageRules>>) -> Self {
+        self.package = package.filter(|rules| rules.scoring.is_some()).cloned();
+        self.rules.stop_on_first_failure &= self.package.is_none();
+        self.rules.timeouts_max *= u32::from(self.package.is_none());
+        self
     }
 
     /// Whether every test case has a result.
@@ -242,7 +260,7 @@ impl TestPlan {
         let is_begun = |case: u32| {
             self.ahead.contains_key(&case) || self.running.iter().any(|running| running.step.case == case)
         };
-        let case = (head..to).find(|case| !is_begun(*case))?;
+        let case = (head..to).find(|case| !is_begun(*case) && !self.is_skipped(*case))?;
         Some(RunStep {
             case,
             purpose: RunPurpose::Judge,
@@ -308,7 +326,7 @@ impl TestPlan {
             return;
         };
         let has_met = self.running.swap_remove(at).has_met;
-        if self.is_over() {
+        if self.is_over() || self.is_skipped(step.case) {
             return;
         }
         match (step.purpose, end.into()) {
@@ -587,7 +605,7 @@ impl TestPlan {
             Verdict::InternalError => self.internal_errors + 1,
             _ => 0,
         };
-        self.timeouts += u32::from(verdict == Verdict::TimeLimit);
+        self.timeouts += u32::from(verdict == Verdict::TimeLimit && self.package.is_none());
         self.parallelism = match (self.parallelism, verdict) {
             (_, Verdict::TimeLimit) | (CaseParallelism::Forbidden, _) => CaseParallelism::Forbidden,
             (CaseParallelism::NotYet, Verdict::InternalError) => CaseParallelism::NotYet,
@@ -596,9 +614,44 @@ impl TestPlan {
         self.settled.push(result);
         if self.is_ended_by(verdict, self.timeouts) {
             let rest = self.head()..self.total;
-            self.settled.extend(rest.map(|case| not_run(case, verdict)));
+            self.settled
+                .extend(rest.map(|case| CaseResult::not_run(case, verdict)));
             self.ahead.clear();
         }
+        self.skip_needless(verdict);
+    }
+
+    /// Settles the next test cases that cannot change the points, after a result with this verdict.
+    fn skip_needless(&mut self, verdict: Verdict) {
+        let Some((rules, scoring)) = self
+            .package
+            .as_ref()
+            .and_then(|it| Some((it, it.scoring.as_ref()?)))
+        else {
+            return;
+        };
+        if verdict != Verdict::Accepted {
+            let needed = scoring.needed(&self.settled, rules.tests.len()).into_iter();
+            let tests = needed.zip(&rules.tests);
+            self.is_needless = tests
+                .map(|(is_needed, test)| !is_needed && test.tier != Tier::Public)
+                .collect();
+        }
+        while self.is_skipped(self.head()) {
+            // It gets the verdict of the latest failure, like a test case after `stop_on_first_failure`.
+            let failure = self
+                .settled
+                .iter()
+                .map(|it| it.verdict)
+                .rfind(|it| *it != Verdict::Accepted);
+            self.ahead.remove(&self.head());
+            self.settled
+                .push(CaseResult::not_run(self.head(), failure.unwrap_or(verdict)));
+        }
+    }
+
+    fn is_skipped(&self, case: u32) -> bool {
+        self.is_needless.get(case as usize) == Some(&true)
     }
 
     /// Whether the test cases after one with this verdict are skipped. `timeouts` includes that test case.
@@ -633,30 +686,11 @@ impl ForkedRun {
     }
 }
 
-/// The result of a test case that was not run.
-pub(crate) fn not_run(case: u32, verdict: Verdict) -> CaseResult {
-    CaseResult {
-        case,
-        verdict,
-        not_run: true,
-        cpu_ms: 0,
-        wall_ms: 0,
-        memory_bytes: 0,
-        exit_code: None,
-        signal: None,
-        stdout: Clip::default(),
-        stderr_tail: String::new(),
-        assessment: None,
-        call: None,
-        uncopied: None,
-    }
-}
-
 fn internal_error(case: u32, failure: &SandboxFailure) -> CaseResult {
     CaseResult {
         not_run: false,
         stderr_tail: format!("not judged: {failure}"),
-        ..not_run(case, Verdict::InternalError)
+        ..CaseResult::not_run(case, Verdict::InternalError)
     }
 }
 

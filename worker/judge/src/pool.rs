@@ -22,6 +22,7 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex, RwLock};
 use roundhouse_proto::link::CpuLimits;
+use roundhouse_proto::package::PackageRules;
 use roundhouse_proto::work::Priority;
 use roundhouse_proto::{Digest, EvaluationReport, Failure, FailureClass, Isolation, Language, StartMode};
 use roundhouse_sandbox::{Containment, NetworkAccess, OvertimePolicy};
@@ -93,6 +94,7 @@ struct QueuedProgram {
 /// The data that all runs of a program share.
 struct ProgramContext {
     evaluation: LoadedEvaluation,
+    package: Option<Arc<PackageRules>>,
     program: Digest,
     /// Set when no further runs are needed, because the program has finished or the caller is no longer waiting.
     is_over: AtomicBool,
@@ -320,7 +322,7 @@ impl SandboxPool {
     /// an identical one drops its `turn`. If it has to run after all, it first waits for `next_turn`.
     pub fn evaluate_in_turn<T: Send, N: Future<Output = T> + Send>(
         &self,
-        evaluation: LoadedEvaluation,
+        mut evaluation: LoadedEvaluation,
         turn: T,
         next_turn: N,
     ) -> impl Future<Output = Result<EvaluationReport, Failure>> + Send + use<T, N> {
@@ -328,6 +330,7 @@ impl SandboxPool {
         let features = Arc::clone(&self.features);
         async move {
             evaluation.check_harness()?;
+            let package = evaluation.load_package()?;
             let program = Digest::of(&evaluation.program);
             let name = shared
                 .resources
@@ -354,16 +357,18 @@ impl SandboxPool {
                 Some(turn) => turn,
                 None => next_turn.await,
             };
-            let (mut verdicts, mut busy) = shared.judge(evaluation.clone(), program).await?;
+            let (mut verdicts, mut busy) = shared.judge(evaluation.clone(), package.clone(), program).await?;
             if let Some((run, second)) = OneProcessRun::plan(evaluation, &verdicts.cases) {
-                let (together, took) = shared.judge(second, program).await?;
+                let (together, took) = shared.judge(second, None, program).await?;
                 run.correct(&mut verdicts.cases, &together.cases[0]);
                 busy += took;
                 if together.stability != ReportStability::Stable {
                     verdicts.stability = together.stability;
                 }
             }
+            let scoring = package.as_ref().and_then(|rules| rules.scoring.as_ref());
             let report = EvaluationReport {
+                points: scoring.map(|scoring| scoring.award(&mut verdicts.cases)),
                 cases: verdicts.cases,
                 isolation,
                 missing_layers: features.missing_layers(),
@@ -415,6 +420,7 @@ impl PoolState {
     async fn judge(
         &self,
         evaluation: LoadedEvaluation,
+        package: Option<Arc<PackageRules>>,
         program: Digest,
     ) -> Result<(ProgramVerdicts, Duration), Failure> {
         let priority = evaluation.priority;
@@ -424,12 +430,13 @@ impl PoolState {
             &self.normal_permits
         };
         let room = Arc::clone(room).acquire_owned().await.map_err(|_| closed())?;
-        let test_plan = self.test_plan(&evaluation, program);
+        let test_plan = self.test_plan(&evaluation, program).for_package(package.as_ref());
         if test_plan.is_over() {
             return Ok((test_plan.into_verdicts(), Duration::ZERO));
         }
         let task = Arc::new(ProgramContext {
             evaluation,
+            package,
             program,
             is_over: AtomicBool::new(false),
             cases_needed: AtomicU32::new(u32::MAX),

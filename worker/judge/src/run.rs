@@ -1,7 +1,8 @@
 //! Executes one step of a test plan in a sandbox, and returns its outcome.
 //!
 //! `build` compiles a program before its first run, if its language requires that. `inputs` provides stdin. If the user
-//! supplies a checker program, `checker` judges the output. `interaction` connects a program to an interactor. `series`
+//! supplies a checker program, `checker` judges the output; `validator` has the conventions of contest packages.
+//! `interaction` connects a program to an interactor. `series`
 //! connects a function to its tests. Those tests record their progress in a `journal`, and use `references` to cache
 //! the results of reference solutions; `test_code` caches their compiled code. `harness` reports harness failures.
 //!
@@ -19,9 +20,11 @@ mod proof;
 pub(crate) mod references;
 mod series;
 mod test_code;
+mod validator;
 
 use std::os::fd::AsFd;
 
+use roundhouse_proto::package::PackageRules;
 use roundhouse_proto::{
     Case, CaseResult, Clip, Digest, EvaluateWork, Harness, Language, StartMode, TaskType, TestSet, Tier,
     Verdict,
@@ -163,6 +166,8 @@ pub(crate) struct JudgeTask<'a> {
     pub(crate) tests: &'a TestSet,
     /// The checker's source, if there is a checker.
     pub(crate) checker: Option<&'a [u8]>,
+    /// The rules that `checker` encodes, if it is the blob of a package.
+    pub(crate) package: Option<&'a PackageRules>,
     /// The harness for a function's tests, if they have one.
     pub(crate) harness: Option<&'a Harness>,
     /// The resources that all sandboxes share.

@@ -65,4 +65,6 @@ pub use run::{
     CrossedLimit, OutputRedirects, PauseSwitch, ProcessStart, ProcessTermination, RunContinuation, RunEnd,
     RunLimits, RunParameters, StartedRun,
 };
-pub use sandbox::{CollectedFile, ForkServer, NetworkAccess, Sandbox, SandboxConfig, ServerPreload};
+pub use sandbox::{
+    CollectedFile, ForkServer, LeftFiles, NetworkAccess, Sandbox, SandboxConfig, ServerPreload,
+};

@@ -71,8 +71,8 @@ pub struct OutputRedirects<'f, 'l> {
     pub stderr: Option<BorrowedFd<'f>>,
     /// If set, the run handles several tests (laps), and the time limits apply to each one separately.
     pub laps: Option<LapTracker<'l>>,
-    /// The name of a file in the work directory whose contents are returned after the run. This unloads the program.
-    pub collect: Option<&'l str>,
+    /// The names of files in the work directory whose contents are returned after the run. This unloads the program.
+    pub collect: &'l [&'l str],
 }
 
 /// A run in progress. The sandbox cannot be used for anything else until this value is passed to
@@ -87,7 +87,7 @@ pub struct StartedRun<'l> {
     pub(crate) program: Option<String>,
     pub(crate) limits: RunLimits,
     pub(crate) laps: Option<LapTracker<'l>>,
-    pub(crate) collect: Option<&'l str>,
+    pub(crate) collect: &'l [&'l str],
 }
 
 /// Pauses and continues one run. A pause counts towards no limit, but the program's own clocks go on.

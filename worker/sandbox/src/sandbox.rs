@@ -32,6 +32,9 @@ use crate::sys;
 
 /// The phrase that error messages use for starting a sandbox.
 const STARTING: &str = "starting";
+/// The contents of the files that a run was expected to leave, with `None` for a missing one.
+pub type LeftFiles = Vec<Option<Vec<u8>>>;
+
 /// The phrase that error messages use for collecting a file.
 const COLLECTING: &str = "collecting a file";
 /// Timeout for a sandbox to start or to load a file.
@@ -310,7 +313,7 @@ impl Sandbox {
         self.send_run(
             run,
             redirects,
-            Vec::from_iter(redirects.collect.map(str::to_owned)),
+            Vec::from_iter(redirects.collect.iter().copied().map(str::to_owned)),
         )
     }
 
@@ -361,7 +364,7 @@ impl Sandbox {
     }
 
     /// Waits for a started run to end. This is the second half of [`Sandbox::run`]. Also returns the contents of the
-    /// file named by [`OutputRedirects::collect`], or an empty vector if there is no such file.
+    /// files named by [`OutputRedirects::collect`], with `None` for one that does not exist.
     ///
     /// # Errors
     /// Fails like [`Sandbox::run`], or with [`SandboxError::NotCollected`].
@@ -369,12 +372,13 @@ impl Sandbox {
         &mut self,
         begun: StartedRun<'_>,
         stdout: &mut dyn FnMut(&[u8]) -> RunContinuation,
-    ) -> Result<(RunEnd, Vec<u8>), SandboxError> {
+    ) -> Result<(RunEnd, LeftFiles), SandboxError> {
         self.track(RUNNING, |sandbox| {
             let collect = begun.collect;
             let end = follow(&mut sandbox.channel, begun, &mut sandbox.buffer, stdout)?;
-            let content = collect.map(|name| sandbox.collected(name, u64::MAX));
-            Ok((end, content.transpose()?.flatten().unwrap_or_default()))
+            // Every reply is read, even after an error, so that none is left for the next request.
+            let files = Vec::from_iter(collect.iter().map(|name| sandbox.collected(name, u64::MAX)));
+            Ok((end, files.into_iter().collect::<Result<_, _>>()?))
         })
     }
 

@@ -126,6 +126,7 @@ fn ability(feature: WorkerFeature) -> &'static str {
         WorkerFeature::Extraction => "extract a program as the benchmark does",
         WorkerFeature::Protocols => "follow the benchmark's protocol",
         WorkerFeature::Infilling => "fill a gap in a program",
+        WorkerFeature::Packages => "judge by the rules of a contest package",
     }
 }
 

@@ -111,6 +111,7 @@ pub(crate) fn session_feature(spec: &RunSpec) -> Option<WorkerFeature> {
 
 fn newest_feature(problem: &ProblemSpec) -> Option<WorkerFeature> {
     match &problem.task {
+        _ if problem.comparator.is_some_and(Comparator::is_package) => Some(WorkerFeature::Packages),
         TaskType::Joined { .. } => Some(WorkerFeature::JoinedTasks),
         task if task.is_separate() => Some(WorkerFeature::Separation),
         task => task.harness().map(|_| WorkerFeature::Harness),

@@ -315,6 +315,34 @@ fn function_task_requires_worker_feature() {
 }
 
 #[test]
+fn older_worker_never_gets_a_contest_package() {
+    let (rules, feature) = (Digest::of(b"rules"), WorkerFeature::Packages);
+    let mut bench = generating(&spec(1, |spec| {
+        spec.problems[0].comparator = Some(Comparator::Package {
+            rules,
+            has_cpp: false,
+            is_interactive: false,
+        });
+    }));
+    let mut older = with(2, &["CPython 3.11.7"]);
+    older.features = vec![
+        WorkerFeature::Harness,
+        WorkerFeature::Separation,
+        WorkerFeature::JoinedTasks,
+    ];
+    bench.join_as(2, older);
+    let finished = SessionEvent::Finished(with_program(1));
+    assert_eq!(
+        granted(&bench.on(session(1, generate(1), lease(1), 1, finished))),
+        []
+    );
+    assert_eq!(bench.view().stuck, [StallReason::NoFeature { feature }]);
+    let mut newer = with(3, &["CPython 3.11.7"]);
+    newer.features = vec![feature];
+    assert_eq!(granted(&bench.join_as(3, newer)), [(3, evaluate(1))]);
+}
+
+#[test]
 fn round_tests_always_run_in_program_process() {
     let joined = TaskType::function("f");
     let mut bench = generating(&spec(1, |spec| {

@@ -64,6 +64,7 @@ fn problem(position: u32) -> ProblemSpec {
         given: None,
         comparator: None,
         lacks_interactor: false,
+        points_max: None,
         completion: None,
     }
 }

@@ -43,6 +43,9 @@ pub(crate) struct SamplingComparison {
     /// The number of samples without a verdict, in both runs.
     pub(crate) without_verdict: usize,
     pub(crate) only_public_tests: bool,
+    /// Whether the scores are mean shares of the points.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) by_points: bool,
     /// The settings that differ, each with its value for the method and for the baseline.
     pub(crate) differing: BTreeMap<String, [String; 2]>,
     #[serde(skip)]
@@ -87,10 +90,11 @@ impl SamplingComparison {
                 .filter(|row| !row.result.has_verdict() || row.examples_unjudged)
                 .count(),
             only_public_tests: baseline.summary.as_ref()?.has_only_public_tests(),
+            by_points: baseline.has_points(),
             differing: differing([method, baseline]).unwrap_or_default(),
             point,
             curve,
-            ceiling: plain.pass_at_k(),
+            ceiling: plain.ceiling(),
         })
     }
 }

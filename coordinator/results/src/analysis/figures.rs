@@ -11,7 +11,7 @@ use roundhouse_text::number::{percent, ratio};
 use crate::files::ledger::{self, PaidTotals};
 use crate::model::answered_by::AnsweringModel;
 use crate::model::failures::FailureSummary;
-use crate::model::scores::{HarnessIdioms, JudgeableCounts, RoundStatistics, SuiteScores};
+use crate::model::scores::{HarnessIdioms, JudgeableCounts, MeanPoints, RoundStatistics, SuiteScores};
 use crate::model::summary::RepeatedCalls;
 use crate::statistics::pass_at::{PassAt, SampleCounts, of_problems, shown};
 use crate::statistics::score_range::ScoreRange;
@@ -35,6 +35,12 @@ pub struct RunStatistics {
     pub unsupported: BTreeSet<String>,
     /// The percentage of the judging time that went into tests after a failure, if it is a large share of a long run.
     pub percent_after_failures: Option<f64>,
+    /// The mean share of the points, if some problem has points.
+    pub points: Option<MeanPoints>,
+    /// The number of samples to which a checker gave a score that counts as a wrong answer.
+    pub unused_scores: usize,
+    /// The number of contest packages that were judged with the default time limit.
+    pub without_time_limit: usize,
     /// Why the samples failed.
     pub failures: FailureSummary,
     /// The models that answered, according to their servers.
@@ -102,6 +108,9 @@ impl RunStatistics {
             problems: run.spec.problems_n(),
             problems_joined: problems_joined(&run.spec),
             samples_uncopied: 0,
+            points: None,
+            unused_scores: 0,
+            without_time_limit: run.spec.data_set.rules().without_time_limit(),
             percent_after_failures: None,
             unsupported: BTreeSet::new(),
             failures: FailureSummary::default(),

@@ -17,7 +17,8 @@ pub(super) struct TimeAfterFailures {
 
 impl TimeAfterFailures {
     pub(super) fn add(&mut self, report: &EvaluationReport) {
-        if !report.reused {
+        // A problem with points has already skipped every test that it can.
+        if !report.reused && report.points.is_none() {
             let from_failure = report
                 .cases
                 .iter()

@@ -9,14 +9,15 @@ use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary};
 use roundhouse_proto::{EvaluationReport, ProblemSpec, Tier, Verdict};
 use serde::Serialize;
 
+use super::points::share_of;
 use crate::files::evaluation::{EVALUATION_FILE, EvaluationView};
 use crate::files::ledger::sample_cost;
 use crate::files::run_dir::ProblemReader;
 use crate::model::retry::{RetryPoint, SampleCost};
 use crate::model::run_data::{RunData, SampleTableRow};
-use crate::model::summary::{SampleOutcome, SummaryDocument};
-use crate::statistics::pass_at::{PassAt, SampleCounts, of_problems};
-use crate::statistics::retry::{RetrySample, curve};
+use crate::model::summary::SummaryDocument;
+use crate::statistics::pass_at::PassAt;
+use crate::statistics::retry::{RetrySample, best_of, curve};
 
 /// How costs are measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -45,7 +46,7 @@ pub(crate) struct JudgedSamples(pub(super) BTreeMap<String, Vec<JudgedSample>>);
 #[derive(Debug)]
 pub(super) struct JudgedSample {
     pub(super) public: Option<bool>,
-    passed: bool,
+    score: f64,
     cost: SampleCost,
 }
 
@@ -59,7 +60,7 @@ impl JudgedSamples {
         {
             all.0.entry(id(row).to_owned()).or_default().push(JudgedSample {
                 public: row.passed_public,
-                passed: row.result == SampleOutcome::Passed,
+                score: row.score(),
                 cost: row.cost.unwrap_or_default(),
             });
         }
@@ -79,7 +80,7 @@ impl JudgedSamples {
                 .or_default()
                 .push(JudgedSample {
                     public: passed_public(run, spec, problem, report),
-                    passed: problem.outcome.is_pass(),
+                    score: share_of(spec, problem, report),
                     cost: sample_cost(run, problem),
                 });
         }
@@ -89,10 +90,10 @@ impl JudgedSamples {
     pub(super) fn costing(&self, cost: impl Fn(SampleCost) -> Option<f64>) -> Option<Vec<Vec<RetrySample>>> {
         let of = |sample: &JudgedSample| {
             // A problem without public tests gets one try.
-            let (is_accepted, passed) = (sample.public != Some(false), sample.passed);
+            let (is_accepted, score) = (sample.public != Some(false), sample.score);
             cost(sample.cost).map(|cost| RetrySample {
                 is_accepted,
-                passed,
+                score,
                 cost,
             })
         };
@@ -122,11 +123,9 @@ impl JudgedSamples {
         if can_retry { self.curve() } else { Vec::new() }
     }
 
-    pub(super) fn pass_at_k(&self) -> Vec<PassAt> {
-        of_problems(&Vec::from_iter(self.0.values().map(|samples| SampleCounts {
-            n: samples.len() as u32,
-            passed: samples.iter().map(|sample| u32::from(sample.passed)).sum(),
-        })))
+    /// Returns what a choice by the hidden tests would score, for each k.
+    pub(super) fn ceiling(&self) -> Vec<PassAt> {
+        best_of(&self.costing(|_| Some(0.0)).unwrap_or_default())
     }
 }
 
@@ -140,6 +139,16 @@ pub(crate) fn passed_public(
 ) -> Option<bool> {
     let passes = |report: &EvaluationReport| match problem.examples {
         Some(_) => report.verdict() == Verdict::Accepted,
+        // With points, it is enough that the checker accepts an output, whatever its score.
+        None if report.points.is_some() => {
+            let public_n = spec
+                .tiers
+                .iter()
+                .find(|(tier, _)| *tier == Tier::Public)
+                .map_or(0, |(_, n)| *n);
+            let mut public = report.cases.iter().take(public_n as usize);
+            public.all(|case| case.verdict == Verdict::Accepted || case.score().is_some())
+        }
         None => spec.passes(&[Tier::Public], &report.cases),
     };
     (problem.outcome.has_verdict()

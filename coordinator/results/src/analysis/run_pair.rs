@@ -4,6 +4,7 @@ use roundhouse_proto::run::benchmark::DateWindow;
 use serde::Serialize;
 
 use super::against_sampling::SamplingComparison;
+use super::points::PointsComparison;
 use crate::model::provenance::Provenance;
 use crate::model::retry::SampleCost;
 use crate::model::run_data::{KeyedRun, RunData, SampleTableRow};
@@ -29,6 +30,9 @@ pub struct RunPair {
     pub(crate) unknown: Vec<String>,
     /// The per-problem comparison, or `None` if the runs have no judged problem in common.
     pub(crate) paired: Option<PairedComparison>,
+    /// Present only if both runs have points.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) points: Option<PointsComparison>,
     /// The difference that the runs could have detected, if the one that they show is not significant.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) detectable: Option<DetectableDifference>,
@@ -106,6 +110,7 @@ impl RunPair {
             differing,
             unknown,
             paired,
+            points: PointsComparison::of(runs, id),
             detectable,
             tokens: summaries.map(|summary| summary.token_usage.total.known()),
             cost_usd: summaries.map(SummaryDocument::exact_usd),

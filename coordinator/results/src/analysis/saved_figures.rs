@@ -38,7 +38,7 @@ impl SummaryDocument {
             generation_busy_ms: busy(|busy| busy.generation),
             evaluation_busy_ms: busy(|busy| busy.evaluation),
         };
-        let tokens = self.token_usage.tokens();
+        let (tokens, without_time_limit) = (self.token_usage.tokens(), self.without_time_limit());
         let cost_may_be_incomplete = self.cost.as_ref().is_some_and(|cost| cost.may_be_incomplete);
         // Prefer the exact cost, because release 0.1.0 wrote a flat-rate estimate even when the exact cost was known.
         let cost = self.cost.and_then(|cost| {
@@ -55,6 +55,9 @@ impl SummaryDocument {
             problems: self.problems.unwrap_or(self.total),
             problems_joined: self.problems_joined,
             samples_uncopied: self.samples_uncopied,
+            points: self.points,
+            unused_scores: self.judge.unused_scores,
+            without_time_limit,
             percent_after_failures: self.judge.percent_after_failures,
             unsupported: self.judge.unsupported,
             failures: self.failures,

@@ -246,6 +246,9 @@ impl ScoreTable {
             CellMeasure::PassAt(k) => *cell.pass_at_k.as_ref()?.iter().find(|pass| pass.k == *k)?,
             CellMeasure::Cost => return Some((cell.cost_usd?, None)),
             CellMeasure::Named(name) => {
+                if let Some(points) = cell.points.filter(|_| name == CellMeasure::POINTS) {
+                    return Some((points.rate, Some((points.low, points.high))));
+                }
                 let score = cell.suites.as_ref()?.get(name)?;
                 // The samples of a problem are not independent, and a named score has no counts by problem.
                 if cell.samples != self.columns[cell.column].problems {
@@ -264,7 +267,12 @@ impl ScoreTable {
             .filter_map(|cell| Some(cell.pass_at_k.as_ref()?.last()?.k))
             .max();
         let names = cells().flat_map(|cell| cell.suites.iter().flatten());
-        let names = BTreeSet::from_iter(names.map(|(name, _)| name.clone()));
+        let mut names = BTreeSet::from_iter(names.map(|(name, _)| name.clone()));
+        names.extend(
+            cells()
+                .find_map(|cell| cell.points)
+                .map(|_| CellMeasure::POINTS.to_owned()),
+        );
         std::iter::once(CellMeasure::PassAt1)
             .chain(k_max.filter(|k| *k > 1).map(CellMeasure::PassAt))
             .chain(names.into_iter().map(CellMeasure::Named))

@@ -15,6 +15,7 @@ use roundhouse_text::number::{ratio, seconds_value};
 use super::failures::FailureTally;
 use super::figures::{RunStatistics, TokenTotals, USD_PER_MILLION_TOKENS};
 use super::judging_time::TimeAfterFailures;
+use super::points::PointsTally;
 use super::requests::RequestSummary;
 use super::retry::{JudgedSamples, has_unjudged_examples};
 use super::suites::SuitesCount;
@@ -67,6 +68,8 @@ impl RunStatistics {
         }
         Self {
             suites: judging.suites.finish(run.problems.len()).filter(|_| is_whole),
+            points: judging.points.mean().filter(|_| is_whole),
+            unused_scores: judging.unused_scores,
             samples_uncopied: judging.uncopied,
             percent_after_failures: judging.after_failures.large_percent(run),
             unsupported: judging.unsupported,
@@ -89,6 +92,8 @@ struct EvaluationTotals {
     interpreters: BTreeSet<String>,
     reused: usize,
     uncopied: usize,
+    points: PointsTally,
+    unused_scores: usize,
     after_failures: TimeAfterFailures,
     failures: FailureTally,
     samples: JudgedSamples,
@@ -110,6 +115,7 @@ impl EvaluationTotals {
         report: Option<&EvaluationReport>,
     ) {
         self.failures.add(run, spec, problem, report);
+        self.points.add(run, spec, problem, report);
         let cases = report.map_or(&[][..], |report| &report.cases);
         self.suites.add(spec, cases);
         let mut verdicts = cases.iter();
@@ -129,6 +135,7 @@ impl EvaluationTotals {
         if let Some(report) = report {
             self.reused += usize::from(report.reused);
             self.uncopied += usize::from(report.has_uncopied());
+            self.unused_scores += usize::from(report.has_unused_score());
             self.after_failures.add(report);
             let weakest = self.isolation.unwrap_or(report.isolation);
             self.isolation = Some(weakest.min(report.isolation));
@@ -190,6 +197,8 @@ pub(crate) fn result(
         position: run.spec.data_set.row_of(spec),
         sample: spec.sample,
         outcome: Some(outcome),
+        points: None,
+        points_max: spec.points_max,
         passed_public: None,
         examples_unjudged: has_unjudged_examples(&run.spec, spec, problem),
         sample_cost: Some(ledger::sample_cost(&run.spec, problem)),
@@ -246,6 +255,7 @@ fn summary(
         matches!(event, SessionEvent::Said { finish, .. } if *finish == length)
     };
     let events = run.problems.iter().flat_map(|problem| &problem.events);
+    let (points, retry) = (judging.points.mean(), judging.samples.points());
     SummaryDocument {
         pass_at_1: Some(figures.pass_at_1()),
         unjudged: run.is_unjudged,
@@ -305,6 +315,7 @@ fn summary(
         judge: JudgeSummary {
             audit: figures.audit,
             reused: judging.reused,
+            unused_scores: judging.unused_scores,
             percent_after_failures: judging.after_failures.large_percent(run),
             missing_layers: judging.missing_layers,
             unsupported: judging.unsupported,
@@ -327,7 +338,13 @@ fn summary(
             judging.isolation,
             judging.interpreters,
         )),
-        retry: Some(judging.samples.points()),
+        best_of_k: if points.is_some() && !retry.is_empty() {
+            judging.samples.ceiling()
+        } else {
+            Vec::new()
+        },
+        points,
+        retry: Some(retry),
         pass_at_k: figures.pass_at,
         answered_by: figures.answered_by,
         unknown_finish_reasons: figures.unknown_finish_reasons,
@@ -339,6 +356,7 @@ fn remove_scores(summary: &mut SummaryDocument) {
     (summary.pass_at_1, summary.suites, summary.judgeable) = (None, None, None);
     (summary.rounds, summary.harness_idioms, summary.failures.warning) = (None, None, None);
     summary.pass_at_k.clear();
+    (summary.points, summary.best_of_k) = (None, Vec::new());
     summary.retry = Some(Vec::new());
     summary.tiers.clear();
 }

@@ -46,7 +46,9 @@ pub(crate) fn evaluation_files(
     let evaluation = &judged.evaluation;
     let comparator = run.comparator_of(problem);
     let mut files = vec![(EVALUATION_FILE.to_owned(), json(EVALUATION_FILE, judged)?)];
-    if let Some((case, number)) = judged.failed.as_ref().zip(evaluation.first_failed) {
+    // The failed test of a package is one of its files, which evaluation.json names.
+    let failed = judged.failed.as_ref().filter(|_| !comparator.is_package());
+    if let Some((case, number)) = failed.zip(evaluation.first_failed) {
         // A lost harness or checker must not make the whole report fail. If the harness is lost, omit the failed test's
         // file, because the test would behave differently without the harness.
         let harness = problem.task.harness();

@@ -3,8 +3,9 @@
 use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary};
 use roundhouse_proto::evaluation::view::{EvaluationView, TestOutcome};
+use roundhouse_proto::package::PackageRules;
 use roundhouse_proto::{
-    Case, CaseResult, Clip, EvaluationReport, Payload, ProblemSpec, TestSet, Tier, WireError,
+    Case, CaseResult, Clip, Comparator, EvaluationReport, Payload, ProblemSpec, TestSet, Tier, WireError,
 };
 
 use super::blobs::{BlobReader, content};
@@ -73,7 +74,13 @@ impl JudgedProblem {
         }
         described.extend(by_case.map(|(at, result)| (at, describe(result, None))));
         described.sort_by_key(|(at, _)| *at);
-        let (tests, entries) = described.into_iter().map(|(_, both)| both).unzip();
+        let (mut tests, entries): (Vec<_>, _) = described.into_iter().map(|(_, both)| both).unzip();
+        for (test, name) in tests
+            .iter_mut()
+            .zip(test_names(comparator, spec, blobs).unwrap_or_default())
+        {
+            test.name = name;
+        }
         Ok(Self {
             evaluation: EvaluationView::of(report, tests),
             examples: None,
@@ -90,6 +97,16 @@ impl JudgedProblem {
         });
         self.examples = Some(EvaluationView::of(report, tests.collect()));
     }
+}
+
+/// Returns the names of a package's tests. A report does without them if they are lost.
+fn test_names(comparator: Comparator, spec: &ProblemSpec, blobs: &dyn BlobReader) -> Option<Vec<String>> {
+    let blob = blobs
+        .read_blob(&comparator.checker().filter(|_| comparator.is_package())?)
+        .ok()?;
+    let mut rules = PackageRules::from_bytes(&blob).ok()?;
+    rules.keep_tiers(&Vec::from_iter(spec.tiers.iter().map(|(tier, _)| *tier)));
+    Some(rules.tests.into_iter().map(|test| test.name).collect())
 }
 
 /// Reads a problem's evaluation report, if it has one.

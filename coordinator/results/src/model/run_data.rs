@@ -74,6 +74,9 @@ pub struct SampleTableRow {
     pub usd: Option<f64>,
     /// What it would cost to draw the sample again, if that is recorded.
     pub cost: Option<SampleCost>,
+    /// The sample's share of its problem's points, from 0 to 1, if it has points.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub share: Option<f64>,
     /// Whether the sample passed all public tests, if it was judged on any.
     pub passed_public: Option<bool>,
     /// Whether the program has its verdict, but its examples have none.
@@ -97,6 +100,16 @@ pub struct SampleTableRow {
 }
 
 impl SampleTableRow {
+    pub(crate) fn share_of(points: Option<f64>, max: Option<f64>) -> Option<f64> {
+        Some(points? / max.filter(|max| *max > 0.0)?)
+    }
+
+    /// Returns the share of the points, or else 1 if the sample passed and 0 if not.
+    pub(crate) fn score(&self) -> f64 {
+        self.share
+            .unwrap_or_else(|| (self.result == SampleOutcome::Passed).into())
+    }
+
     /// Returns the problem name, which all samples of a problem share.
     pub(crate) fn problem(&self) -> &str {
         let sample = self
@@ -201,6 +214,11 @@ impl RunData {
         )
     }
 
+    /// Whether some of the run's problems have points.
+    pub(crate) fn has_points(&self) -> bool {
+        self.summary.as_ref().is_some_and(|it| it.points.is_some())
+    }
+
     /// Creates the data for a run that has no summary.json, from the names of its problem directories.
     pub fn unfinished(problems: Vec<String>) -> Self {
         let row = |id| SampleTableRow {
@@ -230,6 +248,7 @@ impl From<ProblemResult> for SampleTableRow {
                 .filter(|_| !verdict.is_empty())
                 .map(|code| Digest::of(code.as_bytes())),
             cost: result.sample_cost,
+            share: Self::share_of(result.points, result.points_max),
             passed_public: result.passed_public,
             examples_unjudged: result.examples_unjudged,
             changes: changes::of(&result),

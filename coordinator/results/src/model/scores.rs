@@ -102,3 +102,12 @@ pub(crate) struct RoundResult {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) error: Option<String>,
 }
+
+/// The mean of `points / points_max` over a run's problems, and its 95% confidence interval, in percent. A problem without
+/// points counts as 100 if it passed, and as 0 otherwise.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct MeanPoints {
+    pub(crate) rate: f64,
+    pub(crate) low: f64,
+    pub(crate) high: f64,
+}

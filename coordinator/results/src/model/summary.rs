@@ -22,7 +22,7 @@ use super::failures::{FailureCause, FailureSummary};
 use super::history::SessionHistory;
 use super::provenance::Provenance;
 use super::retry::{RetryPoint, SampleCost};
-use super::scores::{HarnessIdioms, JudgeableCounts, RoundResult, RoundStatistics, SuiteScores};
+use super::scores::{HarnessIdioms, JudgeableCounts, MeanPoints, RoundResult, RoundStatistics, SuiteScores};
 use crate::statistics::pass_at::PassAt;
 use crate::statistics::score_range::ScoreRange;
 
@@ -50,6 +50,11 @@ impl SummaryDocument {
     /// Returns the rules of the run's benchmark, or the defaults if its data set is unknown.
     pub(crate) fn rules(&self) -> Cow<'_, BenchmarkRules> {
         self.data_set().map(DataSet::rules).unwrap_or_default()
+    }
+
+    /// Returns the number of contest packages that were judged with the default time limit.
+    pub(crate) fn without_time_limit(&self) -> usize {
+        self.rules().without_time_limit()
     }
 
     pub(crate) fn exact_usd(&self) -> Option<f64> {
@@ -141,6 +146,12 @@ pub struct SummaryDocument {
     pub(crate) unknown_finish_reasons: BTreeMap<String, u64>,
     pub(crate) cost: Option<RunCost>,
     pub(crate) tiers: BTreeMap<Tier, TierFigures>,
+    /// Present only if some problem has points. `retry` is then about points too.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) points: Option<MeanPoints>,
+    /// In a run with points and a curve of retrying, the expected best share of the points among k samples.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) best_of_k: Vec<PassAt>,
     /// Present only for data sets that extend another data set's tests.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) suites: Option<SuiteScores>,
@@ -265,6 +276,9 @@ pub(crate) struct JudgeSummary {
     /// a long run.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) percent_after_failures: Option<f64>,
+    /// The number of samples to which a checker gave a score that counts as a wrong answer. Present only if there are any.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) unused_scores: usize,
     /// The sandbox layers that any final program ran without. Present only if there are any.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) missing_layers: BTreeSet<String>,
@@ -323,6 +337,12 @@ pub(crate) struct ProblemResult {
     #[serde(default)]
     pub(crate) sample: u32,
     pub(crate) outcome: Option<SampleOutcome>,
+    /// Present only if the problem has points, and the sample has a verdict.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) points: Option<f64>,
+    /// Present only if the problem has points.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) points_max: Option<f64>,
     /// `None` if the sample has no verdict, or was judged on no public test.
     pub(crate) passed_public: Option<bool>,
     /// Whether the program has its verdict, but its examples have none.

@@ -174,6 +174,13 @@ impl ReportText {
         if let Some(range) = summary.score_range() {
             self.line(&texts.score_range(&range, summary.problems.unwrap_or(summary.total)));
         }
+        for line in texts.packages.beside_score(
+            summary.points,
+            summary.without_time_limit(),
+            summary.judge.unused_scores,
+        ) {
+            self.line(&line);
+        }
         for line in texts.failures.unknown_finishes(&summary.unknown_finish_reasons) {
             self.line(&format!("  ⚠️ {line}"));
         }

@@ -64,6 +64,7 @@ impl RetryTexts {
                 .then(|| self.unrecorded.to_owned()),
         );
         lines.extend((is_pass_at && !points.is_empty()).then(|| self.only_public.to_owned()));
+        lines.extend((summary.points.is_some() && !points.is_empty()).then(|| self.by_points.to_owned()));
         let is_shown = |k| shown(&summary.pass_at_k).any(|pass| pass.k == k);
         for point in points.iter().skip(1).filter(|point| is_shown(point.score.k)) {
             let mut costs = vec![fill(self.samples, &[&format!("{:.2}", point.samples)])];
@@ -97,6 +98,7 @@ impl RetryTexts {
             ),
             None => fill(self.heading, &[&name, &of.problems]),
         }];
+        lines.extend(of.by_points.then(|| self.by_points.to_owned()));
         lines.extend((of.without_verdict > 0).then(|| fill(self.unfinished, &[&of.without_verdict])));
         let [own, plain, points] = [test.method_rate, test.retry_rate, test.difference.abs()].map(tenths);
         let amount = |cost| of.unit.and_then(|unit| self.amount(unit, cost));

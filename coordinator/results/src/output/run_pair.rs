@@ -10,6 +10,7 @@ use roundhouse_text::line::one_line;
 use super::retry::small_usd;
 use super::score_table::formats::markdown as escape_markdown;
 use super::sentences::{PairTexts, Texts, fill};
+use crate::analysis::points::PointsComparison;
 use crate::analysis::run_pair::{RunPair, problem_id};
 use crate::model::run_data::KeyedRun;
 use crate::statistics::detectable::DetectableDifference;
@@ -96,6 +97,9 @@ impl RunPair {
         if let Some(p) = paired.p_value {
             line(format!("McNemar p = {p:.5}"));
         }
+        if let Some(points) = &self.points {
+            line(points.text(lang));
+        }
         if let Some(detectable) = &self.detectable {
             line(detectable.text(words));
         }
@@ -157,6 +161,17 @@ pub fn csv(runs: &[KeyedRun<'_>]) -> String {
         ));
     }
     table
+}
+
+impl PointsComparison {
+    pub(crate) fn text(&self, lang: ReportLanguage) -> String {
+        let [a, b] = [self.a, self.b].map(|it| format!("{it:.2}"));
+        let [difference, low, high] = [self.difference, self.low, self.high].map(|it| format!("{it:+.2}"));
+        fill(
+            Texts::of(lang).packages.points_difference,
+            &[&a, &b, &difference, &low, &high],
+        )
+    }
 }
 
 impl DetectableDifference {

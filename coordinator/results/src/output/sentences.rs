@@ -26,6 +26,7 @@ macro_rules! words {
 
 pub mod answered_by;
 pub mod failures;
+pub mod packages;
 pub mod pages;
 pub mod retry;
 pub mod rounds;
@@ -42,6 +43,7 @@ use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
 use self::answered_by::AnsweredByTexts;
 use self::failures::FailureTexts;
+use self::packages::PackageTexts;
 use self::pages::PageTexts;
 use self::retry::RetryTexts;
 use self::rounds::RoundTexts;
@@ -184,6 +186,7 @@ words! {
         pair: PairTexts,
         retry: RetryTexts,
         failures: FailureTexts,
+        packages: PackageTexts,
         pages: PageTexts,
         rounds: RoundTexts,
         scores: ScoreTexts,
@@ -300,6 +303,7 @@ impl Texts {
         faulty
             .into_iter()
             .chain(rules.part.map(|part| self.part(&part)))
+            .chain(rules.packages.iter().flat_map(|notes| self.packages.notes(notes)))
             .collect()
     }
 

@@ -157,7 +157,7 @@ pub(crate) fn mean(values: &[f64]) -> f64 {
 }
 
 /// Returns the interval that contains 95% of the bootstrap means.
-fn interval(differences: &[f64]) -> (f64, f64) {
+pub(crate) fn interval(differences: &[f64]) -> (f64, f64) {
     let n = differences.len();
     let mut rng = SeededRng(0);
     let mut draw = || (0..n).map(|_| differences[rng.below(n)]).sum::<f64>() / n as f64;

@@ -28,7 +28,7 @@ impl PassAt {
     ///
     /// The interval uses the effective sample size, which is the number of independent trials that would give the same
     /// variance across problems. A trial takes up to `k` samples.
-    pub(super) fn of_chances(k: u32, chances: &[f64], samples: f64) -> Self {
+    pub(crate) fn of_chances(k: u32, chances: &[f64], samples: f64) -> Self {
         let (n, rate) = (chances.len() as f64, mean(chances).clamp(0.0, 1.0));
         let apart: f64 = chances.iter().map(|chance| (chance - rate).powi(2)).sum();
         let trials = match apart > ROUNDING {

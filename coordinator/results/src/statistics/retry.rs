@@ -18,14 +18,15 @@ const NOISY_GAIN: f64 = 0.5;
 pub(crate) struct RetrySample {
     /// Whether retrying ends with this sample. It must not depend on a hidden test.
     pub(crate) is_accepted: bool,
-    pub(crate) passed: bool,
+    /// Its share of the points, or else 1 if it passed and 0 if not.
+    pub(crate) score: f64,
     pub(crate) cost: f64,
 }
 
 /// The expected results of retrying with one k, for each problem.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RetryStep {
-    /// The chance that the submitted sample passes.
+    /// The expected score of the submitted sample.
     pub(crate) scores: Vec<f64>,
     pub(crate) costs: Vec<f64>,
 }
@@ -38,7 +39,7 @@ pub(crate) fn steps(problems: &[Vec<RetrySample>]) -> Vec<RetryStep> {
         let [(_, good_score, good_cost), (bad_n, bad_score, bad_cost)] = [true, false].map(|kind| {
             let alike = samples.iter().filter(|sample| sample.is_accepted == kind);
             let (n, passed, cost) = alike.fold((0.0_f64, 0.0, 0.0), |sum, it| {
-                (sum.0 + 1.0, sum.1 + f64::from(it.passed), sum.2 + it.cost)
+                (sum.0 + 1.0, sum.1 + it.score, sum.2 + it.cost)
             });
             (n, passed / n.max(1.0), cost / n.max(1.0))
         });
@@ -61,6 +62,30 @@ pub(crate) fn curve(problems: &[Vec<RetrySample>]) -> Vec<(f64, PassAt)> {
     let point =
         |(k, step): (u32, RetryStep)| (mean(&step.costs), PassAt::of_chances(k, &step.scores, samples));
     (1..).zip(steps(problems)).map(point).collect()
+}
+
+/// Returns the expected best score among k samples, for each k. Without points, that is pass@k.
+pub(crate) fn best_of(problems: &[Vec<RetrySample>]) -> Vec<PassAt> {
+    let mut by_k = vec![Vec::new(); problems.iter().map(Vec::len).min().unwrap_or(0)];
+    for samples in problems {
+        let mut scores = Vec::from_iter(samples.iter().map(|sample| sample.score));
+        scores.sort_by(|a, b| b.total_cmp(a));
+        for (k, best) in (1..).zip(&mut by_k) {
+            // A sample is the best if it is drawn, and no better one is.
+            let (mut none_better, mut expected) = (1.0, 0.0);
+            for (score, left_n) in scores.iter().zip((k..=scores.len()).rev()) {
+                let drawn = k as f64 / left_n as f64;
+                expected += none_better * drawn * score;
+                none_better *= 1.0 - drawn;
+            }
+            best.push(expected);
+        }
+    }
+    let samples = problems.iter().map(Vec::len).sum::<usize>() as f64;
+    (1..)
+        .zip(by_k)
+        .map(|(k, best)| PassAt::of_chances(k, &best, samples))
+        .collect()
 }
 
 /// Where a method's cost lies on the curve of retrying.

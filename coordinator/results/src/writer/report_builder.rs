@@ -9,6 +9,7 @@ use roundhouse_proto::{ProblemSpec, QuarantineReason};
 use serde::de::DeserializeOwned;
 
 use crate::analysis::failures::SampleFailure;
+use crate::analysis::points::points_of;
 use crate::analysis::retry::passed_public;
 use crate::analysis::summary::{document, result};
 use crate::files::blobs::BlobReader;
@@ -98,11 +99,13 @@ impl<'a> ReportBuilder<'a> {
         let examples = examples_of(spec, problem, self.blobs)?;
         let public = examples.as_ref().or(report.as_ref());
         let passed_public = passed_public(&self.run.spec, spec, problem, public);
+        let points = points_of(spec, problem, report.as_ref());
         let judged = report.map(|report| JudgedProblem::of(&self.run.spec, spec, &report, self.blobs));
         let mut judged = judged.transpose()?;
         let entries = judged.as_mut().map(|judged| std::mem::take(&mut judged.entries));
         let result = ProblemResult {
             quarantined: self.quarantine.get(&spec.position).map(ToString::to_string),
+            points,
             passed_public,
             failure_cause: failure.as_ref().map(|failure| failure.cause),
             failure_message: failure.map(|failure| failure.message).unwrap_or_default(),

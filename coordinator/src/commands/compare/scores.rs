@@ -10,14 +10,23 @@ use super::{ComparisonFormat, shown};
 use crate::client::table::{print, print_json};
 use crate::console::exit_code::usage;
 use crate::console::messages::{note, warning};
-use roundhouse_results::analysis::score_table::{CellMeasure, ScoreTable};
+use roundhouse_results::analysis::score_table::{CellMeasure, MissingMeasure, ScoreTable};
 
 /// Prints the table of the runs in and below `dirs` as text.
 ///
 /// # Errors
 /// Fails if a directory does not exist, or if no run has results.
 pub fn print_table(dirs: &[PathBuf], lang: ReportLanguage) -> anyhow::Result<()> {
-    run(dirs, Some(lang), ComparisonFormat::Text, CellMeasure::default())
+    run(dirs, Some(lang), ComparisonFormat::Text, CellMeasure::default())?;
+    match run(
+        dirs,
+        Some(lang),
+        ComparisonFormat::Text,
+        CellMeasure::Named(CellMeasure::POINTS.to_owned()),
+    ) {
+        Err(error) if error.is::<MissingMeasure>() => Ok(()),
+        printed => printed,
+    }
 }
 
 /// Prints the table. Without `lang`, it is in the language of a run's report.

@@ -8,7 +8,7 @@ use roundhouse_text::number::{bytes, thousands};
 use serde::Serialize;
 
 use crate::client::table::{print, print_json, table};
-use crate::console::messages::hint;
+use crate::console::messages::{hint, in_backticks, note};
 use crate::hub::{Hub, RemoteSource};
 use crate::spec::benchmark::{BenchmarkChoice, DataLocation};
 
@@ -85,6 +85,13 @@ pub fn run(args: &ListArgs) -> anyhow::Result<()> {
         "run one with `coordinator run --benchmark NAME:VARIANT`; without a variant, you get the one with `*`. Downloads go \
          to `{}`",
         hub.cache.display()
+    );
+    let of_packages = Benchmark::built_in()
+        .iter()
+        .filter(|it| it.layouts()[0].packages.is_some());
+    note!(
+        "for contest packages, choose one of {}, and name your download with `--problems`",
+        in_backticks(of_packages.map(|it| it.name.as_str()))
     );
     Ok(())
 }

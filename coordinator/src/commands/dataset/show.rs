@@ -16,7 +16,9 @@ use crate::console::messages::warning;
 use crate::spec::benchmark::BenchmarkChoice;
 use crate::spec::inputs::load_named;
 use roundhouse_dataset::benchmark::protocol::BenchmarkProtocol;
-use roundhouse_dataset::{BasePrompt, LoadedDataset, ProblemSelection, RowLayout, RowPurpose};
+use roundhouse_dataset::{
+    BasePrompt, LoadedDataset, ProblemSelection, RowLayout, RowPurpose, UnsupportedRule,
+};
 use roundhouse_text::number::thousands;
 use roundhouse_text::quote::plain;
 
@@ -186,7 +188,11 @@ impl DataSetOverview {
     fn of(file: &str, loaded: &LoadedDataset, window: &ProblemSelection<'_>) -> anyhow::Result<Self> {
         let (mut list, mut warnings) = (Vec::new(), Vec::new());
         let language = loaded.info.language.unwrap_or(Language::Python3);
-        let problems = roundhouse_dataset::select(loaded, window)?;
+        let unsupported = UnsupportedRule {
+            are_skipped: true,
+            needs_statements: false,
+        };
+        let (problems, _) = crate::spec::packages::select(loaded, window, unsupported)?;
         for unpacked in count::shown(loaded, problems.len(), loaded.unpack(problems, &[language])) {
             let unpacked = unpacked?;
             warnings.extend(unpacked.warnings().map(|warning| warning.to_string()));

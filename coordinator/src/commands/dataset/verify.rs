@@ -2,6 +2,7 @@
 //! This checks both the data set and the judge.
 
 mod causes;
+mod packages;
 mod quarantine;
 mod training;
 
@@ -20,13 +21,13 @@ use roundhouse_judge::isolation;
 use roundhouse_judge::isolation::{IsolationDecision, IsolationFlags};
 use roundhouse_judge::language::{PythonInstallation, Toolchain};
 use roundhouse_proto::amounts::{counted, plural};
-use roundhouse_proto::problem::problem_name;
 use roundhouse_proto::{CaseResult, Language, Problem, Program, QuarantineReason, Tier, Verdict};
 use roundhouse_runtime::log::{Level, Message};
 use roundhouse_worker::prepare::{PreparedProblem, ProgramInput};
 use serde::Serialize;
 use strum::{Display, VariantArray};
 
+use self::packages::{JudgedSubmission, MissingLimits, VerificationPass};
 use self::training::TrivialProgram;
 use crate::client::block_on;
 use crate::commands::sandboxes;
@@ -43,9 +44,12 @@ use crate::spec::test_packages;
 use roundhouse_dataset::RowLayout;
 use roundhouse_dataset::benchmark::environment::PythonEnvironment;
 use roundhouse_dataset::benchmark::protocol::BenchmarkProtocol;
+use roundhouse_dataset::contest::submissions::Submission;
 use roundhouse_dataset::judging::JudgingChoices;
 use roundhouse_dataset::quarantine::QuarantineReport;
-use roundhouse_dataset::{DatasetError, ProblemSelection, RowPurpose, UnpackedProblem};
+use roundhouse_dataset::{
+    DatasetError, ProblemHead, ProblemSelection, RowPurpose, UnpackedProblem, UnsupportedRule,
+};
 use roundhouse_storage::new_file::NewFile;
 use roundhouse_text::limits::TimeLimit;
 
@@ -104,6 +108,9 @@ pub struct VerifyArgs {
     /// Verify only these problems: data-set ids, names such as `problem_007`, or positions, separated by commas
     #[arg(long, value_name = "A,B", value_delimiter = ',')]
     ids: Vec<String>,
+    /// Leave out the contest packages that are not supported, instead of refusing to verify
+    #[arg(long)]
+    skip_unsupported: bool,
     /// Verify only this problem, and print its programs as they are judged, with their tests and errors
     #[arg(long, value_name = "ID", conflicts_with = "for_training")]
     show: Option<String>,
@@ -155,7 +162,7 @@ impl JudgingRules<'_> {
             time_limit: self.args.time_limit,
             timeouts_max: Some(1),
             stop_on_first_failure: true,
-            no_patch: self.args.no_patch,
+            no_patch: self.args.no_patch || self.layout.packages.is_some(),
             ..JudgingChoices::usual(language)
         }
         .under(self.protocol)
@@ -173,9 +180,12 @@ struct JudgedProgram {
     /// One line about the failure. It may be the program's output.
     #[serde(skip_serializing_if = "String::is_empty")]
     cause: String,
-    /// The problem's name, such as `problem_007`.
+    /// Set for a submission of a contest package.
+    #[serde(flatten)]
+    submission: Option<JudgedSubmission>,
+    /// The problem's position in the data set.
     #[serde(skip)]
-    name: String,
+    position: u32,
     /// The text for `--show`.
     #[serde(skip)]
     details: String,
@@ -189,6 +199,9 @@ struct JudgedProgram {
 
 impl JudgedProgram {
     fn agrees(&self) -> bool {
+        if let Some(submission) = &self.submission {
+            return submission.is_as_labelled;
+        }
         match (self.kind, self.verdict) {
             (SolutionKind::Empty, verdict) => verdict != Verdict::Accepted,
             (_, Verdict::InternalError) => false,
@@ -249,10 +262,15 @@ pub fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
         },
         ..origin.window()
     };
-    let problems = roundhouse_dataset::select(&loaded, &selection)?;
+    let unsupported = UnsupportedRule {
+        are_skipped: args.skip_unsupported,
+        needs_statements: false,
+    };
+    let (problems, _) = crate::spec::packages::select(&loaded, &selection, unsupported)?;
     let comparators = ComparatorRules::read(comparator, checkers, &loaded, protocol)?;
     // Judging can take an hour, so make a first pass to find the required toolchains and any unusable rows.
     let (mut survey, mut counts, mut with_programs) = (ProblemSurvey::default(), BTreeMap::new(), Vec::new());
+    let (mut limits, mut unread_n) = (MissingLimits::default(), 0);
     let chosen = args.languages.as_deref().unwrap_or(Language::all());
     let all = count::shown(&loaded, problems.len(), loaded.unpack(problems.clone(), chosen));
     for (head, unpacked) in problems.iter().zip(all) {
@@ -261,10 +279,20 @@ pub fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
             unpacked => unpacked?,
         };
         survey.add(&unpacked, &comparators.of(&unpacked)?);
+        if args.time_limit.is_none() {
+            limits.add(&unpacked);
+        }
+        unread_n += unpacked.package.as_ref().map_or(0, |it| it.unread_submissions_n);
         for (_, program) in programs_of(&unpacked.problem) {
             *counts.entry(program.language).or_default() += 1;
         }
         with_programs.extend(programs_of(&unpacked.problem).next().map(|_| *head));
+    }
+    if unread_n > 0 {
+        note!(
+            "leaving out {} with several files, or in a language such as Python 2 that is unknown",
+            counted(unread_n, "submission")
+        );
     }
     let toolchains = select_languages(&mut counts, survey.checker_language);
     let languages: Vec<Language> = counts.keys().copied().collect();
@@ -337,9 +365,19 @@ pub fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     let unchecked_n = problems.len() - with_programs.len();
-    let unpacked = loaded.unpack(with_programs, &languages);
-    let progress = CountProgress::new(counts.values().sum(), "program", ["judging", "judged"]);
-    let programs = block_on(judge_all(&rule, unpacked, progress, &pool))?;
+    let mut progress = CountProgress::new(counts.values().sum(), "program", ["judging", "judged"]);
+    let mut judge_pass = |limits: &MissingLimits, pass| {
+        let is_in_pass =
+            |head: &&ProblemHead| pass == VerificationPass::Checking || limits.has(&head.source_id);
+        let unpacked = loaded.unpack(with_programs.iter().copied().filter(is_in_pass), &languages);
+        let unpacked = unpacked.map(|unpacked| Ok(limits.prepare(unpacked?, pass)));
+        block_on(judge_all(&rule, unpacked, &mut progress, &pool))
+    };
+    let mut programs = judge_pass(&limits, VerificationPass::Measuring)?;
+    limits.derive(&mut programs)?;
+    programs.extend(judge_pass(&limits, VerificationPass::Checking)?);
+    programs.sort_by_key(|judged| judged.position);
+    drop(progress);
     let verified = summarise(problems.len(), programs);
     print(&verified, args.json).context("write to standard output")?;
     if let Some(judged) = verified
@@ -453,14 +491,20 @@ fn select_languages(present: &mut BTreeMap<Language, usize>, checker: Option<Lan
 async fn judge_all(
     rule: &JudgingRules<'_>,
     problems: impl Iterator<Item = Result<UnpackedProblem, DatasetError>>,
-    mut progress: CountProgress,
+    progress: &mut CountProgress,
     pool: &SandboxPool,
 ) -> anyhow::Result<Vec<JudgedProgram>> {
     let judgements = |unpacked: Result<UnpackedProblem, DatasetError>| {
         let unpacked = unpacked?;
         let problem = &unpacked.problem;
         let prepared = PreparedProblem::new(problem, rule.comparators.of(&unpacked)?, Tier::VARIANTS);
-        let judge = |solution| judge(rule, pool, &prepared, solution);
+        let submissions = unpacked.package.as_ref().map_or(&[][..], |it| &it.submissions);
+        let judge = |(kind, program): (_, &Program)| {
+            let submission = submissions
+                .get(program.index as usize)
+                .filter(|_| kind != SolutionKind::Empty);
+            judge(rule, pool, &prepared, (kind, program, submission.cloned()))
+        };
         let empty = rule
             .layout
             .is_custom()
@@ -522,7 +566,7 @@ fn judge(
     rule: &JudgingRules<'_>,
     pool: &SandboxPool,
     problem: &PreparedProblem,
-    (kind, program): (SolutionKind, &Program),
+    (kind, program, submission): (SolutionKind, &Program, Option<Submission>),
 ) -> impl Future<Output = anyhow::Result<JudgedProgram>> + use<> {
     let choices = rule.choices(program.language);
     let (rules, settings) = (
@@ -543,15 +587,16 @@ fn judge(
     let (limits, is_shown) = (evaluation.work.limits, rule.args.show.is_some());
     let report = pool.evaluate(evaluation.clone());
     let (source_id, index, language) = (problem.spec.source_id.clone(), program.index, program.language);
-    let name = problem_name(problem.spec.position);
+    let position = problem.spec.position;
     async move {
         let report = report
             .await
             .with_context(|| format!("judge program {index} of `{source_id}`"))?;
         let failing = report.deciding_failure().cloned();
+        let submission = submission.map(|it| JudgedSubmission::of(it, &report, limits.cpu_ms));
         let details = || {
             causes::details(
-                &causes::title(&source_id, kind, index),
+                &causes::title(&source_id, kind, index, submission.as_ref()),
                 &evaluation,
                 failing.as_ref(),
             )
@@ -562,7 +607,8 @@ fn judge(
                 .map(|failed| causes::cause(&evaluation, failed))
                 .collect(),
             details: is_shown.then(details).unwrap_or_default(),
-            name,
+            submission,
+            position,
             problem: source_id,
             kind,
             index,
@@ -599,6 +645,7 @@ fn print(verified: &VerificationReport, as_json: bool) -> std::io::Result<()> {
     for judged in verified.programs.iter().chain(&verified.empty_accepted) {
         write!(out, "{}", judged.details)?;
     }
+    packages::print(&verified.programs, &mut out)?;
     causes::print(verified.unexpected(), &mut out)?;
     let (correct, incorrect) = (&verified.correct, &verified.incorrect);
     writeln!(

@@ -21,6 +21,7 @@ use super::manifest::{
 use super::template::{Template, TextSource};
 use crate::RowPurpose;
 use crate::base::{BaseRules, check_stop};
+use crate::contest::PackageKeys;
 use crate::rows::{checks_nothing, is_name, nested};
 use crate::value::JsonObject;
 
@@ -49,6 +50,10 @@ pub struct RowLayout {
     /// The most CPU time that a test between rounds gets.
     pub round_cpu_ms_max: Option<u64>,
     pub(super) examples: StatementExamples,
+    /// Set if the problems are contest packages, and the rows only hold statements.
+    pub packages: Option<PackageKeys>,
+    /// Whether a problem's own time limit, and its own memory limit, apply by default.
+    pub(crate) has_own_limits: [bool; 2],
     /// Code that runs before every Python program that reads standard input.
     pub preamble: String,
     /// The Python version and packages that the tests need.
@@ -290,6 +295,17 @@ pub(super) fn all_of(
     manifest: &BenchmarkManifest,
     files: &mut BenchmarkFiles,
 ) -> Result<Vec<RowLayout>, ManifestError> {
+    let whole = Spanned::new(0..0, ());
+    match (&manifest.tests, &manifest.packages) {
+        (None, None) => return Err(ManifestError::at(&whole, "missing field `tests`")),
+        (Some(tests), Some(_)) => {
+            return Err(ManifestError::at(
+                tests,
+                "expected `tests` or `packages`, not both",
+            ));
+        }
+        (Some(_), None) | (None, Some(_)) => {}
+    }
     let mut layouts = vec![layout(name, manifest, &manifest.main_layout(), files)?];
     for (key, keys) in &manifest.layouts {
         ensure(keys.recognize.is_some(), key, "missing key `recognize`")?;
@@ -329,6 +345,9 @@ fn layout(
         .map(form)
         .collect::<Result<_, ManifestError>>()?;
     let mut mapping = mapping(keys, base, files)?;
+    let has_tests = manifest.packages.is_some()
+        || !mapping.tests.is_empty() && forms.iter().all(|(_, it)| !it.tests.is_empty());
+    ensure(has_tests, &keys.tests, "expected at least one entry")?;
     let environment = manifest
         .environment
         .as_ref()
@@ -354,6 +373,9 @@ fn layout(
         limits: limits(judging)?,
         round_cpu_ms_max: judging.round_time_limit.as_ref().map(time_limit_ms).transpose()?,
         examples: examples::read(&manifest.variants, files)?,
+        packages: manifest.packages.clone(),
+        has_own_limits: [&judging.time_limit, &judging.memory_limit]
+            .map(|it| manifest.packages.is_some() && it.is_none()),
         preamble: preamble(judging, files)?,
         environment,
         checks_references: judging.check_references,
@@ -442,7 +464,6 @@ fn tests(keys: &LayoutKeys, files: &mut BenchmarkFiles) -> Result<Vec<TestSource
         }
         tests.push(test);
     }
-    ensure(!tests.is_empty(), &keys.tests, "expected at least one entry")?;
     Ok(tests)
 }
 

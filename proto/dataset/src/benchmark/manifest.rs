@@ -11,6 +11,7 @@ use toml::Spanned;
 use super::download::{BenchmarkVariants, DownloadSource};
 use super::environment::EnvironmentKeys;
 use super::protocol::ProtocolKeys;
+use crate::contest::PackageKeys;
 
 /// A string with its source span, for error messages.
 pub(super) type SpannedString = Spanned<String>;
@@ -29,6 +30,7 @@ pub(super) struct BenchmarkManifest {
     #[serde(default)]
     pub(super) variants: BenchmarkVariants,
     pub(super) protocol: Option<ProtocolKeys>,
+    pub(super) packages: Option<PackageKeys>,
     pub(super) faulty: Option<SpannedString>,
     pub(super) id_prefix: Option<SpannedString>,
     #[serde(default)]
@@ -40,7 +42,8 @@ pub(super) struct BenchmarkManifest {
     #[serde(default)]
     forms: Vec<FormKeys>,
     fields: Spanned<FieldKeys>,
-    tests: Spanned<Vec<Spanned<TestKeys>>>,
+    /// Only a benchmark of contest packages has none.
+    pub(super) tests: Option<Spanned<Vec<Spanned<TestKeys>>>>,
     #[serde(default)]
     judging: JudgingKeys,
     #[serde(default)]
@@ -59,7 +62,7 @@ impl BenchmarkManifest {
             nested: self.nested.clone(),
             forms: self.forms.clone(),
             fields: self.fields.clone(),
-            tests: self.tests.clone(),
+            tests: self.tests.clone().unwrap_or(Spanned::new(0..0, Vec::new())),
             judging: self.judging.clone(),
             scores: self.scores.clone(),
             base: None,

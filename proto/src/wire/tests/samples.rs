@@ -141,6 +141,7 @@ pub(super) fn report() -> EvaluationReport {
         isolation: Isolation::FullNocg,
         missing_layers: vec!["control_group".to_owned(), "own_proc".to_owned()],
         unsupported: vec!["`/dev/stdin`".to_owned()],
+        points: None,
         interpreter: "CPython 3.11.7".to_owned(),
         busy_ms: 1_234,
     }

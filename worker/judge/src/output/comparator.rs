@@ -66,7 +66,8 @@ impl<'e> OutputComparison<'e> {
             | Comparator::Testlib { .. }
             | Comparator::Interactor { .. }
             | Comparator::TestlibInteractor { .. }
-            | Comparator::CheckedInteractor { .. } => return None,
+            | Comparator::CheckedInteractor { .. }
+            | Comparator::Package { .. } => return None,
         })
     }
 
@@ -132,7 +133,7 @@ fn step(bytes: usize) {
 fn step(_bytes: usize) {}
 
 /// Whether `byte` is ASCII whitespace, as C and Python define it.
-fn is_space(byte: u8) -> bool {
+pub(super) fn is_space(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t' | b'\n' | 0x0b | 0x0c | b'\r')
 }
 

@@ -47,8 +47,9 @@ pub(crate) fn agree(one: &CompletedRun, other: &CompletedRun) -> bool {
 mod tests {
     use roundhouse_proto::Verdict;
 
+    use roundhouse_proto::CaseResult;
+
     use super::*;
-    use crate::plan::not_run;
     use crate::plan::step::FailureCause;
 
     fn sample(per_mille: u32) -> AuditSample {
@@ -92,9 +93,9 @@ mod tests {
     #[test]
     fn truncated_runs_are_compared_by_verdict_only() {
         let ran = |verdict, exit_code, output: Option<&str>| CompletedRun {
-            result: roundhouse_proto::CaseResult {
+            result: CaseResult {
                 exit_code: Some(exit_code),
-                ..not_run(0, verdict)
+                ..CaseResult::not_run(0, verdict)
             },
             crossed: None,
             output: output.map(|output| Digest::of(output.as_bytes())),

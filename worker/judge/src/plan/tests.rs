@@ -4,6 +4,7 @@
 
 mod ahead;
 mod audits;
+mod points;
 mod series;
 
 use proptest::array::uniform;
@@ -91,7 +92,7 @@ impl ScriptedOutcome {
 fn judged(case: u32, verdict: Verdict) -> CaseResult {
     CaseResult {
         not_run: false,
-        ..not_run(case, verdict)
+        ..CaseResult::not_run(case, verdict)
     }
 }
 
@@ -375,13 +376,11 @@ fn unsupported_start_mode_falls_back_during_rerun() {
 
 /// Runs a plan with several sandboxes. At each step, `choices` either starts a new run or picks a current run to end.
 fn follow_in_parallel(
-    rules: PlanRules,
-    start: StartMode,
+    mut test_plan: TestPlan,
     scripts: &[CaseScript],
     sandboxes: usize,
     choices: &[usize],
 ) -> ProgramVerdicts {
-    let mut test_plan = TestPlan::new(rules, u32::try_from(scripts.len()).unwrap(), start);
     let mut running: Vec<(RunStep, bool)> = Vec::new();
     let mut choices = choices.iter().copied().cycle();
     // Each test case runs at most once in each of the three start modes, once more after a timeout, and five times for
@@ -484,7 +483,8 @@ fn report_is_independent_of_scheduling() {
         rules.stop_on_first_failure = stop_on_first_failure;
         rules.sample.per_mille = per_mille;
         let (expected, _) = follow(rules, start, &scripts);
-        let found = follow_in_parallel(rules, start, &scripts, sandboxes, &choices);
+        let test_plan = TestPlan::new(rules, u32::try_from(scripts.len()).unwrap(), start);
+        let found = follow_in_parallel(test_plan, &scripts, sandboxes, &choices);
         assert_eq!(found.cases.len(), scripts.len());
         assert_eq!(found, expected, "{scripts:?}");
     });

@@ -121,17 +121,17 @@ mod tests {
     use roundhouse_proto::TaskType;
 
     use super::*;
-    use crate::plan::not_run;
     use crate::tests::fake::work;
 
     fn report(stderr: &str) -> EvaluationReport {
         EvaluationReport {
             cases: vec![CaseResult {
                 stderr_tail: stderr.to_owned(),
-                ..not_run(0, Verdict::Accepted)
+                ..CaseResult::not_run(0, Verdict::Accepted)
             }],
             missing_layers: Vec::new(),
             unsupported: Vec::new(),
+            points: None,
             isolation: Isolation::Partial,
             interpreter: "CPython 3.0.0".to_owned(),
             busy_ms: 7,

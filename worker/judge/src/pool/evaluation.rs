@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use roundhouse_proto::package::{OUTPUT_BYTES_MAX, PackageRules};
 use roundhouse_proto::work::Priority;
 use roundhouse_proto::{EvaluateWork, Failure, FailureClass, Harness, StartMode, TestSet};
 
@@ -62,6 +63,20 @@ impl LoadedEvaluation {
             self.work.execution.start = self.work.execution.start.max(StartMode::Natural);
         }
         self
+    }
+
+    /// Decodes the rules of the problem's package, if it has one, and applies their output limit.
+    pub(super) fn load_package(&mut self) -> Result<Option<Arc<PackageRules>>, Failure> {
+        if !self.work.comparator.is_package() {
+            return Ok(None);
+        }
+        let rules = PackageRules::from_bytes(self.checker.as_deref().unwrap_or_default())
+            .and_then(|rules| rules.for_tests(&self.tests))
+            .map_err(|why| {
+                Failure::new(FailureClass::Job, format!("read the rules of the package: {why}"))
+            })?;
+        self.work.limits.output_bytes = rules.output_bytes.min(OUTPUT_BYTES_MAX);
+        Ok(Some(Arc::new(rules)))
     }
 
     /// Rejects a harness that is missing or too long.

@@ -14,7 +14,6 @@ use roundhouse_proto::task::{PROGRAM_LINE, code_of};
 use roundhouse_proto::{Case, CaseResult, Digest, Harness, TestSeparation, TestSet, Verdict};
 
 use super::evaluation::LoadedEvaluation;
-use crate::plan::not_run;
 
 const RUNNER: &str = include_str!("in_one_process.py");
 /// The second run has the time limit of one test for each of its tests, but for at most this many.
@@ -100,7 +99,7 @@ impl OneProcessRun {
                     *result = CaseResult {
                         not_run: false,
                         exit_code: Some(0),
-                        ..not_run(result.case, Verdict::Accepted)
+                        ..CaseResult::not_run(result.case, Verdict::Accepted)
                     };
                 }
                 (Some(None), false, _) if second.verdict != Verdict::InternalError => {}

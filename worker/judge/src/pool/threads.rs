@@ -220,6 +220,7 @@ impl PoolState {
             },
             tests: &evaluation.tests,
             checker: evaluation.checker.as_deref(),
+            package: task.package.as_deref(),
             harness: evaluation.harness.as_ref(),
             resources: &self.resources,
             core,

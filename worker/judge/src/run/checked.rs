@@ -5,12 +5,13 @@ use roundhouse_proto::{Case, CaseResult, CheckerFeedback, Clip, Verdict};
 use roundhouse_sandbox::{CrossedLimit, RunEnd};
 
 use super::{JudgeTask, looks_uncompiled, run_limits};
+use crate::output::package;
 use crate::output::verdict::{OutputMatch, verdict_of};
 use crate::plan::step::{CompletedRun, RunStep};
 use crate::run::checker::{Checker, CheckerDecision, EMPTY_ACCEPTED, OUTPUT_UNCHECKED};
 use crate::run::interaction::InteractionParticipant;
 use crate::sandboxes::gate::EntryMode;
-use crate::sandboxes::runner::{ProgramText, RunError};
+use crate::sandboxes::runner::{ProgramText, RunError, unjudged};
 use crate::sandboxes::{ThreadSandboxes, ToolchainSandboxes};
 
 impl JudgeTask<'_> {
@@ -25,9 +26,19 @@ impl JudgeTask<'_> {
         if self.has_failed(end) {
             return Ok((OutputMatch::Differs, None));
         }
+        if let Some(rules) = self.package.filter(|rules| rules.validator.program().is_none()) {
+            let arguments = &rules.tests[number as usize].arguments;
+            return match package::accepts(&rules.validator, arguments, output, &case.expected) {
+                Some(true) => Ok((OutputMatch::Agrees, None)),
+                Some(false) => Ok((OutputMatch::Differs, None)),
+                None => Err(unjudged(
+                    "the flags of the default validator are invalid".to_owned(),
+                )),
+            };
+        }
         // A checker has generous limits, so it may overlap with other runs even if the program ran in isolation.
         let _pass = self.resources.gate.enter(EntryMode::Shared);
-        let checker = Checker::of(self, CheckerKind::Checker, sandboxes)?;
+        let checker = Checker::of(self, (CheckerKind::Checker, number), sandboxes)?;
         let decision = checker.check(sandboxes, case, output)?;
         // An empty output can be correct if the expected output is also empty.
         let may_be_empty = is_blank(output) && is_blank(&case.expected);
@@ -43,10 +54,10 @@ impl JudgeTask<'_> {
     }
 
     /// Whether this test case is also used to verify that the checker rejects an empty output. The first test case that
-    /// expects a non-empty output is chosen for this.
+    /// expects a non-empty output is chosen for this. A package's checker may well give such an output a score of 0.
     fn is_probe(&self, number: u32) -> bool {
         let first = self.tests.cases.iter().position(|case| !is_blank(&case.expected));
-        first.unwrap_or(0) == number as usize
+        self.package.is_none() && first.unwrap_or(0) == number as usize
     }
 
     /// Runs the program with the interactor. Whichever process fails first determines the verdict. If neither fails, a
@@ -59,11 +70,12 @@ impl JudgeTask<'_> {
         (step, case): (RunStep, &Case),
     ) -> Result<CompletedRun, RunError> {
         let pass = self.resources.gate.enter(step.entry);
-        let interactor = Checker::of(self, CheckerKind::Interactor, sandboxes)?;
+        let interactor = Checker::of(self, (CheckerKind::Interactor, step.case), sandboxes)?;
         let party = InteractionParticipant {
             argv,
             limits: run_limits(self.work),
-            output_file: None,
+            files: &[],
+            accepting_statuses: &[],
         };
         let talk = interactor.interact(sandboxes, case, (workshop, program.bytes, party), self.is_stopped)?;
         let company = pass.overlap();
@@ -73,16 +85,18 @@ impl JudgeTask<'_> {
         let (output, assessment) = if talk.is_broken_off {
             (
                 OutputMatch::StoppedAsWrong,
-                interactor.decision(&talk.interactor)?.1,
+                interactor.decision(&talk.interactor, &talk.files)?.1,
             )
         } else if self.has_failed(end) || end.crossed == Some(CrossedLimit::Stopped) {
             (OutputMatch::Differs, None)
         } else {
-            match interactor.decision(&talk.interactor)? {
+            let written = talk.files.first().and_then(Option::as_deref).unwrap_or_default();
+            match interactor.decision(&talk.interactor, &talk.files)? {
+                decision if self.package.is_some() => decision,
                 (OutputMatch::Agrees, _) if self.work.comparator.is_checked_interactor() => {
-                    self.check(sandboxes, (step.case, case), end, &talk.output)?
+                    self.check(sandboxes, (step.case, case), end, written)?
                 }
-                (OutputMatch::Agrees, _) if !is_blank(&talk.output) => accept_with_warning(OUTPUT_UNCHECKED),
+                (OutputMatch::Agrees, _) if !is_blank(written) => accept_with_warning(OUTPUT_UNCHECKED),
                 decision => decision,
             }
         };

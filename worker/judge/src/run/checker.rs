@@ -6,16 +6,21 @@
 //! only way for an expected output to enter a sandbox. That sandbox's scratch directory is emptied before a judged
 //! program runs there.
 
+use std::os::fd::AsFd as _;
 use std::sync::Arc;
 
 use roundhouse_proto::checker::{CheckerKind, PARTIAL_SCORE_EXIT_MIN, parts};
 use roundhouse_proto::text::last_chars;
-use roundhouse_proto::{Case, CheckerFeedback, Comparator, EvaluationReport, Limits, Verdict};
-use roundhouse_sandbox::{CrossedLimit, ProcessTermination, RunContinuation, RunEnd, RunLimits};
+use roundhouse_proto::{Case, CheckerFeedback, Comparator, Digest, EvaluationReport, Limits, Verdict};
+use roundhouse_sandbox::{
+    CrossedLimit, LeftFiles, OutputRedirects, ProcessStart, ProcessTermination, RunContinuation, RunEnd,
+    RunLimits, RunParameters,
+};
 
 use super::JudgeTask;
 use super::build::{BuildOutcome, BuildSource};
 use super::interaction::{self, InteractionParticipant, InteractionResult};
+use super::validator::ValidatorCall;
 use crate::language::{Interpreter, MAIN_FILE};
 use crate::output::verdict::OutputMatch;
 use crate::sandboxes::runner::{ProgramText, RunError, SandboxFailure, SandboxSlot, unjudged};
@@ -31,6 +36,8 @@ const OUTPUT_BYTES: u64 = 1 << 20;
 const PROCESSES: u32 = 64;
 /// Maximum number of stderr characters in a checker's message.
 const STDERR_CHARS_MAX: usize = 300;
+/// The exit status of testlib's `quitp`.
+pub(super) const TESTLIB_POINTS: i32 = 7;
 
 /// A checker's command-line arguments. Each is the name of a file in the checker's working directory.
 pub(crate) const FILES: [&str; 3] = ["input.txt", "output.txt", "expected.txt"];
@@ -53,19 +60,23 @@ pub(crate) struct Checker<'a> {
     source: &'a [u8],
     build: Option<Arc<BuildOutcome>>,
     argv: Vec<String>,
+    /// Set if the checker is that of a package.
+    call: Option<ValidatorCall<'a>>,
 }
 
 impl<'a> Checker<'a> {
-    /// Returns an evaluation's checker or interactor, building it if necessary.
+    /// Returns the checker or interactor for a test case, building it if necessary.
     ///
     /// # Errors
     /// Returns an error if the source or the compiler is missing, or if the sandbox fails.
     pub(crate) fn of(
         judge: &JudgeTask<'a>,
-        kind: CheckerKind,
+        (kind, case): (CheckerKind, u32),
         sandboxes: &mut ThreadSandboxes,
     ) -> Result<Self, RunError> {
         let resources = judge.resources;
+        let call = judge.package.and_then(|rules| ValidatorCall::of(rules, case));
+        let arguments = call.map_or(FILES.to_vec(), ValidatorCall::arguments);
         let parts = judge.checker.and_then(|text| parts(judge.work.comparator, text));
         let is_wanted = |part: Comparator| part.is_interactive() == (kind == CheckerKind::Interactor);
         let mut wanted = parts.into_iter().flatten().filter(|(part, _)| is_wanted(*part));
@@ -73,12 +84,18 @@ impl<'a> Checker<'a> {
         let Some((comparator, digest, source)) = found else {
             return Err(unjudged("the checker's text is not there".to_owned()));
         };
+        let (digest, source) = match call.map(|call| call.program.source.as_bytes()) {
+            // Problems with the same checker share its build.
+            Some(source) => (Digest::of(source), source),
+            None => (digest, source),
+        };
         let Some(language) = comparator.language() else {
             return Ok(Self {
                 workshop: None,
                 source,
                 build: None,
-                argv: argv(&resources.interpreter),
+                argv: argv(&resources.interpreter, &arguments),
+                call,
             });
         };
         let workshop = resources.workshop(language).ok_or_else(|| {
@@ -94,12 +111,13 @@ impl<'a> Checker<'a> {
             .builds
             .get(sandboxes, workshop, BuildSource::Whole(text), judge.is_stopped)?;
         let mut argv = workshop.toolchain.run_argv(&Limits::default(), &[]);
-        argv.extend(FILES.map(str::to_owned));
+        argv.extend(arguments.into_iter().map(str::to_owned));
         Ok(Self {
             workshop: Some(workshop),
             source,
             build: Some(build),
             argv,
+            call,
         })
     }
 
@@ -117,16 +135,61 @@ impl<'a> Checker<'a> {
             .into_iter()
             .zip([&case.input, output, &case.expected])
             .collect();
-        let ask = |slot: &mut SandboxSlot| {
-            slot.run_with_files(self.program()?, &files, &self.argv, limits(), &mut |_| {
-                RunContinuation::Continue
-            })
+        let ask = |slot: &mut SandboxSlot| match self.call {
+            Some(call) => self.call_validator(slot, call, (&files, output)),
+            None => {
+                let ignore = &mut |_: &[u8]| RunContinuation::Continue;
+                Ok((
+                    slot.run_with_files(self.program()?, &files, &self.argv, limits(), ignore)?,
+                    Vec::new(),
+                ))
+            }
         };
-        let end = match self.workshop {
+        let (end, left) = match self.workshop {
             None => ask(&mut sandboxes.python),
             Some(_) => sandboxes.with_checker(self.workshop, |slot, _| ask(slot)),
+        }?;
+        self.decision(&end, &left)
+    }
+
+    fn call_validator(
+        &self,
+        slot: &mut SandboxSlot,
+        call: ValidatorCall<'_>,
+        (files, output): (&[(&str, &[u8])], &[u8]),
+    ) -> Result<(RunEnd, LeftFiles), RunError> {
+        let (files, stdin) = match call.is_kattis() {
+            true => (&[files[0], files[2]][..], output),
+            false => (files, &[][..]),
         };
-        self.decision(&end?)
+        let stdin = roundhouse_sandbox::reopen(roundhouse_sandbox::seal(stdin)?.as_fd())?;
+        let run = RunParameters {
+            start: ProcessStart::Execute(&self.argv),
+            stdin: stdin.as_fd(),
+            limits: self.limits(),
+        };
+        let redirects = OutputRedirects {
+            collect: call.files(),
+            ..OutputRedirects::default()
+        };
+        slot.with_loaded(self.program()?, files, |sandbox| {
+            let begun = sandbox.begin(&run, redirects)?;
+            sandbox.finish(begun, &|| false)
+        })
+    }
+
+    /// Returns the checker's limits. A Kattis validator gets what its format calls typical.
+    fn limits(&self) -> RunLimits {
+        match self.call.is_some_and(ValidatorCall::is_kattis) {
+            true => RunLimits {
+                cpu_ms: 60_000,
+                wall_ms: Limits::wall_for_cpu_ms(60_000),
+                memory_bytes: 2 << 30,
+                output_bytes: 8 << 20,
+                ..limits()
+            },
+            false => limits(),
+        }
     }
 
     /// Runs the interactor against a program. `workshop` is the toolchain that built the program, or `None` for Python.
@@ -142,15 +205,17 @@ impl<'a> Checker<'a> {
     ) -> Result<InteractionResult, RunError> {
         // The interactor must keep responding for as long as the program runs, so extend its limits by the program's
         // time limit.
-        let mut limits = limits();
+        let mut limits = self.limits();
         let program_ms = u64::try_from(party.limits.elapsed_max().as_millis()).unwrap_or(u64::MAX);
         limits.cpu_ms = limits.cpu_ms.saturating_add(program_ms);
         limits.wall_ms = limits.wall_ms.saturating_add(program_ms);
         let [input, output, expected] = FILES;
+        let output = [output];
         let own = InteractionParticipant {
             argv: &self.argv,
             limits,
-            output_file: Some(output),
+            files: self.call.map_or(&output, |call| call.files()),
+            accepting_statuses: self.call.map_or(&[0], ValidatorCall::accepting_statuses),
         };
         let files = [(input, &*case.input), (expected, &*case.expected)];
         sandboxes.with_checker(self.workshop, |slot, others| {
@@ -166,7 +231,10 @@ impl<'a> Checker<'a> {
     ///
     /// # Errors
     /// Returns an error if the checker did not reach a decision.
-    pub(crate) fn decision(&self, end: &RunEnd) -> Result<CheckerDecision, RunError> {
+    pub(crate) fn decision(&self, end: &RunEnd, files: &LeftFiles) -> Result<CheckerDecision, RunError> {
+        if let Some(call) = self.call {
+            return call.decision(end, files).map_err(RunError::Unjudged);
+        }
         let (output, score) = match self.workshop {
             None => (answer(end), None),
             Some(_) => (testlib_decision(end), partial_score(end)),
@@ -193,14 +261,13 @@ impl<'a> Checker<'a> {
 }
 
 /// Extracts a testlib partial score. `_pc` encodes the score in the exit status, and `quitp` prints it in the message.
-fn partial_score(end: &RunEnd) -> Option<String> {
-    const POINTS: i32 = 7;
+pub(super) fn partial_score(end: &RunEnd) -> Option<String> {
     const DIGITS_MAX: usize = 32;
     match end.ended {
         ProcessTermination::Exit(status @ PARTIAL_SCORE_EXIT_MIN..) => {
             Some((status - PARTIAL_SCORE_EXIT_MIN).to_string())
         }
-        ProcessTermination::Exit(POINTS) => {
+        ProcessTermination::Exit(TESTLIB_POINTS) => {
             let stderr = String::from_utf8_lossy(&end.stderr_tail);
             let rest = stderr.lines().find_map(|line| line.strip_prefix("points "))?;
             let score = rest.split(' ').next().filter(|score| score.len() <= DIGITS_MAX);
@@ -224,10 +291,12 @@ pub fn record_checker_warnings(report: &mut EvaluationReport) {
     report.audit.output_unchecked = has(OUTPUT_UNCHECKED);
 }
 
-/// Returns the command that executes [`RUN`] with the checker and its files.
-fn argv(interpreter: &Interpreter) -> Vec<String> {
+/// Returns the command that executes [`RUN`] with the checker and its arguments.
+fn argv(interpreter: &Interpreter, arguments: &[&str]) -> Vec<String> {
     let executable = interpreter.executable.to_string_lossy();
-    let words = [&*executable, "-c", RUN, MAIN_FILE].into_iter().chain(FILES);
+    let words = [&*executable, "-c", RUN, MAIN_FILE]
+        .into_iter()
+        .chain(arguments.iter().copied());
     words.map(str::to_owned).collect()
 }
 
@@ -244,7 +313,7 @@ fn limits() -> RunLimits {
 
 /// Derives a testlib checker's decision from its exit status. Presentation errors, unexpected EOF and partial scores
 /// count as wrong answers.
-fn testlib_decision(end: &RunEnd) -> Result<OutputMatch, SandboxFailure> {
+pub(super) fn testlib_decision(end: &RunEnd) -> Result<OutputMatch, SandboxFailure> {
     const WRONG: [i32; 5] = [1, 2, 4, 7, 8];
     const FAIL: i32 = 3;
     match (end.crossed, end.ended) {
@@ -255,14 +324,14 @@ fn testlib_decision(end: &RunEnd) -> Result<OutputMatch, SandboxFailure> {
         }
         (None, ProcessTermination::Exit(FAIL)) => Err(undecided(
             "says that the test or its expected output is wrong",
-            end,
+            &message(&end.stderr_tail),
         )),
         _ => answer(end),
     }
 }
 
 /// Derives a checker's decision from its exit status.
-fn answer(end: &RunEnd) -> Result<OutputMatch, SandboxFailure> {
+pub(super) fn answer(end: &RunEnd) -> Result<OutputMatch, SandboxFailure> {
     let ended = match (end.crossed, end.ended) {
         (None, ProcessTermination::Exit(0)) => return Ok(OutputMatch::Agrees),
         (None, ProcessTermination::Exit(1)) => return Ok(OutputMatch::Differs),
@@ -285,19 +354,19 @@ fn answer(end: &RunEnd) -> Result<OutputMatch, SandboxFailure> {
             format!("wrote more than {OUTPUT_BYTES} bytes")
         }
     };
-    Err(undecided(&ended, end))
+    Err(undecided(&ended, &message(&end.stderr_tail)))
 }
 
 /// Builds the error for a checker that failed to reach a decision. `ended` describes how the checker ended.
-fn undecided(ended: &str, end: &RunEnd) -> SandboxFailure {
-    SandboxFailure(match message(&end.stderr_tail).as_str() {
+pub(super) fn undecided(ended: &str, message: &str) -> SandboxFailure {
+    SandboxFailure(match message {
         "" => format!("the checker {ended}: it wrote nothing to standard error"),
         stderr => format!("the checker {ended}: {stderr}"),
     })
 }
 
 /// Returns the tail of stderr.
-fn message(stderr: &[u8]) -> String {
+pub(super) fn message(stderr: &[u8]) -> String {
     last_chars(String::from_utf8_lossy(stderr).trim_end(), STDERR_CHARS_MAX).to_owned()
 }
 

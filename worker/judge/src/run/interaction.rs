@@ -9,7 +9,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use roundhouse_sandbox::{
-    CrossedLimit, OutputRedirects, ProcessStart, ProcessTermination, RunEnd, RunLimits, RunParameters,
+    CrossedLimit, LeftFiles, OutputRedirects, ProcessStart, ProcessTermination, RunEnd, RunLimits,
+    RunParameters,
 };
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{Mode, fchmod};
@@ -21,8 +22,10 @@ use crate::sandboxes::runner::{RunError, SandboxRunner};
 pub(crate) struct InteractionParticipant<'a> {
     pub(crate) argv: &'a [String],
     pub(crate) limits: RunLimits,
-    /// The name of a file that this side may write for a checker.
-    pub(crate) output_file: Option<&'a str>,
+    /// The files that this side may leave behind.
+    pub(crate) files: &'a [&'a str],
+    /// The exit statuses with which an interactor accepts or scores the answer.
+    pub(crate) accepting_statuses: &'a [i32],
 }
 
 /// The results of both sides of an interaction.
@@ -30,8 +33,8 @@ pub(crate) struct InteractionParticipant<'a> {
 pub(crate) struct InteractionResult {
     pub(crate) program: RunEnd,
     pub(crate) interactor: RunEnd,
-    /// The content of the interactor's output file.
-    pub(crate) output: Vec<u8>,
+    /// The files that the interactor left.
+    pub(crate) files: LeftFiles,
     /// Whether the interactor exited first and did not accept the answer. Whatever the program did afterwards is only a
     /// consequence of that exit.
     pub(crate) is_broken_off: bool,
@@ -51,17 +54,20 @@ pub(crate) fn converse(
     let [has_rejected, has_failed] = &[false; 2].map(AtomicBool::new);
     let mut is_broken_off = false;
     let wall_ms = program.1.limits.wall_ms;
-    let ((mut program, _), (interactor, output)) = std::thread::scope(|scope| {
+    let accepting = interactor.1.accepting_statuses;
+    let is_accepting = |end: &RunEnd| {
+        accepting
+            .iter()
+            .any(|it| end.ended == ProcessTermination::Exit(*it))
+    };
+    let ((mut program, _), (interactor, files)) = std::thread::scope(|scope| {
         let interactor = std::thread::Builder::new().spawn_scoped(scope, || {
             let is_stopped = || has_failed.load(Ordering::SeqCst);
             run_participant(
                 interactor,
                 (interactor_stdin, interactor_stdout),
                 &is_stopped,
-                |end| {
-                    let is_rejection = end.is_none_or(|end| end.ended != ProcessTermination::Exit(0));
-                    has_rejected.store(is_rejection, Ordering::SeqCst);
-                },
+                |end| has_rejected.store(!end.is_some_and(is_accepting), Ordering::SeqCst),
             )
         })?;
         let is_stopped = || is_stopped() || has_rejected.load(Ordering::SeqCst);
@@ -78,7 +84,7 @@ pub(crate) fn converse(
     Ok(InteractionResult {
         program,
         interactor,
-        output,
+        files,
         is_broken_off,
     })
 }
@@ -103,7 +109,7 @@ fn run_participant(
     (mut stdin, stdout): (PipeReader, PipeWriter),
     is_stopped: &dyn Fn() -> bool,
     ended: impl FnOnce(Option<&RunEnd>),
-) -> Result<(RunEnd, Vec<u8>), RunError> {
+) -> Result<(RunEnd, LeftFiles), RunError> {
     let run = RunParameters {
         start: ProcessStart::Execute(party.argv),
         stdin: stdin.as_fd(),
@@ -111,7 +117,7 @@ fn run_participant(
     };
     let redirects = OutputRedirects {
         stdout: Some(stdout.as_fd()),
-        collect: party.output_file,
+        collect: party.files,
         ..OutputRedirects::default()
     };
     let end = sandbox

@@ -26,7 +26,6 @@ use super::{JudgeTask, last_lines, proof, run_limits};
 use crate::language::TaskSide;
 use crate::output::clip::ClipCollector;
 use crate::output::verdict::OutputMatch;
-use crate::plan::not_run;
 use crate::plan::step::{CaseRunOutcome, CompletedRun, FailureCause, RunPurpose, RunStep};
 use crate::sandboxes::ThreadSandboxes;
 use crate::sandboxes::cores::HeldCore;
@@ -389,7 +388,7 @@ impl JudgeTask<'_> {
             stdout: returned.finish(),
             stderr_tail: last_lines(entry.error.as_bytes()),
             call: call_of(entry),
-            ..not_run(case, verdict)
+            ..CaseResult::not_run(case, verdict)
         };
         CaseRunOutcome::Ran(Box::new(CompletedRun::new(result, None, FailureCause::Proven)))
     }

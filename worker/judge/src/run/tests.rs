@@ -12,7 +12,7 @@ use roundhouse_proto::{Audit, Comparator, Digest, Execution, Verdict};
 
 use super::*;
 use crate::plan::audit::AuditSample;
-use crate::plan::{PlanRules, ProgramVerdicts, ReportStability, TestPlan, not_run};
+use crate::plan::{PlanRules, ProgramVerdicts, ReportStability, TestPlan};
 use crate::tests::fake::{
     FakeRunResult, FakeSandboxes, TestInput, broken, echo_cases, ended, failed, killed, not_served, work,
     wrote,
@@ -76,6 +76,7 @@ fn judge(
     let judge = JudgeTask {
         work,
         run_variables: &[],
+        package: None,
         files: None,
         core: None,
         program: text(PROGRAM),
@@ -114,7 +115,7 @@ fn each_case_runs_once_with_its_input() {
             head: stdout.to_owned(),
             ..Clip::default()
         },
-        ..not_run(case, verdict)
+        ..CaseResult::not_run(case, verdict)
     };
     let expected = ProgramVerdicts {
         audit: Audit::default(),
@@ -282,6 +283,7 @@ fn timeout_during_overlap_is_rerun_in_isolation() {
     let judge = JudgeTask {
         work: &work(),
         run_variables: &[],
+        package: None,
         files: None,
         core: None,
         program: text(PROGRAM),
@@ -336,6 +338,7 @@ fn cancellation_prevents_further_cases() {
     let judge = JudgeTask {
         work: &work(),
         run_variables: &[],
+        package: None,
         files: None,
         core: None,
         program: text(PROGRAM),
@@ -365,6 +368,7 @@ fn program_is_reloaded_after_another_program_ran() {
     let first = JudgeTask {
         work: &work,
         run_variables: &[],
+        package: None,
         files: None,
         core: None,
         program: text(PROGRAM),
@@ -500,6 +504,7 @@ fn identical_program_is_loaded_once() {
         let judge = JudgeTask {
             work: &work(),
             run_variables: &[],
+            package: None,
             files: None,
             core: None,
             program: text(PROGRAM),

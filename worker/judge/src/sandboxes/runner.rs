@@ -12,8 +12,8 @@ use std::sync::Arc;
 
 use roundhouse_proto::{Digest, Harness};
 use roundhouse_sandbox::{
-    CollectedFile, Containment, CrossedLimit, NetworkAccess, OutputRedirects, ProcessStart, RunContinuation,
-    RunEnd, RunLimits, RunParameters, Sandbox, SandboxConfig, SandboxError, StartedRun,
+    CollectedFile, Containment, CrossedLimit, LeftFiles, NetworkAccess, OutputRedirects, ProcessStart,
+    RunContinuation, RunEnd, RunLimits, RunParameters, Sandbox, SandboxConfig, SandboxError, StartedRun,
 };
 
 use crate::language::{Interpreter, MAIN_FILE, PROGRAM_FILE, SandboxContents, Toolchain};
@@ -127,12 +127,12 @@ pub(crate) trait SandboxRunner: Send {
         Err(cannot_connect().into())
     }
     /// Waits until the program started by [`Self::begin`] exits, or until `is_stopped` returns `true`. Also returns the
-    /// contents of the output file that the program leaves behind, as named by [`OutputRedirects::collect`].
+    /// contents of the files that the program leaves behind, as named by [`OutputRedirects::collect`].
     fn finish(
         &mut self,
         _begun: StartedRun<'_>,
         _is_stopped: &dyn Fn() -> bool,
-    ) -> Result<(RunEnd, Vec<u8>), RunError> {
+    ) -> Result<(RunEnd, LeftFiles), RunError> {
         Err(cannot_connect().into())
     }
 }
@@ -291,7 +291,7 @@ impl SandboxRunner for HostSandbox {
         &mut self,
         begun: StartedRun<'_>,
         is_stopped: &dyn Fn() -> bool,
-    ) -> Result<(RunEnd, Vec<u8>), RunError> {
+    ) -> Result<(RunEnd, LeftFiles), RunError> {
         let (end, collected) = self.sandbox.finish(begun, &mut |_| flow(is_stopped))?;
         Ok((reject_shortage(end)?, collected))
     }

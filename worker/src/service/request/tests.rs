@@ -71,6 +71,7 @@ fn report(verdicts: &[Verdict]) -> EvaluationReport {
         cases: verdicts.iter().copied().map(result).collect(),
         missing_layers: Vec::new(),
         unsupported: Vec::new(),
+        points: None,
         isolation: Isolation::Full,
         interpreter: String::new(),
         busy_ms: 0,

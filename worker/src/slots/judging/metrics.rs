@@ -93,6 +93,7 @@ mod tests {
             cases: cases.map(case).collect(),
             missing_layers: Vec::new(),
             unsupported: Vec::new(),
+            points: None,
             isolation: Isolation::Full,
             interpreter: String::new(),
             busy_ms: 0,

@@ -209,6 +209,7 @@ impl RunFingerprints {
             id_prefix: _,
             counts_harness_idioms: _,
             faulty: _,
+            packages: _,
         } = &*data_set.rules();
         let LocalEnvironment {
             loopback,
@@ -252,8 +253,9 @@ impl RunFingerprints {
                 given,
                 comparator,
                 completion,
-                // This follows from the statement and the comparator.
+                // These follow from the statement and the comparator.
                 lacks_interactor: _,
+                points_max: _,
             } = problem;
             // The samples of a problem share its content. Taking it once makes it comparable for any number of samples.
             let row = *rows

@@ -6,7 +6,7 @@ use serde::Serialize;
 use super::settings::RunSetting;
 use crate::model::answered_by::AnsweringModel;
 use crate::model::retry::SampleCost;
-use crate::model::scores::SuiteScores;
+use crate::model::scores::{MeanPoints, SuiteScores};
 use crate::statistics::pass_at::PassAt;
 use crate::statistics::score_range::ScoreRange;
 
@@ -35,6 +35,8 @@ pub(crate) struct ScoreCell {
     /// As in summary.json. `None` for an unfinished run.
     pub(crate) pass_at_k: Option<Vec<PassAt>>,
     pub(super) suites: Option<SuiteScores>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) points: Option<MeanPoints>,
     /// `None` for an unfinished run, and if a model has no price.
     pub(crate) cost_usd: Option<f64>,
     pub(crate) sample_cost: SampleCost,

@@ -12,10 +12,15 @@ pub enum CellMeasure {
     PassAt1,
     /// pass@k for another k.
     PassAt(u32),
-    /// One of a benchmark's named scores.
+    /// One of a benchmark's named scores, or [`Self::POINTS`].
     Named(String),
     /// The exact cost of the run's calls, in dollars.
     Cost,
+}
+
+impl CellMeasure {
+    /// The name of the mean share of the points.
+    pub const POINTS: &str = "points";
 }
 
 /// A measure that no run of the table has.

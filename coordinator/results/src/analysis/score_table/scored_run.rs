@@ -96,6 +96,7 @@ impl ScoredRun {
                 answered_by: summary.answered_by.clone(),
                 pass_at_k: Some(summary.pass_at_k.clone()).filter(|_| is_finished),
                 suites: summary.suites.clone().filter(|_| is_finished),
+                points: summary.points.filter(|_| is_finished),
                 cost_usd: summary.exact_usd().filter(|_| is_finished),
                 sample_cost: run.cost_of_one_sample(),
                 by_month: by_month(&run.rows),

@@ -141,20 +141,34 @@ fn results(run: &ExportedRun) -> Vec<Value> {
         let description = format!("lower bound of pass@1, since {unfinished}");
         return vec![result(run, 1, &description, &score)];
     }
-    let results = run.summary.pass_at_k.iter().map(|rate| {
-        let score = json!({
-            "score": rate.rate / 100.0,
+    let score = |rate: f64, low: f64, high: f64| {
+        json!({
+            "score": rate / 100.0,
             "uncertainty": {
-                "confidence_interval": {
-                    "lower": rate.low / 100.0, "upper": rate.high / 100.0, "confidence_level": CONFIDENCE_LEVEL,
-                },
+                "confidence_interval": {"lower": low / 100.0, "upper": high / 100.0, "confidence_level": CONFIDENCE_LEVEL},
                 "num_samples": run.results.len(),
             },
-        });
-        let description = format!("pass@{}: share of problems solved by {}", rate.k, counted(rate.k, "sample"));
-        result(run, rate.k, &description, &score)
+        })
+    };
+    let points = run.summary.points.map(|it| {
+        let mut result = result(
+            run,
+            1,
+            "mean share of the maximum points",
+            &score(it.rate, it.low, it.high),
+        );
+        result["evaluation_name"] = format!("{} points", run.data_set()).into();
+        result
     });
-    results.collect()
+    let results = run.summary.pass_at_k.iter().map(|rate| {
+        let description = format!(
+            "pass@{}: share of problems solved by {}",
+            rate.k,
+            counted(rate.k, "sample")
+        );
+        result(run, rate.k, &description, &score(rate.rate, rate.low, rate.high))
+    });
+    results.chain(points).collect()
 }
 
 fn result(run: &ExportedRun, k: u32, description: &str, score: &Value) -> Value {

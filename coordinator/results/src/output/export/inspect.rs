@@ -5,11 +5,14 @@ use serde_json::{Value, json};
 
 use super::{ExportError, ExportOutput, ExportedRun, ProblemResult, document};
 use crate::files::run_dir::name::safe_name;
+use crate::model::run_data::SampleTableRow;
 
 /// Version of the log format.
 const VERSION: u32 = 2;
 /// Name of the scorer.
 const SCORER: &str = "tests";
+/// The scorer of the share of the points.
+const POINTS: &str = "points";
 /// The length of a timestamp such as `2026-02-09T15:30:45`.
 const TIME_CHARS: usize = 19;
 
@@ -87,6 +90,10 @@ fn header(run: &ExportedRun) -> Value {
             "model_usage": usage.map_or_else(|| json!({}), |usage| json!({&head.model: usage})),
         },
     });
+    if let (Some(points), Some(scores)) = (head.points, header["results"]["scores"].as_array_mut()) {
+        let metrics = json!({"mean": {"name": "mean", "value": points.rate / 100.0}});
+        scores.push(json!({"name": POINTS, "scorer": POINTS, "metrics": metrics}));
+    }
     // Omit the score, as Inspect does in its own logs of unfinished runs.
     if let Some(message) = run.unfinished() {
         let is_cancelled = head
@@ -149,6 +156,10 @@ fn sample(run: &ExportedRun, result: &ProblemResult) -> Result<Value, ExportErro
             "answer": result.code,
             "explanation": tests,
         }});
+        if run.summary.points.is_some() {
+            let share = SampleTableRow::share_of(result.points, result.points_max);
+            sample["scores"][POINTS] = json!({"value": share.unwrap_or_else(|| result.passed.into())});
+        }
     }
     Ok(sample)
 }

@@ -33,7 +33,7 @@ fn columns(run: &ExportedRun, rows: &[SampleTableRow]) -> Vec<(&'static str, Exp
     // Sums of floating-point numbers have noise in their last digits.
     let rounded = |sum: f64| (sum * 1e9).round() / 1e9;
     let subject = run.subject();
-    vec![
+    let mut columns = vec![
         ("problem", text(|sample| &sample.instance_id)),
         ("id", text(ProblemResult::task)),
         ("sample", count(|sample| sample.sample.into())),
@@ -95,7 +95,17 @@ fn columns(run: &ExportedRun, rows: &[SampleTableRow]) -> Vec<(&'static str, Exp
             "round_outcomes",
             ExportColumn::Text(run.results.iter().map(ProblemResult::round_outcomes).collect()),
         ),
-    ]
+    ];
+    if run.results.iter().any(|sample| sample.points_max.is_some()) {
+        let amount = |of: fn(&ProblemResult) -> Option<f64>| {
+            ExportColumn::Amount(run.results.iter().map(of).collect())
+        };
+        columns.extend([
+            ("points", amount(|it| it.points)),
+            ("points_max", amount(|it| it.points_max)),
+        ]);
+    }
+    columns
 }
 
 impl ExportColumn {

@@ -75,6 +75,7 @@ pub fn page(
         plot => of_pairs(texts, std::slice::from_ref(pair)).map(|plot| plot.shown(frame.lang, &subject)),
         any_sample => pair.has_samples.contains(&true).then_some(texts.retry.any_sample),
         detectable => pair.detectable.map(|detectable| detectable.text(&texts.pair)),
+        points => pair.points.as_ref().map(|points| points.text(frame.lang)),
         pair => of(pair),
         words => context! {
             differing => texts.pair.differing,

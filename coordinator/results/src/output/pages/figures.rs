@@ -74,6 +74,7 @@ fn totals(lang: ReportLanguage, summary: &SummaryDocument) -> Result<String, Pag
         model_warnings => [
             texts.failures.unknown_finishes(&summary.unknown_finish_reasons),
             texts.answered_by.warnings(&summary.answered_by),
+            texts.packages.warnings(summary.without_time_limit(), summary.judge.unused_scores),
         ].concat(),
         model_notes => texts.answered_by.notes(&summary.answered_by),
         retry => texts.retry.lines(summary),

@@ -69,6 +69,7 @@ fn hostile_statement(_problem: &str) -> String {
 fn hostile_files() -> ProblemFiles {
     let test = TestOutcome {
         test: 1,
+        name: HOSTILE.to_owned(),
         tier: HOSTILE.to_owned(),
         verdict: HOSTILE.to_owned(),
         not_run: false,
@@ -103,6 +104,8 @@ fn hostile_files() -> ProblemFiles {
             verdict: HOSTILE.to_owned(),
             passed: 0,
             total: 1,
+            points: Some(1.5),
+            points_max: Some(2.0),
             first_failed: Some(1),
             tests: vec![test],
         }),

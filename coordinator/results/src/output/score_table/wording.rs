@@ -114,6 +114,7 @@ impl ScoreTable {
         let name = match &self.measure {
             CellMeasure::PassAt1 => "Pass@1".to_owned(),
             CellMeasure::PassAt(_) => self.measure.to_string(),
+            CellMeasure::Named(name) if name == CellMeasure::POINTS => texts.pages.mean_points.to_owned(),
             CellMeasure::Named(name) => fill(texts.pages.named_score, &[&escape(&line(name))]),
             CellMeasure::Cost => return words.caption_of_cost.to_owned(),
         };

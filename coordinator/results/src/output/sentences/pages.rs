@@ -71,6 +71,7 @@ words! {
         unfinished_range "未完成：{}–{}%" "unfinished: {}–{}%",
         generation "生成" "Generation",
         verdicts "判定结果" "Verdicts",
+        mean_points "平均得分" "Points",
         by_round "各轮的 Pass@1" "Pass@1 by round",
         time_per_problem "每题耗时" "Time per problem",
         time_per_sample "每个样本的耗时" "Time per sample",

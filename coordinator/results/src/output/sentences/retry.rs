@@ -10,6 +10,8 @@ words! {
         retrying "重试" "Retrying",
         curve "重试，k = 1 至 {}" "Retrying, k = 1 to {}",
         ceiling "上限：同一 k 的 pass@k" "Ceiling: pass@k at the same k",
+        best_of "上限：k 个样本中的最高分" "Ceiling: the best of k samples",
+        by_points "重试的得分是平均得分占满分的比例，而不是通过率。" "Retrying is measured by the mean share of the maximum points, and not by passes.",
         only_public "公开测试就是全部测试，因此重试等于 pass@k。请改用有隐藏测试的基准，例如用 MBPP+（`mbpp+:hub`）代替 MBPP。" "The public tests are all the tests, so retrying is pass@k. Prefer a benchmark with hidden tests, such as MBPP+ (`mbpp+:hub`) instead of MBPP.",
         unrecorded "没有重试曲线：旧版本未记录公开测试的结果。如果运行目录里有全部 evaluation.json，`compare` 和 `view` 会从中读取。" "There is no curve of retrying, because an older release did not record the public verdicts. `compare` and `view` read them from a run directory that has every evaluation.json.",
         no_curve "无法与重试比较：基线需要公开测试，且每题至少有两个已评测的样本。" "There is no comparison with retrying: the baseline needs public tests, and two judged samples of every problem.",

@@ -11,7 +11,7 @@ use crate::statistics::paired::LEVEL;
 fn sample(is_accepted: bool, passed: bool, cost: f64) -> RetrySample {
     RetrySample {
         is_accepted,
-        passed,
+        score: passed.into(),
         cost,
     }
 }
@@ -38,14 +38,26 @@ fn orders(samples: &[RetrySample]) -> Vec<Vec<RetrySample>> {
 
 #[test]
 fn formula_equals_enumeration() {
-    let one = any::<(bool, bool, u8)>()
-        .prop_map(|(is_accepted, passed, cost)| sample(is_accepted, passed, cost.into()));
+    let one = any::<(bool, u8, u8)>().prop_map(|(is_accepted, points, cost)| RetrySample {
+        score: f64::from(points % 4) / 3.0,
+        ..sample(is_accepted, false, cost.into())
+    });
     fuzz(300, &vec(one, 1..=6), |samples| {
-        let (orders, steps) = (orders(&samples), steps(&[samples]));
+        let (orders, problems) = (orders(&samples), [samples]);
+        for best in best_of(&problems) {
+            let highest = |order: &Vec<RetrySample>| {
+                order[..best.k as usize]
+                    .iter()
+                    .map(|it| it.score)
+                    .fold(0.0, f64::max)
+            };
+            assert!((best.rate - 100.0 * mean(&Vec::from_iter(orders.iter().map(highest)))).abs() < 1e-6);
+        }
+        let steps = steps(&problems);
         assert_eq!(steps.len(), orders[0].len());
         for (k, step) in (1..).zip(steps) {
             let all = orders.iter().map(|order| retried(&order[..k]));
-            let (scores, costs): (Vec<_>, Vec<_>) = all.map(|it| (f64::from(it.passed), it.cost)).unzip();
+            let (scores, costs): (Vec<_>, Vec<_>) = all.map(|it| (it.score, it.cost)).unzip();
             assert!(
                 (step.scores[0] - mean(&scores)).abs() < 1e-9 && (step.costs[0] - mean(&costs)).abs() < 1e-9
             );
@@ -97,7 +109,7 @@ fn trial(
             )
         }));
         let mut submitted = retried(&samples.split_off(10));
-        submitted.passed |= roll() < gain;
+        submitted.score = submitted.score.max((roll() < gain).into());
         method.push(vec![submitted]);
         baseline.push(samples);
     }

@@ -4,6 +4,7 @@ use std::io::{self, Write};
 
 use roundhouse_judge::LoadedEvaluation;
 use roundhouse_proto::amounts::counted;
+use roundhouse_proto::problem::problem_name;
 use roundhouse_proto::shell::{own_arguments, shell_word};
 use roundhouse_proto::task::{PROGRAM_LINE, code_of};
 use roundhouse_proto::{CaseResult, TaskType, Verdict};
@@ -12,6 +13,7 @@ use roundhouse_results::files::evaluation::TestOutcome;
 use roundhouse_text::line::one_line;
 use roundhouse_text::quote::plain;
 
+use super::packages::JudgedSubmission;
 use super::{JudgedProgram, REASON_CHARS_MAX, SolutionKind};
 use crate::commands::show::{failure, numbered, section};
 
@@ -111,7 +113,12 @@ pub(super) fn print<'a>(
         writeln!(
             out,
             "{}: {}{test}{cause}",
-            title(&judged.problem, judged.kind, judged.index),
+            title(
+                &judged.problem,
+                judged.kind,
+                judged.index,
+                judged.submission.as_ref()
+            ),
             judged.verdict
         )?;
         if !others.is_empty() {
@@ -126,8 +133,16 @@ pub(super) fn print<'a>(
 }
 
 /// Names one program of a problem.
-pub(super) fn title(problem: &str, kind: SolutionKind, index: u32) -> String {
+pub(super) fn title(
+    problem: &str,
+    kind: SolutionKind,
+    index: u32,
+    submission: Option<&JudgedSubmission>,
+) -> String {
     let problem = plain(problem, ID_CHARS_MAX);
+    if let Some(submission) = submission {
+        return format!("{problem}: {}", submission.title());
+    }
     match kind {
         SolutionKind::Empty => format!("{problem}: a program that does nothing"),
         kind => format!("{problem}: program {index} ({kind})"),
@@ -137,6 +152,10 @@ pub(super) fn title(problem: &str, kind: SolutionKind, index: u32) -> String {
 /// Returns the user's command with the flag that shows the programs of one problem.
 pub(super) fn command_that_shows(judged: &JudgedProgram) -> String {
     let is_plain = shell_word(&judged.problem) == judged.problem && !judged.problem.starts_with('-');
-    let problem = if is_plain { &judged.problem } else { &judged.name };
+    let problem = if is_plain {
+        &judged.problem
+    } else {
+        &problem_name(judged.position)
+    };
     format!("coordinator {} --show {problem}", own_arguments())
 }

@@ -118,7 +118,8 @@ mod tests {
             first_failing_case: case.as_ref().map(|case| case.case),
             failing: case,
             cause: String::new(),
-            name: String::new(),
+            submission: None,
+            position: 1,
             details: String::new(),
         }
     }

@@ -219,7 +219,13 @@ impl RowChecker<'_> {
         program: &Program,
         row: &mut CheckedRow,
     ) -> anyhow::Result<JudgedProgram> {
-        let judged = judge(self.rule, self.pool, prepared, (SolutionKind::Correct, program)).await?;
+        let judged = judge(
+            self.rule,
+            self.pool,
+            prepared,
+            (SolutionKind::Correct, program, None),
+        )
+        .await?;
         if let Some(case) = judged
             .failing
             .as_ref()

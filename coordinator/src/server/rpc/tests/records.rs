@@ -318,6 +318,7 @@ fn report(verdicts: &[Verdict]) -> EvaluationReport {
         cases: (0..).zip(verdicts).map(case).collect(),
         missing_layers: Vec::new(),
         unsupported: Vec::new(),
+        points: None,
         isolation: Isolation::Full,
         interpreter: "CPython 3.11.7".to_owned(),
         busy_ms: 1,

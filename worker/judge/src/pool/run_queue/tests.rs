@@ -4,12 +4,12 @@
 
 mod large_host;
 
-use roundhouse_proto::{Digest, StartMode, Verdict};
+use roundhouse_proto::{CaseResult, Digest, StartMode, Verdict};
 
 use super::*;
+use crate::plan::PlanRules;
 use crate::plan::audit::AuditSample;
 use crate::plan::step::{CaseRunOutcome, CompletedRun, FailureCause};
-use crate::plan::{PlanRules, not_run};
 
 fn test_plan(cases: u32) -> TestPlan {
     TestPlan::new(rules(), cases, StartMode::Fresh)
@@ -29,7 +29,7 @@ fn rules() -> PlanRules {
 }
 
 fn accepted(turn: ScheduledRun) -> Option<StepResult> {
-    let mut result = not_run(turn.step.case, Verdict::Accepted);
+    let mut result = CaseResult::not_run(turn.step.case, Verdict::Accepted);
     result.not_run = false;
     Some(
         CaseRunOutcome::Ran(Box::new(CompletedRun {

@@ -75,7 +75,7 @@ fn status(interpreter: &Interpreter, checker: &str) -> (Option<i32>, String) {
     for (name, text) in texts.into_iter().chain([(MAIN_FILE, checker.to_owned())]) {
         std::fs::write(directory.path().join(name), text).unwrap();
     }
-    let argv = argv(interpreter);
+    let argv = argv(interpreter, &FILES);
     let output = Command::new(&argv[0])
         .args(&argv[1..])
         .current_dir(directory.path())

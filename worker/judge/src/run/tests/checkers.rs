@@ -20,6 +20,7 @@ fn judge_checked(
     let judge = JudgeTask {
         work: &work,
         run_variables: &[],
+        package: None,
         files: None,
         core: None,
         program: text(PROGRAM),

@@ -166,6 +166,7 @@ pub(crate) fn report(wrong: &[Option<&str>]) -> EvaluationReport {
         cases: (0..).zip(wrong).map(result).collect(),
         missing_layers: Vec::new(),
         unsupported: Vec::new(),
+        points: None,
         isolation: Isolation::Full,
         interpreter: "CPython 3.11.7".to_owned(),
         busy_ms: 1,

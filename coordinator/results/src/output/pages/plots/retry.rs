@@ -35,25 +35,38 @@ pub(crate) fn of_pairs(texts: &Texts, pairs: &[RunPair]) -> Option<Plot> {
     plot(
         texts,
         &widest.curve,
-        (!widest.only_public_tests).then_some(&widest.ceiling[..]),
+        (!widest.only_public_tests).then_some((&widest.ceiling[..], ceiling_name(texts, widest.by_points))),
         &methods,
     )
 }
 
 pub(crate) fn of_run(texts: &Texts, run: &SummaryDocument) -> Option<Plot> {
+    let ceiling = if run.points.is_some() {
+        &run.best_of_k
+    } else {
+        &run.pass_at_k
+    };
     plot(
         texts,
         run.retry.as_ref()?,
-        (!run.has_only_public_tests()).then_some(&run.pass_at_k[..]),
+        (!run.has_only_public_tests()).then_some((&ceiling[..], ceiling_name(texts, run.points.is_some()))),
         &[],
     )
+}
+
+fn ceiling_name(texts: &Texts, by_points: bool) -> &str {
+    if by_points {
+        texts.retry.best_of
+    } else {
+        texts.retry.ceiling
+    }
 }
 
 /// Without a `ceiling`, the curve itself is pass@k.
 fn plot(
     texts: &Texts,
     curve: &[RetryPoint],
-    ceiling: Option<&[PassAt]>,
+    ceiling: Option<(&[PassAt], &str)>,
     methods: &[(String, RetryPoint)],
 ) -> Option<Plot> {
     let unit = common_unit(&Vec::from_iter(
@@ -71,8 +84,8 @@ fn plot(
         fill(ceiling.map_or("pass@k", |_| texts.retry.curve), &[&curve.len()]),
         curve,
     )];
-    if let Some(ceiling) = ceiling {
-        all.push(series(texts.retry.ceiling.to_owned(), curve));
+    if let Some((ceiling, name)) = ceiling {
+        all.push(series(name.to_owned(), curve));
         for ((_, bound), pass) in all[1].points.iter_mut().zip(ceiling) {
             [bound.rate, bound.low, bound.high] = [pass.rate; 3];
         }

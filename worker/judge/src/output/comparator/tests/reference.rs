@@ -76,6 +76,7 @@ pub(super) fn agree(comparator: Comparator, expected: &[u8], actual: &[u8]) -> b
             })
         }
         Comparator::Checker { .. }
+        | Comparator::Package { .. }
         | Comparator::Testlib { .. }
         | Comparator::Interactor { .. }
         | Comparator::TestlibInteractor { .. }

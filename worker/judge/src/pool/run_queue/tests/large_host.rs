@@ -44,7 +44,7 @@ impl Program {
         };
         let verdict = timeout.map_or(Verdict::Accepted, |_| Verdict::TimeLimit);
         let ran = CompletedRun::new(
-            not_run(step.case, verdict),
+            CaseResult::not_run(step.case, verdict),
             None,
             timeout.unwrap_or(FailureCause::Program),
         );

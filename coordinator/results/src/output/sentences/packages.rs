@@ -1,0 +1,81 @@
+//! The messages about contest packages and points. Each line gives one message in Chinese and English.
+
+use roundhouse_proto::run::benchmark::{PackageFormat, PackageNotes, PackagePoints};
+use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
+
+use super::fill;
+use crate::model::scores::MeanPoints;
+
+words! {
+    /// The messages about contest packages and points, for one language. `{}` is a placeholder for a value.
+    PackageTexts {
+        points "  - 平均得分: 满分的 {}% (95% 置信区间 {}%–{}%)" "  - Points: {}% of the maximum on average (95% confidence interval {}%–{}%)",
+        points_difference "平均得分占满分的比例: A {}%, B {}%; B − A: {} ({} … {})" "Points as a share of the maximum: A {}%, B {}%; B − A: {} ({} … {})",
+        unused_scores "检查器给 {} 个样本打了部分分，但它们被计为答案错误。要使用这些分数，请参阅 docs/guides/contests.md#points；Frontier-CS 请用 `--benchmark frontier-cs`" "A checker gave scores to {} sample{s}, and they count as wrong answers. To use them, see docs/guides/contests.md#points, or for Frontier-CS add `--benchmark frontier-cs`",
+        default_limit "{} 题没有自己的时间限制，使用了默认值，因此得分可能偏高。`coordinator dataset verify` 可以根据题目包里的提交推算时间限制" "The default time limit was used for {} problem{s} without one, so the score may be too high. `coordinator dataset verify` derives limits from a package's submissions",
+        rules "题目包按这些格式的规则评测: {}。" "The packages are judged by the rules of: {}.",
+        all_tests "程序必须通过全部测试，没有部分分。" "A program has to pass all tests, and gets no points.",
+        lightcp_passes "LightCPVerifier 只判通过或不通过，没有部分分。" "LightCPVerifier only passes or fails a program, and gives no points.",
+        lightcp_mean "与 Frontier-CS 一样，一题的得分是其各测试得分的平均值。" "As in Frontier-CS, a problem's points are the mean of its tests' scores.",
+        left_out "未计入 {} 道不支持的题: {}" "This run leaves out {} unsupported problem{s}: {}",
+        pictures "{} 题的题面含有图片，模型看不到这些图片。" "A model does not get the pictures in {} statement{s}.",
+    }
+}
+
+impl PackageTexts {
+    /// Returns the lines that belong directly below Pass@1.
+    pub fn beside_score(
+        &self,
+        points: Option<MeanPoints>,
+        without_time_limit: usize,
+        unused_scores: usize,
+    ) -> Vec<String> {
+        let points = points.map(|it| {
+            let [low, high] = [it.low, it.high].map(|bound| format!("{bound:.1}"));
+            fill(self.points, &[&format!("{:.2}", it.rate), &low, &high])
+        });
+        let warnings = self.warnings(without_time_limit, unused_scores).into_iter();
+        points
+            .into_iter()
+            .chain(warnings.map(|line| format!("  ⚠️ {line}")))
+            .collect()
+    }
+
+    /// Returns the reasons to doubt a score.
+    pub(crate) fn warnings(&self, without_time_limit: usize, unused_scores: usize) -> Vec<String> {
+        let all = [
+            (self.default_limit, without_time_limit),
+            (self.unused_scores, unused_scores),
+        ];
+        all.iter()
+            .filter(|(_, n)| *n > 0)
+            .map(|(text, n)| fill(text, &[n]))
+            .collect()
+    }
+
+    /// Says by which rules the packages are judged, and what the run lacks.
+    pub(super) fn notes(&self, notes: &PackageNotes) -> Vec<String> {
+        let formats = Vec::from_iter(notes.formats.iter().map(ToString::to_string)).join(", ");
+        let points = match (
+            notes.points,
+            notes.formats.contains(&PackageFormat::LightCpVerifier),
+        ) {
+            (PackagePoints::None, _) => self.all_tests,
+            (PackagePoints::Format, true) => self.lightcp_passes,
+            (PackagePoints::Mean, true) => self.lightcp_mean,
+            (PackagePoints::Format | PackagePoints::Mean, false) => "",
+        };
+        let rules = format!("{} {points}", fill(self.rules, &[&formats]));
+        let ids = one_line(&notes.left_out.join(", "), MESSAGE_CHARS_MAX);
+        let lines = [
+            (!formats.is_empty()).then(|| rules.trim_end().to_owned()),
+            (!ids.is_empty()).then(|| fill(self.left_out, &[&notes.left_out.len(), &ids])),
+            (notes.with_pictures > 0).then(|| fill(self.pictures, &[&notes.with_pictures])),
+            notes
+                .warning
+                .as_ref()
+                .map(|text| one_line(text, MESSAGE_CHARS_MAX)),
+        ];
+        lines.into_iter().flatten().collect()
+    }
+}

@@ -1,0 +1,196 @@
+//! Contest packages: problems that come as a directory or a zip each.
+//!
+//! `search` finds the packages, and the rows that give them statements. `files` opens one, the reader of its format makes
+//! a `description`, and `cases` reads its tests. A package is read once for the list of problems and again when it is
+//! selected, so only one problem's tests are in memory. Nothing in a package is ever run here.
+
+mod cases;
+mod description;
+mod dmoj;
+mod files;
+mod kattis;
+mod lightcp;
+pub(crate) mod search;
+pub mod submissions;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use roundhouse_proto::package::PackageRules;
+use roundhouse_proto::run::benchmark::{PackageFormat, PackagePoints};
+use roundhouse_proto::{Digest, Problem, Program, TaskType, TestSet};
+use serde::Deserialize;
+
+use self::cases::{PackageTests, TestContents};
+use self::description::{Description, Surroundings};
+use self::files::PackageFiles;
+use self::submissions::{LimitDerivation, Submission, SubmissionLabel};
+use crate::{DatasetError, ProblemHead, RowPurpose, UnpackedProblem};
+
+/// Why a package cannot be judged, as a clause such as "it uses a custom grader". It may quote the package.
+type Refusal = String;
+
+/// The `[packages]` table of a benchmark whose problems are contest packages.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct PackageKeys {
+    /// The subdirectories that hold the packages, if the directory that the user names has them.
+    directories: Vec<String>,
+    /// The file of rows in that directory.
+    rows: Option<String>,
+    /// Whether the rows say which problems there are.
+    needs_rows: bool,
+    /// Its subdirectories that may hold `testlib.h`.
+    testlib: Vec<String>,
+    /// Which points a problem has.
+    pub points: PackagePoints,
+    /// How to get the packages, if they cannot be downloaded by name.
+    pub source: Option<String>,
+    /// A caveat for everyone who reads a score.
+    pub warning: Option<String>,
+}
+
+/// What a problem has from its package, beyond its statement, tests and programs.
+#[derive(Clone, Debug, PartialEq)]
+pub struct PackageDetails {
+    /// The package's format.
+    pub format: PackageFormat,
+    /// How programs are judged. A C++ validator may still lack `testlib.h`.
+    pub rules: PackageRules,
+    /// The submissions, by the index of their [`Program`].
+    pub submissions: Vec<Submission>,
+    /// The number of submissions that consist of several files, or are in an unknown language.
+    pub unread_submissions_n: usize,
+    /// How the time limit would follow from the submissions.
+    pub derivation: Option<LimitDerivation>,
+    /// The file that takes a derived time limit.
+    pub limits_file: PathBuf,
+    /// Whether the statement refers to pictures, which a model does not get.
+    pub has_pictures: bool,
+}
+
+/// Where a package is, and what it gets from its surroundings.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct PackageSource {
+    path: PathBuf,
+    /// The canonical form of the path that the user named.
+    boundary: PathBuf,
+    points: PackagePoints,
+    testlib: Option<Arc<[u8]>>,
+    /// The statement from a row, which replaces the package's own.
+    statement: Option<String>,
+    /// The limit from [`submissions::TIME_LIMITS_FILE`].
+    time_limit_ms: Option<u64>,
+    /// What [`ReadPackage::digest`] was when the package was listed.
+    digest: Option<Digest>,
+}
+
+struct ReadPackage {
+    files: PackageFiles,
+    description: Description,
+    tests: PackageTests,
+}
+
+impl PackageSource {
+    /// Reads the problem of a package that has been listed.
+    pub(crate) fn unpack(&self, head: &ProblemHead) -> Result<UnpackedProblem, DatasetError> {
+        let refuse = |why| DatasetError::Package {
+            id: head.source_id.clone(),
+            why,
+        };
+        if let Some(why) = &head.refusal {
+            return Err(refuse(why.to_string()));
+        }
+        let read = self.read(TestContents::Kept).map_err(refuse)?;
+        let ReadPackage {
+            files,
+            description,
+            tests,
+        } = read
+            .filter(|it| Some(it.digest()) == self.digest)
+            .ok_or_else(|| DatasetError::Changed {
+                path: self.path.clone(),
+            })?;
+        let (all, unread_submissions_n) = submissions::read(&files);
+        let programs = |are_correct: bool| -> Vec<Program> {
+            let wanted = all
+                .iter()
+                .filter(|(it, _)| (it.label == SubmissionLabel::Accepted) == are_correct);
+            wanted.map(|(_, program)| program.clone()).collect()
+        };
+        let statement = description.statement.unwrap_or_default();
+        let pictures = ["\\includegraphics", "\\illustration", "![", "<img"];
+        let package = PackageDetails {
+            format: description.format,
+            rules: tests.rules,
+            submissions: all.iter().map(|(submission, _)| submission.clone()).collect(),
+            unread_submissions_n,
+            derivation: description.derivation,
+            limits_file: self.limits_file(),
+            has_pictures: pictures.iter().any(|mark| statement.contains(mark)),
+        };
+        Ok(UnpackedProblem {
+            problem: Problem {
+                position: head.position,
+                source_id: head.source_id.clone(),
+                statement,
+                tests: TestSet { cases: tests.cases },
+                time_limit_ms: description.time_limit_ms.or(self.time_limit_ms),
+                memory_limit_bytes: description.memory_limit_bytes,
+                solutions: programs(true),
+                incorrect_solutions: programs(false),
+                task: TaskType::Stdio,
+            },
+            package: Some(Box::new(package)),
+            checker: None,
+            language: None,
+            ignored: Vec::new(),
+            excerpts: Vec::new(),
+            skip_mark: None,
+            purpose: RowPurpose::Score,
+            is_forgeable: false,
+            base_fields: crate::value::JsonObject::default(),
+        })
+    }
+
+    /// Returns `None` if the path holds no package.
+    fn read(&self, contents: TestContents) -> Result<Option<ReadPackage>, Refusal> {
+        let mut files = PackageFiles::open(&self.path, &self.boundary)?;
+        let around = Surroundings {
+            points: self.points,
+            testlib: self.testlib.as_deref(),
+        };
+        let Some(mut description) = Description::of(&mut files, around)? else {
+            return Ok(None);
+        };
+        let statement = self.statement.clone().or(description.statement);
+        description.statement = statement.filter(|text| !text.trim().is_empty());
+        let tests = cases::read(&files, &description, contents)?;
+        Ok(Some(ReadPackage {
+            files,
+            description,
+            tests,
+        }))
+    }
+
+    fn limits_file(&self) -> PathBuf {
+        self.path.with_file_name(submissions::TIME_LIMITS_FILE)
+    }
+}
+
+impl ReadPackage {
+    /// Hashes all that a verdict or a prompt depends on. It is the same for a directory and for its zip.
+    fn digest(&self) -> Digest {
+        let Description {
+            statement,
+            time_limit_ms,
+            memory_limit_bytes,
+            ..
+        } = &self.description;
+        let all = serde_json::json!([self.tests.digest, statement, time_limit_ms, memory_limit_bytes]);
+        Digest::of(all.to_string().as_bytes())
+    }
+}
+
+#[cfg(test)]
+mod tests;

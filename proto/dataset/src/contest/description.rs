@@ -1,0 +1,223 @@
+//! What a package says about its problem, in the one form that every format's reader produces.
+
+use std::io;
+use std::path::Path;
+
+use roundhouse_proto::Tier;
+use roundhouse_proto::checker::{self, CPP_EXTENSIONS, TESTLIB};
+use roundhouse_proto::package::scoring::Scoring;
+use roundhouse_proto::package::{PackageTest, Validator, ValidatorConvention, ValidatorProgram};
+use roundhouse_proto::run::benchmark::{PackageFormat, PackagePoints};
+use roundhouse_text::quote::quoted;
+use serde_json::Value;
+
+use super::files::{PackageFiles, TIME_LIMIT_FILE};
+use super::submissions::LimitDerivation;
+use super::{Refusal, dmoj, kattis, lightcp};
+
+/// The maximum number of tests in a package, counting a shared one for each group that has it or requires it.
+pub(super) const TESTS_MAX: usize = 20_000;
+
+/// A package whose tests have not been read yet.
+pub(super) struct Description {
+    pub(super) format: PackageFormat,
+    /// `None` if there is none, or only a PDF.
+    pub(super) statement: Option<String>,
+    pub(super) time_limit_ms: Option<u64>,
+    pub(super) memory_limit_bytes: Option<u64>,
+    pub(super) output_bytes: u64,
+    /// How a missing time limit follows from the package's submissions.
+    pub(super) derivation: Option<LimitDerivation>,
+    pub(super) validator: Validator,
+    /// The public tests come first. A test occurs once for each group that has it.
+    pub(super) tests: Vec<TestFiles>,
+    /// Its indices refer to `tests`.
+    pub(super) scoring: Option<Scoring>,
+}
+
+/// A test, with the paths of its files. A test without a path has an empty file.
+pub(super) struct TestFiles {
+    pub(super) test: PackageTest,
+    pub(super) input: Option<String>,
+    pub(super) answer: Option<String>,
+    /// Whether every line of both files is made to end with a line feed, as DMOJ does.
+    pub(super) mends_lines: bool,
+}
+
+/// What a package gets from its benchmark and its surroundings.
+#[derive(Clone, Copy)]
+pub(super) struct Surroundings<'a> {
+    pub(super) points: PackagePoints,
+    /// The header for checkers that do not bring their own.
+    pub(super) testlib: Option<&'a [u8]>,
+}
+
+impl Description {
+    /// Reads a package. Returns `None` if the files are of no known format.
+    pub(super) fn of(files: &mut PackageFiles, around: Surroundings<'_>) -> Result<Option<Self>, Refusal> {
+        let mut description = if files.has(kattis::MANIFEST) {
+            kattis::read(files, around)?
+        } else if files.has(dmoj::MANIFEST) {
+            dmoj::read(files, around)?
+        } else if files.has(lightcp::MANIFEST) && files.text(lightcp::MANIFEST)?.contains("subtasks") {
+            lightcp::read(files, around)?
+        } else {
+            return Ok(None);
+        };
+        if description.time_limit_ms.is_none() && files.has(TIME_LIMIT_FILE) {
+            description.time_limit_ms = Some(time_ms(&files.text(TIME_LIMIT_FILE)?.into(), TIME_LIMIT_FILE)?);
+        }
+        description
+            .scoring
+            .take_if(|_| around.points == PackagePoints::None);
+        Ok(Some(description))
+    }
+}
+
+impl TestFiles {
+    /// Describes a hidden test without arguments.
+    pub(super) fn hidden(name: &str, input: Option<String>, answer: Option<String>) -> Self {
+        let test = PackageTest {
+            name: name.to_owned(),
+            tier: Tier::Private,
+            arguments: Vec::new(),
+        };
+        Self {
+            test,
+            input,
+            answer,
+            mends_lines: false,
+        }
+    }
+}
+
+/// Adds a test, and returns its index.
+pub(super) fn add_test(tests: &mut Vec<TestFiles>, test: TestFiles) -> Result<usize, Refusal> {
+    if tests.len() >= TESTS_MAX {
+        return Err(too_many_tests());
+    }
+    tests.push(test);
+    Ok(tests.len() - 1)
+}
+
+pub(super) fn too_many_tests() -> Refusal {
+    format!("it has more than {TESTS_MAX} tests")
+}
+
+/// Reads the validator that consists of `paths`: one source in C++ or Python 3, and any headers.
+pub(super) fn program(
+    files: &PackageFiles,
+    paths: &[&str],
+    (convention, is_interactive): (ValidatorConvention, bool),
+    around: Surroundings<'_>,
+) -> Result<ValidatorProgram, Refusal> {
+    let is_cpp =
+        |path: &str| CPP_EXTENSIONS.contains(&extension(path)) || matches!(extension(path), "C" | "c++");
+    let sources = paths
+        .iter()
+        .filter(|path| is_cpp(path) || extension(path) == "py" && !path.ends_with("__init__.py"));
+    let &[path] = &Vec::from_iter(sources.copied())[..] else {
+        let first = paths
+            .first()
+            .map_or("it is missing".to_owned(), |path| format!("see {}", quoted(path)));
+        return Err(format!(
+            "its validator is not one source file in C++ or Python ({first})"
+        ));
+    };
+    let mut source = files.text(path)?;
+    if is_cpp(path) {
+        let read = |name: &str, file: &Path| {
+            let file = file.to_string_lossy();
+            let own = [&*file, TESTLIB]
+                .into_iter()
+                .take(1 + usize::from(name == TESTLIB))
+                .find(|it| files.has(it));
+            match own {
+                Some(own) => files
+                    .text(own)
+                    .map(|text| Some(text.into_bytes()))
+                    .map_err(io::Error::other),
+                None if name.starts_with("..") => {
+                    Err(io::Error::other(format!("{} is missing", quoted(name))))
+                }
+                None => Ok(around.testlib.filter(|_| name == TESTLIB).map(<[u8]>::to_vec)),
+            }
+        };
+        let whole = checker::inlined(source.as_bytes(), Path::new(path), &read);
+        let whole = whole.map_err(|error| format!("read {} with its includes: {error}", quoted(path)))?;
+        source = String::from_utf8_lossy(&whole).into_owned();
+    } else if is_python2(&source) {
+        return Err(format!("its validator {} is in Python 2", quoted(path)));
+    }
+    Ok(ValidatorProgram {
+        convention,
+        is_cpp: is_cpp(path),
+        is_interactive,
+        source,
+    })
+}
+
+/// Reads the statement of a format that does not define where it is.
+pub(super) fn plain_statement(files: &PackageFiles) -> Result<Option<String>, Refusal> {
+    let mut names = ["statement.md", "statement.txt", "statement.tex"].into_iter();
+    names
+        .find(|name| files.has(name))
+        .map(|name| files.text(name))
+        .transpose()
+}
+
+pub(super) fn extension(path: &str) -> &str {
+    path.rsplit_once('.').map_or("", |(_, extension)| extension)
+}
+
+pub(super) fn is_python2(source: &str) -> bool {
+    source.starts_with("#!") && source.lines().next().is_some_and(|line| line.contains("python2"))
+}
+
+/// Returns the words of a text, or the items of a list.
+pub(super) fn words(value: &Value) -> Vec<String> {
+    match value {
+        Value::Null => Vec::new(),
+        Value::Array(items) => items.iter().filter_map(text).collect(),
+        other => text(other)
+            .unwrap_or_default()
+            .split_whitespace()
+            .map(str::to_owned)
+            .collect(),
+    }
+}
+
+/// Returns a value as text, unless it is null.
+pub(super) fn text(value: &Value) -> Option<String> {
+    match value {
+        Value::Null => None,
+        Value::String(text) => Some(text.clone()),
+        other => Some(other.to_string()),
+    }
+}
+
+/// Reads the value of `key`, which must be a finite number from 0 up, if it is set.
+pub(super) fn number(value: &Value, key: &str) -> Result<Option<f64>, Refusal> {
+    let parse = |text: String| {
+        let number = text
+            .trim()
+            .parse::<f64>()
+            .ok()
+            .filter(|it| it.is_finite() && *it >= 0.0);
+        number.ok_or_else(|| format!("`{key}` is {}; expected a number from 0 up", quoted(text.trim())))
+    };
+    text(value).map(parse).transpose()
+}
+
+/// Converts a time limit in seconds.
+pub(super) fn time_ms(seconds: &Value, key: &str) -> Result<u64, Refusal> {
+    match number(seconds, key)?.map(|seconds| (seconds * 1_000.0).round()) {
+        Some(ms @ 1.0..=3_600_000.0) => Ok(ms as u64),
+        _ => Err(format!("expected a time of up to an hour in `{key}`")),
+    }
+}
+
+/// Says that the package uses a feature that is not supported.
+pub(super) fn unsupported(feature: &str) -> Refusal {
+    format!("it uses {feature}")
+}

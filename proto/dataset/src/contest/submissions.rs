@@ -1,0 +1,154 @@
+//! The labelled submissions of a package, and the time limits that follow from them.
+
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+use std::path::Path;
+
+use roundhouse_proto::{Language, Program, Verdict};
+use serde::Serialize;
+use strum::{Display, EnumString};
+
+use super::Refusal;
+use super::description::{extension, is_python2, time_ms};
+use super::files::PackageFiles;
+
+/// The file beside a package that has its time limit, if the package states none.
+pub const TIME_LIMITS_FILE: &str = "time-limits.toml";
+
+/// A submission that comes with a package.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Submission {
+    /// Its path below `submissions/`.
+    pub file: String,
+    /// What should happen to it.
+    pub label: SubmissionLabel,
+}
+
+/// The directory of a submission, which says what should happen to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Display, EnumString)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+#[expect(missing_docs, reason = "the names are those of the directories")]
+pub enum SubmissionLabel {
+    Accepted,
+    PartiallyAccepted,
+    WrongAnswer,
+    TimeLimitExceeded,
+    RunTimeError,
+    Rejected,
+    BruteForce,
+}
+
+/// How a time limit follows from the slowest submission that must not exceed it.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct LimitDerivation {
+    pub(super) multiplier: f64,
+    /// The limit is a multiple of this.
+    pub(super) step_ms: u64,
+    /// Whether wrong and crashing programs must stay within the limit too.
+    pub(super) counts_wrong_programs: bool,
+}
+
+impl SubmissionLabel {
+    /// Whether a test's verdict is the kind of failure that this label promises.
+    pub fn is_shown_by(self, verdict: Verdict) -> bool {
+        match (self, verdict) {
+            (Self::Accepted, _) | (_, Verdict::Accepted | Verdict::CompileError | Verdict::InternalError) => {
+                false
+            }
+            (Self::WrongAnswer, _) => matches!(verdict, Verdict::WrongAnswer | Verdict::OutputLimit),
+            (Self::TimeLimitExceeded, _) => verdict == Verdict::TimeLimit,
+            (Self::RunTimeError, _) => matches!(verdict, Verdict::RuntimeError | Verdict::MemoryLimit),
+            (Self::BruteForce, _) => verdict != Verdict::WrongAnswer,
+            (Self::PartiallyAccepted | Self::Rejected, _) => true,
+        }
+    }
+}
+
+impl LimitDerivation {
+    /// Whether the times of submissions with this label decide the limit.
+    pub fn counts(self, label: SubmissionLabel) -> bool {
+        use SubmissionLabel::{Accepted, RunTimeError, WrongAnswer};
+        label == Accepted || self.counts_wrong_programs && matches!(label, WrongAnswer | RunTimeError)
+    }
+
+    /// Returns the limit, given the CPU time of the slowest test of those submissions.
+    pub fn limit_ms(self, slowest_ms: u64) -> u64 {
+        let steps = (slowest_ms as f64 * self.multiplier / self.step_ms as f64).ceil();
+        (steps.max(1.0) as u64).saturating_mul(self.step_ms)
+    }
+}
+
+/// Returns the submissions that are one file in a known language, and the number of the others.
+pub(super) fn read(files: &PackageFiles) -> (Vec<(Submission, Program)>, usize) {
+    let (mut all, mut others_n) = (Vec::new(), 0);
+    for directory in files.children("submissions") {
+        let Ok(label) = directory.parse() else { continue };
+        for name in files.children(&format!("submissions/{directory}")) {
+            let file = format!("{directory}/{name}");
+            let path = format!("submissions/{file}");
+            let read = || {
+                let path = match Vec::from_iter(files.below(&path))[..] {
+                    [] => &path,
+                    [only] => only,
+                    _ => return None,
+                };
+                let language = Language::of_tag(if extension(path) == "C" {
+                    "cpp"
+                } else {
+                    extension(path)
+                })?;
+                let source = files.text(path).ok().filter(|source| !is_python2(source))?;
+                let index = u32::try_from(all.len()).ok()?;
+                Some(Program {
+                    index,
+                    language,
+                    source,
+                })
+            };
+            match read() {
+                Some(program) => all.push((Submission { file, label }, program)),
+                None => others_n += 1,
+            }
+        }
+    }
+    (all, others_n)
+}
+
+/// Reads a [`TIME_LIMITS_FILE`], which may be missing. Returns the limits by id, in milliseconds.
+///
+/// # Errors
+/// Says what is wrong with the file.
+pub fn read_time_limits(path: &Path) -> Result<BTreeMap<String, u64>, Refusal> {
+    const BYTES_MAX: usize = 1 << 20;
+    // A link might lead anywhere, and the errors below would quote its target.
+    match path.symlink_metadata() {
+        Err(_) => return Ok(BTreeMap::new()),
+        Ok(found) if !found.is_file() => return Err("expected a regular file".to_owned()),
+        Ok(_) => {}
+    }
+    let bytes = roundhouse_proto::text::read_bounded(path, BYTES_MAX).map_err(|error| error.to_string())?;
+    let text = roundhouse_proto::text::decode(&bytes).map_err(|error| error.to_string())?;
+    let seconds: BTreeMap<String, f64> = toml::from_str(&text).map_err(|error| error.message().to_owned())?;
+    let limit = |(id, seconds): (String, f64)| Ok((id.clone(), time_ms(&seconds.into(), &id)?));
+    seconds.into_iter().map(limit).collect()
+}
+
+/// Writes the content of a [`TIME_LIMITS_FILE`].
+///
+/// # Errors
+/// Fails if `out` does.
+pub fn write_time_limits(limits_ms: &BTreeMap<String, u64>, out: &mut impl Write) -> io::Result<()> {
+    writeln!(
+        out,
+        "# Time limits in seconds. `coordinator dataset verify` derives any that are missing."
+    )?;
+    for (id, limit_ms) in limits_ms {
+        // TOML has the escapes of JSON, but also needs one for DEL.
+        let key = serde_json::Value::from(id.as_str())
+            .to_string()
+            .replace('\x7f', "\\u007f");
+        writeln!(out, "{key} = {}", *limit_ms as f64 / 1_000.0)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,202 @@
+//! The rules of a contest package, in one form for all formats: how an output is judged, and how tests earn points.
+//!
+//! The rules travel as the blob of a [`Comparator::Package`]. They are untrusted, like the package that they came from.
+
+pub mod scoring;
+
+use serde::{Deserialize, Serialize};
+
+use self::scoring::Scoring;
+use crate::{Comparator, Digest, TestSet, Tier};
+
+/// The maximum size of encoded rules, in bytes.
+const RULES_BYTES_MAX: usize = 16 << 20;
+/// The highest output limit that a package may ask for, in bytes.
+pub const OUTPUT_BYTES_MAX: u64 = 256 << 20;
+
+/// How the programs for one package are judged.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PackageRules {
+    /// What decides whether an output is right.
+    pub validator: Validator,
+    /// The most that a program may print, in bytes.
+    pub output_bytes: u64,
+    /// The tests, in the order of the problem's test set.
+    pub tests: Vec<PackageTest>,
+    /// `None` if a program only passes or fails.
+    pub scoring: Option<Scoring>,
+}
+
+/// What the rules say about one test.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PackageTest {
+    /// The test's name in its package, such as `secret/group1/003`.
+    pub name: String,
+    /// Public for a sample, and otherwise private.
+    pub tier: Tier,
+    /// Further arguments for a Kattis validator.
+    pub arguments: Vec<String>,
+}
+
+/// What decides whether an output is right.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Validator {
+    /// Kattis's default validator, which takes its [`KattisFlags`] from each test's arguments.
+    Kattis,
+    /// DMOJ's `standard` checker: the same tokens on the same lines, not counting empty lines.
+    DmojStandard,
+    /// DMOJ's checkers for real numbers, with their tolerances.
+    DmojFloats(Tolerance),
+    /// The same bytes.
+    Identical,
+    /// A program of the package.
+    Program(ValidatorProgram),
+}
+
+/// How far a number may be from the expected one. It is enough to be within either bound.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Tolerance {
+    /// The greatest difference.
+    pub absolute: Option<f64>,
+    /// The greatest difference, as a share of the expected number.
+    pub relative: Option<f64>,
+}
+
+/// A package's own checker or interactor.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ValidatorProgram {
+    /// How it is called, and how it answers.
+    pub convention: ValidatorConvention,
+    /// Whether it is written in C++. Otherwise it is in Python.
+    pub is_cpp: bool,
+    /// Whether it talks to the judged program.
+    pub is_interactive: bool,
+    /// Its source, with the files that it includes.
+    pub source: String,
+}
+
+/// How a package's checker or interactor is called, and how it answers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ValidatorConvention {
+    /// It reads the output from standard input, exits with 42 or 43, and may write a score to a file.
+    Kattis,
+    /// Like `Kattis`, but every accepted output must get a score.
+    KattisWithScore,
+    /// It follows testlib, and `quitp` gives a share from 0 to 1. Every other exit but 0 is a rejection.
+    LightCpVerifier,
+    /// It follows testlib, and `quitp` gives points.
+    DmojTestlib,
+    /// It exits with 0 or 1.
+    Dmoj,
+}
+
+/// The flags of Kattis's default validator.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct KattisFlags {
+    /// Whether the case of a letter counts.
+    pub is_case_sensitive: bool,
+    /// Whether all white space has to match.
+    pub is_space_sensitive: bool,
+    /// Without any bound, numbers are compared as text.
+    pub tolerance: Tolerance,
+}
+
+impl PackageRules {
+    /// Encodes the rules, and returns them with the comparator that refers to them.
+    pub fn to_comparator(&self) -> (Comparator, Vec<u8>) {
+        let bytes = serde_json::to_vec(self).expect("the rules have only text as keys");
+        let program = self.validator.program();
+        let comparator = Comparator::Package {
+            rules: Digest::of(&bytes),
+            has_cpp: program.is_some_and(|it| it.is_cpp),
+            is_interactive: program.is_some_and(|it| it.is_interactive),
+        };
+        (comparator, bytes)
+    }
+
+    /// Decodes the blob of a comparator.
+    ///
+    /// # Errors
+    /// Says what is wrong with the blob.
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, String> {
+        if bytes.len() > RULES_BYTES_MAX {
+            return Err(format!("expected at most {RULES_BYTES_MAX} bytes"));
+        }
+        serde_json::from_slice(bytes).map_err(|error| error.to_string())
+    }
+
+    /// Keeps the tests in `tiers`. Points need all tests.
+    pub fn keep_tiers(&mut self, tiers: &[Tier]) {
+        let all_n = self.tests.len();
+        self.tests.retain(|test| tiers.contains(&test.tier));
+        self.scoring.take_if(|_| self.tests.len() < all_n);
+    }
+
+    /// Returns the rules for `tests`, which are all tests of some tiers.
+    ///
+    /// # Errors
+    /// Fails if they are other tests.
+    pub fn for_tests(mut self, tests: &TestSet) -> Result<Self, String> {
+        let mut tiers = Vec::from_iter(tests.cases.iter().map(|case| case.tier));
+        tiers.dedup();
+        self.keep_tiers(&tiers);
+        match (self.tests.len(), tests.cases.len()) {
+            (own_n, given_n) if own_n == given_n => Ok(self),
+            (own_n, given_n) => Err(format!("expected {own_n} tests, found {given_n}")),
+        }
+    }
+}
+
+impl Validator {
+    /// Returns the package's own program, if it has one.
+    pub fn program(&self) -> Option<&ValidatorProgram> {
+        match self {
+            Self::Program(program) => Some(program),
+            Self::Kattis | Self::DmojStandard | Self::DmojFloats(_) | Self::Identical => None,
+        }
+    }
+}
+
+impl Tolerance {
+    /// Whether `found` is close enough to `expected`.
+    pub fn allows(self, found: f64, expected: f64) -> bool {
+        let difference = (found - expected).abs();
+        self.absolute.is_some_and(|bound| difference <= bound)
+            || self
+                .relative
+                .is_some_and(|bound| difference <= bound * expected.abs())
+    }
+}
+
+impl KattisFlags {
+    /// Reads the arguments of the default validator.
+    ///
+    /// # Errors
+    /// Returns the first flag that is unknown or lacks its number.
+    pub fn parse(arguments: &[String]) -> Result<Self, &str> {
+        let (mut flags, mut words) = (Self::default(), arguments.iter().map(String::as_str));
+        while let Some(flag) = words.next() {
+            let mut bound = || {
+                let number = words.next().and_then(|word| word.parse::<f64>().ok());
+                number
+                    .filter(|it| it.is_finite() && *it >= 0.0)
+                    .map(Some)
+                    .ok_or(flag)
+            };
+            match flag {
+                "case_sensitive" => flags.is_case_sensitive = true,
+                "space_change_sensitive" => flags.is_space_sensitive = true,
+                "float_absolute_tolerance" => flags.tolerance.absolute = bound()?,
+                "float_relative_tolerance" => flags.tolerance.relative = bound()?,
+                "float_tolerance" => [flags.tolerance.absolute, flags.tolerance.relative] = [bound()?; 2],
+                _ => return Err(flag),
+            }
+        }
+        Ok(flags)
+    }
+}

@@ -1,0 +1,136 @@
+//! The validators that contest formats have built in. Each compares a whole output with the expected one.
+
+use roundhouse_proto::package::{KattisFlags, Tolerance, Validator};
+
+use super::comparator::is_space;
+
+/// Whether a built-in validator accepts `output`. Returns `None` for any other validator, or if `arguments` are invalid.
+pub(crate) fn accepts(
+    validator: &Validator,
+    arguments: &[String],
+    output: &[u8],
+    expected: &[u8],
+) -> Option<bool> {
+    Some(match validator {
+        Validator::Kattis => kattis(KattisFlags::parse(arguments).ok()?, output, expected),
+        Validator::DmojStandard => {
+            let [output, expected] =
+                [output, expected].map(|text| lines(text).filter(|it| tokens(it).next().is_some()));
+            agree(output, expected, |a, b| tokens(a).eq(tokens(b)))
+        }
+        Validator::DmojFloats(tolerance) => agree(lines(output), lines(expected), |a, b| {
+            agree(tokens(a), tokens(b), |a, b| {
+                is_near(*tolerance, a, b).unwrap_or(a == b)
+            })
+        }),
+        Validator::Identical => output == expected,
+        Validator::Program(_) => return None,
+    })
+}
+
+fn kattis(flags: KattisFlags, output: &[u8], expected: &[u8]) -> bool {
+    let matches = |a: &[u8], b: &[u8]| {
+        // Most tokens are equal, and need not be parsed.
+        a == b
+            || is_near(flags.tolerance, a, b).unwrap_or(!flags.is_case_sensitive && a.eq_ignore_ascii_case(b))
+    };
+    if !flags.is_space_sensitive {
+        return agree(tokens(output), tokens(expected), matches);
+    }
+    // A run of white space is no number and has no case, so it only matches an equal run.
+    let [output, expected] =
+        [output, expected].map(|text| text.chunk_by(|a, b| is_space(*a) == is_space(*b)));
+    agree(output, expected, matches)
+}
+
+/// Compares two tokens as numbers. Returns `None` if there is no tolerance, or if no finite number is expected.
+fn is_near(tolerance: Tolerance, found: &[u8], expected: &[u8]) -> Option<bool> {
+    let number = |token| {
+        str::from_utf8(token)
+            .ok()?
+            .parse::<f64>()
+            .ok()
+            .filter(|it| it.is_finite())
+    };
+    let expected = (tolerance != Tolerance::default()).then(|| number(expected))??;
+    Some(number(found).is_some_and(|found| tolerance.allows(found, expected)))
+}
+
+/// Whether two sequences have the same length, and match item by item.
+fn agree<'t>(
+    mut output: impl Iterator<Item = &'t [u8]>,
+    mut expected: impl Iterator<Item = &'t [u8]>,
+    matches: impl Fn(&'t [u8], &'t [u8]) -> bool,
+) -> bool {
+    expected.all(|wanted| output.next().is_some_and(|found| matches(found, wanted)))
+        && output.next().is_none()
+}
+
+fn tokens(text: &[u8]) -> impl Iterator<Item = &[u8]> {
+    text.split(|byte| is_space(*byte))
+        .filter(|token| !token.is_empty())
+}
+
+/// Returns the lines that are not empty.
+fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
+    text.split(|byte| matches!(byte, b'\n' | b'\r'))
+        .filter(|line| !line.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_format_has_its_own_idea_of_equal() {
+        let floats = Validator::DmojFloats(Tolerance {
+            absolute: Some(1e-3),
+            relative: None,
+        });
+        for (validator, flags, output, expected, is_right) in [
+            (&Validator::Kattis, "", "YES 1\n\n2", "yes\n1 2\n", true),
+            (&Validator::Kattis, "", "1.0", "1", false),
+            (&Validator::Kattis, "", "1 2", "1", false),
+            (&Validator::Kattis, "case_sensitive", "YES", "yes", false),
+            (
+                &Validator::Kattis,
+                "space_change_sensitive",
+                "a b",
+                "a b\n",
+                false,
+            ),
+            (
+                &Validator::Kattis,
+                "space_change_sensitive",
+                "A  b\n",
+                "a  b\n",
+                true,
+            ),
+            (
+                &Validator::Kattis,
+                "float_tolerance 1e-3",
+                "1.0009e3 X",
+                "1000 x",
+                true,
+            ),
+            (
+                &Validator::Kattis,
+                "float_absolute_tolerance 1e-3",
+                "1000.9",
+                "1000",
+                false,
+            ),
+            (&Validator::Kattis, "float_tolerance 1", "nan", "1", false),
+            (&Validator::DmojStandard, "", " 1  2\r\n \n3", "1 2\n3\n", true),
+            (&Validator::DmojStandard, "", "1\n2", "1 2", false),
+            (&Validator::DmojStandard, "", "YES", "yes", false),
+            (&floats, "", "a 0.5004\n\n", "a .5", true),
+            (&floats, "", "a\n0.5", "a .5", false),
+            (&Validator::Identical, "", "1", "1\n", false),
+        ] {
+            let arguments = Vec::from_iter(flags.split_whitespace().map(str::to_owned));
+            let found = accepts(validator, &arguments, output.as_bytes(), expected.as_bytes());
+            assert_eq!(found, Some(is_right), "{flags}: {output:?} for {expected:?}");
+        }
+    }
+}

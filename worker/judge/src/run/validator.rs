@@ -1,0 +1,135 @@
+//! The conventions of a package's own checker or interactor: its arguments, and what its exit and its files mean.
+//!
+//! A score is read only from a file that the validator has written for that purpose, and only if its exit status says
+//! that it accepted or scored the output. Its messages may quote the judged program, so they never decide anything.
+
+use roundhouse_proto::CheckerFeedback;
+use roundhouse_proto::package::{PackageRules, ValidatorConvention, ValidatorProgram};
+use roundhouse_sandbox::{ProcessTermination, RunEnd};
+
+use super::checker::{
+    CheckerDecision, FILES, TESTLIB_POINTS, answer, message, partial_score, testlib_decision, undecided,
+};
+use crate::output::verdict::OutputMatch;
+use crate::sandboxes::runner::SandboxFailure;
+
+const KATTIS_ACCEPTED: i32 = 42;
+const KATTIS_REJECTED: i32 = 43;
+/// The files in which a Kattis validator leaves its message, its points, and its share of a test's points.
+const KATTIS_FILES: [&str; 3] = ["judgemessage.txt", "score.txt", "score_multiplier.txt"];
+/// The file to which testlib writes its last message. After `quitp`, it begins with the score.
+const TESTLIB_FILES: [&str; 1] = ["result.txt"];
+
+/// One call of a package's validator.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ValidatorCall<'a> {
+    pub(super) program: &'a ValidatorProgram,
+    arguments: &'a [String],
+    /// Whether a score earns points. Otherwise testlib's scores are wrong answers.
+    has_points: bool,
+}
+
+impl<'a> ValidatorCall<'a> {
+    /// Returns the call for a test, or `None` if the package has no program of its own.
+    pub(super) fn of(rules: &'a PackageRules, case: u32) -> Option<Self> {
+        Some(Self {
+            program: rules.validator.program()?,
+            arguments: &rules.tests.get(case as usize)?.arguments,
+            has_points: rules.scoring.is_some(),
+        })
+    }
+
+    /// Whether the validator reads the output from standard input, and not from a file.
+    pub(super) fn is_kattis(self) -> bool {
+        use ValidatorConvention::{Kattis, KattisWithScore};
+        matches!(self.program.convention, Kattis | KattisWithScore)
+    }
+
+    pub(super) fn arguments(self) -> Vec<&'a str> {
+        let [input, _, expected] = FILES;
+        match self.program.convention {
+            _ if self.is_kattis() => {
+                let own = self.arguments.iter().map(String::as_str);
+                [input, expected, "./"].into_iter().chain(own).collect()
+            }
+            ValidatorConvention::Dmoj if self.program.is_interactive => vec![input, expected],
+            _ => [&FILES, self.files()].concat(),
+        }
+    }
+
+    /// Returns the files that [`Self::decision`] needs.
+    pub(super) fn files(self) -> &'static [&'static str] {
+        match self.program.convention {
+            _ if self.is_kattis() => &KATTIS_FILES,
+            ValidatorConvention::LightCpVerifier | ValidatorConvention::DmojTestlib if self.has_points => {
+                &TESTLIB_FILES
+            }
+            _ => &[],
+        }
+    }
+
+    /// Returns the exit statuses with which the validator accepts or scores an output.
+    pub(super) fn accepting_statuses(self) -> &'static [i32] {
+        match self.files() {
+            _ if self.is_kattis() => &[KATTIS_ACCEPTED],
+            [] => &[0],
+            _ => &[0, TESTLIB_POINTS],
+        }
+    }
+
+    /// Interprets the validator's end. `files` has the contents of [`Self::files`].
+    pub(super) fn decision(
+        self,
+        end: &RunEnd,
+        files: &[Option<Vec<u8>>],
+    ) -> Result<CheckerDecision, SandboxFailure> {
+        let file = |n: usize| files.get(n).and_then(Option::as_deref);
+        let text = message(file(0).filter(|it| !it.is_empty()).unwrap_or(&end.stderr_tail));
+        let status = match (end.crossed, end.ended) {
+            (None, ProcessTermination::Exit(status)) => Some(status),
+            _ => None,
+        };
+        let failure = |what: &str| undecided(what, &text);
+        let convention = self.program.convention;
+        if status.is_some_and(|status| self.accepting_statuses().contains(&status)) {
+            let (score, is_share) = match status {
+                Some(TESTLIB_POINTS) => (
+                    file(0).or(Some(b"")),
+                    convention == ValidatorConvention::LightCpVerifier,
+                ),
+                _ => (file(1).or(file(2)), file(1).is_none()),
+            };
+            let feedback = match score.filter(|_| self.has_points) {
+                Some(score) => {
+                    let score = first_number(score)
+                        .ok_or_else(|| failure("gave a score that is not a number from 0 up"))?;
+                    Some(CheckerFeedback::scored(text, score, is_share))
+                }
+                None if self.has_points && convention == ValidatorConvention::KattisWithScore => {
+                    return Err(failure("accepted the output, but wrote no `score.txt`"));
+                }
+                None => None,
+            };
+            return Ok((OutputMatch::Agrees, feedback));
+        }
+        let output = match (convention, status) {
+            (_, Some(KATTIS_REJECTED)) if self.is_kattis() => OutputMatch::Differs,
+            (_, Some(status)) if self.is_kattis() => {
+                return Err(failure(&format!(
+                    "ended with status {status}, expected 42 for right or 43 for wrong"
+                )));
+            }
+            (ValidatorConvention::LightCpVerifier, _) if end.crossed.is_none() => OutputMatch::Differs,
+            (ValidatorConvention::DmojTestlib, _) => testlib_decision(end)?,
+            _ => answer(end)?,
+        };
+        let score = partial_score(end).filter(|_| !self.is_kattis() && !self.has_points);
+        Ok((output, CheckerFeedback::new(text, score)))
+    }
+}
+
+fn first_number(text: &[u8]) -> Option<f64> {
+    let word = text.trim_ascii_start().split(u8::is_ascii_whitespace).next()?;
+    let number: f64 = str::from_utf8(word).ok()?.parse().ok()?;
+    (number.is_finite() && number >= 0.0).then_some(number.abs())
+}
