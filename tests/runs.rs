@@ -6,6 +6,7 @@ mod answers;
 mod apis;
 mod by_name;
 mod checkers;
+mod contests;
 mod entries;
 mod environments;
 mod evaluating;

@@ -1,6 +1,7 @@
 //! Shared support for end-to-end tests. Builds the executables once, and gives each test its own working directory.
 
 pub mod browser;
+pub mod contest;
 pub mod fleet;
 pub mod fuzz;
 pub mod host;

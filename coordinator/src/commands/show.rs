@@ -171,11 +171,23 @@ impl ProblemDetails {
             return page;
         };
         let (verdict, mut tests) = (&evaluation.verdict, evaluation.tests.iter());
-        let score = format!("{} of {} tests passed", evaluation.passed, evaluation.total);
+        let score = match evaluation.points.zip(evaluation.points_max) {
+            Some((points, max)) => format!("{points} of {max} points"),
+            None => format!("{} of {} tests passed", evaluation.passed, evaluation.total),
+        };
         match tests.find(|test| Some(test.test) == evaluation.first_failed) {
             None => part(&format!("{verdict}: {score}"), Vec::new()),
             Some(test) => {
-                let title = format!("{verdict} in test {} ({}); {score}", test.test, test.tier);
+                let name = if test.name.is_empty() {
+                    &test.tier
+                } else {
+                    &test.name
+                };
+                let title = format!(
+                    "{verdict} in test {} ({}); {score}",
+                    test.test,
+                    one_line(name, LINE_CHARS_MAX)
+                );
                 let mut lines = failure(test, self.input.as_deref(), LINES_MAX);
                 lines.extend(
                     self.command

@@ -78,7 +78,12 @@ impl ComparatorRules {
             }
         };
         let files = directory.map(|directory| directory::checkers(directory, &loaded.problems));
-        let named = loaded.paths.iter().map(PathBuf::as_path);
+        // The reader of packages has searched these already, without following a link out of them.
+        let named = loaded
+            .paths
+            .iter()
+            .filter(|_| loaded.info.layout.packages.is_none());
+        let named = named.map(PathBuf::as_path);
         let beside = loaded.files().filter_map(Path::parent);
         let directories = directory.into_iter().chain(beside).chain(named);
         let mut directories = Vec::from_iter(directories.map(Path::to_owned));

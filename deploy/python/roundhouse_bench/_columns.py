@@ -14,6 +14,8 @@ from typing import Any, NamedTuple
 from ._judge import log_once
 from ._rows import to_plain
 
+# The column with the id of a contest package, which the service reads itself.
+PACKAGE = "contest_package"
 # The columns that take precedence. Beside a column on the right, they are only a part of a benchmark's row.
 _USUAL_TESTS: dict[str, set[str]] = {
     "verification_info": set(),
@@ -51,6 +53,9 @@ class ChosenTests(NamedTuple):
 
 def choose_tests(cells: Mapping[str, Any], column: str | None) -> ChosenTests:
     """Takes `column`, or else the only usual column. Otherwise the judge looks for tests in the whole row."""
+    if column in (None, PACKAGE) and _has_value(cells.get(PACKAGE)):
+        reference = {PACKAGE: cells[PACKAGE]}
+        return ChosenTests(reference, reference)
     # A column such as `test` may also hold a flag or a count.
     row = {name: it for name, it in cells.items() if not (name in _RARE_TESTS and _is_flag(it))}
     names = {key: row[key] for key in _FUNCTION_NAMES if isinstance(row.get(key), str) and row[key]}

@@ -55,6 +55,8 @@ class JudgeResult:
     program: str | None = field(repr=False)
     patched: list[str] = field(repr=False)
     warnings: list[str] = field(repr=False)
+    points: float | None = None
+    points_max: float | None = None
 
     @property
     def uncopied(self) -> str | None:
@@ -65,7 +67,7 @@ class JudgeResult:
         return self.passed
 
 
-_result_fields = itemgetter(*(key.name for key in fields(JudgeResult)))
+_result_fields = itemgetter(*(key.name for key in fields(JudgeResult) if key.default is not None))
 
 
 class Judge:
@@ -230,7 +232,7 @@ class Judge:
     def _judge(self, row: SharedRow, answer: str, cancelled: threading.Event | None) -> JudgeResult:
         reply = self._service.request("POST", "/judge", row.request(answer), self._start_call(cancelled))
         try:
-            result = JudgeResult(*_result_fields(reply))
+            result = JudgeResult(*_result_fields(reply), reply.get("points"), reply.get("points_max"))
         except (KeyError, TypeError):
             raise InfrastructureError(f"the service's reply is not a verdict: {reply!s:.200}") from None
         for warning in result.warnings:

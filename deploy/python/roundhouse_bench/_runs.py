@@ -50,8 +50,14 @@ class Run:
         of_run: dict[str, Any] = {"run_finished": self.finished, **_subject_of(self.summary)}
         if self.summary.get("unjudged"):
             of_run.update(passed=None, accuracy=None)
+        points = ("points", "points_max") if any("points_max" in result for result in self.results) else ()
         return [
-            {**_row_of(result), **of_run, **_details_of(result, self._calls.get(result["instance_id"], []))}
+            {
+                **_row_of(result),
+                **of_run,
+                **_details_of(result, self._calls.get(result["instance_id"], [])),
+                **{key: result.get(key) for key in points},
+            }
             for result in self.results
         ]
 

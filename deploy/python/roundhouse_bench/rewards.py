@@ -13,7 +13,7 @@ from functools import cached_property
 from itertools import chain
 from typing import Any
 
-from ._columns import ChosenTests, choose_tests, context_of
+from ._columns import PACKAGE, ChosenTests, choose_tests, context_of
 from ._errors import InvalidRequestError, JudgeError
 from ._judge import Judge, JudgeResult
 from ._metrics import KEYS, metrics_of
@@ -36,7 +36,8 @@ class CodeReward:
     Args:
         judge: The judge; by default a local one, which starts with the first completion.
         column: The data set's column with the tests; by default the one with a usual name.
-        partial: Whether the reward is the share of the tests that passed. Otherwise, the first failure ends the tests.
+        partial: Whether the reward is the share of the points, or else of the tests that passed. Otherwise, the first
+            failure ends the tests.
         allow_joined: Whether to accept tests that run in the program's process, which can forge their result.
         error_reward: The reward of an answer without a verdict. By default, its error is raised.
         options: The options of `Judge.judge`, such as `time_limit="2s"`.
@@ -134,6 +135,8 @@ class CodeReward:
     def _reward(self, result: JudgeResult | JudgeError) -> float:
         if isinstance(result, JudgeResult):
             if self._allow_joined or not result.joined:
+                if self._partial and result.points_max:
+                    return (result.points or 0.0) / result.points_max
                 return result.passed_tests / result.total if self._partial else float(result.passed)
             result = InvalidRequestError(
                 "these tests are joined with the program, which can forge their result\n"
@@ -172,6 +175,8 @@ class _Batch:
         for chosen in chain(self.chosen[index : index + 1], self.chosen):
             if chosen.tests is tests:
                 return chosen.row
+        if isinstance(tests, Mapping) and tests.get(PACKAGE) is not None:
+            return {PACKAGE: tests[PACKAGE]}
         is_in_place = self.answers[index : index + 1] == [answer]
         return {**context_of(self.chosen[index].row if is_in_place else {}), "ground_truth": tests}
 

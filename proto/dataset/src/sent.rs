@@ -52,6 +52,14 @@ pub fn split(text: &str, name: &str) -> Result<(serde_json::Value, Vec<SentRow>)
 }
 
 impl SentRow {
+    /// Returns the id of the contest package that the row stands for, if it names one.
+    pub fn contest_package(&self) -> Option<String> {
+        let RowValue::Object(row) = &self.0 else {
+            return None;
+        };
+        row.get("contest_package")?.as_id()
+    }
+
     /// Reads the row. A row of a training set may have a whole row of a benchmark in place of its tests. Compressed and
     /// generated tests may expand to at most `bytes_max` bytes.
     ///

@@ -5,6 +5,7 @@
 //! [`crate::prepare`] applies them to the answer. A request is refused if a setting cannot be honored, since
 //! silently lowering or ignoring the setting would change the score.
 
+mod contest;
 mod packages;
 mod reply;
 mod request;
@@ -25,6 +26,7 @@ use roundhouse_proto::run::benchmark::ScoreTiers;
 use roundhouse_proto::run::judging::limits_of;
 use roundhouse_proto::{Comparator, Digest, EvaluationSettings, FinishReason, Limits, ProblemSpec};
 
+use self::contest::ContestPackages;
 use self::packages::PackageCache;
 use self::request::{ANSWER_FIELDS, JudgeRequest, ROW_FIELDS, ROW_ID, check_fields, row_id, take_answer};
 use super::field::RequestField;
@@ -42,12 +44,15 @@ const KEPT_ROWS_MAX: usize = 256;
 /// The warning for an interactive problem without an interactor. If a program fails on such a problem, a benchmark run
 /// reports the problem as not judgeable.
 const NO_INTERACTOR: &str = "the problem is interactive and has no interactor, so a right program may fail";
+const NO_TIME_LIMIT: &str =
+    "the package states no time limit, so it gets the default; `coordinator dataset verify` derives one";
 
 /// Parses request bodies into answers to judge. Parsing blocks, and can take seconds for large rows.
 #[derive(Debug)]
 pub(super) struct AnswerParser {
     offer: ServiceCapabilities,
     packages: PackageCache,
+    contest: ContestPackages,
     rows: Mutex<LruCache<Digest, Arc<PreparedRow>>>,
 }
 
@@ -78,6 +83,7 @@ struct PreparedRow {
 impl AnswerParser {
     pub(super) fn new(offer: ServiceCapabilities, interpreter: Interpreter) -> Self {
         Self {
+            contest: ContestPackages::new(offer.problems.clone()),
             offer,
             packages: PackageCache::new(interpreter),
             rows: Mutex::new(LruCache::bounded(KEPT_BYTES_MAX, KEPT_ROWS_MAX)),
@@ -140,11 +146,34 @@ impl AnswerParser {
         row: SentRow,
         bytes_max: usize,
     ) -> Result<Arc<PreparedRow>, ServiceRefusal> {
-        let mut request = JudgeRequest::parse(request, &self.offer)?;
-        let (layout, unpacked) = match row.read(request.row_options(), bytes_max as u64) {
-            Err(RowError::Inflated) => return Err(ServiceRefusal::Unpacked(UNPACKED_BYTES_MAX)),
-            read => read.map_err(|error| request.refuse_row(&error.to_string()))?,
+        let Some(id) = row.contest_package() else {
+            let request = JudgeRequest::parse(request, &self.offer)?;
+            return match row.read(request.row_options(), bytes_max as u64) {
+                Err(RowError::Inflated) => Err(ServiceRefusal::Unpacked(UNPACKED_BYTES_MAX)),
+                Err(error) => Err(request.refuse_row(&error.to_string())),
+                Ok(read) => self.prepare(request, read),
+            };
         };
+        // A package is kept like a row that was sent to `/rows`, whose body is never a list.
+        let key = Digest::of(serde_json::json!([id, request.value]).to_string().as_bytes());
+        if let Some(kept) = self.rows.lock().find(key) {
+            return Ok(kept);
+        }
+        let request = JudgeRequest::parse(request, &self.offer)?;
+        let read = self.contest.unpack(&id, request.benchmark);
+        let read = read.map_err(|why| request.refuse_row(&why))?;
+        let row = self.prepare(request, read)?;
+        self.rows
+            .lock()
+            .insert(key, Arc::clone(&row), row.problem.bytes());
+        Ok(row)
+    }
+
+    fn prepare(
+        &self,
+        mut request: JudgeRequest,
+        (layout, unpacked): (Arc<RowLayout>, UnpackedProblem),
+    ) -> Result<Arc<PreparedRow>, ServiceRefusal> {
         request.adopt_language(unpacked.language, &self.offer)?;
         let refuse = |why: String| request.refuse_row(&why);
         let (problem, choices) = (&unpacked.problem, &request.choices);
@@ -168,6 +197,8 @@ impl AnswerParser {
             "which programs can use in the benchmark's own harness",
         )?;
         let interactive = prepared.spec.lacks_interactor.then(|| NO_INTERACTOR.to_owned());
+        let is_unlimited =
+            layout.has_own_limits[0] && problem.time_limit_ms.is_none() && choices.time_limit.is_none();
         let ignored = unpacked.ignored.iter();
         let ignored = ignored.map(|why| format!("the row has an unreadable field, which is ignored: {why}"));
 
@@ -175,7 +206,12 @@ impl AnswerParser {
             problem: prepared,
             is_joined: unpacked.is_joined(),
             scores: layout.rules(&choices.tiers).scores,
-            warnings: warning.into_iter().chain(interactive).chain(ignored).collect(),
+            warnings: warning
+                .into_iter()
+                .chain(interactive)
+                .chain(is_unlimited.then(|| NO_TIME_LIMIT.to_owned()))
+                .chain(ignored)
+                .collect(),
             layout,
             choices: request.choices,
             protocol: request.protocol.map(BenchmarkProtocol::earlier),

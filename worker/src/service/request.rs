@@ -50,6 +50,8 @@ pub(crate) struct ServiceCapabilities {
     pub(crate) start: StartMode,
     /// Whether `/judge` reuses the reports of identical programs.
     pub(crate) reuses_reports: bool,
+    /// Where the contest packages for `/judge` are.
+    pub(crate) problems: Vec<std::path::PathBuf>,
 }
 
 /// A SandboxFusion endpoint that runs programs.

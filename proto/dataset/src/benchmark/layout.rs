@@ -53,7 +53,7 @@ pub struct RowLayout {
     /// Set if the problems are contest packages, and the rows only hold statements.
     pub packages: Option<PackageKeys>,
     /// Whether a problem's own time limit, and its own memory limit, apply by default.
-    pub(crate) has_own_limits: [bool; 2],
+    pub has_own_limits: [bool; 2],
     /// Code that runs before every Python program that reads standard input.
     pub preamble: String,
     /// The Python version and packages that the tests need.

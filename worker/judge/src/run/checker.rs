@@ -178,9 +178,9 @@ impl<'a> Checker<'a> {
         })
     }
 
-    /// Returns the checker's limits. A Kattis validator gets what its format calls typical.
+    /// Returns the checker's limits. A package's validator gets what Kattis's format calls typical.
     fn limits(&self) -> RunLimits {
-        match self.call.is_some_and(ValidatorCall::is_kattis) {
+        match self.call.is_some() {
             true => RunLimits {
                 cpu_ms: 60_000,
                 wall_ms: Limits::wall_for_cpu_ms(60_000),

@@ -101,8 +101,8 @@ impl<'a> ValidatorCall<'a> {
             };
             let feedback = match score.filter(|_| self.has_points) {
                 Some(score) => {
-                    let score = first_number(score)
-                        .ok_or_else(|| failure("gave a score that is not a number from 0 up"))?;
+                    let score =
+                        first_number(score).ok_or_else(|| failure("gave a score that is not a number"))?;
                     Some(CheckerFeedback::scored(text, score, is_share))
                 }
                 None if self.has_points && convention == ValidatorConvention::KattisWithScore => {
@@ -128,8 +128,11 @@ impl<'a> ValidatorCall<'a> {
     }
 }
 
+/// Reads the score at the start of a text. Some checkers give a poor output a negative one, which counts as 0.
 fn first_number(text: &[u8]) -> Option<f64> {
     let word = text.trim_ascii_start().split(u8::is_ascii_whitespace).next()?;
     let number: f64 = str::from_utf8(word).ok()?.parse().ok()?;
-    (number.is_finite() && number >= 0.0).then_some(number.abs())
+    number
+        .is_finite()
+        .then_some(if number > 0.0 { number } else { 0.0 })
 }

@@ -48,6 +48,9 @@ pub(super) struct ListenArgs {
     /// Take turns on the cores with all services that keep their lock files in this directory
     #[arg(long, value_name = "DIR")]
     share_cores: Option<PathBuf>,
+    /// Contest packages, or directories of them, which a row can name with `contest_package`
+    #[arg(long, value_name = "PATH", num_args = 1..)]
+    problems: Vec<PathBuf>,
     /// Judge identical programs again instead of reusing their verdicts
     #[arg(long)]
     no_cache: bool,
@@ -86,6 +89,10 @@ pub(super) fn run(address: SocketAddr, judge: &JudgeArgs) -> anyhow::Result<Exit
             return Ok(EXIT_USAGE.into());
         }
     }
+    for path in &args.problems {
+        path.metadata()
+            .with_context(|| format!("read the packages at `{}`", path.display()))?;
+    }
     let sandboxes = sandboxes_for(args.slots.unwrap_or(NonZeroUsize::MAX));
     let Some(pool) = judge.start_pool(args.languages.as_deref().unwrap_or(Language::all()), sandboxes)?
     else {
@@ -105,6 +112,7 @@ pub(super) fn run(address: SocketAddr, judge: &JudgeArgs) -> anyhow::Result<Exit
         answer_memory_bytes_max: args.memory_limit.unwrap_or(ANSWER_MEMORY_BYTES_MAX),
         start: judge.zygote,
         reuses_reports: !args.no_cache,
+        problems: args.problems.clone(),
     };
     let limits = QueueLimits {
         requests: args.queue_limit.into(),

@@ -1,6 +1,7 @@
 //! Formats an answer's results as the `/judge` reply. This module has no side effects.
 
 use roundhouse_proto::evaluation::view::EvaluationView;
+use roundhouse_proto::package::scoring::Points;
 use roundhouse_proto::{EvaluationReport, FinishReason, Verdict};
 use serde_json::{Value, json};
 
@@ -24,7 +25,7 @@ impl PreparedAnswer {
             .scores
             .iter()
             .map(|(name, tiers)| (name.clone(), self.row.problem.spec.passes(tiers, results).into()));
-        Ok(json!({
+        let mut reply = json!({
             "passed": report.is_some_and(|report| report.verdict() == Verdict::Accepted),
             "verdict": verdict,
             "scores": serde_json::Map::from_iter(scores),
@@ -39,6 +40,11 @@ impl PreparedAnswer {
             "total": tests.cases.len(),
             "first_failed": judged.as_ref().and_then(|judged| judged.first_failed),
             "tests": judged.as_ref().map_or(&[][..], |judged| &judged.tests),
-        }))
+        });
+        if let Some(max) = self.row.problem.spec.points_max {
+            reply["points"] = report.and_then(|it| it.points).map_or(0.0, Points::earned).into();
+            reply["points_max"] = max.into();
+        }
+        Ok(reply)
     }
 }

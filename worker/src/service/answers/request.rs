@@ -40,7 +40,7 @@ pub(super) struct JudgeRequest {
     purpose: RowPurpose,
     /// The `row` field. Only its path within the request is kept, for use in error messages.
     row: RequestField,
-    benchmark: Option<&'static Benchmark>,
+    pub(super) benchmark: Option<&'static Benchmark>,
     pub(super) protocol: Option<&'static BenchmarkProtocol>,
     /// The language specified in the request.
     language: Option<Language>,

@@ -16,6 +16,7 @@ const MEMORY_BYTES: u64 = 2 << 30;
 
 fn parse(route: FusionRoute, body: &[u8]) -> Result<Vec<SubmittedProgram>, String> {
     let offer = ServiceCapabilities {
+        problems: Vec::new(),
         languages: vec![Language::Python3, Language::Cpp, Language::JavaScript],
         memory_bytes: MEMORY_BYTES,
         answer_memory_bytes_max: MEMORY_BYTES,

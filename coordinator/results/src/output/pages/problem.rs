@@ -144,6 +144,7 @@ pub(super) fn failure(lang: ReportLanguage, files: &ProblemFiles, anchor: &str) 
     let values = context! {
         is_judged => evaluation.is_some(),
         passed => evaluation.map(|evaluation| evaluation.passed),
+        points => evaluation.and_then(|it| Some([it.points?, it.points_max?].map(|n| n.to_string()))),
         total => evaluation.map(|evaluation| evaluation.total),
         failed => files.first_failed().map(test),
         input => text_of("input"),

@@ -112,6 +112,7 @@ words! {
         all_passed "全部 {} 个测试都通过了。" "The program passed every test ({} in total).",
         not_judged "没有判定结果。" "There is no verdict.",
         failed_in "测试 {} 未通过" "Test {} failed",
+        of_points "得分 {}/{}" "Points: {}/{}",
         of_tests "通过 {}/{} 个测试" "Tests passed: {}/{}",
         memory "内存" "Memory",
         exit_code "退出码" "Exit code",
