@@ -101,6 +101,7 @@ def beside_frontier(args: argparse.Namespace, directory: Path) -> int:
     flags = ["--samples", "samples.jsonl", "--partial", "--skip-unsupported", *args.flags]
     run([args.coordinator, "evaluate", "--benchmark", "frontier-cs", "--problems", args.repository, *flags], directory)
     results, differences = json.loads((directory / "baseline_results.json").read_text())["results"], 0
+    results.sort(key=lambda it: (it["position"], it["sample"]))
     for row, result in zip(rows, results, strict=True):
         # The published scores come from messages with four decimals.
         if result.get("points") is None or abs(result["points"] - float(row["score"])) > 0.01:

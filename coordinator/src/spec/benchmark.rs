@@ -545,7 +545,7 @@ mod tests {
         // These two only read the user's files.
         let downloadable = Benchmark::built_in()
             .iter()
-            .filter(|it| !matches!(&*it.name, "leetcode" | "training"));
+            .filter(|it| !matches!(&*it.name, "leetcode" | "training") && it.layouts()[0].packages.is_none());
         for benchmark in downloadable {
             let revision = benchmark
                 .download

@@ -293,6 +293,7 @@ impl RowError {
 
 pub(super) fn known_benchmarks() -> String {
     let benchmarks = crate::Benchmark::built_in().iter();
+    let benchmarks = benchmarks.filter(|benchmark| benchmark.layouts()[0].packages.is_none());
     Vec::from_iter(benchmarks.map(|benchmark| benchmark.title.as_str())).join(", ")
 }
 

@@ -297,7 +297,7 @@ pub(super) fn all_of(
 ) -> Result<Vec<RowLayout>, ManifestError> {
     let whole = Spanned::new(0..0, ());
     match (&manifest.tests, &manifest.packages) {
-        (None, None) => return Err(ManifestError::at(&whole, "missing field `tests`")),
+        (None, None) => return Err(ManifestError::at(&whole, "missing key `tests`")),
         (Some(tests), Some(_)) => {
             return Err(ManifestError::at(
                 tests,

@@ -12,13 +12,13 @@ words! {
         points "  - 平均得分: 满分的 {}% (95% 置信区间 {}%–{}%)" "  - Points: {}% of the maximum on average (95% confidence interval {}%–{}%)",
         points_difference "平均得分占满分的比例: A {}%, B {}%; B − A: {} ({} … {})" "Points as a share of the maximum: A {}%, B {}%; B − A: {} ({} … {})",
         unused_scores "检查器给 {} 个样本打了部分分，但它们被计为答案错误。要使用这些分数，请参阅 docs/guides/contests.md#points；Frontier-CS 请用 `--benchmark frontier-cs`" "A checker gave scores to {} sample{s}, and they count as wrong answers. To use them, see docs/guides/contests.md#points, or for Frontier-CS add `--benchmark frontier-cs`",
-        default_limit "{} 题没有自己的时间限制，使用了默认值，因此得分可能偏高。`coordinator dataset verify` 可以根据题目包里的提交推算时间限制" "The default time limit was used for {} problem{s} without one, so the score may be too high. `coordinator dataset verify` derives limits from a package's submissions",
+        default_limit "有 {} 题没有自己的时间限制，使用了默认值，因此得分可能偏高。`coordinator dataset verify` 可以根据题目包里的提交推算时间限制" "The default time limit was used for {} problem{s} without one, so the score may be too high. `coordinator dataset verify` derives limits from a package's submissions",
         rules "题目包按这些格式的规则评测: {}。" "The packages are judged by the rules of: {}.",
         all_tests "程序必须通过全部测试，没有部分分。" "A program has to pass all tests, and gets no points.",
         lightcp_passes "LightCPVerifier 只判通过或不通过，没有部分分。" "LightCPVerifier only passes or fails a program, and gives no points.",
         lightcp_mean "与 Frontier-CS 一样，一题的得分是其各测试得分的平均值。" "As in Frontier-CS, a problem's points are the mean of its tests' scores.",
         left_out "未计入 {} 道不支持的题: {}" "This run leaves out {} unsupported problem{s}: {}",
-        pictures "{} 题的题面含有图片，模型看不到这些图片。" "A model does not get the pictures in {} statement{s}.",
+        pictures "有 {} 题的题面含有图片，模型看不到这些图片。" "A model does not get the pictures in {} statement{s}.",
     }
 }
 
