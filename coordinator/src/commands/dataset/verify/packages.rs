@@ -8,17 +8,17 @@ use std::path::PathBuf;
 use anyhow::{Context as _, anyhow};
 use roundhouse_dataset::UnpackedProblem;
 use roundhouse_dataset::contest::submissions::{
-    LimitDerivation, Submission, SubmissionLabel, read_time_limits, write_time_limits,
+    LimitDerivation, Submission, SubmissionLabel, TIME_LIMITS_FILE, read_time_limits, write_time_limits,
 };
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::package::scoring::Points;
-use roundhouse_proto::{EvaluationReport, Verdict};
+use roundhouse_proto::{EvaluationReport, Language, Verdict};
 use roundhouse_storage::new_file::NewFile;
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 use serde::Serialize;
 
 use super::JudgedProgram;
-use crate::console::messages::note;
+use crate::console::messages::{note, warning};
 
 /// The time limit of the submissions from which a limit is derived.
 const MEASURING_LIMIT_MS: u64 = 60_000;
@@ -135,14 +135,20 @@ impl MissingLimits {
 
     /// Derives the limits from the first pass, and adds them to their files.
     pub(super) fn derive(&mut self, measured: &mut [JudgedProgram]) -> anyhow::Result<()> {
-        let mut by_file = BTreeMap::<_, BTreeMap<_, _>>::new();
+        let (mut by_file, mut raised_by_python_n) = (BTreeMap::<_, BTreeMap<_, _>>::new(), 0);
         for (id, missing) in &mut self.0 {
             let own = measured.iter_mut().filter(|judged| judged.problem == *id);
-            let own = Vec::from_iter(own.filter_map(|judged| judged.submission.as_mut()));
-            let times = own.iter().filter(|it| it.is_as_labelled).map(|it| it.slowest_ms);
-            missing.derived_ms = times.max().map(|slowest_ms| missing.rule.limit_ms(slowest_ms));
+            let own = Vec::from_iter(own.filter_map(|judged| {
+                Some((judged.submission.as_mut()?, judged.language == Language::Python3.as_str()))
+            }));
+            let [all_ms, others_ms] = [true, false].map(|counts_python| {
+                let counted = own.iter().filter(|(it, is_python)| it.is_as_labelled && (counts_python || !is_python));
+                counted.map(|(it, _)| missing.rule.limit_ms(it.slowest_ms)).max()
+            });
+            raised_by_python_n += usize::from(others_ms.is_some() && others_ms < all_ms);
+            missing.derived_ms = all_ms;
             if let Some(limit_ms) = missing.derived_ms {
-                own.into_iter().for_each(|it| it.time_limit_ms = limit_ms);
+                own.into_iter().for_each(|(it, _)| it.time_limit_ms = limit_ms);
                 by_file
                     .entry(&missing.file)
                     .or_default()
@@ -163,6 +169,13 @@ impl MissingLimits {
                 "wrote {} to `{}`, where runs find them",
                 counted(derived_n, "time limit"),
                 path.display()
+            );
+        }
+        if raised_by_python_n > 0 {
+            warning!(
+                "Python submissions raised {}; most contests run them with the faster PyPy, and have lower limits\n\
+                 hint: for a run in C++, delete `{TIME_LIMITS_FILE}` and verify again with `--languages cpp`",
+                counted(raised_by_python_n, "time limit")
             );
         }
         Ok(())
