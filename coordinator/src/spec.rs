@@ -10,6 +10,7 @@ pub mod endpoints;
 pub mod environment;
 pub mod estimate;
 pub mod experiment;
+pub mod given;
 pub mod identity;
 pub mod inputs;
 pub mod model_servers;

@@ -37,6 +37,8 @@ impl ExtractionVersion {
     /// The last version that strips the indentation of a tagged answer, and prefers a quote of the statement to an
     /// earlier program.
     pub const THIRD: Self = Self(3);
+    /// The last version that keeps the lines that an infill repeats, and lets `std` hide a function in C++.
+    pub const FOURTH: Self = Self(4);
     /// The version of new runs.
     pub const CURRENT: Self = Self(5);
 }

@@ -6,6 +6,7 @@ pub mod fetch;
 pub mod install;
 pub mod list;
 pub mod new;
+mod prompt;
 pub mod show;
 #[cfg(feature = "local")]
 pub mod verify;

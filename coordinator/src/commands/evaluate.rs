@@ -7,8 +7,8 @@ use std::process::ExitCode;
 use anyhow::Context as _;
 use clap::{Args, Parser};
 use roundhouse_dataset::LoadedDataset;
-use roundhouse_dataset::samples::SampleSet;
-use roundhouse_proto::{GenerationMethod, Language};
+use roundhouse_dataset::samples::{SampleOptions, SampleSet};
+use roundhouse_proto::{ExtractionRule, GenerationMethod, Language};
 use roundhouse_results::output::export::samples::rows_of_summary;
 use roundhouse_runtime::address::AddressList;
 use roundhouse_storage::data_dir::STATE_DIR;
@@ -22,7 +22,7 @@ use crate::spec::args::method::MethodChoice;
 use crate::spec::args::selection::SelectionArgs;
 use crate::spec::args::{OutputArgs, RunArgs, percent};
 use crate::spec::benchmark::BenchmarkChoice;
-use crate::spec::build::GivenSamples;
+use crate::spec::given::GivenSamples;
 use crate::spec::inputs::RunInputs;
 
 /// The flags that cannot apply to a coordinator's workers.
@@ -31,7 +31,7 @@ const LOCAL_FLAGS: [&str; 3] = ["allow_weak_isolation", "i_know_this_is_unsafe",
 /// Arguments of `coordinator evaluate`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
-Samples can be in the formats that benchmark harnesses write: rows with `task_id` and `completion` or `solution`, \
+Samples can be in the formats that benchmark harnesses write: rows with `task_id` and `completion`, `solution` or `response`, \
 rows with a list in `code_list`, `completions` or `output`, an object that maps ids to lists of answers, or one list \
 of programs per problem. A directory can hold files such as `HumanEval_0/0.py`, one JSON file per problem, or a run. \
 With several samples per problem, pass@k is reported too.
@@ -124,6 +124,16 @@ pub struct EvaluateArgs {
     /// `bash`, or a language that you define.
     #[arg(long, value_name = "LANGUAGE", help_heading = "Problems and samples")]
     language: Option<Language>,
+    /// Treat every answer as a whole reply, and extract its program by this rule, as a run does
+    ///
+    /// Replies in the field `response` need no flag.
+    #[arg(
+        long,
+        value_name = "usual|last-block|definitions|standalone|tagged",
+        conflicts_with = "resume",
+        help_heading = "Problems and samples"
+    )]
+    extraction: Option<ExtractionRule>,
     /// Exit with code 100 if Pass@1 is below this percentage
     #[arg(long, value_name = "PERCENT", value_parser = percent(), help_heading = "Output")]
     fail_under: Option<f64>,
@@ -168,8 +178,12 @@ fn judge_samples(args: &EvaluateArgs, path: &Path, mut run: RunArgs) -> anyhow::
     let benchmark = BenchmarkChoice::of_flag(args.benchmark.as_deref())?;
     let protocol = benchmark.as_ref().and_then(BenchmarkChoice::protocol);
     let given = |loaded: &LoadedDataset| {
-        let language = args.language.or(loaded.info.language);
-        let samples = SampleSet::read(path, loaded, language, |text| Ok(rows_of_summary(text)?))?;
+        let options = SampleOptions {
+            language: args.language.or(loaded.info.language),
+            limit: args.selection.limit,
+            are_replies: args.extraction.is_some(),
+        };
+        let samples = SampleSet::read(path, loaded, options, |text| Ok(rows_of_summary(text)?))?;
         for text in samples.warnings() {
             warning!("{text}");
         }
@@ -193,6 +207,7 @@ fn judge_samples(args: &EvaluateArgs, path: &Path, mut run: RunArgs) -> anyhow::
     run.output_dir = args.output_dir;
     run.spec.method.choice = Some(MethodChoice::BuiltIn(GenerationMethod::Direct));
     run.spec.selection = args.selection;
+    run.spec.extraction = args.extraction;
     run.spec.judging = args.judging;
     run.spec.judging.no_patch |= protocol.is_some_and(|protocol| !protocol.patch);
     if args.coordinator.is_some() || args.access.is_some() {

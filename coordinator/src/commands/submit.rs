@@ -41,7 +41,7 @@ use crate::console::{ProgressCounts, ProgressDisplay, RunConsole};
 use crate::server::rpc::RUN_DIR_PREFIX;
 use crate::spec::args::config::ConfigArgs;
 use crate::spec::args::{SpecArgs, percent};
-use crate::spec::build::GivenSamples;
+use crate::spec::given::GivenSamples;
 use crate::spec::inputs::RunInputs;
 use crate::spec::size;
 use roundhouse_dataset::{BlobSpool, LoadedDataset};

@@ -22,14 +22,15 @@ use crate::console::messages::note;
 use crate::console::{self, exit_code};
 use crate::spec::args::{ProblemNames, SpecArgs};
 use crate::spec::checker::{ComparatorRules, read_quarantine};
+use crate::spec::given::GivenSamples;
 use crate::spec::inputs::{ProblemOrigin, RunInputs};
 use crate::spec::presets;
 use crate::spec::survey::ProblemSurvey;
 use crate::spec::{estimate, packages, protocol, single_run, size};
-use roundhouse_answers::assembly::CodeAssembler;
+use roundhouse_answers::patch::PatchedProgram;
 use roundhouse_dataset::judging::{self, JudgingChoices, ProblemRule};
 use roundhouse_dataset::quarantine::QuarantineFile;
-use roundhouse_dataset::samples::{ProgramSample, SampleSet};
+use roundhouse_dataset::samples::SampleSet;
 use roundhouse_dataset::{
     BasePrompt, BlobSpool, HashedBlob, InfillFormat, LoadedDataset, ProblemHead, ProblemSelection,
     UnpackedProblem, UnsupportedRule,
@@ -45,14 +46,6 @@ use roundhouse_storage::blobs::BlobStore;
 const REFERENCE_CASES_MAX: usize = 3;
 /// The error context for a failed blob write.
 const STORE: &str = "store the problems";
-
-/// Existing programs to judge instead of a model's answers.
-pub struct GivenSamples {
-    /// The programs.
-    pub samples: SampleSet,
-    /// Whether to skip problems that have no sample, instead of reporting an error.
-    pub is_partial: bool,
-}
 
 /// Everything that defines a run whose directory has not been created yet.
 pub struct RunPlan<'a> {
@@ -204,6 +197,10 @@ impl<'a> RunPlan<'a> {
             plan.check_language(&unpacked)?;
             let rule = plan.rules.of(&unpacked)?;
             plan.survey.add(&unpacked, &rule);
+            if given.is_none() && completion.is_none() && plan.choices.external.is_none() {
+                let rules = plan.assembly(plan.language());
+                protocol::fit_prompts(&mut plan.templates, problem, rules);
+            }
             let name = names.remove(&problem.position).unwrap_or_else(|| problem.name());
             let base = completion
                 .as_ref()
@@ -353,6 +350,7 @@ impl<'a> RunPlan<'a> {
         if self.given.is_none() {
             (rules.extraction, rules.adds_missing) = (self.choices.extraction, self.choices.patch);
         }
+        rules.extraction = self.args.extraction.unwrap_or(rules.extraction);
         rules
     }
 
@@ -435,26 +433,21 @@ impl<'a> RunPlan<'a> {
         }
     }
 
-    /// Assembles a problem's existing programs in the same way as a model's answers, and writes them to blobs.
+    /// Writes a problem's existing programs to blobs.
     fn programs(
         &mut self,
         unpacked: &UnpackedProblem,
         given: &GivenSamples,
     ) -> anyhow::Result<Vec<GivenProgram>> {
-        let samples = given.samples.of(unpacked, &self.loaded.info.layout)?;
-        let rules = self.assembly(self.language());
-        let assembly = CodeAssembler::new(rules, &unpacked.problem.task, &unpacked.problem.statement);
-        let program = |mut sample: ProgramSample| {
-            if !sample.is_final && sample.added.is_empty() {
-                let assembled = assembly.of_sample(&sample.text);
-                (sample.text, sample.added) = (assembled.program, assembled.added);
-            }
+        let programs = given.programs(unpacked, &self.loaded.info.layout, self.assembly(self.language()))?;
+        let store = |PatchedProgram { program, added }| {
+            let program = self.blobs.put(program.as_bytes()).context(STORE)?;
             Ok(GivenProgram {
-                program: self.blobs.put(sample.text.as_bytes()).context(STORE)?,
-                patched: sample.added,
+                program,
+                patched: added,
             })
         };
-        samples.into_iter().map(program).collect()
+        programs.into_iter().map(store).collect()
     }
 
     /// Writes the large parts of a problem to blobs. `tests` holds those that it is judged on.

@@ -1,19 +1,20 @@
 //! Applies a benchmark's protocol to a run: supplies the templates, and lists the settings that depart from the
 //! protocol.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context as _;
+use roundhouse_answers::assembly::CodeAssembler;
 use roundhouse_core::run::{ModelAt, RunSpec};
 use roundhouse_dataset::benchmark::protocol::{BenchmarkProtocol, CODER, ConcernedRuns};
 use roundhouse_dataset::judging::JudgingChoices;
 use roundhouse_dataset::{LoadedDataset, ProblemSelection};
 use roundhouse_proto::run::benchmark::ProtocolDeparture;
-use roundhouse_proto::{GenerationMethod, Language, PromptSet};
+use roundhouse_proto::{AssemblyRules, GenerationMethod, Language, Problem, PromptSet};
 use roundhouse_results::model::provenance::ProgramOrigin;
 use roundhouse_results::model::settings::RunSettings;
 use roundhouse_text::escapes::escape;
-use roundhouse_worker::generate::prompts::PromptTemplates;
+use roundhouse_worker::generate::prompts::{self, PromptTemplates};
 
 use crate::spec::benchmark::BenchmarkChoice;
 use crate::spec::build::RunPlan;
@@ -44,6 +45,23 @@ pub fn prompts(protocol: Option<&BenchmarkProtocol>, method: GenerationMethod) -
     protocol
         .map(|protocol| protocol.prompts.clone())
         .unwrap_or_default()
+}
+
+/// Rewords the built-in templates if a problem has same-file tests, and its statement does not show which function they call.
+pub fn fit_prompts(prompts: &mut PromptSet, problem: &Problem, rules: AssemblyRules<'_>) {
+    let assembler = problem
+        .task
+        .is_joined()
+        .then(|| CodeAssembler::new(rules, &problem.task, &problem.statement));
+    // A prompt of the user or of a protocol may replace both templates that describe the task.
+    let is_described = [CODER, "team"]
+        .iter()
+        .all(|name| prompts.templates.contains_key(*name));
+    if !is_described && assembler.is_some_and(|it| it.joined.is_some_and(|task| task.function().is_none())) {
+        for (name, source) in prompts::for_unnamed_functions() {
+            prompts.templates.entry(name).or_insert(source);
+        }
+    }
 }
 
 /// Returns a fallback protocol if the problems have no protocol of their own and the default method does not suit them.
@@ -203,11 +221,18 @@ impl DepartureList {
             self.add("method", &session.method_name(), &protocol.method);
         } else {
             let usual = prompts(Some(protocol), session.method).templates;
-            let usual = roundhouse_worker::generate::prompts::hashes(&usual);
+            let (usual, reworded) = (
+                prompts::hashes(&usual),
+                prompts::hashes(&prompts::for_unnamed_functions().collect()),
+            );
+            let is_reworded = |name: &String, digest| {
+                reworded.get(name) == Some(digest)
+                    && usual.get(name) == prompts::hashes(&BTreeMap::new()).get(name)
+            };
             let replaced = spec
                 .prompts
                 .iter()
-                .filter(|(name, digest)| usual.get(*name) != Some(digest));
+                .filter(|(name, digest)| usual.get(*name) != Some(digest) && !is_reworded(name, *digest));
             let replaced = BTreeSet::from_iter(replaced.map(|(name, _)| name.as_str()));
             let keeps_wording = session.method == protocol.method && !replaced.contains(CODER);
             if protocol.has_own_wording && keeps_wording {

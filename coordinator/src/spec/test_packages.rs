@@ -50,7 +50,13 @@ pub(crate) fn check(
         let names = missing.keys().filter(|name| missing[*name] == absence);
         let names = Vec::from_iter(names.map(String::as_str));
         let (why, remedy) = match absence {
-            // No command is suggested: a package of the module's name may belong to anyone, and a benchmark is untrusted.
+            ModuleAbsence::NotInstalled if names == ["pytest"] => (
+                format!("which `{executable}` cannot import"),
+                format!(
+                    "run `{executable} -m pip install pytest`, or choose another Python with `--python PATH`"
+                ),
+            ),
+            // No other command is suggested: a package of the module's name may belong to anyone, and a benchmark is untrusted.
             ModuleAbsence::NotInstalled => (
                 format!("which `{executable}` cannot import"),
                 format!(

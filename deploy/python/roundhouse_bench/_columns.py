@@ -37,7 +37,7 @@ _FUNCTION_NAMES = ("fn_name", "func_name", "function_name", "entry_point")
 _TEXTS = (
     *_FUNCTION_NAMES,
     *("problem", "question", "problem_statement", "problem_description", "prompt"),
-    *("starter_code", "solution", "gold_standard_solution"),
+    *("starter_code", "setup_code", "solution", "gold_standard_solution"),
 )
 _OBJECT_KEYS = {"metadata": "func_name", "extra_info": "reference"}
 # A value that is longer as JSON is sent only if it may hold tests.

@@ -6,6 +6,7 @@ The judge finds the tests in a row: see docs/reference/data-files.md#training-se
 from __future__ import annotations
 
 import logging
+import re
 from collections import Counter
 from collections.abc import Mapping, Sequence, Sized
 from contextvars import ContextVar
@@ -25,6 +26,16 @@ __all__ = ["CodeReward", "code_reward", "compute_score", "compute_score_batch"]
 _TRL_ARGUMENTS = {"completion_ids", "environments", "log_extra", "log_metric", "trainer_state"}
 _VERL_ARGUMENTS = {"reward_model_tokenizer", "reward_router_address"}
 _JUDGE_SETTINGS = {"url", "slots", "python", "flags", "timeout"}
+# A mark that opens reasoning, at the end of a prompt. The judge knows what closes it.
+_OPENING_MARK = re.compile(r"(<(seed:|mm:|ernie:|longcat_|ifm\|)?think(ing|:opensource)?>|<thought>|<reasoning>|◁think▷)\s*$")
+# The error of a service about an option, and not about a row or an answer.
+_OPTION_ERROR = re.compile(r"^(answer at index \d+: )?(the body has the unknown field|field `(?!row`|answer`))")
+_JOINED = (
+    "these tests are joined with the program, which can forge their result\n"
+    "hint: remove such rows with `coordinator dataset verify --for-training`, or pass `allow_joined=True`"
+)
+# The columns that may tell a user which row is meant.
+_ID_COLUMNS = ("task_id", "question_id", "problem_id", "id", "name")
 
 _log = logging.getLogger(__name__)
 _current_batch: ContextVar[_Batch] = ContextVar("batch")
@@ -40,8 +51,13 @@ class CodeReward:
             failure ends the tests.
         allow_joined: Whether to accept tests that run in the program's process, which can forge their result.
         error_reward: The reward of an answer without a verdict. By default, its error is raised.
+        open_reasoning: Whether the prompt has opened the reasoning, so that an answer has to close it. By default,
+            that is read from a prompt that is a string.
         options: The options of `Judge.judge`, such as `time_limit="2s"`.
     """
+
+    # Older pickles lack this.
+    _open_reasoning: bool | None = None
 
     def __init__(
         self,
@@ -51,11 +67,13 @@ class CodeReward:
         partial: bool = False,
         allow_joined: bool = False,
         error_reward: float | None = None,
+        open_reasoning: bool | None = None,
         **options: Any,
     ) -> None:
         self.__name__ = "code_reward"  # TRL names its metrics after this.
         self._judge, self._column, self._options = judge, column, options
         self._partial, self._allow_joined, self._error_reward = partial, allow_joined, error_reward
+        self._open_reasoning = open_reasoning
 
     @cached_property
     def counts(self) -> Counter[str]:
@@ -71,6 +89,13 @@ class CodeReward:
             raise TypeError("the argument `completions` is missing")
         answers = [_text_of(completion) for completion in completions]
         batch = _Batch(answers, self._choose(prompts, columns, len(answers)))
+        ids = next((columns[name] for name in _ID_COLUMNS if isinstance(columns.get(name), list)), [])
+        batch.ids = {id(chosen.tests): it for chosen, it in zip(batch.chosen, ids)}
+        for prompt, completion, answer in zip(() if prompts is None else prompts, completions, answers):
+            if isinstance(prompt, str) and (mark := _OPENING_MARK.search(prompt[-100:])):
+                batch.marks[answer] = mark[0]
+            elif _has_separate_reasoning(completion):
+                batch.marks[answer] = ""
         token = _current_batch.set(batch)
         try:
             rewards = self.score(answers, [it.tests for it in batch.chosen])
@@ -104,8 +129,13 @@ class CodeReward:
                 uncopied[0],
             )
         scored = []
-        for outcome in results:
-            metrics = metrics_of(outcome)
+        for outcome, own in zip(results, tests):
+            is_refused = isinstance(outcome, JudgeResult) and outcome.joined and not self._allow_joined
+            if is_refused:
+                outcome = InvalidRequestError(_JOINED)  # noqa: PLW2901
+            if isinstance(outcome, JudgeError):
+                batch.name_row(outcome, own)
+            metrics = {**metrics_of(outcome), **({"joined": 1.0} if is_refused else {})}
             if isinstance(self.counts, Counter):  # A subclass may use this name for something else.
                 self.counts.update(["answers", *filter(metrics.get, KEYS)])
             # verl takes the key `acc` for the accuracy.
@@ -124,24 +154,32 @@ class CodeReward:
                 row = batch.row_of(index, answer, own)
             except JudgeError as error:
                 if not returns_errors:
+                    batch.name_row(error, own)
                     raise
                 # The judge refuses an empty row at once, and the errors of later answers keep their indexes.
                 errors[index], row = error, {}
-            requests.append(({name: _cell(it) for name, it in row.items()}, answer))
+            usual = "<think>\n" if self._open_reasoning else ""
+            mark = "" if self._open_reasoning is False else batch.marks.get(answer, usual)
+            requests.append(({name: _cell(it) for name, it in row.items()}, mark + answer if mark else answer))
         options = {"reward": True, "stop_on_first_failure": not self._partial, **self._options}
-        outcomes = judge.judge_many(requests, return_errors=returns_errors, **options)
+        try:
+            outcomes = judge.judge_many(requests, return_errors=returns_errors, **options)
+        except InvalidRequestError as error:
+            at = re.match(r"answer at index (\d+)", str(error))
+            if len(tests) and not _OPTION_ERROR.match(str(error)):
+                batch.name_row(error, tests[int(at[1]) if at else 0])
+            raise
+        # A mistake in the options would give every answer the reward of an error.
+        for outcome in outcomes:
+            if isinstance(outcome, InvalidRequestError) and _OPTION_ERROR.match(str(outcome)):
+                raise outcome
         return [errors.get(index, outcome) for index, outcome in enumerate(outcomes)]
 
     def _reward(self, result: JudgeResult | JudgeError) -> float:
         if isinstance(result, JudgeResult):
-            if self._allow_joined or not result.joined:
-                if self._partial and result.points_max:
-                    return (result.points or 0.0) / result.points_max
-                return result.passed_tests / result.total if self._partial else float(result.passed)
-            result = InvalidRequestError(
-                "these tests are joined with the program, which can forge their result\n"
-                "hint: remove such rows with `coordinator dataset verify --for-training`, or pass `allow_joined=True`"
-            )
+            if self._partial and result.points_max:
+                return (result.points or 0.0) / result.points_max
+            return result.passed_tests / result.total if self._partial else float(result.passed)
         if self._error_reward is None:
             raise result
         _log.warning("an answer has no verdict and gets the reward %s: %s", self._error_reward, result)
@@ -169,6 +207,14 @@ class _Batch:
     def __init__(self, answers: Sequence[str], chosen: list[ChosenTests]) -> None:
         self.answers, self.chosen = list(answers), chosen
         self.scored: list[dict[str, float]] = []
+        # The id of each row, by the identity of its tests; and the mark that precedes each answer.
+        self.ids: dict[int, Any] = {}
+        self.marks: dict[str, str] = {}
+
+    def name_row(self, error: JudgeError, tests: Any) -> None:
+        """Adds a line to an error that tells the user which row it is about."""
+        own = self.ids.get(id(tests))
+        error.args = (f"{error}\nrow: " + (f"the one with the tests {tests!r:.200}" if own is None else f"{own!r:.200}"),)
 
     def row_of(self, index: int, answer: str, tests: Any) -> dict[str, Any]:
         """Returns the row that `tests` came from. A subclass may have reordered the tests, or made its own."""
@@ -223,6 +269,12 @@ def _cell(value: Any) -> Any:
         elif isinstance(item, (list, tuple)):
             pending.extend(it for it in item if not isinstance(it, (str, int, float)))
     return value
+
+
+def _has_separate_reasoning(completion: Any) -> bool:
+    """Whether a trainer has moved the reasoning out of the last message's text."""
+    last = completion[-1] if completion and not isinstance(completion, str) else {}
+    return bool(last.get("reasoning_content") or last.get("thinking"))
 
 
 def _text_of(completion: Any) -> str:

@@ -9,7 +9,7 @@ pub mod environment;
 mod error;
 mod examples;
 mod faulty;
-mod files;
+pub(crate) mod files;
 mod layout;
 pub(crate) mod manifest;
 pub mod protocol;

@@ -7,6 +7,7 @@
 mod arrow;
 mod cell;
 mod content;
+mod delimited;
 mod json;
 mod parquet;
 
@@ -22,6 +23,7 @@ use roundhouse_text::quote::{QUOTED_CHARS_MAX, plain};
 use sha2::{Digest as _, Sha256};
 
 use self::content::{BoundedReader, FileContent, OverBound};
+use self::delimited::DelimitedRows;
 use self::json::JsonRows;
 use crate::error::{DatasetError, RowError};
 use crate::spool::SpoolError;
@@ -233,16 +235,30 @@ impl DataFile {
                 (container, source.map_err(failed)?)
             }
             None => {
-                let mut json = JsonRows::new(self, content, &head, projection).map_err(failed)?;
+                let mut json = JsonRows::new(self, content.clone(), &head, projection).map_err(failed)?;
                 let path = self.path.clone();
                 match json.first_byte().map_err(failed)? {
                     Some(b'{') => (ContainerFormat::JsonLines, Box::new(json)),
                     Some(b'[') => (ContainerFormat::JsonArray, Box::new(json.into_array())),
                     None => return Err(DatasetError::Empty { path }),
-                    Some(_) => {
-                        let found = guess_content(&head);
-                        return Err(DatasetError::Foreign { path, found });
-                    }
+                    Some(_) => match known_content(&head) {
+                        None if crate::files::is_table(&path) || delimited::has_headings(&head) => {
+                            let text = self
+                                .decoded(&content, utf16::byte_order(&head))
+                                .map_err(Into::into);
+                            let rows = text.and_then(|text| {
+                                DelimitedRows::new(text, projection, self.bounds.row_bytes_max)
+                            });
+                            (
+                                ContainerFormat::Csv,
+                                Box::new(rows.map_err(|fault| self.error(fault, 0, None))?),
+                            )
+                        }
+                        found => {
+                            let found = found.map_or_else(|| describe_start(&head), str::to_owned);
+                            return Err(DatasetError::Foreign { path, found });
+                        }
+                    },
                 }
             }
         };
@@ -262,6 +278,17 @@ impl DataFile {
             JsonRows::new(self, content.clone(), &head, &FieldProjection::All)?.document()
         };
         read().map_err(|fault| self.error(fault, 1, None))
+    }
+
+    /// Builds the error for a file that is valid JSON, but holds one object of no known layout instead of rows.
+    pub(crate) fn without_rows(&self, document: &JsonObject) -> DatasetError {
+        let fields = crate::error::listed(&Vec::from_iter(document.names().map(str::to_owned)));
+        DatasetError::Foreign {
+            path: self.path.clone(),
+            found: format!(
+                "one JSON object with the fields {fields}; write a list of rows, or one row on each line"
+            ),
+        }
     }
 
     /// Reads the entire file as text, subject to the size limit for a row.
@@ -483,10 +510,25 @@ fn table_container(head: &[u8]) -> Option<ContainerFormat> {
 
 /// Guesses the type of an unrecognised file from its first bytes. Returns a description for error messages, such as "a
 /// PNG image".
-fn guess_content(head: &[u8]) -> String {
+fn known_content(head: &[u8]) -> Option<&'static str> {
     const TAR_MARK: std::ops::Range<usize> = 257..262;
-    const SHOWN_CHARS_MAX: usize = 24;
-    let starts: [(&[u8], &str); 10] = [
+    const WORKBOOK: &str = "a workbook: save the sheet as \"CSV UTF-8\", and name that file";
+    let parts = [
+        "[Content_Types].xml",
+        "docProps/",
+        "_rels/",
+        "xl/",
+        "opendocument.spreadsheet",
+    ];
+    if head.starts_with(b"PK")
+        && parts
+            .iter()
+            .any(|part| String::from_utf8_lossy(head).contains(part))
+    {
+        return Some(WORKBOOK);
+    }
+    let starts: [(&[u8], &str); 11] = [
+        (b"\xd0\xcf\x11\xe0", WORKBOOK),
         (
             b"version https://git-lfs",
             "a git-lfs pointer: the data itself was not downloaded",
@@ -502,14 +544,18 @@ fn guess_content(head: &[u8]) -> String {
         (b"PARE", "a parquet file with an encrypted footer"),
     ];
     if let Some((_, what)) = starts.iter().find(|(start, _)| head.starts_with(start)) {
-        return (*what).to_owned();
+        return Some(what);
     }
     if head.get(TAR_MARK) == Some(b"ustar") {
-        return "a tar archive: unpack it first".to_owned();
+        return Some("a tar archive: unpack it first");
     }
-    if head.trim_ascii_start().starts_with(b"<") {
-        return "an HTML or XML page, perhaps the error page of a failed download".to_owned();
-    }
+    let is_page = head.trim_ascii_start().starts_with(b"<");
+    is_page.then_some("an HTML or XML page, perhaps the error page of a failed download")
+}
+
+/// Describes the first bytes of a file of no known type.
+fn describe_start(head: &[u8]) -> String {
+    const SHOWN_CHARS_MAX: usize = 24;
     let valid = match std::str::from_utf8(head) {
         Ok(text) => text.len(),
         // The leading bytes may end in the middle of a character.

@@ -1,5 +1,5 @@
 //! Drafts a `benchmark.toml` from the first rows of a file. The names and the values of their fields only suggest what
-//! they mean, so the draft marks every guess, and its author checks them with `dataset verify`.
+//! they mean, so there are several candidates, and each marks its guesses.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -27,6 +27,26 @@ const SOLUTIONS: &str = "canonical_solution solution reference_solution solution
     ground_truth correct_program correct_code fixed_code code answer completion middle";
 const WRONG_SOLUTIONS: &str = "buggy_solution buggy_program buggy_code incorrect_solution";
 const FUNCTIONS: &str = "entry_point function function_name func_name fn_name class_name";
+/// Texts that only programs in one language have, in the order in which they decide. `None` is Python.
+const LANGUAGE_MARKS: [(&str, Option<&str>); 15] = [
+    ("#include", Some("cpp")),
+    ("using System", Some("csharp")),
+    ("<?php", Some("php")),
+    ("#!/bin/bash", Some("bash")),
+    ("func Test", Some("go")),
+    ("package main", Some("go")),
+    ("assert_eq!", Some("rust")),
+    ("fn main(", Some("rust")),
+    ("static void main", Some("java")),
+    ("import java.", Some("java")),
+    ("def ", None),
+    ("declare var ", Some("typescript")),
+    ("console.", Some("javascript")),
+    ("require(", Some("javascript")),
+    ("function ", Some("javascript")),
+];
+/// The maximum number of fields that are tried as the solution.
+const SOLUTIONS_MAX: usize = 3;
 // Parts of the names of fields with tests, of those whose tests a model may see, and of those that only sound like tests.
 const TESTS: &str = "test assert check example sample case input_output";
 const PUBLIC: &str = "public example sample visible";
@@ -35,8 +55,8 @@ const NO_TESTS: &str = "setup import start name";
 /// The text of a new `benchmark.toml`.
 #[derive(Debug)]
 pub struct BenchmarkDraft {
-    /// The file's content.
-    pub text: String,
+    /// The contents that the file might have, the most likely first. They differ in how a row gives its solution.
+    pub candidates: Vec<String>,
     /// The required parts of a problem for which no field was found.
     pub missing: Vec<&'static str>,
 }
@@ -64,31 +84,42 @@ impl BenchmarkDraft {
         let first = rows.0.first().ok_or_else(|| DatasetError::NoRows {
             path: path.to_owned(),
         })?;
-        let text_of = |name: Option<&str>| {
-            let mut texts = rows.0.iter().filter_map(|row| row.text(name?));
+        let text_of = |name: &str| {
+            let mut texts = rows.0.iter().filter_map(|row| row.text(name));
             texts.find(|text| !text.is_empty()).unwrap_or_default()
         };
         // Some rows may have no solution.
-        let in_any_row = |names: &'static str| {
-            let mut names = names.split(' ');
-            names.find(|name| rows.0.iter().any(|row| row.text(name).is_some()))
-        };
+        let in_any_row = |names| rows.named(names).filter(|name| !text_of(name).is_empty());
         let statement = rows.text_field(STATEMENTS, |text| !text.trim().is_empty());
-        let solution = in_any_row(SOLUTIONS);
+        let solutions = Vec::from_iter(in_any_row(SOLUTIONS).take(SOLUTIONS_MAX));
         let suffix = rows.text_field(crate::listing::SUFFIX_FIELD, |_| true);
         let is_other = |tag: &str| Language::of_tag(tag).is_some_and(|language| !language.is_python());
-        let language = rows.text_field("language lang", is_other);
+        let language = rows
+            .text_field("language lang programming_language", is_other)
+            .or_else(|| {
+                let tests = first
+                    .names()
+                    .filter(|name| rows.tests_in(name, true).is_some_and(|it| it.key == "code"));
+                // A statement may be prose, unless a solution continues it.
+                let code = String::from_iter(tests.chain(solutions.first().copied()).map(text_of));
+                let beginning = statement
+                    .map(text_of)
+                    .filter(|it| it.contains("#include"))
+                    .unwrap_or_default();
+                LANGUAGE_MARKS
+                    .iter()
+                    .find(|(mark, _)| {
+                        code.contains(mark)
+                            || *mark == "#include" && !code.contains("assert ") && beginning.contains(mark)
+                    })?
+                    .1
+            });
         let function = rows.text_field(FUNCTIONS, is_name).filter(|_| language.is_none());
         let tests = Vec::from_iter(
             first
                 .names()
                 .filter_map(|name| rows.tests_in(name, language.is_some())),
         );
-        // A solution that begins within a function continues the statement.
-        let is_continued = text_of(solution)
-            .trim_start_matches('\n')
-            .starts_with([' ', '\t'])
-            && suffix.is_none();
         let code_field = first.names().find(|name| {
             rows.tests_in(name, false)
                 .is_some_and(|test| test.key != "field" && is_name(name))
@@ -98,40 +129,75 @@ impl BenchmarkDraft {
             .iter()
             .map(|(name, value)| one_line(&format!("{name} = {}", value.to_json()), EXAMPLE_CHARS_MAX));
         let is_list = |name: &&str| first.get(name).is_some_and(|value| texts_of(value).is_some());
-        let pair = |input: &'static str, output: &'static str| {
-            (first.has(input) && first.has(output)).then_some([input, output])
-        };
-        let pair = pair("inputs", "outputs")
-            .or(pair("input", "output"))
-            .filter(|_| tests.is_empty());
+        let pair = rows
+            .named("inputs input")
+            .next()
+            .zip(rows.named("outputs output expected_output expected").next());
+        let pair = pair.filter(|_| tests.is_empty());
         let missing = [
             ("the statement", statement.is_none()),
             ("the tests", tests.is_empty() && pair.is_none()),
         ];
         let guesses = context! {
-            name, statement, solution, suffix, language, function, pair, is_continued, code_field,
+            name, statement, suffix, language, function, pair, code_field,
             tests => Vec::from_iter(tests.into_iter().map(|TestGuess { key, value, is_public, is_optional }| context! { key, value, is_public, is_optional })),
             fields => Vec::from_iter(fields),
-            wrong => in_any_row(WRONG_SOLUTIONS).filter(|_| !is_continued),
-            id => IDS.split(' ').find(|name| rows.is_id(name)),
-            solutions => Some("solutions").filter(|name| solution.is_none() && first.has(name)),
+            wrong => in_any_row(WRONG_SOLUTIONS).next(),
+            id => rows.named(IDS).find(|name| rows.is_id(name)),
+            solutions => rows.named("solutions").chain(rows.named(SOLUTIONS).filter(is_list)).next(),
             has_list => code_field.filter(is_list).is_some(),
         };
         let template =
             Template::new(None, include_str!("draft.j2").to_owned()).expect("a test writes a draft");
-        let text = template.render(&JsonObject::default(), &[("guess", guesses)]);
+        let forms = |solution: &str| {
+            let text = text_of(solution);
+            let may_continue = statement.is_some_and(is_name) && is_name(solution) && suffix.is_none();
+            // A solution that begins within a function continues the statement.
+            let is_continued = text.trim_start_matches('\n').starts_with([' ', '\t', '{']);
+            match (
+                is_name(solution) && text.contains("```"),
+                may_continue,
+                is_continued,
+            ) {
+                (true, ..) => &["fenced", "whole"][..],
+                (false, true, true) => &["continued", "whole"],
+                (false, true, false) => &["whole", "continued"],
+                (false, false, _) => &["whole"],
+            }
+        };
+        let mut choices = Vec::from_iter(
+            solutions
+                .iter()
+                .flat_map(|&name| forms(name).iter().map(move |&form| (Some(name), form))),
+        );
+        choices.extend(choices.is_empty().then_some((None, "whole")));
+        let candidate = |(solution, form): (Option<&str>, &str)| {
+            let variable = solution.filter(|name| is_name(name));
+            let guess = context! { solution, variable, is_continued => form == "continued", is_fenced => form == "fenced", ..guesses.clone() };
+            let text = template.render(&JsonObject::default(), &[("guess", guess)]);
+            text.expect("the template prints only the guesses that exist")
+        };
         Ok(Self {
-            text: text.expect("the template prints only the guesses that exist"),
+            candidates: choices.into_iter().map(candidate).collect(),
             missing: missing.iter().filter(|part| part.1).map(|part| part.0).collect(),
         })
     }
 }
 
 impl FirstRows {
+    /// Returns the fields that have one of `names`, in any letter case and with any spaces or underscores.
+    fn named(&self, names: &'static str) -> impl Iterator<Item = &str> {
+        let letters = |name: &str| name.replace([' ', '_', '-'], "").to_ascii_lowercase();
+        let all = || self.0.iter().flat_map(JsonObject::names);
+        names
+            .split(' ')
+            .filter_map(move |name| all().find(|own| letters(own) == letters(name)))
+    }
+
     /// Returns the first of `names` whose value is a text that `fits`, in all rows.
-    fn text_field(&self, names: &'static str, fits: impl Fn(&str) -> bool) -> Option<&'static str> {
-        let mut names = names.split(' ');
-        names.find(|name| self.0.iter().all(|row| row.text(name).is_some_and(&fits)))
+    fn text_field(&self, names: &'static str, fits: impl Fn(&str) -> bool) -> Option<&str> {
+        self.named(names)
+            .find(|name| self.0.iter().all(|row| row.text(name).is_some_and(&fits)))
     }
 
     fn is_id(&self, name: &str) -> bool {
@@ -151,7 +217,7 @@ impl FirstRows {
             .iter()
             .find(|value| **value != &RowValue::List(Vec::new()))?;
         let is_code = |code: &str| match is_joined {
-            true => code.contains('\n'),
+            true => code.contains(['\n', ';']),
             false => !checks_nothing(code, "") && code.contains(['(', '=']) || code.contains("def "),
         };
         let has_pair = |value: &RowValue| matches!(value, RowValue::Object(test) if test.has("input") || test.has("inputs"));

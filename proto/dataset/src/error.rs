@@ -23,7 +23,7 @@ pub enum DatasetError {
     NotFound { path: PathBuf },
     /// A directory contains no files with a supported extension.
     #[error(
-        "the directory `{}` has no JSON Lines, JSON, parquet or Arrow files, and no contest packages",
+        "the directory `{}` has no JSON Lines, JSON, CSV, parquet or Arrow files, and no contest packages",
         display_path(path)
     )]
     NoFiles { path: PathBuf },
@@ -225,7 +225,7 @@ impl DatasetError {
             Self::Foreign { found, .. } if found.contains("git-lfs") => {
                 return or_fetch("run `git lfs pull` where it came from");
             }
-            Self::Foreign { .. } => return or_fetch("name a JSON Lines, JSON, parquet or Arrow file"),
+            Self::Foreign { .. } => return or_fetch("name a JSON Lines, JSON, CSV, parquet or Arrow file"),
             Self::Doubtful {
                 doubt: FileSetIssue::MissingShards { .. } | FileSetIssue::Unfinished(_),
                 ..

@@ -266,7 +266,7 @@ fn in_directory(top: &Path, bounds: DataSetLimits) -> Result<Vec<PathBuf>, Datas
                 let is_searched =
                     depth < DEPTH_MAX && !path.join(REPORT_FILE).exists() && !leads_back(&path, &directory);
                 waiting.extend(is_searched.then_some((path, depth + 1)));
-            } else if name.is_unfinished() {
+            } else if name.is_unfinished() && !name.is_table() {
                 let (path, doubt) = (top.to_owned(), FileSetIssue::Unfinished(path));
                 return Err(DatasetError::Doubtful { path, doubt });
             } else if name.has_rows() && (path.is_file() || !path.exists()) {
@@ -275,10 +275,19 @@ fn in_directory(top: &Path, bounds: DataSetLimits) -> Result<Vec<PathBuf>, Datas
             }
         }
     }
+    // Beside other data, a spreadsheet is usually a copy or a table of results.
+    if !files.iter().all(|file| is_table(file)) {
+        files.retain(|file| !is_table(file));
+    }
     match files.is_empty() {
         true => Err(DatasetError::NoFiles { path: top.to_owned() }),
         false => Ok(files),
     }
+}
+
+/// Whether a file is named like a spreadsheet.
+pub(crate) fn is_table(path: &Path) -> bool {
+    FileName::of(path).is_table()
 }
 
 /// Whether `link` resolves to the directory that contains it, or to an ancestor of that directory.

@@ -100,6 +100,8 @@ pub enum ContainerFormat {
     JsonArray,
     /// Apache Arrow, in either the stream format or the file format.
     Arrow,
+    /// A spreadsheet, with commas, semicolons or tabs between its cells.
+    Csv,
     /// A directory or a zip for each problem.
     Packages,
 }

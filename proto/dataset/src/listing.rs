@@ -205,11 +205,17 @@ impl LoadedDataset {
                     let (row, place) = (row?, Some(place));
                     let excerpts = (purpose == RowPurpose::Reward).then(|| row.excerpts());
                     let mut own = InflationBudget { left, place };
+                    // A reward knows only the built-in layouts, and reads a training set's row alike without its prompt.
+                    let may_differ = excerpts.is_some() && !layout.is_unchecked();
+                    let of_trl = may_differ
+                        .then(|| crate::sent::read_as_of_trl(&row, left))
+                        .flatten();
                     let read = layout.read(row, (position, purpose), &mut own);
-                    let read = read.map(|mut unpacked| {
+                    let read = read.and_then(|mut unpacked| {
+                        unpacked.is_forgeable |= of_trl.transpose()?.is_some_and(|it| it.is_joined());
                         unpacked.excerpts = excerpts.unwrap_or_default();
                         let blob = HashedBlob::of_tests(&tests_of(&unpacked.problem, &tiers));
-                        (unpacked, blob)
+                        Ok((unpacked, blob))
                     });
                     Ok((read, left - own.left))
                 });
@@ -330,6 +336,11 @@ pub(crate) fn of_paths(
                     && is_unrelated_file(&candidate.path, &error, choice, bounds) =>
             {
                 unrelated_files.push((candidate, error));
+            }
+            Err(error) if error.is_row_on_several_lines() => {
+                let file = DataFile::open(&candidate.path, bounds)?;
+                let unknown = file.document().ok().filter(|it| choice.layout_of(it).is_none());
+                return Err(unknown.map_or(error, |it| file.without_rows(&it)));
             }
             Err(error) => return Err(error),
         }

@@ -60,13 +60,7 @@ pub fn of_tests<'p>(problems: impl IntoIterator<Item = &'p Problem>) -> BTreeSet
 
 /// Returns the top-level packages that `code` imports.
 pub(super) fn imported(code: &str) -> BTreeSet<&str> {
-    // The runner of tests in pytest's form supplies these modules.
-    let supplied: &[&str] = if pytest::is_test(code) {
-        &["pytest", pytest::PROGRAM_MODULE]
-    } else {
-        &[]
-    };
-    let mut packages = BTreeSet::new();
+    let (supplied, mut packages) = (pytest::supplied_modules(code), BTreeSet::new());
     for line in code.lines().map(str::trim_start) {
         if let Some(modules) = line.strip_prefix("import ") {
             packages.extend(modules.split(',').filter_map(first_name));

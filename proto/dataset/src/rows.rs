@@ -5,6 +5,7 @@
 
 mod calls;
 mod cases;
+mod data_files;
 mod functions;
 mod limits;
 mod names;
@@ -22,12 +23,15 @@ use jiff::civil::Date;
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::language::LANGUAGE_FILE_VARIABLE;
 use roundhouse_proto::run::category::ProblemCategory;
+use roundhouse_proto::task::IN_ORDER_LINE;
 use roundhouse_proto::{CodeGap, GAP_MARK, Language, Problem, TaskType, TestSeparation, TestSet};
 use roundhouse_text::quote::quoted;
 
 pub(crate) use self::calls::is_arguments;
+use self::data_files::DataFiles;
 pub(crate) use self::functions::{checks_nothing, is_name, tested_function};
 use self::nested::{NestedContent, TestsPlace};
+use self::pytest::PytestRunner;
 use crate::ahead::QueuePlace;
 use crate::base::BaseRules;
 use crate::benchmark::template::TextSource;
@@ -178,6 +182,7 @@ impl RowLayout {
             .iter()
             .filter(|(name, _)| base_names.contains(name.as_str()));
         let base_fields = JsonObject(base_fields.cloned().collect());
+        let files = DataFiles::of(mapping, &row)?;
         let tests = cases::read(mapping, &mut row, language, inflated)?;
         if tests.has_function {
             statement = with_starter(statement, &optional_text(&row, fields.starter_code.as_deref())?);
@@ -214,21 +219,12 @@ impl RowLayout {
                 program.source = gap.filled(&program.source);
             }
         }
-        match mapping.separation {
-            _ if !problem.task.is_function() => {}
-            Some(TestSeparation::Joined) => {}
-            // These tests only compare a call's result with a value, so they can always run in a separate process.
-            _ if mapping.has_only_pairs() && !mapping.is_custom => {
-                problem.task = problem.task.with_separation(TestSeparation::Separate);
-            }
-            stated => {
-                let needs = separation::needs(&problem, mapping);
-                if stated.is_some() || needs.obstacle.is_none() {
-                    cases::separate(&mut problem, &needs.additions, inflated)?;
-                } else if (!mapping.is_custom || tests.has_pytest) && problem.tests.cases.len() > 1 {
-                    cases::keep_in_order(&mut problem);
-                }
-            }
+        if problem.task.is_function() {
+            mapping.place_tests(&mut problem, (&tests.runners, files), inflated)?;
+        } else if files.is_some() {
+            return Err(RowError::Refused(
+                "only the tests of a Python function can have data files".to_owned(),
+            ));
         }
         problem
             .statement
@@ -285,12 +281,52 @@ impl RowLayout {
 }
 
 impl RowMapping {
+    /// Decides in which process a function task's tests run, and completes their harness for that.
+    fn place_tests(
+        &self,
+        problem: &mut Problem,
+        (runners, files): (&BTreeSet<PytestRunner>, Option<DataFiles>),
+        inflated: &mut InflationBudget,
+    ) -> Result<(), RowError> {
+        if let Some(files) = files {
+            cases::edit_harness(problem, |harness| files.added_to(harness));
+        }
+        match self.separation {
+            Some(TestSeparation::Joined) => {}
+            Some(TestSeparation::Separate) if runners.contains(&PytestRunner::Real) => {
+                let why = "a test needs the real pytest, which does not go with `separate = true`";
+                return Err(RowError::Refused(why.to_owned()));
+            }
+            // These tests only compare a call's result with a value, so they can always run in a separate process.
+            _ if self.has_only_pairs() && !self.is_custom => {
+                problem.task = problem.task.clone().with_separation(TestSeparation::Separate);
+            }
+            stated => {
+                let needs = separation::needs(problem, self);
+                if stated.is_some() || needs.obstacle.is_none() {
+                    cases::separate(problem, &needs.additions, inflated)?;
+                } else if (!self.is_custom || !runners.is_empty()) && problem.tests.cases.len() > 1 {
+                    // Such tests are the statements of one file.
+                    cases::edit_harness(problem, |harness| [harness, IN_ORDER_LINE].concat());
+                }
+            }
+        }
+        if !runners.is_empty() && !problem.task.is_separate() {
+            cases::edit_harness(problem, |harness| [pytest::AS_MODULE, harness].concat());
+        }
+        Ok(())
+    }
+
     /// Returns the language in which the row's problem must be solved, if the benchmark specifies one.
     fn language(&self, row: &JsonObject) -> Result<Option<Language>, RowError> {
         let Some(source) = &self.language else {
             return Ok(None);
         };
-        let tag = source.text(row)?;
+        let tag = match (source.text(row), &source.plain_names()[..]) {
+            // The name of a language stands for itself, unless the rows have a field of that name.
+            (Err(RowError::Missing(_)), [name]) if Language::of_tag(name).is_some() => (*name).to_owned(),
+            (tag, _) => tag?,
+        };
         if tag.is_empty() && source.plain_names().is_empty() {
             return Ok(None);
         }
@@ -313,6 +349,7 @@ impl RowMapping {
             .function
             .iter()
             .chain(&self.suffix)
+            .chain(&self.files)
             .chain(&self.solution)
             .chain(&self.incorrect_solution);
         names.extend(texts.chain([&self.statement]).flat_map(TextSource::names));

@@ -125,6 +125,19 @@ pub struct ProgramSample {
     /// Whether the program must be judged unmodified. For example, this applies to a base model's completion that
     /// shares a source file with its tests.
     pub is_final: bool,
+    /// Whether the text is a model's whole reply, from which the program has to be extracted.
+    pub is_reply: bool,
+}
+
+/// What the user has said about a file of samples.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SampleOptions {
+    /// The language of programs that do not specify one.
+    pub language: Option<Language>,
+    /// The number of problems that `--limit` selects.
+    pub limit: Option<usize>,
+    /// Whether every answer is a model's whole reply, whatever its field.
+    pub are_replies: bool,
 }
 
 /// The samples (generated programs) for a data set's problems.
@@ -158,8 +171,8 @@ impl SamplesError {
                 "name the data set that the samples were written for with `--problems`"
             }
             Self::Order { .. } => {
-                "name exactly the problems that the samples were written for with `--problems`, or write rows with \
-                 `task_id` and `solution`"
+                "if the samples are for the first N problems, add `--limit N`; otherwise name exactly their problems with \
+                 `--problems`, or write rows with `task_id` and `solution`"
             }
             Self::Languages { .. } => {
                 "judge the programs of each language by themselves, from a file of their own"
@@ -171,19 +184,18 @@ impl SamplesError {
 }
 
 impl SampleSet {
-    /// Reads the samples for a data set's problems from a file or directory. `language` is the default for programs
-    /// that do not specify one.
+    /// Reads the samples for a data set's problems from a file or directory.
     ///
     /// # Errors
     /// The error identifies the file, the row and the expected value.
     pub fn read(
         path: &Path,
         loaded: &LoadedDataset,
-        language: Option<Language>,
+        options: SampleOptions,
         read_summary: SummaryReader,
     ) -> Result<Self, SamplesError> {
-        let usual = language.unwrap_or(Language::Python3);
-        let (path, rows) = source::rows(path, usual, loaded, read_summary)?;
+        let usual = options.language.unwrap_or(Language::Python3);
+        let (path, rows) = source::rows(path, (usual, options.limit), loaded, read_summary)?;
         let wrong = |row: &SampleRow, why: String| SamplesError::Row {
             path: path.clone(),
             place: row.place.clone(),
@@ -207,7 +219,7 @@ impl SampleSet {
             let ids = samples.unknown_ids();
             return Err(SamplesError::UnknownProblems { path, ids });
         }
-        let fields = AnswerFields::of(&mut matched, loaded)?;
+        let fields = AnswerFields::of(&mut matched, loaded, options)?;
         for matched in &matched {
             let (row, problem) = (matched.row, matched.problem);
             if answer::is_not_generated(row) {

@@ -81,6 +81,32 @@ impl SentRow {
     }
 }
 
+/// Reads a benchmark's row as TRL passes it to a reward, which is without these two columns. Returns `None` if it has
+/// neither.
+pub(crate) fn read_as_of_trl(row: &JsonObject, bytes_max: u64) -> Option<Result<UnpackedProblem, RowError>> {
+    let is_dropped = |name: &str| matches!(name, "prompt" | "completion");
+    row.names()
+        .find(|name| is_dropped(name) && row.text(name).is_some())?;
+    let rest = JsonObject(
+        row.0
+            .iter()
+            .filter(|(name, _)| !is_dropped(name))
+            .cloned()
+            .collect(),
+    );
+    let options = RowOptions {
+        purpose: RowPurpose::Reward,
+        tiers: &[Tier::Private],
+        ..RowOptions::default()
+    };
+    let refuse = |error| {
+        RowError::Refused(format!(
+            "without `prompt` and `completion`, as TRL passes it: {error}"
+        ))
+    };
+    Some(read(rest, options, bytes_max).map(|it| it.1).map_err(refuse))
+}
+
 fn read(
     row: JsonObject,
     options: RowOptions<'_>,

@@ -12,6 +12,10 @@ use super::Language;
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct JoinedTestRules {
+    /// The language's name in a prompt, if these tests are compiled as another version of it.
+    pub title: Option<String>,
+    /// The names that `using namespace std` makes ambiguous in a test.
+    pub library_names: String,
     /// The text inserted between the program and the test code that follows it.
     pub separator: String,
     /// Code that opens a block without any effect. It follows a complete program if the test begins by closing a brace.

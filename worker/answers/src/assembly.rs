@@ -57,7 +57,7 @@ impl<'a> CodeAssembler<'a> {
             ExtractionRule::Usual | ExtractionRule::Definitions | ExtractionRule::Standalone => {
                 let code = self.code_in(reply, finish)?;
                 let code = self.instead_of_quote(reply, finish, &code).unwrap_or(code);
-                Some(self.reduced(code))
+                Some(self.reduced(self.without_neighbours(&code).unwrap_or(code)))
             }
         }
     }
@@ -90,6 +90,34 @@ impl<'a> CodeAssembler<'a> {
         is_program.then_some(other)
     }
 
+    /// Returns the lines that belong into the gap, if `code` repeats some of the lines around it.
+    fn without_neighbours(&self, code: &str) -> Option<String> {
+        let gap = self
+            .gap
+            .filter(|gap| gap.prefix.ends_with('\n') && !gap.is_filled_in(code))?;
+        let lines = |text| {
+            Vec::from_iter(
+                str::lines(text)
+                    .map(str::trim_end)
+                    .filter(|line| !line.is_empty()),
+            )
+        };
+        let [before, own, after] = [gap.prefix, code, gap.suffix].map(lines);
+        // At least one line remains.
+        let start = (0..own.len()).rfind(|n| before.ends_with(&own[..*n]))?;
+        let end = (start + 1..=own.len()).find(|n| after.starts_with(&own[*n..]))?;
+        let offset = |line: &str| line.as_ptr().addr() - code.as_ptr().addr();
+        let kept = format!(
+            "{}\n",
+            &code[offset(own[start])..offset(own[end - 1]) + own[end - 1].len()]
+        );
+        // A whole function may also have been rewritten before or after the gap.
+        let is_rewritten =
+            self.redefines_function(code) && (self.redefines_function(&kept) || kept.contains("return"));
+        (self.rules.version > ExtractionVersion::FOURTH && end - start < own.len() && !is_rewritten)
+            .then_some(kept)
+    }
+
     /// Returns the part of an answer's code that the extraction rule keeps. Code from a base model, including its
     /// prefix, needs no other extraction.
     pub fn reduced(&self, code: String) -> String {
@@ -118,6 +146,14 @@ impl<'a> CodeAssembler<'a> {
         match is_final {
             true => PatchedProgram::unchanged(text.to_owned()),
             false => self.assemble(text),
+        }
+    }
+
+    /// Builds the program to judge from a saved reply. A reply without a program gives one that fails in every language.
+    pub fn of_reply(&self, reply: &str) -> PatchedProgram {
+        match self.extract(reply, FinishReason::Stop) {
+            Some(code) => self.assemble(&code),
+            None => PatchedProgram::unchanged(") The reply has no program.\n".to_owned()),
         }
     }
 

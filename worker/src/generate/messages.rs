@@ -4,7 +4,7 @@
 //! rebuilt from the session's history for each call, so that a resumed session sends identical bytes.
 
 use roundhouse_answers::fence;
-use roundhouse_proto::{Speaker, TesterMode};
+use roundhouse_proto::{ExtractionVersion, Speaker, TesterMode};
 
 use crate::generate::prompts::{Prompt, PromptError, PromptValues};
 use crate::generate::session::GenerationSession;
@@ -116,8 +116,16 @@ pub(crate) fn of_repeated_call(
 pub(crate) fn values_of(session: &GenerationSession) -> PromptValues<'_> {
     let task = &session.task;
     let settings = &task.settings;
+    // An older run keeps its messages.
+    let is_joined = task.task_type.is_joined() && settings.extraction_version > ExtractionVersion::FOURTH;
+    let joined_title = settings
+        .language
+        .joined()
+        .ok()
+        .filter(|_| is_joined)
+        .and_then(|rules| rules.title.as_ref());
     PromptValues {
-        language: &settings.language.definition().title,
+        language: joined_title.unwrap_or(&settings.language.definition().title),
         tag: settings.language.definition().tag(),
         method: settings.method,
         tester: settings.tester,

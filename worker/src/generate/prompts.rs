@@ -164,6 +164,22 @@ pub fn sources() -> BTreeMap<String, &'static str> {
         .collect()
 }
 
+/// Returns the built-in templates that take a missing `entry_point` for standard input, reworded for functions whose
+/// names are not known.
+pub fn for_unnamed_functions() -> impl Iterator<Item = (String, String)> {
+    let name = "the function {{ '`' ~ entry_point ~ '`' if entry_point else 'that the problem describes' }}";
+    let asking = sources()
+        .into_iter()
+        .filter(|(_, source)| source.contains("if entry_point"));
+    asking.map(move |(template, source)| {
+        let source = source
+            .replace("if entry_point", "if true")
+            .replace("exactly this name", "exactly the name");
+        let source = source.replace("the function `{{ entry_point }}`", name);
+        (template, source.replace("`{{ entry_point }}`", name))
+    })
+}
+
 /// Returns the hash of every template, by name. Templates in `overrides` replace built-in ones.
 pub fn hashes(overrides: &BTreeMap<String, String>) -> BTreeMap<String, Digest> {
     let mut all: BTreeMap<String, &str> = sources();

@@ -3,15 +3,20 @@
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::{Context as _, bail};
 use clap::Args;
 use roundhouse_dataset::draft::BenchmarkDraft;
+use roundhouse_proto::amounts::counted;
 use roundhouse_proto::shell::shell_path;
 
 use crate::client::table::print;
 use crate::console::exit_code;
 use crate::console::messages::{hint, note};
+
+/// The number of problems on which each candidate for a draft is tried.
+const PROBLEMS_TRIED: &str = "4";
 
 /// Arguments of `coordinator dataset new`.
 #[derive(Debug, Args)]
@@ -19,7 +24,7 @@ pub struct NewArgs {
     /// Directory for `benchmark.toml`; existing files are never overwritten
     #[arg(value_name = "DIR")]
     directory: PathBuf,
-    /// A file with one problem in each row: JSON Lines, JSON, Parquet or Arrow. It is copied unless it is in DIR
+    /// A file with one problem in each row: JSON Lines, JSON, CSV, Parquet or Arrow. It is copied unless it is in DIR
     #[arg(long, value_name = "FILE")]
     problems: PathBuf,
 }
@@ -60,7 +65,10 @@ pub fn run(args: &NewArgs) -> anyhow::Result<()> {
     if let Some(copy) = &copy {
         create(copy, |new| std::io::copy(&mut File::open(&file)?, new).map(drop))?;
     }
-    create(&manifest, |new| new.write_all(draft.text.as_bytes()))?;
+    create(&manifest, |new| new.write_all(draft.candidates[0].as_bytes()))?;
+    if draft.missing.is_empty() {
+        keep_best(&manifest, &draft.candidates)?;
+    }
     if !draft.missing.is_empty() {
         note!(
             "no field was recognised for {}; fill in the lines marked TODO",
@@ -72,7 +80,55 @@ pub fn run(args: &NewArgs) -> anyhow::Result<()> {
     hint!(
         "read the lines marked GUESS, then check them with `coordinator dataset verify --benchmark {directory}`"
     );
+    hint!(
+        "to see what a model will be asked, run `coordinator dataset show --benchmark {directory} --prompt`"
+    );
     Ok(())
+}
+
+/// Verifies the first problems with each candidate, and leaves the one in `manifest` whose solutions pass most often.
+fn keep_best(manifest: &Path, candidates: &[String]) -> anyhow::Result<()> {
+    let write =
+        |text: &String| fs::write(manifest, text).with_context(|| format!("write `{}`", manifest.display()));
+    let mut best: Option<((u64, u64), &String)> = None;
+    for candidate in candidates {
+        write(candidate)?;
+        if let Some(counts) =
+            verified(manifest).filter(|counts| best.is_none_or(|(known, _)| counts.0 > known.0))
+        {
+            best = Some((counts, candidate));
+            if counts.0 == counts.1 {
+                break;
+            }
+        }
+    }
+    if let Some(((passed_n, all_n), _)) = best {
+        note!(
+            "with this draft, {passed_n} of the first {} pass",
+            counted(all_n, "solution")
+        );
+    }
+    write(best.map_or(&candidates[0], |(_, text)| text))
+}
+
+/// Returns how many solutions of the first problems pass, and how many there are. Returns `None` if none can be judged.
+fn verified(manifest: &Path) -> Option<(u64, u64)> {
+    let mut verify = Command::new(std::env::current_exe().ok()?);
+    verify.args([
+        "dataset",
+        "verify",
+        "--json",
+        "--limit",
+        PROBLEMS_TRIED,
+        "--benchmark",
+    ]);
+    let output = verify
+        .arg(std::path::absolute(manifest).ok()?.parent()?)
+        .output()
+        .ok()?;
+    let report: serde_json::Value = serde_json::from_slice(&output.stdout).ok()?;
+    let count = |key: &str| report["correct"][key].as_u64();
+    count("accepted").zip(count("total").filter(|all_n| *all_n > 0))
 }
 
 fn create(path: &Path, fill: impl FnOnce(&mut File) -> std::io::Result<()>) -> anyhow::Result<()> {

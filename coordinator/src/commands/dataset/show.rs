@@ -45,6 +45,9 @@ pub struct ShowArgs {
     /// the stop sequences
     #[arg(long)]
     pub base_prompt: bool,
+    /// Show the first messages that a chat model receives for this problem [default: the first problem]
+    #[arg(long, value_name = "ID", num_args = 0..=1, conflicts_with = "base_prompt")]
+    pub prompt: Option<Vec<String>>,
     /// Print JSON instead of a table
     #[arg(long)]
     pub json: bool,
@@ -55,6 +58,9 @@ pub fn run(args: &ShowArgs) -> anyhow::Result<()> {
     let (choice, paths) =
         BenchmarkChoice::of_arguments(args.benchmark.as_deref(), &args.data, &args.problems)?;
     let (loaded, origin) = load_named(paths, choice.as_ref(), RowPurpose::Score)?;
+    if let Some(id) = &args.prompt {
+        return super::prompt::show(&loaded, &origin, id.first(), args.json);
+    }
     if args.base_prompt {
         let example = base_example(&loaded, origin.protocol)?;
         return print_json_or(args.json, &example, &base_text(&example));

@@ -1,6 +1,7 @@
 //! `coordinator dataset verify`: judges the solutions in a data set, stopping at each solution's first failing case.
 //! This checks both the data set and the judge.
 
+mod args;
 mod causes;
 mod packages;
 mod quarantine;
@@ -10,15 +11,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::iter::repeat;
 use std::num::NonZeroUsize;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::Context;
-use clap::Args;
 use futures_util::{StreamExt, TryStreamExt};
 use roundhouse_judge::SandboxPool;
 use roundhouse_judge::isolation;
-use roundhouse_judge::isolation::{IsolationDecision, IsolationFlags};
+use roundhouse_judge::isolation::IsolationDecision;
 use roundhouse_judge::language::{PythonInstallation, Toolchain};
 use roundhouse_proto::amounts::{counted, plural};
 use roundhouse_proto::{CaseResult, Language, Problem, Program, QuarantineReason, Tier, Verdict};
@@ -27,14 +27,14 @@ use roundhouse_worker::prepare::{PreparedProblem, ProgramInput};
 use serde::Serialize;
 use strum::{Display, VariantArray};
 
+pub use self::args::VerifyArgs;
 use self::packages::{JudgedSubmission, MissingLimits, VerificationPass};
-use self::training::TrivialProgram;
+use self::training::{RowChecker, TrivialProgram, WeakTests};
 use crate::client::block_on;
 use crate::commands::sandboxes;
 use crate::console::count::{self, CountProgress};
 use crate::console::messages::{hint, note, warning};
 use crate::console::{exit_code, messages};
-use crate::spec::args::judging::RuleChoice;
 use crate::spec::benchmark::BenchmarkChoice;
 use crate::spec::checker::{ComparatorRules, check_flags};
 use crate::spec::environment;
@@ -51,90 +51,12 @@ use roundhouse_dataset::{
     DatasetError, ProblemHead, ProblemSelection, RowPurpose, UnpackedProblem, UnsupportedRule,
 };
 use roundhouse_storage::new_file::NewFile;
-use roundhouse_text::limits::TimeLimit;
 
 /// The number of output characters to keep when diagnosing a mismatch.
 const OUTPUT_CHARS_TO_COMPARE: u32 = 20_000;
 
 /// The maximum length, in characters, of the reason why a program could not be judged.
 const REASON_CHARS_MAX: usize = 400;
-
-/// Arguments of `coordinator dataset verify`.
-#[derive(Clone, Debug, Args)]
-#[command(after_help = "\
-Exit codes: 0 all verdicts match the data set · 1 error · 2 usage · 3 some verdicts differ · 4 no solutions to judge")]
-pub struct VerifyArgs {
-    /// A built-in benchmark (see `coordinator dataset list`) or a benchmark directory
-    #[arg(long, value_name = "NAME[:VARIANT]|DIR")]
-    benchmark: Option<String>,
-    /// A benchmark or problem files, as in `coordinator dataset show`
-    #[arg(value_name = "BENCHMARK|PATH", conflicts_with = "problems")]
-    data: Vec<PathBuf>,
-    /// Problem files that include solutions, or a directory of them
-    #[arg(long, value_name = "PATH", num_args = 1.., required_unless_present_any = ["benchmark", "data"])]
-    problems: Vec<PathBuf>,
-    /// Print one JSON object instead of text
-    #[arg(long)]
-    json: bool,
-    /// How to compare outputs [default: code-contests; livecodebench for LiveCodeBench]
-    ///
-    /// The built-in rules are code-contests, tokens, lines, exact, float, float:abs=1e-6,rel=1e-6, unordered-lines and
-    /// livecodebench.
-    ///
-    /// You can also supply a program in Python, or in C++ with testlib: checker:FILE checks the output, interactor:FILE
-    /// talks to the judged program, and interactor:FILE,checker:FILE does both.
-    #[arg(long, value_name = "RULE")]
-    comparator: Option<RuleChoice>,
-    /// Directory of per-problem checkers and interactors
-    ///
-    /// Name each file after its problem: `ID.py`, `ID.cpp`, `ID.interactor.py` or `ID.interactor.cpp`. For
-    /// CodeContests+, put `testlib.h` here too.
-    #[arg(long, value_name = "DIR")]
-    checkers: Option<PathBuf>,
-    /// Write a quarantine file for `run --quarantine`
-    ///
-    /// The file lists each problem for which at least half of the correct solutions fail, with the reason.
-    #[arg(long, value_name = "FILE")]
-    write_quarantine: Option<PathBuf>,
-    /// Check a training set by the rules of rewards, and write the rows to leave out to FILE
-    ///
-    /// For each row, the file says whether its reference solutions pass, whether a trivial program passes, whether its
-    /// tests are joined, and how long they take. `roundhouse_bench.filter_rows` reads it.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["write_quarantine", "checkers"])]
-    for_training: Option<PathBuf>,
-    /// Verify only the first N problems
-    #[arg(long, value_name = "N")]
-    limit: Option<usize>,
-    /// Verify only these problems: data-set ids, names such as `problem_007`, or positions, separated by commas
-    #[arg(long, value_name = "A,B", value_delimiter = ',')]
-    ids: Vec<String>,
-    /// Leave out the contest packages that are not supported, instead of refusing to verify
-    #[arg(long)]
-    skip_unsupported: bool,
-    /// Verify only this problem, and print its programs as they are judged, with their tests and errors
-    #[arg(long, value_name = "ID", conflicts_with = "for_training")]
-    show: Option<String>,
-    /// Verify only solutions in these languages [default: every language installed on this host]
-    ///
-    /// A comma-separated list of `python3`, `cpp`, `c`, `rust`, `java`, `javascript`, `go`, `pypy3`, `typescript`,
-    /// `csharp`, `php`, `bash`, or languages that you define.
-    #[arg(long, value_name = "LIST", value_delimiter = ',')]
-    languages: Option<Vec<Language>>,
-    /// CPU time limit per test, such as `10s` or `500ms` [default: as in `coordinator run`]
-    ///
-    /// `problem` uses each problem's own limit, multiplied by 5 for Python; `problem*3` multiplies it by 3.
-    #[arg(long, value_name = "LIMIT")]
-    time_limit: Option<TimeLimit>,
-    /// Judge solutions exactly as written, without adding missing imports or a call to `main()`
-    #[arg(long)]
-    no_patch: bool,
-    /// Python 3 interpreter that runs the programs [default: `python3` on the PATH]
-    #[arg(long, value_name = "PATH", env = "ROUNDHOUSE_PYTHON")]
-    python: Option<PathBuf>,
-    /// Which weaker sandboxes the user accepts.
-    #[command(flatten)]
-    isolation: IsolationFlags,
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Display)]
 #[serde(rename_all = "snake_case")]
@@ -233,6 +155,8 @@ struct VerificationReport {
     programs: Vec<JudgedProgram>,
     /// The programs that do nothing, and that their problems' tests accept.
     empty_accepted: Vec<JudgedProgram>,
+    #[serde(flatten)]
+    weak: WeakTests,
 }
 
 /// Verifies a data set.
@@ -351,7 +275,7 @@ pub fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
             .missing(&packages)?
             .into_keys()
             .collect();
-        let checker = training::RowChecker {
+        let checker = RowChecker {
             rule: &rule,
             pool: &pool,
             missing,
@@ -378,7 +302,16 @@ pub fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
     programs.extend(judge_pass(&limits, VerificationPass::Checking)?);
     programs.sort_by_key(|judged| judged.position);
     drop(progress);
-    let verified = summarise(problems.len(), programs);
+    let checker = RowChecker {
+        rule: &rule,
+        pool: &pool,
+        missing: BTreeSet::new(),
+    };
+    let weak = rule
+        .layout
+        .is_unchecked()
+        .then(|| block_on(checker.find_weak_tests(&loaded, &problems)));
+    let verified = summarise(problems.len(), programs, weak.transpose()?.unwrap_or_default());
     print(&verified, args.json).context("write to standard output")?;
     if let Some(judged) = verified
         .unexpected()
@@ -430,6 +363,9 @@ pub fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
         note!("{}", quarantined(&report.counts(), verified.problems));
         let written = report.write(&mut file).and_then(|()| file.finish());
         written.with_context(|| writing(path))?;
+    }
+    if !verified.weak.broken_tests.is_empty() {
+        return Ok(exit_code::INCOMPLETE.into());
     }
     if verified.programs.is_empty() {
         let text = "no program was judged: the selected problems have no solutions in a language that this host can run\n\
@@ -532,7 +468,7 @@ async fn judge_all(
     Ok(programs.into_values().collect())
 }
 
-fn summarise(problems: usize, programs: Vec<JudgedProgram>) -> VerificationReport {
+fn summarise(problems: usize, programs: Vec<JudgedProgram>, weak: WeakTests) -> VerificationReport {
     let (mut empty, programs): (Vec<_>, Vec<_>) = programs
         .into_iter()
         .partition(|judged| judged.kind == SolutionKind::Empty);
@@ -552,6 +488,7 @@ fn summarise(problems: usize, programs: Vec<JudgedProgram>) -> VerificationRepor
         cpu_ms: programs.iter().map(|judged| judged.cpu_ms).sum(),
         programs,
         empty_accepted: empty,
+        weak,
     }
 }
 
@@ -584,6 +521,8 @@ fn judge(
     if diagnosed.is_some() {
         evaluation.work.output_chars = OUTPUT_CHARS_TO_COMPARE;
     }
+    evaluation.work.stop_on_first_failure &=
+        kind != SolutionKind::Empty || !evaluation.work.task.is_function();
     let (limits, is_shown) = (evaluation.work.limits, rule.args.show.is_some());
     let report = pool.evaluate(evaluation.clone());
     let (source_id, index, language) = (problem.spec.source_id.clone(), program.index, program.language);
@@ -647,6 +586,7 @@ fn print(verified: &VerificationReport, as_json: bool) -> std::io::Result<()> {
     }
     packages::print(&verified.programs, &mut out)?;
     causes::print(verified.unexpected(), &mut out)?;
+    verified.weak.print(&mut out)?;
     let (correct, incorrect) = (&verified.correct, &verified.incorrect);
     writeln!(
         out,

@@ -9,8 +9,9 @@ use roundhouse_proto::PromptSet;
 use crate::console::messages::note;
 use crate::server::driver::stamp;
 use crate::spec::args::SpecArgs;
-use crate::spec::build::{GivenSamples, RunPlan};
+use crate::spec::build::RunPlan;
 use crate::spec::earlier::EarlierSettings;
+use crate::spec::given::GivenSamples;
 use crate::spec::inputs::{ProblemOrigin, RunInputs};
 use roundhouse_dataset::{BlobSpool, LoadedDataset};
 

@@ -23,10 +23,9 @@ def list_node(values: Any) -> Any:
 def tree_node(values: Any) -> Any:
     """Builds a tree from its values, level by level. `None` stands for a missing child."""
     nodes = [None if value is None and at else TreeNode(value) for at, value in enumerate(values or [])]
-    children = iter(nodes[1:])
-    for node in nodes:
-        if node:
-            node.left, node.right = next(children, None), next(children, None)
+    children = [*nodes[1:], *[None] * 2 * len(nodes)]
+    for at, node in enumerate([it for it in nodes if it]):
+        node.left, node.right = children[2 * at], children[2 * at + 1]
     return nodes[0] if nodes else None
 
 

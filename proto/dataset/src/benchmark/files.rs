@@ -64,9 +64,12 @@ impl BenchmarkFiles {
         Ok((name, Self::new(FileSource::Directory { given, resolved })))
     }
 
-    /// Whether the files come from a user's directory.
-    pub(super) fn is_directory(&self) -> bool {
-        matches!(self.place, FileSource::Directory { .. })
+    /// Returns the canonical path of the user's directory, or `None` for a built-in benchmark.
+    pub(super) fn directory(&self) -> Option<&Path> {
+        match &self.place {
+            FileSource::BuiltIn(_) => None,
+            FileSource::Directory { resolved, .. } => Some(resolved),
+        }
     }
 
     /// Returns the path to show for a file in messages.
@@ -102,18 +105,20 @@ impl BenchmarkFiles {
     }
 }
 
-/// Reads a file, which must be inside `directory`. A benchmark may come from an untrusted source, and its text is sent
+/// Resolves a path, which must be inside `directory`. A benchmark may come from an untrusted source, and its text is sent
 /// to a model, so it must not be able to read the user's other files.
-fn read_within(directory: &Path, name: &Path) -> io::Result<String> {
+pub(crate) fn path_within(directory: &Path, name: &Path) -> io::Result<PathBuf> {
     let outside = || io::Error::other("it is outside the benchmark's directory");
     let stays_inside = |part| matches!(part, Component::Normal(_) | Component::CurDir);
     if !name.components().all(stays_inside) {
         return Err(outside());
     }
     let path = directory.join(name).canonicalize()?;
-    if !path.starts_with(directory) {
-        return Err(outside());
-    }
+    path.starts_with(directory).then_some(path).ok_or_else(outside)
+}
+
+fn read_within(directory: &Path, name: &Path) -> io::Result<String> {
+    let path = path_within(directory, name)?;
     let metadata = fs::metadata(&path)?;
     if !metadata.is_file() {
         return Err(io::Error::other("it is not a regular file"));

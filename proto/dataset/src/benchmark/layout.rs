@@ -102,6 +102,10 @@ pub(crate) struct RowMapping {
     pub(crate) base: Option<BaseRules>,
     /// Whether the benchmark is user-defined. If so, its tests and field names are checked for common mistakes.
     pub(crate) is_custom: bool,
+    /// The paths of the data files of each row, and of all rows, within `directory`.
+    pub(crate) files: Option<TextSource>,
+    pub(crate) common_files: Vec<String>,
+    pub(crate) directory: std::path::PathBuf,
 }
 
 /// Where a row stores the tests of one tier.
@@ -174,6 +178,11 @@ impl RowLayout {
             Language::Python3 => &self.usual_packages,
             _ => &[],
         }
+    }
+
+    /// Whether the benchmark is a user's or a training set, whose tests nobody may have checked.
+    pub fn is_unchecked(&self) -> bool {
+        (self.mapping.is_custom || self.mapping.is_nested()) && self.packages.is_none()
     }
 
     /// Whether the benchmark is a user's, and not built in.
@@ -424,7 +433,10 @@ fn mapping(
         call: call(&keys.judging, files)?,
         separation: keys.judging.separate.map(TestSeparation::from),
         base: base.map(|keys| base_rules(keys, files)).transpose()?,
-        is_custom: files.is_directory(),
+        is_custom: files.directory().is_some(),
+        files: optional(fields.files.as_ref(), files)?,
+        common_files: keys.judging.files.clone().map(|it| it.0).unwrap_or_default(),
+        directory: files.directory().map(Into::into).unwrap_or_default(),
     })
 }
 

@@ -51,6 +51,8 @@ static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
         _ => minijinja::escape_formatter(output, state, value),
     });
     environment.add_filter("trim_end", |text: &str| text.trim_end().to_owned());
+    environment.add_filter("code", |text: &str| first_block(text).to_owned());
+    environment.add_test("identifier", crate::rows::is_name);
     environment.add_filter("json", |value: &Jinja| with_value(value, RowValue::to_json));
     environment.add_filter("python", |value: &Jinja| with_value(value, python::value));
     environment.add_filter("texts", |value: &Jinja| match value.is_undefined() {
@@ -313,6 +315,15 @@ fn value_of(variable: &Jinja, depth_left: usize) -> Result<RowValue, Error> {
         }
         _ => RowValue::Text(variable.to_string()),
     })
+}
+
+/// Returns the content of the first fenced block in a text, or else the text.
+fn first_block(text: &str) -> &str {
+    let after = text
+        .strip_prefix("```")
+        .or_else(|| Some(text.split_once("\n```")?.1));
+    let block = after.and_then(|it| it.split_once('\n')?.1.split("\n```").next());
+    block.unwrap_or(text)
 }
 
 fn refusal(reason: &str) -> Error {

@@ -5,7 +5,7 @@ use std::ffi::OsStr;
 use std::path::Path;
 
 /// The extensions of files that contain rows.
-const CONTAINERS: [&str; 9] = [
+const CONTAINERS: [&str; 11] = [
     "jsonl",
     "json",
     "ndjson",
@@ -15,6 +15,8 @@ const CONTAINERS: [&str; 9] = [
     "arrows",
     "feather",
     "ipc",
+    "csv",
+    "tsv",
 ];
 /// Compression extensions that can follow a format extension. The last three are unsupported, but are listed so that
 /// such files are reported rather than ignored.
@@ -74,6 +76,14 @@ impl FileName {
     pub(super) fn has_rows(&self) -> bool {
         let is_derived = self.0.starts_with("cache-") && self.0.ends_with(".arrow");
         self.stem().is_some() && !is_derived && !METADATA.contains(&&*self.0)
+    }
+
+    /// Whether the name is that of a spreadsheet.
+    pub(super) fn is_table(&self) -> bool {
+        self.0
+            .split('.')
+            .skip(1)
+            .any(|ending| matches!(ending, "csv" | "tsv"))
     }
 
     pub(super) fn is_unfinished(&self) -> bool {

@@ -11,15 +11,15 @@ use base64::engine::Simd;
 use base64::engine::general_purpose::PAD;
 use bytes::Bytes;
 use roundhouse_proto::language::Lexer;
-use roundhouse_proto::task::{IN_ORDER_LINE, code_of};
+use roundhouse_proto::task::code_of;
 use roundhouse_proto::{Case, Harness, Language, Problem, TaskType, TestSeparation, Tier};
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
 use super::calls::{JSON_READER, ResultForm, StarterCode, call};
-use super::pytest::PytestFile;
+use super::pytest::{PytestFile, PytestRunner};
 use super::{
     InflationBudget, check_lengths, first_present, functions, inner_json, is_name, missing, mistyped,
-    optional, pickled, pytest, take, take_first, take_list, texts_of, unexpected, unwrap_text, within,
+    optional, pickled, take, take_first, take_list, texts_of, unexpected, unwrap_text, within,
 };
 use crate::benchmark::template::{TextSource, variable};
 use crate::benchmark::{RowMapping, TestForm, TestSource};
@@ -40,8 +40,8 @@ pub(super) struct RowTests {
     pub(super) task: TaskType<Harness>,
     /// Whether the row names a function.
     pub(super) has_function: bool,
-    /// Whether some tests are the parts of a file in pytest's form.
-    pub(super) has_pytest: bool,
+    /// What runs those tests that are files in pytest's form, or their parts.
+    pub(super) runners: BTreeSet<PytestRunner>,
 }
 
 /// Moves the tests out of a row.
@@ -65,7 +65,7 @@ pub(super) fn read(
         packages: BTreeSet::new(),
         has_calls: false,
         has_standard_input: false,
-        has_pytest: false,
+        runners: BTreeSet::new(),
         starter: StarterCode::of(mapping, row),
     };
     let (mut absent, mut is_named) = (Vec::new(), false);
@@ -122,9 +122,9 @@ pub(super) fn separate(
     Ok(())
 }
 
-/// Marks joined tests as the statements of one file, as the assertions of a list are.
-pub(super) fn keep_in_order(problem: &mut Problem) {
-    let harness = [problem.task.harness().map_or("", Harness::source), IN_ORDER_LINE].concat();
+/// Replaces the harness of a function task that is not separate yet.
+pub(super) fn edit_harness(problem: &mut Problem, edit: impl FnOnce(&str) -> String) {
+    let harness = edit(problem.task.harness().map_or("", Harness::source));
     let entry_point = problem.task.entry_point().map(str::to_owned);
     problem.task = TaskType::of(entry_point, Some(Harness::new(&harness)));
 }
@@ -166,7 +166,7 @@ struct TestReader<'a> {
     packages: BTreeSet<String>,
     has_calls: bool,
     has_standard_input: bool,
-    has_pytest: bool,
+    runners: BTreeSet<PytestRunner>,
     starter: StarterCode,
 }
 
@@ -264,14 +264,21 @@ impl TestReader<'_> {
         ];
         let code = source.render(row, &variables)?;
         let is_python = self.joined.is_none();
-        let is_checked = is_python && (self.mapping.is_custom || self.mapping.is_nested());
+        // A built-in benchmark with a harness gives its tests to that, and writes all other code itself.
+        let is_checked = is_python
+            && (self.mapping.is_custom || self.mapping.is_nested() || self.mapping.harness.is_empty());
+        let setup = &code[..code.len() - code_of(&code).len()];
         if is_checked && let Some(file) = PytestFile::of(code_of(&code), function, self.mapping)? {
-            self.has_pytest = true;
-            let setup = &code[..code.len() - code_of(&code).len()];
+            self.runners.insert(file.runner());
             return file
                 .tests()
                 .try_for_each(|test| self.push_python(tier, format!("{setup}{test}")));
         }
+        let code = if is_checked {
+            functions::unguarded(&code)
+        } else {
+            code
+        };
         if code_of(&code).trim().is_empty() || is_checked && functions::checks_nothing(&code, function) {
             let name = if field.is_empty() {
                 source.main_field()
@@ -430,9 +437,7 @@ impl TestReader<'_> {
             // Import the packages before the program runs, so that a missing package is blamed on the tests rather than
             // the program.
             harness.extend(self.packages.iter().map(|name| import_line(name)));
-            if self.has_pytest {
-                harness.push_str(&pytest::HARNESS);
-            }
+            harness.extend(self.runners.iter().map(|runner| runner.harness()));
         }
         let entry_point = self.function.map(|name| match &self.mapping.class {
             Some(class) => format!("{class}.{name}"),
@@ -451,7 +456,7 @@ impl TestReader<'_> {
             cases,
             task,
             has_function,
-            has_pytest: self.has_pytest,
+            runners: self.runners,
         })
     }
 }

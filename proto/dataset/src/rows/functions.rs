@@ -103,8 +103,49 @@ fn used(tokens: &[PythonToken]) -> impl Iterator<Item = (&str, NameUse)> {
     )
 }
 
+/// Makes the code under `if __name__ == "__main__"` run, although tests do not run as `__main__`.
+pub(super) fn unguarded(code: &str) -> String {
+    let is_guard = |written: &str| {
+        let header = written.split_once(':').map_or("", |(header, _)| header);
+        header.contains("==")
+            && Vec::from_iter(words(header).collect::<BTreeSet<_>>()) == ["__main__", "__name__", "if"]
+    };
+    let mut result = code.to_owned();
+    if code.contains("__main__") {
+        for (written, _) in Lexer::python()
+            .statements(code)
+            .iter()
+            .rev()
+            .filter(|it| is_guard(it.0))
+        {
+            let start = written.as_ptr().addr() - code.as_ptr().addr();
+            let header = written.find("if").unwrap_or(0)..written.find(':').unwrap_or(0);
+            result.replace_range(start + header.start..start + header.end, "if True");
+        }
+    }
+    result
+}
+
+/// Returns the argument of each exit in a statement, as in `sys.exit(0)` and `raise SystemExit(main())`.
+pub(super) fn exit_statuses(statement: &str) -> impl Iterator<Item = &str> {
+    let calls = ["exit(", "SystemExit("]
+        .into_iter()
+        .flat_map(|call| statement.match_indices(call));
+    let calls = calls.filter(|(at, _)| {
+        let before = statement[..*at].strip_suffix("sys.").unwrap_or(&statement[..*at]);
+        !before.ends_with(|last| is_word(last) || last == '.')
+    });
+    calls.map(|(at, call)| {
+        statement[at + call.len()..]
+            .split(')')
+            .next()
+            .unwrap_or("")
+            .trim()
+    })
+}
+
 /// Whether a test of `function` appears unable to fail, because its top-level code neither asserts anything nor calls a
-/// checking function. Code under `if __name__` does not count, because tests do not run as `__main__`.
+/// checking function. Code under `if __name__` does not count, unless the test is [`unguarded`].
 pub(crate) fn checks_nothing(test: &str, function: &str) -> bool {
     let (mut defined, mut run) = (Vec::new(), Vec::new());
     let mut is_in_definition = false;
@@ -125,6 +166,7 @@ pub(crate) fn checks_nothing(test: &str, function: &str) -> bool {
         let is_check = callee.starts_with('_')
             || callee != "print" && !is_tested(callee) && words(statement).any(is_tested);
         is_call && is_check
+            || exit_statuses(statement).any(|status| !matches!(status, "" | "0"))
             || words(statement).any(|word| matches!(word, "assert" | "raise") || defined.contains(&word))
     };
     !run.iter().any(checks)

@@ -59,7 +59,12 @@ fn limit(row: &JsonObject, path: Option<&str>, expected: &'static str) -> Result
     let Some((field, value)) = optional(row, path)? else {
         return Ok(None);
     };
-    let limit = value.as_integer().and_then(|limit| u64::try_from(limit).ok());
+    // A spreadsheet's cells are text.
+    let limit = match value.as_text().map(str::trim) {
+        Some("") => Some(0),
+        Some(text) => text.parse().ok(),
+        None => value.as_integer().and_then(|limit| u64::try_from(limit).ok()),
+    };
     limit.map(known).ok_or_else(|| mistyped(field, expected, &value))
 }
 

@@ -170,6 +170,8 @@ pub(crate) fn decoded(value: RowValue, field: &str) -> Result<RowValue, RowError
     else {
         return Ok(value);
     };
+    let starts = ["assert ", "class ", "def ", "from ", "import "];
+    let is_statement = |line: &str| starts.iter().any(|start| line.trim_start().starts_with(start));
     match inner_json(text, field) {
         Ok(inner) => decoded(inner, field),
         Err(error) => match python::parse_exactly(text) {
@@ -179,7 +181,7 @@ pub(crate) fn decoded(value: RowValue, field: &str) -> Result<RowValue, RowError
                 quoted(field)
             ))),
             // Python code may begin with a bracket or a docstring, unlike a broken list of assertions.
-            None if text.lines().any(|line| line.trim_start().starts_with("assert ")) => Ok(value),
+            None if text.lines().any(is_statement) => Ok(value),
             None => Err(error),
         },
     }

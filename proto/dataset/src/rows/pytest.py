@@ -1,4 +1,4 @@
-"""The part of pytest that the tests of data sets use. `pytest.rs` lists it, and refuses tests that need more.
+"""The part of pytest that the tests of data sets use. `pytest.rs` lists it, and gives tests that need more to pytest.
 
 pytest itself takes longer to start than most programs take to judge, and a judge's Python may lack it.
 """
@@ -290,6 +290,7 @@ def run(part: int, parts: int, source: str) -> None:
     """Loads a test file as a module that starts with the caller's names, and runs one of `parts` shares of its tests.
 
     A share whose tests are all skipped runs another test of the file instead, so that no share passes untested.
+    With 0 shares, the file runs its tests itself.
     """
     caller, module = sys._getframe(1), ModuleType("test_solution")
     outer = {name: value for name, value in caller.f_globals.items() if not name.startswith("__")}
@@ -297,7 +298,17 @@ def run(part: int, parts: int, source: str) -> None:
     vars(module).update(outer, pytest=pytest, __file__="test_solution.py", __builtins__=builtins)
     # The lines keep the numbers that they have in the caller.
     source = "\n" * (caller.f_lineno - 1) + source.replace("\n ", "\n").replace("\uffff", "'" * 3)
-    exec(compile(source, "case", "exec", dont_inherit=True), vars(module))  # noqa: S102
+    try:
+        exec(compile(source, "case", "exec", dont_inherit=True), vars(module))  # noqa: S102
+    except SystemExit as error:
+        # The file may end itself. An exit that comes from anywhere else is the program's.
+        files = {frame.f_code.co_filename for frame, _ in __import__("traceback").walk_tb(error.__traceback__)}
+        if any(it not in ("case", "<roundhouse pytest>") and "_sitebuiltins" not in it for it in files):
+            raise
+        if error.code not in (None, 0):
+            fail(f"the test exited with {error.code!r}")
+    if not parts:
+        return
     names = [name for name, it in vars(module).items() if it is not outer.get(name) and is_test(name, it)]
     finished.clear()
     with hooks(module, "module", module), file_stack:

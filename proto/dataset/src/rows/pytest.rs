@@ -1,30 +1,28 @@
 //! Tests in pytest's form: a file of test functions and classes, which may import the program as `solution`.
 //!
 //! Each function or class usually becomes one test, whose code hands the whole file to the runner in `pytest.py`. The file runs
-//! as a module of its own, so that its names cannot replace those of the program.
+//! as a module of its own, so that its names cannot replace those of the program. A file that needs more than that runner has
+//! is one test, which `real_pytest.py` gives to pytest.
 
 use std::collections::BTreeSet;
-use std::sync::LazyLock;
 
 use roundhouse_proto::language::{Lexer, is_word, words};
 use roundhouse_proto::task::TESTS_LINE;
 use roundhouse_text::quote::quoted;
 
-use super::functions::checks_nothing;
+use super::functions::{checks_nothing, exit_statuses, unguarded};
 use super::names::{PythonToken, StatementBlock, TokenRole, blocks, is_listed};
 use super::python;
 use crate::benchmark::RowMapping;
 use crate::error::RowError;
 
-/// The part of a harness that defines the runner.
-pub(super) static HARNESS: LazyLock<String> = LazyLock::new(|| {
-    let source = python::literal(include_str!("pytest.py"));
-    let load = format!("exec(compile({source}, '<roundhouse pytest>', 'exec'), names)");
-    format!("{TESTS_LINE}{RUNNER} = (lambda names: {load} or names['run'])({{}})\n")
-});
 const RUNNER: &str = "_run_pytest";
+const REAL_RUNNER: &str = "_run_real_pytest";
+/// The start of a harness that makes a joined program the module that its tests import, with that module's `__name__`.
+pub(super) const AS_MODULE: &str =
+    "__name__ = 'solution'; __import__('sys').modules[__name__] = __import__('main')\n";
 /// The name under which a test imports the program.
-pub(crate) const PROGRAM_MODULE: &str = "solution";
+const PROGRAM_MODULE: &str = "solution";
 /// The attributes of pytest's modules and objects that the runner has, by the name of their owner.
 const ATTRIBUTES: [(&str, &str); 3] = [
     ("pytest", "approx fail fixture main mark param raises skip xfail"),
@@ -35,9 +33,11 @@ const ATTRIBUTES: [(&str, &str); 3] = [
 pub(super) const FIXTURES: &str = "capsys monkeypatch tmp_path";
 /// The options of marks and fixtures that the runner would ignore.
 const UNSUPPORTED_OPTIONS: &str = "indirect params strict usefixtures";
-/// The usual fixtures of pytest and its plugins that the runner lacks.
-const UNSUPPORTED_FIXTURES: &str =
-    "caplog capfd mocker recwarn request requests_mock tmp_path_factory tmpdir";
+/// The fixtures of pytest and its usual plugins that the runner lacks.
+const UNSUPPORTED_FIXTURES: &str = "capfd capfdbinary caplog capsysbinary capteesys mocker pytestconfig record_property \
+    recwarn request requests_mock subtests tmp_path_factory tmpdir tmpdir_factory";
+/// The fixtures of plugins, each with its module.
+const PLUGINS: [(&str, &str); 2] = [("mocker", "pytest_mock"), ("requests_mock", "requests_mock")];
 /// The names that let a test depend on the ones before it. Such a file is a single test.
 const SHARED_STATE: &str = "global scope setUpModule setup_module";
 /// The names with which a file runs `unittest` classes itself, and those with which it can then act on the result.
@@ -62,17 +62,40 @@ const INNER_QUOTES: &str = "\u{ffff}";
 pub(super) struct PytestFile {
     /// The source, indented by one space so that the program's process never runs its imports.
     indented: String,
+    /// The number of tests. It is 0 for a script, which is one test and runs its checks itself.
     parts: usize,
+    /// The imports of pytest and its plugins, if the file needs the real ones.
+    real_imports: Option<String>,
+}
+
+/// What runs a [`PytestFile`]. The real pytest comes first in a harness, because ours takes the name of its module.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum PytestRunner {
+    Real,
+    Own,
+}
+
+impl PytestRunner {
+    /// Returns the part of a harness that defines the runner.
+    pub(super) fn harness(self) -> String {
+        let (name, source) = match self {
+            Self::Real => (REAL_RUNNER, include_str!("real_pytest.py")),
+            Self::Own => (RUNNER, include_str!("pytest.py")),
+        };
+        let source = python::literal(source);
+        let load = format!("exec(compile({source}, '<roundhouse pytest>', 'exec'), names)");
+        format!("{TESTS_LINE}{name} = (lambda names: {load} or names['run'])({{}})\n")
+    }
 }
 
 impl PytestFile {
-    /// Returns `None` unless `code` imports the program, or defines tests that it does not run itself, or runs without
-    /// looking at the result. In a user's benchmark, other code is left as it is, since its harness may run the tests.
+    /// Returns `None` unless `code` imports the program, may exit without a failure, or defines tests that it does not run
+    /// itself, or runs without looking at the result. A user's own harness may run the tests that other code leaves out.
     ///
     /// # Errors
-    /// Fails if the tests use a part of pytest that the runner lacks, since they would fail every program.
+    /// Fails if a test needs an unknown fixture, since it would fail every program.
     pub(super) fn of(code: &str, function: &str, mapping: &RowMapping) -> Result<Option<Self>, RowError> {
-        if !["test", "Test", PROGRAM_MODULE]
+        if !["test", "Test", "xit(", PROGRAM_MODULE]
             .iter()
             .any(|it| code.contains(it))
         {
@@ -88,22 +111,44 @@ impl PytestFile {
                 .filter(|it| it.role == TokenRole::Used)
                 .map(|it| &*it.text),
         );
-        let is_pytest = match tests.is_empty() {
-            true => imports_program && !checks_nothing(code, function),
-            false => {
-                imports_program
-                    || checks_nothing(code, function)
-                    || ignores_result(&blocks)
-                    || mapping.is_nested() && !tests.is_subset(&used)
-            }
-        };
-        if !is_pytest {
+        let exits = statements
+            .iter()
+            .any(|(_, it)| exit_statuses(it).any(|status| status != "1"));
+        let has_own_harness = mapping.is_custom && !mapping.is_nested() && !mapping.harness.is_empty();
+        let unknown = unknown_fixture(&blocks);
+        // A function with parameters that the file calls itself is a helper, whatever its name.
+        let is_collected = !tests.is_empty()
+            && (unknown.is_none() || !tests.is_subset(&used))
+            && (imports_program
+                || checks_nothing(code, function)
+                || ignores_result(&blocks)
+                || !has_own_harness && !tests.is_subset(&used));
+        let code = if is_collected { code } else { &unguarded(code) };
+        if !is_collected && (!imports_program && !exits || checks_nothing(code, function)) {
             return Ok(None);
         }
-        if let Some(name) = unsupported(&blocks) {
-            let why = format!("a test needs {} of pytest, which is not supported", quoted(name));
+        if let Some(name) = unknown.filter(|_| is_collected) {
+            let why = format!(
+                "a test needs the fixture {}, which neither its file nor pytest defines",
+                quoted(name)
+            );
             return Err(RowError::Refused(why));
         }
+        let plugins = PLUGINS
+            .iter()
+            .filter(|(fixture, _)| tokens().any(|it| it.text == *fixture));
+        let modules = plugins.map(|(_, module)| *module).chain(["pytest"]);
+        let needs_more = |block: &StatementBlock| {
+            let is_fixture = block.has("fixture");
+            block
+                .statements
+                .iter()
+                .any(|tokens| needs_real_pytest(tokens, is_fixture))
+        };
+        let real_imports = blocks
+            .iter()
+            .any(needs_more)
+            .then(|| modules.map(|it| format!("import {it}\n")).collect());
         let has_variables = blocks
             .iter()
             .flat_map(StatementBlock::globals)
@@ -115,20 +160,43 @@ impl PytestFile {
         let lines = lines.map(|line| format!("\n {}", if is_main(line) { "" } else { line }));
         Ok(Some(Self {
             indented: String::from_iter(lines).replace(QUOTES, INNER_QUOTES),
-            parts: if shares_state { 1 } else { tests.len().max(1) },
+            parts: match real_imports {
+                None if !is_collected && !tests.is_empty() => 0,
+                None if !shares_state => tests.len().max(1),
+                None | Some(_) => 1,
+            },
+            real_imports,
         }))
+    }
+
+    pub(super) fn runner(&self) -> PytestRunner {
+        self.real_imports
+            .as_ref()
+            .map_or(PytestRunner::Own, |_| PytestRunner::Real)
     }
 
     /// Returns the code of each test.
     pub(super) fn tests(&self) -> impl Iterator<Item = String> {
-        let Self { indented, parts } = self;
-        (0..*parts).map(move |part| format!("{RUNNER}({part}, {parts}, r{QUOTES}{indented}\n {QUOTES})\n"))
+        let (file, parts) = (format!("r{QUOTES}{}\n {QUOTES}", self.indented), self.parts);
+        (0..parts.max(1)).map(move |part| match &self.real_imports {
+            Some(imports) => format!("{imports}{REAL_RUNNER}({file})\n"),
+            None => format!("{RUNNER}({part}, {parts}, {file})\n"),
+        })
     }
 }
 
-/// Whether `code` is a test of a [`PytestFile`].
-pub(crate) fn is_test(code: &str) -> bool {
-    code.contains(&format!("{RUNNER}("))
+/// Returns the modules that the runner supplies, if `code` is a test of a [`PytestFile`].
+pub(crate) fn supplied_modules(code: &str) -> &'static [&'static str] {
+    match code.contains(&format!("{RUNNER}(")) {
+        true => &["pytest", PROGRAM_MODULE],
+        false if is_real(code) => &[PROGRAM_MODULE],
+        false => &[],
+    }
+}
+
+/// Whether `code` is a test that the real pytest runs.
+pub(super) fn is_real(code: &str) -> bool {
+    code.contains(&format!("{REAL_RUNNER}("))
 }
 
 /// If `code` is a test of a [`PytestFile`], returns that file as code that shares a module with the program.
@@ -203,33 +271,27 @@ fn test_name(block: &StatementBlock) -> Option<&str> {
     is_test.then_some(name)
 }
 
-/// Returns the first attribute, option or fixture that the tests need and the runner lacks.
-fn unsupported(blocks: &[StatementBlock]) -> Option<&str> {
-    let mut statements = blocks.iter().flat_map(|block| &block.statements);
-    statements
-        .find_map(|tokens| unknown_name(tokens))
-        .or_else(|| unknown_fixture(blocks))
-}
-
-fn unknown_name(tokens: &[PythonToken]) -> Option<&str> {
+/// Whether a statement has an attribute, an option or a fixture that our runner lacks.
+fn needs_real_pytest(tokens: &[PythonToken], is_fixture: bool) -> bool {
     let text = |at: usize| tokens.get(at).map_or("", |it| &*it.text);
     let lacks = |owner: &str, name| {
         ATTRIBUTES
             .iter()
             .any(|it| it.0 == owner && !is_listed(it.1, name))
     };
+    let is_signature = is_fixture || text(1).starts_with("test") || text(2).starts_with("test");
     let is_mark = (text(0), text(1)) == ("@", "pytest");
-    let is_unknown = |&at: &usize| match &tokens[at].role {
+    let is_unknown = |at: usize| match &tokens[at].role {
         _ if is_mark && is_listed(UNSUPPORTED_OPTIONS, text(at)) => matches!(text(at + 1), "=" | "("),
-        TokenRole::Parameter if text(1).starts_with("test") => is_listed(UNSUPPORTED_FIXTURES, text(at)),
+        TokenRole::Parameter if is_signature => is_listed(UNSUPPORTED_FIXTURES, text(at)),
         TokenRole::Attribute(_) => lacks(text(at.wrapping_sub(2)), text(at)),
         TokenRole::Imported(module) if text(0) == "from" && text(at - 1) != "as" => lacks(module, text(at)),
         _ => false,
     };
-    (0..tokens.len()).find(is_unknown).map(text)
+    (0..tokens.len()).any(is_unknown)
 }
 
-/// Returns a parameter of a test or a fixture for which the runner has no value.
+/// Returns a parameter of a test or a fixture for which no runner has a value.
 fn unknown_fixture(blocks: &[StatementBlock]) -> Option<&str> {
     let tokens = || blocks.iter().flat_map(StatementBlock::tokens);
     let defined = BTreeSet::from_iter(
@@ -237,8 +299,12 @@ fn unknown_fixture(blocks: &[StatementBlock]) -> Option<&str> {
             .filter(|it| it.role == TokenRole::Defined)
             .map(|it| &*it.text),
     );
-    let is_known =
-        |name: &str| is_listed("self cls", name) || is_listed(FIXTURES, name) || defined.contains(name);
+    let is_known = |name: &str| {
+        ["self cls", FIXTURES, UNSUPPORTED_FIXTURES]
+            .iter()
+            .any(|list| is_listed(list, name))
+            || defined.contains(name)
+    };
     // These give a test its arguments, under names that are not looked up here.
     let is_marked = tokens().any(|it| it.text == "pytestmark");
     let blocks = blocks

@@ -24,11 +24,11 @@ use crate::benchmark::RowMapping;
 
 /// The built-in names that behave the same whether or not a test runs in the program's process. This excludes `eval`,
 /// `getattr`, `id` and `open`. It includes `_value`, which the harness defines for tests with long arguments.
-const BUILTINS: &str = "_value __name__ abs all any ascii bin bool bytearray bytes chr complex dict divmod enumerate \
+const BUILTINS: &str = "_value __name__ abs all any ascii bin bool bytearray bytes chr complex dict divmod enumerate exit \
     filter float format frozenset hash hex int isinstance len list map max min next object oct ord pow print \
     range repr reversed round set slice sorted staticmethod str sum super tuple type zip ArithmeticError AssertionError \
     AttributeError BaseException Exception IndexError KeyError LookupError NameError NotImplementedError OverflowError \
-    RecursionError RuntimeError TypeError ValueError ZeroDivisionError";
+    RecursionError RuntimeError SystemExit TypeError ValueError ZeroDivisionError";
 /// The modules that a problem may use if its tests are to run in a separate process. The tests can use these modules
 /// without importing them. Other modules might share files, streams or objects between the program and its tests.
 const MODULES: &str = "array base64 bisect calendar cmath collections copy dataclasses datetime decimal enum \
@@ -122,9 +122,14 @@ pub(super) fn needs(problem: &Problem, mapping: &RowMapping) -> SeparationNeeds 
         .filter_map(module_of);
     let module = modules.find(|module| !is_listed(MODULES, module));
     let module = module.map(|name| format!("the reference solution uses {}", quoted(name)));
+    let has_files = problem
+        .task
+        .harness()
+        .is_some_and(|it| it.source().contains(super::data_files::MARK));
+    let files = has_files.then(|| "the program may need the data files".to_owned());
     let mut needs = SeparationNeeds {
         additions: Vec::new(),
-        obstacle: instrument.or(service).or(object).or(module),
+        obstacle: files.or(instrument).or(service).or(object).or(module),
     };
     for case in &problem.tests.cases {
         let (addition, obstacle) = context.test(std::str::from_utf8(&case.input).unwrap_or(""));
@@ -190,6 +195,9 @@ impl ProblemContext<'_> {
     /// Resolves each free name in the test to its definition.
     fn test(&self, test: &str) -> (String, Option<String>) {
         let code = code_of(test);
+        if pytest::is_real(code) {
+            return (String::new(), Some("a test needs the real pytest".to_owned()));
+        }
         let file = pytest::file_of(code);
         let checks = file.as_deref().unwrap_or(code);
         let code_and_calls = format!("{checks}\n{}", calls_in_f_strings(checks));

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, HashSet};
 
 use roundhouse_proto::{CodeGap, Language, Problem};
 
-use super::ProgramSample;
 use super::source::{RowOrigin, SampleRow};
+use super::{ProgramSample, SampleOptions};
 use crate::error::joined;
 use crate::fields::PROGRAM_FIELDS;
 use crate::value::{JsonObject, RowValue};
@@ -27,6 +27,8 @@ const OUTPUT_FIELD: &str = "output";
 const CODE_FIELD: &str = "code";
 /// The human-eval field whose text continues the problem's prompt.
 const COMPLETION_FIELD: &str = "completion";
+/// The fields that hold a chat model's whole reply. They count only in a row without a program.
+const REPLY_FIELDS: [&str; 4] = ["response", "reply", "responses", "replies"];
 /// The field that lists the lines added to the program, in a run's files and in its exports.
 const ADDED_FIELD: &str = "patched";
 /// The fields in which an export describes a sample. They may contain brackets, but never the answer.
@@ -43,6 +45,7 @@ pub(super) struct AnswerFields<'a> {
     references: Vec<&'static str>,
     /// Whether the problems have code after the answer, which the prompt in a row lacks.
     has_gaps: bool,
+    are_replies: bool,
 }
 
 /// A row whose problem is in the data set.
@@ -67,6 +70,8 @@ enum AnswerForm {
     Solution,
     /// A completion, which might contain only the text that follows the problem's prompt.
     Completion,
+    /// A chat model's whole reply.
+    Reply,
     /// A complete program: either a prompt plus its completion, or a program from a run.
     Whole,
 }
@@ -93,6 +98,9 @@ impl RowAnswer {
         prefix: impl FnOnce() -> Result<String, E>,
     ) -> Result<ProgramSample, E> {
         let mut sample = self.sample.clone();
+        if sample.is_reply {
+            return Ok(sample);
+        }
         let is_joined = problem.task.is_joined();
         sample.is_final |= is_joined && self.form != AnswerForm::Solution;
         match self.form {
@@ -109,7 +117,7 @@ impl RowAnswer {
                 let prefix = prefix().ok().filter(|prefix| has_signature(prefix, problem));
                 sample.text.insert_str(0, &prefix.unwrap_or_default());
             }
-            AnswerForm::Completion | AnswerForm::Solution | AnswerForm::Whole => {}
+            AnswerForm::Completion | AnswerForm::Solution | AnswerForm::Reply | AnswerForm::Whole => {}
         }
         Ok(sample)
     }
@@ -183,7 +191,11 @@ fn may_be_answer(name: &str, value: &RowValue, data_set: &RowFields) -> bool {
 
 impl<'a> AnswerFields<'a> {
     /// Classifies the fields by comparing a file's rows with their problems.
-    pub(super) fn of(rows: &mut [MatchedRow<'_>], loaded: &'a LoadedDataset) -> Result<Self, DatasetError> {
+    pub(super) fn of(
+        rows: &mut [MatchedRow<'_>],
+        loaded: &'a LoadedDataset,
+        options: SampleOptions,
+    ) -> Result<Self, DatasetError> {
         find_copies(rows, loaded)?;
         let data_set = &loaded.fields;
         let mut fields = Self {
@@ -191,6 +203,7 @@ impl<'a> AnswerFields<'a> {
             copied: BTreeMap::new(),
             references: Vec::new(),
             has_gaps: loaded.info.layout.has_gaps(),
+            are_replies: options.are_replies,
         };
         let rows = rows
             .iter()
@@ -237,6 +250,8 @@ impl<'a> AnswerFields<'a> {
                     .and_then(RowValue::texts)
                     .unwrap_or_default(),
                 is_final: matched.row.origin == RowOrigin::ProblemDir,
+                is_reply: form == AnswerForm::Reply
+                    || self.are_replies && matched.row.origin == RowOrigin::Samples,
             },
             form,
         };
@@ -245,6 +260,7 @@ impl<'a> AnswerFields<'a> {
                 .texts()
                 .ok_or(format!("expected a list of programs in `{name}`"))?;
             let (prompt, form) = match (name, fields.text(PROMPT_FIELD)) {
+                _ if self.are_replies => ("", AnswerForm::Solution),
                 (COMPLETIONS_FIELD, prompt) if prompt.is_none() || self.has_gaps => {
                     ("", AnswerForm::Completion)
                 }
@@ -257,7 +273,14 @@ impl<'a> AnswerFields<'a> {
         let names = PROGRAM_FIELDS.into_iter();
         let mut names = names.filter(|name| !self.references.contains(name));
         let Some((name, text)) = names.find_map(|name| Some((name, fields.text(name)?))) else {
-            return Err(self.without_answer(fields));
+            // A data set's own `response` is its reference solution.
+            let mut names = REPLY_FIELDS.iter().filter(|name| !self.data_set.has_name(name));
+            let replies = names.find_map(|name| match fields.get(name)? {
+                RowValue::Text(reply) => Some(vec![reply.clone()]),
+                list => list.texts(),
+            });
+            let replies = replies.ok_or_else(|| self.without_answer(fields))?.into_iter();
+            return Ok(replies.map(|reply| answer(reply, AnswerForm::Reply)).collect());
         };
         if matched.row.origin == RowOrigin::Samples {
             self.check(matched, name)?;
@@ -301,7 +324,7 @@ impl<'a> AnswerFields<'a> {
         match self.rivals(row, reference.unwrap_or(&CODE_FIELD)).as_slice() {
             [] => why,
             rivals => format!(
-                "{why}; if the answer is in {}, rename that field",
+                "{why}; if the answer is in {}, rename that field, to `response` if it has a whole reply",
                 joined(rivals, " or ")
             ),
         }

@@ -70,7 +70,7 @@ impl SampleRow {
 /// programs to read from a directory.
 pub(super) fn rows(
     path: &Path,
-    language: Language,
+    (language, limit): (Language, Option<usize>),
     loaded: &LoadedDataset,
     read_summary: SummaryReader,
 ) -> Result<(PathBuf, Vec<SampleRow>), SamplesError> {
@@ -78,7 +78,7 @@ pub(super) fn rows(
     if !path.is_dir() {
         return Ok((
             path.to_owned(),
-            rows_in_file(path, &loaded.problems, read_summary)?,
+            rows_in_file(path, (&loaded.problems, limit), read_summary)?,
         ));
     }
     if summary.exists() {
@@ -95,7 +95,7 @@ pub(super) fn rows(
 
 fn rows_in_file(
     path: &Path,
-    problems: &[ProblemHead],
+    (problems, limit): (&[ProblemHead], Option<usize>),
     read_summary: SummaryReader,
 ) -> Result<Vec<SampleRow>, SamplesError> {
     let file = DataFile::open(path, DataSetLimits::DEFAULT)?;
@@ -107,7 +107,9 @@ fn rows_in_file(
         Err(DatasetError::Row { path, row, line, why }) => {
             let has_lists = row == 1 && why == RowError::NotObject { found: "a list" };
             if has_lists && let Ok(RowValue::List(lists)) = parse(&file.text()?) {
-                rows_in_order(&path, lists, problems)?
+                // A harness that had the same limit has answered the first problems.
+                let first = problems.get(..lists.len()).filter(|_| limit == Some(lists.len()));
+                rows_in_order(&path, lists, first.unwrap_or(problems))?
             } else {
                 let (place, why) = (place(row, line), why.to_string());
                 return Err(SamplesError::Row { path, place, why });
@@ -153,7 +155,8 @@ fn file_rows(file: &DataFile) -> Result<Vec<SampleRow>, DatasetError> {
             Ok(Some(fields)) => fields,
             Ok(None) => return Ok(rows),
             Err(error) if error.is_row_on_several_lines() => {
-                return document_rows(&mut file.document()?).ok_or(error);
+                let mut document = file.document()?;
+                return document_rows(&mut document).ok_or_else(|| file.without_rows(&document));
             }
             Err(error) => return Err(error),
         };
@@ -165,14 +168,32 @@ fn file_rows(file: &DataFile) -> Result<Vec<SampleRow>, DatasetError> {
             // id.
             continue;
         }
+        let fields = of_lm_eval(&fields).unwrap_or(fields);
         rows.push(SampleRow::new(place(source.place.row, source.line()), fields));
     }
+}
+
+/// Converts a row of lm-evaluation-harness, which has the problem's row in `doc`, and the programs in `filtered_resps`.
+fn of_lm_eval(row: &JsonObject) -> Option<JsonObject> {
+    let (RowValue::Object(problem), RowValue::List(responses)) =
+        (row.get("doc")?, row.get("filtered_resps")?)
+    else {
+        return None;
+    };
+    let programs = responses.iter().flat_map(|response| match response {
+        RowValue::List(repeats) => repeats.clone(),
+        one => vec![one.clone()],
+    });
+    let programs = (LIST_FIELD.to_owned(), RowValue::List(programs.collect()));
+    Some(JsonObject([&problem.0[..], &[programs]].concat()))
 }
 
 /// Extracts the rows from a file that consists of a single object.
 fn document_rows(file: &mut JsonObject) -> Option<Vec<SampleRow>> {
     let inner = summary_row(file).or_else(|| rows_by_id(file));
-    inner.or_else(|| Some(vec![completions_row(std::mem::take(file), place(1, None))?]))
+    let has_completions = file.has(COMPLETIONS_FIELD);
+    let mut whole = || SampleRow::new(place(1, None), std::mem::take(file));
+    inner.or_else(|| has_completions.then(|| vec![whole()]))
 }
 
 /// Converts a file that holds the completions for one problem into a row.

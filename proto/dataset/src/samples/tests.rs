@@ -6,7 +6,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use super::{SampleSet, SamplesError};
+use super::{SampleOptions, SampleSet, SamplesError};
 use crate::LoadedDataset;
 use roundhouse_proto::Language;
 
@@ -48,7 +48,16 @@ fn load(problems: &[Value]) -> LoadedDataset {
 fn read(loaded: &LoadedDataset, text: &str, language: Option<Language>) -> Result<SampleSet, String> {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, text).unwrap();
-    SampleSet::read(file.path(), loaded, language, results_as_rows).map_err(|error| error.to_string())
+    SampleSet::read(
+        file.path(),
+        loaded,
+        SampleOptions {
+            language,
+            ..SampleOptions::default()
+        },
+        results_as_rows,
+    )
+    .map_err(|error| error.to_string())
 }
 
 fn texts(samples: &SampleSet, loaded: &LoadedDataset) -> Vec<Vec<String>> {
@@ -296,7 +305,7 @@ fn evalplus_directory_layout_can_be_read() {
     ] {
         write(stray, "stray");
     }
-    let empty = SampleSet::read(dir.path(), &loaded, None, results_as_rows);
+    let empty = SampleSet::read(dir.path(), &loaded, SampleOptions::default(), results_as_rows);
     assert!(matches!(empty, Err(SamplesError::Directory { .. })), "{empty:?}");
     for (name, text) in [
         ("Mbpp_11/10.py", "b"),
@@ -305,7 +314,7 @@ fn evalplus_directory_layout_can_be_read() {
     ] {
         write(name, text);
     }
-    let samples = SampleSet::read(dir.path(), &loaded, None, results_as_rows).unwrap();
+    let samples = SampleSet::read(dir.path(), &loaded, SampleOptions::default(), results_as_rows).unwrap();
     assert_eq!(texts(&samples, &loaded), [vec!["a", "b"], vec![""]]);
 }
 
@@ -345,7 +354,7 @@ fn completions_are_read_from_per_problem_files() {
     ] {
         fs::write(dir.path().join(name), format!("{file:#}")).unwrap();
     }
-    let samples = SampleSet::read(dir.path(), &loaded, None, results_as_rows).unwrap();
+    let samples = SampleSet::read(dir.path(), &loaded, SampleOptions::default(), results_as_rows).unwrap();
     assert_eq!(samples.language(), Language::Go);
     let expected = [
         vec!["own a".to_owned(), "own b".to_owned()],
@@ -427,7 +436,7 @@ fn run_without_summary_gives_its_finished_programs() {
             "# lost: the blob is missing\n",
         ),
     ]);
-    let samples = SampleSet::read(dir.path(), &loaded, None, results_as_rows).unwrap();
+    let samples = SampleSet::read(dir.path(), &loaded, SampleOptions::default(), results_as_rows).unwrap();
     assert_eq!(
         texts(&samples, &loaded),
         [vec![ANSWER, no_code], vec![REFERENCE], vec![]]
@@ -446,7 +455,7 @@ fn run_without_summary_must_have_the_same_statements() {
     let read = |name: &str, problems: &[Value]| {
         let dir = run_dir(&[(&format!("{name}/final_solution.cpp"), "int f();")]);
         let loaded = load(problems);
-        let samples = SampleSet::read(dir.path(), &loaded, None, results_as_rows)?;
+        let samples = SampleSet::read(dir.path(), &loaded, SampleOptions::default(), results_as_rows)?;
         let counts = Vec::from_iter(loaded.problems.iter().map(|problem| samples.count(problem)));
         Ok((counts, samples.language()))
     };
@@ -474,6 +483,6 @@ fn outdated_summary_is_completed_from_problem_directories() {
     let summary = json!({"summary": {}, "results": [open("problem_001", "A/0"), open("problem_002", "A/1")]});
     let dir = run_dir(&[("problem_002/final_solution.py", ANSWER)]);
     fs::write(dir.path().join("summary.json"), summary.to_string()).unwrap();
-    let samples = SampleSet::read(dir.path(), &loaded, None, results_as_rows).unwrap();
+    let samples = SampleSet::read(dir.path(), &loaded, SampleOptions::default(), results_as_rows).unwrap();
     assert_eq!(texts(&samples, &loaded), [vec![], vec![ANSWER]]);
 }

@@ -210,7 +210,7 @@ fn mixed_files_are_never_merged_silently() {
     );
     assert_eq!(
         of_directory(&[("notes.txt", "a")]),
-        "the directory `` has no JSON Lines, JSON, parquet or Arrow files, and no contest packages"
+        "the directory `` has no JSON Lines, JSON, CSV, parquet or Arrow files, and no contest packages"
     );
 }
 

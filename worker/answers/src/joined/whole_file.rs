@@ -3,6 +3,7 @@
 
 use std::ops::Range;
 
+use roundhouse_proto::ExtractionVersion;
 use roundhouse_proto::language::{JoinedTestRules, words};
 
 use super::outline::{CodeDefinition, SourceOutline};
@@ -43,7 +44,13 @@ impl JoinedTask<'_> {
         let code = self.without_private_methods(&self.file(&code));
         let PatchedProgram { program, added } = self.with_imports(&self.file(&code));
         let program = super::with_open_braces(&self.file(&program), 0);
-        let program = self.reopened(&self.file(&program), rules);
+        let mut program = self.reopened(&self.file(&program), rules);
+        let is_ambiguous =
+            words(&rules.library_names).any(|taken| taken == name) && program.contains("using namespace std");
+        if is_ambiguous && self.open_braces == 1 && self.version > ExtractionVersion::FOURTH {
+            // Such tests name the function without calling it, so its arguments cannot tell the two apart.
+            program = format!("{}\n#define {name} ::{name}\n", program.trim_end());
+        }
         Some(PatchedProgram { program, added })
     }
 

@@ -38,7 +38,10 @@ sys.path = [path for path in sys.path if path]
 is_cpython = hasattr(sys, "implementation") and sys.implementation.name == "cpython"
 print("CPython" if is_cpython else __import__("platform").python_implementation())
 print(sys.version.split()[0])
-print(sys.executable if sys.prefix != getattr(sys, "base_prefix", sys.prefix) else os.path.realpath(sys.executable))
+directory, name = os.path.split(sys.executable)
+# The sandbox cannot follow `..` through a directory that it does not show.
+own = os.path.join(os.path.realpath(directory), name) if ".." in directory.split("/") else sys.executable
+print(own if sys.prefix != getattr(sys, "base_prefix", sys.prefix) else os.path.realpath(sys.executable))
 "#;
 
 /// A script that prints the interpreter's paths. It also loads C extension modules to discover the shared libraries that
@@ -119,6 +122,10 @@ pub const USUAL_PACKAGES: [&str; 16] = [
     "sympy",
     "tzdata",
 ];
+
+/// The modules of pytest, which some tests need, and of its dependencies. Programs may import these too.
+const PYTEST_PACKAGES: &str =
+    "_pytest exceptiongroup iniconfig packaging pluggy py pygments pytest tomli typing_extensions";
 
 /// The file that marks a virtual environment as intended for judged programs. Programs can see the entire environment,
 /// not just `USUAL_PACKAGES`.
@@ -395,7 +402,7 @@ fn is_offered(entry: &Path) -> bool {
         .and_then(|name| name.to_str())
         .unwrap_or_default();
     let stem = name.split(['.', '-']).next().unwrap_or_default();
-    USUAL_PACKAGES.contains(&stem)
+    USUAL_PACKAGES.contains(&stem) || PYTEST_PACKAGES.split(' ').any(|name| name == stem)
 }
 
 /// Returns every alias of the given shared libraries, because programs often load a library by a shorter name than its

@@ -13,7 +13,7 @@ use crate::sandboxes::files::ProgramFiles;
 /// The minimum number of test cases that justifies starting an interpreter to precompile the program.
 const FAST_START_CASES_MIN: usize = 3;
 /// The maximum size of a harness, in bytes. The size is limited because a fork server has to compile the harness.
-const HARNESS_BYTES_MAX: usize = 1 << 20;
+const HARNESS_BYTES_MAX: usize = 16 << 20;
 
 /// A program to judge, with the blobs that its `work` refers to.
 #[derive(Clone, Debug)]

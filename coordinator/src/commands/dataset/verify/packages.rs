@@ -139,10 +139,15 @@ impl MissingLimits {
         for (id, missing) in &mut self.0 {
             let own = measured.iter_mut().filter(|judged| judged.problem == *id);
             let own = Vec::from_iter(own.filter_map(|judged| {
-                Some((judged.submission.as_mut()?, judged.language == Language::Python3.as_str()))
+                Some((
+                    judged.submission.as_mut()?,
+                    judged.language == Language::Python3.as_str(),
+                ))
             }));
             let [all_ms, others_ms] = [true, false].map(|counts_python| {
-                let counted = own.iter().filter(|(it, is_python)| it.is_as_labelled && (counts_python || !is_python));
+                let counted = own
+                    .iter()
+                    .filter(|(it, is_python)| it.is_as_labelled && (counts_python || !is_python));
                 counted.map(|(it, _)| missing.rule.limit_ms(it.slowest_ms)).max()
             });
             raised_by_python_n += usize::from(others_ms.is_some() && others_ms < all_ms);

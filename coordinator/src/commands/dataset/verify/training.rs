@@ -17,6 +17,7 @@ use strum::{Display, VariantArray};
 
 use super::{JudgedProgram, JudgingRules, REASON_CHARS_MAX, SolutionKind, judge, quarantine};
 use crate::console::count::CountProgress;
+use crate::console::messages::warning;
 
 /// The version of the file's format.
 const FORMAT_VERSION: u32 = 1;
@@ -29,6 +30,15 @@ pub(super) struct RowChecker<'a> {
     pub(super) pool: &'a SandboxPool,
     /// The packages that some tests import, and that programs cannot import.
     pub(super) missing: BTreeSet<String>,
+}
+
+/// What the trivial programs have found out about the tests of a benchmark.
+#[derive(Debug, Default, Serialize)]
+pub(super) struct WeakTests {
+    /// The ids of the problems that a constant answer passes.
+    pub(super) constant_accepted: Vec<String>,
+    /// For each problem without a solution that has a test that cannot run, the reason.
+    pub(super) broken_tests: BTreeMap<String, String>,
 }
 
 #[derive(Serialize)]
@@ -120,6 +130,43 @@ impl RowChecker<'_> {
         })
     }
 
+    /// Tries only the trivial programs, for `dataset verify` without `--for-training`.
+    pub(super) async fn find_weak_tests(
+        &self,
+        loaded: &LoadedDataset,
+        heads: &[&ProblemHead],
+    ) -> anyhow::Result<WeakTests> {
+        let (mut weak, mut progress) = (
+            WeakTests::default(),
+            CountProgress::new(heads.len(), "problem", ["probing", "probed"]),
+        );
+        let problems = futures_util::stream::iter(loaded.unpack(heads.iter().copied(), Language::all()));
+        let checks = problems.map(|unpacked| async move {
+            let (unpacked, mut row) = (unpacked?, CheckedRow::default());
+            let problem = &unpacked.problem;
+            if !problem.tests.cases.is_empty() {
+                let prepared =
+                    PreparedProblem::new(problem, self.rule.comparators.of(&unpacked)?, Tier::VARIANTS);
+                self.judge_trivial(problem, &prepared, &mut row).await?;
+            }
+            // With a solution, its own verdict says so.
+            let broken = row
+                .leave_out
+                .remove(&RowFault::Refused)
+                .filter(|_| problem.solutions.is_empty());
+            anyhow::Ok((unpacked.problem.source_id, row.trivial, broken))
+        });
+        let mut checks = checks.buffered(self.pool.sandboxes() * 2);
+        while let Some((id, trivial, broken)) = checks.try_next().await? {
+            let is_constant =
+                trivial.contains(&TrivialProgram::Constant) && !trivial.contains(&TrivialProgram::Nothing);
+            weak.constant_accepted.extend(is_constant.then(|| id.clone()));
+            weak.broken_tests.extend(broken.map(|why| (id, why)));
+            progress.advance();
+        }
+        Ok(weak)
+    }
+
     async fn check(&self, unpacked: &UnpackedProblem, row: &mut CheckedRow) -> anyhow::Result<()> {
         let (problem, rule) = (&unpacked.problem, self.rule.comparators.of(unpacked)?);
         (row.excerpts, row.tests, row.joined) = (
@@ -160,7 +207,10 @@ impl RowChecker<'_> {
     ) -> anyhow::Result<()> {
         let mut judged = Vec::new();
         for program in problem.solutions.iter().take(REFERENCES_MAX) {
-            judged.push(self.judge(prepared, program, row).await?);
+            judged.push(
+                self.judge(prepared, (SolutionKind::Correct, program), row)
+                    .await?,
+            );
         }
         let passed = judged.iter().filter(|it| it.agrees());
         (row.references, row.references_passed) = (judged.len(), passed.clone().count());
@@ -190,18 +240,20 @@ impl RowChecker<'_> {
             let Some(source) = kind.source(&problem.task, constant.as_deref().unwrap_or("True")) else {
                 break;
             };
-            let judged = self
-                .judge(
-                    prepared,
-                    &Program {
-                        index: 0,
-                        language: Language::Python3,
-                        source,
-                    },
-                    row,
-                )
-                .await?;
-            if judged.agrees() {
+            let program = Program {
+                index: 0,
+                language: Language::Python3,
+                source,
+            };
+            // Without a solution, only a program that runs all tests can show that a later one is broken.
+            let runs_all = kind == TrivialProgram::Nothing && problem.solutions.is_empty();
+            let role = if runs_all {
+                SolutionKind::Empty
+            } else {
+                SolutionKind::Correct
+            };
+            let judged = self.judge(prepared, (role, &program), row).await?;
+            if judged.verdict == Verdict::Accepted {
                 row.trivial.push(kind);
                 row.add(
                     RowFault::TrivialPasses,
@@ -216,16 +268,10 @@ impl RowChecker<'_> {
     async fn judge(
         &self,
         prepared: &PreparedProblem,
-        program: &Program,
+        (kind, program): (SolutionKind, &Program),
         row: &mut CheckedRow,
     ) -> anyhow::Result<JudgedProgram> {
-        let judged = judge(
-            self.rule,
-            self.pool,
-            prepared,
-            (SolutionKind::Correct, program, None),
-        )
-        .await?;
+        let judged = judge(self.rule, self.pool, prepared, (kind, program, None)).await?;
         if let Some(case) = judged
             .failing
             .as_ref()
@@ -234,6 +280,22 @@ impl RowChecker<'_> {
             row.add(RowFault::Refused, &case.stderr_tail);
         }
         Ok(judged)
+    }
+}
+
+impl WeakTests {
+    pub(super) fn print(&self, out: &mut impl Write) -> io::Result<()> {
+        for (id, why) in &self.broken_tests {
+            writeln!(out, "{}: a test cannot run: {why}", plain(id, 80))?;
+        }
+        if let Some(first) = self.constant_accepted.first() {
+            warning!(
+                "a program that always gives the same answer passes {}, such as {}; add tests with other results",
+                counted(self.constant_accepted.len(), "problem"),
+                quoted(first)
+            );
+        }
+        Ok(())
     }
 }
 

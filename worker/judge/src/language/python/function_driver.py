@@ -108,7 +108,7 @@ def drive():
         if owner and owner not in names:
             return names[method]
         if is_a(names.get(owner), any_class):
-            return part_of(names[owner](), method)
+            return method_of(names[owner], method)
         if name in names:
             return names[name]
         return value_of(code_of(name, "<function>", "eval", dont_inherit=True), names)
@@ -130,6 +130,11 @@ def drive():
             leave(1)
 
     # Tracebacks that a model is shown name lines of the functions above, and recordings depend on these numbers.
+
+    def method_of(kind, name):
+        if "_new_objects" in names:
+            return lambda *given, **named: part_of(kind(), name)(*given, **named)
+        return part_of(kind(), name)
 
     def load_harness():
         # Its code or why it has none, and as many empty lines as it has lines.

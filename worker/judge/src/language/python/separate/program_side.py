@@ -122,6 +122,8 @@ class Program:
         owner, _, method = name.rpartition(".")
         if owner in self.names:
             found = self.names[owner]
+            if "_new_objects" in self.names:
+                return lambda *given, **named: getattr(found(), method)(*given, **named)
             return getattr(found() if isinstance(found, type) else found, method)
         if method not in self.names:
             raise NameError(f"the program does not define `{name}`")

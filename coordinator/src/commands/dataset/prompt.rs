@@ -1,0 +1,95 @@
+//! `coordinator dataset show --prompt`: the first messages that a run sends for a problem.
+
+use std::sync::Arc;
+
+use anyhow::{Context as _, bail};
+use clap::Parser as _;
+use roundhouse_dataset::judging::JudgingChoices;
+use roundhouse_dataset::{LoadedDataset, ProblemSelection};
+use roundhouse_proto::{Language, SessionSettings};
+use roundhouse_text::quote::plain;
+use roundhouse_worker::generate::prompts::PromptTemplates;
+use roundhouse_worker::generate::session::{GenerationSession, SessionStep, SessionTask};
+use roundhouse_worker::llm::CallKind;
+use serde::Serialize;
+
+use crate::commands::evaluate::DefaultFlags;
+use crate::commands::print_json_or;
+use crate::spec::args::RunArgs;
+use crate::spec::inputs::ProblemOrigin;
+use crate::spec::{presets, protocol};
+
+#[derive(Serialize)]
+struct ShownMessage {
+    role: String,
+    content: String,
+}
+
+/// Prints the messages for the problem `id`, or else for the first one, under the default flags of a run.
+pub(super) fn show(
+    loaded: &LoadedDataset,
+    origin: &ProblemOrigin,
+    id: Option<&String>,
+    as_json: bool,
+) -> anyhow::Result<()> {
+    let selection = ProblemSelection {
+        ids: id.map_or(&[], std::slice::from_ref),
+        limit: Some(1),
+        ..origin.window()
+    };
+    let unpacked = loaded
+        .unpack(roundhouse_dataset::select(loaded, &selection)?, &[])
+        .next();
+    let problem = unpacked.context("the data set has no problems")??.problem;
+    let (layout, flags) = (
+        &loaded.info.layout,
+        DefaultFlags::<RunArgs>::parse_from(["run"]).flags.spec,
+    );
+    let language = loaded.info.language.unwrap_or(Language::Python3);
+    let usual = origin.protocol.cloned().or_else(|| protocol::fallback(loaded));
+    let settings = SessionSettings {
+        language,
+        ..presets::session(&flags, None, usual.as_ref())
+    };
+    let mut prompts = protocol::prompts(origin.protocol, settings.method);
+    protocol::fit_prompts(
+        &mut prompts,
+        &problem,
+        JudgingChoices::usual(language).assembly(layout, origin.protocol),
+    );
+    let task = SessionTask {
+        time_limit_ms: problem.time_limit_ms,
+        memory_limit_bytes: problem.memory_limit_bytes,
+        public_cases: layout.public_tests(&problem),
+        settings,
+        task_type: problem.task.by_digest(),
+        completion: None,
+        statement: problem.statement,
+    };
+    let session = GenerationSession::begin(task, Arc::new(PromptTemplates::new(&prompts.templates)?))?;
+    let SessionStep::Call(call) = session.step()? else {
+        bail!("a run calls no model for this problem");
+    };
+    let mut messages = Vec::new();
+    if let CallKind::Conversation {
+        system: Some(content),
+    } = call.kind
+    {
+        messages.push(ShownMessage {
+            role: "system".to_owned(),
+            content,
+        });
+    }
+    messages.extend(call.messages.into_iter().map(|it| ShownMessage {
+        role: it.role.to_string(),
+        content: it.content,
+    }));
+    let text = messages.iter().map(|message| {
+        let lines = message
+            .content
+            .split('\n')
+            .map(|line| format!("| {}\n", plain(line, usize::MAX)));
+        format!("{}:\n{}", message.role, String::from_iter(lines))
+    });
+    print_json_or(as_json, &messages, &String::from_iter(text))
+}
