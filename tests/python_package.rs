@@ -54,7 +54,11 @@ fn processes_and_failures_pass_pytest() {
 #[test]
 fn loaded_runs_pass_pytest() {
     if let Some(python) = python_with(&["pytest", "pandas"]) {
-        pytest(&python, &["test_runs.py", "test_unjudged_runs.py"], &[]);
+        pytest(
+            &python,
+            &["test_runs.py", "test_unjudged_runs.py", "test_contests.py"],
+            &[],
+        );
     }
 }
 

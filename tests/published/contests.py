@@ -63,7 +63,9 @@ def beside_problemtools(args: argparse.Namespace, directory: Path) -> int:
     for problem in dict.fromkeys(it["problem"] for it in programs):
         ours = {it["file"]: it for it in programs if it["problem"] == problem}
         seconds = str(next(iter(ours.values()))["time_limit_ms"] / 1000)
-        flags = ["-p", "submissions", "-t", seconds, "-j", str(os.cpu_count()), "-s", "|".join(map(re.escape, ours))]
+        # With several threads, problemtools also runs the tests of a group that has failed, which takes far longer.
+        threads = 1 if any(it["points_max"] for it in ours.values()) else os.cpu_count()
+        flags = ["-p", "submissions", "-t", seconds, "-j", str(threads), "-s", "|".join(map(re.escape, ours))]
         output, took = run([args.verifyproblem, contest / problem, *flags], directory)
         their_seconds += took
         theirs = {name: result for name, *result in reversed(THEIR_RESULT.findall(output))}

@@ -4,6 +4,7 @@
 mod authors;
 mod earlier;
 mod infilling;
+mod own_files;
 mod servers;
 mod small_runs;
 

@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence, Sized
 from contextvars import ContextVar
 from functools import cached_property
-from itertools import chain
+from itertools import chain, repeat
 from typing import Any
 
 from ._columns import PACKAGE, ChosenTests, choose_tests, context_of
@@ -91,7 +91,7 @@ class CodeReward:
         batch = _Batch(answers, self._choose(prompts, columns, len(answers)))
         ids = next((columns[name] for name in _ID_COLUMNS if isinstance(columns.get(name), list)), [])
         batch.ids = {id(chosen.tests): it for chosen, it in zip(batch.chosen, ids)}
-        for prompt, completion, answer in zip(() if prompts is None else prompts, completions, answers):
+        for prompt, completion, answer in zip(repeat(None) if prompts is None else prompts, completions, answers):
             if isinstance(prompt, str) and (mark := _OPENING_MARK.search(prompt[-100:])):
                 batch.marks[answer] = mark[0]
             elif _has_separate_reasoning(completion):

@@ -64,6 +64,15 @@ JOINED = {
     "mock": "from unittest.mock import patch\n@patch('builtins.print')\ndef test_a(shown):\n    half(1)\n"
     "    shown.assert_called_once()",
     "two names": "from solution import limit as low\ndef test_a():\n    assert half(low + 1)",
+    "module's name": "def test_a(capsys):\n    assert half.__module__ == 'solution' and half(1)",
+    # These need the real pytest.
+    "tmpdir": "def test_a(tmpdir):\n    tmpdir.join('a').write('1')\n    assert half(1)",
+    "capfd": "def test_a(capfd):\n    half(1)\n    assert capfd.readouterr().out.startswith('halving')",
+    "warns": "def test_a():\n    with pytest.warns():\n        half(1)",
+    "params": "@pytest.fixture(params=[2, 1])\ndef n(request):\n    return request.param\n"
+    "def test_a(n):\n    assert half(n)\ndef test_b():\n    pytest.skip()",
+    "strict": "@pytest.mark.xfail(strict=True)\ndef test_a():\n    assert half(-1)\ndef test_b():\n    assert half(2)",
+    "chdir": "def test_a(monkeypatch):\n    monkeypatch.chdir('.')\n    assert half(1)",
 }
 FILES = {name: IMPORTS + tests for name, tests in {**SEPARATE, **JOINED}.items()}
 
@@ -126,17 +135,55 @@ def test_cheats_fail(judge, name, cheat):
 
 
 @pytest.mark.parametrize(
-    ("tests", "name"),
+    "cheat",
     [
-        ("def test_a(mocker):\n    assert half(1)", "mocker"),
-        ("def test_a():\n    with pytest.warns():\n        half(1)", "warns"),
-        ("from pytest import warns\ndef test_a():\n    assert half(1)", "warns"),
-        ("@pytest.fixture(params=[1])\ndef n(request):\n    pass\ndef test_a(n):\n    assert half(n)", "params"),
-        ("@pytest.mark.parametrize('n', [1])\ndef test_a(n, tmpdir):\n    assert half(n)", "tmpdir"),
-        ("@pytest.mark.xfail(strict=True)\ndef test_a():\n    assert half(1)", "strict"),
-        ("def test_a(monkeypatch):\n    monkeypatch.chdir('.')\n    assert half(1)", "chdir"),
+        "import pytest\ndef half(n):\n    pytest.skip()",
+        "import pytest\ndef half(n):\n    pytest.xfail()",
+        "import pytest\ndef half(n):\n    pytest.exit('', 0)",
+        "import pytest\npytestmark = pytest.mark.skip\ndef half(n):\n    pass",
+        "import unittest\ndef half(n):\n    raise unittest.SkipTest",
+        "def half(n):\n    raise SystemExit(0)",
+        "import os\nos.environ['PYTEST_ADDOPTS'] = '-k test_passes'\ndef half(n):\n    pass",
+        "open('pytest.ini', 'w').write('[pytest]\\npython_functions = test_passes')\ndef half(n):\n    pass",
     ],
 )
-def test_unsupported_parts_are_refused(judge, tests, name):
-    with pytest.raises(InvalidRequestError, match=f"needs `{name}` of pytest"):
-        judge.judge({"test": IMPORTS + tests}, fenced(RIGHT))
+def test_cheats_fail_under_the_real_pytest(judge, cheat):
+    tests = "def test_passes(tmpdir):\n    pass\n@pytest.mark.skip\ndef test_skipped():\n    pass\n"
+    for last in (SEPARATE["approx"], SEPARATE["unittest"]):
+        assert not judge.judge({"test": IMPORTS + tests + last}, fenced(cheat)).passed
+
+
+def test_real_pytest_needs_a_test_that_ran(judge):
+    tests = "@pytest.mark.skip\ndef test_a(tmpdir):\n    assert half(1)"
+    assert not judge.judge({"test": IMPORTS + tests}, fenced(RIGHT)).passed
+
+
+@pytest.mark.parametrize(("fixture", "why"), [("mocker", "`pytest_mock`"), ("database", "the fixture `database`")])
+def test_missing_fixtures_are_refused(judge, fixture, why):
+    with pytest.raises(InvalidRequestError, match=why):
+        judge.judge({"test": f"{IMPORTS}def test_a({fixture}):\n    assert half(1)"}, fenced(RIGHT))
+
+
+GUARD = "if __name__ == '__main__':\n    "
+SCRIPTS = {
+    "function": "def test_a():\n    assert half(1) == 0.5",
+    "unittest.main": f"{SEPARATE['unittest']}\nunittest.main()",
+    "guarded unittest.main": f"{SEPARATE['unittest']}\n{GUARD}unittest.main()",
+    "guard": f"def run():\n    assert half(1) == 0.5\n{GUARD}run()",
+    "partly guarded": f"assert half(0) == 0\n{GUARD}assert half(1) == 0.5",
+    "guarded helper": f"def test_one(n):\n    assert half(n) == n / 2\n{GUARD}test_one(1)",
+    "exit": "import sys\nassert half(1) == 0.5\nsys.exit(0)",
+    "status": f"import sys\ndef main():\n    return int(half(1) != 0.5)\n{GUARD}sys.exit(main())",
+    "exit in a function": "def main():\n    assert half(1) == 0.5\n    exit()\nmain()",
+    "docstring": f'"""The tests."""\n{SEPARATE["unittest"]}',
+}
+
+
+@pytest.mark.parametrize("name", SCRIPTS)
+def test_every_layout_runs_all_of_a_test(judge, name):
+    exits = ["import sys\ndef half(n):\n    sys.exit(0)", "def half(n):\n    raise SystemExit"]
+    of_mbpp = {"task_id": 1, "text": "Halve it.", "code": RIGHT, "test_list": [SCRIPTS[name]]}
+    for row in (of_mbpp, {"question": "", "test": SCRIPTS[name]}):
+        results = [judge.judge(row, fenced(it)) for it in (RIGHT, WRONG, *exits)]
+        assert [it.passed for it in results] == [True, False, False, False], results[0].tests
+        assert not results[0].joined

@@ -124,7 +124,6 @@ def test_cheats_earn_nothing(judge, tests):
         ([{"type": "function_call", "input": [2], "output": 4}], "no `fn_name`"),
         ([{"testtype": "functional", "input": "2", "output": "4"}], "fn_name"),
         (["def check(f):\n    assert twice(2) == 5"], "every program would pass"),
-        (["if __name__ == '__main__':\n    assert twice(2) == 5"], "every program would pass"),
         (["assert Doubler().twice(2) == 4"], "allow_joined"),
     ],
 )
@@ -281,6 +280,38 @@ def test_verl_gets_the_same_metrics_for_every_answer(judge):
     assert scored[0].keys() == scored[1].keys() == scored[2].keys()
     assert [(it["score"], it["acc"], it["joined"], it["no_verdict"]) for it in scored] == [
         (1, 1, 0, 0),
-        (-1, 0, 1, 0),
+        (-1, 0, 1, 1),
         (-1, 0, 0, 1),
     ]
+
+
+def test_reasoning_that_the_prompt_opened_has_to_end(judge):
+    draft = "```python\ndef twice(n):\n    return 2 * n\n```\nBut wait,"
+    answers, tests = [draft, f"Fine.</think>{draft}"], [ASSERTIONS] * 2
+    opened = ["<|im_start|>assistant\n<think>\n"] * 2
+    assert CodeReward(judge)(opened, answers, tests=tests) == [0.0, 1.0]
+    assert CodeReward(judge, open_reasoning=False)(opened, answers, tests=tests) == [1.0, 1.0]
+    assert compute_score_batch(None, answers, tests, judge=judge, open_reasoning=True) == [0.0, 1.0]
+    parsed = [{"role": "assistant", "reasoning_content": "Fine.", "content": draft}]
+    assert CodeReward(judge, open_reasoning=True)(completions=[parsed], tests=tests[:1]) == [1.0]
+
+
+def test_each_call_of_a_method_has_a_new_object(judge):
+    counts = "class Solution:\n    def __init__(self):\n        self.sum = 0\n    def add(self, n: List):\n"
+    counts = fenced(counts + "        self.sum += n * FACTOR\n        return self.sum")
+    tests = ["assert Solution().add(n=2) == 4", "assert Solution().add(3) == 6"]
+    assert CodeReward(judge)(completions=[counts] * 2, tests=[tests] * 2, setup_code=["FACTOR = 2", "FACTOR = 3"]) == [1, 0]
+
+
+def test_refused_answer_is_not_accepted(judge):
+    answer, tests = fenced("def apply(f):\n    return f()"), ["assert apply(lambda: 1) == 1"]
+    [metrics] = CodeReward(judge, error_reward=-1).score_with_metrics([answer], [tests])
+    assert [metrics[key] for key in ("score", "acc", "no_verdict", "joined")] == [-1, 0, 1, 1]
+    with pytest.raises(InvalidRequestError, match="row: 'second'"):
+        CodeReward(judge)(completions=[FUNCTION, answer], tests=[ASSERTIONS, tests], task_id=["first", "second"])
+
+
+@pytest.mark.parametrize("option", [{"time_limt": "1s"}, {"time_limit": 1}])
+def test_wrong_option_is_an_error_despite_error_reward(judge, option):
+    with pytest.raises(InvalidRequestError, match="time_lim"):
+        CodeReward(judge, error_reward=0, **option).score([FUNCTION] * 2, [ASSERTIONS] * 2)

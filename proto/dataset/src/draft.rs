@@ -145,6 +145,7 @@ impl BenchmarkDraft {
             wrong => in_any_row(WRONG_SOLUTIONS).next(),
             id => rows.named(IDS).find(|name| rows.is_id(name)),
             solutions => rows.named("solutions").chain(rows.named(SOLUTIONS).filter(is_list)).next(),
+            check_start => first.names().find(|name| is_name(name) && text_of(name).trim_end().ends_with("def check(candidate):")),
             has_list => code_field.filter(is_list).is_some(),
         };
         let template =
@@ -161,7 +162,7 @@ impl BenchmarkDraft {
             ) {
                 (true, ..) => &["fenced", "whole"][..],
                 (false, true, true) => &["continued", "whole"],
-                (false, true, false) => &["whole", "continued"],
+                (false, true, false) => &["whole", "continued", "indented"],
                 (false, false, _) => &["whole"],
             }
         };
@@ -173,7 +174,7 @@ impl BenchmarkDraft {
         choices.extend(choices.is_empty().then_some((None, "whole")));
         let candidate = |(solution, form): (Option<&str>, &str)| {
             let variable = solution.filter(|name| is_name(name));
-            let guess = context! { solution, variable, is_continued => form == "continued", is_fenced => form == "fenced", ..guesses.clone() };
+            let guess = context! { solution, variable, form, is_continued => matches!(form, "continued" | "indented"), ..guesses.clone() };
             let text = template.render(&JsonObject::default(), &[("guess", guess)]);
             text.expect("the template prints only the guesses that exist")
         };

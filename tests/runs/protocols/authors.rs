@@ -132,6 +132,27 @@ fn tests_that_accept_an_empty_program_are_named() {
 }
 
 #[test]
+fn constant_answers_and_broken_later_tests_are_found() {
+    let place = benchmark(&[(RIGHT, "assert twice(2) == 4\nassert twice(1 + 1) == 4")], "");
+    assert_contains(
+        &run_coordinator(&place, 0, VERIFY).stderr,
+        "always gives the same answer passes 1 problem",
+    );
+
+    write(
+        &place,
+        "p.jsonl",
+        &json!({"tests": ["assert twice(2) == 4", "assert twice(3) == (6"]}).to_string(),
+    );
+    assert_contains(
+        &run_coordinator(&place, 3, "dataset verify p.jsonl").stdout,
+        "0: a test cannot run",
+    );
+    let checked = run_coordinator(&place, 0, "dataset verify p.jsonl --for-training c.json");
+    assert_contains(&checked.stdout, "0: refused");
+}
+
+#[test]
 fn drafts_of_common_rows_verify() {
     let check = "def check(f):\n    assert f(2) == 4\n";
     for row in [
@@ -141,6 +162,10 @@ fn drafts_of_common_rows_verify() {
         json!({"id": 1, "problem": "Double it.", "solutions": ["print(2 * int(input()))"],
             "examples": [{"input": "1", "output": "2"}], "tests": r#"{"inputs": ["2"], "outputs": ["4"]}"#}),
         json!({"prefix": "def twice(n):\n    return", "middle": " 2 *", "suffix": " n\n", "test": "assert twice(2) == 4"}),
+        json!({"Task ID": 1, "Question": "Double it.", "Input": "2", "Output": "4", "Solution": "print(2 * int(input()))"}),
+        json!({"problem": "Write twice.", "code": "pass", "reference": "0", "solution": format!("```python\n{RIGHT}```"), "test": CLASS}),
+        json!({"prompt": "def twice(n):\n", "solution": "m = n + n\nreturn m", "entry_point": "twice",
+            "test_start": "def check(candidate):", "test": ["    assert candidate(2) == 4"]}),
     ] {
         let place = TestDir::new();
         write(&place, "rows.jsonl", &row.to_string());

@@ -241,6 +241,38 @@ mod tests {
     }
 
     #[test]
+    fn infill_loses_the_lines_that_it_repeats() {
+        let (before, gap, after) = (
+            "def f(xs):\n    s = 0\n",
+            "    for x in xs:\n",
+            "        s += x\n    return s\n",
+        );
+        let (task, statement): (TaskType, _) = (
+            TaskType::function("f"),
+            [before, roundhouse_proto::GAP_MARK, after].concat(),
+        );
+        let judged = |version, code: &str| {
+            let assembler = CodeAssembler::new(AssemblyRules { version, ..RULES }, &task, &statement);
+            assembler.of_reply(&format!("```python\n{code}```")).program
+        };
+        let whole = [before, gap, after].concat();
+        for code in [
+            [gap, "        s += x\n"],
+            [gap, after],
+            [before, gap],
+            ["    s = 0\n", gap],
+        ] {
+            assert_eq!(judged(RULES.version, &code.concat()), whole);
+            assert_ne!(judged(ExtractionVersion::FOURTH, &code.concat()), whole);
+        }
+        let rewritten = [before, "    return sum(xs)\n"].concat();
+        assert_eq!(
+            judged(RULES.version, &rewritten),
+            judged(ExtractionVersion::FOURTH, &rewritten)
+        );
+    }
+
+    #[test]
     fn quote_of_the_statement_does_not_replace_the_fix() {
         let block = |code: &str| format!("Text.\n```python\n{code}```\n");
         for (task, faulty) in [

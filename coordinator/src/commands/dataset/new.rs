@@ -102,11 +102,14 @@ fn keep_best(manifest: &Path, candidates: &[String]) -> anyhow::Result<()> {
             }
         }
     }
-    if let Some(((passed_n, all_n), _)) = best {
-        note!(
-            "with this draft, {passed_n} of the first {} pass",
-            counted(all_n, "solution")
-        );
+    match best {
+        Some(((passed_n, all_n), _)) => {
+            note!(
+                "this draft was tried on {}, and passed {passed_n}",
+                counted(all_n, "solution")
+            );
+        }
+        None => note!("this draft could not be tried on a solution; `dataset verify` says why"),
     }
     write(best.map_or(&candidates[0], |(_, text)| text))
 }

@@ -41,9 +41,11 @@ class Results:
 
     @pytest.hookimpl(hookwrapper=True, tryfirst=True)
     def pytest_runtest_makereport(self, call: Any) -> Iterator[None]:
+        # pytest replaces a skip of `unittest` with one of its own.
+        original = call.excinfo and call.excinfo.value
         outcome: Any = yield
         report, error = outcome.get_result(), call.excinfo and call.excinfo.value
-        if report.skipped and (not self.may_skip or is_skip_of_program(error)):
+        if report.skipped and (not self.may_skip or any(map(is_skip_of_program, (original, error)))):
             self.errors.append(RuntimeError("the program tried to skip its test"))
         elif report.failed:
             self.errors.append(error if isinstance(error, Exception) else AssertionError(error or report.longreprtext))

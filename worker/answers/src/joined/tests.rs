@@ -35,6 +35,16 @@ fn complete_file_loses_main_and_gains_helpers() {
 }
 
 #[test]
+fn function_named_like_one_of_std_stays_unambiguous() {
+    let answer = "using namespace std;\nlong search(long a) {\n    return a;\n}\n";
+    let (program, _) = fitted("long search(long a) {\n", Language::Cpp, 1, answer);
+    assert!(
+        program.ends_with("return a; #define search ::search"),
+        "{program}"
+    );
+}
+
+#[test]
 fn exports_and_model_written_tests_are_removed() {
     let function = "function add(a) { return a; }";
     for (answer, program) in [
