@@ -551,7 +551,7 @@ fn truncated_and_multiline_rows_fail_differently() {
             .unwrap()
             .starts_with("the end of the file is missing")
     );
-    let file = TempDataFile::new(b"{\n  \"name\": \"a\"\n}\n");
+    let file = TempDataFile::new(b"{\n  \"name\": \"a\"\n}\n{}\n");
     assert!(
         load_and_unpack(&file.path())
             .unwrap_err()

@@ -3,7 +3,7 @@
 use super::*;
 
 pub(super) const EVALPLUS: &str = r#"{"task_id":"HumanEval/2","prompt":"def f(x):\n    \"\"\" Adds one. \"\"\"\n","entry_point":"f","canonical_solution":"    return x + 1\n","test":"def check(candidate): pass","contract":"","base_input":[[1]],"atol":0,"plus_input":[[2],[3]]}"#;
-pub(super) const MBPP_PLUS: &str = r#"{"task_id":"2","code":"def f(x):\n  return x + 1","prompt":"Add one.","test_imports":"[]","test_list":"['assert f(1) == 2', \"assert f(2) == 3\"]","test":"import numpy as np\n\ninputs = [[1]]\n"}"#;
+pub(super) const MBPP_PLUS: &str = r#"{"task_id":"2","code":"def f(x):\n  return x + 1","prompt":"Add one.","test_imports":"[]","test_list":"['assert f(1) == 2', \"assert f(2) == 3\"]","test":"import numpy as np\n\nassert f(3) == 4\n"}"#;
 
 fn tiers(problem: &Problem) -> Vec<Tier> {
     problem.tests.cases.iter().map(|case| case.tier).collect()
@@ -24,7 +24,7 @@ fn mbpp_plus_includes_base_and_added_tests() {
         [
             case(Tier::Public, "assert f(1) == 2\n", ""),
             case(Tier::Public, "assert f(2) == 3\n", ""),
-            case(Tier::Generated, "import numpy as np\n\ninputs = [[1]]\n", ""),
+            case(Tier::Generated, "import numpy as np\n\nassert f(3) == 4\n", ""),
         ]
     );
     assert_eq!(packages::of_tests(&loaded.problems), ["numpy".to_owned()].into());
