@@ -162,7 +162,7 @@ impl BenchmarkDraft {
             ) {
                 (true, ..) => &["fenced", "whole"][..],
                 (false, true, true) => &["continued", "whole"],
-                (false, true, false) => &["whole", "continued", "indented"],
+                (false, true, false) => &["whole", "continued"],
                 (false, false, _) => &["whole"],
             }
         };
@@ -174,7 +174,8 @@ impl BenchmarkDraft {
         choices.extend(choices.is_empty().then_some((None, "whole")));
         let candidate = |(solution, form): (Option<&str>, &str)| {
             let variable = solution.filter(|name| is_name(name));
-            let guess = context! { solution, variable, form, is_continued => matches!(form, "continued" | "indented"), ..guesses.clone() };
+            let guess =
+                context! { solution, variable, form, is_continued => form == "continued", ..guesses.clone() };
             let text = template.render(&JsonObject::default(), &[("guess", guess)]);
             text.expect("the template prints only the guesses that exist")
         };

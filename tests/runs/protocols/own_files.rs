@@ -14,7 +14,7 @@ fields = { id = "id", statement = "id", function = "id", solution = "code", file
 --- own/p.csv
 id,code,test,files
 count,def count(path): return len(open(path).read().split()),assert count('words.txt') + count('deep/more.txt') == 3,data/first
-sees,def sees(): return __import__('os').path.exists('words.txt'),assert open('words.txt').read() and not sees(),
+sees,def sees(): return __import__('os').path.exists('words.txt'),assert open('words.txt').read() and sees() == False,
 --- own/data/words.txt = one two
 --- own/data/first/deep/more.txt = three"#;
 const PROBLEMS: &str = "--- p.csv

@@ -17,11 +17,18 @@ use super::RunFingerprints;
 use crate::run::{DataSet, RunSpec};
 
 /// The digests of built-in harnesses that were edited without changing a verdict, each with its first digest. Without an
-/// entry, a repeated command judges again, and a method that runs tests pays again. The first is that of CRUXEval.
-const EDITED_HARNESSES: [(&str, &str); 1] = [(
-    "3e07d99cf489ff799da5899ea4ca70b1b2458ec7f8aa21cabfa200fc4878fbd9",
-    "91d364a4d0e83d8dd66085524a09ee4486a705cfd04b4f744626c5aff16b1fc9",
-)];
+/// entry, a repeated command judges again, and a method that runs tests pays again. They are those of CRUXEval,
+/// and of the methods in training sets.
+const EDITED_HARNESSES: [(&str, &str); 2] = [
+    (
+        "3e07d99cf489ff799da5899ea4ca70b1b2458ec7f8aa21cabfa200fc4878fbd9",
+        "91d364a4d0e83d8dd66085524a09ee4486a705cfd04b4f744626c5aff16b1fc9",
+    ),
+    (
+        "5dd3ddcc06a6cee0878535207fef354f2400077d3684bd1dfc92b2fbe7afbb14",
+        "6013358c1da09d8a75b7ceb19b199ad673c6b233b3886e136f25904a26847fb3",
+    ),
+];
 
 impl RunFingerprints {
     pub(super) fn add_run(&mut self, spec: &RunSpec, samples_n: usize) {
