@@ -232,7 +232,7 @@ class Judge:
     def _judge(self, row: SharedRow, answer: str, cancelled: threading.Event | None) -> JudgeResult:
         reply = self._service.request("POST", "/judge", row.request(answer), self._start_call(cancelled))
         try:
-            result = JudgeResult(*_result_fields(reply), reply.get("points"), reply.get("points_max"))
+            result = JudgeResult(*_result_fields(reply), *map(reply.get, ("points", "points_max")))
         except (KeyError, TypeError):
             raise InfrastructureError(f"the service's reply is not a verdict: {reply!s:.200}") from None
         for warning in result.warnings:

@@ -89,7 +89,7 @@ class CodeReward:
             raise TypeError("the argument `completions` is missing")
         answers = [_text_of(completion) for completion in completions]
         batch = _Batch(answers, self._choose(prompts, columns, len(answers)))
-        ids = next((columns[name] for name in _ID_COLUMNS if isinstance(columns.get(name), list)), [])
+        ids: list[Any] = next((columns[name] for name in _ID_COLUMNS if isinstance(columns.get(name), list)), [])
         batch.ids = {id(chosen.tests): it for chosen, it in zip(batch.chosen, ids)}
         for prompt, completion, answer in zip(repeat(None) if prompts is None else prompts, completions, answers):
             if isinstance(prompt, str) and (mark := _OPENING_MARK.search(prompt[-100:])):
@@ -132,7 +132,7 @@ class CodeReward:
         for outcome, own in zip(results, tests):
             is_refused = isinstance(outcome, JudgeResult) and outcome.joined and not self._allow_joined
             if is_refused:
-                outcome = InvalidRequestError(_JOINED)  # noqa: PLW2901
+                outcome = InvalidRequestError(_JOINED)
             if isinstance(outcome, JudgeError):
                 batch.name_row(outcome, own)
             metrics = {**metrics_of(outcome), **({"joined": 1.0} if is_refused else {})}

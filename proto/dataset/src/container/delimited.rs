@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader, Chain, Read, Take};
 
 use csv::{ByteRecord, Reader, ReaderBuilder};
+use roundhouse_proto::amounts::counted;
 use roundhouse_text::quote::quoted;
 
 use super::{BUFFER_BYTES, ReadFault, RowPosition, RowSource, UTF8_MARK};
@@ -125,8 +126,8 @@ impl RowSource for DelimitedRows<'_> {
         let Some(cells) = cells else { return Ok(None) };
         if cells.len() != self.names.len() {
             let why = format!(
-                "expected {} cells, as in the headings, found {}",
-                self.names.len(),
+                "expected {}, as in the headings, found {}",
+                counted(self.names.len(), "cell"),
                 cells.len()
             );
             return Err(RowError::Refused(why).into());

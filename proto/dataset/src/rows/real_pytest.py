@@ -12,8 +12,8 @@ from traceback import walk_tb
 from types import ModuleType
 from typing import Any
 
-import pytest
-
+# A type checker would take an import statement for our own `pytest.py`.
+pytest: Any = __import__("pytest")
 FILE = "test_solution.py"
 # The program may have left files that pytest would read.
 OPTIONS = ["-x", "-q", "--tb=no", "--assert=plain", "--noconftest", "-c", os.devnull, "--rootdir=.", "-pno:cacheprovider"]
