@@ -164,7 +164,7 @@ fn drafts_of_common_rows_verify() {
         json!({"prefix": "def twice(n):\n    return", "middle": " 2 *", "suffix": " n\n", "test": "assert twice(2) == 4"}),
         json!({"Task ID": 1, "Question": "Double it.", "Input": "2", "Output": "4", "Solution": "print(2 * int(input()))"}),
         json!({"problem": "Write twice.", "code": "pass", "reference": "0", "solution": format!("```python\n{RIGHT}```"), "test": CLASS}),
-        json!({"prompt": "def twice(n):\n", "solution": "m = n + n\nreturn m", "entry_point": "twice",
+        json!({"prompt": "def twice(n):\n", "solution": "    return n + n", "entry_point": "twice",
             "test_start": "def check(candidate):", "test": ["    assert candidate(2) == 4"]}),
     ] {
         let place = TestDir::new();

@@ -66,6 +66,8 @@ pub(super) fn read(
         has_calls: false,
         has_standard_input: false,
         runners: BTreeSet::new(),
+        without_check: Vec::new(),
+        called: BTreeSet::new(),
         starter: StarterCode::of(mapping, row),
     };
     let (mut absent, mut is_named) = (Vec::new(), false);
@@ -167,6 +169,10 @@ struct TestReader<'a> {
     has_calls: bool,
     has_standard_input: bool,
     runners: BTreeSet<PytestRunner>,
+    /// An error for each entry of a built-in benchmark that checks nothing. Such entries may prepare the others.
+    without_check: Vec<RowError>,
+    /// The test functions that an entry of a list calls, so that the entry that defines them needs no runner.
+    called: BTreeSet<String>,
     starter: StarterCode,
 }
 
@@ -228,6 +234,11 @@ impl TestReader<'_> {
         let Some(RowValue::List(items)) = items else {
             return Err(mistyped(place.0, "a list", list));
         };
+        let calls = items
+            .iter()
+            .filter_map(|item| item.as_text()?.trim().strip_suffix("()"));
+        self.called
+            .extend(calls.filter(|name| is_name(name)).map(str::to_owned));
         let mut bytes = 0;
         for item in &items {
             let known = self.cases.len();
@@ -265,10 +276,17 @@ impl TestReader<'_> {
         let code = source.render(row, &variables)?;
         let is_python = self.joined.is_none();
         // A built-in benchmark with a harness gives its tests to that, and writes all other code itself.
-        let is_checked = is_python
-            && (self.mapping.is_custom || self.mapping.is_nested() || self.mapping.harness.is_empty());
+        let is_built_in = !self.mapping.is_custom && !self.mapping.is_nested();
+        let is_checked = is_python && (!is_built_in || self.mapping.harness.is_empty());
+        let defined = code_of(&code)
+            .strip_prefix("def ")
+            .and_then(|it| it.split('(').next());
+        let is_called = is_built_in && defined.is_some_and(|name| self.called.contains(name));
         let setup = &code[..code.len() - code_of(&code).len()];
-        if is_checked && let Some(file) = PytestFile::of(code_of(&code), function, self.mapping)? {
+        if is_checked
+            && !is_called
+            && let Some(file) = PytestFile::of(code_of(&code), function, self.mapping)?
+        {
             self.runners.insert(file.runner());
             return file
                 .tests()
@@ -286,7 +304,11 @@ impl TestReader<'_> {
                 field
             };
             let expected = "a test that asserts something, or calls a check, outside its definitions";
-            return Err(unexpected(name, expected, "code that every program would pass"));
+            let error = unexpected(name, expected, "code that every program would pass");
+            if !is_built_in || code_of(&code).trim().is_empty() {
+                return Err(error);
+            }
+            self.without_check.push(error);
         }
         match is_python {
             true => self.push_python(tier, code),
@@ -418,6 +440,11 @@ impl TestReader<'_> {
     }
 
     fn finish(mut self) -> Result<RowTests, RowError> {
+        if self.without_check.len() == self.cases.len()
+            && let Some(error) = self.without_check.pop()
+        {
+            return Err(error);
+        }
         self.cases.sort_by_key(|case| case.tier);
         if self.joined.is_some() && (self.has_standard_input || self.has_calls) {
             let reason = "its tests are code that is joined with the program, so it cannot have inputs and outputs too";

@@ -167,7 +167,10 @@ pub(crate) fn checks_nothing(test: &str, function: &str) -> bool {
             || callee != "print" && !is_tested(callee) && words(statement).any(is_tested);
         is_call && is_check
             || exit_statuses(statement).any(|status| !matches!(status, "" | "0"))
-            || words(statement).any(|word| matches!(word, "assert" | "raise") || defined.contains(&word))
+            || words(statement).any(|word| {
+                matches!(word, "assert" | "assertRaises" | "assertRaisesRegex" | "raise")
+                    || defined.contains(&word)
+            })
     };
     !run.iter().any(checks)
 }
