@@ -182,7 +182,7 @@ async fn report_is_not_reused_for_different_harness() {
 async fn missing_or_huge_harness_is_refused() {
     let mut missing = with_harness("n = 1\n", PROGRAM, &["assert f() == 1"]);
     missing.harness = None;
-    let huge = with_harness(&"\n".repeat((1 << 20) + 1), PROGRAM, &["assert f() == 1"]);
+    let huge = with_harness(&"\n".repeat((16 << 20) + 1), PROGRAM, &["assert f() == 1"]);
     let pool = pool();
     for evaluation in [missing, huge] {
         assert_eq!(

@@ -297,7 +297,9 @@ impl TestReader<'_> {
         } else {
             code
         };
-        if code_of(&code).trim().is_empty() || is_checked && functions::checks_nothing(&code, function) {
+        if code_of(&code).trim().is_empty()
+            || is_checked && !is_called && functions::checks_nothing(&code, function)
+        {
             let name = if field.is_empty() {
                 source.main_field()
             } else {
