@@ -74,6 +74,15 @@ fn published_verdicts_pass_pytest() {
 }
 
 #[test]
+#[ignore = "slow tier"]
+fn documented_verifiers_environment_passes_pytest() {
+    let what = "Python with the packages of tests/requirements-verifiers.txt";
+    if let Some(python) = Need::VERIFIERS.variable("ROUNDHOUSE_VERIFIERS", what) {
+        pytest(&python, &["test_verifiers.py"], &[]);
+    }
+}
+
+#[test]
 fn real_trainers_pass_pytest() {
     if let Some(python) = Need::OPT_IN.variable("ROUNDHOUSE_TRAINERS", "Python with pytest, TRL and verl") {
         // The tests download a small model, so they need the user's own settings for the hub.

@@ -29,6 +29,8 @@ impl Need {
     pub const PYTHON_PACKAGES: Self = Self("python-packages");
     /// The tools that read our exports.
     pub const EXPORT_TOOLS: Self = Self("export-tools");
+    /// A Python with the package `verifiers`.
+    pub const VERIFIERS: Self = Self("verifiers");
     /// The programs of a PostgreSQL server.
     pub const POSTGRES: Self = Self("postgres");
     /// Real problems, published verdicts and hostile programs.
