@@ -13,13 +13,13 @@ use roundhouse_worker::commands::completions::{self, CompletionsArgs};
 use crate::client::block_on;
 use crate::commands::{
     alloc, backup, cancel, cert, compact, compare, credential, dataset, drain, evaluate, explain, export,
-    fetch, health, pause, priority, prompts, repair, report, reproduce, resume, retry, runs, show, start,
-    status, submit, view, watch, workers,
+    fetch, figures, health, pause, priority, prompts, repair, report, reproduce, resume, retry, runs, show,
+    start, status, submit, view, watch, workers,
 };
 #[cfg(feature = "local")]
 use crate::commands::{doctor, host_check, run};
 use crate::console::messages::note;
-use crate::console::{exit_code, messages};
+use crate::console::{exit_code, messages, verbosity};
 use crate::spec::args;
 
 /// Benchmark language models on code generation.
@@ -38,6 +38,9 @@ pub struct CoordinatorCli {
     /// Language of the output, where it is translated
     #[arg(long, global = true, value_name = "zh|en")]
     pub lang: Option<ReportLanguage>,
+    /// Print only results, warnings and errors
+    #[arg(long, short, global = true)]
+    pub quiet: bool,
 }
 
 /// The subcommands.
@@ -45,7 +48,7 @@ pub struct CoordinatorCli {
 pub enum CoordinatorCommand {
     /// Run a benchmark on this machine: generate, evaluate and report
     #[command(short_help = &[
-        "benchmark", "problems", "limit", "ids", "samples", "model", "base-url", "method", "language",
+        "benchmark", "problems", "subset", "limit", "ids", "samples", "model", "base-url", "method", "language",
         "temperature", "max-tokens", "workers", "budget", "dry-run", "output-dir", "lang", "resume", "config",
     ])]
     Run(Box<args::RunArgs>),
@@ -63,7 +66,7 @@ pub enum CoordinatorCommand {
     Doctor,
     /// Submit a run to a coordinator
     #[command(short_help = &[
-        "benchmark", "problems", "limit", "ids", "samples", "model", "endpoint", "method", "language",
+        "benchmark", "problems", "subset", "limit", "ids", "samples", "model", "endpoint", "method", "language",
         "temperature", "max-tokens", "budget", "access", "coordinator", "wait", "new", "config",
     ])]
     Submit(Box<submit::SubmitArgs>),
@@ -123,6 +126,8 @@ pub enum CoordinatorCommand {
     Report(report::ReportArgs),
     /// Export a run's results as samples, a table or an evaluation log
     Export(export::ExportArgs),
+    /// Write the figures of runs as SVG files, sized for a paper's column
+    Figures(figures::FiguresArgs),
     /// Print or run the command that reproduces a run
     Reproduce(reproduce::ReproduceArgs),
     /// Back up a data directory to a single file, even while it is in use
@@ -166,6 +171,9 @@ fn parse() -> CoordinatorCli {
     }
     let mut command = groups::with_headings(CoordinatorCli::command());
     let mut matches = command.get_matches_mut();
+    if matches.get_flag("quiet") {
+        verbosity::be_quiet();
+    }
     if let Some((name, given)) = matches.subcommand()
         && args::has_benchmark_and_inherited_problems(given)
     {
@@ -254,6 +262,7 @@ fn run(command: CoordinatorCommand) -> anyhow::Result<ExitCode> {
         CoordinatorCommand::View(args) => block_on(view::run(&args)).map(success),
         CoordinatorCommand::Report(args) => report::run(&args).map(success),
         CoordinatorCommand::Export(args) => export::run(&args).map(success),
+        CoordinatorCommand::Figures(args) => figures::run(&args).map(success),
         CoordinatorCommand::Reproduce(args) => reproduce::run(&args).map(success),
         CoordinatorCommand::Backup(args) => backup::run(&args).map(success),
         CoordinatorCommand::Restore(args) => backup::restore_backup(&args).map(success),

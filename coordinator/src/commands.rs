@@ -18,6 +18,7 @@ pub mod evaluate;
 pub mod explain;
 pub mod export;
 pub mod fetch;
+pub mod figures;
 pub mod health;
 #[cfg(feature = "local")]
 pub(crate) mod host_check;

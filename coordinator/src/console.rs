@@ -12,6 +12,7 @@ pub mod protocol;
 pub mod run_printer;
 pub mod signals;
 pub mod terminal;
+pub mod verbosity;
 
 use std::fmt::Display;
 use std::fs::{File, OpenOptions};
@@ -21,7 +22,10 @@ use std::path::Path;
 use roundhouse_core::run::{RunFileSet, RunSpec};
 use roundhouse_core::views::status::{PauseCause, RunState};
 use roundhouse_core::views::summary::RunTimes;
+use roundhouse_proto::amounts::usd;
 use roundhouse_proto::{Failure, GenerationMethod, SessionSettings};
+use roundhouse_results::output::pages::duration;
+use roundhouse_runtime::log::Message;
 
 pub use progress::{ProgressCounts, ProgressDisplay};
 use roundhouse_results::analysis::figures::{RoundedTimes, RunStatistics};
@@ -31,6 +35,7 @@ use roundhouse_results::output::sentences::{Texts, fill, rule};
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, NAME_CHARS_MAX, one_line};
 use roundhouse_text::number::{percent, seconds, seconds_per, thousands};
 pub use terminal::TerminalProperties;
+use verbosity::RunOutput;
 
 /// The name of the log file in the run directory.
 pub const LOG_FILE: &str = "console.log";
@@ -55,6 +60,9 @@ pub struct RunConsole<W: Write> {
     texts: &'static Texts,
     /// The bars to hide whenever a line is printed.
     progress: ProgressDisplay,
+    shown: RunOutput,
+    /// Whether the current lines are results.
+    is_result: bool,
 }
 
 enum ConsoleLog {
@@ -73,6 +81,8 @@ impl<W: Write> RunConsole<W> {
             log: ConsoleLog::Waiting(Vec::new()),
             texts,
             progress: ProgressDisplay::hidden(),
+            shown: verbosity::run_output(),
+            is_result: false,
         }
     }
 
@@ -209,6 +219,7 @@ impl<W: Write> RunConsole<W> {
         let share = |part: u64| format!("{:.1}", percent(part as f64, times.total_cs as f64));
         self.heading(texts.counting);
         self.heading(texts.results);
+        self.is_result = true;
         match figures.is_unjudged {
             true => self.line(texts.unjudged),
             false => self.scores(figures),
@@ -256,6 +267,7 @@ impl<W: Write> RunConsole<W> {
         if figures.cost_may_be_incomplete {
             self.fill(texts.cost_incomplete, &[]);
         }
+        self.is_result = false;
         self.rule();
     }
 
@@ -299,9 +311,11 @@ impl<W: Write> RunConsole<W> {
 
     /// Prints what each round scored, if the run has judged its rounds.
     pub fn rounds(&mut self, figures: &RunStatistics) {
+        self.is_result = true;
         for line in self.texts.rounds.lines(figures.rounds.as_ref(), figures.total) {
             self.line(&line);
         }
+        self.is_result = false;
     }
 
     /// Prints step 5, which lists where the output was saved. It shows the run directory as the user specified it, and
@@ -310,7 +324,9 @@ impl<W: Write> RunConsole<W> {
         let summary = copy.map_or_else(|| format!("{run_dir}/{SUMMARY_FILE}"), str::to_owned);
         let run_dir = one_line(run_dir, NAME_CHARS_MAX);
         self.heading(self.texts.saving);
+        self.is_result = true;
         self.fill(self.texts.saved_details, &[&run_dir]);
+        self.is_result = false;
         self.fill(self.texts.saved_summary, &[&one_line(&summary, NAME_CHARS_MAX)]);
         let logs = match files {
             RunFileSet::All => "<problem_id>/",
@@ -318,6 +334,23 @@ impl<W: Write> RunConsole<W> {
         };
         self.fill(self.texts.saved_logs, &[&run_dir, &logs]);
         self.fill(self.texts.saved_report, &[&run_dir]);
+    }
+
+    /// Prints the line that stands for a whole run of an experiment.
+    fn run_line(&mut self, title: &str, figures: &RunStatistics) {
+        let score = match figures.is_unjudged {
+            true => self.texts.unjudged.to_owned(),
+            false => format!(
+                "Pass@1 {:.2}% ({}/{})",
+                figures.pass_at_1(),
+                figures.passed,
+                figures.total
+            ),
+        };
+        let time = duration(figures.times.total_cs as f64 / 100.0);
+        let cost = figures.cost.filter(|cost| cost.is_exact);
+        let cost = cost.map_or_else(String::new, |cost| format!(", {}", usd(cost.usd)));
+        self.show(format!("{title}: {score}, {time}{cost}\n").as_bytes());
     }
 
     /// Prints the closing banner.
@@ -349,12 +382,11 @@ impl<W: Write> RunConsole<W> {
         self.line(&fill(template, values));
     }
 
-    fn line(&mut self, line: &str) {
-        let bytes = format!("{line}\n").into_bytes();
+    fn show(&mut self, bytes: &[u8]) {
         if let Some(out) = &mut self.out {
             let written = self
                 .progress
-                .suspend(|| out.write_all(&bytes).and_then(|()| out.flush()));
+                .suspend(|| out.write_all(bytes).and_then(|()| out.flush()));
             if let Err(err) = written {
                 self.out = None;
                 // Do not warn if the reader has simply exited, as `head` does.
@@ -362,6 +394,21 @@ impl<W: Write> RunConsole<W> {
                     tracing::warn!(error = %err, "cannot write to standard output; continuing in {LOG_FILE}");
                 }
             }
+        }
+    }
+
+    fn line(&mut self, line: &str) {
+        let bytes = format!("{line}\n").into_bytes();
+        let is_shown = match self.shown {
+            RunOutput::Everything => true,
+            RunOutput::Results => self.is_result,
+            RunOutput::Line(_) | RunOutput::Warnings => false,
+        };
+        if is_shown {
+            self.show(&bytes);
+        } else if line.trim_start().starts_with('⚠') {
+            let warning = Message::warning(line.trim_start_matches([' ', '⚠', '\u{fe0f}']));
+            self.progress.print_line(warning);
         }
         match &mut self.log {
             ConsoleLog::Waiting(waiting) if waiting.len() + bytes.len() <= WAITING_BYTES_MAX => {

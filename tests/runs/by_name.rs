@@ -438,12 +438,10 @@ fn custom_benchmark_runs_on_fleet() {
 
 #[test]
 fn documented_example_benchmark_reports_two_scores() {
-    let manual =
-        fs::read_to_string(roundhouse_tests::workspace().join("docs/guides/own-benchmark.md")).unwrap();
-    let block = |tag: &str| manual.split(tag).nth(1).unwrap().split("```").next().unwrap();
+    let block = |tag| roundhouse_tests::documented_code_block("guides/own-benchmark.md", tag);
     let place = TestDir::new();
-    write(&place, "strings/benchmark.toml", block("```toml\n"));
-    write(&place, "strings/problems.jsonl", block("```json\n"));
+    write(&place, "strings/benchmark.toml", &block("toml"));
+    write(&place, "strings/problems.jsonl", &block("json"));
     let ran = run_coordinator(&place, &[], "run --benchmark strings --model reference --lang en");
     let lines = "  - Score easy: 100.00% (1/1)\n  - Score strict: 0.00% (0/1)\n";
     assert!(ran.code == Some(0) && ran.stdout.contains(lines), "{ran:#?}");

@@ -21,6 +21,7 @@ def inspect(path):
         "accuracy": [score.metrics["accuracy"].value for score in header.results.scores],
         "parameters": header.plan.config.model_dump(exclude_none=True),
         "scores": [sample.scores["tests"].value for sample in samples if sample.scores],
+        "events": [event.event for event in samples[0].events],
     }
 
 

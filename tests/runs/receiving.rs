@@ -97,14 +97,15 @@ fn inspect_tool_reads_the_exported_log() {
     };
     tools.run_model();
     let parameters = json!({"max_tokens": 900, "top_p": 0.95});
+    let events = ["model", "score"];
     assert_eq!(
         tools.read("inspect", "logs/", "inspect"),
-        json!({"status": "success", "accuracy": [0.5], "parameters": parameters, "scores": ["C", "I"]})
+        json!({"status": "success", "accuracy": [0.5], "parameters": parameters, "scores": ["C", "I"], "events": events})
     );
     tools.make_unfinished();
     assert_eq!(
         tools.read("inspect", "logs/", "inspect"),
-        json!({"status": "error", "accuracy": [], "parameters": parameters, "scores": ["C"]})
+        json!({"status": "error", "accuracy": [], "parameters": parameters, "scores": ["C"], "events": events})
     );
 }
 

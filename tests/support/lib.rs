@@ -206,10 +206,13 @@ impl TestDir {
 /// Panics if the page has no such block.
 pub fn documented_code_block(page: &str, tag: &str) -> String {
     let text = std::fs::read_to_string(workspace().join("docs").join(page)).expect("the page exists");
-    let (_, rest) = text
-        .split_once(&format!("```{tag}\n"))
-        .expect("the page contains the block");
-    rest.split("```").next().unwrap_or_default().to_owned()
+    let mut blocks = text
+        .split("```")
+        .skip(1)
+        .step_by(2)
+        .filter_map(|block| block.split_once('\n'));
+    let block = blocks.find(|(tags, _)| tags.split(' ').next() == Some(tag));
+    block.expect("the page contains the block").1.to_owned()
 }
 
 /// Returns the first text in backticks that begins with `start`.

@@ -8,7 +8,10 @@ const GROUPS: [(&str, &[&str]); 4] = [
         "Run",
         &["run", "evaluate", "reproduce", "dataset", "prompts", "doctor"],
     ),
-    ("Results", &["view", "show", "compare", "report", "export"]),
+    (
+        "Results",
+        &["view", "show", "compare", "report", "export", "figures"],
+    ),
     (
         "Fleet",
         &[

@@ -1,7 +1,7 @@
 //! Discovers the coordinators started by `coordinator run` on this host. Each listens on a Unix socket, and the kernel
 //! lists those sockets.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use roundhouse_runtime::CoordinatorAddress;
 use roundhouse_storage::identity::ID_FILE;
@@ -13,6 +13,8 @@ pub const SOCKET_FILE: &str = "coordinator.sock";
 /// The name prefix of the directory that holds the socket if the data directory's path is too long for a socket
 /// address.
 pub const SOCKET_DIR_PREFIX: &str = "roundhouse-";
+/// The name of the link from that directory to the data directory.
+pub const DATA_LINK: &str = "data";
 /// The maximum length of a Unix socket path, excluding the terminating NUL.
 pub const SOCKET_PATH_MAX: usize = 107;
 /// `__SO_ACCEPTCON`, the flag that marks a listening socket.
@@ -31,6 +33,13 @@ pub fn addresses() -> Vec<CoordinatorAddress> {
         .filter(is_ours)
         .filter_map(|path| format!("unix:{path}").parse().ok())
         .collect()
+}
+
+/// Returns the canonical path of the data directory that a coordinator's socket belongs to.
+pub fn data_dir_of(socket: &Path) -> Option<PathBuf> {
+    let dir = socket.parent()?;
+    let linked = std::fs::read_link(dir.join(DATA_LINK));
+    linked.as_deref().unwrap_or(dir).canonicalize().ok()
 }
 
 /// Returns the paths of the listening sockets that are named like a coordinator's socket.

@@ -13,6 +13,7 @@ use roundhouse_proto::shell::shell_word;
 
 pub use self::conclusions::{Baselines, print_conclusions};
 pub use self::scores::print_table;
+pub(super) use self::scores::table_of;
 use crate::client::table::{print, print_json};
 use crate::console::exit_code::usage;
 use crate::console::messages::{note, warning};
@@ -100,7 +101,10 @@ pub fn run(args: &CompareArgs) -> anyhow::Result<()> {
     let pairs = RunPair::with_first(&named);
     if let Some(path) = &args.figure {
         let needs = "`--figure` needs token counts, and a first run with several samples and public tests";
-        conclusions::write_figure(path, &sampling_figure(lang, &pairs).ok_or_else(|| usage(needs))?)?;
+        conclusions::write_figure(
+            path,
+            &sampling_figure(lang, &pairs).ok_or_else(|| usage(needs))?.svg,
+        )?;
     }
     match args.format {
         ComparisonFormat::Csv => return print(&run_pair::csv(&named)),

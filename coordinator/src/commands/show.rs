@@ -12,6 +12,7 @@ use roundhouse_proto::problem::problem_name;
 use roundhouse_proto::shell::shell_path;
 use serde::Serialize;
 
+use super::view::live;
 use super::{print_json_or, problem_files};
 use crate::console::exit_code;
 use roundhouse_results::files::evaluation::{EvaluationView, TestOutcome};
@@ -71,11 +72,14 @@ struct ProblemDetails {
 /// Shows a problem.
 pub fn run(args: &ShowArgs) -> anyhow::Result<()> {
     let files = ProblemReader::open(&args.run_dir)?;
-    let summary = read_summary(&args.run_dir, &args.problem);
+    let summary = match live::details_of(&args.run_dir, "") {
+        Some(details) => Ok(RunData::interim(details)),
+        None => read_summary(&args.run_dir, &args.problem),
+    };
     let by_number = args.problem.parse().ok().map(problem_name);
     let mut names = [args.problem.clone()].into_iter().chain(by_number);
     let shown = match names.find(|name| files.has(name)) {
-        // A run in progress has a problem's files, but no summary.
+        // An interrupted run has a problem's files, but no summary.
         Some(name) => ProblemDetails::read(&files, &name, summary.ok().as_ref())?,
         None => {
             let summary = summary?;
@@ -123,7 +127,15 @@ fn directory<'s>(summary: &'s RunData, args: &ShowArgs) -> anyhow::Result<&'s st
 
 impl ProblemDetails {
     fn read(run: &ProblemReader, problem: &str, summary: Option<&RunData>) -> anyhow::Result<Self> {
-        let files = problem_files::read(run, problem)?;
+        let mut files = problem_files::read(run, problem)?;
+        // Until a run writes its reports, only its coordinator has the verdicts.
+        let is_live = summary.is_some_and(|run| run.is_interim);
+        if let Some(details) = is_live
+            .then(|| live::details_of(run.run_dir(), problem))
+            .flatten()
+        {
+            files.evaluation = serde_json::from_slice(&details.evaluation).ok();
+        }
         let input = files.failed_test.as_ref().and_then(|test| test["input"].as_str());
         let row = summary
             .iter()
@@ -214,10 +226,10 @@ impl ProblemDetails {
                 "failed",
                 format!("the model gave no complete program; stop reason: {}", row.reason),
             ),
+            Some(row) if row.result == SampleOutcome::Open => ("no test results", "the sample is not finished".to_owned()),
             _ => (
                 "no test results",
-                "the program has not been judged; for a run of an older release, `coordinator report RUN_DIR` \
-                 writes the results"
+                "the run is unfinished or of an older release; `coordinator report RUN_DIR` writes the results that it has"
                     .to_owned(),
             ),
         }

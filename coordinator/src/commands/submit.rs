@@ -34,9 +34,11 @@ use crate::commands::print_json_or;
 use crate::commands::priority::priority;
 use crate::commands::status::{next_step, state};
 use crate::console::exit_code;
+use crate::console::messages::notice;
 use crate::console::messages::{hint, name_of_copy, note};
 use crate::console::run_printer::RunPrinter;
 use crate::console::signals::ShutdownSignals;
+use crate::console::verbosity;
 use crate::console::{ProgressCounts, ProgressDisplay, RunConsole};
 use crate::server::rpc::RUN_DIR_PREFIX;
 use crate::spec::args::config::ConfigArgs;
@@ -349,8 +351,10 @@ async fn follow(
         let copy = name_of_copy(&copy);
         follower.finish(&results, copy);
         let copy = copy.map_or_else(String::new, |copy| format!("the summary is in `{copy}`, "));
-        note!("{copy}the run directory is on the coordinator's host");
-        hint!("download it with `{}`", command("fetch"));
+        if verbosity::is_new("run directory") {
+            note!("{copy}the run directory is on the coordinator's host");
+            hint!("download it with `{}`", command("fetch"));
+        }
         let run = follower.run();
         let is_unfinished = run.state != RunState::Complete;
         let unfinished = is_unfinished.then(|| (state(run), next_step(client, run)));
@@ -364,7 +368,7 @@ async fn follow(
         },
         () = interrupts.next() => Ok((exit_code::INTERRUPTED.into(), Vec::new())),
     };
-    note!("run {} continues in the background", brief(id));
+    notice!("run {} continues in the background", brief(id));
     let again = match args.new {
         true => "",
         false => "; to follow it again, repeat the same `coordinator submit … --wait`",

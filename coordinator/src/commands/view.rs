@@ -3,7 +3,7 @@
 
 mod guard;
 mod library;
-mod live;
+pub(super) mod live;
 mod site;
 
 #[cfg(test)]

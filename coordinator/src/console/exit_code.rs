@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::process::ExitCode;
 
-use super::messages::{hint, note};
+use super::messages::{hint, notice};
 
 /// The command line is invalid, or is incompatible with the run.
 pub const USAGE: u8 = 2;
@@ -28,7 +28,7 @@ pub fn usage(text: impl Display) -> anyhow::Error {
 
 /// Prints why there is nothing to do, and returns the exit code for that case.
 pub fn nothing_to_do(reason: impl Display) -> ExitCode {
-    note!("{reason}; nothing to do");
+    notice!("{reason}; nothing to do");
     NOTHING_TO_DO.into()
 }
 
@@ -40,7 +40,7 @@ pub fn of_run(
     fail_under: Option<f64>,
 ) -> ExitCode {
     if let Some((state, next)) = unfinished {
-        note!("the run is {state}");
+        notice!("the run is {state}");
         if let Some(next) = next {
             hint!("{next}");
         }
@@ -48,7 +48,7 @@ pub fn of_run(
     }
     match fail_under.filter(|least| pass_at_1 < *least) {
         Some(least) => {
-            note!("Pass@1 is below {least} %");
+            notice!("Pass@1 is below {least} %");
             FAIL_UNDER.into()
         }
         None => ExitCode::SUCCESS,

@@ -5,7 +5,7 @@
 use std::io::Write;
 use std::path::Path;
 
-use roundhouse_core::views::status::{RunState, StallReason};
+use roundhouse_core::views::status::{RunState, StallReason, WorkerView};
 use roundhouse_core::views::summary::{ProblemOutcome, RunSummary};
 use roundhouse_dataset::quarantine::QuarantineError;
 use roundhouse_dataset::samples::SamplesError;
@@ -25,6 +25,8 @@ use roundhouse_runtime::log::{self, Message};
 use roundhouse_storage::store::StoreError;
 use roundhouse_text::number::percent;
 
+use super::verbosity;
+
 /// The hint for a model that does not support chat. OpenAI rejects chat requests for base models and for some models
 /// that require the Responses API.
 pub const BASE_MODEL_HINT: &str = "measure a base model with `--api completions`; OpenAI's `-pro` and `-codex` models \
@@ -43,20 +45,42 @@ macro_rules! warning {
     ($($text:tt)*) => { $crate::console::messages::print(roundhouse_runtime::log::Message::warning(format!($($text)*))) };
 }
 
-/// Prints a hint on what the user can do next. Accepts the same arguments as [`format!`].
-macro_rules! hint {
-    ($($text:tt)*) => { $crate::console::messages::line(format_args!("hint: {}", format_args!($($text)*))) };
+/// Prints a note that `--quiet` keeps, because it says why work is unfinished. Accepts the same arguments as [`format!`].
+macro_rules! notice {
+    ($($text:tt)*) => {
+        $crate::console::messages::print(roundhouse_runtime::log::Message::new(
+            roundhouse_runtime::log::Level::Warn,
+            format!("note: {}", format_args!($($text)*)),
+        ))
+    };
 }
 
-pub(crate) use {hint, note, warning};
+/// Prints what the user can do about the latest message, unless that was dropped. Accepts the same arguments as
+/// [`format!`].
+macro_rules! hint {
+    ($($text:tt)*) => { $crate::console::messages::print_hint(format_args!($($text)*)) };
+}
+
+pub(crate) use {hint, note, notice, warning};
 
 /// Prints a line without a prefix.
 pub fn line(text: std::fmt::Arguments<'_>) {
     print(text.to_string().into());
 }
 
-/// Prints a message in the log's format.
+/// Prints a message in the log's format, unless [`verbosity`] drops it.
 pub fn print(message: Message) {
+    verbosity::filtered(message).into_iter().for_each(write);
+}
+
+/// Does the work of `hint!`.
+pub fn print_hint(text: std::fmt::Arguments<'_>) {
+    if verbosity::keeps_hint() {
+        write(format!("hint: {text}").into());
+    }
+}
+
+fn write(message: Message) {
     let _ = writeln!(std::io::stderr(), "{}", log::message(message));
 }
 
@@ -113,7 +137,7 @@ pub fn recorded(written: RecordingStats, file: &Path) {
     );
 }
 
-/// Prints a data set's warnings. If `model` is `reference`, also warns that the score does not come from a real model.
+/// Prints a data set's warnings. If `model` is `reference`, also notes that the score does not come from a real model.
 pub fn loaded(warnings: &[RowWarning], model: &str) {
     // The warnings that concern the score come first.
     let mut warnings = Vec::from_iter(warnings);
@@ -129,11 +153,20 @@ pub fn loaded(warnings: &[RowWarning], model: &str) {
         );
     }
     if model == REFERENCE_MODEL {
-        warning!(
+        note!(
             "`{REFERENCE_MODEL}` is not a model: it answers with the data set's own solutions, so the result \
              tests the data set and this installation, not a model"
         );
     }
+}
+
+/// Returns the note on how a local worker runs programs, or `None` if it runs none.
+pub fn setup_of(worker: &WorkerView) -> Option<String> {
+    let tools = Vec::from_iter(worker.languages.iter().map(|(_, tool)| tool.as_str())).join(" and ");
+    Some(format!(
+        "note: judging with {tools}, in a sandbox with the isolation `{}`",
+        worker.isolation?
+    ))
 }
 
 /// Prints which files make up a data set, unless the user specified exactly one file. Warns if the wrong files might

@@ -1,7 +1,7 @@
 //! Shows a run's progress on stderr: as bars on a terminal, otherwise as periodic lines. The caller supplies the
 //! time of each update.
 
-use std::io::{self, Write};
+use std::io::{self, BufRead as _, BufReader, PipeWriter, Write};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -14,6 +14,7 @@ use roundhouse_proto::amounts::{counted, usd};
 use roundhouse_runtime::log::{self, Message};
 
 use super::terminal::TerminalProperties;
+use super::verbosity;
 use roundhouse_results::output::sentences::Texts;
 use roundhouse_text::number::{percent, thousands};
 
@@ -75,13 +76,14 @@ pub struct ProgressDisplay(DisplayMode);
 #[derive(Clone)]
 enum DisplayMode {
     Nothing,
-    Bars(ProgressBars),
+    Bars(Arc<ProgressBars>),
     Lines(Arc<Mutex<ProgressLines>>),
 }
 
-#[derive(Clone)]
 struct ProgressBars {
     all: MultiProgress,
+    /// Names the run, if nothing else on the screen does.
+    title: ProgressBar,
     generation: ProgressBar,
     evaluation: ProgressBar,
     results: ProgressBar,
@@ -105,6 +107,9 @@ impl ProgressDisplay {
     /// Creates a progress display. `problems` is the total, and `before` counts the problems that were already done
     /// when this process started.
     pub fn new(problems: usize, before: ProgressCounts) -> Self {
+        if verbosity::is_quiet() {
+            return Self::hidden();
+        }
         let terminal = TerminalProperties::detect();
         let pace = ProgressRate::new(problems as u64, before, Instant::now());
         if !terminal.bars {
@@ -134,17 +139,26 @@ impl ProgressDisplay {
         };
         let generation = bar("generation", pace.before.generated);
         let evaluation = bar("evaluation", pace.before.settled);
-        let line = ProgressStyle::with_template("{msg}").unwrap_or_else(|_| ProgressStyle::default_bar());
-        let results = all.add(ProgressBar::new(pace.problems).with_style(line));
+        let line =
+            ProgressStyle::with_template("{wide_msg}").unwrap_or_else(|_| ProgressStyle::default_bar());
+        let results = all.add(ProgressBar::new(pace.problems).with_style(line.clone()));
         let shared = terminal.shared;
-        Self(DisplayMode::Bars(ProgressBars {
+        Self(DisplayMode::Bars(Arc::new(ProgressBars {
             all,
+            title: ProgressBar::hidden().with_style(line),
             generation,
             evaluation,
             results,
             pace,
             shared,
-        }))
+        })))
+    }
+
+    /// Shows a line above the bars.
+    pub(super) fn set_title(&self, title: String) {
+        if let DisplayMode::Bars(bars) = &self.0 {
+            bars.all.insert(0, bars.title.clone()).set_message(title);
+        }
     }
 
     /// Updates the counts. `slots` is the number of concurrent sessions.
@@ -188,6 +202,9 @@ impl ProgressDisplay {
 
     /// Prints a line to stderr, above the bars.
     pub fn print_line(&self, line: impl Into<Message>) {
+        let Some(line) = verbosity::filtered(line.into()) else {
+            return;
+        };
         let line = log::message(line) + "\n";
         let print = |out: &mut dyn Write| out.write_all(line.as_bytes()).ok();
         match &self.0 {
@@ -197,9 +214,26 @@ impl ProgressDisplay {
         };
     }
 
+    /// Returns a pipe for the stderr of child processes if there are bars, which their lines would break. A thread prints
+    /// those lines above the bars, until all writers have closed the pipe.
+    pub fn pipe_for_children(&self) -> Option<PipeWriter> {
+        let DisplayMode::Bars(bars) = self.0.clone() else {
+            return None;
+        };
+        let (reader, writer) = io::pipe().ok()?;
+        let forward = move || {
+            for line in BufReader::new(reader).split(b'\n').map_while(Result::ok) {
+                bars.all
+                    .suspend(|| io::stderr().write_all(&[&line[..], b"\n"].concat()).ok());
+            }
+        };
+        std::thread::Builder::new().spawn(forward).ok().map(|_| writer)
+    }
+
     /// Removes the bars.
     pub fn finish(&self) {
         if let DisplayMode::Bars(bars) = &self.0 {
+            bars.title.finish_and_clear();
             bars.generation.finish_and_clear();
             bars.evaluation.finish_and_clear();
             bars.results.finish_and_clear();

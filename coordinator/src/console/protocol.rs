@@ -3,7 +3,8 @@
 use roundhouse_core::run::DataSet;
 use roundhouse_results::output::sentences::EN;
 
-use super::messages::{line, note};
+use super::messages::note;
+use super::verbosity;
 
 /// Prints the range of the problems' contest dates, the faulty problems, the part of the problems that a small run uses,
 /// and any departures from the benchmark's protocol.
@@ -15,11 +16,17 @@ pub fn announce(data_set: &DataSet) {
     for text in EN.about_problems(&rules) {
         note!("{}", uncapitalised(&text));
     }
-    if let Some(departures) = &rules.departures {
+    // Otherwise the experiment's table lists the departures.
+    if let Some(departures) = rules
+        .departures
+        .as_ref()
+        .filter(|_| verbosity::prints_whole_runs())
+    {
         let (heading, lines) = EN.departures(departures);
-        note!("{}", uncapitalised(heading));
-        for text in lines {
-            line(format_args!("  - {text}"));
+        let new = lines.iter().filter(|text| verbosity::is_new(text));
+        let new = String::from_iter(new.map(|text| format!("\n  - {text}")));
+        if lines.is_empty() || !new.is_empty() {
+            note!("{}{new}", uncapitalised(heading));
         }
     }
 }

@@ -4,7 +4,7 @@
 //! the stream from a remote coordinator.
 
 use std::collections::BTreeSet;
-use std::io::Write;
+use std::io::{PipeWriter, Write};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -17,8 +17,10 @@ use roundhouse_runtime::log::Message;
 
 use super::messages::{audited, failure_warning, note, print, repeated};
 use super::progress::tail_note;
+use super::verbosity::{self, RunOutput};
 use super::{ConcurrencyMode, ProgressCounts, ProgressDisplay as Bars, RunConsole};
 use roundhouse_results::analysis::figures::RunStatistics;
+use roundhouse_results::model::subject::benchmark_name;
 use roundhouse_results::output::sentences::Texts;
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 
@@ -41,6 +43,8 @@ pub struct RunPrinter<W: Write> {
     pub reported: ProgressCounts,
     console: RunConsole<W>,
     bars: Bars,
+    /// The beginning of the run's only line, if it is part of an experiment on a terminal.
+    title: Option<String>,
     spec: Arc<RunSpec>,
     /// Whether all programs exist already.
     only_judges: bool,
@@ -64,7 +68,14 @@ impl<W: Write> RunPrinter<W> {
     /// Creates a printer for a run. `console` must have printed only the header so far.
     pub fn new(mut console: RunConsole<W>, bars: Bars, spec: Arc<RunSpec>, before: ProgressCounts) -> Self {
         console.progress = bars.clone();
+        verbosity::begin_run();
+        let title = match &console.shown {
+            RunOutput::Line(place) => Some(format!("{place} {}", title_of(&spec))),
+            RunOutput::Everything | RunOutput::Results | RunOutput::Warnings => None,
+        };
+        title.iter().for_each(|title| bars.set_title(title.clone()));
         Self {
+            title,
             capacity: RunCapacity::default(),
             reported: ProgressCounts::default(),
             console,
@@ -109,6 +120,11 @@ impl<W: Write> RunPrinter<W> {
     pub fn update_bars(&self) {
         let slots = self.capacity.generation_slots;
         self.bars.update(self.counts(), slots, Instant::now());
+    }
+
+    /// See [`Bars::pipe_for_children`].
+    pub fn pipe_for_children(&self) -> Option<PipeWriter> {
+        self.bars.pipe_for_children()
     }
 
     /// Removes the bars.
@@ -186,7 +202,10 @@ impl<W: Write> RunPrinter<W> {
             let n = self.spec.problems.len();
             self.console.problem_generated(index as usize, n, &name, program);
             // The wording of the Chinese line is fixed, and it reads like an infrastructure error.
-            if *program == Ok(false) && !std::mem::replace(&mut self.has_explained, true) {
+            if *program == Ok(false)
+                && !std::mem::replace(&mut self.has_explained, true)
+                && is_explained("no program")
+            {
                 self.print_line(format!(
                     "note: {} has no complete program, for example because the answer was cut off; it counts as \
                      failed, and the results give the cause",
@@ -225,6 +244,9 @@ impl<W: Write> RunPrinter<W> {
         (run_dir, copy): (&str, Option<&str>),
         state: &RunState,
     ) {
+        if let Some(title) = &self.title {
+            self.console.run_line(title, figures);
+        }
         match figures.open {
             0 if !self.only_generates => self.results(times, figures),
             _ => self.console.results(figures),
@@ -232,17 +254,19 @@ impl<W: Write> RunPrinter<W> {
         self.console.rounds(figures);
         self.console.saved(run_dir, copy, self.spec.files);
         self.console.close(state);
-        if figures.open == 0 {
+        if figures.open == 0 && is_explained("evaluation time") {
             note!("{}", tail_note(self.spec.lang, times));
         }
-        if let Some(percent) = figures.percent_after_failures {
+        if let Some(percent) = figures.percent_after_failures
+            && verbosity::is_new("tests after a failure")
+        {
             note!(
                 "tests after a program's first failure took {percent:.0} % of the judging time\n\
                  hint: `--stop-on-first-failure` skips them, which lowers the counts of passed tests but not Pass@1"
             );
         }
         let words = &Texts::of(self.spec.lang).failures;
-        if !figures.failures.causes.is_empty() {
+        if !figures.failures.causes.is_empty() && verbosity::prints_whole_runs() {
             note!("{} {}", words.heading, words.causes(&figures.failures).join("; "));
         }
         let warning = figures.failures.warning.as_ref().map(failure_warning);
@@ -252,4 +276,20 @@ impl<W: Write> RunPrinter<W> {
         repeated(figures.repeated);
         audited(figures.audit);
     }
+}
+
+/// Whether to print a note that explains a part of a run's output.
+fn is_explained(topic: &str) -> bool {
+    verbosity::prints_whole_runs() && verbosity::is_new(topic)
+}
+
+/// Returns a run's model, benchmark and method.
+fn title_of(spec: &RunSpec) -> String {
+    let rules = spec.data_set.rules();
+    let benchmark = rules
+        .name
+        .clone()
+        .unwrap_or_else(|| benchmark_name(&spec.data_set));
+    let names = [&spec.session.model, &benchmark, spec.session.method_name()];
+    names.map(|name| one_line(name, NAME_CHARS_MAX)).join(" · ")
 }

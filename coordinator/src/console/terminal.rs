@@ -13,9 +13,10 @@ pub struct TerminalProperties {
 }
 
 impl TerminalProperties {
-    /// Inspects this process's streams and the variables `NO_COLOR`, `CI` and `TERM`.
+    /// Inspects this process's streams, `--quiet`, and the variables `NO_COLOR`, `CI` and `TERM`.
     pub fn detect() -> Self {
-        Self::decide(io::stdout().is_terminal(), io::stderr().is_terminal(), |name| {
+        let shows_progress = io::stderr().is_terminal() && !super::verbosity::is_quiet();
+        Self::decide(io::stdout().is_terminal(), shows_progress, |name| {
             std::env::var_os(name)
         })
     }

@@ -400,8 +400,11 @@ impl BenchmarkChoice {
     }
 
     fn warn_of(&self, name: &str, variant: &BenchmarkVariant) {
-        if let Some(text) = warning_of(variant) {
-            warning!("`{}:{name}`: {text}", self.name());
+        match (warning_of(variant), &self.directory) {
+            (Some(text), Some(_)) => warning!("`{}:{name}`: {text}", self.name()),
+            // The user cannot mend a built-in benchmark, and the reports repeat its caveat beside the score.
+            (Some(text), None) => crate::console::messages::note!("`{}:{name}`: {text}", self.name()),
+            (None, _) => {}
         }
     }
 }

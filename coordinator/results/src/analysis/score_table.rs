@@ -13,6 +13,7 @@ pub(crate) mod settings;
 
 use std::collections::BTreeSet;
 
+use roundhouse_proto::GenerationMethod;
 use roundhouse_proto::run::benchmark::DateWindow;
 use serde::Serialize;
 
@@ -116,6 +117,11 @@ impl ScoreTable {
             });
         }
 
+        let mut shared = Vec::from_iter(cells.iter_mut().map(|cell| std::mem::take(&mut cell.settings)));
+        assume_interpreters(&mut shared, &cells);
+        for (cell, settings) in cells.iter_mut().zip(shared) {
+            cell.settings = settings;
+        }
         let row_settings = row_settings(&runs, &cells);
         let by_row = grouped(0..runs.len(), |at| {
             let name = runs[at].row_name();
@@ -144,6 +150,30 @@ impl ScoreTable {
         }
     }
 
+    /// Returns each finished run of `direct` with several samples, followed by the finished runs of other methods that
+    /// have its model and its column.
+    pub fn baselines(&self) -> Vec<Vec<&str>> {
+        let is_direct =
+            |cell: &ScoreCell| self.rows[cell.row].method.as_deref() == Some(GenerationMethod::Direct.into());
+        let finished = || self.cells.iter().filter(|cell| cell.score.is_some());
+        let plain =
+            finished().filter(|cell| is_direct(cell) && cell.samples > self.columns[cell.column].problems);
+        let with_methods = plain.map(|baseline| {
+            let methods = finished().filter(|cell| {
+                cell.column == baseline.column
+                    && self.rows[cell.row].model == self.rows[baseline.row].model
+                    && !is_direct(cell)
+            });
+            Vec::from_iter(
+                [baseline]
+                    .into_iter()
+                    .chain(methods)
+                    .map(|cell| cell.run.as_str()),
+            )
+        });
+        with_methods.collect()
+    }
+
     /// Whether no run has a cell.
     pub fn is_empty(&self) -> bool {
         self.cells.is_empty()
@@ -164,16 +194,32 @@ fn column_settings(runs: &[&ScoredRun]) -> Vec<Vec<RunSetting>> {
         })
         .into_values()
         {
-            let mut known = BTreeSet::from_iter(alike.iter().filter_map(|at| all[*at][n].value.clone()));
-            let only = known.pop_first().filter(|_| known.is_empty());
-            for at in alike {
-                all[at][n]
-                    .value
-                    .get_or_insert_with(|| only.clone().unwrap_or_else(|| "unknown".to_owned()));
-            }
+            fill_in(&mut all, n, &alike, Some("unknown"));
         }
     }
     all
+}
+
+/// Gives a run that judged no program, and so never started an interpreter, the one that the rest of its column used.
+fn assume_interpreters(all: &mut [Vec<RunSetting>], cells: &[ScoreCell]) {
+    let Some(n) = (all.first()).and_then(|settings| settings.iter().position(|it| it.name == "interpreters"))
+    else {
+        return;
+    };
+    for column in grouped(0..cells.len(), |at| cells[at].column).into_values() {
+        fill_in(all, n, &column, None);
+    }
+}
+
+/// Gives those of the runs `alike` that lack setting `n` the value that the others share, or else `otherwise`.
+fn fill_in(all: &mut [Vec<RunSetting>], n: usize, alike: &[usize], otherwise: Option<&str>) {
+    let mut known = BTreeSet::from_iter(alike.iter().filter_map(|at| all[*at][n].value.clone()));
+    let only = known.pop_first().filter(|_| known.is_empty());
+    let assumed = only.or(otherwise.map(str::to_owned));
+    for at in alike {
+        let value = &mut all[*at][n].value;
+        *value = value.take().or_else(|| assumed.clone());
+    }
 }
 
 /// Returns the settings that decide each run's row, chosen so that no two runs share a cell. `cells` has the columns.
@@ -185,10 +231,11 @@ fn row_settings(runs: &[&ScoredRun], cells: &[ScoreCell]) -> Vec<Vec<RunSetting>
         .iter()
         .map(|run| run.settings_of(SettingScope::Row))
         .collect();
-    let optional: Vec<Vec<RunSetting>> = runs
+    let mut optional: Vec<Vec<RunSetting>> = runs
         .iter()
         .map(|run| run.settings_of(SettingScope::Cell))
         .collect();
+    assume_interpreters(&mut optional, cells);
     for row in grouped(0..runs.len(), |at| (runs[at].row_name(), all[at].clone())).into_values() {
         let mut deciding = BTreeSet::new();
         for cell in grouped(row.iter().copied(), |at| cells[at].column).into_values() {

@@ -88,6 +88,13 @@ struct ExportedCall {
     system: Option<String>,
     prompt: String,
     reply: String,
+    reasoning: Option<String>,
+    finish: Option<String>,
+    speaker: Option<String>,
+    /// Present only if the speakers have different models.
+    model: Option<String>,
+    #[serde(default)]
+    duration_ms: u64,
     usage: Option<Usage>,
 }
 

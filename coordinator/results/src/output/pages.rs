@@ -6,7 +6,9 @@
 
 mod categories;
 pub mod comparison;
+mod conversation;
 mod diff;
+pub mod figure_files;
 mod figures;
 mod plots;
 pub mod problem;
@@ -23,6 +25,7 @@ pub mod workers;
 #[cfg(test)]
 mod tests;
 
+pub use self::plots::FigureFile;
 pub use self::plots::retry::sampling_figure;
 
 use std::sync::LazyLock;
@@ -59,6 +62,7 @@ macro_rules! templates {
 templates! {
     "layout.html" "runs.html" "run.html" "figures.html" "problems.html" "problem.html" "failure.html" "comparison.html" "message.html"
     "report.html" "plots.html" "plot.html" "table.html" "workers.html" "problem_rows.html" "samples.html" "program.html"
+    "message_text.html"
 }
 
 static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(environment);

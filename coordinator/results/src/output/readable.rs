@@ -9,6 +9,7 @@ use roundhouse_text::number::{PassStatus, accuracy, seconds, thousands};
 
 use crate::files::summary::{SummaryError, SummaryFile};
 use crate::model::scores::JudgeableCounts;
+use crate::model::subject::RunSubject;
 use crate::model::summary::{ProblemResult, SampleOutcome, SummaryDocument};
 use crate::output::sentences::{ReportTexts, Texts, fill, report_line, rule};
 use crate::statistics::pass_at::shown;
@@ -144,6 +145,9 @@ fn settings_of(summary: &SummaryDocument) -> ReportText {
         for line in texts.subject(&summary.model, data_set) {
             page.line(&line);
         }
+        let method = RunSubject::of(Some(summary)).method;
+        let method = method.as_deref().unwrap_or(texts.existing_programs);
+        page.fill(texts.method, &[&report_line(method, NAME_CHARS_MAX)]);
     }
 
     if let Some(departures) = &summary.departures {

@@ -115,6 +115,7 @@ words! {
         /// The lines that name what a run measures. Also used in REPORT.txt.
         model "  - 模型: {}" "  - Model: {}",
         benchmark "  - 基准: {}" "  - Benchmark: {}",
+        method "  - 方法: {}" "  - Method: {}",
         generating "[步骤 2/5] 开始生成代码..." "[Step 2/5] Generating code...",
         generating_parallel "🚀 使用 {} 个进程并行生成..." "🚀 Using {} slot{s} to generate in parallel...",
         generating_sequential "⏩ 顺序生成模式..." "⏩ Generating problems one by one...",

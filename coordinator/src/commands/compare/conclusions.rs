@@ -67,7 +67,7 @@ pub fn print_conclusions(
             print(&format!("\n{}\n", pair.conclusion(lang, &pairs).join("\n  ")))?;
         }
         if let Some(figure) = sampling_figure(lang, &pairs) {
-            write_figure(&output.join(format!("{}.svg", runs[0].0)), &figure)?;
+            write_figure(&output.join(format!("{}.svg", runs[0].0)), &figure.svg)?;
         }
     }
     Ok(())

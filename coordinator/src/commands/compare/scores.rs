@@ -36,21 +36,7 @@ pub(super) fn run(
     format: ComparisonFormat,
     measure: CellMeasure,
 ) -> anyhow::Result<()> {
-    if let Some(missing) = dirs.iter().find(|dir| !dir.is_dir()) {
-        return Err(usage(format!(
-            "there is no directory `{}`\nhint: name run directories, or directories with runs in them",
-            shown(missing)
-        )));
-    }
-    let runs = saved_runs::find(dirs);
-    let table = ScoreTable::of(&Vec::from_iter(runs.iter().map(RunPath::scored)));
-    if table.is_empty() {
-        for line in table.notes(ReportLanguage::En) {
-            warning!("{line}");
-        }
-        let dirs = Vec::from_iter(dirs.iter().map(|dir| shown(dir)));
-        bail!("there is no run with results below `{}`", dirs.join("`, `"));
-    }
+    let (runs, table) = table_of(dirs)?;
     let table = table.showing(measure)?;
     let of_report = |run: &RunPath| Some(run.figures().ok()?.lang);
     let lang = lang
@@ -68,4 +54,24 @@ pub(super) fn run(
             print(&table.csv())
         }
     }
+}
+
+/// Finds the runs in and below `dirs`, and arranges their scores. Fails unless some run has results.
+pub(in crate::commands) fn table_of(dirs: &[PathBuf]) -> anyhow::Result<(Vec<RunPath>, ScoreTable)> {
+    if let Some(missing) = dirs.iter().find(|dir| !dir.is_dir()) {
+        return Err(usage(format!(
+            "there is no directory `{}`\nhint: name run directories, or directories with runs in them",
+            shown(missing)
+        )));
+    }
+    let runs = saved_runs::find(dirs);
+    let table = ScoreTable::of(&Vec::from_iter(runs.iter().map(RunPath::scored)));
+    if table.is_empty() {
+        for line in table.notes(ReportLanguage::En) {
+            warning!("{line}");
+        }
+        let dirs = Vec::from_iter(dirs.iter().map(|dir| shown(dir)));
+        bail!("there is no run with results below `{}`", dirs.join("`, `"));
+    }
+    Ok((runs, table))
 }

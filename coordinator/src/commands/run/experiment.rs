@@ -17,7 +17,7 @@ use roundhouse_core::run::RunSpec;
 use roundhouse_core::run::fingerprint::{RunFingerprints, RunRelation};
 use roundhouse_core::views::status::RunState;
 use roundhouse_proto::amounts::counted;
-use roundhouse_proto::shell::shell_word;
+use roundhouse_proto::shell::{shell_path, shell_word};
 use roundhouse_results::files::summary::SUMMARY_FILE;
 use roundhouse_storage::data_dir::STATE_DIR;
 use roundhouse_worker::llm::served::ServedModel;
@@ -29,8 +29,9 @@ use crate::client::table::print;
 use crate::commands::compare::{print_conclusions, print_table};
 use crate::commands::host_check::HostRefused;
 use crate::console::exit_code::{INCOMPLETE, INTERRUPTED, NOTHING_TO_DO, nothing_to_do};
-use crate::console::messages::{self, hint, note, warning};
+use crate::console::messages::{self, hint, note, notice, warning};
 use crate::console::signals::exit_on_unawaited_signal;
+use crate::console::verbosity;
 use crate::spec::args::calls::DollarAmount;
 use crate::spec::args::config::arguments_of;
 use crate::spec::args::{ExperimentPart, RunArgs};
@@ -42,6 +43,7 @@ use crate::spec::model_servers::ModelServers;
 
 /// Runs or continues the experiment.
 pub(super) fn run(args: &RunArgs) -> anyhow::Result<ExitCode> {
+    verbosity::begin_experiment();
     let Experiment { name, mut runs } = Experiment::of(args, &args.spec, &args.config)?;
     let (dir, lang) = (runs[0].output_dir.join(name), runs[0].spec.output.lang);
     let budget = runs[0].spec.calls.budget().unwrap_or_default();
@@ -87,7 +89,10 @@ pub(super) fn run(args: &RunArgs) -> anyhow::Result<ExitCode> {
             // This stops the previous model's server. The next one starts only if a run needs it.
             server = served::server_of(&planned.args)?;
         }
-        note!("run {n} of {}: `{}`", runs.len(), planned.run.name);
+        verbosity::turn_to_run(Some((n, runs.len())));
+        if verbosity::prints_whole_runs() {
+            note!("run {n} of {}: `{}`", runs.len(), planned.run.name);
+        }
         let proceed = |run: &KnownRun| continue_run(planned, run, server.clone(), &dir, budget, &command);
         match after_source(planned, &dir, proceed) {
             Ok(code) if code == INTERRUPTED.into() => return Ok(code),
@@ -103,6 +108,7 @@ pub(super) fn run(args: &RunArgs) -> anyhow::Result<ExitCode> {
         }
     }
     drop(server);
+    verbosity::turn_to_run(None);
     let dirs = runs.iter().map(|planned| dir.join(&planned.run.name));
     let dirs: Vec<PathBuf> = dirs.filter(|dir| dir.join(SUMMARY_FILE).exists()).collect();
     if !dirs.is_empty() && !args.generate_only {
@@ -112,9 +118,13 @@ pub(super) fn run(args: &RunArgs) -> anyhow::Result<ExitCode> {
     }
     warn_of_earlier(&runs, &dir);
     if unfinished_n + failed_n == 0 {
+        note!(
+            "`coordinator view {}` shows the runs in a browser",
+            shell_path(&dir)
+        );
         return Ok(ExitCode::SUCCESS);
     }
-    note!(
+    notice!(
         "{} of {} did not finish",
         unfinished_n + failed_n,
         counted(runs.len(), "run")
@@ -122,7 +132,7 @@ pub(super) fn run(args: &RunArgs) -> anyhow::Result<ExitCode> {
     if budget != RunBudget::default()
         && let Some((_, reason)) = budget.is_reached(spent_in(&dir, None)?)
     {
-        note!("all runs together: {reason}");
+        notice!("all runs together: {reason}");
     }
     hint!("continue the experiment with `{command}`");
     Ok(if failed_n > 0 {

@@ -9,14 +9,14 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use roundhouse_core::record::JobOutcome;
 use roundhouse_core::run::{ModelAt, RunFileSet, RunSpec};
-use roundhouse_core::views::status::{PauseCause, RunState, RunView, StallReason, activity};
+use roundhouse_core::views::status::{PauseCause, RunState, RunView, StallReason, WorkerView, activity};
 use roundhouse_core::views::summary::{ProblemOutcome, RunSummary};
 use roundhouse_core::{Event, ProgressEvent};
 use roundhouse_judge::isolation::IsolationFlags;
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::shell::{shell_path, shell_word};
 use roundhouse_proto::{JobKind, Language, RunId};
-use roundhouse_runtime::log::Message;
+use roundhouse_runtime::log::{Level, Message};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -24,12 +24,12 @@ use super::local_workers::LocalWorkers;
 use super::{cores, deferred};
 use crate::commands::observer::{ServerObserver, follow};
 use crate::console::messages::{
-    from_unmarked_reasoning, hint, key_hint, name_of_copy, note, recorded, retry_hint, state_text,
+    from_unmarked_reasoning, hint, key_hint, line, name_of_copy, notice, recorded, retry_hint, state_text,
     stuck_hint, warning, without_program, without_tests,
 };
 use crate::console::run_printer::{RunCapacity, RunPrinter};
 use crate::console::signals::ShutdownSignals;
-use crate::console::{self, ProgressCounts, RunConsole, exit_code};
+use crate::console::{self, ProgressCounts, RunConsole, exit_code, messages, verbosity};
 use crate::server::driver::DriverHandle;
 use crate::server::{CoordinatorServer, PersistentState, ServerPace};
 use crate::spec::args::RunArgs;
@@ -43,8 +43,8 @@ use roundhouse_results::model::provenance::REFERENCE_MODEL;
 use roundhouse_storage::blobs::BlobStore;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
-/// How often a stopping run polls the core for the number of outstanding model responses.
-const STOPPING_POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// How often the core is polled while the run waits for its evaluation worker, or for the last model responses.
+const WAITING_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How often the progress is updated.
 const COUNT_EVERY: Duration = Duration::from_millis(500);
 /// In a large run, that interval is this long for each sample, because an update examines all samples.
@@ -64,6 +64,8 @@ pub struct ForegroundRun<'a, W: Write> {
     no_model: Option<StallReason>,
     /// Whether the latest warning says that the run is blocked.
     is_blocked: bool,
+    /// Whether the line about the interpreter and the sandbox is still to be printed.
+    owes_setup: bool,
     stopping: InterruptState,
 }
 
@@ -146,6 +148,7 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
             printer,
             no_model: None,
             is_blocked: false,
+            owes_setup: !args.generate_only,
             stopping: InterruptState::No,
         }
     }
@@ -206,6 +209,7 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
             servers: self.servers.clone(),
             endpoints: self.args.endpoints.clone(),
             method: self.args.spec.method.file().cloned(),
+            stderr: self.printer.pipe_for_children(),
         };
         let (stop, stopped) = watch::channel(false);
         let mut workers = Some(tokio::spawn(async move {
@@ -244,7 +248,7 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
                 if let Err(error) = self.record(None) {
                     warning!("{:#}", anyhow::Error::from(error));
                 }
-                note!(
+                notice!(
                     "interrupted: {}",
                     match is_stored {
                         true => "everything finished so far is saved",
@@ -255,7 +259,10 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
                 Ok(exit_code::INTERRUPTED.into())
             }
             Err(error) => {
-                hint!("resume the run with `{}`", self.resume);
+                messages::print(Message::new(
+                    Level::Warn,
+                    format!("hint: resume the run with `{}`", self.resume),
+                ));
                 Err(error)
             }
         }
@@ -277,18 +284,18 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
             return;
         }
         // The run starts its own workers, and warns separately if one exits.
+        let hint = stuck_hint(&reason, &self.resume);
         if let StallReason::NoWorker { role } = reason {
             let activity = activity(role);
             self.printer.print_line(format!(
-                "note: waiting for the {activity} worker to start, which takes longer on a busy host"
+                "note: waiting for the {activity} worker to start, which takes longer on a busy host\nhint: {hint}"
             ));
         } else {
             self.is_blocked = true;
-            self.printer
-                .print_line(Message::warning(format!("the run is blocked: {why}")));
+            self.printer.print_line(Message::warning(format!(
+                "the run is blocked: {why}\nhint: {hint}"
+            )));
         }
-        self.printer
-            .print_line(format!("hint: {}", stuck_hint(&reason, &self.resume)));
     }
 
     /// Writes the recording requested by `--record`.
@@ -300,7 +307,7 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
                 let plan = recording::RecordingPlan::of_run(&self.spec, summary);
                 recorded(plan.write(self.run_dir.path(), file)?, file);
             }
-            Some(file) => note!(
+            Some(file) => notice!(
                 "`{}` was not written, because a run with `--files summary` has no transcripts until it ends",
                 file.display()
             ),
@@ -319,18 +326,18 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
         let resume = &self.resume;
         match cause {
             PauseCause::User | PauseCause::Source => {
-                note!("the run is paused {reason}");
+                notice!("the run is paused {reason}");
                 hint!("resume the run with `{resume}`");
             }
             PauseCause::Budget(unit) => {
-                note!("the run has stopped: {reason}");
+                notice!("the run has stopped: {reason}");
                 hint!(
                     "to continue, raise the budget: `{resume} {} MORE`; answers that are already paid for are kept",
                     unit.flag()
                 );
             }
             PauseCause::NoModel => {
-                note!("the run is paused: {reason}");
+                notice!("the run is paused: {reason}");
                 let endpoint = summary.endpoint.as_deref().or(match &self.spec.model_at {
                     ModelAt::Endpoint { name } => name.as_deref(),
                     ModelAt::Offline => None,
@@ -343,14 +350,17 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
             }
             PauseCause::Unjudged => {
                 let evaluate = deferred::evaluate_command(self.args, self.run_dir.path());
-                hint!("copy the whole run directory to a machine that can judge, and there run `{evaluate}`");
+                line(format_args!(
+                    "hint: copy the whole run directory to a machine that can judge, and there run `{evaluate}`"
+                ));
                 if errors_n == 0 {
                     return ExitCode::SUCCESS;
                 }
-                hint!(
-                    "before that, retry {} with `{resume}`",
+                let retry = format!(
+                    "hint: before that, retry {} with `{resume}`",
                     counted(errors_n, "error")
                 );
+                messages::print(Message::new(Level::Warn, retry));
             }
         }
         exit_code::INCOMPLETE.into()
@@ -370,11 +380,11 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
         let figures = self.print_end(summary, copy);
         self.run_dir.touch()?;
         without_tests(summary);
-        if let Some(name) = first_failed(summary) {
-            hint!(
-                "`coordinator show {} {name}` shows why the first failed problem failed",
+        if let Some(name) = first_failed(summary).filter(|_| self.args.experiment.is_none()) {
+            line(format_args!(
+                "hint: `coordinator show {} {name}` shows why the first failed problem failed",
                 shell_word(&self.run_dir.shown())
-            );
+            ));
         }
         // A retry may need the model, which `evaluate` never calls.
         let retry = self
@@ -390,17 +400,19 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
 }
 
 impl<W: Write> ServerObserver for ForegroundRun<'_, W> {
-    /// The run's status (once the run is submitted) and the number of outstanding model responses (while it is
-    /// stopping).
-    type Polled = (Option<RunView>, Option<usize>);
+    /// The run's status (once the run is submitted), the number of outstanding model responses (while it is
+    /// stopping), and the workers.
+    type Polled = (Option<RunView>, Option<usize>, Vec<WorkerView>);
     type RunEnd = RunEnd;
 
     fn poll_interval(&self) -> Duration {
         match self.stopping {
-            InterruptState::No => {
+            InterruptState::No if !self.owes_setup => {
                 COUNT_EVERY.max(COUNT_EVERY_PER_SAMPLE.mul_f64(self.spec.problems.len() as f64))
             }
-            InterruptState::Requested | InterruptState::Announced => STOPPING_POLL_INTERVAL,
+            InterruptState::No | InterruptState::Requested | InterruptState::Announced => {
+                WAITING_POLL_INTERVAL
+            }
         }
     }
 
@@ -412,13 +424,23 @@ impl<W: Write> ServerObserver for ForegroundRun<'_, W> {
             }
             let polled = events.query(move |core, now| {
                 let awaited = (stopping != InterruptState::No).then(|| core.answers_awaited(run));
-                (core.run_view(now, run), awaited)
+                (core.run_view(now, run), awaited, core.worker_views(now))
             });
             polled.await
         })
     }
 
-    fn on_poll(&mut self, (view, awaited): Self::Polled) -> Option<RunEnd> {
+    fn on_poll(&mut self, (view, awaited, workers): Self::Polled) -> Option<RunEnd> {
+        if let Some(setup) = workers
+            .iter()
+            .find_map(messages::setup_of)
+            .filter(|_| self.owes_setup)
+        {
+            self.owes_setup = false;
+            if verbosity::is_new(&setup) {
+                self.printer.print_line(setup);
+            }
+        }
         if let Some(view) = view {
             self.printer.reported = ProgressCounts::from(&view);
             self.printer.update_bars();
@@ -429,10 +451,11 @@ impl<W: Write> ServerObserver for ForegroundRun<'_, W> {
         }
         if std::mem::replace(&mut self.stopping, InterruptState::Announced) == InterruptState::Requested {
             let answers = counted(n, "answer");
-            self.printer.print_line(format!(
+            let text = format!(
                 "stopping: waiting for {answers} from the model; press Ctrl-C again to stop now \
                  and pay for them again later"
-            ));
+            );
+            self.printer.print_line(Message::new(Level::Warn, text));
         }
         None
     }

@@ -1,6 +1,7 @@
 //! The workers of `coordinator run`: child processes of this program that join over the Unix socket.
 
 use std::ffi::{OsStr, OsString};
+use std::io::PipeWriter;
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -27,7 +28,7 @@ const EARLY: Duration = Duration::from_secs(10);
 const END_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The configuration for starting the local workers.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct LocalWorkers {
     /// The coordinator's socket.
     pub socket: PathBuf,
@@ -51,6 +52,8 @@ pub struct LocalWorkers {
     pub endpoints: EndpointArgs,
     /// The external method that the generation worker runs.
     pub method: Option<InstalledMethod>,
+    /// Where the workers write their messages, if not to this process's stderr.
+    pub stderr: Option<PipeWriter>,
 }
 
 impl LocalWorkers {
@@ -110,7 +113,11 @@ impl LocalWorkers {
 
     fn start(&self, role: Role) -> std::io::Result<Child> {
         let variables = std::env::vars_os().map(|(name, _)| name);
-        self.command(role, std::env::current_exe()?, variables).spawn()
+        let mut command = self.command(role, std::env::current_exe()?, variables);
+        if let Some(pipe) = &self.stderr {
+            command.stderr(pipe.try_clone()?);
+        }
+        command.spawn()
     }
 
     /// Builds the command that starts a worker. `variables` lists the names of the environment variables that the
@@ -237,6 +244,7 @@ mod tests {
             isolation,
             servers: ModelServers::default(),
             method: None,
+            stderr: None,
             endpoints: EndpointArgs::default(),
         };
         let passed = |isolation| {
@@ -267,6 +275,7 @@ mod tests {
     fn passed(role: Role, (servers, endpoints): (ModelServers, EndpointArgs)) -> (Vec<String>, Vec<String>) {
         let workers = LocalWorkers {
             method: None,
+            stderr: None,
             socket: "s".into(),
             data_dir: "d".into(),
             blobs: "b".into(),

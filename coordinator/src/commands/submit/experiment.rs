@@ -23,13 +23,14 @@ use crate::client::find::brief;
 use crate::client::{ControlClient, CoordinatorConnection};
 use crate::commands::compare::{Baselines, print_conclusions, print_table};
 use crate::commands::print_json_or;
-use crate::console::RunConsole;
 use crate::console::exit_code::{INTERRUPTED, usage};
 use crate::console::messages::{hint, note, warning};
+use crate::console::{RunConsole, verbosity};
 use crate::spec::experiment::Experiment;
 
 /// Submits or continues the experiment.
 pub(super) async fn submit(args: &SubmitArgs) -> anyhow::Result<ExitCode> {
+    verbosity::begin_experiment();
     let Experiment { name, runs } = Experiment::of(args, &args.spec, &args.config)?;
     let name = match &args.name {
         Some(name) => name.clone(),
@@ -64,7 +65,9 @@ pub(super) async fn submit(args: &SubmitArgs) -> anyhow::Result<ExitCode> {
 
     let summaries = tempfile::tempdir().context("create a temporary directory")?;
     let (lang, mut dirs, mut worst) = (specs[0].lang, Vec::new(), ExitCode::SUCCESS);
+    let runs_n = specs.len();
     for (spec, submitted) in specs.into_iter().zip(outputs) {
+        verbosity::turn_to_run(Some((dirs.len() + 1, runs_n)));
         let mut console = RunConsole::new(std::io::stdout(), Texts::of(spec.lang));
         console.header(&spec.data_set.name, Some(&spec.session));
         let dir = summaries.path().join(brief(spec.run));
@@ -79,6 +82,7 @@ pub(super) async fn submit(args: &SubmitArgs) -> anyhow::Result<ExitCode> {
         saved.context("save a summary for the table")?;
         dirs.push(dir);
     }
+    verbosity::turn_to_run(None);
     print_table(&dirs, lang)?;
     print_conclusions(&baselines, |n| dirs[n].clone(), Path::new(""), lang)?;
     Ok(worst)

@@ -118,7 +118,7 @@ impl RunLibrary {
     /// Returns the absolute paths of the runs that have stored state. A coordinator might be working on these runs.
     pub(super) fn with_state(&self) -> Vec<PathBuf> {
         let runs = self.list().into_iter().map(|run| run.real);
-        runs.filter(|real| real.join(STATE_DIR).is_dir()).collect()
+        runs.filter(|real| real.join(STATE_DIR).exists()).collect()
     }
 
     /// Returns a run's statistics, or `None` if it has no summary.json yet.

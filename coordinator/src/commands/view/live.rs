@@ -1,6 +1,7 @@
 //! The live status of runs and workers. It comes from the coordinator specified by the flags, and from each
 //! `coordinator run` process whose directory is being displayed. No other coordinator is queried.
 
+use std::collections::HashMap;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,15 +11,14 @@ use roundhouse_proto::RunId;
 use roundhouse_proto::wire::v1;
 use roundhouse_runtime::access::CoordinatorArgs;
 use roundhouse_runtime::{CoordinatorAccess, CoordinatorAddress};
-use roundhouse_storage::data_dir::STATE_DIR;
+use roundhouse_storage::data_dir::data_dir_of;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 use crate::client::listing::RunScope;
-use crate::client::local_runs::{SOCKET_FILE, SOCKET_PATH_MAX};
 use crate::client::seen::{SeenRun, SeenWorker};
 use crate::client::snapshot::CoordinatorSnapshot;
-use crate::client::{ClientError, CoordinatorConnection, local_runs};
+use crate::client::{ClientError, CoordinatorConnection, block_on, local_runs};
 use roundhouse_results::output::pages::progress::LiveProgress;
 
 /// How long a response is cached. Pages poll every two seconds.
@@ -134,9 +134,8 @@ impl LivePoller {
 
     async fn poll(&self, dirs: &[PathBuf]) -> LiveStatus {
         let mut looks = tokio::task::JoinSet::new();
-        let socket = |dir: &PathBuf| dir.join(STATE_DIR).join(SOCKET_FILE);
-        let is_too_long = |dir| socket(dir).as_os_str().len() > SOCKET_PATH_MAX;
-        let has_socket_elsewhere = dirs.iter().any(is_too_long);
+        let state_of = |dir: &Path| data_dir_of(dir).ok()?.canonicalize().ok();
+        let by_state = HashMap::<_, _>::from_iter(dirs.iter().filter_map(|dir| Some((state_of(dir)?, dir))));
         // Skip reading the kernel's socket list if no directory could have a socket.
         let addresses = if dirs.is_empty() {
             Vec::new()
@@ -144,14 +143,10 @@ impl LivePoller {
             local_runs::addresses()
         };
         for address in addresses {
-            let dir = match &address {
-                CoordinatorAddress::Unix(socket) => run_dir_of(socket).map(Path::to_owned),
-                CoordinatorAddress::Http(_) | CoordinatorAddress::Https(_) => None,
-            };
-            if dir
-                .as_ref()
-                .map_or(has_socket_elsewhere, |dir| dirs.contains(dir))
+            if let CoordinatorAddress::Unix(socket) = &address
+                && let Some(dir) = local_runs::data_dir_of(socket).and_then(|state| by_state.get(&state))
             {
+                let dir = PathBuf::clone(dir);
                 let client = Arc::new(CoordinatorConnection::by(CoordinatorAccess::to(address)));
                 looks.spawn(async move { (client.snapshot(RunScope::Current).await, dir) });
             }
@@ -167,17 +162,22 @@ impl LivePoller {
         for (snapshot, dir) in looks.join_all().await {
             // Ignore errors: other users' coordinators refuse the request, and a run may have just ended.
             if let Ok(snapshot) = snapshot {
-                reported.add(snapshot, dir.as_deref());
+                reported.add(snapshot, Some(&dir));
             }
         }
         reported
     }
 }
 
-/// Returns the run directory that contains this coordinator socket. Returns `None` if the socket was placed elsewhere
-/// because the run directory's path was too long for a socket address.
-fn run_dir_of(socket: &Path) -> Option<&Path> {
-    socket.parent().filter(|dir| dir.ends_with(STATE_DIR))?.parent()
+/// Returns the results so far of the `coordinator run` that works in `run_dir`, with the evaluation of `problem`.
+pub(in crate::commands) fn details_of(run_dir: &Path, problem: &str) -> Option<v1::RunDetails> {
+    let (dir, problem) = (run_dir.canonicalize().ok()?, problem.to_owned());
+    let asked = block_on(async {
+        let status = LivePoller::new(&CoordinatorArgs::default())?.poll(&[dir]).await;
+        let ask = move || status.runs.first()?.details(&problem).ok();
+        Ok(tokio::task::spawn_blocking(ask).await?)
+    });
+    asked.ok()?
 }
 
 fn progress(run: &SeenRun) -> LiveProgress {

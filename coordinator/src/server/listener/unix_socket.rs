@@ -7,7 +7,7 @@ use anyhow::Context;
 use roundhouse_storage::disk::if_found;
 use tokio::net::UnixListener;
 
-use crate::client::local_runs::{SOCKET_DIR_PREFIX, SOCKET_FILE, SOCKET_PATH_MAX};
+use crate::client::local_runs::{DATA_LINK, SOCKET_DIR_PREFIX, SOCKET_FILE, SOCKET_PATH_MAX};
 
 /// The path of a Unix socket. The socket file is removed on drop.
 #[derive(Debug)]
@@ -42,10 +42,13 @@ impl SocketFile {
             .with_context(|| format!("create `{}` for the socket", own_dir.display()))?;
         std::fs::set_permissions(&own_dir, std::fs::Permissions::from_mode(0o700))
             .with_context(|| format!("restrict the permissions of `{}`", own_dir.display()))?;
+        let link = own_dir.join(DATA_LINK);
         let socket = Self {
             path: own_dir.join(SOCKET_FILE),
             own_dir: Some(own_dir),
         };
+        std::os::unix::fs::symlink(data_dir, &link)
+            .with_context(|| format!("create `{}`", link.display()))?;
         socket.listen()
     }
 
@@ -65,6 +68,7 @@ impl Drop for SocketFile {
         // If a crash prevents this cleanup, a socket left in the data directory is removed on the next startup.
         let _ = std::fs::remove_file(&self.path);
         if let Some(dir) = &self.own_dir {
+            let _ = std::fs::remove_file(dir.join(DATA_LINK));
             let _ = std::fs::remove_dir(dir);
         }
     }

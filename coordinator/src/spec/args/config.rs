@@ -47,7 +47,7 @@ impl ConfigArgs {
             let is_given = is_known && matches.value_source(id) == Some(ValueSource::CommandLine);
             let Some(name) = flag
                 .get_long()
-                .filter(|name| is_given && !name.ends_with("config"))
+                .filter(|name| is_given && !name.ends_with("config") && *name != "quiet")
             else {
                 continue;
             };

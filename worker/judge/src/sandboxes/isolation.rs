@@ -15,6 +15,10 @@ use self::host::HostSettings;
 /// the command.
 pub const EXIT_REFUSED: u8 = 78;
 
+/// The warning for a complete sandbox that has no control group, and cannot watch a program's child processes.
+const UNWATCHED_WARNING: &str = "warning: isolation is `full-nocg`; the kernel does not limit the total memory of a \
+    program with several processes, and the resources of its child processes are only counted after they end";
+
 /// The command-line flags that let the user accept a weaker sandbox.
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub struct IsolationFlags {
@@ -111,10 +115,12 @@ pub(crate) fn admit(
     };
     match (isolation, agreed) {
         (Isolation::Full, _) => IsolationDecision::Granted(None),
-        (Isolation::FullNocg, _) => IsolationDecision::Granted(Some(with_hints(
-            no_control_group_warning(containment),
-            &host.hints(containment),
-        ))),
+        // Most users cannot get a control group, so its absence alone is not worth a warning.
+        (Isolation::FullNocg, _) => {
+            let is_watched = containment.layers.contains(&SandboxLayer::AllProcessesWatched);
+            let warning = || with_hints(UNWATCHED_WARNING.to_owned(), &host.hints(containment));
+            IsolationDecision::Granted((!is_watched).then(warning))
+        }
         _ if !obstacles.is_empty() => refuse(&obstacles),
         (_, AcceptedIsolation::OursOnly) => IsolationDecision::Granted(Some(format!(
             "warning: isolation is `{isolation}`; running only programs that are part of this project"
@@ -197,19 +203,6 @@ fn lack(containment: &Containment) -> String {
     }
     if containment.level == ContainmentLevel::Limits && containment.landlock_version == 0 {
         text.push_str("; this kernel has no Landlock");
-    }
-    text
-}
-
-/// The warning for a complete sandbox without a control group.
-fn no_control_group_warning(containment: &Containment) -> String {
-    let mut text = format!(
-        "warning: isolation is `{}`; the kernel does not limit the total memory of a program with several \
-         processes",
-        isolation_of(containment)
-    );
-    if !containment.layers.contains(&SandboxLayer::AllProcessesWatched) {
-        text.push_str(", and the resources of its child processes are only counted after they end");
     }
     text
 }

@@ -1,9 +1,10 @@
 //! Exports to Inspect's evaluation log (`inspect_ai.log.EvalLog`), which `inspect view` and `read_eval_log` can read.
 
+use roundhouse_proto::Usage;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::{ExportError, ExportOutput, ExportedRun, ProblemResult, document};
+use super::{ExportError, ExportOutput, ExportedCall, ExportedRun, ProblemResult, document};
 use crate::files::run_dir::name::safe_name;
 use crate::model::run_data::SampleTableRow;
 
@@ -50,7 +51,7 @@ fn header(run: &ExportedRun) -> Value {
     let problems = run.results.iter().filter(|result| result.sample == 0);
     let ids: Vec<&str> = problems.map(ProblemResult::task).collect();
     let usage = head.token_usage.usage.zip(head.token_usage.total.known());
-    let usage = usage.map(|(usage, total)| json!({"input_tokens": usage.input, "output_tokens": usage.output, "total_tokens": total}));
+    let usage = usage.map(|(usage, total)| tokens(usage, total));
     let (name, path) = head
         .data_set()
         .map(|data_set| (&data_set.name, &data_set.path))
@@ -117,24 +118,63 @@ fn error(message: &str) -> Value {
     json!({"message": message, "traceback": message, "traceback_ansi": message})
 }
 
+/// Returns a call's input, followed by its reply.
+fn messages(call: &ExportedCall) -> Vec<Value> {
+    let system = (call.system.iter()).map(|text| json!({"role": "system", "content": text}));
+    let content = match call.reasoning.as_ref().filter(|text| !text.is_empty()) {
+        Some(reasoning) => {
+            json!([{"type": "reasoning", "reasoning": reasoning}, {"type": "text", "text": call.reply}])
+        }
+        None => json!(call.reply),
+    };
+    Vec::from_iter(system.chain([
+        json!({"role": "user", "content": call.prompt}),
+        json!({"role": "assistant", "content": content, "source": "generate"}),
+    ]))
+}
+
+/// Returns the events for the tab Transcript: one for each call, and one for the score. A run records how long a call
+/// took but not when it began, so every event has the run's start as its timestamp.
+fn events(run: &ExportedRun, calls: &[ExportedCall], score: &Value) -> Vec<Value> {
+    let (timestamp, mut elapsed_s, mut events) = (run.summary.started(), 0.0, Vec::new());
+    for call in calls {
+        let (model, seconds) = (
+            call.model.as_ref().unwrap_or(&run.summary.model),
+            call.duration_ms as f64 / 1_000.0,
+        );
+        let mut input = messages(call);
+        let stop_reason = match call.finish.as_deref() {
+            Some("length") => "max_tokens",
+            Some(same @ ("stop" | "content_filter")) => same,
+            Some(_) | None => "unknown",
+        };
+        let choice = json!({"message": input.pop(), "stop_reason": stop_reason});
+        let usage = call.usage.map(|usage| tokens(usage, usage.total()));
+        events.push(json!({
+            "event": "model", "timestamp": timestamp, "working_start": elapsed_s, "working_time": seconds,
+            "model": model, "role": call.speaker, "input": input, "tools": [], "tool_choice": "none", "config": {},
+            "output": {"model": model, "choices": [choice], "usage": usage, "time": seconds},
+        }));
+        elapsed_s += seconds;
+    }
+    events.extend((!score.is_null()).then(
+        || json!({"event": "score", "timestamp": timestamp, "working_start": elapsed_s, "score": score}),
+    ));
+    events
+}
+
+fn tokens(usage: Usage, total: u64) -> Value {
+    json!({"input_tokens": usage.input, "output_tokens": usage.output, "total_tokens": total})
+}
+
 fn sample(run: &ExportedRun, result: &ProblemResult) -> Result<Value, ExportError> {
-    let messages: Vec<Value> = result
-        .calls(run)?
-        .into_iter()
-        .flat_map(|call| {
-            let system = call.system.map(|text| json!({"role": "system", "content": text}));
-            system.into_iter().chain([
-                json!({"role": "user", "content": call.prompt}),
-                json!({"role": "assistant", "content": call.reply, "source": "generate"}),
-            ])
-        })
-        .collect();
+    let calls = result.calls(run)?;
     let mut sample = json!({
         "id": result.task(),
         "epoch": result.sample + 1,
         "input": result.statement(run)?,
         "target": "",
-        "messages": messages,
+        "messages": Vec::from_iter(calls.iter().flat_map(messages)),
         "output": {
             "model": run.summary.model,
             "choices": [{
@@ -161,5 +201,11 @@ fn sample(run: &ExportedRun, result: &ProblemResult) -> Result<Value, ExportErro
             sample["scores"][POINTS] = json!({"value": share.unwrap_or_else(|| result.passed.into())});
         }
     }
+    sample["events"] = events(
+        run,
+        &calls,
+        sample.get("scores").map_or(&Value::Null, |all| &all[SCORER]),
+    )
+    .into();
     Ok(sample)
 }

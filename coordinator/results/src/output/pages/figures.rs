@@ -24,11 +24,29 @@ use crate::statistics::pass_at::{shown, so_far};
 /// The number of bins in the histogram of time per problem.
 const BINS: usize = 8;
 
-/// Renders the statistics section.
-pub(super) fn section(lang: ReportLanguage, run: &RunData) -> Result<String, PageError> {
-    if !run.has_results() {
-        return Ok(String::new());
+/// Renders the scores with their warnings and notes, and apart from them the plots.
+pub(super) fn sections(lang: ReportLanguage, run: &RunData) -> Result<[Value; 2], PageError> {
+    let (mut scores, mut below) = (String::new(), String::new());
+    if run.has_results() {
+        let subject = run.subject().heading().unwrap_or_default();
+        let plots = Vec::from_iter(plots(lang, run).iter().map(|plot| plot.shown(lang, &subject)));
+        below = render(
+            "plots.html",
+            lang,
+            context! { spending => of(&run.spending), plots },
+        )?;
+        scores.extend(
+            run.summary
+                .as_ref()
+                .map(|summary| totals(lang, summary))
+                .transpose()?,
+        );
     }
+    Ok([scores, below].map(Value::from_safe_string))
+}
+
+/// Returns the plots of one run.
+pub(super) fn plots(lang: ReportLanguage, run: &RunData) -> Vec<Plot> {
     let words = &Texts::of(lang).pages;
     let curve = |axis, points| {
         curves(
@@ -53,15 +71,11 @@ pub(super) fn section(lang: ReportLanguage, run: &RunData) -> Result<String, Pag
         categories::plot(words.by_difficulty, &difficulties(&run.rows)),
         categories::plot(words.by_tag, &tags(&run.rows)),
     ];
-    let subject = run.subject().heading().unwrap_or_default();
-    let plots = plots.iter().flatten().filter(|_| !run.is_unjudged());
-    let plots = Vec::from_iter(plots.map(|plot| plot.shown(lang, &subject)));
-    let values = context! {
-        spending => of(&run.spending),
-        plots,
-    };
-    let totals = run.summary.as_ref().map(|summary| totals(lang, summary));
-    Ok(totals.transpose()?.unwrap_or_default() + &render("plots.html", lang, values)?)
+    plots
+        .into_iter()
+        .flatten()
+        .filter(|_| !run.is_unjudged())
+        .collect()
 }
 
 fn totals(lang: ReportLanguage, summary: &SummaryDocument) -> Result<String, PageError> {

@@ -2,7 +2,7 @@
 //!
 //! Every shape has its colour as an attribute, so the file needs no style sheet. On a page, the style sheet overrides
 //! some colours for dark mode. A plot is 360 units wide, roughly a phone's width in pixels, so its text stays readable
-//! on a phone.
+//! on a phone. A file is as wide as a column of a paper, where that text has about 8 points.
 
 pub(super) mod bars;
 pub(super) mod curves;
@@ -21,20 +21,33 @@ use crate::output::sentences::Texts;
 const WIDTH: f64 = 360.0;
 /// The height of a line of text.
 const LINE: f64 = 15.0;
-/// The space around the plot in a saved file.
-const MARGIN: f64 = 10.0;
+/// The space around the plot in a file.
+const MARGIN: f64 = 2.0;
+/// The width of a file, in points. This is 3.25 inches, the column of most two-column papers.
+const COLUMN_PT: f64 = 234.0;
 /// The colour of text and error bars.
 const INK: &str = "#1b1f24";
 /// The maximum length of a saved file's name, without its extension.
-const FILE_NAME_CHARS_MAX: usize = 60;
+const FILE_NAME_CHARS_MAX: usize = 80;
 
 /// A plot that is being drawn, from top to bottom.
 pub(super) struct Plot {
     title: String,
     /// The values, which screen readers announce instead of the graphic.
     description: String,
+    /// Whether the axes say what the plot shows, so that its file needs no heading.
+    has_axes: bool,
     shapes: String,
     height: f64,
+}
+
+/// A figure as an SVG file.
+#[derive(Debug)]
+pub struct FigureFile {
+    /// A file name without its extension. It has only letters, digits and hyphens.
+    pub name: String,
+    /// The content.
+    pub svg: String,
 }
 
 impl Plot {
@@ -42,6 +55,7 @@ impl Plot {
         Self {
             title: title.to_owned(),
             description: Vec::from_iter(values.map(|value| escaped(&value))).join("; "),
+            has_axes: false,
             shapes: String::new(),
             height: 0.0,
         }
@@ -73,27 +87,42 @@ impl Plot {
         }
     }
 
-    /// Returns the plot as a file, which has the title and `subject` as its heading.
-    fn file(&self, subject: &str) -> String {
+    /// Returns the plot as a file. A paper's caption says what was measured, so `subject` is only in the file's name and
+    /// in its invisible title.
+    pub(super) fn file(&self, subject: &str) -> FigureFile {
         let Self {
             title,
             description,
+            has_axes,
             shapes,
             height,
         } = self;
-        let label = escaped(title);
         let mut heading = Self::new("", std::iter::empty());
-        heading.paragraph(0.0, title);
-        heading.paragraph(0.0, subject);
-        let top = heading.height + MARGIN;
+        heading.paragraph(0.0, if *has_axes { "" } else { title });
+        let top = heading.height;
         let (width, height) = (WIDTH + 2.0 * MARGIN, top + height + 2.0 * MARGIN);
-        format!(
-            "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{width}\" height=\"{height}\" viewBox=\"0 0 {width} {height}\" \
-             font-family=\"sans-serif\" font-size=\"12\"><title>{label}</title><desc>{description}</desc>\
+        let svg = format!(
+            "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{COLUMN_PT}pt\" height=\"{:.1}pt\" viewBox=\"0 0 {width} {height}\" \
+             font-family=\"Helvetica, Arial, sans-serif\" font-size=\"12\"><title>{}</title><desc>{description}</desc>\
              <rect width=\"{width}\" height=\"{height}\" fill=\"#fff\"/><g transform=\"translate({MARGIN} {MARGIN})\">{}\
              <g transform=\"translate(0 {top})\">{shapes}</g></g></svg>\n",
+            height * COLUMN_PT / width,
+            escaped(&format!("{title}: {subject}")),
             heading.shapes
-        )
+        );
+        let name = format!("{title} {subject}").to_lowercase().replace('+', " plus ");
+        let words = name
+            .split(|c: char| !c.is_alphanumeric())
+            .filter(|word| !word.is_empty());
+        let mut chars_n = 0;
+        let words = words.take_while(|word| {
+            chars_n += word.chars().count() + 1;
+            chars_n <= FILE_NAME_CHARS_MAX
+        });
+        FigureFile {
+            name: Vec::from_iter(words).join("-"),
+            svg,
+        }
     }
 
     /// Returns the values for `plot.html`.
@@ -103,22 +132,20 @@ impl Plot {
             description,
             shapes,
             height,
+            ..
         } = self;
         let label = escaped(title);
         let svg = format!(
             "<svg class=\"plot\" viewBox=\"0 0 {WIDTH} {height}\" role=\"img\" aria-label=\"{label}\">\
              <desc>{description}</desc>{shapes}</svg>"
         );
-        let name = format!("{title} {subject}").to_lowercase();
-        let words = name
-            .split(|c: char| !c.is_alphanumeric())
-            .filter(|word| !word.is_empty());
+        let file = self.file(subject);
         context! {
             title => title.as_str(),
             svg => Value::from_safe_string(svg),
             save => Texts::of(lang).pages.save_plot,
-            name => String::from_iter(Vec::from_iter(words).join("-").chars().take(FILE_NAME_CHARS_MAX)),
-            base64 => Value::from_safe_string(STANDARD_NO_PAD.encode(self.file(subject))),
+            name => file.name,
+            base64 => Value::from_safe_string(STANDARD_NO_PAD.encode(file.svg)),
         }
     }
 }

@@ -1,5 +1,4 @@
-//! The page for one problem. It shows why the program failed, along with the program, rounds, tests, statement and
-//! transcript.
+//! The page for one problem: its verdict and statement, why the program failed, the conversation and the tests.
 
 use minijinja::context;
 use minijinja::value::Value;
@@ -8,10 +7,9 @@ use roundhouse_proto::Language;
 use serde::Serialize;
 use serde_json::Value as Json;
 
-use super::diff::{LineChange, diff};
 use super::figures::verdict;
 use super::problem_rows::sample;
-use super::{PageContext, PageError, address, of, render, run, syntax};
+use super::{PageContext, PageError, address, conversation, of, render, run, syntax};
 use crate::files::evaluation::{EvaluationView, TestOutcome};
 use crate::model::run_data::{RunData, SampleTableRow};
 use crate::output::sentences::{Texts, fill};
@@ -19,7 +17,7 @@ use crate::output::sentences::{Texts, fill};
 /// The maximum number of characters shown for each piece of text. The full text is available in the files.
 const CHARS_MAX: usize = 100_000;
 /// The maximum number of tests to show in the table, and of responses to show in the transcript.
-const ROWS_MAX: usize = 1_000;
+pub(super) const ROWS_MAX: usize = 1_000;
 /// The text that precedes the program's line number in a traceback.
 const FRAME_START: &str = "main.py\", line ";
 
@@ -83,45 +81,21 @@ pub fn page(
     let samples = run.rows.iter().filter(|other| other.problem() == row.problem());
     let samples = samples.map(|other| sample(lang, other, (other.id != id).then(|| url(other))));
     let (name, class) = verdict(lang, row);
-    let mut before = "";
-    let rounds: Vec<Value> = files
-        .rounds
-        .iter()
-        .map(|round| {
-            let old = std::mem::replace(&mut before, &round.program);
-            let changes = diff(old, &round.program);
-            let [mut old, mut new] =
-                [old, before].map(|text| syntax::lines(files.language, text).into_iter());
-            let lines = changes.iter().take(ROWS_MAX).map(|(change, _)| {
-                let text = match change {
-                    LineChange::Same => old.next().and(new.next()),
-                    LineChange::Added => new.next(),
-                    LineChange::Removed => old.next(),
-                };
-                context! { change => of(change), text }
-            });
-            context! {
-                is_changed => changes.iter().any(|(change, _)| *change != LineChange::Same),
-                lines => Vec::from_iter(lines),
-                report => TruncatedText::of(lang, &round.report),
-                tests => TruncatedText::of(lang, &round.tests),
-            }
-        })
-        .collect();
     let values = context! {
         id, class,
-        verdict => name,
+        verdict => name.as_str(),
         row => of(row),
         known_fault => run.fault_of(row).map(|fault| texts.known_fault(&fault)),
         samples => Vec::from_iter(samples),
         before => neighbour(at.and_then(|at| at.checked_sub(1))),
         after => neighbour(at.map(|at| at + 1)),
         failure => Value::from_safe_string(failure(lang, files, "L")?),
-        rounds,
+        rounds => conversation::rounds(lang, row, files),
+        has_round_outcomes => !row.round_outcomes.is_empty(),
+        meaning => texts.pages.of_verdict(&name),
         tests => files.evaluation.iter().flat_map(|evaluation| &evaluation.tests).take(ROWS_MAX).map(test).collect::<Vec<_>>(),
         tests_left_out => files.evaluation.as_ref().map_or(0, |found| found.tests.len().saturating_sub(ROWS_MAX)),
         statement => statement(lang, files),
-        transcript => files.transcript.iter().take(ROWS_MAX).map(|line| answer(lang, line)).collect::<Vec<_>>(),
     };
     let trail = [
         (texts.pages.runs.to_owned(), "/".to_owned()),
@@ -171,17 +145,17 @@ pub(super) fn statement(lang: ReportLanguage, files: &ProblemFiles) -> Value {
 
 /// A text to display, with a note if it was truncated.
 #[derive(Serialize)]
-struct TruncatedText<'t> {
-    text: &'t str,
-    note: Option<String>,
+pub(super) struct TruncatedText<'t> {
+    pub(super) text: &'t str,
+    pub(super) note: Option<String>,
 }
 
 impl<'t> TruncatedText<'t> {
-    fn of(lang: ReportLanguage, text: &'t str) -> Value {
+    pub(super) fn of(lang: ReportLanguage, text: &'t str) -> Value {
         of(&Self::new(lang, text))
     }
 
-    fn new(lang: ReportLanguage, text: &'t str) -> Self {
+    pub(super) fn new(lang: ReportLanguage, text: &'t str) -> Self {
         match text.char_indices().nth(CHARS_MAX) {
             None => Self { text, note: None },
             Some((end, _)) => {
@@ -227,20 +201,6 @@ fn failing_line(stderr: &str) -> Option<usize> {
         .filter(|line| !line.contains("warning:") && !line.contains("note:"));
     let mut extensions = lines.flat_map(|line| line.split("main.").skip(1));
     extensions.find_map(|text| number(text.trim_start_matches(char::is_alphabetic).strip_prefix(':')?))
-}
-
-/// Converts one transcript entry to a template value.
-fn answer(lang: ReportLanguage, line: &Json) -> Value {
-    let text = |key: &str| line[key].as_str().filter(|text| !text.is_empty());
-    context! {
-        speaker => text("speaker"),
-        round => line["round"].as_u64(),
-        model => text("model"),
-        seconds => line["duration_ms"].as_f64().map(|ms| ms / 1_000.0),
-        prompt => text("prompt").map(|text| TruncatedText::of(lang, text)),
-        reply => text("reply").map(|text| TruncatedText::of(lang, text)),
-        reasoning => text("reasoning").map(|text| TruncatedText::of(lang, text)),
-    }
 }
 
 #[cfg(test)]

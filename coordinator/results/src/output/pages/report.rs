@@ -40,12 +40,13 @@ pub fn html(
     let explained: HashSet<&str> = details.iter().map(|(id, _)| id.as_str()).collect();
     let link = |row: &SampleTableRow| explained.contains(&*row.id).then(|| format!("#{}", row.id));
     let style = STANDARD.encode(Digest::of(STYLE.as_bytes()).0);
+    let [figures, plots] = figures::sections(lang, run)?;
     let values = context! {
         lang => code(lang),
         policy => format!("default-src 'none'; style-src 'sha256-{style}'"),
         style => Value::from_safe_string(STYLE.to_owned()),
         s => of(&run.summary),
-        figures => Value::from_safe_string(figures::section(lang, run)?),
+        figures, plots,
         heading => run.subject().heading(),
         table => problem_rows::table(lang, run, (&ProblemSamples::of(run), usize::MAX), statement, &link)?,
         failures => failures?,

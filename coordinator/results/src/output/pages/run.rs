@@ -24,7 +24,7 @@ pub fn page(
     statement: StatementReader<'_>,
 ) -> Result<String, PageError> {
     let words = &Texts::of(frame.lang).pages;
-    let figures = figures::section(frame.lang, run)?;
+    let [figures, plots] = figures::sections(frame.lang, run)?;
     let is_live = progress.is_some_and(|progress| !progress.is_over);
     let problems = problems::section(frame, key, run, progress, statement)?;
     let tables = progress.iter().flat_map(|progress| &progress.tables);
@@ -43,7 +43,7 @@ pub fn page(
         pass_at => progress.and_then(LiveProgress::pass_at).map(|found| of(&found)),
         done => progress.map(LiveProgress::done),
         has_results => run.has_results(),
-        figures => Value::from_safe_string(figures),
+        figures, plots,
         problems => Value::from_safe_string(problems),
     };
     let trail = [(words.runs.to_owned(), "/".to_owned())];

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use minijinja::context;
-use minijinja::value::Value;
 use roundhouse_core::run::ReportLanguage;
 use serde::Serialize;
 
+use super::plots::Plot;
 use super::plots::curves::{CurveAxis, curves};
 use super::progress::LiveProgress;
 use super::{PageContext, PageError, of, render};
@@ -43,6 +43,9 @@ pub fn page(frame: &PageContext, runs: &[ListedRun], scores: &ScoreTable) -> Res
             .as_ref()
             .is_some_and(|progress| run.is_here || !progress.is_over)
     });
+    let shown = |(heading, plots): &(String, Vec<Plot>)| {
+        context! { heading, plots => Vec::from_iter(plots.iter().map(|plot| plot.shown(frame.lang, heading))) }
+    };
     let values = context! {
         runs => of(&runs),
         subjects => Vec::from_iter(runs.iter().map(|run| of(&RunSubject::of(run.summary.as_deref())))),
@@ -50,13 +53,13 @@ pub fn page(frame: &PageContext, runs: &[ListedRun], scores: &ScoreTable) -> Res
         existing_programs => Texts::of(frame.lang).existing_programs,
         scores => of(&scores.worded(frame.lang)),
         is_live,
-        benchmarks => plots(frame.lang, scores),
+        benchmarks => Vec::from_iter(plots(frame.lang, scores).iter().map(shown)),
     };
     frame.page(words.runs, &[], render("runs.html", frame.lang, values)?)
 }
 
 /// Returns the heading and the plots of each column of the table that has any.
-fn plots(lang: ReportLanguage, scores: &ScoreTable) -> Vec<Value> {
+pub(super) fn plots(lang: ReportLanguage, scores: &ScoreTable) -> Vec<(String, Vec<Plot>)> {
     let texts = Texts::of(lang);
     let of_columns = scores.series(texts).into_iter().filter_map(|column| {
         let plot = |axis, series: &[_]| curves(&texts.pages, axis, series);
@@ -66,13 +69,8 @@ fn plots(lang: ReportLanguage, scores: &ScoreTable) -> Vec<Value> {
             plot(CurveAxis::Month, &column.by_month),
             plot(CurveAxis::Dollars, &column.by_cost).or_else(|| plot(CurveAxis::Tokens, &column.by_tokens)),
         ];
-        let plots = Vec::from_iter(
-            plots
-                .iter()
-                .flatten()
-                .map(|plot| plot.shown(lang, &column.heading)),
-        );
-        (!plots.is_empty()).then(|| context! { heading => column.heading, plots })
+        let plots = Vec::from_iter(plots.into_iter().flatten());
+        (!plots.is_empty()).then_some((column.heading, plots))
     });
     of_columns.collect()
 }

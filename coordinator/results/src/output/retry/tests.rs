@@ -135,7 +135,8 @@ fn weak_baselines_are_named() {
     assert!(
         !sampling_figure(ReportLanguage::En, &public)
             .unwrap()
-            .contains("Ceiling")
+            .svg
+            .contains("ceiling")
     );
 }
 

@@ -78,6 +78,7 @@ CodeContests Baseline 运行报告
   - 评估进程数: 16
   - 模型: deepseek-chat
   - 基准: CodeContests (test.parquet)
+  - 方法: self-collaboration
 
 结果统计:
   - Pass@1: 45.00% (45/100)

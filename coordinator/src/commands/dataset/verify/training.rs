@@ -1,6 +1,6 @@
 //! `dataset verify --for-training`: finds the rows of a training set whose rewards would be wrong or meaningless.
 //!
-//! `docs/guides/training.md` describes the file that this module writes, and `roundhouse_bench.filter_rows` reads it.
+//! `docs/reference/python.md` describes the file that this module writes, and `roundhouse_bench.filter_rows` reads it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};

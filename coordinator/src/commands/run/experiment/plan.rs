@@ -16,6 +16,7 @@ use crate::commands::compare::Baselines;
 use crate::commands::run::{cores, endpoints, proof, served, servers_of};
 use crate::commands::submit::templates;
 use crate::console::exit_code::usage;
+use crate::console::protocol;
 use crate::server::driver::stamp;
 use crate::spec::args::RunArgs;
 use crate::spec::args::baseline::RunPurpose;
@@ -131,6 +132,7 @@ impl ExperimentPlanner<'_> {
         let (mut spec, _) = plan.build_spec(stamp())?;
         let is_paid = spec.model_at != ModelAt::Offline;
         args.config.baseline.check(&spec)?;
+        protocol::announce(&spec.data_set);
 
         let file = args.spec.problems.first().and_then(|path| path.file_stem());
         let file = file.map(|stem| stem.to_string_lossy().into_owned());

@@ -120,12 +120,16 @@ fn programs_may_run_if_user_accepts_isolation_level() {
 }
 
 #[test]
-fn missing_control_group_gives_one_warning() {
+fn missing_control_group_alone_gives_no_warning() {
     assert_eq!(admission(&full(), AcceptedIsolation::Full, &plain()).1, "");
+    let mut containment = without_group();
+    assert_eq!(admission(&containment, AcceptedIsolation::Full, &plain()).1, "");
+    containment
+        .layers
+        .retain(|layer| *layer != SandboxLayer::AllProcessesWatched);
     assert_eq!(
-        admission(&without_group(), AcceptedIsolation::Full, &plain()).1,
-        "warning: isolation is `full-nocg`; the kernel does not limit the total memory of a program with \
-         several processes"
+        admission(&containment, AcceptedIsolation::Full, &plain()).1,
+        UNWATCHED_WARNING
     );
 }
 

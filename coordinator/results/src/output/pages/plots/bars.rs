@@ -66,8 +66,10 @@ pub(crate) fn bars(title: &str, bars: &[PlotBar], most: Option<f64>) -> Plot {
             "time" => "#3b6fb6",
             _ => "#6b7280",
         };
+        // A paler bar lets its error bar show, also in grey.
+        let opacity = if bar.interval.is_some() { 0.55 } else { 1.0 };
         plot.shapes += &format!(
-            "<rect class=\"{class}\" fill=\"{colour}\" x=\"{left}\" y=\"{}\" width=\"{end:.1}\" height=\"16\" rx=\"2\"/>",
+            "<rect class=\"{class}\" fill=\"{colour}\" fill-opacity=\"{opacity}\" x=\"{left}\" y=\"{}\" width=\"{end:.1}\" height=\"16\" rx=\"2\"/>",
             top + 3.0,
         );
         if let Some((low, high)) = bar.interval {

@@ -1,7 +1,9 @@
 //! Draws scores against a number. A series is a line with a confidence band, or one point with an error bar. A line
-//! without intervals is a bound, and is dashed.
+//! without intervals is a bound, and is dotted. Series differ in their markers and dashes, so they are legible in grey.
 
-use super::{LINE, Plot, WIDTH};
+use std::collections::BTreeSet;
+
+use super::{LINE, Plot, WIDTH, width_of};
 use crate::analysis::retry::CostUnit;
 use crate::output::score_table::series::ScoreSeries;
 use crate::output::sentences::fill;
@@ -10,8 +12,8 @@ use crate::statistics::pass_at::PassAt;
 
 /// The edges of the area in which the data is drawn.
 const LEFT: f64 = 40.0;
-const RIGHT: f64 = WIDTH - 30.0;
-const TOP: f64 = 14.0;
+const RIGHT: f64 = WIDTH - 24.0;
+const TOP: f64 = 26.0;
 const BOTTOM: f64 = 204.0;
 /// The maximum number of series in a plot. The legend counts the others.
 const SERIES_MAX: usize = 20;
@@ -19,10 +21,27 @@ const SERIES_MAX: usize = 20;
 const MARKERS_MAX: usize = 40;
 /// The maximum number of intervals between the ticks of an axis.
 const INTERVALS_MAX: u32 = 5;
-/// The colours of the series. They are visible on white and on black, and series are numbered as well.
+/// The colours of the series. They are visible on white and on black. If there are more series, all are numbered.
 const COLOURS: [&str; 7] = [
     "#2f7ed8", "#d55e00", "#009e73", "#c2569b", "#b58900", "#8268d4", "#7a838c",
 ];
+
+/// The marker of each colour, as a path around the point.
+const MARKERS: [&str; COLOURS.len()] = [
+    "m-3.5 0a3.5 3.5 0 1 0 7 0a3.5 3.5 0 1 0-7 0",
+    "m-3.2-3.2h6.4v6.4h-6.4z",
+    "m0-4.8 4.4 8h-8.8z",
+    "m0-4.8 4.8 4.8-4.8 4.8-4.8-4.8z",
+    "m0 4.8 4.4-8h-8.8z",
+    "m-1.3-4.5h2.6v3.2h3.2v2.6h-3.2v3.2h-2.6v-3.2h-3.2v-2.6h3.2z",
+    "m4.8 0-8 4.4v-8.8z",
+];
+/// The dashes of the lines, in turn.
+const DASHES: [&str; 3] = ["none", "7 2.5", "7 2 2 2"];
+/// The dashes of a bound.
+const DOTS: &str = "2 2";
+/// The width of the sample line in the legend.
+const KEY: f64 = 26.0;
 
 /// What the horizontal axis shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,6 +70,15 @@ impl CurveAxis {
             Self::Retry(Some(CostUnit::Usd)) => (words.score_against_cost, words.problem_cost),
             Self::Retry(Some(CostUnit::Tokens)) => (words.score_against_cost, words.problem_tokens),
             Self::Retry(None) => (words.by_tries, "k"),
+        }
+    }
+
+    /// Returns the name of the vertical axis.
+    fn measure(self, words: &PageTexts) -> &'static str {
+        match self {
+            Self::Step | Self::Month | Self::Dollars | Self::Tokens => "Pass@1",
+            Self::Samples => "pass@k",
+            Self::Retry(_) => words.score,
         }
     }
 
@@ -83,6 +111,12 @@ pub(crate) fn curves(words: &PageTexts, axis: CurveAxis, all: &[ScoreSeries]) ->
         })
     });
     let mut plot = Plot::new(title, values);
+    plot.has_axes = true;
+    plot.text(
+        (0.0, 11.0),
+        "start",
+        &fill(words.with_intervals, &[&axis.measure(words)]),
+    );
 
     let is_logarithmic = matches!(axis, CurveAxis::Samples | CurveAxis::Retry(_));
     let scaled = |at: f64| if is_logarithmic { at.max(1e-12).log2() } else { at };
@@ -113,8 +147,8 @@ pub(crate) fn curves(words: &PageTexts, axis: CurveAxis, all: &[ScoreSeries]) ->
     plot.text(((LEFT + RIGHT) / 2.0, BOTTOM + 34.0), "middle", axis_name);
     plot.height = BOTTOM + 42.0;
 
-    let mut numbers: Vec<(f64, f64)> = Vec::new();
-    for (n, series) in shown.iter().enumerate() {
+    let (mut numbers, mut legend_x): (Vec<(f64, f64)>, f64) = (Vec::new(), WIDTH);
+    for (n, (series, mut name)) in shown.iter().zip(short_names(shown)).enumerate() {
         let colour = COLOURS[n % COLOURS.len()];
         let edge = |of: fn(&PassAt) -> f64| {
             Vec::from_iter(
@@ -127,17 +161,18 @@ pub(crate) fn curves(words: &PageTexts, axis: CurveAxis, all: &[ScoreSeries]) ->
         let (line, mut band) = (edge(|pass| pass.rate), edge(|pass| pass.high));
         band.extend(edge(|pass| pass.low).into_iter().rev());
         let is_bound = series.points.iter().all(|(_, pass)| pass.low == pass.high);
-        plot.line(&line, colour, if is_bound { "4 3" } else { "none" });
+        let dashes = if is_bound { DOTS } else { DASHES[n % DASHES.len()] };
+        let has_markers = line.len() <= MARKERS_MAX && (!is_bound || line.len() == 1);
+        plot.line(&line, colour, dashes);
         match line.len() {
             1 => plot.line(&band, colour, "none"),
             // Many bands overlap, so each gets paler.
             _ => plot.band(&band, colour, 0.2 / (shown.len() as f64).sqrt()),
         }
-        for point in line.iter().filter(|_| line.len() <= MARKERS_MAX && !is_bound) {
-            plot.marker(*point, colour);
+        for point in line.iter().filter(|_| has_markers) {
+            plot.marker(*point, n);
         }
-        let mut name = series.name.clone();
-        if let Some((x, y)) = line.last().filter(|_| shown.len() > 1) {
+        if let Some((x, y)) = line.last().filter(|_| shown.len() > COLOURS.len()) {
             // A number moves up or down until it covers no other.
             let is_free = |y: &f64| {
                 numbers
@@ -152,15 +187,56 @@ pub(crate) fn curves(words: &PageTexts, axis: CurveAxis, all: &[ScoreSeries]) ->
             name = format!("{}. {name}", n + 1);
         }
         if !name.is_empty() {
-            plot.marker((5.0, plot.height + LINE / 2.0), colour);
-            plot.paragraph(14.0, &name);
+            // Entries share a line of the legend if they fit.
+            let width = KEY + 12.0 + name.chars().map(width_of).sum::<f64>();
+            match legend_x + width > WIDTH {
+                true => legend_x = 0.0,
+                false => plot.height -= LINE,
+            }
+            let y = plot.height + LINE / 2.0;
+            if line.len() > 1 {
+                plot.line(&[(legend_x, y), (legend_x + KEY, y)], colour, dashes);
+            }
+            if has_markers {
+                plot.marker((legend_x + KEY / 2.0, y), n);
+            }
+            plot.paragraph(legend_x + KEY + 4.0, &name);
+            legend_x += width;
         }
     }
     if all.len() > shown.len() {
         plot.paragraph(14.0, &fill(words.cut_series, &[&(all.len() - shown.len())]));
     }
-    plot.paragraph(14.0, words.with_intervals);
     Some(plot)
+}
+
+/// Returns the names of the series without the parts that all of them have, and without their models' directories.
+/// Names that would then be equal or empty stay whole.
+fn short_names(all: &[ScoreSeries]) -> Vec<String> {
+    let is_common = |part: &str| {
+        all.iter()
+            .all(|series| series.name.split(", ").any(|own| own == part))
+    };
+    let short = |series: &ScoreSeries| {
+        let parts = series
+            .name
+            .split(", ")
+            .enumerate()
+            .filter(|(_, part)| all.len() == 1 || !is_common(part));
+        let parts = parts.map(|(n, part)| part.rsplit_once('/').filter(|_| n == 0).map_or(part, |it| it.1));
+        Vec::from_iter(parts).join(", ")
+    };
+    let names = Vec::from_iter(all.iter().map(short));
+    match names
+        .iter()
+        .filter(|name| !name.is_empty())
+        .collect::<BTreeSet<_>>()
+        .len()
+        == all.len()
+    {
+        true => names,
+        false => all.iter().map(|series| series.name.clone()).collect(),
+    }
 }
 
 impl Plot {
@@ -181,8 +257,9 @@ impl Plot {
             &format!("<polygon fill=\"{colour}\" fill-opacity=\"{opacity:.2}\" points=\"{points}\"/>");
     }
 
-    fn marker(&mut self, (x, y): (f64, f64), colour: &str) {
-        self.shapes += &format!("<circle fill=\"{colour}\" cx=\"{x:.1}\" cy=\"{y:.1}\" r=\"3.5\"/>");
+    fn marker(&mut self, (x, y): (f64, f64), series: usize) {
+        let (colour, shape) = (COLOURS[series % COLOURS.len()], MARKERS[series % MARKERS.len()]);
+        self.shapes += &format!("<path class=\"marker\" fill=\"{colour}\" d=\"M{x:.1} {y:.1}{shape}\"/>");
     }
 }
 

@@ -2,8 +2,8 @@
 
 use roundhouse_core::run::ReportLanguage;
 
-use super::Plot;
 use super::curves::{CurveAxis, curves};
+use super::{FigureFile, Plot};
 use crate::analysis::against_sampling::common_unit;
 use crate::analysis::run_pair::RunPair;
 use crate::model::retry::RetryPoint;
@@ -13,7 +13,7 @@ use crate::output::sentences::{Texts, fill};
 use crate::statistics::pass_at::PassAt;
 
 /// Returns the SVG file for comparisons with one baseline, or `None` if none of them compares costs with retrying.
-pub fn sampling_figure(lang: ReportLanguage, pairs: &[RunPair]) -> Option<String> {
+pub fn sampling_figure(lang: ReportLanguage, pairs: &[RunPair]) -> Option<FigureFile> {
     Some(of_pairs(Texts::of(lang), pairs)?.file(&pairs[0].measured[0].heading().unwrap_or_default()))
 }
 
@@ -24,12 +24,13 @@ pub(crate) fn of_pairs(texts: &Texts, pairs: &[RunPair]) -> Option<Plot> {
     let all = all.filter(|(_, it)| it.unit.is_some());
     let (_, widest) = all.clone().max_by_key(|(_, it)| it.problems)?;
     // The legend shows if a method has fewer problems than the curve.
-    let name = |pair: &RunPair, n: usize| {
-        format!(
+    let name = |pair: &RunPair, n: usize| match n == widest.problems {
+        true => pair.method_name(pairs),
+        false => format!(
             "{}, {}",
             pair.method_name(pairs),
             fill(texts.scores.problems, &[&n])
-        )
+        ),
     };
     let methods = Vec::from_iter(all.map(|(pair, it)| (name(pair, it.problems), it.point)));
     plot(

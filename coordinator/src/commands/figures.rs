@@ -1,0 +1,74 @@
+//! `coordinator figures DIR...`: writes the figures of runs as SVG files.
+
+use std::collections::HashMap;
+use std::fs;
+use std::path::PathBuf;
+
+use anyhow::{Context as _, bail};
+use clap::Args;
+use roundhouse_core::run::ReportLanguage;
+use roundhouse_results::analysis::run_pair::RunPair;
+use roundhouse_results::output::pages::{figure_files, sampling_figure};
+
+use super::compare::table_of;
+use super::saved_runs::RunPath;
+use crate::client::table::print;
+use crate::console::messages::warning;
+
+/// Arguments of `coordinator figures`.
+#[derive(Debug, Args)]
+pub struct FiguresArgs {
+    /// Run directories, or directories that contain them; a single run gives the plots of its page
+    #[arg(value_name = "RUN_DIR", default_value = "baseline_outputs")]
+    dirs: Vec<PathBuf>,
+    /// Directory for the files; files with the same names are replaced
+    #[arg(long, short, value_name = "DIR", default_value = "figures")]
+    output: PathBuf,
+    /// Language of the labels
+    #[arg(long, value_name = "zh|en", env = "ROUNDHOUSE_LANG", default_value = "en")]
+    lang: ReportLanguage,
+}
+
+/// Writes the files, and prints their paths.
+pub fn run(args: &FiguresArgs) -> anyhow::Result<()> {
+    let (runs, table) = table_of(&args.dirs)?;
+    let mut figures = match &*runs {
+        [only] => figure_files::of_run(args.lang, &only.read()?),
+        _ => figure_files::of_table(args.lang, &table),
+    };
+    for run in &runs {
+        match run.figures() {
+            Ok(summary) if summary.score_range().is_none() && !summary.unjudged => {}
+            _ if runs.len() == 1 => warning!("`{}` is unfinished, so its figures are not final", run.key),
+            _ => warning!("the figures leave out `{}`, which has no final score", run.key),
+        }
+    }
+    for keys in table.baselines().into_iter().filter(|keys| keys.len() > 1) {
+        let members = keys
+            .iter()
+            .filter_map(|key| runs.iter().find(|run| run.key == *key));
+        let data = members.map(RunPath::read).collect::<anyhow::Result<Vec<_>>>()?;
+        let pairs = RunPair::with_first(&Vec::from_iter(keys.into_iter().zip(&data)));
+        figures.extend(sampling_figure(args.lang, &pairs));
+    }
+    if figures.is_empty() {
+        bail!(
+            "these runs have nothing to plot together\n\
+             hint: a figure needs several samples, or two finished runs on the same problems with token counts; for the \
+             plots of one run, name only its directory"
+        );
+    }
+    fs::create_dir_all(&args.output).with_context(|| format!("create `{}`", args.output.display()))?;
+    let mut uses = HashMap::<&str, usize>::new();
+    for figure in &figures {
+        let path = args.output.join(
+            match *uses.entry(&figure.name).and_modify(|n| *n += 1).or_insert(1) {
+                1 => format!("{}.svg", figure.name),
+                n => format!("{}_{n}.svg", figure.name),
+            },
+        );
+        fs::write(&path, &figure.svg).with_context(|| format!("write `{}`", path.display()))?;
+        print(&format!("{}\n", path.display()))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,162 @@
+//! Decides how much a command prints. The state belongs to the process, like the streams that it describes.
+//!
+//! `--quiet` drops notes and progress. An experiment says each thing about its setup once, and on a terminal it prints
+//! one line for each run instead of the run's whole output.
+
+use std::collections::BTreeSet;
+
+use parking_lot::Mutex;
+use roundhouse_runtime::log::{Level, Message};
+
+use super::terminal::TerminalProperties;
+
+static VERBOSITY: Mutex<Verbosity> = Mutex::new(Verbosity::new());
+
+/// What a run prints on stdout. Its `console.log` always has everything.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum RunOutput {
+    Everything,
+    /// The scores, the totals and the run directory.
+    Results,
+    /// One line that begins with this place in the experiment, such as `[2/6]`.
+    Line(String),
+    /// Only warnings about the score. The experiment's table has the results.
+    Warnings,
+}
+
+struct Verbosity {
+    is_quiet: bool,
+    experiment: Option<ExperimentOutput>,
+    /// Whether the latest message was dropped, and so its hints are.
+    dropped_latest: bool,
+}
+
+#[derive(Default)]
+struct ExperimentOutput {
+    is_on_terminal: bool,
+    said: BTreeSet<String>,
+    /// The place of the current run, such as `[2/6]`. It is empty between runs.
+    place: String,
+    /// Whether that run has left its setup. From then on, equal messages report different events.
+    has_begun: bool,
+}
+
+/// Applies `--quiet`.
+pub fn be_quiet() {
+    VERBOSITY.lock().is_quiet = true;
+}
+
+/// Whether the command has `--quiet`.
+pub fn is_quiet() -> bool {
+    VERBOSITY.lock().is_quiet
+}
+
+/// Notes that the command is an experiment.
+pub fn begin_experiment() {
+    VERBOSITY.lock().experiment = Some(ExperimentOutput {
+        is_on_terminal: TerminalProperties::detect().shared,
+        ..ExperimentOutput::default()
+    });
+}
+
+/// Notes that the experiment sets up run `n` of `total`, counted from 1. `None` follows the last run.
+pub fn turn_to_run(run: Option<(usize, usize)>) {
+    if let Some(experiment) = &mut VERBOSITY.lock().experiment {
+        experiment.place = run.map_or_else(String::new, |(n, total)| format!("[{n}/{total}]"));
+        experiment.has_begun = false;
+    }
+}
+
+/// Notes that the current run has left its setup.
+pub(super) fn begin_run() {
+    if let Some(experiment) = &mut VERBOSITY.lock().experiment {
+        experiment.has_begun = true;
+    }
+}
+
+/// Whether to say something about `topic`. In an experiment, that is true only for the first call with this topic.
+pub fn is_new(topic: &str) -> bool {
+    let mut verbosity = VERBOSITY.lock();
+    (verbosity.experiment.as_mut()).is_none_or(|experiment| experiment.said.insert(topic.to_owned()))
+}
+
+/// Whether a run prints its whole output, and the notes that explain it.
+pub fn prints_whole_runs() -> bool {
+    run_output() == RunOutput::Everything
+}
+
+pub(super) fn run_output() -> RunOutput {
+    VERBOSITY.lock().run_output()
+}
+
+/// Returns the message as it is to be printed, or `None` to drop it.
+pub(super) fn filtered(message: Message) -> Option<Message> {
+    VERBOSITY.lock().filtered(message)
+}
+
+/// Whether to print a hint about the latest message.
+pub(super) fn keeps_hint() -> bool {
+    !VERBOSITY.lock().dropped_latest
+}
+
+impl Verbosity {
+    const fn new() -> Self {
+        Self {
+            is_quiet: false,
+            experiment: None,
+            dropped_latest: false,
+        }
+    }
+
+    fn run_output(&self) -> RunOutput {
+        match (&self.experiment, self.is_quiet) {
+            (None, true) => RunOutput::Results,
+            (Some(_), true) => RunOutput::Warnings,
+            (Some(experiment), false) if experiment.is_on_terminal => {
+                RunOutput::Line(experiment.place.clone())
+            }
+            (Some(_) | None, false) => RunOutput::Everything,
+        }
+    }
+
+    fn filtered(&mut self, mut message: Message) -> Option<Message> {
+        let is_brief = self.run_output() != RunOutput::Everything;
+        self.dropped_latest = self.is_quiet && message.level == Level::Info;
+        if let Some(experiment) = &mut self.experiment {
+            if !experiment.has_begun && message.level != Level::Error {
+                self.dropped_latest |= !experiment.said.insert(message.text.clone());
+            } else if is_brief && message.level != Level::Info && !experiment.place.is_empty() {
+                // No heading shows which run this is about.
+                message.text = format!("{} {}", experiment.place, message.text);
+            }
+        }
+        (!self.dropped_latest).then_some(message)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn printed(verbosity: &mut Verbosity) -> Vec<String> {
+        let all = ["note: a".into(), Message::warning("b"), Message::error("c")];
+        Vec::from_iter(
+            all.into_iter()
+                .filter_map(|it| Some(verbosity.filtered(it)?.text)),
+        )
+    }
+
+    #[test]
+    fn experiment_repeats_events_but_not_its_setup() {
+        let mut verbosity = Verbosity::new();
+        verbosity.experiment = Some(ExperimentOutput::default());
+        assert_eq!(printed(&mut verbosity), ["note: a", "warning: b", "error: c"]);
+        assert_eq!(printed(&mut verbosity), ["error: c"]);
+        if let Some(experiment) = &mut verbosity.experiment {
+            (experiment.has_begun, experiment.place) = (true, "[2/6]".to_owned());
+        }
+        assert_eq!(printed(&mut verbosity), ["note: a", "warning: b", "error: c"]);
+        verbosity.is_quiet = true;
+        assert_eq!(printed(&mut verbosity), ["[2/6] warning: b", "[2/6] error: c"]);
+    }
+}
