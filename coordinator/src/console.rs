@@ -178,7 +178,7 @@ impl<W: Write> RunConsole<W> {
             Ok(false) => self.fill(texts.problem_failed, &[&place, &problems, &name]),
             Err(failure) => {
                 let message = one_line(&failure.message, MESSAGE_CHARS_MAX);
-                self.fill(texts.problem_error, &[&place, &problems, &name, &message]);
+                self.warning(&fill(texts.problem_error, &[&place, &problems, &name, &message]));
             }
         }
     }
@@ -305,7 +305,7 @@ impl<W: Write> RunConsole<W> {
             self.fill(texts.problems_joined, &[&figures.problems_joined]);
         }
         if figures.samples_uncopied > 0 {
-            self.fill(texts.samples_uncopied, &[&figures.samples_uncopied]);
+            self.warning(&fill(texts.samples_uncopied, &[&figures.samples_uncopied]));
         }
     }
 
@@ -397,18 +397,34 @@ impl<W: Write> RunConsole<W> {
         }
     }
 
-    fn line(&mut self, line: &str) {
-        let bytes = format!("{line}\n").into_bytes();
-        let is_shown = match self.shown {
+    fn is_shown(&self) -> bool {
+        match self.shown {
             RunOutput::Everything => true,
             RunOutput::Results => self.is_result,
             RunOutput::Line(_) | RunOutput::Warnings => false,
-        };
-        if is_shown {
+        }
+    }
+
+    fn line(&mut self, line: &str) {
+        match line.trim_start().starts_with('⚠') {
+            true => self.warning(line),
+            false => self.write(line),
+        }
+    }
+
+    /// Prints a line that goes to stderr if stdout leaves it out.
+    fn warning(&mut self, line: &str) {
+        if !self.is_shown() {
+            let text = line.trim_start_matches([' ', '-', '⚠', '\u{fe0f}']);
+            self.progress.print_line(Message::warning(text));
+        }
+        self.write(line);
+    }
+
+    fn write(&mut self, line: &str) {
+        let bytes = format!("{line}\n").into_bytes();
+        if self.is_shown() {
             self.show(&bytes);
-        } else if line.trim_start().starts_with('⚠') {
-            let warning = Message::warning(line.trim_start_matches([' ', '⚠', '\u{fe0f}']));
-            self.progress.print_line(warning);
         }
         match &mut self.log {
             ConsoleLog::Waiting(waiting) if waiting.len() + bytes.len() <= WAITING_BYTES_MAX => {

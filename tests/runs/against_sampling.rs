@@ -108,7 +108,7 @@ fn larger_baseline_pays_only_for_new_samples() {
     assert!(
         fs::read_to_string(place.path().join(format!("{dir}.svg")))
             .unwrap()
-            .contains("Ceiling")
+            .contains("pass@k (ceiling)")
     );
     ran(
         &place,

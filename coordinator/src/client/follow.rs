@@ -21,6 +21,7 @@ use crate::client::seen::{SeenRun, SeenUpdate};
 use crate::client::transfer::FetchError;
 use crate::client::{ClientError, CoordinatorConnection, PAUSE_MAX};
 use crate::console::ProgressCounts;
+use crate::console::messages::kept;
 use crate::console::run_printer::{RunCapacity, RunPrinter};
 use roundhouse_results::analysis::saved_figures::RunFigures;
 
@@ -85,7 +86,7 @@ impl<W: Write> RunFollower<W> {
             SeenUpdate::Progress(ProgressEvent::Notice(notice)) => {
                 let line = format!("note: {notice}");
                 if self.notices.len() < NOTICES_MAX && self.notices.insert(notice) {
-                    return vec![line.into()];
+                    return vec![kept(line)];
                 }
             }
             SeenUpdate::Progress(progress) => {
@@ -267,7 +268,7 @@ impl<W: Write> ClientWatcher<'_, W> {
         if std::mem::replace(&mut self.is_lost, true) {
             return;
         }
-        self.follower.printer.print_line(match error {
+        self.follower.printer.print_line(kept(match error {
             ClientError::NotNow { message } => format!("note: {message}"),
             ClientError::OutOfReach { .. }
             | ClientError::Refused { .. }
@@ -276,7 +277,7 @@ impl<W: Write> ClientWatcher<'_, W> {
                 "note: lost the connection to the coordinator at {}; reconnecting",
                 self.client.address()
             ),
-        });
+        }));
     }
 
     /// Applies a stream's updates until the stream ends or no more updates are expected.

@@ -34,7 +34,7 @@ use crate::commands::run::foreground::ForegroundRun;
 use crate::commands::run::source_run::SourceRun;
 use crate::commands::submit::templates;
 use crate::console::exit_code;
-use crate::console::messages::{line, note};
+use crate::console::messages::{note, suggestion};
 use crate::console::{self, RunConsole};
 use crate::server::PersistentState;
 use crate::server::driver::stamp;
@@ -301,9 +301,9 @@ async fn begin(
         ..args.clone()
     };
     if args.runs_few_sessions(cores()) && spec.model_at != ModelAt::Offline && spec.source.is_none() {
-        line(format_args!(
-            "hint: generation mostly waits for the network; to generate more samples at once, use `--workers N`"
-        ));
+        suggestion!(
+            "generation mostly waits for the network; to generate more samples at once, use `--workers N`"
+        );
     }
     print_loaded(&mut console, &spec, &run_dir)?;
     let spec = Arc::new(spec);

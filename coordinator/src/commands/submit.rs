@@ -34,8 +34,8 @@ use crate::commands::print_json_or;
 use crate::commands::priority::priority;
 use crate::commands::status::{next_step, state};
 use crate::console::exit_code;
-use crate::console::messages::notice;
 use crate::console::messages::{hint, name_of_copy, note};
+use crate::console::messages::{notice, suggestion};
 use crate::console::run_printer::RunPrinter;
 use crate::console::signals::ShutdownSignals;
 use crate::console::verbosity;
@@ -203,9 +203,9 @@ pub async fn submit(
     let run = brief(spec.run);
     let fetch = client.command(&format!("fetch {run}"));
     if known.is_some_and(|known| known.state.is_at_rest()) {
-        hint!("download its files with `{fetch}`");
+        suggestion!("download its files with `{fetch}`");
     } else {
-        hint!(
+        suggestion!(
             "see its progress with `{}`, or follow it by repeating this command with `--wait`; download its \
              files with `{fetch}`",
             client.command(&format!("status {run}"))
@@ -217,7 +217,8 @@ pub async fn submit(
 /// Tells the user that the run already exists, and which flags therefore had no effect.
 fn explain_repeated(client: &CoordinatorConnection, args: &SubmitArgs, known: &SeenRun) {
     let (text, next) = resubmission_messages(client, known);
-    note!("{text}");
+    // With `--quiet` too, the user must learn that the limits and the priority were not applied.
+    notice!("{text}");
     hint!("{next}");
     let run = brief(known.run);
     let calls = &args.spec.calls;

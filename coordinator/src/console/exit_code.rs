@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::process::ExitCode;
 
-use super::messages::{hint, notice};
+use super::messages::{hint, note, notice};
 
 /// The command line is invalid, or is incompatible with the run.
 pub const USAGE: u8 = 2;
@@ -28,7 +28,7 @@ pub fn usage(text: impl Display) -> anyhow::Error {
 
 /// Prints why there is nothing to do, and returns the exit code for that case.
 pub fn nothing_to_do(reason: impl Display) -> ExitCode {
-    notice!("{reason}; nothing to do");
+    note!("{reason}; nothing to do");
     NOTHING_TO_DO.into()
 }
 

@@ -45,14 +45,17 @@ macro_rules! warning {
     ($($text:tt)*) => { $crate::console::messages::print(roundhouse_runtime::log::Message::warning(format!($($text)*))) };
 }
 
-/// Prints a note that `--quiet` keeps, because it says why work is unfinished. Accepts the same arguments as [`format!`].
+/// Prints a note that `--quiet` keeps, because it qualifies a score or says why work is unfinished. Accepts the same
+/// arguments as [`format!`].
 macro_rules! notice {
     ($($text:tt)*) => {
-        $crate::console::messages::print(roundhouse_runtime::log::Message::new(
-            roundhouse_runtime::log::Level::Warn,
-            format!("note: {}", format_args!($($text)*)),
-        ))
+        $crate::console::messages::print($crate::console::messages::kept(format!("note: {}", format_args!($($text)*))))
     };
+}
+
+/// Prints a hint that belongs to no other message. Accepts the same arguments as [`format!`].
+macro_rules! suggestion {
+    ($($text:tt)*) => { $crate::console::messages::line(format_args!("hint: {}", format_args!($($text)*))) };
 }
 
 /// Prints what the user can do about the latest message, unless that was dropped. Accepts the same arguments as
@@ -61,7 +64,12 @@ macro_rules! hint {
     ($($text:tt)*) => { $crate::console::messages::print_hint(format_args!($($text)*)) };
 }
 
-pub(crate) use {hint, note, notice, warning};
+pub(crate) use {hint, note, notice, suggestion, warning};
+
+/// Makes a message that `--quiet` keeps, from a text that has its label.
+pub fn kept(text: String) -> Message {
+    Message::new(log::Level::Warn, text)
+}
 
 /// Prints a line without a prefix.
 pub fn line(text: std::fmt::Arguments<'_>) {
@@ -153,7 +161,7 @@ pub fn loaded(warnings: &[RowWarning], model: &str) {
         );
     }
     if model == REFERENCE_MODEL {
-        note!(
+        notice!(
             "`{REFERENCE_MODEL}` is not a model: it answers with the data set's own solutions, so the result \
              tests the data set and this installation, not a model"
         );

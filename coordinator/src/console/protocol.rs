@@ -16,12 +16,15 @@ pub fn announce(data_set: &DataSet) {
     for text in EN.about_problems(&rules) {
         note!("{}", uncapitalised(&text));
     }
-    // Otherwise the experiment's table lists the departures.
-    if let Some(departures) = rules
-        .departures
-        .as_ref()
-        .filter(|_| verbosity::prints_whole_runs())
-    {
+    // Otherwise the experiment's table lists them.
+    if verbosity::prints_whole_runs() {
+        announce_departures(data_set);
+    }
+}
+
+/// Prints the departures from the benchmark's protocol that have not been printed yet.
+pub fn announce_departures(data_set: &DataSet) {
+    if let Some(departures) = &data_set.rules().departures {
         let (heading, lines) = EN.departures(departures);
         let new = lines.iter().filter(|text| verbosity::is_new(text));
         let new = String::from_iter(new.map(|text| format!("\n  - {text}")));

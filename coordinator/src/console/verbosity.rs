@@ -127,7 +127,9 @@ impl Verbosity {
                 self.dropped_latest |= !experiment.said.insert(message.text.clone());
             } else if is_brief && message.level != Level::Info && !experiment.place.is_empty() {
                 // No heading shows which run this is about.
-                message.text = format!("{} {}", experiment.place, message.text);
+                message.text = message
+                    .text
+                    .replacen(": ", &format!(": {} ", experiment.place), 1);
             }
         }
         (!self.dropped_latest).then_some(message)
@@ -157,6 +159,6 @@ mod tests {
         }
         assert_eq!(printed(&mut verbosity), ["note: a", "warning: b", "error: c"]);
         verbosity.is_quiet = true;
-        assert_eq!(printed(&mut verbosity), ["[2/6] warning: b", "[2/6] error: c"]);
+        assert_eq!(printed(&mut verbosity), ["warning: [2/6] b", "error: [2/6] c"]);
     }
 }

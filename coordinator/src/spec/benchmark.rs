@@ -403,7 +403,7 @@ impl BenchmarkChoice {
         match (warning_of(variant), &self.directory) {
             (Some(text), Some(_)) => warning!("`{}:{name}`: {text}", self.name()),
             // The user cannot mend a built-in benchmark, and the reports repeat its caveat beside the score.
-            (Some(text), None) => crate::console::messages::note!("`{}:{name}`: {text}", self.name()),
+            (Some(text), None) => crate::console::messages::notice!("`{}:{name}`: {text}", self.name()),
             (None, _) => {}
         }
     }

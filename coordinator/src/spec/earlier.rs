@@ -13,7 +13,7 @@ use roundhouse_results::model::provenance::ProgramOrigin;
 use roundhouse_results::model::settings::RunSettings;
 
 use super::build::{RunPlan, choices_of};
-use crate::console::messages::{hint, line, warning};
+use crate::console::messages::{hint, warning};
 
 /// The settings of a run that were different under the earlier protocol. `None` stands for one that a flag has set.
 pub struct EarlierSettings {
@@ -88,9 +88,12 @@ pub fn warn(runs: &[(&str, &str)], again: &str) {
     if runs.is_empty() {
         return;
     }
-    warning!("the protocol of a benchmark has changed, and these runs keep the one that they began with:");
-    for (name, changes) in runs {
-        line(format_args!("  - {name}: {changes}"));
-    }
+    let runs = String::from_iter(
+        runs.iter()
+            .map(|(name, changes)| format!("\n  - {name}: {changes}")),
+    );
+    warning!(
+        "the protocol of a benchmark has changed, and these runs keep the one that they began with:{runs}"
+    );
     hint!("to measure again under the current protocol, {again}");
 }

@@ -7,7 +7,7 @@ use roundhouse_proto::run::benchmark::PackageNotes;
 use roundhouse_text::quote::quoted;
 
 use super::build::RunPlan;
-use crate::console::messages::{line, note};
+use crate::console::messages::notice;
 
 /// Selects problems, and prints those that are left out as unsupported. Returns the problems and the ids of the others.
 ///
@@ -20,10 +20,15 @@ pub fn select<'p>(
 ) -> anyhow::Result<(Vec<&'p ProblemHead>, Vec<String>)> {
     let selected = select_supported(loaded, selection, rule)?;
     if !selected.left_out.is_empty() {
-        note!("leaving out {}:", counted(selected.left_out.len(), "problem"));
-    }
-    for (id, why) in &selected.left_out {
-        line(format_args!("  - {}: {why}", quoted(id)));
+        let reasons = selected
+            .left_out
+            .iter()
+            .map(|(id, why)| format!("\n  - {}: {why}", quoted(id)));
+        notice!(
+            "leaving out {}:{}",
+            counted(selected.left_out.len(), "problem"),
+            String::from_iter(reasons)
+        );
     }
     Ok((
         selected.problems,

@@ -233,7 +233,10 @@ fn continue_run(
         .map(|servers| servers.flags())
         .filter(|before| *before != current && server.is_none())
     {
-        warning!("this run was made with{before}, and the experiment now has{current}");
+        warning!(
+            "the run `{}` was made with{before}, and the experiment now has{current}",
+            run.name
+        );
         hint!("if that is a different model, give it a different name, so that it gets its own run");
     }
     let mut args = RunArgs {

@@ -16,16 +16,17 @@ use roundhouse_judge::isolation::IsolationFlags;
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::shell::{shell_path, shell_word};
 use roundhouse_proto::{JobKind, Language, RunId};
-use roundhouse_runtime::log::{Level, Message};
+use roundhouse_runtime::log::Message;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+use tokio::time::timeout;
 
 use super::local_workers::LocalWorkers;
 use super::{cores, deferred};
 use crate::commands::observer::{ServerObserver, follow};
 use crate::console::messages::{
-    from_unmarked_reasoning, hint, key_hint, line, name_of_copy, notice, recorded, retry_hint, state_text,
-    stuck_hint, warning, without_program, without_tests,
+    from_unmarked_reasoning, hint, kept, key_hint, name_of_copy, notice, recorded, retry_hint, state_text,
+    stuck_hint, suggestion, warning, without_program, without_tests,
 };
 use crate::console::run_printer::{RunCapacity, RunPrinter};
 use crate::console::signals::ShutdownSignals;
@@ -220,6 +221,12 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
         let mut interrupts = ShutdownSignals::listen().context("listen for Ctrl-C")?;
         let end = follow(&mut server, &mut self, &mut interrupts, &mut workers).await;
         self.printer.remove_bars();
+        // A short run may end between two polls. The server answers only while it can report progress, hence the timeout.
+        if self.owes_setup
+            && let Ok(Ok(Some((.., workers)))) = timeout(COUNT_EVERY, self.poll(server.events.clone())).await
+        {
+            self.print_setup(&workers);
+        }
         let _ = stop.send(true);
         let wind_down = async {
             if let Some(workers) = workers {
@@ -259,12 +266,19 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
                 Ok(exit_code::INTERRUPTED.into())
             }
             Err(error) => {
-                messages::print(Message::new(
-                    Level::Warn,
-                    format!("hint: resume the run with `{}`", self.resume),
-                ));
+                messages::print(kept(format!("hint: resume the run with `{}`", self.resume)));
                 Err(error)
             }
+        }
+    }
+
+    /// Prints the line about the interpreter and the sandbox, once the evaluation worker has joined.
+    fn print_setup(&mut self, workers: &[WorkerView]) {
+        if let Some(setup) = workers.iter().find_map(messages::setup_of)
+            && std::mem::take(&mut self.owes_setup)
+            && verbosity::is_new(&setup)
+        {
+            self.printer.print_line(setup);
         }
     }
 
@@ -287,9 +301,9 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
         let hint = stuck_hint(&reason, &self.resume);
         if let StallReason::NoWorker { role } = reason {
             let activity = activity(role);
-            self.printer.print_line(format!(
+            self.printer.print_line(kept(format!(
                 "note: waiting for the {activity} worker to start, which takes longer on a busy host\nhint: {hint}"
-            ));
+            )));
         } else {
             self.is_blocked = true;
             self.printer.print_line(Message::warning(format!(
@@ -350,9 +364,9 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
             }
             PauseCause::Unjudged => {
                 let evaluate = deferred::evaluate_command(self.args, self.run_dir.path());
-                line(format_args!(
-                    "hint: copy the whole run directory to a machine that can judge, and there run `{evaluate}`"
-                ));
+                suggestion!(
+                    "copy the whole run directory to a machine that can judge, and there run `{evaluate}`"
+                );
                 if errors_n == 0 {
                     return ExitCode::SUCCESS;
                 }
@@ -360,7 +374,7 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
                     "hint: before that, retry {} with `{resume}`",
                     counted(errors_n, "error")
                 );
-                messages::print(Message::new(Level::Warn, retry));
+                messages::print(kept(retry));
             }
         }
         exit_code::INCOMPLETE.into()
@@ -381,10 +395,10 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
         self.run_dir.touch()?;
         without_tests(summary);
         if let Some(name) = first_failed(summary).filter(|_| self.args.experiment.is_none()) {
-            line(format_args!(
-                "hint: `coordinator show {} {name}` shows why the first failed problem failed",
+            suggestion!(
+                "`coordinator show {} {name}` shows why the first failed problem failed",
                 shell_word(&self.run_dir.shown())
-            ));
+            );
         }
         // A retry may need the model, which `evaluate` never calls.
         let retry = self
@@ -431,16 +445,7 @@ impl<W: Write> ServerObserver for ForegroundRun<'_, W> {
     }
 
     fn on_poll(&mut self, (view, awaited, workers): Self::Polled) -> Option<RunEnd> {
-        if let Some(setup) = workers
-            .iter()
-            .find_map(messages::setup_of)
-            .filter(|_| self.owes_setup)
-        {
-            self.owes_setup = false;
-            if verbosity::is_new(&setup) {
-                self.printer.print_line(setup);
-            }
-        }
+        self.print_setup(&workers);
         if let Some(view) = view {
             self.printer.reported = ProgressCounts::from(&view);
             self.printer.update_bars();
@@ -455,7 +460,7 @@ impl<W: Write> ServerObserver for ForegroundRun<'_, W> {
                 "stopping: waiting for {answers} from the model; press Ctrl-C again to stop now \
                  and pay for them again later"
             );
-            self.printer.print_line(Message::new(Level::Warn, text));
+            self.printer.print_line(kept(text));
         }
         None
     }
@@ -491,7 +496,7 @@ impl<W: Write> ServerObserver for ForegroundRun<'_, W> {
             }
             ProgressEvent::Stuck(reasons) => reasons.into_iter().for_each(|reason| self.blocked(reason)),
             ProgressEvent::Notice(notice) => {
-                printer.print_line(format!("note: {}", one_line(&notice, MESSAGE_CHARS_MAX)));
+                printer.print_line(kept(format!("note: {}", one_line(&notice, MESSAGE_CHARS_MAX))));
             }
             ProgressEvent::Started { .. } => {}
             ProgressEvent::Paused(summary) => return Some(RunEnd::Paused(summary)),

@@ -24,7 +24,7 @@ use crate::client::{ControlClient, CoordinatorConnection};
 use crate::commands::compare::{Baselines, print_conclusions, print_table};
 use crate::commands::print_json_or;
 use crate::console::exit_code::{INTERRUPTED, usage};
-use crate::console::messages::{hint, note, warning};
+use crate::console::messages::{hint, note, suggestion, warning};
 use crate::console::{RunConsole, verbosity};
 use crate::spec::experiment::Experiment;
 
@@ -59,7 +59,7 @@ pub(super) async fn submit(args: &SubmitArgs) -> anyhow::Result<ExitCode> {
             .map(|run| format!("{} {}\n", run.run, run.dir))
             .collect();
         print_json_or(args.json, &outputs, &text)?;
-        hint!("repeat this command with `--wait` to follow the runs and print their table");
+        suggestion!("repeat this command with `--wait` to follow the runs and print their table");
         return Ok(ExitCode::SUCCESS);
     }
 

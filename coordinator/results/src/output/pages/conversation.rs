@@ -16,17 +16,22 @@ use crate::model::summary::SampleOutcome;
 /// How much of a folded message is visible, in characters.
 const PREVIEW_CHARS: usize = 100;
 
-/// Returns a template value for each round. For an external method, each call counts as a round.
-pub(super) fn rounds(lang: ReportLanguage, row: &SampleTableRow, files: &ProblemFiles) -> Vec<Value> {
-    let calls = &files.transcript[..files.transcript.len().min(ROWS_MAX)];
+/// Returns the calls that belong to no round, and the rounds. The calls of an external method belong to none, because
+/// the method need not report one program for each call.
+pub(super) fn of_sample(lang: ReportLanguage, row: &SampleTableRow, files: &ProblemFiles) -> [Vec<Value>; 2] {
     let round_of = |call: &Json| {
-        call["round"]
-            .as_u64()
-            .map_or(0, |round| round.min(ROWS_MAX as u64) as usize)
+        let round = call["round"].as_u64().filter(|_| call["request"].is_null());
+        round.map(|round| round.min(ROWS_MAX as u64) as usize)
     };
-    let rounds_n = (calls.iter().map(|call| round_of(call) + 1)).fold(files.rounds.len(), usize::max);
-    // With other numbers, the calls of an external method do not correspond to its programs.
-    let judged = judged_round(files).filter(|_| rounds_n == files.rounds.len());
+    let all = || files.transcript.iter().take(ROWS_MAX);
+    let calls = |round: Option<usize>| {
+        let lines = all().filter(|line| round_of(line) == round);
+        Vec::from_iter(lines.map(|line| call(lang, files.language, line)))
+    };
+    let rounds_n = all()
+        .filter_map(round_of)
+        .fold(files.rounds.len(), |n, round| n.max(round + 1));
+    let judged = judged_round(files);
     let round = |n: usize| {
         let own = files.rounds.get(n);
         let outcome = match (row.round_outcomes.split(';').nth(n), row.result) {
@@ -35,41 +40,43 @@ pub(super) fn rounds(lang: ReportLanguage, row: &SampleTableRow, files: &Problem
             (_, SampleOutcome::Failed) if judged == Some(n) => Some("failed"),
             _ => None,
         };
-        let calls = calls.iter().filter(|call| round_of(call) == n);
         context! {
             outcome,
+            number => n,
             is_judged => judged == Some(n),
-            calls => Vec::from_iter(calls.map(|line| call(lang, files.language, line))),
+            calls => calls(Some(n)),
             program => own.map(|_| changes(files, n)),
             report => own.map(|round| TruncatedText::of(lang, &round.report)),
             tests => own.map(|round| TruncatedText::of(lang, &round.tests)),
         }
     };
-    (0..rounds_n).map(round).collect()
+    [calls(None), (0..rounds_n).map(round).collect()]
 }
 
-/// Returns the round that wrote the final program, if that is certain. Fitting a program only adds lines to it.
+/// Returns the round that wrote the final program, or `None` if that is not certain. Fitting a program usually only adds
+/// lines to it, so this is the round with the longest program whose lines are all in the final one.
 fn judged_round(files: &ProblemFiles) -> Option<usize> {
-    let lines_in_final = |program: &str| {
-        let (mut own, mut rest) = (
-            program.lines().map(str::trim),
-            files.program.lines().map(str::trim),
-        );
-        own.try_fold(0_usize, |n, line| {
-            if line.is_empty() {
-                Some(n)
-            } else {
-                rest.any(|it| it == line).then_some(n + 1)
-            }
-        })
+    fn lines(program: &str) -> impl Iterator<Item = &str> {
+        program.lines().map(str::trim_end).filter(|line| !line.is_empty())
+    }
+    let programs = Vec::from_iter(
+        files
+            .rounds
+            .iter()
+            .map(|round| Vec::from_iter(lines(&round.program))),
+    );
+    let contained = (0..programs.len()).filter(|n| {
+        let mut rest = lines(&files.program);
+        !programs[*n].is_empty() && programs[*n].iter().all(|line| rest.any(|it| it == *line))
+    });
+    let best = contained.clone().max_by_key(|n| programs[*n].len());
+    let has_rival = |best: usize| {
+        contained
+            .clone()
+            .any(|n| programs[n].len() == programs[best].len() && programs[n] != programs[best])
     };
-    let contained = files
-        .rounds
-        .iter()
-        .enumerate()
-        .filter_map(|(n, round)| Some((lines_in_final(&round.program)?, n)));
-    let best = contained.max().filter(|(lines_n, _)| *lines_n > 0);
-    best.map(|(_, n)| n).or((files.rounds.len() == 1).then_some(0))
+    best.filter(|best| !has_rival(*best))
+        .or((programs.len() == 1).then_some(0))
 }
 
 /// Returns the lines of round `n`'s program, each with its change since the previous round.
@@ -169,7 +176,7 @@ mod tests {
                 program: program.to_owned(),
                 ..RoundFiles::default()
             };
-            let rounds = ["a\nb\n", "a\n", "c\n"].map(round).into();
+            let rounds = ["a\nb\n", "a\n", "c\n", "a\n  b\n"].map(round).into();
             judged_round(&ProblemFiles {
                 program: program.to_owned(),
                 rounds,
@@ -177,7 +184,7 @@ mod tests {
             })
         };
         assert_eq!(
-            ["import x\na\nb\n", "a\n", "c\nmain()\n", "d\n"].map(judged),
+            ["import x\na\nb\n", "a\n", "c\nmain()\n", "a\nc\n"].map(judged),
             [Some(0), Some(1), Some(2), None]
         );
     }

@@ -81,6 +81,7 @@ pub fn page(
     let samples = run.rows.iter().filter(|other| other.problem() == row.problem());
     let samples = samples.map(|other| sample(lang, other, (other.id != id).then(|| url(other))));
     let (name, class) = verdict(lang, row);
+    let [calls, rounds] = conversation::of_sample(lang, row, files);
     let values = context! {
         id, class,
         verdict => name.as_str(),
@@ -90,7 +91,7 @@ pub fn page(
         before => neighbour(at.and_then(|at| at.checked_sub(1))),
         after => neighbour(at.map(|at| at + 1)),
         failure => Value::from_safe_string(failure(lang, files, "L")?),
-        rounds => conversation::rounds(lang, row, files),
+        calls, rounds,
         has_round_outcomes => !row.round_outcomes.is_empty(),
         meaning => texts.pages.of_verdict(&name),
         tests => files.evaluation.iter().flat_map(|evaluation| &evaluation.tests).take(ROWS_MAX).map(test).collect::<Vec<_>>(),

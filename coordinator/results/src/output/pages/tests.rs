@@ -180,6 +180,39 @@ fn failed_call_appears_in_page_and_report() {
 }
 
 #[test]
+fn conversation_marks_the_right_round() {
+    let result = json!({"instance_id": "p", "passed": false, "outcome": "failed"});
+    let mut run = RunData::parse(&summary(&[result]), &[]).unwrap();
+    run.rows[0].round_outcomes = "passed;failed".to_owned();
+    let page = |request: Json| {
+        let reply = format!("{HOSTILE}\n```python\nreturn '<script>'\n```\n");
+        let call =
+            |round: u32| json!({"round": round, "speaker": "coder", "reply": reply, "request": request});
+        let files = ProblemFiles {
+            transcript: vec![call(0), call(1)],
+            ..hostile_files()
+        };
+        super::problem::page(&frame(ReportLanguage::En), ("r", &run), "p", &files).unwrap()
+    };
+    let replies_after = |page: &str, mark: &str| page.split_once(mark).unwrap().1.matches("<article").count();
+    let marks = [
+        "Round 0 <span class=\"verdict passed\">",
+        "Round 1 <span class=\"verdict failed\">",
+    ];
+
+    let built_in = page(Json::Null);
+    assert_harmless(&built_in);
+    assert!(
+        built_in.contains("<span class=\"keyword\">return</span> <span class=\"string\">&#x27;&lt;script")
+    );
+    assert_eq!(marks.map(|mark| replies_after(&built_in, mark)), [2, 1]);
+    // The calls of an external method belong to no round.
+    let external = page(json!({}));
+    assert_eq!(replies_after(&external, "id=\"transcript\""), 2);
+    assert_eq!(marks.map(|mark| replies_after(&external, mark)), [0, 0]);
+}
+
+#[test]
 fn page_warns_if_tests_ran_in_program_process() {
     for (mut result, is_joined) in [
         (json!({}), false),

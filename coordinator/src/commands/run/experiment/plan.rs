@@ -133,6 +133,10 @@ impl ExperimentPlanner<'_> {
         let is_paid = spec.model_at != ModelAt::Offline;
         args.config.baseline.check(&spec)?;
         protocol::announce(&spec.data_set);
+        // No table follows, or the user decides before it.
+        if args.dry_run || args.confirm_cost || args.generate_only {
+            protocol::announce_departures(&spec.data_set);
+        }
 
         let file = args.spec.problems.first().and_then(|path| path.file_stem());
         let file = file.map(|stem| stem.to_string_lossy().into_owned());

@@ -210,21 +210,24 @@ pub(crate) fn curves(words: &PageTexts, axis: CurveAxis, all: &[ScoreSeries]) ->
     Some(plot)
 }
 
-/// Returns the names of the series without the parts that all of them have, and without their models' directories.
-/// Names that would then be equal or empty stay whole.
+/// Returns the names of the series without the parts and the directory that all of them have. Names that would then be
+/// equal or empty stay whole.
 fn short_names(all: &[ScoreSeries]) -> Vec<String> {
     let is_common = |part: &str| {
         all.iter()
             .all(|series| series.name.split(", ").any(|own| own == part))
     };
+    let model = all[0].name.split(", ").next().unwrap_or_default();
+    let directories = model.rmatch_indices('/').map(|(at, _)| &model[..=at]);
+    let mut shared =
+        directories.filter(|directory| all.iter().all(|series| series.name.starts_with(directory)));
+    let directory = shared.next().unwrap_or_default();
     let short = |series: &ScoreSeries| {
         let parts = series
             .name
             .split(", ")
-            .enumerate()
-            .filter(|(_, part)| all.len() == 1 || !is_common(part));
-        let parts = parts.map(|(n, part)| part.rsplit_once('/').filter(|_| n == 0).map_or(part, |it| it.1));
-        Vec::from_iter(parts).join(", ")
+            .filter(|part| all.len() == 1 || !is_common(part));
+        Vec::from_iter(parts.map(|part| part.strip_prefix(directory).unwrap_or(part))).join(", ")
     };
     let names = Vec::from_iter(all.iter().map(short));
     match names
@@ -301,4 +304,28 @@ fn ticks(first: f64, last: f64, step: f64) -> impl Iterator<Item = f64> {
     // A range that was rounded outwards has up to two more intervals.
     let all = (0..=INTERVALS_MAX + 2).map(move |n| ((first / step).ceil() + f64::from(n)) * step);
     all.take_while(move |tick| *tick <= last + step * 1e-9)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn legend_leaves_out_only_what_all_series_share() {
+        let short = |names: [&str; 2]| {
+            short_names(&names.map(|name| ScoreSeries {
+                name: name.to_owned(),
+                points: Vec::new(),
+            }))
+        };
+        assert_eq!(short(["out/a, direct", "out/b, direct"]), ["a", "b"]);
+        assert_eq!(
+            short(["out/sft/final, direct", "out/rl/final, repair"]),
+            ["sft/final, direct", "rl/final, repair"]
+        );
+        assert_eq!(
+            short(["a, direct", "a, direct, seed=1"]),
+            ["a, direct", "a, direct, seed=1"]
+        );
+    }
 }
