@@ -51,12 +51,13 @@ impl Need {
     /// An explicit opt-in for a test that is too slow or too expensive to run every time.
     pub const OPT_IN: Self = Self("opt-in");
 
-    const ALL: [Self; 14] = [
+    const ALL: [Self; 15] = [
         Self::COMPILERS,
         Self::BROWSER,
         Self::SYSTEM_TOOLS,
         Self::PYTHON_PACKAGES,
         Self::EXPORT_TOOLS,
+        Self::VERIFIERS,
         Self::POSTGRES,
         Self::SHARED_DATA,
         Self::HISTORY,
