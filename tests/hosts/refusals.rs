@@ -109,9 +109,13 @@ fn downloaded_problems_are_checked_before_serving() {
 fn worker_without_any_sandbox_is_not_restarted() {
     let Some(place) = place() else { return };
     let command = "coordinator run --model reference --limit 1";
-    let ran = expect(78, &place, &without("unshare,capset"), command);
-    assert!(!ran.stderr.contains("restarting"), "{}", ran.stderr);
-    if host::is_root() {
+    // An ordinary user can create a sandbox without `capset`.
+    if Need::ROOT.check(
+        host::is_root(),
+        "only root needs capabilities to create a sandbox",
+    ) {
+        let ran = expect(78, &place, &without("unshare,capset"), command);
+        assert!(!ran.stderr.contains("restarting"), "{}", ran.stderr);
         let ran = expect(78, &place, "setpriv --bounding-set=-all --inh-caps=-all", command);
         assert_has(&ran.stderr, "hint: start this as an ordinary user");
         assert!(!ran.stderr.contains("restarting"), "{}", ran.stderr);
