@@ -110,10 +110,7 @@ fn worker_without_any_sandbox_is_not_restarted() {
     let Some(place) = place() else { return };
     let command = "coordinator run --model reference --limit 1";
     // An ordinary user can create a sandbox without `capset`.
-    if Need::ROOT.check(
-        host::is_root(),
-        "only root needs capabilities to create a sandbox",
-    ) {
+    if host::is_root() {
         let ran = expect(78, &place, &without("unshare,capset"), command);
         assert!(!ran.stderr.contains("restarting"), "{}", ran.stderr);
         let ran = expect(78, &place, "setpriv --bounding-set=-all --inh-caps=-all", command);

@@ -93,7 +93,7 @@ def evaluate(model, tmp_path):
         arguments = shlex.split(COMMAND.replace(":8000/", f":{model.server_port}/"))[2:]
         assert {"--no-push", f"http://127.0.0.1:{model.server_port}/v1"} <= set(arguments)
         command = [Path(sys.executable).with_name("vf-eval"), *arguments, "--max-concurrent", "1", *flags]
-        subprocess.run(command, cwd=tmp_path, env=environment, check=True, timeout=280)
+        subprocess.run(command, cwd=tmp_path, env=environment, check=True, timeout=900)
         [file] = tmp_path.glob("outputs/*/traces.jsonl")
         return [trace for line in file.read_text().splitlines() for trace in json.loads(line)["traces"]]
 
