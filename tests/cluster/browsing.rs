@@ -79,10 +79,13 @@ fn checkpoints_with_long_names_fit_and_are_plotted() {
     assert_eq!(browser.value(clipped), 0);
     let saved = "[...document.querySelectorAll('a[download]')]
         .map(link => new DOMParser().parseFromString(atob(link.href.split(',')[1]), 'image/svg+xml'))
-        .map(file => [file.title.split(':')[0], file.querySelectorAll('polygon').length, file.querySelectorAll('parsererror, i').length])";
+        .map(file => [file.title, file.querySelectorAll('polygon').length, file.querySelectorAll('parsererror, i').length])";
     assert_eq!(
         browser.value(saved),
-        json!([["Pass@1 against step", 1, 0], ["Cost against Pass@1", 0, 0]])
+        json!([
+            ["Pass@1 against step: unknown data set, 1 problem", 1, 0],
+            ["Cost against Pass@1: unknown data set, 1 problem", 0, 0]
+        ])
     );
     assert!(browser.errors.is_empty(), "{:#?}", browser.errors);
 }
