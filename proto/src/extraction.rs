@@ -19,6 +19,8 @@ pub struct AssemblyRules<'a> {
     pub preamble: &'a str,
     /// Whether to add missing imports and a missing call to the entry point. Applies only if there is no preamble.
     pub adds_missing: bool,
+    /// Whether the problem's package has the entry point, and calls the answer's functions.
+    pub has_driver: bool,
 }
 
 /// The version of the code that finds the program in a reply and fits it to its tests. A run or a recording keeps the

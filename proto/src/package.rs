@@ -146,6 +146,15 @@ impl PackageRules {
         (comparator, bytes)
     }
 
+    /// Returns the languages in which the included code has the entry point, and calls the answer's functions.
+    pub fn driven_languages(&self) -> Vec<Language> {
+        let drivers = self
+            .included
+            .iter()
+            .filter(|(language, code)| code.is_driver(**language));
+        drivers.map(|(language, _)| *language).collect()
+    }
+
     fn kind(&self) -> PackageKind {
         let program = self.validator.program();
         let is_extended = self.grader.is_some() || program.is_some_and(|program| program.sources.is_some());

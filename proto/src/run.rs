@@ -76,6 +76,9 @@ pub struct PackageQuestion {
     /// `None` if the problem is asked in the words of release 0.5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wording: Option<PackageWording>,
+    /// Whether the package has the entry point in the run's language, and calls the answer's functions.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_driver: bool,
 }
 
 /// How a package's problem is put to a model.

@@ -69,6 +69,8 @@ pub struct GenerateWork {
     pub records_files: bool,
     /// The blob with the replies that earlier versions of that method got for this sample.
     pub earlier_replies: Option<Digest>,
+    /// Whether the problem's package has the entry point, and calls the answer's functions.
+    pub has_driver: bool,
     /// The problem's time limit to mention in the prompt, in milliseconds.
     pub time_limit_ms: Option<u64>,
     /// The problem's memory limit to mention in the prompt, in bytes.

@@ -10,8 +10,8 @@ use roundhouse_answers::assembly::CodeAssembler;
 use roundhouse_dataset::judging::{self, ProblemRule};
 use roundhouse_judge::LoadedEvaluation;
 use roundhouse_proto::{
-    AssemblyRules, Digest, EvaluationSettings, FinishReason, Harness, Payload, Problem, ProblemSpec,
-    TaskType, TestSet, Tier,
+    AssemblyRules, Digest, EvaluationSettings, FinishReason, Harness, Language, Payload, Problem,
+    ProblemSpec, TaskType, TestSet, Tier,
 };
 
 /// A problem with the tests that its programs must pass.
@@ -24,6 +24,7 @@ pub struct PreparedProblem {
     tests: Arc<TestSet>,
     tests_digest: Digest,
     checker: Option<Bytes>,
+    driven_languages: Vec<Language>,
 }
 
 /// The text from which a program is made.
@@ -57,6 +58,7 @@ impl PreparedProblem {
             tests_digest: Digest::compute(&tests.to_bytes()),
             tests: Arc::new(tests),
             checker: rule.text,
+            driven_languages: rule.driven_languages,
         }
     }
 
@@ -73,6 +75,7 @@ impl PreparedProblem {
         settings: &EvaluationSettings,
     ) -> PreparedProgram {
         rules.adds_missing &= !self.spec.is_linked();
+        rules.has_driver = self.driven_languages.contains(&rules.language);
         let assembler = CodeAssembler::new(rules, &self.task, &self.statement);
         let (assembled, extracted) = match input {
             ProgramInput::Reply(reply, finish) => {

@@ -87,6 +87,7 @@ fn problems() -> Vec<(String, Option<String>)> {
 
 fn task(statement: &str) -> SessionTask {
     SessionTask {
+        has_driver: false,
         task_type: roundhouse_proto::TaskType::Stdio,
         statement: statement.to_owned(),
         time_limit_ms: Some(2_000),

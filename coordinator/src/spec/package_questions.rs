@@ -12,7 +12,7 @@ use roundhouse_dataset::UnpackedProblem;
 use roundhouse_dataset::judging::ProblemRule;
 use roundhouse_proto::package::PackageRules;
 use roundhouse_proto::run::{AskedRules, PackageQuestion};
-use roundhouse_proto::{Digest, ProblemSpec, TimeRule};
+use roundhouse_proto::{Digest, Language, ProblemSpec, TimeRule};
 
 use super::package_wording::is_earlier_form;
 
@@ -110,7 +110,11 @@ impl PackageQuestions {
 }
 
 /// Returns what a new run asks of a problem, if that is a package.
-pub(super) fn question_of(unpacked: &UnpackedProblem, rule: &ProblemRule) -> Option<Box<PackageQuestion>> {
+pub(super) fn question_of(
+    unpacked: &UnpackedProblem,
+    rule: &ProblemRule,
+    language: Language,
+) -> Option<Box<PackageQuestion>> {
     let package = unpacked.package.as_ref()?;
     let digest = match &rule.text {
         Some(blob) if rule.comparator.is_package() => digest_for_samples(blob),
@@ -125,6 +129,7 @@ pub(super) fn question_of(unpacked: &UnpackedProblem, rule: &ProblemRule) -> Opt
         own,
         kept: None,
         wording: None,
+        has_driver: unpacked.has_driver(language),
     }))
 }
 
@@ -135,11 +140,11 @@ fn with_rules_of(
     problem: &ProblemSpec,
     read_blob: impl Fn(Digest) -> Option<Vec<u8>>,
 ) -> Option<ProblemSpec> {
-    let own = problem
+    let wanted = problem
         .package
-        .as_ref()
-        .filter(|package| package.kept.is_none())?
-        .own;
+        .as_deref()
+        .filter(|package| package.kept.is_none())?;
+    let own = wanted.own;
     let stored_digest = match &stored.package {
         Some(package) if package.kept.is_none() => return None,
         Some(package) => package.own.digest,
@@ -159,9 +164,8 @@ fn with_rules_of(
     }
 
     let question = PackageQuestion {
-        own,
         kept: Some(kept),
-        wording: problem.wording().cloned(),
+        ..wanted.clone()
     };
     Some(ProblemSpec {
         package: Some(Box::new(question)),

@@ -54,6 +54,8 @@ pub struct ProblemRule {
     pub lacks_interactor: bool,
     /// The points for full marks, if the rule gives points.
     pub points_max: Option<f64>,
+    /// The languages in which the problem's package has the entry point.
+    pub driven_languages: Vec<Language>,
 }
 
 impl JudgingChoices {
@@ -98,6 +100,7 @@ impl JudgingChoices {
             version: ExtractionVersion::CURRENT,
             preamble: &layout.preamble,
             adds_missing: !self.no_patch && protocol.is_none_or(|protocol| protocol.patch),
+            has_driver: false,
         }
     }
 
@@ -214,6 +217,7 @@ impl ProblemRule {
         let (comparator, text) = rules.to_comparator();
         Ok(Self {
             lacks_interactor: false,
+            driven_languages: rules.driven_languages(),
             points_max: rules.scoring.map(|scoring| scoring.max),
             ..Self::own(problem, comparator, text.into())
         })
@@ -233,6 +237,7 @@ impl ProblemRule {
             text,
             is_own: false,
             points_max: None,
+            driven_languages: Vec::new(),
             lacks_interactor: problem.task.is_stdio()
                 && !comparator.is_interactive()
                 && is_interactive(&problem.statement),

@@ -146,6 +146,12 @@ impl UnpackedProblem {
         package.is_some_and(|package| !package.rules.included.is_empty())
     }
 
+    /// Whether the package's code for `language` has the entry point, and calls the answer's functions.
+    pub fn has_driver(&self, language: Language) -> bool {
+        let package = self.package.as_ref();
+        package.is_some_and(|package| package.rules.driven_languages().contains(&language))
+    }
+
     /// Returns why the code of the tests runs in the program's process, if it does.
     pub fn why_joined(&self, layout: &RowLayout) -> Option<String> {
         if self.is_linked() {

@@ -1224,6 +1224,9 @@ pub struct GenerateWork {
     /// The digest of a JSON blob with the replies that earlier versions of that method got for this sample.
     #[prost(bytes = "bytes", optional, tag = "41")]
     pub earlier_replies: ::core::option::Option<::prost::bytes::Bytes>,
+    /// Whether the problem's package has the entry point, and calls the answer's functions.
+    #[prost(bool, tag = "42")]
+    pub has_driver: bool,
 }
 /// The prompt for a base model on one problem.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

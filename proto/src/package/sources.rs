@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::Language;
+use crate::language::{Lexer, words};
 
 /// The languages in which a package may add code to an answer.
 pub const LINKED_LANGUAGES: [Language; 7] = [
@@ -16,6 +17,9 @@ pub const LINKED_LANGUAGES: [Language; 7] = [
     Language::Rust,
     Language::Go,
 ];
+
+/// The name of an answer that no included file refers to.
+pub const ANY_NAME: &str = "submitted_answer";
 
 /// The texts of files, by their relative paths.
 pub type SourceFiles = BTreeMap<String, String>;
@@ -46,6 +50,26 @@ pub struct IncludedCode {
     pub data: Vec<String>,
 }
 
+impl IncludedCode {
+    pub(super) fn is_driver(&self, language: Language) -> bool {
+        // Python code that imports no answer may run it as a script.
+        if language.is_python() {
+            return self.main.is_some() && !self.answer.starts_with(ANY_NAME);
+        }
+
+        let mut sources = self.files.iter().filter(|(path, _)| is_source(language, path));
+        sources.any(|(_, text)| has_main(language, text))
+    }
+}
+
+fn has_main(language: Language, source: &str) -> bool {
+    let mut lexer = Lexer::new(language.definition());
+    source.lines().any(|line| {
+        let code = lexer.read(line);
+        words(&code).any(|word| word == "main") && code.contains('(')
+    })
+}
+
 impl ProgramSources {
     /// Returns the language whose toolchain builds the program. That of C++ also builds C, so a worker needs only one.
     pub fn toolchain(&self) -> Language {
@@ -65,5 +89,26 @@ pub fn is_source(language: Language, path: &str) -> bool {
     match language {
         Language::Cpp => matches!(extension, "cc" | "C" | "cpp" | "cxx" | "c++"),
         other => extension == other.extension(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_code_that_has_main_is_a_driver() {
+        for (language, source, expected) in [
+            (Language::Cpp, "int main () {}", true),
+            (
+                Language::Cpp,
+                "// Call this from main().\nint remain(int);",
+                false,
+            ),
+            (Language::Go, "package main\nfunc main() {}", true),
+            (Language::Go, "package main\nfunc ask() {}", false),
+        ] {
+            assert_eq!(has_main(language, source), expected, "{source}");
+        }
     }
 }

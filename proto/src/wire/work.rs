@@ -36,6 +36,7 @@ impl From<GenerateWork> for v1::GenerateWork {
             sample: work.sample.into(),
             asks_anew: work.skip_cached_answers,
             records_files: work.records_files,
+            has_driver: work.has_driver,
             earlier_replies: work.earlier_replies.map(Into::into),
             completion: work.completion.map(Into::into),
         }
@@ -67,6 +68,7 @@ impl TryFrom<v1::GenerateWork> for GenerateWork {
             sample: fields.number("sample", work.sample)?,
             skip_cached_answers: work.asks_anew,
             records_files: work.records_files,
+            has_driver: work.has_driver,
             earlier_replies: fields.optional_digest("earlier_replies", work.earlier_replies.as_ref())?,
             completion: fields.optional("completion", work.completion)?,
         })

@@ -119,6 +119,25 @@ fn included_python_imports_the_answer() {
 }
 
 #[test]
+fn example_of_usage_is_not_given_to_a_driver() {
+    let place = with_files(TestDir::new(), &[PLAIN, PYTHON_DRIVER]);
+    let reply =
+        format!("```python\n{PYTHON_ANSWER}```\n\nTry it like this:\n\n```python\nprint(solve())\n```");
+    let server = ModelServer::in_sequence([ScriptedResponse::text(reply.as_str())]);
+    server.set_models(&["m"]);
+
+    let run = format!(
+        "run --problems c --method direct --model m --base-url {}",
+        server.url()
+    );
+    ran(&place, &run, 0, &["(1/1)"]);
+
+    let sample = json!({"task_id": "p", "response": reply});
+    write_files(place.path(), &format!("--- s.jsonl = {sample}"));
+    ran(&place, EVALUATE, 0, &["(1/1)"]);
+}
+
+#[test]
 fn tests_of_a_method_get_the_included_code() {
     let method = format!(
         "--- mine.py

@@ -5,7 +5,7 @@
 
 use roundhouse_proto::{AssemblyRules, CodeGap, ExtractionRule, ExtractionVersion, FinishReason, TaskType};
 
-use crate::extraction::{self, definitions};
+use crate::extraction::{self, definitions, driven};
 use crate::joined::JoinedTask;
 use crate::patch::{self, PatchedProgram};
 use crate::signature::{ProvidedSignature, RequestedFunction};
@@ -67,6 +67,12 @@ impl<'a> CodeAssembler<'a> {
     }
 
     fn code_in(&self, reply: &str, finish: FinishReason) -> Option<String> {
+        if self.rules.has_driver
+            && let Some(code) = driven::code(reply, self.rules.language, finish)
+        {
+            return Some(code);
+        }
+
         match &self.joined {
             Some(task) => extraction::joined_code(reply, self.rules.language, finish, task),
             None => extraction::program(reply, self.rules.language, finish, self.function()),
@@ -240,6 +246,7 @@ mod tests {
         version: roundhouse_proto::ExtractionVersion::CURRENT,
         preamble: "",
         adds_missing: true,
+        has_driver: false,
     };
 
     #[test]

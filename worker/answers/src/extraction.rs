@@ -7,6 +7,7 @@
 //!   reply ──► thinking: remove the reasoning ──► blocks: separate fenced code from text
 //!         ──► cut: keep only complete code if the reply was truncated
 //!         ──► unfenced: find code in the text ──► script: select the program that reads stdin
+//!                                             ├─► driven: select the code that a package's driver calls
 //!                                             └─► function: select the requested function and its helpers
 //! ```
 
@@ -19,6 +20,7 @@ use crate::signature::RequestedFunction;
 mod blocks;
 mod cut;
 pub(crate) mod definitions;
+pub(crate) mod driven;
 pub mod earlier;
 mod function;
 mod marks;
@@ -104,8 +106,7 @@ pub(crate) fn joined_code(
     };
     let mut parts = blocks::read(&with_line_feeds(reply), syntax);
     if finish == FinishReason::Length {
-        parts.blocks.retain(|block| block.is_closed);
-        parts.outside.clear();
+        parts.keep_closed_blocks();
     }
 
     // The problem statement dictates the language, so if every block is tagged with another language, assume that the

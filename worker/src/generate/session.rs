@@ -64,6 +64,8 @@ pub struct SessionTask {
     pub settings: SessionSettings,
     /// The kind of program that the problem requires.
     pub task_type: TaskType,
+    /// Whether the problem's package has the entry point, and calls the answer's functions.
+    pub has_driver: bool,
     /// Set if the model is a base model, in which case the method, the tester and the templates are unused.
     pub completion: Option<CompletionTask>,
 }
@@ -81,6 +83,7 @@ impl SessionTask {
                 ..work.settings.clone()
             },
             task_type: work.task.clone(),
+            has_driver: work.has_driver,
             completion: None,
         }
     }

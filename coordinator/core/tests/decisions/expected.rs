@@ -465,6 +465,7 @@ pub(crate) fn session_work(spec: &RunSpec, problem: u32) -> GenerateWork {
     GenerateWork {
         skip_cached_answers: false,
         records_files: false,
+        has_driver: false,
         earlier_replies: None,
         completion: None,
         statement: asked.statement,

@@ -40,6 +40,7 @@ fn grant(seq: u64, resume: Vec<SessionEvent>) -> JobGrant {
         work: Work::Generate(GenerateWork {
             skip_cached_answers: false,
             records_files: false,
+            has_driver: false,
             earlier_replies: None,
             completion: None,
             sample: 0,

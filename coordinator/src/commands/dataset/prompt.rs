@@ -84,6 +84,7 @@ pub(super) fn show(
         public_cases: layout.public_tests(&problem),
         settings,
         task_type: problem.task.by_digest(),
+        has_driver: false,
         completion: None,
         statement: problem.statement,
     };

@@ -80,7 +80,7 @@ impl<'a> RunDraft<'a> {
             let mut spec = self
                 .store_problem(&outline, cases, name, &rule, base)
                 .context(STORE)?;
-            spec.package = package_questions::question_of(unpacked, &rule);
+            spec.package = package_questions::question_of(unpacked, &rule, self.language());
             if let Some(question) = &mut spec.package
                 && let Some(package) = &unpacked.package
             {
@@ -210,6 +210,7 @@ impl<'a> RunDraft<'a> {
     ) -> anyhow::Result<Vec<GivenProgram>> {
         let mut rules = self.assembly(self.language());
         rules.adds_missing &= !unpacked.is_linked();
+        rules.has_driver = unpacked.has_driver(rules.language);
         let programs = given.programs(unpacked, &self.loaded.info.layout, rules)?;
 
         let mut stored = Vec::with_capacity(programs.len());

@@ -326,6 +326,7 @@ pub(super) fn generate() -> GenerateWork {
         sample: u32::MAX,
         skip_cached_answers: true,
         records_files: true,
+        has_driver: true,
         earlier_replies: Some(Digest([40; 32])),
         completion: Some(crate::CompletionPrompt {
             prompt: Digest::compute(b"prompt"),

@@ -46,6 +46,14 @@ pub(super) struct AnswerParts {
     pub(super) outside: String,
 }
 
+impl AnswerParts {
+    /// Drops everything that a truncation may have damaged.
+    pub(super) fn keep_closed_blocks(&mut self) {
+        self.blocks.retain(|block| block.is_closed);
+        self.outside.clear();
+    }
+}
+
 /// The line that opens a block.
 #[derive(Clone, Copy, Debug)]
 struct ClassifiedFence {

@@ -10,7 +10,11 @@ const PIECES_MAX: usize = 32;
 /// Returns the best snippet from the first group that has a complete program, or else from the first group that has any
 /// code.
 pub(super) fn program(groups: &SnippetGroups, syntax: ExtractionSyntax) -> Option<String> {
-    let best: Vec<&str> = groups.iter().filter_map(|group| best(group, syntax)).collect();
+    let likeness = |code: &str| (syntax.has_effect(code), syntax.reads(code));
+    let best: Vec<&str> = groups
+        .iter()
+        .filter_map(|group| best_by(group, syntax, likeness))
+        .collect();
     let code = best
         .iter()
         .find(|code| syntax.is_program(code))
@@ -18,9 +22,13 @@ pub(super) fn program(groups: &SnippetGroups, syntax: ExtractionSyntax) -> Optio
     Some(with_others(code, groups, syntax))
 }
 
-/// Returns the snippet that looks most like a program, preferring the last one in a tie. Snippets that merely quote
+/// Returns the snippet with the highest `rank`, preferring the last one in a tie. Snippets that merely quote
 /// part of an earlier snippet are ignored.
-fn best(group: &[String], syntax: ExtractionSyntax) -> Option<&str> {
+pub(super) fn best_by<R: Ord>(
+    group: &[String],
+    syntax: ExtractionSyntax,
+    rank: impl Fn(&str) -> R,
+) -> Option<&str> {
     let lines_of = |code: &String| {
         code.lines()
             .map(str::trim)
@@ -41,7 +49,7 @@ fn best(group: &[String], syntax: ExtractionSyntax) -> Option<&str> {
     };
 
     let mut places: Vec<usize> = (0..group.len()).collect();
-    places.sort_by_cached_key(|place| (syntax.has_effect(&group[*place]), syntax.reads(&group[*place])));
+    places.sort_by_cached_key(|place| rank(&group[*place]));
     let place = places.into_iter().rfind(|place| !is_quote(*place))?;
     Some(&group[place])
 }

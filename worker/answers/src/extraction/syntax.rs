@@ -23,7 +23,7 @@ pub(super) struct ExtractionSyntax {
     pub(super) definition: &'static LanguageSpec,
     /// Whether the language is Python. User-defined languages with the tag `python` also count.
     pub(super) is_python: bool,
-    /// Whether the code shares one source file with tests that provide the entry point.
+    /// Whether the tests, or a package's driver, provide the entry point.
     pub(super) is_joined: bool,
     /// Additional line prefixes that mark prose in Python.
     pub(super) prose_beginnings: &'static [&'static str],

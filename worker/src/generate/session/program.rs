@@ -22,6 +22,7 @@ impl SessionTask {
             version: self.settings.extraction_version,
             preamble: &self.settings.preamble,
             adds_missing: self.settings.patch,
+            has_driver: self.has_driver,
         };
         CodeAssembler::new(rules, &self.task_type, &self.statement)
     }

@@ -45,6 +45,7 @@ impl RunSpec {
             skip_cached_answers: self.parent.is_some(),
             records_files: self.method_version.is_some(),
             earlier_replies: None,
+            has_driver: spec.package.as_ref().is_some_and(|package| package.has_driver),
             completion: spec.completion.clone(),
         }
     }

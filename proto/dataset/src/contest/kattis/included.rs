@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use roundhouse_proto::Language;
-use roundhouse_proto::package::sources::{IncludedCode, LINKED_LANGUAGES, SourceFiles, is_source};
+use roundhouse_proto::package::sources::{ANY_NAME, IncludedCode, LINKED_LANGUAGES, SourceFiles, is_source};
 use roundhouse_text::quote::quoted;
 use serde_json::Value;
 
@@ -26,8 +26,6 @@ const DATA_FILES_MAX: usize = 16;
 const LOADERS: [&str; 5] = ["runpy", "importlib", "subprocess", "__import__", "exec("];
 /// The directory of the commands on Kattis's machines. A sandbox does not have them.
 const COMMANDS: &str = "/usr/bin/";
-/// The name of an answer that no included file refers to.
-const ANY_NAME: &str = "submitted_answer";
 
 /// Reads `include/` and the manifest's `languages`.
 pub(super) fn read(files: &PackageFiles, manifest: &Value) -> Result<AnswerRules, Refusal> {

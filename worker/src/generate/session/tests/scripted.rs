@@ -99,6 +99,7 @@ impl Script {
                 method: self.method,
                 ..settings(self.max_rounds, self.tester)
             },
+            has_driver: false,
             task_type: TaskType::from_entry_point(self.function.map(|(name, _)| name.to_owned()), None),
             completion: None,
         }

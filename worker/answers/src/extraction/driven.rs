@@ -1,0 +1,104 @@
+//! Selects the code of an answer whose functions a contest package's driver calls.
+//!
+//! The driver has the entry point. So a snippet that looks like a whole program is only an example of usage, unless the
+//! reply has nothing else.
+
+use roundhouse_proto::{FinishReason, Language};
+
+use super::syntax::ExtractionSyntax;
+use super::{blocks, groups_of, script, statements, with_line_feeds, with_newline};
+
+/// Returns the last snippet that has definitions and no entry point, with its helpers. If the reply was truncated, only
+/// closed blocks are considered.
+pub(crate) fn code(reply: &str, language: Language, finish: FinishReason) -> Option<String> {
+    let syntax = ExtractionSyntax {
+        is_joined: true,
+        ..ExtractionSyntax::new(language.definition())
+    };
+    let mut parts = blocks::read(&with_line_feeds(reply), syntax);
+    if finish == FinishReason::Length {
+        parts.keep_closed_blocks();
+    }
+
+    let groups = groups_of(&parts, syntax, None);
+    let group = groups
+        .iter()
+        .find(|group| group.iter().any(|code| has_definition(code, syntax)))?;
+
+    let is_answer = |code: &str| {
+        let has_entry_point = syntax.needs_entry_point() && syntax.has_effect(code);
+        has_definition(code, syntax) && !has_entry_point
+    };
+    let code = script::best_by(group, syntax, is_answer).filter(|code| is_answer(code))?;
+    Some(with_newline(&script::with_others(code, &groups, syntax)))
+}
+
+fn has_definition(code: &str, syntax: ExtractionSyntax) -> bool {
+    let statements = statements::split(code, syntax);
+    statements.iter().any(|statement| statement.is_definition(syntax))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CPP: &str = "#include \"twice.h\"\nint twice(int n) {\n    return 2 * n;\n}\n";
+    const CPP_MAIN: &str = "int main() {\n    return twice(0);\n}\n";
+
+    fn reply(language: Language, blocks: &[&str]) -> String {
+        let tag = language.definition().tag();
+        blocks
+            .iter()
+            .map(|block| format!("Here it is.\n\n```{tag}\n{block}```\n\n"))
+            .collect()
+    }
+
+    #[test]
+    fn example_of_usage_is_not_the_answer() {
+        for (language, answer, example) in [
+            (Language::Cpp, CPP, CPP_MAIN),
+            (Language::Cpp, CPP, "int twice(int n);\n"),
+            (
+                Language::Python3,
+                "def twice(n):\n    return 2 * n\n",
+                "print(twice(int(input())))\n",
+            ),
+            (
+                Language::Rust,
+                "pub fn twice(n: i32) -> i32 {\n    2 * n\n}\n",
+                "fn main() {\n    twice(1);\n}\n",
+            ),
+            (
+                Language::Go,
+                "package main\n\nfunc twice(n int) int {\n    return 2 * n\n}\n",
+                "func main() {\n    twice(1)\n}\n",
+            ),
+            (
+                Language::Java,
+                "public class Twice {\n    static int of(int n) { return 2 * n; }\n}\n",
+                "class Main {\n    public static void main(String[] a) { Twice.of(1); }\n}\n",
+            ),
+        ] {
+            for blocks in [[answer, example], [example, answer]] {
+                let found = code(&reply(language, &blocks), language, FinishReason::Stop);
+                assert_eq!(found.as_deref(), Some(answer), "{blocks:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn truncated_reply_keeps_only_closed_blocks() {
+        let closed = reply(Language::Cpp, &[CPP]);
+        let open = "```cpp\nint twice(int n) {\n    int";
+
+        let found = |reply: &str| code(reply, Language::Cpp, FinishReason::Length);
+        assert_eq!(found(&format!("{closed}{open}")).as_deref(), Some(CPP));
+        assert_eq!(found(open), None);
+    }
+
+    #[test]
+    fn whole_program_is_left_to_the_usual_rules() {
+        let whole = reply(Language::Cpp, &[&[CPP, CPP_MAIN].concat()]);
+        assert_eq!(code(&whole, Language::Cpp, FinishReason::Stop), None);
+    }
+}
