@@ -26,7 +26,7 @@ use crate::{DataSetLimits, DatasetError, ProblemHead, RowLayout};
 /// The maximum number of packages in a data set.
 const PACKAGES_MAX: usize = 100_000;
 /// How many levels of directories may lie between a named directory and its packages, as in `2025/day1/problems`.
-pub(crate) const LEVELS_MAX: usize = 3;
+pub(crate) const LEVELS_MAX: usize = 24;
 
 /// The packages of a data set.
 #[derive(Default)]

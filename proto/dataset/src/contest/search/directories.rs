@@ -20,6 +20,8 @@ pub(super) struct PackageFinder<'a> {
     boundary: &'a Path,
     doubts: &'a mut Vec<FileSetIssue>,
     entry_count: usize,
+    /// The canonical paths of the directories that have been searched, since links may lead to them again.
+    visited: BTreeSet<PathBuf>,
 }
 
 impl<'a> PackageFinder<'a> {
@@ -28,6 +30,7 @@ impl<'a> PackageFinder<'a> {
             boundary,
             doubts,
             entry_count: 0,
+            visited: BTreeSet::from([boundary.to_owned()]),
         }
     }
 
@@ -84,23 +87,49 @@ impl<'a> PackageFinder<'a> {
             return Ok(packages.into_iter().cloned().collect());
         }
 
+        // A stray test may lie beside the directories of a contest, but another format's own files do not.
+        let has = |name: &str| directory.join(name).exists();
+        let earlier_doubts = self.doubts.len();
+        let found = match foreign::recognise(has, std::iter::empty()) {
+            Some(_) => Vec::new(),
+            None => self.find_below([packages, others].concat(), levels)?,
+        };
+
         let names = entries.iter().filter_map(|entry| entry.file_name()?.to_str());
-        if let Some(format) = foreign::recognise(|name| directory.join(name).exists(), names) {
+        if found.is_empty()
+            && let Some(format) = foreign::recognise(has, names)
+        {
+            self.doubts.truncate(earlier_doubts);
             self.doubts
                 .push(FileSetIssue::ForeignPackage(directory.to_owned(), format));
-            return Ok(Vec::new());
         }
+        Ok(found)
+    }
+
+    /// Searches the entries of a directory, none of which is a package.
+    fn find_below(
+        &mut self,
+        mut entries: Vec<&PathBuf>,
+        levels: usize,
+    ) -> Result<Vec<PathBuf>, DatasetError> {
+        // A directory is found under its own name rather than that of a link beside it.
+        entries.sort_by_cached_key(|path| path.is_symlink());
 
         let mut found = Vec::new();
-        for path in packages.into_iter().chain(others) {
+        for path in entries {
             if is_zip(path) {
                 let files = PackageFiles::open(path, self.boundary).unwrap_or_default();
                 self.doubts.push(FileSetIssue::for_non_package(
                     path.clone(),
                     files.foreign_format(),
                 ));
-            } else if levels > 0 && path.is_dir() && inside(path, self.boundary).is_ok() {
-                found.extend(self.find_in(path, levels - 1)?);
+            } else if levels > 0
+                && path.is_dir()
+                && let Ok(target) = inside(path, self.boundary)
+            {
+                if self.visited.insert(target) {
+                    found.extend(self.find_in(path, levels - 1)?);
+                }
             } else if path.is_symlink() {
                 self.doubts.push(FileSetIssue::NoPackage(path.clone()));
             }

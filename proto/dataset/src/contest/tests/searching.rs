@@ -122,3 +122,21 @@ fn statement_for_namesakes_is_told_their_ids() {
     );
     assert!(messages(directory.path()).contains("such as `day2/A`"));
 }
+
+#[test]
+fn untidy_archive_gives_each_package_once() {
+    let directory = written(&packages(&["day1/A", "old/2019/final/day2/problems/B"]));
+    let root = directory.path();
+    write_files(root, "--- t.in\n--- t.out");
+    for (target, link) in [("day1", "current"), ("..", "old/up")] {
+        std::os::unix::fs::symlink(target, root.join(link)).unwrap();
+    }
+
+    let loaded = load(root, "");
+    let ids: Vec<&str> = loaded
+        .problems
+        .iter()
+        .map(|head| head.source_id.as_str())
+        .collect();
+    assert_eq!(ids, ["A", "B"]);
+}
