@@ -64,7 +64,7 @@ impl Coordinator {
     }
 
     pub(crate) fn release_requested(&mut self, now: EventTime, id: RunId, effects: &mut Effects) {
-        if !self.releasable_runs().contains(&id) {
+        if !self.is_at_rest(id) || self.awaited_sources().contains(&id) {
             return;
         }
         let Some(run) = self.runs.get_mut(&id) else { return };
