@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use strum::{Display, EnumString};
 
-use super::scoring::{GroupPart, POINTS_MAX, Points, Scoring, TestGroup};
+use super::scoring::{GroupPart, POINTS_MAX, Points, PointsRule, Scoring, TestGroup};
 use crate::{CaseResult, Verdict};
 
 /// The share of the maximum that full marks may lack, because graders print rounded numbers.
@@ -149,13 +149,13 @@ impl GroupGrading {
             parts = &parts[1..];
         }
 
-        let scores = parts.iter().map(|part| part.score);
-        let score = match last_of(&["sum", "avg", "min", "max"]) {
-            Some("avg") => scores.sum::<f64>() / parts.len().max(1) as f64,
-            Some("min") => scores.reduce(f64::min).unwrap_or(0.0),
-            Some("max") => scores.reduce(f64::max).unwrap_or(0.0),
-            _ => scores.sum(),
+        let rule = match last_of(&["sum", "avg", "min", "max"]) {
+            Some("avg") => PointsRule::Mean,
+            Some("min") => PointsRule::Min,
+            Some("max") => PointsRule::Max,
+            _ => PointsRule::Sum,
         };
+        let score = rule.combine(parts.iter().map(|part| part.score));
         if last_of(&["accept_if_any_accepted"]).is_some() && parts.iter().any(|part| part.is_accepted()) {
             return GraderResult::accepted(score);
         }

@@ -73,6 +73,19 @@ pub enum PointsRule {
     Max,
 }
 
+impl PointsRule {
+    /// Returns a group's points, which are 0 if it has no parts.
+    pub(super) fn combine(self, parts: impl ExactSizeIterator<Item = f64>) -> f64 {
+        let count = parts.len().max(1);
+        match self {
+            Self::Sum => parts.sum(),
+            Self::Mean => parts.sum::<f64>() / count as f64,
+            Self::Min => parts.reduce(f64::min).unwrap_or(0.0),
+            Self::Max => parts.reduce(f64::max).unwrap_or(0.0),
+        }
+    }
+}
+
 /// When a group is accepted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -210,14 +223,7 @@ impl TestGroup {
             AcceptanceRule::Always => true,
         };
 
-        let part_points = grades.iter().map(|grade| grade.points);
-        let points = match self.points {
-            PointsRule::Sum => part_points.sum(),
-            PointsRule::Mean => part_points.sum::<f64>() / grades.len().max(1) as f64,
-            PointsRule::Min => part_points.reduce(f64::min).unwrap_or(0.0),
-            PointsRule::Max => part_points.fold(0.0, f64::max),
-        };
-
+        let points = self.points.combine(grades.iter().map(|grade| grade.points));
         Grade { is_accepted, points }
     }
 
