@@ -81,6 +81,8 @@ pub struct LanguageSpec {
     pub prepare: Option<String>,
     /// A shell script that builds the file `program` in a sandbox, or `None` if the source is run directly.
     pub compile: Option<String>,
+    /// A quicker script for a checker or an interactor. Unless it exits, `compile` follows it.
+    pub compile_checker: String,
     /// The command that runs `program`.
     pub run: Vec<String>,
     /// Additional environment variables for programs and the compiler.
@@ -117,6 +119,7 @@ impl Default for LanguageSpec {
             probe: String::new(),
             prepare: None,
             compile: None,
+            compile_checker: String::new(),
             run: Vec::new(),
             environment: BTreeMap::new(),
             out_of_memory: None,

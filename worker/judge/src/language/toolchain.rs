@@ -182,12 +182,9 @@ impl Toolchain {
 
     /// Like [`Self::compile_argv`], for a checker or an interactor. These need not have the flags of a judged program.
     pub(crate) fn checker_compile_argv(&self, source: &[u8]) -> Option<Vec<String>> {
-        if self.language != Language::Cpp {
-            return self.compile_argv(source);
-        }
-
-        let quick = include_str!("toolchain/checker.sh");
-        let usual = self.language.definition().compile.as_ref()?;
+        let definition = self.language.definition();
+        let quick = &definition.compile_checker;
+        let usual = definition.compile.as_ref()?;
         Some(self.make_argv(&format!("{quick}{usual}"), source))
     }
 
