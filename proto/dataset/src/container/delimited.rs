@@ -2,7 +2,7 @@
 //!
 //! Text enters, with the [`SheetColumns`] that the caller wants. Rows leave as JSON Lines would have them, so no later
 //! step knows about sheets. `records` splits the text, `headings` finds where the table begins, `columns` names its
-//! fields, and `cells` decodes their values. A cell that nobody asks to decode stays text, so `007` keeps its zeros.
+//! fields, and `cells` decodes the values that the caller wants. Any other cell stays text, so `007` keeps its zeros.
 
 mod cells;
 mod columns;
