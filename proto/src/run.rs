@@ -62,6 +62,9 @@ pub struct ProblemSpec {
     /// What a method gets to see, if the problem is a contest package. Older releases left this out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub package: Option<Box<PackageQuestion>>,
+    /// What an interactor changes in the sessions of a problem that is no package.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub interaction: SessionChanges,
 }
 
 /// The part of a contest package's rules and limits that is asked. The rest belongs to the judging.
@@ -173,7 +176,7 @@ impl ProblemSpec {
 
     /// Returns how the problem's sessions differ from the settings of their run.
     pub fn session_changes(&self) -> SessionChanges {
-        self.wording().map(|wording| wording.session).unwrap_or_default()
+        self.wording().map_or(self.interaction, |wording| wording.session)
     }
 
     /// Returns the blob with all rules of the problem's package, if it is judged by those.

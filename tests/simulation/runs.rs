@@ -120,6 +120,7 @@ fn problem(position: u32, is_tested: bool) -> ProblemSpec {
         lacks_interactor: false,
         points_max: None,
         package: None,
+        interaction: Default::default(),
         completion: None,
         task: TaskType::Stdio,
         time_limit_ms: Some(2_000),

@@ -236,6 +236,7 @@ impl Fixture {
             lacks_interactor: false,
             points_max: None,
             package: None,
+            interaction: Default::default(),
             completion: None,
         };
         Arc::make_mut(&mut self.run.spec).problems.push(problem);

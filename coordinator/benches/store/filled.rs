@@ -203,6 +203,7 @@ fn problem(position: u32) -> ProblemSpec {
         lacks_interactor: false,
         points_max: None,
         package: None,
+        interaction: Default::default(),
         completion: None,
     }
 }

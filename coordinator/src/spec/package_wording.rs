@@ -1,18 +1,24 @@
-//! Fits a run's sessions to the kind of each contest problem, or restores the wording of release 0.5.
+//! Fits a run's sessions to the kind of each problem, or restores the wording of release 0.5.
 
 use std::io;
 
 use roundhouse_core::run::RunSpec;
-use roundhouse_dataset::BlobSpool;
-use roundhouse_dataset::contest::PackageDetails;
+use roundhouse_dataset::{BlobSpool, UnpackedProblem};
 use roundhouse_proto::run::SessionChanges;
-use roundhouse_proto::{ProblemSpec, PromptSet, SessionSettings, TesterMode, is_default};
+use roundhouse_proto::{Comparator, ProblemSpec, PromptSet, SessionSettings, TesterMode, is_default};
 use roundhouse_worker::generate::problem_kind::ProblemKind;
 
 use crate::console::messages::{hint, warning};
 
-/// Returns the kind of a package's problem. No judging flag changes it, so none repeats a call.
-pub fn kind_of(package: &PackageDetails) -> ProblemKind {
+/// Returns the kind of a problem that `comparator` judges. No judging flag changes the kind of a package.
+pub fn kind_of(unpacked: &UnpackedProblem, comparator: Comparator) -> ProblemKind {
+    let Some(package) = &unpacked.package else {
+        return ProblemKind {
+            is_interactive: unpacked.problem.task.is_stdio() && comparator.is_interactive(),
+            ..ProblemKind::default()
+        };
+    };
+
     let validator = package.rules.validator.program();
     ProblemKind {
         is_interactive: validator.is_some_and(|program| program.is_interactive),
@@ -59,6 +65,8 @@ pub fn restore_all(spec: &mut RunSpec) -> bool {
 /// Gives `problem` the wording in which another run has `asked` it.
 #[cfg(feature = "local")]
 pub fn adopt(problem: &mut ProblemSpec, asked: &ProblemSpec) {
+    problem.interaction = asked.interaction;
+
     if is_earlier_form(asked, problem) {
         restore(problem);
     } else if let Some(package) = &mut problem.package

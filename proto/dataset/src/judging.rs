@@ -5,6 +5,7 @@
 use bytes::Bytes;
 use roundhouse_proto::checker::lacks_testlib;
 use roundhouse_proto::package::{PackageRules, Validator};
+use roundhouse_proto::run::SessionChanges;
 use roundhouse_proto::{
     AssemblyRules, CaseRules, Comparator, Digest, EvaluationSettings, ExtractionVersion, Language, Limits,
     LimitsRule, MemoryRule, Problem, ProblemSpec, TestSet, Tier, TimeRule,
@@ -345,6 +346,7 @@ pub(crate) fn spec_from_counts(problem: &Problem, rule: &ProblemRule, counts: Te
         points_max,
         completion: None,
         package: None,
+        interaction: SessionChanges::default(),
         task: problem.task.by_digest(),
         time_limit_ms: problem.time_limit_ms,
         memory_limit_bytes: problem.memory_limit_bytes,

@@ -246,6 +246,7 @@ mod tests {
             lacks_interactor: false,
             points_max: None,
             package: None,
+            interaction: Default::default(),
             completion: None,
             task: TaskType::Stdio,
             time_limit_ms,

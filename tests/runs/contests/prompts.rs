@@ -57,6 +57,36 @@ fn prompt_fits_the_kind_of_each_problem() {
 }
 
 #[test]
+fn row_with_an_interactor_is_asked_as_interactive() {
+    let place = TestDir::new();
+    let tests = json!([{"input": "3", "output": "3"}]);
+    let rows = ["Talk", "Echo"]
+        .map(|name| json!({"name": name, "description": format!("{name} now."), "public_tests": tests}));
+    let listing = format!("--- p.json = {}\n--- c/Talk.interactor.py = input()", json!(rows));
+    write_files(place.path(), &listing);
+
+    let server = ModelServer::in_sequence([ScriptedResponse::text("```python\nprint(3)\n```")]);
+    server.set_models(&["m"]);
+    let run = format!(
+        "run --problems p.json --checkers c --method direct --model m --base-url {}",
+        server.url()
+    );
+    ran(&place, &run, 0, &["(2/2)"]);
+
+    let requests = server.requests();
+    for (statement, advice) in [
+        ("Talk now.", [false, true, false]),
+        ("Echo now.", [true, false, false]),
+    ] {
+        let request = requests
+            .iter()
+            .find(|request| request.prompt().contains(statement));
+        let prompt = request.unwrap().prompt();
+        assert_eq!(ADVICE.map(|text| prompt.contains(text)), advice, "{prompt}");
+    }
+}
+
+#[test]
 fn reports_give_points_by_problem_group_and_round() {
     let place = with_contest(TestDir::new());
     let server = ModelServer::start(|request| {

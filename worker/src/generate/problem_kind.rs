@@ -79,7 +79,7 @@ const SCORED: &[Rewording] = &[(
 )];
 
 /// How a problem differs from one whose program reads an input, prints an output, and passes or fails.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProblemKind {
     /// Whether an interactor answers the program.
     pub is_interactive: bool,
@@ -92,6 +92,10 @@ pub struct ProblemKind {
 impl ProblemKind {
     /// Returns the templates for this kind in a run that has `overrides`, or `None` if the run's own ones apply.
     pub fn templates(self, overrides: &PromptSet) -> Option<PromptSet> {
+        if self == Self::default() {
+            return None;
+        }
+
         let mut fitted = overrides.clone();
         for (name, built_in) in prompts::sources() {
             let source = overrides.templates.get(&name).map_or(built_in, String::as_str);

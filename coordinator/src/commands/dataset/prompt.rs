@@ -55,6 +55,12 @@ pub(super) fn show(
         warning!("{warning}");
     }
 
+    let layout = &loaded.info.layout;
+    let comparator = layout
+        .checker
+        .as_ref()
+        .map_or(layout.comparator, |(checker, _)| *checker);
+    let kind = package_wording::kind_of(&unpacked, comparator);
     let language = language_for(&unpacked, loaded);
     let problem = unpacked.problem;
     let time_limit_ms = match &unpacked.package {
@@ -62,7 +68,6 @@ pub(super) fn show(
         None => problem.time_limit_ms,
     };
 
-    let layout = &loaded.info.layout;
     let usual = origin.protocol.cloned().or_else(|| protocol::fallback(loaded));
     let settings = SessionSettings {
         language,
@@ -72,9 +77,7 @@ pub(super) fn show(
     let mut prompts = protocol::prompts(origin.protocol, settings.method);
     let assembly = JudgingChoices::usual(language).assembly(layout, origin.protocol);
     protocol::fit_prompts(&mut prompts, &problem, assembly);
-    if let Some(package) = &unpacked.package
-        && let Some(fitted) = package_wording::kind_of(package).templates(&prompts)
-    {
+    if let Some(fitted) = kind.templates(&prompts) {
         prompts = fitted;
     }
 

@@ -80,19 +80,22 @@ impl<'a> RunDraft<'a> {
             let mut spec = self
                 .store_problem(&outline, cases, name, &rule, base)
                 .context(STORE)?;
+
+            let session = if uses_templates {
+                let kind = package_wording::kind_of(unpacked, rule.comparator);
+                package_wording::session_changes(kind, &self.choices, &self.templates, &mut self.blobs)
+                    .context(STORE)?
+            } else {
+                SessionChanges::default()
+            };
             spec.package = package_questions::question_of(unpacked, &rule, self.language());
             if let Some(question) = &mut spec.package
                 && let Some(package) = &unpacked.package
             {
-                let session = if uses_templates {
-                    let kind = package_wording::kind_of(package);
-                    package_wording::session_changes(kind, &self.choices, &self.templates, &mut self.blobs)
-                        .context(STORE)?
-                } else {
-                    SessionChanges::default()
-                };
                 let earlier = self.store_earlier_wording(unpacked, package, completion.as_ref())?;
                 question.wording = Some(PackageWording { session, earlier });
+            } else {
+                spec.interaction = session;
             }
 
             let programs = match given {

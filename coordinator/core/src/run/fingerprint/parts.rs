@@ -306,6 +306,8 @@ impl RunFingerprints {
                 comparator,
                 completion,
                 package,
+                // `session_changes` has this.
+                interaction: _,
                 // These follow from the statement and the comparator.
                 lacks_interactor: _,
                 points_max: _,
