@@ -84,6 +84,20 @@ pub fn warn(again: &str) {
     hint!("to measure again with the current prompts, {again}");
 }
 
+/// Warns if a command may keep verdicts that release 0.5 gave to interactive programs.
+pub fn warn_of_earlier_verdicts(spec: &RunSpec) {
+    let is_affected = |problem: &ProblemSpec| {
+        let is_earlier = problem.package.is_some() && problem.wording().is_none();
+        is_earlier && spec.comparator_of(problem).is_interactive()
+    };
+    if spec.problems.iter().any(is_affected) {
+        warning!(
+            "release 0.5 gave TLE to interactive programs that send many queries at once, and stored verdicts stay"
+        );
+        hint!("to judge them again, use `coordinator evaluate --samples RUN_DIR` with the run's problems");
+    }
+}
+
 /// Returns whether that changes a prompt.
 fn restore(problem: &mut ProblemSpec) -> bool {
     let Some(earlier) = problem.wording().and_then(|wording| wording.earlier.clone()) else {

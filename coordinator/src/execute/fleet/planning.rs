@@ -112,6 +112,7 @@ impl FleetPlanner {
         if spec.parent.is_none() && packages::keep_earlier_wording(spec, &self.stored, scope) {
             package_wording::warn(again);
         }
+        package_wording::warn_of_earlier_verdicts(spec);
         packages::keep_earlier_questions(spec, &self.stored, |_, _| None);
 
         let mut wanted = WantedRun::new(spec, built.earlier.as_ref(), purpose);

@@ -279,6 +279,7 @@ impl<'a> DirectoryPlanner<'a> {
                 package_wording::warn("choose another `--output-dir`");
             }
         }
+        package_wording::warn_of_earlier_verdicts(&resolved.spec);
 
         if self.reuse == Reuse::StoredRuns || purpose == RunPurpose::Baseline {
             for spec in resolved.own_spec.iter_mut().chain([&mut resolved.spec]) {
