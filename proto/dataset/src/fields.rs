@@ -13,6 +13,9 @@ use super::value::JsonObject;
 /// names for reference solutions.
 pub(super) const PROGRAM_FIELDS: [&str; 3] = ["solution", "code", "completion"];
 
+/// The fields in which rows commonly have their id, in order of preference.
+pub(super) const ROW_ID_FIELDS: [&str; 3] = ["task_id", "question_id", "problem_id"];
+
 /// The maximum number of field names to record.
 const NAMES_MAX: usize = 10_000;
 

@@ -60,6 +60,8 @@ pub struct ProblemHead {
     pub position: u32,
     /// The problem's id or name in the data set.
     pub source_id: String,
+    /// The field and the value of an id that the row has, if its layout only numbers the rows.
+    pub(crate) unused_id: Option<Box<(&'static str, String)>>,
     /// The contest date, if the data set provides it.
     pub date: Option<Date>,
     /// Why the row's date is unreadable, if it is.
@@ -573,7 +575,10 @@ fn list(files: Vec<RecognisedFile>) -> Result<LoadedDataset, DatasetError> {
     let bounds = first.file.bounds;
     let files: Vec<DataFile> = files.into_iter().map(|recognised| recognised.file).collect();
 
-    let projection = FieldProjection::from_names(layout.head_fields().into_iter().chain(PROGRAM_FIELDS));
+    let mut names = layout.head_fields();
+    names.extend(PROGRAM_FIELDS);
+    names.extend(layout.unused_id_fields());
+    let projection = FieldProjection::from_names(names.into_iter());
     let mut listing = ProblemListing::default();
     let mut digests = Vec::new();
     let mut bytes = 0;

@@ -41,6 +41,7 @@ use crate::base::BaseRules;
 use crate::benchmark::template::TextSource;
 use crate::benchmark::{RowLayout, RowMapping, TestForm};
 use crate::error::RowError;
+use crate::fields::ROW_ID_FIELDS;
 use crate::parse::parse;
 use crate::value::{JsonObject, RowValue};
 use crate::{ProblemHead, RowPurpose, UnpackedProblem, category};
@@ -59,10 +60,15 @@ impl RowLayout {
         let category = self.mapping.category(row);
         let source_id = self.id(row, position)?;
         let language = self.mapping.language(row)?;
+        let unused_id = self
+            .unused_id_fields()
+            .iter()
+            .find_map(|&field| Some((field, row.get(field)?.as_id()?)));
 
         let head = ProblemHead {
             position,
             source_id,
+            unused_id: unused_id.map(Box::new),
             date,
             date_error,
             category: (category != ProblemCategory::default()).then(|| Box::new(category)),
@@ -101,6 +107,15 @@ impl RowLayout {
         let (field, id) = lookup?;
         let expected = "a text that is not empty, or a whole number";
         id.as_id().ok_or_else(|| mistyped(field, expected, &id))
+    }
+
+    /// Returns the fields that may hold a row's id, if the layout only numbers the rows.
+    pub(crate) fn unused_id_fields(&self) -> &'static [&'static str] {
+        if self.mapping.id.is_none() {
+            &ROW_ID_FIELDS
+        } else {
+            &[]
+        }
     }
 
     fn date(&self, row: &JsonObject) -> Result<Option<Date>, RowError> {

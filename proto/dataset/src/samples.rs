@@ -9,6 +9,7 @@ mod harness;
 mod ids;
 mod run_dir;
 mod source;
+mod unused_ids;
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -21,6 +22,7 @@ use roundhouse_text::quote::quoted;
 use self::answer::{AnswerFields, MatchedRow, RowAnswer};
 use self::ids::ProblemIds;
 use self::source::SampleRow;
+use self::unused_ids::UnusedIds;
 use super::error::joined;
 use super::value::RowValue;
 use super::{BasePromptError, DatasetError, LoadedDataset, ProblemHead, RowLayout, UnpackedProblem};
@@ -205,6 +207,7 @@ impl SampleSet {
         harness::convert(&mut rows, &loaded.info.layout);
 
         let ids = ProblemIds::new(loaded);
+        let unused_ids = UnusedIds::for_samples(&rows, loaded, &ids);
         let mut samples = Self {
             for_other_variants: row_count - rows.len(),
             ..Self::default()
@@ -212,7 +215,11 @@ impl SampleSet {
         let mut matched = Vec::new();
         for row in &rows {
             let id = ids.id_in(&row.fields).map_err(|why| row.error(&path, why))?;
-            match ids.problem(&id) {
+            let problem = match &unused_ids {
+                Some(unused_ids) => unused_ids.problem(&row.fields),
+                None => ids.problem(&id),
+            };
+            match problem {
                 Some(problem) => matched.push(MatchedRow {
                     row,
                     problem,

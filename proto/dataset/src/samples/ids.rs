@@ -119,7 +119,7 @@ pub(super) fn add_columns(columns: &mut SheetColumns, loaded: &LoadedDataset) {
 }
 
 /// Removes what a spreadsheet or a data frame adds to an id: blanks around it, and the `.0` of a whole number.
-fn tidied(id: &str) -> &str {
+pub(super) fn tidied(id: &str) -> &str {
     let id = id.trim();
     match id.split_once('.') {
         Some((whole, fraction)) if whole.parse::<u64>().is_ok() && fraction.parse() == Ok(0_u8) => whole,

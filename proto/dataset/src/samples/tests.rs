@@ -512,3 +512,29 @@ fn exact_heading_keeps_its_precedence() {
     let samples = read(&loaded, "task_id,Solution,code\n1,checked,pass\n", None).unwrap();
     assert_eq!(texts(&samples, &loaded), [["pass"]]);
 }
+
+#[test]
+fn training_rows_are_found_by_their_own_ids_or_their_numbers() {
+    let export = json!({"model": "m", "benchmark": "Training set"});
+    for (own_ids, named, more) in [
+        (json!([1, 2]), json!([1, 2]), json!({})),
+        (json!(["a", "b"]), json!(["a", "b"]), json!({})),
+        (json!([1, 0]), json!([1, 0]), json!({})),
+        (json!([1, 2]), json!([0, 1]), json!({})),
+        (json!([1, 1]), json!([0, 1]), json!({})),
+        (json!([1, 0]), json!([0, 1]), export),
+    ] {
+        let problems = [0, 1].map(
+            |row| json!({"task_id": own_ids[row], "question": "Add.", "inputs": ["1"], "outputs": ["2"]}),
+        );
+        let samples = [0, 1].map(|row| {
+            with(
+                &json!({"task_id": named[row], "solution": format!("print({row})")}),
+                &more,
+            )
+        });
+
+        let found = programs(&problems, &samples).unwrap();
+        assert_eq!(found, [["print(0)"], ["print(1)"]], "{own_ids} {named}");
+    }
+}
