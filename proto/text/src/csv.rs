@@ -1,14 +1,25 @@
 //! Formats CSV rows according to RFC 4180.
 
+/// The characters with which a spreadsheet's formula may begin.
+const FORMULA_STARTS: [char; 6] = ['=', '+', '-', '@', '\t', '\r'];
+
 /// Formats a row, including its line terminator.
 pub fn row<'a>(cells: impl Iterator<Item = &'a str>) -> String {
     let cells: Vec<String> = cells.map(cell).collect();
     format!("{}\r\n", cells.join(","))
 }
 
+/// Removes the apostrophe that [`row`] has put before a formula.
+pub fn without_formula_guard(text: &str) -> &str {
+    let formula = text
+        .strip_prefix('\'')
+        .filter(|rest| rest.starts_with(FORMULA_STARTS));
+    formula.unwrap_or(text)
+}
+
 /// Escapes a cell. Text that a spreadsheet would treat as a formula is prefixed with an apostrophe.
 fn cell(text: &str) -> String {
-    let is_formula = text.starts_with(['=', '+', '-', '@', '\t', '\r']);
+    let is_formula = text.starts_with(FORMULA_STARTS);
     let prefix = if is_formula { "'" } else { "" };
     let text = format!("{prefix}{text}");
 

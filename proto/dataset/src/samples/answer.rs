@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use roundhouse_proto::{CodeGap, Language, Problem};
+use roundhouse_text::csv::without_formula_guard;
 
 use super::source::{RowOrigin, SampleRow};
 use super::{ProgramSample, SampleOptions};
@@ -34,6 +35,8 @@ const REPLY_FIELDS: [&str; 4] = ["response", "reply", "responses", "replies"];
 const ADDED_FIELD: &str = "patched";
 /// The fields in which an export describes a sample. They may contain brackets, but never the answer.
 const EXPORT_FIELDS: [&str; 3] = [ADDED_FIELD, "model", "benchmark"];
+/// The field that identifies a row of an exported table.
+const TABLE_FIELD: &str = "run_finished";
 /// The field that identifies a row as coming from MBPP.
 const MBPP_FIELD: &str = "test_list";
 
@@ -305,6 +308,11 @@ impl<'a> AnswerFields<'a> {
             AnswerForm::Solution
         } else {
             AnswerForm::Whole
+        };
+        let text = if row.fields.has(TABLE_FIELD) {
+            without_formula_guard(text)
+        } else {
+            text
         };
         Ok(vec![self.answer(row, text.to_owned(), form)])
     }

@@ -538,3 +538,10 @@ fn training_rows_are_found_by_their_own_ids_or_their_numbers() {
         assert_eq!(found, [["print(0)"], ["print(1)"]], "{own_ids} {named}");
     }
 }
+
+#[test]
+fn only_an_exported_table_loses_the_apostrophe_before_a_formula() {
+    let row = json!({"source_id": 1, "solution": "'@f"});
+    let exported = with(&row, &json!({"run_finished": "true"}));
+    assert_eq!(programs(&[apps(1)], &[row, exported]).unwrap(), [["'@f", "@f"]]);
+}
