@@ -113,7 +113,9 @@ pub(super) fn finish(archive: &UnpackedArchive, part: &str, flags: &str) -> Stri
         // Each of these must find its open run. The second run judges the answers of the first.
         let submit = "submit --name open --problems packages --method direct --model mock \
                       --price mock=1000,2000 --rpm 600";
-        archive.coordinator(&by("anna", submit));
+        let repeated = archive.try_coordinator(&by("anna", submit));
+        assert_eq!(repeated.code, Some(0), "{repeated:?}");
+        assert!(repeated.stderr.contains("stored verdicts stay"), "{repeated:?}");
         archive.coordinator(&by("anna", &format!("{submit} --time-limit 5s")));
     }
 
