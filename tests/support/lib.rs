@@ -54,10 +54,13 @@ fn programs() -> &'static Path {
         if let Some(built) = std::env::var_os("ROUNDHOUSE_PROGRAMS") {
             return PathBuf::from(built);
         }
-        let release = if cfg!(debug_assertions) {
-            None
+
+        // With the whole workspace, the dependencies have the features of the tests, and are not compiled again.
+        // Benchmarks measure the programs as users build them.
+        let scope = if cfg!(debug_assertions) {
+            "--workspace"
         } else {
-            Some("--release")
+            "--release"
         };
         let mut cargo = Command::new(env!("CARGO"));
         // Remove the environment variables that Cargo sets for this test's package. Otherwise, the nested build would
@@ -71,15 +74,7 @@ fn programs() -> &'static Path {
         // The same holds for this variable, which `.ci/test-runner` sets.
         cargo.env_remove("RUSTC_BOOTSTRAP");
         let status = cargo
-            .args([
-                "build",
-                "--quiet",
-                "--locked",
-                "--package",
-                "roundhouse-coordinator",
-            ])
-            .args(["--package", "roundhouse-worker", "--bins"])
-            .args(release)
+            .args(["build", "--quiet", "--locked", "--bins", scope])
             .current_dir(workspace())
             .stdin(Stdio::null())
             .status()

@@ -1,4 +1,7 @@
-//! Tests the script through which the gate starts test programs.
+//! Tests how the gate builds and starts test programs.
+
+use std::collections::BTreeSet;
+use std::process::Command;
 
 use roundhouse_tests::{ProcessOutput, TestDir, workspace};
 
@@ -20,4 +23,33 @@ fn runner_ends_a_silent_program() {
     let ran = run("exec sleep 120", "1");
     assert_eq!(ran.code, Some(143));
     assert!(ran.stderr.contains("no test of `sh` has finished"), "{ran:#?}");
+}
+
+/// Otherwise the tests would compile the programs a second time.
+#[test]
+fn dev_dependencies_add_no_features_to_the_programs() {
+    let [programs, tests] = ["no-dev", "normal,build,dev"].map(|edges| {
+        let mut cargo = Command::new(env!("CARGO"));
+        cargo.args([
+            "tree",
+            "--workspace",
+            "--offline",
+            "--prefix=none",
+            "--format={p} {f}",
+        ]);
+        let ran = ProcessOutput::of(
+            cargo
+                .args(["--edges", edges])
+                .current_dir(workspace())
+                .output()
+                .unwrap(),
+        );
+        assert_eq!(ran.code, Some(0), "{ran:#?}");
+
+        let crates = ran.stdout.lines().map(|line| line.replace(" (*)", ""));
+        crates.collect::<BTreeSet<String>>()
+    });
+
+    let different: Vec<&String> = programs.difference(&tests).collect();
+    assert!(different.is_empty(), "{different:#?}");
 }
