@@ -3,6 +3,8 @@
 //! The driver has the entry point. So a snippet that looks like a whole program is only an example of usage, unless the
 //! reply has nothing else.
 
+use std::collections::BTreeMap;
+
 use roundhouse_proto::{FinishReason, Language};
 
 use super::syntax::ExtractionSyntax;
@@ -21,21 +23,46 @@ pub(crate) fn code(reply: &str, language: Language, finish: FinishReason) -> Opt
     }
 
     let groups = groups_of(&parts, syntax, None);
+    let has_definitions = |code: &str| !definitions(code, syntax).is_empty();
     let group = groups
         .iter()
-        .find(|group| group.iter().any(|code| has_definition(code, syntax)))?;
+        .find(|group| group.iter().any(|code| has_definitions(code)))?;
 
     let is_answer = |code: &str| {
         let has_entry_point = syntax.needs_entry_point() && syntax.has_effect(code);
-        has_definition(code, syntax) && !has_entry_point
+        has_definitions(code) && !has_entry_point
     };
     let code = script::best_by(group, syntax, is_answer).filter(|code| is_answer(code))?;
+
+    // A corrected answer may have a `main` that does no harm, such as one under `#ifdef LOCAL`.
+    let mut later = group.iter().rev().take_while(|other| *other != code);
+    let correction = later.find(|other| !is_answer(other) && rewrites(other, code, syntax));
+    let code = correction.map_or(code, String::as_str);
+
     Some(with_newline(&script::with_others(code, &groups, syntax)))
 }
 
-fn has_definition(code: &str, syntax: ExtractionSyntax) -> bool {
-    let statements = statements::split(code, syntax);
-    statements.iter().any(|statement| statement.is_definition(syntax))
+/// Returns the masked text of each function and type by its name, except for those that only run or test others.
+fn definitions(code: &str, syntax: ExtractionSyntax) -> BTreeMap<String, String> {
+    let mut found = BTreeMap::new();
+    for statement in statements::split(code, syntax) {
+        if let Some(name) = statement.name(syntax)
+            && statement.is_definition(syntax)
+            && !matches!(name, "main" | "test")
+            && !name.starts_with("test_")
+        {
+            found.insert(name.to_owned(), statement.masked());
+        }
+    }
+    found
+}
+
+fn rewrites(later: &str, earlier: &str, syntax: ExtractionSyntax) -> bool {
+    let earlier = definitions(earlier, syntax);
+    let later = definitions(later, syntax);
+    later
+        .iter()
+        .any(|(name, text)| earlier.get(name).is_some_and(|before| before != text))
 }
 
 #[cfg(test)]
@@ -57,6 +84,11 @@ mod tests {
     fn example_of_usage_is_not_the_answer() {
         for (language, answer, example) in [
             (Language::Cpp, CPP, CPP_MAIN),
+            (
+                Language::Python3,
+                "def twice(n):\n    return 2 * n\n",
+                "def main():\n    print(twice(1))\nmain()\n",
+            ),
             (Language::Cpp, CPP, "int twice(int n);\n"),
             (
                 Language::Python3,
@@ -83,6 +115,20 @@ mod tests {
                 let found = code(&reply(language, &blocks), language, FinishReason::Stop);
                 assert_eq!(found.as_deref(), Some(answer), "{blocks:?}");
             }
+        }
+    }
+
+    #[test]
+    fn later_snippet_with_main_counts_only_if_it_corrects_the_answer() {
+        let draft = CPP.replace("2 *", "3 *");
+        let with_main = format!("{CPP}#ifdef LOCAL\n{CPP_MAIN}#endif\n");
+
+        for (first, expected) in [(draft.as_str(), with_main.as_str()), (CPP, CPP)] {
+            let reply = reply(Language::Cpp, &[first, &with_main]);
+            assert_eq!(
+                code(&reply, Language::Cpp, FinishReason::Stop).as_deref(),
+                Some(expected)
+            );
         }
     }
 
