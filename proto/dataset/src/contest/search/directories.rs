@@ -134,6 +134,11 @@ impl<'a> PackageFinder<'a> {
                 self.doubts.push(FileSetIssue::NoPackage(path.clone()));
             }
         }
+
+        // One directory may have links to the packages of another.
+        let mut targets = BTreeSet::new();
+        found.sort_by_cached_key(|path| path.is_symlink());
+        found.retain(|path| targets.insert(inside(path, self.boundary).unwrap_or_else(|_| path.clone())));
         Ok(found)
     }
 

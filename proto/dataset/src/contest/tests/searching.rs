@@ -127,8 +127,8 @@ fn statement_for_namesakes_is_told_their_ids() {
 fn untidy_archive_gives_each_package_once() {
     let directory = written(&packages(&["day1/A", "old/2019/final/day2/problems/B"]));
     let root = directory.path();
-    write_files(root, "--- t.in\n--- t.out");
-    for (target, link) in [("day1", "current"), ("..", "old/up")] {
+    write_files(root, "--- t.in\n--- t.out\n--- best/notes.txt");
+    for (target, link) in [("day1", "current"), ("..", "old/up"), ("../day1/A", "best/first")] {
         std::os::unix::fs::symlink(target, root.join(link)).unwrap();
     }
 
