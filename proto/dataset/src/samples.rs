@@ -22,7 +22,7 @@ use roundhouse_text::quote::quoted;
 use self::answer::{AnswerFields, MatchedRow, RowAnswer};
 use self::ids::ProblemIds;
 use self::source::SampleRow;
-use self::unused_ids::UnusedIds;
+use self::unused_ids::{IdReading, UnusedIds};
 use super::error::joined;
 use super::value::RowValue;
 use super::{BasePromptError, DatasetError, LoadedDataset, ProblemHead, RowLayout, UnpackedProblem};
@@ -156,6 +156,7 @@ pub struct SampleSet {
     unknown: BTreeMap<String, usize>,
     /// The number of samples that belong to other variants of the benchmark.
     for_other_variants: usize,
+    id_reading: IdReading,
     /// The language of all programs. `None` means Python.
     language: Option<Language>,
 }
@@ -207,17 +208,19 @@ impl SampleSet {
         harness::convert(&mut rows, &loaded.info.layout);
 
         let ids = ProblemIds::new(loaded);
-        let unused_ids = UnusedIds::for_samples(&rows, loaded, &ids);
+        let unused_ids = UnusedIds::new(loaded);
         let mut samples = Self {
             for_other_variants: row_count - rows.len(),
+            id_reading: unused_ids.reading(&rows, &ids, &loaded.info.layout.title),
             ..Self::default()
         };
         let mut matched = Vec::new();
         for row in &rows {
             let id = ids.id_in(&row.fields).map_err(|why| row.error(&path, why))?;
-            let problem = match &unused_ids {
-                Some(unused_ids) => unused_ids.problem(&row.fields),
-                None => ids.problem(&id),
+            let problem = if samples.id_reading.are_own_ids {
+                unused_ids.problem(&row.fields)
+            } else {
+                ids.problem(&id)
             };
             match problem {
                 Some(problem) => matched.push(MatchedRow {
@@ -288,6 +291,8 @@ impl SampleSet {
                 self.unknown_ids()
             ));
         }
+
+        warnings.extend(self.id_reading.warning().map(str::to_owned));
 
         if self.for_other_variants > 0 {
             let samples = counted(self.for_other_variants, "sample");

@@ -516,13 +516,13 @@ fn exact_heading_keeps_its_precedence() {
 #[test]
 fn training_rows_are_found_by_their_own_ids_or_their_numbers() {
     let export = json!({"model": "m", "benchmark": "Training set"});
-    for (own_ids, named, more) in [
-        (json!([1, 2]), json!([1, 2]), json!({})),
-        (json!(["a", "b"]), json!(["a", "b"]), json!({})),
-        (json!([1, 0]), json!([1, 0]), json!({})),
-        (json!([1, 2]), json!([0, 1]), json!({})),
-        (json!([1, 1]), json!([0, 1]), json!({})),
-        (json!([1, 0]), json!([0, 1]), export),
+    for (own_ids, named, more, warns) in [
+        (json!([1, 2]), json!([1, 2]), json!({}), true),
+        (json!(["a", "b"]), json!(["a", "b"]), json!({}), false),
+        (json!([1, 0]), json!([1, 0]), json!({"benchmark": "mine"}), true),
+        (json!([1, 2]), json!([0, 1]), json!({}), true),
+        (json!([1, 1]), json!([0, 1]), json!({}), false),
+        (json!([1, 0]), json!([0, 1]), export, false),
     ] {
         let problems = [0, 1].map(
             |row| json!({"task_id": own_ids[row], "question": "Add.", "inputs": ["1"], "outputs": ["2"]}),
@@ -536,6 +536,9 @@ fn training_rows_are_found_by_their_own_ids_or_their_numbers() {
 
         let found = programs(&problems, &samples).unwrap();
         assert_eq!(found, [["print(0)"], ["print(1)"]], "{own_ids} {named}");
+
+        let reading = read(&load(&problems), &lines(&samples), None).unwrap().id_reading;
+        assert_eq!(reading.warning().is_some(), warns, "{own_ids} {named}");
     }
 }
 

@@ -17,13 +17,30 @@ pub(super) struct UnusedIds<'p> {
     problems: HashMap<(&'static str, String), Option<&'p ProblemHead>>,
 }
 
+/// What the ids of samples are taken for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct IdReading {
+    /// Whether they are the unused ids, and not row numbers.
+    pub(super) are_own_ids: bool,
+    /// Whether the other reading would give some sample another problem.
+    is_ambiguous: bool,
+}
+
+impl IdReading {
+    pub(super) fn warning(self) -> Option<&'static str> {
+        let text = if self.are_own_ids {
+            "the samples are matched by the data set's own ids; if they have row numbers from 0 instead, rename that \
+             field to `source_id`"
+        } else {
+            "the samples are matched by row numbers from 0, and the data set's own ids would give them other problems; \
+             to use those ids, remove the samples that have none of them"
+        };
+        self.is_ambiguous.then_some(text)
+    }
+}
+
 impl<'p> UnusedIds<'p> {
-    /// Returns the index, unless the row numbers explain more of the samples.
-    pub(super) fn for_samples(
-        rows: &[SampleRow],
-        loaded: &'p LoadedDataset,
-        numbers: &ProblemIds<'_>,
-    ) -> Option<Self> {
+    pub(super) fn new(loaded: &'p LoadedDataset) -> Self {
         let mut problems = HashMap::new();
         for problem in &loaded.problems {
             if let Some((field, id)) = problem.unused_id.as_deref() {
@@ -33,21 +50,41 @@ impl<'p> UnusedIds<'p> {
                     .or_insert(Some(problem));
             }
         }
-        if problems.is_empty() {
-            return None;
+        Self { problems }
+    }
+
+    /// Chooses the unused ids, unless the row numbers explain more of the samples.
+    pub(super) fn reading(&self, rows: &[SampleRow], numbers: &ProblemIds<'_>, title: &str) -> IdReading {
+        // Our exports have row numbers, and name their benchmark.
+        let is_exported = |row: &SampleRow| {
+            let benchmark = row.fields.text("benchmark");
+            benchmark.is_some_and(|name| name.starts_with(title))
+        };
+        if self.problems.is_empty() || rows.iter().all(is_exported) {
+            return IdReading::default();
         }
 
-        let index = Self { problems };
-        let has_number = |row: &JsonObject| numbers.id_in(row).is_ok_and(|id| numbers.problem(&id).is_some());
-        let numbered_count = rows.iter().filter(|row| has_number(&row.fields)).count();
-        let named_count = rows.iter().filter_map(|row| index.problem(&row.fields)).count();
+        let mut named_count = 0;
+        let mut numbered_count = 0;
+        let mut is_ambiguous = false;
+        for row in rows {
+            let named = self.problem(&row.fields);
+            let numbered = numbers
+                .id_in(&row.fields)
+                .ok()
+                .and_then(|id| numbers.problem(&id));
 
-        // An export has row numbers.
-        let is_export = rows
-            .iter()
-            .all(|row| row.fields.has("model") && row.fields.has("benchmark"));
-        let is_better = named_count > numbered_count || (named_count == numbered_count && !is_export);
-        is_better.then_some(index)
+            named_count += usize::from(named.is_some());
+            numbered_count += usize::from(numbered.is_some());
+            is_ambiguous |= named
+                .zip(numbered)
+                .is_some_and(|(one, other)| one.position != other.position);
+        }
+
+        IdReading {
+            are_own_ids: named_count >= numbered_count,
+            is_ambiguous,
+        }
     }
 
     pub(super) fn problem(&self, row: &JsonObject) -> Option<&'p ProblemHead> {
