@@ -33,6 +33,10 @@ impl ProcessCount {
 
     /// Counts the other processes at the start of a run.
     pub(super) fn update(&mut self) {
+        self.update_with(count_host_threads, user_has_fewer_threads_than);
+    }
+
+    fn update_with(&mut self, count_host: impl Fn() -> u16, user_has_fewer_than: impl Fn(u64) -> bool) {
         let Self::Shared {
             user_threads,
             host_threads,
@@ -41,11 +45,22 @@ impl ProcessCount {
             return;
         };
 
-        *host_threads = rustix::system::sysinfo().procs;
-        while *user_threads > STEP && user_has_fewer_threads_than(*user_threads - STEP) {
+        // Others may end while the user's threads are counted. The host's lowest total is kept, since a higher one
+        // would hide as many new threads from `is_crowded`.
+        *host_threads = count_host();
+        let mut has_fewer_than = |count| {
+            let has_fewer = user_has_fewer_than(count);
+            let total = count_host();
+            if growth(*host_threads, total) < 0 {
+                *host_threads = total;
+            }
+            has_fewer
+        };
+
+        while *user_threads > STEP && has_fewer_than(*user_threads - STEP) {
             *user_threads -= STEP;
         }
-        while *user_threads < USER_THREADS_MAX && !user_has_fewer_threads_than(*user_threads) {
+        while *user_threads < USER_THREADS_MAX && !has_fewer_than(*user_threads) {
             *user_threads += STEP;
         }
     }
@@ -79,14 +94,20 @@ impl ProcessCount {
             return false;
         };
 
-        // The host's total costs much less to read. It has only 16 bits.
-        let growth = rustix::system::sysinfo()
-            .procs
-            .wrapping_sub(host_threads)
-            .cast_signed();
+        // The host's total costs much less to read.
+        let growth = growth(host_threads, count_host_threads());
         u64::try_from(growth).is_ok_and(|growth| growth > HEADROOM / 2)
             && !user_has_fewer_threads_than(user_threads + own_threads + HEADROOM - STEP)
     }
+}
+
+/// Returns the lowest 16 bits of the host's number of threads.
+fn count_host_threads() -> u16 {
+    rustix::system::sysinfo().procs
+}
+
+fn growth(before: u16, after: u16) -> i16 {
+    after.wrapping_sub(before).cast_signed()
 }
 
 /// Asks the kernel, by forking under that limit. `/proc` would be slow, and does not show the user's other containers.
@@ -99,4 +120,32 @@ fn user_has_fewer_threads_than(count: u64) -> bool {
     // A soft limit can always be restored.
     let _ = setrlimit(Resource::Nproc, before);
     can_fork
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    #[test]
+    fn threads_that_end_during_the_count_leave_both_totals() {
+        for other_users in [100, u16::MAX - 100] {
+            let own_user = Cell::new(300);
+            let count_host = || other_users.wrapping_add(own_user.get());
+            let user_has_fewer_than = |count| {
+                own_user.set(10);
+                10 < count
+            };
+
+            let mut count = ProcessCount::SHARED;
+            count.update_with(count_host, user_has_fewer_than);
+
+            let expected = ProcessCount::Shared {
+                user_threads: STEP,
+                host_threads: other_users + 10,
+            };
+            assert_eq!(count, expected);
+        }
+    }
 }
