@@ -9,7 +9,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use roundhouse_tests::host::{OTHER_USER, SYSTEM_PYTHON, has_program, runs_in_test_machine};
+use roundhouse_tests::host::{OTHER_USER, SYSTEM_PYTHON, has_program, runs_in_test_machine, slowdown};
 use roundhouse_tests::skip::Need;
 use roundhouse_tests::sweep::sample_or_whole;
 use roundhouse_tests::{coordinator, shared};
@@ -174,7 +174,9 @@ fn published_programs_get_their_verdicts_on_every_host() {
             .unwrap();
             fs::write(host.place.path().join("problems.jsonl"), rows.join("\n")).unwrap();
             let words = format!(
-                "evaluate --benchmark humanevalpack:{language} --problems problems.jsonl --samples samples.jsonl"
+                "evaluate --benchmark humanevalpack:{language} --problems problems.jsonl --samples samples.jsonl \
+                 --time-limit {}s",
+                10 * slowdown()
             );
             host.run(&coordinator(), &words);
             let summary = roundhouse_tests::json(&host.place.run_dir().join("summary.json"));

@@ -2,6 +2,7 @@
 # Tests the sandbox under the real kernels of older Debian releases: `tests/deploy/kernels.sh [RELEASE...]`.
 # It runs the bundled problems, the hostile programs and the cheats as root and as an ordinary user, with namespaces and
 # without. It needs what vm.sh needs, and an amd64 host. With ROUNDHOUSE_SHARED, it also judges published programs.
+# ROUNDHOUSE_PROGRAMS may name programs that are already built, below the build directory.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . deploy/script.sh
@@ -42,7 +43,9 @@ programs=()
 for source in worker/sandbox/tests/sandbox/main.rs worker/tests/main.rs tests/main.rs; do
   programs+=("$(grep -F "\"$PWD/$source\"" <<<"$built" | grep -oP '"executable":"\K[^"]*')")
 done
-ROUNDHOUSE_PROGRAMS="$(realpath "$target_dir/debug")"
+# Emulation is too slow for unoptimised programs.
+[[ -n ${ROUNDHOUSE_PROGRAMS:-} ]] || cargo build --release --locked
+ROUNDHOUSE_PROGRAMS="$(realpath "${ROUNDHOUSE_PROGRAMS:-$target_dir/release}")"
 export ROUNDHOUSE_PROGRAMS ROUNDHOUSE_DISPOSABLE_HOST=1
 for release in "$@"; do
   tests/deploy/vm.sh amd64 "$release" tests/deploy/kernels.sh --inside "${programs[@]}"
