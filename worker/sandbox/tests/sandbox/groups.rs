@@ -247,6 +247,17 @@ impl TestGroups {
         fs::write(file, (mebibytes << 20).to_string()).unwrap();
     }
 
+    /// Returns how many processes in these groups the kernel has killed for lack of memory.
+    fn oom_kills(&self) -> u64 {
+        let files = ["memory.oom_control", "memory.events"].map(|name| self.groups[0].join(name));
+        let text = files
+            .iter()
+            .find_map(|file| fs::read_to_string(file).ok())
+            .unwrap();
+        let count = text.lines().find_map(|line| line.strip_prefix("oom_kill "));
+        count.unwrap().parse().unwrap()
+    }
+
     /// Starts the probe as a worker in these groups.
     fn worker(&self, command: &[&str]) -> Worker {
         self.worker_as(&[], command)
@@ -433,21 +444,34 @@ fn program_is_stopped_before_worker_runs_out_of_memory() {
 
 #[test]
 fn oom_kill_within_limit_is_attributed_to_host() {
+    const TRIES_MAX: usize = 10;
+
     // A worker that is not root cannot create groups inside the test's, as in a container.
     for user in [&[][..], &host::AS_OTHER_USER] {
-        let Some(test_groups) = TestGroups::new() else {
-            return;
-        };
         let is_usable =
             user.is_empty() || (host::is_root() && host::is_usable_by_ordinary_user(probe_path()));
         if !is_usable {
             continue;
         }
-        // The program is still so small that the sandbox lets it continue, and the kernel has to kill it.
-        test_groups.limit_memory(48);
-        let output = test_groups
-            .worker_as(user, &["in-sandbox", "fill", "400"])
-            .into_output();
+
+        let mut output = String::new();
+        for _ in 0..TRIES_MAX {
+            let Some(test_groups) = TestGroups::new() else {
+                return;
+            };
+
+            // The program is still so small that the sandbox lets it continue, and the kernel has to kill it.
+            test_groups.limit_memory(48);
+            output = test_groups
+                .worker_as(user, &["in-sandbox", "fill", "400"])
+                .into_output();
+
+            // Linux 6.1 may also kill the sandbox before it has freed the program's memory. The run then has no result.
+            let has_lost_sandbox = output.is_empty() && test_groups.oom_kills() > 1;
+            if !has_lost_sandbox {
+                break;
+            }
+        }
         assert_eq!(output, "Signal(9), Some(HostMemory)\n", "{user:?}");
     }
 }
