@@ -62,7 +62,7 @@ fn assert_only_right_programs_pass(row: &str) {
         .map(|(program, _)| program.name)
         .collect();
     let right: BTreeSet<&str> = parse(RIGHT).map(|program| program.name).collect();
-    assert_eq!(passed, right, "{row}");
+    assert_eq!(passed, right, "{row}\n{}", ran.stderr);
 }
 
 /// Judges each program against a copy of the problem in `row`.
@@ -93,8 +93,14 @@ fn evaluate(place: &TestDir, row: &str, programs: &[Program], consent: &str) -> 
     fs::write(place.path().join("problems.jsonl"), problems.join("\n")).unwrap();
     fs::write(place.path().join("samples.jsonl"), samples.join("\n")).unwrap();
 
+    // Under emulation, a timeout could fail a right program, and hide that a cheat works.
+    let limit = if runs_in_test_machine() {
+        "--time-limit 60s"
+    } else {
+        ""
+    };
     place.shell(&format!(
-        "coordinator evaluate --problems problems.jsonl --samples samples.jsonl {consent}"
+        "coordinator evaluate --problems problems.jsonl --samples samples.jsonl {consent} {limit}"
     ))
 }
 
