@@ -38,8 +38,9 @@ pub type LeftFiles = Vec<Option<Vec<u8>>>;
 
 /// The phrase that error messages use for collecting a file.
 const COLLECTING: &str = "collecting a file";
-/// Timeout for a sandbox to start or to load a file.
-const REPLY_WITHIN: Duration = Duration::from_secs(10);
+/// Timeout for a sandbox to start or to load a file. Without control groups, another program's hundreds of processes may
+/// leave the sandbox very little CPU time.
+const REPLY_WITHIN: Duration = Duration::from_secs(60);
 /// Timeout for a sandbox to exit before it is killed.
 const END_WITHIN: Duration = Duration::from_secs(2);
 /// The strategies for creating a sandbox, in order of preference. An ordinary user can sometimes create namespaces
