@@ -366,11 +366,7 @@ fn access_files_are_updated_for_custom_certificate() {
         "--tls-ca",
         text(&ca),
     ]);
-    let log = fleet.coordinator_output();
-    assert!(
-        log.contains("the address of this coordinator has changed"),
-        "{log}"
-    );
+    fleet.wait_for_output("the address of this coordinator has changed", 1);
     let ca = fs::read_to_string(ca).unwrap();
     assert_eq!(json(&fleet.access_file("client"))["ca"], ca);
     assert_code(&fleet.client(&["status"]), 0);
