@@ -100,14 +100,8 @@ pub(crate) fn joined_code(
     finish: FinishReason,
     task: &JoinedTask<'_>,
 ) -> Option<String> {
-    let syntax = ExtractionSyntax {
-        is_joined: true,
-        ..ExtractionSyntax::new(language.definition())
-    };
-    let mut parts = blocks::read(&with_line_feeds(reply), syntax);
-    if finish == FinishReason::Length {
-        parts.keep_closed_blocks();
-    }
+    let syntax = ExtractionSyntax::for_joined(language.definition());
+    let mut parts = finished_parts(reply, syntax, finish);
 
     // The problem statement dictates the language, so if every block is tagged with another language, assume that the
     // tags are wrong.
@@ -130,6 +124,15 @@ pub(crate) fn joined_code(
             .clone(),
     };
     Some(with_newline(&code))
+}
+
+/// Splits a reply into its parts. Of a truncated reply, only the closed blocks are kept.
+fn finished_parts(reply: &str, syntax: ExtractionSyntax, finish: FinishReason) -> AnswerParts {
+    let mut parts = blocks::read(&with_line_feeds(reply), syntax);
+    if finish == FinishReason::Length {
+        parts.keep_closed_blocks();
+    }
+    parts
 }
 
 fn program_in(

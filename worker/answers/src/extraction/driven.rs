@@ -8,19 +8,13 @@ use std::collections::BTreeMap;
 use roundhouse_proto::{FinishReason, Language};
 
 use super::syntax::ExtractionSyntax;
-use super::{blocks, groups_of, script, statements, with_line_feeds, with_newline};
+use super::{finished_parts, groups_of, script, statements, with_newline};
 
 /// Returns the last snippet that has definitions and no entry point, with its helpers. If the reply was truncated, only
 /// closed blocks are considered.
 pub(crate) fn code(reply: &str, language: Language, finish: FinishReason) -> Option<String> {
-    let syntax = ExtractionSyntax {
-        is_joined: true,
-        ..ExtractionSyntax::new(language.definition())
-    };
-    let mut parts = blocks::read(&with_line_feeds(reply), syntax);
-    if finish == FinishReason::Length {
-        parts.keep_closed_blocks();
-    }
+    let syntax = ExtractionSyntax::for_joined(language.definition());
+    let parts = finished_parts(reply, syntax, finish);
 
     let groups = groups_of(&parts, syntax, None);
     let has_definitions = |code: &str| !definitions(code, syntax).is_empty();

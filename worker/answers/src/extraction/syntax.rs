@@ -39,6 +39,14 @@ impl ExtractionSyntax {
         }
     }
 
+    /// Returns the rules for code that needs no entry point of its own.
+    pub(super) fn for_joined(definition: &'static LanguageSpec) -> Self {
+        Self {
+            is_joined: true,
+            ..Self::new(definition)
+        }
+    }
+
     pub(super) fn lexer(self) -> Lexer {
         if self.is_python {
             Lexer::python()
