@@ -28,7 +28,16 @@ const LIMITS: Limits = Limits {
 /// Returns [`LIMITS`]. An emulated machine gets more time, except for the programs of group `a` that never end.
 fn limits_for(program: &str, verdicts: &[&str]) -> Limits {
     let never_ends = program.starts_with('a') && verdicts == ["TLE"];
-    let factor = if never_ends { 1 } else { slowdown() };
+    let must_fill_memory = verdicts.contains(&"MLE") && !verdicts.contains(&"TLE");
+    let factor = if never_ends {
+        1
+    } else if must_fill_memory {
+        // Page faults are slow in virtual machines, and the memory limit has to be reached first.
+        3 * slowdown()
+    } else {
+        slowdown()
+    };
+
     Limits {
         cpu_ms: factor * LIMITS.cpu_ms,
         wall_ms: factor * LIMITS.wall_ms,
