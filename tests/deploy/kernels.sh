@@ -9,7 +9,7 @@ cd "$(dirname "$0")/../.."
 
 # Runs in the machine. The arguments are the test programs of the sandbox, of the worker, and of the whole system.
 inside() {
-  local failed=() account namespaces
+  local failed=() account namespaces usual_limits
   check() {
     printf '\n== Linux %s, user %s, %s namespaces (%s s): %s\n' "$(uname -r)" "$account" "$namespaces" "$SECONDS" "$*"
     local home
@@ -17,8 +17,12 @@ inside() {
     setpriv --reuid "$account" --regid "$account" --clear-groups env --chdir "$home" HOME="$home" "$@" ||
       failed+=("user $account, $namespaces namespaces: $*")
   }
-  for namespaces in with without; do
-    [[ $namespaces == with ]] || sysctl --quiet user.max_user_namespaces=0 user.max_pid_namespaces=0
+
+  # The checks without namespaces come first, because they are quicker and the gate cannot run them.
+  usual_limits="$(sysctl user.max_user_namespaces user.max_pid_namespaces)"
+  sysctl --quiet user.max_user_namespaces=0 user.max_pid_namespaces=0
+  for namespaces in without with; do
+    [[ $namespaces == without ]] || sysctl --quiet --load=- <<<"$usual_limits"
     for account in 0 4321; do
       # shellcheck disable=SC2016
       check sh -c '"$0" run --model reference --lang en | grep "Pass@1.*(13/14)"' "$ROUNDHOUSE_PROGRAMS/coordinator"
