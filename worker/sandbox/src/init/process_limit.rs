@@ -101,6 +101,37 @@ impl ProcessCount {
     }
 }
 
+/// Who has started too many threads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ThreadExcess {
+    Program,
+    Others,
+}
+
+impl ThreadExcess {
+    /// Finds the excess, if there is one, given the number of `threads` that the program had a moment ago.
+    pub(super) fn find(
+        threads: u64,
+        threads_max: u64,
+        is_crowded: impl FnOnce() -> bool,
+        count_again: impl FnOnce() -> u64,
+    ) -> Option<Self> {
+        if threads > threads_max {
+            return Some(Self::Program);
+        }
+        if !is_crowded() {
+            return None;
+        }
+
+        // The new threads may be the program's own, since a fork bomb can hold up the init for seconds.
+        if count_again() > threads_max {
+            Some(Self::Program)
+        } else {
+            Some(Self::Others)
+        }
+    }
+}
+
 /// Returns the lowest 16 bits of the host's number of threads.
 fn count_host_threads() -> u16 {
     rustix::system::sysinfo().procs
@@ -127,6 +158,20 @@ mod tests {
     use std::cell::Cell;
 
     use super::*;
+
+    #[test]
+    fn program_that_forks_after_the_count_is_blamed_for_the_crowd() {
+        for (later_threads, expected) in [(250, ThreadExcess::Program), (32, ThreadExcess::Others)] {
+            let threads = Cell::new(4);
+            let is_crowded = || {
+                threads.set(later_threads);
+                true
+            };
+
+            let excess = ThreadExcess::find(threads.get(), 32, is_crowded, || threads.get());
+            assert_eq!(excess, Some(expected));
+        }
+    }
 
     #[test]
     fn threads_that_end_during_the_count_leave_both_totals() {

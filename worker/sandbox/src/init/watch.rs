@@ -15,7 +15,7 @@ use rustix::process::Signal;
 
 use super::broker::BrokeredRun;
 use super::cgroup::{CgroupControls, WorkerMemory};
-use super::process_limit::ProcessCount;
+use super::process_limit::{ProcessCount, ThreadExcess};
 use super::processes::{ProcessScope, ProcessUsage, ProgramProcesses};
 use super::server::{ForkServerProcess, ServerError, ServerMessage};
 use super::wall_clock::WallClock;
@@ -385,12 +385,16 @@ impl RunWatchdog<'_> {
         let orphans = self.processes.usage_of_orphans();
         let threads_max = self.process_count.watched_limit(self.limits.processes);
         let usage = self.processes.count(self.pid(), threads_max);
-        if usage.threads > threads_max {
+
+        let is_crowded = || self.process_count.is_crowded(usage.threads);
+        let count_again = || self.processes.count(self.pid(), threads_max).threads;
+        let excess = ThreadExcess::find(usage.threads, threads_max, is_crowded, count_again);
+        if excess == Some(ThreadExcess::Program) {
             seen.limit = Some(CrossedLimit::Processes);
             return;
         }
 
-        seen.was_crowded |= self.process_count.is_crowded(usage.threads);
+        seen.was_crowded |= excess == Some(ThreadExcess::Others);
         seen.faults = seen.faults.max(usage.faults);
 
         let total_us = seen.reaped_cpu_us + orphans.cpu_us + usage.cpu_us;
