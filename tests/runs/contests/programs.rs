@@ -54,7 +54,7 @@ class grader { public static void main(String[] a) throws Exception { System.out
 --- c/p/include/rust/main.rs
 mod twice;
 fn main() { print!("{}", twice::of(std::io::stdin().lines().next().unwrap().unwrap().parse().unwrap())); }
---- c/p/submissions/accepted/twice.rs = pub fn of(n: i32) -> i32 { 2 * n }
+--- c/p/submissions/accepted/twice.rs = pub fn of(n: i32) -> i32 { if let Some(m) = n.checked_mul(2) && m > 0 { m } else { 0 } }
 --- c/p/submissions/accepted/not_allowed.py = print(1)
 "#;
 
@@ -138,6 +138,34 @@ fn example_of_usage_is_not_given_to_a_driver() {
 }
 
 #[test]
+fn syntax_error_in_included_python_is_not_blamed_on_the_answer() {
+    let python_2 = "--- c/p/include/python3/lib/number.py = print 1";
+    let place = with_files(TestDir::new(), &[PLAIN, PYTHON_DRIVER, python_2]);
+    write_samples(&place, &[("p", PYTHON_ANSWER)]);
+
+    let cause = "the package's own code does not compile: src/lib/number.py: SyntaxError";
+    ran(&place, EVALUATE, 3, &[cause]);
+}
+
+#[test]
+fn pypy_tells_a_broken_driver_from_a_broken_answer() {
+    let Some(place) = languages::place() else { return };
+    if !host::has_program(Need::COMPILERS, "pypy3") {
+        return;
+    }
+    let place = with_files(place, &[PLAIN, PYTHON_DRIVER]);
+    write_samples(&place, &[("p", PYTHON_ANSWER), ("p", "def solve(:")]);
+    let evaluate = format!("{EVALUATE} --language pypy3");
+
+    ran(&place, &evaluate, 0, &[]);
+    assert_eq!(first_verdicts(&place), ["AC", "CE"]);
+
+    let python_2 = "--- c/p/include/python3/main.py\nfrom twice import solve\nprint solve()";
+    write_files(place.path(), python_2);
+    ran(&place, &evaluate, 3, &["the package's own code does not compile"]);
+}
+
+#[test]
 fn tests_of_a_method_get_the_included_code() {
     let method = format!(
         "--- mine.py
@@ -191,6 +219,22 @@ fn other_languages_get_their_included_code() {
         0,
         &["4 of 4 submissions as labelled", "leaving out 1 submission"],
     );
+
+    // Each answer lacks the function, so the compiler reports an error in the driver.
+    for (language, driver, answer) in [
+        ("go", "main.go", "package main"),
+        ("java", "grader.java", "public class Twice {}"),
+        ("rust", "main.rs", "pub fn other() {}"),
+    ] {
+        write_samples(&place, &[("p", answer)]);
+        let evaluate = format!("{EVALUATE} --language {language}");
+        ran(&place, &evaluate, 0, &["(0/1)"]);
+
+        let driver = place.path().join("c/p/include").join(language).join(driver);
+        let text = std::fs::read_to_string(&driver).unwrap();
+        std::fs::write(driver, text + "}").unwrap();
+        ran(&place, &evaluate, 3, &["the package's own code does not compile"]);
+    }
 }
 
 #[test]

@@ -399,7 +399,9 @@ impl TestPlan {
             // ends.
             HeadStage::Judging => {}
             HeadStage::Compiling(mut ran) => {
-                if outcome.is_compile_failure() {
+                if let CaseRunOutcome::Failed(failure) = &outcome {
+                    self.fail(failure);
+                } else if outcome.is_compile_failure() {
                     ran.result.verdict = Verdict::CompileError;
                     self.settle(ran.result);
                 } else {

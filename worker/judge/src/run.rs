@@ -44,7 +44,7 @@ use self::checker::CheckerDecision;
 use self::harness::SlowHarnesses;
 use self::inputs::SealedInputs;
 use self::interaction::PipeBudget;
-use self::linked::LinkedProgram;
+use self::linked::{LinkedProgram, package_fault};
 use self::references::ReferenceCache;
 use self::test_code::TestCodeCache;
 use crate::language::Interpreter;
@@ -334,7 +334,7 @@ impl JudgeTask<'_> {
     /// Returns what the compiler gets for this step.
     fn build_source(&self, step: RunStep) -> BuildSource<'_> {
         if let Some(linked) = self.linked {
-            return linked.build_source();
+            return BuildSource::Linked(linked);
         }
         if self.work.task.is_joined() {
             return BuildSource::Joined {
@@ -517,7 +517,7 @@ impl JudgeTask<'_> {
         }
     }
 
-    /// Checks whether the program compiles.
+    /// Checks whether the program compiles. If it does, and code that its package includes does not, that is an error.
     fn compile(&self, slot: &mut SandboxSlot, step: RunStep) -> Result<CompletedRun, RunError> {
         let stdin = roundhouse_sandbox::reopen(roundhouse_sandbox::seal(b"")?.as_fd())?;
         let run = RunParameters {
@@ -527,9 +527,25 @@ impl JudgeTask<'_> {
         };
 
         let _pass = self.resources.gate.enter(step.entry);
-        let end = slot.with_program(self.program, |sandbox| {
-            sandbox.run(&run, &mut |_| RunContinuation::Continue)
-        })?;
+        let mut compile = |text| {
+            slot.with_program(text, |sandbox| {
+                sandbox.run(&run, &mut |_| RunContinuation::Continue)
+            })
+        };
+        let end = compile(self.program)?;
+
+        if end.ended == ProcessTermination::Exit(0)
+            && let Some(linked) = self.linked
+        {
+            for (path, text) in linked.python_files() {
+                let end = compile(text)?;
+                if end.crossed.is_none() && end.ended == ProcessTermination::Exit(1) {
+                    let message = String::from_utf8_lossy(&end.stderr_tail);
+                    let reason = message.lines().last().unwrap_or_default();
+                    return Err(package_fault(&format!("{path}: {reason}")));
+                }
+            }
+        }
 
         let result = self.result(step.case, &end, OutputMatch::Agrees, Clip::default());
         Ok(CompletedRun::new(result, end.crossed, FailureCause::Program))

@@ -14,7 +14,7 @@ use roundhouse_proto::{Digest, Language, Limits};
 use roundhouse_sandbox as sandbox;
 use roundhouse_sandbox::{CrossedLimit, ProcessTermination, RunContinuation, RunEnd, RunLimits};
 
-use super::linked::{LinkedProgram, PACKAGE_AT_FAULT};
+use super::linked::{LinkedProgram, PACKAGE_AT_FAULT, package_fault};
 use crate::language::JoinedSource;
 use crate::output::function;
 use crate::output::joined::ProofSearch;
@@ -221,13 +221,9 @@ fn build(
         }
         BuildSource::Linked(linked) => {
             let slot = sandboxes.compiler(tools);
-            let end = compile_with_files(slot, &linked.build_argv, b"", &linked.files, &mut keep)?;
+            let end = compile_with_files(slot, &linked.build_argv, &linked.script, &linked.files, &mut keep)?;
             if end.crossed.is_none() && end.ended == ProcessTermination::Exit(PACKAGE_AT_FAULT) {
-                let message = String::from_utf8_lossy(&end.stderr_tail);
-                return Err(unjudged(format!(
-                    "the package's own code does not compile: {}",
-                    message.trim_end()
-                )));
+                return Err(package_fault(&String::from_utf8_lossy(&end.stderr_tail)));
             }
             end
         }

@@ -10,10 +10,9 @@ use roundhouse_proto::package::sources::{IncludedCode, ProgramSources, SourceFil
 use roundhouse_proto::{Digest, Language};
 use serde_json::json;
 
-use super::build::BuildSource;
 use crate::language::{file_and_main_class, script_argv};
 use crate::sandboxes::files::ProgramFiles;
-use crate::sandboxes::runner::ProgramText;
+use crate::sandboxes::runner::{ProgramText, RunError, unjudged};
 
 const LINK: &str = include_str!("linked/link.sh");
 const LAUNCHER: &str = include_str!("linked/launcher.py");
@@ -25,7 +24,7 @@ pub(super) const PACKAGE_AT_FAULT: i32 = 70;
 pub(crate) struct LinkedProgram {
     /// The script of a Python program. Empty in other languages.
     pub(super) script: Vec<u8>,
-    /// The command that builds a program in another language.
+    /// The command that builds a program in any language but `python3`.
     pub(super) build_argv: Vec<String>,
     pub(super) files: ProgramFiles,
     /// A digest of all of the above.
@@ -109,14 +108,22 @@ impl LinkedProgram {
         }
     }
 
-    /// Returns what a toolchain builds.
-    pub(super) fn build_source(&self) -> BuildSource<'_> {
-        if self.script.is_empty() {
-            BuildSource::Linked(self)
-        } else {
-            BuildSource::Whole(self.text())
-        }
+    /// Returns each Python file with its path.
+    pub(super) fn python_files(&self) -> impl Iterator<Item = (&str, ProgramText<'_>)> {
+        let files = self.files.given.iter();
+        files
+            .filter(|(path, _)| is_source(Language::Python3, path))
+            .map(|(path, bytes)| {
+                let digest = Digest::compute(bytes);
+                (path.as_str(), ProgramText { digest, bytes })
+            })
     }
+}
+
+/// Returns the infrastructure error for a package whose own sources the compiler rejects with `message`.
+pub(super) fn package_fault(message: &str) -> RunError {
+    let message = message.trim_end();
+    unjudged(format!("the package's own code does not compile: {message}"))
 }
 
 /// Returns a file's path in the sandbox, where it can be taken neither for an option nor for a file of the judge.

@@ -24,6 +24,6 @@ def launch(main: str, files: dict[str, str]) -> None:
     try:
         runpy.run_path(main, run_name="__main__")
     except SyntaxError:
-        # After an error without a traceback, the judge checks whether the answer compiles.
+        # After an error without a traceback, the judge checks which file does not compile.
         sys.tracebacklimit = 0
         raise

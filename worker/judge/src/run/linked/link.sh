@@ -6,6 +6,13 @@
 language=$1 answer=$2 entry=$3
 shift 3
 
+# Ends a failed build. Where the package's sources cannot be compiled without the answer, a wrong answer causes errors in
+# them too. They are therefore at fault only if the command in the arguments, which checks their syntax, fails.
+assign_fault() {
+    "$@" >/dev/null 2>&1 || exit 70
+    exit 1
+}
+
 case $language in
 c | cpp)
     if test "$language" = c; then
@@ -35,19 +42,51 @@ c | cpp)
         "$COMMAND" -s $objects -o program -lm -lpthread 2>/dev/null
     ;;
 go)
-    "$TOOLS/compile" -p main -complete -importcfg "$PREPARED/imports" -pack -o main.a "$answer" "$@"
+    compile() { "$TOOLS/compile" -p main -complete -importcfg "$PREPARED/imports" -pack -o main.a "$@"; }
+    parse() { ! compile "$@" | grep -q ': syntax error: '; }
+
+    compile "$answer" "$@" || assign_fault parse "$@"
     "$TOOLS/link" -s -w -buildmode=exe -importcfg "$PREPARED/imports" -o program main.a
     ;;
 java)
     export LC_ALL=C.UTF-8
     short="-J-XX:+UseSerialGC -J-XX:TieredStopAtLevel=1"
+    compile() { "$JAVA/bin/javac" $short -nowarn -encoding UTF-8 -d classes "$@"; }
+    parse() {
+        syntax_error='compiler\.err\.(expected|illegal\.(char|start)|not\.stmt|premature\.eof|preview\.feature|unclosed)'
+        ! compile -XDrawDiagnostics "$@" 2>&1 | grep -qE "$syntax_error"
+    }
+
     mkdir classes
-    "$JAVA/bin/javac" $short -nowarn -encoding UTF-8 -sourcepath src -d classes "$answer" "$@"
+    compile -sourcepath src "$answer" "$@" || assign_fault parse "$@"
     "$JAVA/bin/jar" $short --create --no-compress --file program --main-class "$entry" -C classes .
     ;;
+pypy3)
+    parse() {
+        "$PYPY" -S -c 'import sys; sys.tracebacklimit = 0; path = sys.argv[1]; compile(open(path, "rb").read(), path, "exec")' "$1"
+    }
+
+    # Only these two files are certain to run.
+    test -z "$answer" || parse "$answer"
+    parse "$entry" || exit 70
+    # This script unpacks and starts the program.
+    cp main.py program
+    ;;
 rust)
-    "$RUST/bin/rustc" --edition=2021 -O --cfg ONLINE_JUDGE --cfg online_judge -Awarnings -Cstrip=symbols \
-        -Clinker="$LINKER" $STATIC "$entry" -o program
+    compile() {
+        "$RUST/bin/rustc" --edition="$1" -O --cfg ONLINE_JUDGE --cfg online_judge -Awarnings -Cstrip=symbols \
+            -Clinker="$LINKER" $STATIC "$entry" -o program
+    }
+    # A crate that is configured out is only parsed. Other files may be fragments for `include!`.
+    parse() {
+        test "$entry" != "$answer" || return 0
+        for edition in 2021 2024; do
+            { echo '#![cfg(any())]' && sed '1s,^#!/,//,' "$entry"; } |
+                "$RUST/bin/rustc" --edition=$edition --crate-type=lib --emit=metadata - && return
+        done
+    }
+
+    compile 2021 || compile 2024 2>/dev/null || assign_fault parse
     ;;
 *)
     echo "this worker cannot add code to a program in $language"
