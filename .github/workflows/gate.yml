@@ -52,6 +52,6 @@ jobs:
           mkdir -p ~/.cache/pip
           sudo chown -R root ~/.cache/pip
           sudo env CI=true "PATH=$PATH" "RUSTUP_HOME=$(rustup show home)" "CARGO_HOME=$HOME/.cargo" \
-            "PIP_CACHE_DIR=$HOME/.cache/pip" bash .ci/run --without shared-data
+            "PIP_CACHE_DIR=$HOME/.cache/pip" "UV_CACHE_DIR=$HOME/.cache/pip/uv" bash .ci/run --without shared-data
       - name: Return the caches to the user who saves them
         run: sudo chown -R "$USER" ~/.cargo ~/.cache/pip target

@@ -84,7 +84,6 @@ def evaluate(model, tmp_path):
         "HOME": str(tmp_path),
         "PATH": os.environ["PATH"],
         "PYTHONPATH": f"{tmp_path}:{Path(__file__).parents[1]}",
-        "PYTHONPYCACHEPREFIX": str(tmp_path.parent / "bytecode"),
     }
 
     def run(replies, *flags, judge=f"Judge(flags={FLAGS})"):
@@ -106,7 +105,9 @@ def test_guide_names_the_tested_version():
 
 def test_public_tests_give_feedback_and_hidden_tests_the_reward(evaluate, model):
     rollouts = [[UNSORTED, RIGHT], [ONLY_PUBLIC], ["I cannot.", RAISES, UNSORTED]]
-    traces = evaluate([reply for replies in rollouts for reply in replies], "--num-rollouts", "3")
+    replies = [reply for rollout in rollouts for reply in rollout]
+    # The dashboard would use CPU time for as long as the rollouts wait. The next test runs with it.
+    traces = evaluate(replies, "--num-rollouts", "3", "--no-rich")
 
     assert [trace["ok"] for trace in traces] == [True] * 3
     assert [len(trace["calls"]) for trace in traces] == [2, 1, 3]
