@@ -97,6 +97,13 @@ fn guarantees_hold_under_every_interleaving() {
     );
 }
 
+/// In this world, a restart ends the lease of an evaluation. Its run is then cancelled, unloaded and loaded again, and
+/// the worker returns.
+#[test]
+fn reloading_a_cancelled_run_revives_no_lease() {
+    play_or_report(88_702, &Trace::default());
+}
+
 #[test]
 fn same_seed_gives_same_world() {
     for seed in FIRST_SEED..FIRST_SEED + 5 {

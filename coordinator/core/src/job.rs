@@ -209,6 +209,12 @@ impl Job {
         true
     }
 
+    /// Ends the lease that the job was restored with. Its worker cannot continue the job.
+    pub(crate) fn discard_stored_lease(&mut self) {
+        self.state = JobState::Held;
+        self.update_history(|history| history.alias = None);
+    }
+
     /// Ends the current lease and makes the job wait again. `at_ms` is the run's active time so far.
     pub(crate) fn wait_again(&mut self, now: EventTime, at_ms: u64) {
         // If the worker has not reconnected, there is no way to know whether it was busy.

@@ -98,8 +98,16 @@ impl Coordinator {
         };
 
         *run = Run::new(spec, run.record.clone(), run.order, now);
-        for job in stored.jobs {
-            run.restore_job(job, now);
+        for record in stored.jobs {
+            let id = record.job;
+            run.restore_job(record, now);
+
+            // An unloaded run has no leases. The store may still show one that a restart has ended.
+            if let Some(job) = run.job_mut(&id)
+                && job.holder().is_some()
+            {
+                job.discard_stored_lease();
+            }
         }
         for event in stored.sessions {
             run.restore_session(event);
