@@ -209,8 +209,8 @@ impl Job {
         true
     }
 
-    /// Ends the lease that the job was restored with. Its worker cannot continue the job.
-    pub(crate) fn discard_stored_lease(&mut self) {
+    /// Ends the current lease, without counting its time.
+    pub(crate) fn clear_lease(&mut self) {
         self.state = JobState::Held;
         self.update_history(|history| history.alias = None);
     }
@@ -223,8 +223,7 @@ impl Job {
         }
 
         self.at_ms = at_ms;
-        self.state = JobState::Held;
-        self.update_history(|history| history.alias = None);
+        self.clear_lease();
     }
 
     /// Lets the job's worker continue under the lease `new`, which replaces the ended lease `old`. Any failed attempt

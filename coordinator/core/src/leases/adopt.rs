@@ -44,7 +44,7 @@ impl Coordinator {
             self.tally.calls_unaccounted += u64::from(calls_in_flight);
 
             let Some(job) = run.job_mut(&id) else { continue };
-            job.discard_stored_lease();
+            job.clear_lease();
             if id.kind == JobKind::Generate {
                 // Store the job even if no call was in flight. Otherwise, the next startup would find the old lease in
                 // the store. If the test results had arrived by then, it would count a call that was never made.

@@ -106,7 +106,7 @@ impl Coordinator {
             if let Some(job) = run.job_mut(&id)
                 && job.holder().is_some()
             {
-                job.discard_stored_lease();
+                job.clear_lease();
             }
         }
         for event in stored.sessions {
