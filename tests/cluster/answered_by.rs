@@ -127,9 +127,9 @@ fn cached_answers_belong_to_their_weights() {
 
 #[test]
 fn fallback_of_a_gateway_is_another_model_and_is_not_cached() {
-    // The check and the first sample fall back.
+    // Both calls of the check and the first sample fall back.
     let gateway = ModelServer::start(|request| {
-        let (group, fallbacks) = if request.number < 2 {
+        let (group, fallbacks) = if request.number < 3 {
             ("spare", "1")
         } else {
             ("m", "0")

@@ -37,9 +37,9 @@ fn prepared() -> (TestDir, ModelServer) {
     (place, server)
 }
 
-/// Whether a call is for a sample, as opposed to the single token that identifies the model.
+/// Whether a call is for a sample, as opposed to the short call that identifies the model.
 fn is_sample(request: &Request) -> bool {
-    request.body["max_tokens"] != 1
+    request.prompt() != "Hi"
 }
 
 fn sample_calls(server: &ModelServer) -> usize {

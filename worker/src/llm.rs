@@ -392,7 +392,7 @@ pub trait CallPermit: Send {
 /// What a gate asks of a try whose server is silent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CallOrder {
-    /// Request one token from the server, and wait this long for it.
+    /// Make a short call to the server, and wait this long for its answer.
     Probe(Duration),
     /// Close the request, so that the session can move to another replica.
     Abandon,

@@ -72,7 +72,10 @@ fn unidentified_model_gets_no_stored_samples() {
     });
     lab.experiment(0, "--limit 1");
 
-    assert_has(&lab.experiment(1, "").stderr, "has not said which model answers");
+    assert_has(
+        &lab.experiment(1, "").stderr,
+        "has not said which model answers to `m`: 503 Service Unavailable: busy",
+    );
     assert_eq!(paid(&lab.server), 1);
 }
 

@@ -9,11 +9,12 @@ use reqwest::redirect::Policy;
 use roundhouse_proto::ReportedModel;
 use roundhouse_proto::link::{EndpointOffer, endpoint_of};
 
-use crate::llm::CallKind;
 use crate::llm::answers::AnswerCache;
 use crate::llm::checkpoint::CheckpointStamp;
 use crate::llm::endpoint::Endpoint;
-use crate::llm::remote::{self, CallOptions, EndpointMetrics, ModelCheckError, RemoteModel};
+use crate::llm::remote::{
+    self, CallOptions, EndpointMetrics, ModelCheckError, RemoteModel, TrialError, TrialSettings,
+};
 use crate::llm::served::ServeOptions;
 
 /// Timeout for connecting to an endpoint.
@@ -158,23 +159,23 @@ impl ModelClients {
 pub async fn check(
     endpoint: &Endpoint,
     models: &[&str],
-    kind: &CallKind,
+    settings: &TrialSettings,
 ) -> Result<Result<Vec<ReportedModel>, ModelCheckError>, reqwest::Error> {
     let http = http_client(std::slice::from_ref(endpoint))?;
-    Ok(remote::check(&http, endpoint, models, kind).await)
+    Ok(remote::check(&http, endpoint, models, settings).await)
 }
 
-/// Asks an endpoint which model answers to the name `model`. The result has no name if it does not say.
+/// Asks an endpoint which model answers to the name `model`.
 ///
 /// # Errors
-/// Fails if no HTTP client can be built.
+/// Fails if no HTTP client can be built. The inner error explains why the model is unknown.
 pub async fn identify(
     endpoint: &Endpoint,
     model: &str,
-    kind: &CallKind,
-) -> Result<ReportedModel, reqwest::Error> {
+    settings: &TrialSettings,
+) -> Result<Result<ReportedModel, TrialError>, reqwest::Error> {
     let http = http_client(std::slice::from_ref(endpoint))?;
-    Ok(remote::identify(&http, endpoint, model, kind).await)
+    Ok(remote::identify(&http, endpoint, model, settings).await)
 }
 
 /// Builds a client that never follows redirects, so that a key is sent only to its own endpoint.

@@ -4,8 +4,9 @@
 //! way for every API. Only `format` knows how the APIs differ. `request` builds a request and applies the
 //! model-specific adjustments from `adaptation`. `exchange` sends the request once and reads the response. `answer`
 //! and `tool_calls` assemble the answer, and `refusal` interprets an error response. `fault` lists the ways in which a
-//! try can fail, and `prompt_loss` detects a prompt that the server truncated. `identity` finds out which weights answer.
-//! `supervision` probes a silent server for the coordinator, and `visibility` says what its silence means.
+//! try can fail, and `prompt_loss` detects a prompt that the server truncated. `identity` finds out which weights answer,
+//! partly from the `model_list`. `check` tests a server before a run, and `supervision` probes a silent one for the
+//! coordinator, both with a `trial` call. `visibility` says what a server's silence means.
 //!
 //! Invariants: only complete answers are returned, and error messages never contain a key, an address or a prompt.
 
@@ -40,6 +41,7 @@ mod fault;
 mod format;
 mod identity;
 mod ignored;
+mod model_list;
 mod prompt_loss;
 mod refusal;
 mod request;
@@ -47,12 +49,14 @@ mod supervision;
 #[cfg(test)]
 mod tests;
 mod tool_calls;
+mod trial;
 mod visibility;
 
 pub use calls::{EndpointMetrics, RequestOutcome};
 pub use check::{ModelCheckError, check, identify};
 pub use exchange::TryTimeouts;
 pub use request::DeliveryMode;
+pub use trial::{TrialError, TrialSettings};
 
 /// The maximum number of models in an endpoint's cache of request adjustments. The cache is cleared when this number is
 /// exceeded.
@@ -107,7 +111,7 @@ pub struct RemoteModel {
     options: CallOptions,
     /// The adjustments that each model's requests need, keyed by model name.
     learnt: Mutex<BTreeMap<String, RequestAdaptation>>,
-    list: identity::ModelList,
+    list: model_list::ModelList,
     /// The reason why this worker disabled the endpoint, or `None` while it is enabled.
     unusable: watch::Sender<Option<String>>,
     /// When the last warning about failing calls was logged.
@@ -124,7 +128,7 @@ impl RemoteModel {
             http,
             options,
             learnt: Mutex::default(),
-            list: identity::ModelList::default(),
+            list: model_list::ModelList::default(),
             unusable: watch::Sender::new(None),
             warned: Mutex::default(),
             calls: EndpointMetrics::default(),
@@ -196,7 +200,7 @@ impl RemoteModel {
             return Some(owner);
         }
 
-        let owner = check::owner(&self.http, &self.endpoint, model).await?;
+        let owner = model_list::owner(&self.http, &self.endpoint, model).await?;
         self.remember(model, |learnt| learnt.owner = Some(owner.clone()));
         Some(owner)
     }

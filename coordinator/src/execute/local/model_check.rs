@@ -1,23 +1,70 @@
 //! Checks that a run's models can be called. This happens before the run is created or incurs any cost.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use roundhouse_core::runs::sources::Answerers;
-use roundhouse_proto::{ApiFormat, Completion, ReportedModel, SessionSettings};
+use roundhouse_proto::{ApiFormat, Completion, ReportedModel, Sampling, SessionSettings};
 use roundhouse_runtime::endpoint::{ANTHROPIC_ENDPOINT, BASE_URL_ENDPOINT, EndpointName};
 use roundhouse_runtime::log::Message;
 use roundhouse_worker::llm::endpoint::{Endpoint, EndpointError, with_keys};
 use roundhouse_worker::llm::models::{self, ModelClients};
-use roundhouse_worker::llm::remote::{CallOptions, DeliveryMode, ModelCheckError};
+use roundhouse_worker::llm::remote::{CallOptions, DeliveryMode, ModelCheckError, TrialError, TrialSettings};
 use roundhouse_worker::llm::{CallKind, protocol};
 
 use crate::console::exit_code::{self, WithHint as _};
 use crate::console::messages::{self, BASE_MODEL_HINT, in_backticks, warning};
+use crate::request::machine::EndpointOptions;
 use crate::request::options::RunOptions;
 use crate::spec::model_servers::ModelServers;
 
 /// The maximum number of models to list in a hint.
 const MODELS_SHOWN: usize = 10;
+
+/// The models that answer to a session's names at the moment.
+#[derive(Default)]
+pub(super) struct CurrentModels {
+    pub(super) answerers: Answerers,
+    /// For each name, the error of a server that has not identified its model.
+    errors: BTreeMap<String, TrialError>,
+}
+
+impl CurrentModels {
+    /// Says why no server has identified `model`, or returns `None` if one has.
+    pub(super) fn why_unknown(&self, model: &str) -> Option<String> {
+        if self.answerers.knows(model) {
+            return None;
+        }
+
+        let cause = self
+            .errors
+            .get(model)
+            .map(|error| format!(": {error}"))
+            .unwrap_or_default();
+        Some(format!(
+            "the server has not said which model answers to `{model}`{cause}"
+        ))
+    }
+}
+
+/// Returns the settings of the trial calls for a run whose problems have not been read yet.
+pub(super) fn trial_for_options(options: &RunOptions, endpoints: &EndpointOptions) -> TrialSettings {
+    TrialSettings {
+        kind: call_kind(options.api),
+        options: options.request_fields(),
+        max_tokens: options.max_tokens.unwrap_or(Sampling::default().max_tokens),
+        delivery: delivery(endpoints),
+    }
+}
+
+/// Returns the settings of the trial calls for a run that has these settings.
+pub(super) fn trial_for_session(session: &SessionSettings, endpoints: &EndpointOptions) -> TrialSettings {
+    TrialSettings {
+        kind: call_kind(session.completion.is_some().then_some(ApiFormat::Completions)),
+        options: session.options.clone(),
+        max_tokens: session.sampling.max_tokens,
+        delivery: delivery(endpoints),
+    }
+}
 
 /// Warns if Anthropic would silently ignore the reasoning effort.
 pub(super) fn warn_of_ignored_effort(options: &RunOptions, servers: &ModelServers) {
@@ -30,16 +77,15 @@ pub(super) fn warn_of_ignored_effort(options: &RunOptions, servers: &ModelServer
     }
 }
 
-/// Checks that at least one of the run's servers offers the run's models. The check uses the text completions API if
-/// `api` selects it, with a suffix if `infill` asks for that. If only some servers fail the check, sessions use the
-/// remaining ones.
+/// Checks that at least one of the run's servers offers the run's models. The check sends a suffix if `infill` asks for
+/// that. If only some servers fail the check, sessions use the remaining ones.
 ///
 /// # Errors
 /// Fails if no server is usable. The message includes the reason and a hint.
 pub(super) async fn check(
     servers: &ModelServers,
     models: &BTreeSet<&str>,
-    api: Option<ApiFormat>,
+    mut trial: TrialSettings,
     infill: Option<&str>,
     variable: impl Fn(&str) -> Option<String>,
 ) -> anyhow::Result<()> {
@@ -49,17 +95,18 @@ pub(super) async fn check(
         error => exit_code::usage(error),
     })?;
 
+    if let CallKind::Completion { suffix, .. } = &mut trial.kind
+        && infill == Some(Completion::SUFFIX_PARAMETER)
+    {
+        *suffix = Some(trial_suffix());
+        // This check needs the token counts, which some servers leave out of a stream.
+        trial.delivery = DeliveryMode::Whole;
+    }
+
     let models: Vec<&str> = models.iter().copied().collect();
-    let kind = match api {
-        Some(ApiFormat::Completions) => CallKind::Completion {
-            stop: Vec::new(),
-            suffix: (infill == Some(Completion::SUFFIX_PARAMETER)).then(trial_suffix),
-        },
-        Some(_) | None => CallKind::Conversation { system: None },
-    };
     let checks = endpoints
         .iter()
-        .map(|endpoint| models::check(endpoint, &models, &kind));
+        .map(|endpoint| models::check(endpoint, &models, &trial));
     let checked = futures_util::future::join_all(checks).await;
 
     let mut unfit: Vec<(&Endpoint, ModelCheckError)> = Vec::new();
@@ -96,31 +143,49 @@ pub(super) async fn check(
     Err(exit_code::usage(format!("`{}`: {why}", endpoint.url)).hint(hint))
 }
 
-/// Asks each server which models answer to the session's names. That takes a call of a few tokens.
-pub(super) async fn answerers(
+/// Asks each server which models answer to the session's names. That takes a short call.
+pub(super) async fn current_models(
     servers: &ModelServers,
     session: &SessionSettings,
+    options: &EndpointOptions,
     variable: impl Fn(&str) -> Option<String>,
-) -> anyhow::Result<Answerers> {
+) -> anyhow::Result<CurrentModels> {
     let (endpoints, _) = with_keys(servers.as_slice(), variable)?;
-    let kind = match session.completion {
-        Some(_) => CallKind::Completion {
-            stop: Vec::new(),
-            suffix: None,
-        },
-        None => CallKind::Conversation { system: None },
-    };
+    let trial = trial_for_session(session, options);
 
-    let mut answerers = Answerers::default();
+    let mut current = CurrentModels::default();
     for model in BTreeSet::from(session.models()) {
         let questions = endpoints
             .iter()
-            .map(|endpoint| models::identify(endpoint, model, &kind));
-        for reported in futures_util::future::join_all(questions).await {
-            answerers.add_model(model, &reported?);
+            .map(|endpoint| models::identify(endpoint, model, &trial));
+        for identified in futures_util::future::join_all(questions).await {
+            match identified? {
+                Ok(reported) => current.answerers.add_model(model, &reported),
+                Err(error) => {
+                    current.errors.insert(model.to_owned(), error);
+                }
+            }
         }
     }
-    Ok(answerers)
+    Ok(current)
+}
+
+fn call_kind(api: Option<ApiFormat>) -> CallKind {
+    match api {
+        Some(ApiFormat::Completions) => CallKind::Completion {
+            stop: Vec::new(),
+            suffix: None,
+        },
+        Some(_) | None => CallKind::Conversation { system: None },
+    }
+}
+
+fn delivery(endpoints: &EndpointOptions) -> DeliveryMode {
+    if endpoints.no_stream {
+        DeliveryMode::Whole
+    } else {
+        DeliveryMode::Stream
+    }
 }
 
 /// Warns if the replicas report different models, or another one than `asked`.

@@ -130,8 +130,14 @@ pub(super) async fn start(run: LocalRun<'_>) -> anyhow::Result<RunExit> {
     {
         new.replies = ReplySources::open(&part.reply_sources, &new.servers);
         let session = draft.spec(started).session;
-        let costs_more =
-            confirm_models(new.sources.as_mut(), &mut new.replies, &session, &new.servers).await?;
+        let costs_more = confirm_models(
+            new.run,
+            new.sources.as_mut(),
+            &mut new.replies,
+            &session,
+            &new.servers,
+        )
+        .await?;
         if costs_more && !preview::is_run_approved(part.approval, &draft)? {
             return Ok(RunExit {
                 code: INCOMPLETE.into(),
@@ -291,14 +297,8 @@ impl<'a> NewRun<'a> {
 
         let speaker_models = options.model_for.iter().map(|choice| choice.model.as_str());
         let models = speaker_models.chain([model]).collect();
-        model_check::check(
-            &self.servers,
-            &models,
-            options.api,
-            options.infill.as_deref(),
-            variable,
-        )
-        .await?;
+        let trial = model_check::trial_for_options(options, &self.run.machine().endpoints);
+        model_check::check(&self.servers, &models, trial, options.infill.as_deref(), variable).await?;
         if options.prefill {
             model_check::check_prefill(&self.servers, model, variable).await?;
         }
@@ -472,6 +472,7 @@ fn draft<'p>(
 /// Leaves out the stored samples and replies that another model than today's has answered, if they would stand beside new ones.
 /// Returns whether that leaves more samples to ask for than were planned.
 async fn confirm_models(
+    run: LocalRun<'_>,
     sources: Option<&mut RunSources>,
     replies: &mut ReplySources,
     session: &SessionSettings,
@@ -485,23 +486,22 @@ async fn confirm_models(
         return Ok(false);
     };
 
-    let current = model_check::answerers(servers, session, variable).await?;
+    let current = model_check::current_models(servers, session, &run.machine().endpoints, variable).await?;
     for model in BTreeSet::from(session.models()) {
-        if earlier.knows(model) && !current.knows(model) {
-            let message = format!(
-                "the server has not said which model answers to `{model}`, so stored answers cannot be \
-                 combined with new ones"
-            );
+        if earlier.knows(model)
+            && let Some(reason) = current.why_unknown(model)
+        {
+            let message = format!("stored answers cannot be combined with new ones, because {reason}");
             let advice =
-                "if the server is busy, repeat the command later; to ask for all samples again, add `--new`";
+                "repeat the command once the server answers; to ask for all samples again, add `--new`";
             bail!(Diagnostic::new(message).hint(advice));
         }
     }
 
-    replies.select_for(&current);
+    replies.select_for(&current.answerers);
     if combines_samples
         && let Some(sources) = sources
-        && let Some(message) = sources.copy.select_for(&current)
+        && let Some(message) = sources.copy.select_for(&current.answerers)
     {
         notice!("{message}");
         return Ok(true);

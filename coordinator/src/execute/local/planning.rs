@@ -21,7 +21,7 @@ use super::stored::{self, ID_CHARS, StoredRuns, UnreadableRun};
 use super::{model_check, observed, proof, served};
 use crate::client::block_on;
 use crate::console::exit_code::{WithHint as _, usage};
-use crate::console::messages::{hint, notice};
+use crate::console::messages::{hint, notice, warning};
 use crate::console::protocol;
 use crate::execute::unused::UnusedFlags;
 use crate::execute::{equal_rules, reasons};
@@ -339,8 +339,21 @@ impl<'a> DirectoryPlanner<'a> {
         let current = if is_served || run.is_dry() {
             None
         } else {
-            block_on(model_check::answerers(servers, &spec.session, variable)).ok()
+            let endpoints = &run.machine().endpoints;
+            block_on(model_check::current_models(
+                servers,
+                &spec.session,
+                endpoints,
+                variable,
+            ))
+            .ok()
         };
+        if let Some(current) = &current
+            && let Some(reason) = current.why_unknown(&spec.session.model)
+        {
+            warning!("the stored baseline may come from another model, because {reason}");
+        }
+        let current = current.map(|current| current.answerers);
 
         let aspects: &[Aspect] = if is_served {
             &[Aspect::Checkpoint, Aspect::Server]

@@ -444,11 +444,11 @@ impl ResumedRun<'_> {
         served::wait(self.run, &session.model)?;
 
         let models = BTreeSet::from(session.models());
-        let api = session.completion.is_some().then_some(ApiFormat::Completions);
+        let trial = model_check::trial_for_session(session, &self.run.machine().endpoints);
         let infill = session.completion.as_ref().map(|completion| &*completion.infill);
         let can_judge = self.stages != Stages::Generate && self.jobs(JobKind::Evaluate).any(is_open);
 
-        match model_check::check(servers, &models, api, infill, variable).await {
+        match model_check::check(servers, &models, trial, infill, variable).await {
             Err(error) if can_judge => {
                 warning!("{error:#}");
                 note!("finished programs are still judged");

@@ -115,26 +115,33 @@ impl OpenExperiment<'_> {
         }
 
         verbosity::turn_to_run(None);
-        served::wait(LocalRun::new(&stage.request, Approval::Given, server), model)?;
+        let run = LocalRun::new(&stage.request, Approval::Given, server);
+        served::wait(run, model)?;
         let servers = match server {
             Some(server) => stage.servers.at(&server.url()),
             None => stage.servers.clone(),
         };
-        let current = block_on(model_check::answerers(&servers, &stage.session, variable))?;
+        let endpoints = &run.machine().endpoints;
+        let current = block_on(model_check::current_models(
+            &servers,
+            &stage.session,
+            endpoints,
+            variable,
+        ))?;
 
         let stopped = format!("the baseline `{first}` gets no more samples");
-        if !current.knows(model) {
-            warning!("{stopped}, because the server has not said which model answers to `{model}`");
-            hint!("if the server is down or busy, repeat the command later");
+        if let Some(reason) = current.why_unknown(model) {
+            warning!("{stopped}, because {reason}");
+            hint!("repeat the command once the server answers");
             return Ok(false);
         }
 
         // A few answers of a gateway's fallback in the first stage do not make today's model a new one.
-        if earlier.change_since(&current).is_none() {
+        if earlier.change_since(&current.answerers).is_none() {
             return Ok(true);
         }
 
-        let change = current.change_since(&earlier);
+        let change = current.answerers.change_since(&earlier);
         let reason = change
             .as_deref()
             .unwrap_or("one of the servers has another model");

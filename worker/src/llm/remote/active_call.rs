@@ -46,6 +46,8 @@ pub(super) struct ActiveCall<'a> {
     room_is_of_account: bool,
     has_learnt_tokens: bool,
     outage_since: Option<Instant>,
+    /// Why the latest try has failed, if it has.
+    last_fault: Option<RequestFailure>,
 }
 
 impl<'a> ActiveCall<'a> {
@@ -63,11 +65,12 @@ impl<'a> ActiveCall<'a> {
             room_is_of_account: false,
             has_learnt_tokens: false,
             outage_since: None,
+            last_fault: None,
         }
     }
 
     /// Keeps trying until there is a reply, or until no further try is allowed.
-    pub(super) async fn run(mut self, gate: &impl CallGate) -> Result<ModelReply, CallError> {
+    pub(super) async fn run(&mut self, gate: &impl CallGate) -> Result<ModelReply, CallError> {
         let model = self.model;
         let call = self.request.call;
 
@@ -95,6 +98,7 @@ impl<'a> ActiveCall<'a> {
             let allowed_tokens = self.request.adaptation.tokens(call.sampling.max_tokens);
             self.request.max_tokens = allowed_tokens.min(self.room);
 
+            self.last_fault = None;
             let sent = Instant::now();
             let progress = permit.progress();
             let attempt = SupervisedTry {
@@ -121,6 +125,7 @@ impl<'a> ActiveCall<'a> {
             }
             let message = fault.text(&|text| model.redact(call, text));
             permit.ended(unanswered(&fault, &message));
+            self.last_fault = Some(fault.clone());
 
             if fault.meaning() == Some(RefusalKind::Filtered) {
                 return Ok(self.filtered_reply(&message));
@@ -129,6 +134,10 @@ impl<'a> ActiveCall<'a> {
                 self.back_off(&fault, message, sent).await?;
             }
         }
+    }
+
+    pub(super) fn into_last_fault(self) -> Option<RequestFailure> {
+        self.last_fault
     }
 
     /// Adds a try to the metrics, and exempts the time spent receiving its tokens from the call's time limit.

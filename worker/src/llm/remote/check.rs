@@ -1,37 +1,33 @@
-//! Checks, before a run starts, whether a server has the models that the run needs.
+//! Checks whether a server has the models that a run needs, and which models answer to their names.
 //!
 //! If the server lists the model, that is usually enough, and the check costs nothing. But the list may be missing or
-//! incomplete, and some servers list models that need a different API. In those cases, the check requests a single
-//! token from the model. It ignores errors that may be transient or specific to that one-token request.
+//! incomplete, and some servers list models that need a different API. In those cases, the check makes a trial call.
+//! It ignores errors that may be transient or specific to that call.
 
 use std::time::Duration;
 
-use reqwest::{Client, RequestBuilder, Response};
+use reqwest::Client;
 use roundhouse_proto::amounts::counted;
-use roundhouse_proto::{ApiFormat, ReportedModel, Sampling};
+use roundhouse_proto::{ApiFormat, ReportedModel};
 use roundhouse_runtime::endpoint::BaseUrl;
-use serde_json::Value;
-use tokio::time::timeout;
 
-use super::exchange::{refusal_body, requested_wait, send_fault};
 use super::fault::RequestFailure;
-use super::format;
-use super::identity::{ExpectedModel, ListedModel, NamedModel, sole_model, weight_version_in};
-use super::refusal::{RefusalKind, ServerRefusal, tidy};
-use super::request::{DeliveryMode, ModelRequest};
+use super::identity::ListedModel;
+use super::model_list::{self, ModelList};
+use super::refusal::{RefusalKind, tidy};
+use super::trial::{self, TrialError, TrialSettings};
+use super::{RemoteModel, format};
 use crate::llm::endpoint::Endpoint;
-use crate::llm::{CallKind, ConversationMessage, ModelCall};
+use crate::llm::{CallKind, ModelReply};
 
-/// The timeout for each request. A check of one model sends at most four requests in sequence.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
-/// The timeout for the request with a suffix. It lets a model load, since no later call can show that the suffix is lost.
+/// The timeout for a check's call. The run starts without its answer, since the server may be loading the model.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
+/// The timeout for a call with a suffix. It lets a model load, since no later call can show that the suffix is lost.
 const SUFFIX_TIMEOUT: Duration = Duration::from_secs(120);
-/// The timeout for a request that identifies a model. It lets the model load.
+/// The timeout for a call that identifies a model. It lets the model load.
 const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(60);
-/// The limits on the tokens of such a request, which are tried in turn. Reasoning models refuse a single token.
-const IDENTIFY_TOKENS: [u32; 2] = [1, 64];
-/// The maximum size of a model list, in bytes. The list from a service such as OpenRouter is about one megabyte.
-const LIST_BYTES_MAX: usize = 8 << 20;
+/// How often such a call is tried while the server is busy or fails.
+const IDENTIFY_TRIES: u32 = 4;
 /// The `owned_by` values in the model lists of OpenAI, vLLM and SGLang. These servers list a model regardless of which
 /// API it needs.
 const OWNERS_OF_ANY_API: [&str; 5] = ["openai", "openai-internal", "system", "vllm", "sglang"];
@@ -110,83 +106,85 @@ pub async fn check(
     http: &Client,
     endpoint: &Endpoint,
     models: &[&str],
-    kind: &CallKind,
+    settings: &TrialSettings,
 ) -> Result<Vec<ReportedModel>, ModelCheckError> {
-    let has_suffix = suffix_of(kind).is_some();
-    let mut offered = match list(http, endpoint).await? {
-        Some(offered) => offered,
-        None if has_suffix => Vec::new(),
-        None => return Ok(Vec::new()),
+    let suffix = suffix_of(&settings.kind);
+    let mut offered = match model_list::list(http, endpoint).await {
+        Ok(Some(offered)) => offered,
+        Ok(None) if suffix.is_some() => Vec::new(),
+        Ok(None) => return Ok(Vec::new()),
+        Err(fault) => return Err(no_connection(&fault)),
     };
-    add_weights(http, endpoint, &mut offered).await;
+    model_list::add_weights(http, endpoint, &mut offered).await;
 
-    // Ollama appends the `:latest` tag to the names in its list.
-    let is_same = |a: &str, b: &str| a.trim_end_matches(":latest") == b.trim_end_matches(":latest");
+    let deadline = if suffix.is_some() {
+        SUFFIX_TIMEOUT
+    } else {
+        CHECK_TIMEOUT
+    };
+    let mut server = RemoteModel::new(endpoint.clone(), http.clone(), settings.call_options(1, deadline));
+    server.list = ModelList::from_models(offered.clone());
 
     let mut reported = Vec::new();
     for model in models {
-        let listed = offered.iter().find(|listed| is_same(&listed.name, model));
-        let may_be_unusable = listed.is_none_or(|listed| OWNERS_OF_ANY_API.contains(&listed.owner.as_str()));
-        let answered = if has_suffix || may_be_unusable {
-            let call = one_token_call(model, kind.clone());
-            let request = ModelRequest::new(endpoint, &call, DeliveryMode::Whole);
-            let wait = if has_suffix {
-                SUFFIX_TIMEOUT
-            } else {
-                REQUEST_TIMEOUT
-            };
-            request_token(http, &request, &offered, wait).await?
-        } else {
-            None
-        };
+        let mut answered_by = None;
+        if suffix.is_some() || may_be_unusable(model, &offered) {
+            match trial::run(&server, model, settings, deadline).await {
+                Ok(reply) => {
+                    check_suffix_counted(suffix.unwrap_or_default(), &reply)?;
+                    answered_by = reply.answered_by;
+                }
+                Err(error) => check_failure(&server, model, &settings.kind, &offered, error).await?,
+            }
+        }
 
-        let expected = ExpectedModel::from_list(&offered, model);
-        reported.push(expected.reported(endpoint, &answered.unwrap_or_default()));
+        reported.push(match answered_by {
+            Some(answered_by) => *answered_by,
+            None => server.weights(model).await,
+        });
     }
     Ok(reported)
 }
 
 /// Finds out which model answers to the name `model`. Only an answer shows a vendor's snapshot, so this always calls it.
-pub async fn identify(http: &Client, endpoint: &Endpoint, model: &str, kind: &CallKind) -> ReportedModel {
-    let mut offered = current_list(http, endpoint).await.unwrap_or_default();
-    add_weights(http, endpoint, &mut offered).await;
+///
+/// # Errors
+/// Fails if neither an answer nor the server's list names the model.
+pub async fn identify(
+    http: &Client,
+    endpoint: &Endpoint,
+    model: &str,
+    settings: &TrialSettings,
+) -> Result<ReportedModel, TrialError> {
+    let options = settings.call_options(IDENTIFY_TRIES, IDENTIFY_TIMEOUT);
+    let server = RemoteModel::new(endpoint.clone(), http.clone(), options);
 
-    let expected = ExpectedModel::from_list(&offered, model);
+    let error = match trial::run(&server, model, settings, IDENTIFY_TIMEOUT).await {
+        Ok(reply) => match reply.answered_by {
+            Some(reported) if !reported.model.is_empty() => return Ok(*reported),
+            Some(_) | None => {
+                let mut clauses = vec!["its answer names no model".to_owned()];
+                clauses.extend(reply.remarks);
+                TrialError::from_message(clauses.join("; "))
+            }
+        },
+        Err(error) => error,
+    };
 
-    let mut reported = ReportedModel::default();
-    for max_tokens in IDENTIFY_TOKENS {
-        let mut call = one_token_call(model, kind.clone());
-        call.sampling.max_tokens = max_tokens;
-        let request = ModelRequest::new(endpoint, &call, DeliveryMode::Whole);
-
-        let answered = request_token(http, &request, &offered, IDENTIFY_TIMEOUT)
-            .await
-            .ok()
-            .flatten();
-        let has_answered = answered.is_some();
-        reported = expected.reported(endpoint, &answered.unwrap_or_default());
-
-        // A gateway may fall back just because its model refuses so few tokens.
-        if has_answered && !reported.is_fallback() {
-            break;
-        }
+    let listed = server.weights(model).await;
+    if listed.model.is_empty() {
+        return Err(error);
     }
-
-    reported
+    Ok(listed)
 }
 
-/// Returns the cheapest call that makes a model generate something.
-pub(super) fn one_token_call(model: &str, kind: CallKind) -> ModelCall {
-    ModelCall {
-        model: model.to_owned(),
-        kind,
-        sampling: Sampling {
-            temperature: None,
-            top_p: None,
-            max_tokens: 1,
-        },
-        ..ModelCall::from_messages(vec![ConversationMessage::user("Hi".to_owned())])
-    }
+/// Whether the server's list leaves it open if `model` can be called.
+fn may_be_unusable(model: &str, offered: &[ListedModel]) -> bool {
+    // Ollama appends the `:latest` tag to the names in its list.
+    let is_same = |a: &str, b: &str| a.trim_end_matches(":latest") == b.trim_end_matches(":latest");
+
+    let listed = offered.iter().find(|listed| is_same(&listed.name, model));
+    listed.is_none_or(|listed| OWNERS_OF_ANY_API.contains(&listed.owner.as_str()))
 }
 
 fn suffix_of(kind: &CallKind) -> Option<&str> {
@@ -196,167 +194,60 @@ fn suffix_of(kind: &CallKind) -> Option<&str> {
     }
 }
 
-/// Adds the path and the version of the weights to the list of a server that reports them at another route.
-pub(super) async fn add_weights(http: &Client, endpoint: &Endpoint, list: &mut [ListedModel]) {
-    let Some((at, route)) = sole_model(list) else {
-        return;
-    };
-
-    let mut url = endpoint.url.join("/");
-    url.set_path(&format!("{}{route}", url.path().trim_end_matches("v1/")));
-    let details = match send(endpoint.authorize(http.get(url))).await {
-        Ok(Some(response)) => read_json(response).await.unwrap_or_default(),
-        Ok(None) | Err(_) => Value::Null,
-    };
-
-    let listed = &mut list[at];
-    listed.weight_version = weight_version_in(&details);
-    // SGLang repeats the served name as `root`. The router of llama.cpp has the path `none`.
-    match details["model_path"].as_str().filter(|path| *path != "none") {
-        Some(path) => path.clone_into(&mut listed.root),
-        None if listed.root == listed.name => listed.root.clear(),
-        None => {}
-    }
-}
-
-/// Returns the owner that a server's list gives for `model`, or else for its first model. The result is empty if the
-/// server has no list, and `None` if the server does not answer at the moment.
-pub(super) async fn owner(http: &Client, endpoint: &Endpoint, model: &str) -> Option<String> {
-    let offered = current_list(http, endpoint).await?;
-    let listed = offered
-        .iter()
-        .find(|listed| listed.name == model)
-        .or(offered.first());
-    Some(listed.map(|listed| listed.owner.clone()).unwrap_or_default())
-}
-
-/// Returns a server's list, which is empty if it has none, or `None` if the server does not answer at the moment.
-pub(super) async fn current_list(http: &Client, endpoint: &Endpoint) -> Option<Vec<ListedModel>> {
-    let request = request_for_list(http, endpoint, &endpoint.url);
-    let Ok(Some(response)) = send(request).await else {
-        return None;
-    };
-    if matches!(response.status().as_u16(), 408 | 429 | 500 | 502..=504) {
-        return None;
-    }
-
-    Some(read_list(response).await.unwrap_or_default())
-}
-
-fn request_for_list(http: &Client, endpoint: &Endpoint, url: &BaseUrl) -> RequestBuilder {
-    let format = format::for_api(endpoint.api);
-    format.headers(http.get(url.join(format.models_path())), endpoint)
-}
-
-/// Returns the models that a server lists. The result is empty if the server has no model list or the API key is not
-/// allowed to read it. Returns `None` if the server is busy or slow, or if the response is not a list, because those
-/// cases say nothing about which models exist.
-async fn list(http: &Client, endpoint: &Endpoint) -> Result<Option<Vec<ListedModel>>, ModelCheckError> {
-    let Some(response) = send(request_for_list(http, endpoint, &endpoint.url)).await? else {
-        return Ok(None);
-    };
-    match response.status().as_u16() {
-        200 => Ok(read_list(response).await),
-        401 | 403 | 404 => Ok(Some(Vec::new())),
-        _ => Ok(None),
-    }
-}
-
-async fn read_json(response: Response) -> Option<Value> {
-    serde_json::from_slice(&read_body(response, REQUEST_TIMEOUT).await?).ok()
-}
-
-/// Parses an answer. Some servers stream it unasked, and then its first event with a model stands for it.
-fn parse_answer(body: &[u8]) -> Option<Value> {
-    if let Ok(answer) = serde_json::from_slice(body) {
-        return Some(answer);
-    }
-
-    String::from_utf8_lossy(body)
-        .lines()
-        .filter_map(|line| serde_json::from_str::<Value>(line.strip_prefix("data:")?).ok())
-        .find(|event| event["model"].as_str().is_some_and(|model| !model.is_empty()))
-}
-
-async fn read_body(mut response: Response, wait: Duration) -> Option<Vec<u8>> {
-    let reading = async {
-        let mut body = Vec::new();
-        while let Some(chunk) = response.chunk().await.ok()? {
-            body.extend_from_slice(&chunk);
-            if body.len() > LIST_BYTES_MAX {
-                return None;
-            }
-        }
-        Some(body)
-    };
-
-    timeout(wait, reading).await.ok()?
-}
-
-/// Parses a model list, either in OpenAI's format or as the bare array that Together AI sends.
-async fn read_list(response: Response) -> Option<Vec<ListedModel>> {
-    let value = read_json(response).await?;
-    let rows = value.get("data").unwrap_or(&value).as_array()?;
-    Some(rows.iter().filter_map(ListedModel::from_row).collect())
-}
-
-/// Requests one token from a model. Returns the model that the answer names.
-async fn request_token(
-    http: &Client,
-    request: &ModelRequest<'_>,
+/// Fails if the error of a trial call would affect every session.
+async fn check_failure(
+    server: &RemoteModel,
+    model: &str,
+    kind: &CallKind,
     offered: &[ListedModel],
-    wait: Duration,
-) -> Result<Option<NamedModel>, ModelCheckError> {
-    let endpoint = request.endpoint;
-    let suffix = suffix_of(&request.call.kind);
-    let Some(response) = send_within(wait, request.to_http(http)).await? else {
-        // The server may be loading the model.
-        return Ok(None);
+    error: TrialError,
+) -> Result<(), ModelCheckError> {
+    let TrialError {
+        fault: Some(fault),
+        message,
+    } = error
+    else {
+        return Ok(());
     };
+    let model = model.to_owned();
+    let called_api = server.endpoint.api_of(kind);
 
-    let status = response.status();
-    if status.is_success() {
-        let headers = response.headers().clone();
-        let body = read_body(response, wait).await.unwrap_or_default();
-        let answer = parse_answer(&body).unwrap_or_default();
-        if let Some(suffix) = suffix {
-            check_suffix_counted(suffix, &answer)?;
-        }
-
-        let mut named = NamedModel::default();
-        named.read_body(&answer);
-        named.read_headers(&headers, &request.call.model);
-        return Ok(Some(named));
-    }
-
-    let refusal = ServerRefusal::read(status.as_u16(), &refusal_body(response).await, None);
-    let message = refusal.text(&|text| endpoint.without_key(text));
-    let model = request.call.model.clone();
-    match refusal.meaning() {
-        RefusalKind::KeyRefused => Err(ModelCheckError::KeyRefused { message }),
-        RefusalKind::UnknownModel => Err(ModelCheckError::NoSuchModel {
+    match fault.meaning() {
+        Some(RefusalKind::KeyRefused) => Err(ModelCheckError::KeyRefused { message }),
+        Some(RefusalKind::UnknownModel) => Err(ModelCheckError::NoSuchModel {
             model,
             message,
             offered: offered.iter().map(|listed| listed.name.clone()).collect(),
         }),
-        RefusalKind::OtherApi(api) if api != request.api() => {
+        Some(RefusalKind::OtherApi(api)) if api != called_api => {
             Err(ModelCheckError::OtherApi { model, api, message })
         }
-        RefusalKind::WrongAddress => {
-            let api = request.api();
-            let better = better_address(http, request).await;
-            Err(ModelCheckError::WrongAddress { api, message, better })
+        Some(RefusalKind::WrongAddress) => Err(ModelCheckError::WrongAddress {
+            api: called_api,
+            message,
+            better: better_address(server, called_api).await,
+        }),
+        Some(_) if suffix_of(kind).is_some() && mentions_suffix(&message) => {
+            Err(ModelCheckError::NoSuffix { message })
         }
-        _ if suffix.is_some() && mentions_suffix(&message) => Err(ModelCheckError::NoSuffix { message }),
+        None if fault.outage().is_some() => Err(no_connection(&fault)),
         // The error may be transient or specific to this request.
-        _ => Ok(None),
+        Some(_) | None => Ok(()),
     }
 }
 
+fn no_connection(fault: &RequestFailure) -> ModelCheckError {
+    let why = match fault {
+        RequestFailure::Unreachable { why } => tidy(why),
+        other => other.text(&str::to_owned),
+    };
+    ModelCheckError::Unreachable { why }
+}
+
 /// Checks that the server counted at least one prompt token for each word of the suffix, if it counts at all.
-fn check_suffix_counted(suffix: &str, answer: &Value) -> Result<(), ModelCheckError> {
+fn check_suffix_counted(suffix: &str, reply: &ModelReply) -> Result<(), ModelCheckError> {
     let words = suffix.split_whitespace().count() as u64;
-    let tokens = answer["usage"]["prompt_tokens"].as_u64().unwrap_or(0);
+    let tokens = reply.usage.map_or(0, |usage| usage.input);
     if tokens == 0 || tokens >= words {
         return Ok(());
     }
@@ -374,62 +265,15 @@ fn mentions_suffix(message: &str) -> bool {
 }
 
 /// Returns the endpoint's URL with a version added, if the API appears to be there instead.
-async fn better_address(http: &Client, request: &ModelRequest<'_>) -> Option<BaseUrl> {
-    let endpoint = request.endpoint;
-    let path = request.format().path();
+async fn better_address(server: &RemoteModel, api: ApiFormat) -> Option<BaseUrl> {
+    let endpoint = &server.endpoint;
+    let path = format::for_api(api).path();
     let url = endpoint.url.with_version()?;
     if url.join(path) == endpoint.url.join(path) {
         return None;
     }
 
-    has_api(http, endpoint, &url).await.then_some(url)
-}
-
-/// Whether a model list exists at `url`, even if the endpoint's API key is not allowed to read it.
-async fn has_api(http: &Client, endpoint: &Endpoint, url: &BaseUrl) -> bool {
-    let response = send(request_for_list(http, endpoint, url)).await;
-    matches!(response, Ok(Some(response)) if [200, 401, 403].contains(&response.status().as_u16()))
-}
-
-/// Sends a request. Returns `None` on a timeout or a broken connection.
-async fn send(request: RequestBuilder) -> Result<Option<Response>, ModelCheckError> {
-    let response = send_within(REQUEST_TIMEOUT, request).await?;
-
-    // The next request follows at once, perhaps from another process, so a short `Retry-After` is waited out here.
-    if let Some(response) = &response
-        && let Some(wait) = requested_wait(response.headers())
-        && wait <= REQUEST_TIMEOUT
-    {
-        tokio::time::sleep(wait).await;
-    }
-    Ok(response)
-}
-
-async fn send_within(wait: Duration, request: RequestBuilder) -> Result<Option<Response>, ModelCheckError> {
-    let Ok(sent) = timeout(wait, request.send()).await else {
-        return Ok(None);
-    };
-    match sent.map_err(send_fault) {
-        Ok(response) => Ok(Some(response)),
-        Err(RequestFailure::Unreachable { why }) => Err(ModelCheckError::Unreachable { why: tidy(&why) }),
-        Err(fault @ RequestFailure::Untrusted { .. }) => Err(ModelCheckError::Unreachable {
-            why: fault.text(&str::to_owned),
-        }),
-        Err(_) => Ok(None),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn answer_names_its_model_also_if_it_is_streamed() {
-        let whole = "\n{\"model\": \"m-01\"}";
-        let streamed = "data: {\"model\": \"\"}\n\ndata: {\"model\": \"m-01\"}\n\ndata: [DONE]\n\n";
-
-        for body in [whole, streamed] {
-            assert_eq!(parse_answer(body.as_bytes()).unwrap_or_default()["model"], "m-01");
-        }
-    }
+    model_list::has_api(&server.http, endpoint, &url)
+        .await
+        .then_some(url)
 }

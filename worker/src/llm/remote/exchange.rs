@@ -167,7 +167,7 @@ fn is_non_streamed(headers: &HeaderMap, request: &ModelRequest<'_>) -> bool {
 }
 
 /// Reads as much of an error response's body as arrives before the timeout.
-pub(super) async fn refusal_body(mut response: Response) -> Vec<u8> {
+async fn refusal_body(mut response: Response) -> Vec<u8> {
     let mut body = Vec::new();
     let reading = async {
         while let Ok(Some(chunk)) = response.chunk().await {

@@ -1,23 +1,10 @@
 //! Finds out from a server's list of models, and from its answers, which weights answer to a name.
 
-use std::time::Duration;
-
-use reqwest::Client;
 use reqwest::header::HeaderMap;
 use roundhouse_proto::ReportedModel;
 use serde_json::Value;
-use tokio::sync::Mutex;
-use tokio::time::Instant;
 
-use super::check;
 use crate::llm::endpoint::Endpoint;
-
-/// How long a list that describes weights is used. Loading other weights takes longer.
-const WEIGHTS_LIFETIME: Duration = Duration::from_secs(1);
-/// How long a list of mere names is used, such as a vendor's.
-const NAMES_LIFETIME: Duration = Duration::from_mins(1);
-/// A list is used at least this many times as long as its request took, so that a slow one hardly delays the calls.
-const LIFETIME_PER_WAIT: u32 = 20;
 
 /// What an answer says about the model that gave it. Each text is empty if unknown.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -70,7 +57,7 @@ pub(super) fn weight_version_in(object: &Value) -> String {
 }
 
 /// A model in a server's list.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct ListedModel {
     pub(super) name: String,
     /// The value of `owned_by`, in which some servers name their software.
@@ -206,45 +193,5 @@ impl ExpectedModel {
         };
         reported.sanitize();
         reported
-    }
-}
-
-/// A server's latest list of models, and when it expires. All sessions share one request for it.
-#[derive(Debug, Default)]
-pub(super) struct ModelList(Mutex<CachedList>);
-
-#[derive(Debug, Default)]
-struct CachedList {
-    list: Vec<ListedModel>,
-    /// `None` if the next call must read the list.
-    expiry: Option<Instant>,
-}
-
-impl ModelList {
-    /// Looks up a name. If the server is too busy to send its list, the previous one stays in use.
-    pub(super) async fn expected(&self, http: &Client, endpoint: &Endpoint, asked: &str) -> ExpectedModel {
-        let CachedList { list, expiry } = &mut *self.0.lock().await;
-
-        let began = Instant::now();
-        if expiry.is_none_or(|expiry| expiry <= began) {
-            let mut lifetime = WEIGHTS_LIFETIME;
-            if let Some(current) = check::current_list(http, endpoint).await {
-                *list = current;
-                check::add_weights(http, endpoint, list).await;
-                if sole_model(list).is_none() && list.iter().all(|listed| listed.root.is_empty()) {
-                    lifetime = NAMES_LIFETIME;
-                }
-            }
-            *expiry = Some(began + lifetime.max(began.elapsed() * LIFETIME_PER_WAIT));
-        }
-
-        ExpectedModel::from_list(list, asked)
-    }
-
-    /// Makes the next call read the list again, unless it is being read.
-    pub(super) fn expire(&self) {
-        if let Ok(mut state) = self.0.try_lock() {
-            state.expiry = None;
-        }
     }
 }

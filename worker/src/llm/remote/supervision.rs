@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use roundhouse_proto::link::ProbeResult;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep_until};
 
 use super::answer::ServerAnswer;
-use super::exchange::{TryTimeouts, exchange};
-use super::request::{DeliveryMode, ModelRequest};
-use super::{RemoteModel, RequestFailure, RequestOutcome, check};
+use super::exchange::exchange;
+use super::request::ModelRequest;
+use super::trial::{self, SHORT_TOKENS, TrialSettings};
+use super::{RemoteModel, RequestFailure, RequestOutcome};
 use crate::llm::progress::AnswerProgress;
 use crate::llm::retry::ErrorClass;
 use crate::llm::{CallKind, CallOrder, CallPermit};
@@ -51,7 +52,8 @@ impl<P: CallPermit> SupervisedTry<'_, P> {
         }
     }
 
-    /// Requests one token. A list of models would prove nothing, since a server sends it even if its engine hangs.
+    /// Makes a short call. A list of models would prove nothing, since a server sends it even if its engine hangs. An
+    /// answer whose reasoning uses up the limit proves as much as a whole one.
     async fn probe(&mut self, wait: Duration) -> ProbeResult {
         let kind = match self.request.call.kind {
             CallKind::Completion { .. } => CallKind::Completion {
@@ -60,31 +62,37 @@ impl<P: CallPermit> SupervisedTry<'_, P> {
             },
             CallKind::Conversation { .. } | CallKind::Relayed(_) => CallKind::Conversation { system: None },
         };
-        let call = check::one_token_call(&self.request.call.model, kind);
-        let mut request = ModelRequest::new(self.request.endpoint, &call, DeliveryMode::Whole);
-        request.adaptation = self.request.adaptation.clone();
+        let settings = TrialSettings {
+            kind,
+            options: String::new(),
+            max_tokens: SHORT_TOKENS,
+            delivery: self.model.options.delivery,
+        };
 
+        // With a client of its own, the probe has no retries, and is counted only here.
+        let model = &self.request.call.model;
+        let RemoteModel { endpoint, http, .. } = self.model;
+        let server = RemoteModel::new(endpoint.clone(), http.clone(), settings.call_options(1, wait));
+        server.remember(model, |learnt| learnt.clone_from(&self.request.adaptation));
         *self.unaccounted += 1;
         self.model.calls.count(RequestOutcome::Probe);
 
-        let progress = AnswerProgress::default();
+        let deadline = Instant::now() + wait;
+        let mut result = ProbeResult::Answered;
         // Probes are rare, so their state is kept out of every call's future.
-        let exchanged = Box::pin(exchange(
-            &self.model.http,
-            &request,
-            &TryTimeouts::DEFAULT,
-            &progress,
-        ));
-        let answered = async {
-            match exchanged.await.map_err(|fault| fault.trouble()) {
-                Ok(_) | Err(ErrorClass::Lasting) => ProbeResult::Answered,
-                Err(ErrorClass::Passing) => ProbeResult::Unanswered,
+        if let Err(error) = Box::pin(trial::run(&server, model, &settings, wait)).await {
+            tracing::warn!(endpoint = server.name(), model, %error, "a probe failed");
+            result = match error.fault.map(|fault| fault.trouble()) {
+                Some(ErrorClass::Lasting) => ProbeResult::Answered,
+                Some(ErrorClass::Passing) | None => ProbeResult::Unanswered,
                 // A full queue shows no more than a wait in that queue would.
-                Err(ErrorClass::Throttled) => std::future::pending().await,
-            }
-        };
+                Some(ErrorClass::Throttled) => {
+                    sleep_until(deadline).await;
+                    ProbeResult::Unanswered
+                }
+            };
+        }
 
-        let result = timeout(wait, answered).await.unwrap_or(ProbeResult::Unanswered);
         self.permit.probed(result);
         result
     }

@@ -55,11 +55,13 @@ async fn follow(
         Err(CallError::Interrupted(SessionInterruption::Withheld { unaccounted })) => Err(unaccounted),
         Err(other) => panic!("{other}"),
     };
-    let limits = gate
-        .server
-        .requests()
-        .into_iter()
-        .map(|request| request.body["max_tokens"].as_u64().unwrap());
+    let limits = gate.server.requests().into_iter().map(|request| {
+        let limit = request.body.get("max_tokens");
+        limit
+            .unwrap_or(&request.body["max_completion_tokens"])
+            .as_u64()
+            .unwrap()
+    });
     let probes = gate.probes.lock().clone();
     (result, probes, limits.collect())
 }
@@ -77,18 +79,26 @@ async fn abandoned_call_and_its_probe_are_counted() {
         vec![(1, PROBE), (2, CallOrder::Abandon)],
     )
     .await;
-    assert_eq!(followed, (Err(2), vec![ProbeResult::Unanswered], vec![4096, 1]));
+    assert_eq!(followed, (Err(2), vec![ProbeResult::Unanswered], vec![4096, 16]));
 }
 
 #[tokio::test]
 async fn call_on_trial_is_sent_only_after_an_answered_probe() {
     let followed = follow(vec![failure()], vec![(0, PROBE)]).await;
-    assert_eq!(followed, (Err(1), vec![ProbeResult::Unanswered], vec![1]));
+    assert_eq!(followed, (Err(1), vec![ProbeResult::Unanswered], vec![16]));
     for response in [
         ScriptedResponse::text("H"),
         ScriptedResponse::refusal(400, "", "too few tokens"),
+        ScriptedResponse::refusal(500, "", "the model output limit was reached"),
     ] {
         let followed = follow(vec![response, ScriptedResponse::text("yes")], vec![(0, PROBE)]).await;
-        assert_eq!(followed, (Ok(1), vec![ProbeResult::Answered], vec![1, 4096]));
+        assert_eq!(followed, (Ok(1), vec![ProbeResult::Answered], vec![16, 4096]));
     }
+}
+
+#[tokio::test]
+async fn probe_adapts_until_it_reaches_the_engine() {
+    let refusal = ScriptedResponse::refusal(400, "", "'max_tokens' is not supported");
+    let followed = follow(vec![refusal, failure()], vec![(0, PROBE)]).await;
+    assert_eq!(followed, (Err(1), vec![ProbeResult::Unanswered], vec![16, 16]));
 }
