@@ -9,10 +9,17 @@ impl RemarkForm {
     pub const UNKNOWN_FINISH: Self = Self("the answer ended with `", "`, taken as `stop`");
     /// The subject is a parameter that was sent, but had no effect.
     pub const IGNORED_PARAMETER: Self = Self("`", "` has no effect: the vendor ignores it for this model");
+    /// The subject says what has no room for the call's own token limit beside this prompt.
+    pub const LOWERED_TO_FIT: Self = Self("`max_tokens` is lowered to what the ", "");
 
     /// Writes the remark about `subject`.
     pub fn about(self, subject: &str) -> String {
         [self.0, subject, self.1].concat()
+    }
+
+    /// Whether one of `remarks` has this form.
+    pub fn is_among(self, remarks: &[String]) -> bool {
+        remarks.iter().any(|remark| self.subject_of(remark).is_some())
     }
 
     /// Returns the subject of a remark that has this form.

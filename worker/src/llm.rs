@@ -9,7 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roundhouse_proto::link::{CallEnd, ProbeResult};
-use roundhouse_proto::{ApiFormat, Failure, FinishReason, ReportedModel, Sampling, Speaker, Usage};
+use roundhouse_proto::{
+    ApiFormat, Failure, FinishReason, RemarkForm, ReportedModel, Sampling, Speaker, Usage,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use strum::{AsRefStr, Display};
@@ -103,8 +105,9 @@ pub struct ModelCall {
     pub sampling: Sampling,
     /// Extra request fields as a JSON object, or an empty string if there are none.
     pub options: String,
-    /// Whether the session can repeat the call with fewer messages if the conversation exceeds the model's context.
-    pub may_be_shorter: bool,
+    /// If the context leaves fewer tokens than this for the answer, the session repeats the call with fewer messages.
+    /// `None` if it cannot leave out any.
+    pub shorten_below: Option<u32>,
 }
 
 /// The approximate number of bytes per token, used when no server has reported a count.
@@ -169,7 +172,7 @@ impl ModelCall {
             kind: CallKind::Conversation { system: None },
             sampling: Sampling::default(),
             options: String::new(),
-            may_be_shorter: false,
+            shorten_below: None,
         }
     }
 }
@@ -233,7 +236,7 @@ pub struct EarlierCall {
 }
 
 /// The minimum number of tokens that a response realistically needs to hold a program.
-const ANSWER_TOKENS_MIN: u64 = 1_024;
+pub(crate) const ANSWER_TOKENS_MIN: u32 = 1_024;
 
 /// Whether a token count looks like a context size. Context sizes are powers of two, give or take a few tokens
 /// depending on the server.
@@ -249,8 +252,9 @@ impl ModelReply {
             return false;
         };
 
-        let is_early = usage.output < ANSWER_TOKENS_MIN.min(u64::from(max_tokens) / 2);
-        self.finish == FinishReason::Length && is_early && is_context_size(usage.total())
+        let is_early = usage.output < u64::from(ANSWER_TOKENS_MIN.min(max_tokens / 2));
+        let is_lowered = RemarkForm::LOWERED_TO_FIT.is_among(&self.remarks);
+        self.finish == FinishReason::Length && is_early && (is_lowered || is_context_size(usage.total()))
     }
 
     /// Creates a complete response that contains only `text`.

@@ -108,7 +108,7 @@ impl ChatRequest {
             }),
             sampling,
             options: Value::Object(options).to_string(),
-            may_be_shorter: false,
+            shorten_below: None,
         };
 
         Ok(Self {

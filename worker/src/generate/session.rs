@@ -263,7 +263,9 @@ impl GenerationSession {
             kind: CallKind::Conversation { system },
             sampling,
             options: self.task.settings.options.clone(),
-            may_be_shorter: self.left_out + 1 < round,
+            shorten_below: self
+                .can_shorten(round)
+                .then(|| self.tokens_needed(sampling.max_tokens)),
         })
     }
 

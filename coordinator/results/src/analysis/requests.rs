@@ -7,7 +7,7 @@ use roundhouse_core::views::summary::RunSummary;
 use roundhouse_proto::{ApiFormat, RemarkForm, Sampling, SessionEvent};
 use serde_json::{Map, Value};
 
-use crate::model::provenance::RequestGroup;
+use crate::model::provenance::{RequestGroup, token_limit};
 
 /// The maximum number of distinct requests listed. A limit is needed because every problem can have its own stop
 /// sequences or token limit.
@@ -78,7 +78,7 @@ struct RequestTally {
 }
 
 impl RequestTally {
-    fn add(&mut self, mut parameters: Map<String, Value>, calls: u64) {
+    fn add(&mut self, mut parameters: Map<String, Value>, calls: EqualCalls) {
         let seed = parameters.get("seed").and_then(Value::as_u64);
         if seed.is_some() {
             parameters.insert("seed".to_owned(), 0.into());
@@ -88,11 +88,20 @@ impl RequestTally {
         let empty_group = RequestGroup {
             parameters,
             last_seed: None,
+            lowered_to_fit: None,
             calls: 0,
         };
         let (group, seeds) = self.groups.entry(key).or_insert((empty_group, BTreeSet::new()));
-        group.calls += calls;
+        group.calls += calls.count;
         seeds.extend(seed);
+
+        if let Some(prompt_tokens) = calls.lowered_beside
+            && let Some(limit) = token_limit(&group.parameters)
+        {
+            group.lowered_to_fit = group
+                .lowered_to_fit
+                .max(Some(limit.saturating_add(prompt_tokens)));
+        }
     }
 
     /// Returns the groups with their lowest and highest seeds, most frequent first.
@@ -111,15 +120,36 @@ impl RequestTally {
     }
 }
 
-/// Counts a run's calls by the JSON text of their parameters.
-fn calls_by_parameters(run: &RunSummary) -> BTreeMap<&str, u64> {
-    let mut counts = BTreeMap::<&str, u64>::new();
+/// The calls that had exactly the same parameters.
+#[derive(Clone, Copy, Default)]
+struct EqualCalls {
+    count: u64,
+    /// The tokens of the longest prompt beside which the token limit had to be lowered.
+    lowered_beside: Option<u64>,
+}
+
+/// Groups a run's calls by the JSON text of their parameters.
+fn calls_by_parameters(run: &RunSummary) -> BTreeMap<&str, EqualCalls> {
+    let mut groups = BTreeMap::<&str, EqualCalls>::new();
     for event in run.problems.iter().flat_map(|problem| &problem.events) {
-        if let SessionEvent::Said { parameters, .. } = event {
-            *counts.entry(parameters).or_default() += 1;
+        let SessionEvent::Said {
+            parameters,
+            remarks,
+            usage,
+            ..
+        } = event
+        else {
+            continue;
+        };
+
+        let calls = groups.entry(parameters).or_default();
+        calls.count += 1;
+        if RemarkForm::LOWERED_TO_FIT.is_among(remarks) {
+            let prompt_tokens = usage.map_or(0, |usage| usage.input);
+            calls.lowered_beside = calls.lowered_beside.max(Some(prompt_tokens));
         }
     }
-    counts
+    groups
 }
 
 /// Names the sampling parameters that a request left out or lowered.
@@ -132,12 +162,8 @@ fn changed_parameters(sampling: &Sampling, sent: &Map<String, Value>) -> Vec<Str
         changed.push("top_p".to_owned());
     }
 
-    // The token limit has another name in some APIs, and may be higher in a repeated call.
-    let has_full_limit = ["max_tokens", "max_completion_tokens", "max_output_tokens"]
-        .into_iter()
-        .filter_map(|key| sent.get(key)?.as_u64())
-        .any(|limit| limit >= u64::from(sampling.max_tokens));
-    if !has_full_limit {
+    // The token limit may be higher in a repeated call.
+    if token_limit(sent).is_none_or(|limit| limit < u64::from(sampling.max_tokens)) {
         changed.push("max_tokens".to_owned());
     }
 

@@ -6,6 +6,7 @@
 mod difference;
 mod fact;
 mod parts;
+mod token_limits;
 
 use std::collections::BTreeSet;
 

@@ -326,7 +326,18 @@ pub(crate) struct RequestGroup {
     /// The highest seed in the group, if the calls used more than one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) last_seed: Option<u64>,
+    /// Present if the token limit was lowered to fit beside the prompt: that limit plus the tokens of the longest prompt.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) lowered_to_fit: Option<u64>,
     pub(crate) calls: u64,
+}
+
+/// Returns the token limit among a request's parameters, under any of the names that the APIs have for it.
+pub(crate) fn token_limit(parameters: &Map<String, Value>) -> Option<u64> {
+    ["max_tokens", "max_completion_tokens", "max_output_tokens"]
+        .into_iter()
+        .filter_map(|key| parameters.get(key)?.as_u64())
+        .max()
 }
 
 #[cfg(test)]

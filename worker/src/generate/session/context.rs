@@ -7,7 +7,10 @@
 use roundhouse_proto::{FinishReason, Speaker};
 
 use super::{CallAttempt, GenerationSession, GiveUpCause, SessionError, SessionPhase};
-use crate::llm::ModelReply;
+use crate::llm::{ANSWER_TOKENS_MIN, ModelReply};
+
+/// The token limit divided by this number always counts as enough room for an answer.
+const SCANT: u32 = 4;
 
 impl GenerationSession {
     /// Retries the current call without the oldest round of the conversation, because the prompt exceeds the model's
@@ -26,13 +29,27 @@ impl GenerationSession {
         }
 
         self.unaccounted += unaccounted;
-        if self.left_out + 1 < round {
+        if self.can_shorten(round) {
             self.left_out += 1;
             return Ok(());
         }
 
         self.note(speaker, round, &format!("the server said: {message}"));
         self.give_up(GiveUpCause::ContextLimit, 0)
+    }
+
+    /// Whether the conversation in `round` still has an earlier round that can be left out.
+    pub(super) fn can_shorten(&self, round: u32) -> bool {
+        self.left_out + 1 < round
+    }
+
+    /// Estimates the room that the next answer needs: a program, and as much reasoning as the last answer had. A high
+    /// `max_tokens` is only a ceiling, and no reason to leave out a round.
+    pub(super) fn tokens_needed(&self, max_tokens: u32) -> u32 {
+        let reasoning = u32::try_from(self.reasoning_tokens).unwrap_or(u32::MAX);
+        ANSWER_TOKENS_MIN
+            .saturating_add(reasoning)
+            .min(max_tokens / SCANT)
     }
 
     /// Checks that the model's context had enough space for a reply. The check runs before the reply is stored, so that
@@ -112,6 +129,22 @@ mod tests {
         let mut asked_again = session(GenerationMethod::AnalystCoder, &[PLAN, PROSE]);
         asked_again.prompt_too_long("375 > 256", 0).unwrap();
         assert!(matches!(asked_again.state, SessionPhase::Finished));
+    }
+
+    #[test]
+    fn only_reasoning_makes_a_high_limit_need_more_room() {
+        let mut session = session(GenerationMethod::Direct, &[]);
+        let limits = [1_400, 4_096, 32_768];
+        assert_eq!(
+            limits.map(|limit| session.tokens_needed(limit)),
+            [350, 1_024, 1_024]
+        );
+
+        session.reasoning_tokens = 5_000;
+        assert_eq!(
+            limits.map(|limit| session.tokens_needed(limit)),
+            [350, 1_024, 6_024]
+        );
     }
 
     #[test]

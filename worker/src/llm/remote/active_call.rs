@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use roundhouse_proto::amounts::plural;
 use roundhouse_proto::link::CallEnd;
-use roundhouse_proto::{ApiFormat, Failure, FailureClass, FinishReason, Usage};
+use roundhouse_proto::{ApiFormat, Failure, FailureClass, FinishReason, RemarkForm, Usage};
 use tokio::time::Instant;
 
 use super::adaptation::OptionalParameter;
 use super::answer::ServerAnswer;
 use super::fault::RequestFailure;
-use super::refusal::RefusalKind;
+use super::refusal::{RefusalKind, power_of_two_below};
 use super::request::ModelRequest;
 use super::supervision::SupervisedTry;
 use super::{CallOptions, RemoteModel, RequestOutcome, check, prompt_loss, visibility};
@@ -23,11 +23,30 @@ use crate::llm::{
 };
 
 /// The maximum number of times that `max_tokens` is lowered during one call in order to fit the model's context.
-/// That many halvings lead from the 32,768 tokens of a comparison to the lowest useful limit.
-const LOWERED_MAX: u32 = 7;
-/// The requested `max_tokens` divided by this number is the lowest useful limit. With a lower limit, the response would
-/// almost certainly be truncated, so it is better to shorten the prompt.
-const SCANT: u32 = 4;
+/// That is enough to get from the 32,768 tokens of a comparison to the lowest useful limit.
+const LOWERED_MAX: u32 = 10;
+/// After this many lower limits have been refused too, the server's numbers may have been misread, and the steps grow.
+const SMALL_STEPS_MAX: u32 = 2;
+
+/// What has lowered the `max_tokens` of one call.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum RoomBound {
+    Context,
+    /// The account's limit of tokens per minute.
+    Account,
+    /// A refusal that is not understood.
+    Unknown,
+}
+
+impl RoomBound {
+    fn remark(self) -> String {
+        RemarkForm::LOWERED_TO_FIT.about(match self {
+            Self::Context => "context has room for",
+            Self::Account => "account may use in a minute",
+            Self::Unknown => "server accepts",
+        })
+    }
+}
 
 /// The state of a call between its tries.
 pub(super) struct ActiveCall<'a> {
@@ -43,7 +62,7 @@ pub(super) struct ActiveCall<'a> {
     /// limit.
     room: u32,
     times_lowered: u32,
-    room_is_of_account: bool,
+    lowered_by: Option<RoomBound>,
     has_learnt_tokens: bool,
     outage_since: Option<Instant>,
     /// Why the latest try has failed, if it has.
@@ -62,7 +81,7 @@ impl<'a> ActiveCall<'a> {
             unaccounted: 0,
             room: call.sampling.max_tokens,
             times_lowered: 0,
-            room_is_of_account: false,
+            lowered_by: None,
             has_learnt_tokens: false,
             outage_since: None,
             last_fault: None,
@@ -176,14 +195,7 @@ impl<'a> ActiveCall<'a> {
         }
 
         let mut remarks = request.remarks();
-        if self.times_lowered > 0 {
-            let limit = if self.room_is_of_account {
-                "account may use in a minute"
-            } else {
-                "context has room for"
-            };
-            remarks.push(format!("`max_tokens` is lowered to what the {limit}"));
-        }
+        remarks.extend(self.lowered_by.map(RoomBound::remark));
         remarks.extend(answer.remarks);
         remarks.extend(model.remark_on_cut_prompt(call, answer.usage));
 
@@ -235,9 +247,9 @@ impl<'a> ActiveCall<'a> {
             }
             // The prompt may fit with a lower `max_tokens`. Without this retry, every call would fail for a model whose
             // context is no larger than `max_tokens`.
-            Some(meaning @ (RefusalKind::ContextLimit | RefusalKind::BeyondRateLimit)) => {
-                self.room_is_of_account = meaning == RefusalKind::BeyondRateLimit;
-                self.lower_room(fewer_tokens, message)?;
+            Some(RefusalKind::ContextLimit) => self.lower_room(RoomBound::Context, fewer_tokens, message)?,
+            Some(RefusalKind::BeyondRateLimit) => {
+                self.lower_room(RoomBound::Account, fewer_tokens, message)?;
             }
             // Retry immediately. This happens at most once per parameter, because the parameter is not sent again.
             Some(RefusalKind::Unsupported(parameter))
@@ -254,6 +266,12 @@ impl<'a> ActiveCall<'a> {
                 self.request.adaptation.lower(next);
                 model.remember(&call.model, |learnt| learnt.lower(next));
             }
+            Some(_)
+                if let Some(refusal) = fault.refusal()
+                    && let Some(tokens) = refusal.guess_tokens_below(self.request.max_tokens) =>
+            {
+                self.lower_room(RoomBound::Unknown, Some(tokens), message)?;
+            }
             // Retry without streaming, because the end of a non-streamed response is unambiguous even without a
             // `finish_reason`. Do so for this call only, because non-streamed responses are slow to start, and some
             // proxies close a connection after a minute of silence.
@@ -269,20 +287,30 @@ impl<'a> ActiveCall<'a> {
     ///
     /// # Errors
     /// Fails if there is no useful lower limit, or the limit has been lowered too often.
-    fn lower_room(&mut self, fewer_tokens: Option<u32>, message: &str) -> Result<(), CallError> {
-        let call = self.request.call;
-        let is_scant = |tokens: u32| call.may_be_shorter && tokens < call.sampling.max_tokens / SCANT;
-        if let Some(tokens) = fewer_tokens
+    fn lower_room(
+        &mut self,
+        bound: RoomBound,
+        fewer_tokens: Option<u32>,
+        message: &str,
+    ) -> Result<(), CallError> {
+        let shorten_below = self.request.call.shorten_below;
+        let mut highest = self.request.max_tokens;
+        if self.times_lowered >= SMALL_STEPS_MAX {
+            highest = power_of_two_below(highest);
+        }
+
+        if let Some(tokens) = fewer_tokens.map(|tokens| tokens.min(highest))
             && self.times_lowered < LOWERED_MAX
-            && !is_scant(tokens)
+            && shorten_below.is_none_or(|needed| tokens >= needed)
         {
             self.room = tokens;
             self.times_lowered += 1;
+            self.lowered_by = Some(bound);
             return Ok(());
         }
 
-        // The limit applies to the account, not the model, so the call fails unless the session can shorten the prompt.
-        if self.room_is_of_account && !call.may_be_shorter {
+        // Only the context is the model's own limit. At any other, the call fails unless its prompt can be shortened.
+        if bound != RoomBound::Context && shorten_below.is_none() {
             return Err(self.failed(message));
         }
         Err(CallError::ContextLimit {

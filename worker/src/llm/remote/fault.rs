@@ -66,7 +66,7 @@ impl RequestFailure {
     }
 
     /// The server's error, if it sent one.
-    fn refusal(&self) -> Option<&ServerRefusal> {
+    pub(super) fn refusal(&self) -> Option<&ServerRefusal> {
         match self {
             Self::Refused(refusal) | Self::InAnswer(refusal) => Some(refusal),
             _ => None,

@@ -477,7 +477,8 @@ async fn oversized_prompt_fails_with_context_limit() {
         called.result,
         Err(CallError::ContextLimit { message, unaccounted })
     );
-    assert_eq!(called.server.calls_n(), 1);
+    // The message does not blame the prompt alone, so the limit is halved from 4,096 to 256.
+    assert_eq!(called.server.calls_n(), 5);
 }
 
 #[tokio::test]

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use roundhouse_proto::{Digest, ReportedModel};
 
 use super::Aspect;
+use super::token_limits::TokenLimits;
 use crate::model::provenance::{ProgramOrigin, Provenance};
 use crate::model::settings::Setting;
 use crate::model::summary::SummaryDocument;
@@ -22,6 +23,8 @@ pub(super) struct Fact {
 enum CallEvidence {
     /// The values in the requests. An external method chooses its own, and a server may refuse one.
     Sent(String),
+    /// The same for the token limit, which a context can lower.
+    Limits(TokenLimits),
     /// Each requested name, with a model that answered to it.
     Answered(Vec<(String, ReportedModel)>),
     /// The hashes of the files that the method has read. Other problems or arguments may lead it to other files.
@@ -42,7 +45,7 @@ impl Fact {
         } else if let Some(run) = &summary.provenance {
             self.calls = match setting.aspect {
                 Some(Aspect::MethodFiles) => Some(CallEvidence::Read(run.method_files.clone())),
-                _ => sent_values(run, setting).map(CallEvidence::Sent),
+                _ => sent_values(run, setting),
             };
         }
     }
@@ -55,6 +58,9 @@ impl Fact {
             (Some(CallEvidence::Sent(ours)), Some(CallEvidence::Sent(theirs))) => {
                 (ours != theirs).then_some([ours.as_str(), theirs.as_str()])
             }
+            (Some(CallEvidence::Limits(ours)), Some(CallEvidence::Limits(theirs))) => ours
+                .differs_from(theirs)
+                .then_some([ours.text.as_str(), theirs.text.as_str()]),
             (Some(CallEvidence::Answered(ours)), Some(CallEvidence::Answered(theirs))) => {
                 (has_other_model(ours, theirs) || has_other_model(theirs, ours)).then_some(values)
             }
@@ -86,13 +92,13 @@ fn has_other_model(ours: &[(String, ReportedModel)], theirs: &[(String, Reported
 }
 
 /// Lists the values that a run's requests had for a setting, if they are known.
-fn sent_values(run: &Provenance, setting: &Setting) -> Option<String> {
+fn sent_values(run: &Provenance, setting: &Setting) -> Option<CallEvidence> {
     if setting.sent.is_empty() || run.origin() != ProgramOrigin::Model || run.requests.is_empty() {
         return None;
     }
-
-    // The setting `repeat-rules` stands for the higher limit with which a built-in method repeats a call.
-    let is_raised_by_rule = setting.name == "max-tokens" && run.external_method.is_none();
+    if setting.name == "max-tokens" {
+        return Some(CallEvidence::Limits(TokenLimits::from_run(run)));
+    }
 
     let mut values = BTreeSet::new();
     for group in &run.requests {
@@ -101,12 +107,11 @@ fn sent_values(run: &Provenance, setting: &Setting) -> Option<String> {
             .iter()
             .find_map(|key| group.parameters.get(key)?.as_f64());
         values.insert(match sent {
-            Some(limit) if is_raised_by_rule => limit.min(run.sampling.max_tokens.into()).to_string(),
             Some(number) => number.to_string(),
             None => "none".to_owned(),
         });
     }
 
     let values: Vec<String> = values.into_iter().collect();
-    Some(values.join("/"))
+    Some(CallEvidence::Sent(values.join("/")))
 }

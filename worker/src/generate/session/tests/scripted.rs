@@ -511,7 +511,7 @@ pub(crate) fn written(held: &SessionRecord) -> String {
             sampling,
             options: _,
             kind: _,
-            may_be_shorter: _,
+            shorten_below: _,
         } = call;
         let tokens = sampling.max_tokens;
         writeln!(

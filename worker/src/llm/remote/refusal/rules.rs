@@ -50,7 +50,7 @@ pub(super) const GROQ_CUT_OFF: &str = "max completion tokens reached before gene
 pub(super) const FLEX_UNAVAILABLE: &str = "flex_unavailable";
 
 /// Message fragments that refer to output tokens.
-pub(super) const ANSWER_TOKENS: &[&str] = &[
+const ANSWER_TOKENS: &[&str] = &[
     "completion",
     "max_tokens",
     "max_new_tokens",

@@ -202,6 +202,36 @@ fn token_limit_errors_yield_lower_max_tokens() {
             4_096,
             Some(3_096),
         ),
+        // An older SGLang needs one spare token.
+        (
+            "This exceeds the maximum context length of 4096 tokens. You requested a total of 4096 tokens: 28 tokens from the input messages.",
+            4_068,
+            Some(4_067),
+        ),
+        // OpenRouter counts the tools apart from the text.
+        (
+            "The maximum context length is 32768 tokens. You requested about 33068 tokens (230 of text input, 70 of tool input, 32768 in the output).",
+            32_768,
+            Some(32_468),
+        ),
+        (
+            "The maximum context length is 4,096, and you requested 4,596.",
+            4_096,
+            Some(3_596),
+        ),
+        // There are no numbers, or they do not explain the refusal, or they mean something else.
+        ("context length exceeded", 6_000, Some(4_096)),
+        ("context length exceeded", 256, None),
+        (
+            "The maximum context length is 32768 tokens, which leaves 0 input tokens.",
+            32_768,
+            Some(16_384),
+        ),
+        (
+            "over the context window's limit (error 7): requested 33000",
+            32_768,
+            Some(4_096),
+        ),
         // The prompt alone is too long.
         (
             r#"{"error": {"message": "This model's maximum context length is 8192 tokens. However, your messages resulted in 9000 tokens.", "code": "context_length_exceeded"}}"#,

@@ -1,36 +1,84 @@
 //! Derives an acceptable `max_tokens` value from a server's error message.
 
-use super::rules::ANSWER_TOKENS;
+use roundhouse_proto::Sampling;
+
 use super::{RefusalKind, ServerRefusal};
 
 /// The lowest `max_tokens` that is worth requesting.
 const TOKENS_MIN: u32 = 256;
+/// The words with which OpenAI, Anthropic and llama.cpp say that the prompt alone exceeds the context.
+const PROMPT_ALONE: [&str; 3] = [
+    "your messages resulted in",
+    "prompt is too long",
+    "exceeds the available context size",
+];
+/// An unknown refusal with one of these words may be about the token limit.
+const SIZE_WORDS: [&str; 5] = ["token", "context", "length", "too large", "too long"];
 
 impl ServerRefusal {
     /// Returns the `max_tokens` to try after a request for `sent` tokens was refused, or `None` if a lower value would
     /// not help.
     pub(in crate::llm::remote) fn tokens_below(&self, sent: u32) -> Option<u32> {
         let message = self.message.to_ascii_lowercase();
-        let is_about_answer = ANSWER_TOKENS.iter().any(|text| message.contains(text));
-
-        let next = match self.meaning() {
-            RefusalKind::TooManyTokens => numbers(&message)
-                .into_iter()
-                .map(|(_, number)| number)
-                .filter(|number| *number < u64::from(sent))
-                .max(),
-            RefusalKind::BeyondRateLimit => without_excess(&message, sent),
-            RefusalKind::ContextLimit if is_about_answer => remaining_context(&message)
-                .or_else(|| without_excess(&message, sent))
-                .or(Some(u64::from(sent / 2))),
-            // If the message does not mention output tokens, the server counted only the prompt.
-            RefusalKind::ContextLimit => without_excess(&message, sent),
-            _ => None,
+        let useful = |tokens: u64| {
+            let tokens = u32::try_from(tokens).ok()?;
+            (TOKENS_MIN..sent).contains(&tokens).then_some(tokens)
         };
 
-        let next = u32::try_from(next?).ok()?;
-        (TOKENS_MIN..sent).contains(&next).then_some(next)
+        match self.meaning() {
+            RefusalKind::TooManyTokens => {
+                let stated = numbers(&message).into_iter();
+                stated.filter_map(|(_, number)| useful(number)).max()
+            }
+            RefusalKind::ContextLimit | RefusalKind::BeyondRateLimit => {
+                // Some servers write `32,768`.
+                let ungrouped = message.replace(',', "");
+                let room = stated_room(&ungrouped, sent).unwrap_or(power_of_two_below(sent).into());
+                // The message may have been misread, so no call gives up above the limit of a plain run.
+                useful(room).or(useful(Sampling::default().max_tokens.into()))
+            }
+            _ => None,
+        }
     }
+
+    /// Returns the `max_tokens` to try after a refusal that is not understood, but may be about that limit. The result
+    /// is never below the limit of a plain run.
+    pub(in crate::llm::remote) fn guess_tokens_below(&self, sent: u32) -> Option<u32> {
+        let is_about_request = matches!(
+            self.meaning(),
+            RefusalKind::Lasting | RefusalKind::Unsupported(_) | RefusalKind::TooManyTokens
+        );
+        let parameter = self.parameter.as_deref().unwrap_or_default();
+        let text = format!("{parameter} {}", self.message).to_ascii_lowercase();
+        let is_about_size = SIZE_WORDS.iter().any(|word| text.contains(word));
+
+        let next = power_of_two_below(sent);
+        (is_about_request && is_about_size && next >= Sampling::default().max_tokens).then_some(next)
+    }
+}
+
+/// Unlike halving, this leads from any limit to the same lower ones, which include the limit of a plain run.
+pub(in crate::llm::remote) fn power_of_two_below(sent: u32) -> u32 {
+    sent.div_ceil(2).next_power_of_two()
+}
+
+/// Returns how many tokens the message leaves for the answer, if it can be read and explains the refusal.
+fn stated_room(message: &str, sent: u32) -> Option<u64> {
+    if PROMPT_ALONE.iter().any(|text| message.contains(text)) {
+        return Some(0);
+    }
+
+    // Older versions of SGLang also refuse a request that fills the context exactly.
+    let total = number_after(message, "requested a total of");
+    if total.is_some() && total == number_after(message, "maximum context length") {
+        return Some(u64::from(sent).saturating_sub(1));
+    }
+
+    let readings = [remaining_context(message), without_excess(message, sent)];
+    readings
+        .into_iter()
+        .flatten()
+        .find(|room| *room < u64::from(sent))
 }
 
 /// Returns the context size minus the prompt size, if the message contains both numbers.
@@ -70,11 +118,12 @@ fn is_prompt_count(after: &str) -> bool {
 }
 
 /// Returns `sent` minus the amount by which the request exceeds the limit. The message must contain both the limit and
-/// the requested total, as the messages from OpenAI, Groq and Kimi do.
+/// the requested total, as the messages from OpenAI, OpenRouter, Groq and Kimi do.
 fn without_excess(message: &str, sent: u32) -> Option<u64> {
-    let limit = number_after(message, "limit")?;
+    let limit = number_after(message, "maximum context length").or_else(|| number_after(message, "limit"))?;
     let requested = number_after(message, "requested")?;
-    u64::from(sent).checked_sub(requested.checked_sub(limit)?)
+    let excess = requested.checked_sub(limit)?;
+    Some(u64::from(sent).saturating_sub(excess))
 }
 
 /// Returns the first number that follows the first occurrence of `phrase`.

@@ -185,6 +185,55 @@ async fn small_context_lowers_max_tokens() {
 }
 
 #[tokio::test]
+async fn misread_numbers_do_not_use_up_the_tries() {
+    let called = call([bad_request(
+        "The maximum context length is 4k, and you requested 5k.",
+    )])
+    .await;
+    assert_eq!(
+        tokens_asked_for(&called.server),
+        [4096, 4095, 4094, 2048, 1024, 512, 256]
+    );
+}
+
+#[tokio::test]
+async fn unknown_refusal_lowers_max_tokens_no_further_than_the_default() {
+    for (message, accepted, expected) in [
+        (
+            "`maxOutputTokens` is out of range",
+            8_192,
+            &[32_768, 16_384, 8_192][..],
+        ),
+        (
+            "`maxOutputTokens` is out of range",
+            0,
+            &[32_768, 16_384, 8_192, 4_096],
+        ),
+        ("the roles must alternate", 0, &[32_768]),
+    ] {
+        let server = ModelServer::start(move |request| {
+            if request.body["max_tokens"].as_u64() > Some(accepted) {
+                return bad_request(message);
+            }
+            ScriptedResponse::text("yes")
+        });
+        let mut call = ask();
+        call.sampling.max_tokens = 32_768;
+
+        let result = model(&server.url(), call_options()).call(&call).await;
+        assert_eq!(tokens_asked_for(&server), expected);
+        if accepted > 0 {
+            assert_eq!(
+                result.unwrap().remarks,
+                ["`max_tokens` is lowered to what the server accepts"]
+            );
+        } else {
+            assert!(matches!(result, Err(CallError::Interrupted(_))), "{result:?}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn only_calls_with_tools_move_to_the_responses_api() {
     use ApiFormat::{Chat, Responses};
     let server =
