@@ -12,6 +12,8 @@ use crate::Digest;
 const TEXT_BYTES_MAX: usize = 180;
 /// The same for the version of the weights.
 const VERSION_BYTES_MAX: usize = 24;
+/// The same for the system fingerprint.
+const FINGERPRINT_BYTES_MAX: usize = 64;
 /// SGLang's version of unlabelled weights.
 const DEFAULT_VERSION: &str = "default";
 /// Ends the name of a model to which a gateway has fallen back.
@@ -38,6 +40,9 @@ pub struct ReportedModel {
     /// The label that a trainer gave to the weights when it replaced them in the running server.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub weight_version: String,
+    /// The server's label for its weights and software. One model can have several, so it is no part of [`Self::identity`].
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub system_fingerprint: String,
 }
 
 impl ReportedModel {
@@ -62,6 +67,7 @@ impl ReportedModel {
             *text = sanitized(text);
         }
         self.weight_version = sanitized_within(&self.weight_version, VERSION_BYTES_MAX);
+        self.system_fingerprint = sanitized_within(&self.system_fingerprint, FINGERPRINT_BYTES_MAX);
     }
 
     /// Whether the server names another model than `asked`.

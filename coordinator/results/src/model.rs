@@ -3,6 +3,7 @@
 //! The layers above fill these types from stored records or from files, and pass them to each other. This layer never
 //! reads a file or a blob.
 
+pub(crate) mod answer_days;
 pub mod answered_by;
 pub mod copies;
 pub mod failures;

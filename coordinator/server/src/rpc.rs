@@ -62,6 +62,8 @@ const ROLE_JSON_MAX: usize = 130;
 /// The maximum size, in bytes, of a call's parameters when encoded as a JSON string. Escaping at most doubles the size
 /// of a compact JSON object, and adds two quotes.
 const PARAMETERS_JSON_MAX: usize = 2 * roundhouse_proto::wire::PARAMETERS_MAX_BYTES + 2;
+/// The part of that size that is kept for a system fingerprint and its key. Real parameters need far fewer escapes.
+const FINGERPRINT_JSON_MAX: usize = 90;
 /// The maximum number of messages per link whose large values are stored concurrently. Syncing many files together is
 /// much faster than syncing them one by one.
 const MESSAGES_AT_ONCE: usize = 16;
@@ -485,11 +487,13 @@ fn trim_session_event(event: &mut SessionEvent) -> bool {
         } => {
             cut_list(remarks);
             role.take_if(|role| json_bytes(role) > ROLE_JSON_MAX);
-            if json_bytes(parameters) > PARAMETERS_JSON_MAX {
-                parameters.clear();
-            }
+            let mut parameters_max = PARAMETERS_JSON_MAX;
             if let Some(model) = answered_by {
                 model.sanitize();
+                parameters_max -= FINGERPRINT_JSON_MAX;
+            }
+            if json_bytes(parameters) > parameters_max {
+                parameters.clear();
             }
 
             let system_bytes = system

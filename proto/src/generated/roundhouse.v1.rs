@@ -707,6 +707,9 @@ pub struct ReportedModel {
     /// The server's label for the current weights.
     #[prost(string, tag = "5")]
     pub weight_version: ::prost::alloc::string::String,
+    /// The answer's `system_fingerprint`. One model can have several.
+    #[prost(string, tag = "6")]
+    pub system_fingerprint: ::prost::alloc::string::String,
 }
 /// An external method is about to have several calls in flight.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -237,7 +237,9 @@ message!(SpeakerModel {
 } as (Speaker, String) => { (speaker, model) });
 
 message! {
-    ReportedModel { replica: name, model: name, root: name, parent: name, weight_version: name }
+    ReportedModel {
+        replica: name, model: name, root: name, parent: name, weight_version: name, system_fingerprint: name,
+    }
 }
 
 /// A method's ending travels beside the `oneof`, because older workers and coordinators refuse an unknown variant.

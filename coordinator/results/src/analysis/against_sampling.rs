@@ -3,6 +3,7 @@
 //! Two runs and a table of prices enter. An outcome with its reasons leaves, or the baseline's next stage.
 
 mod costs;
+mod drift;
 mod next_stage;
 mod reasons;
 mod sides;
@@ -29,6 +30,7 @@ use crate::statistics::paired::{LEVEL, draws};
 use crate::statistics::pass_at::PassAt;
 use crate::statistics::retry::{CostPosition, EqualCostTest, SignFlips};
 
+pub(crate) use self::drift::{DifferentDays, FingerprintChange, FingerprintCounts};
 pub use self::next_stage::NextStage;
 pub(crate) use self::reasons::Reason;
 pub(crate) use self::sides::SideFacts;
@@ -71,6 +73,10 @@ pub(crate) struct SamplingComparison {
     /// The method's files that changed during its run.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) changed_files: BTreeSet<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) system_fingerprints: Option<FingerprintChange>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) answer_days: Option<DifferentDays>,
     /// The settings that differ, each with its value for the method and for the baseline.
     pub(crate) differing: BTreeMap<String, [String; 2]>,
     #[serde(skip)]
@@ -119,11 +125,25 @@ impl SamplingComparison {
             only_public_tests: baseline.summary.as_ref()?.has_only_public_tests(),
             by_points: baseline.has_points(),
             changed_files: method.summary.as_ref()?.method_faults.changed_files.clone(),
+            system_fingerprints: FingerprintChange::find(&sides),
+            answer_days: DifferentDays::find(&sides),
             differing: other_explanations(differences),
             point: *method_samples.curve().first()?,
             curve: baseline_samples.curve(),
             ceiling: baseline_samples.ceiling(),
         })
+    }
+
+    /// Whether both sides have system fingerprints, and share none.
+    pub(crate) fn shares_no_fingerprint(&self) -> bool {
+        self.system_fingerprints
+            .as_ref()
+            .is_some_and(|change| change.disjoint)
+    }
+
+    /// Whether the method has won, but fresh samples must confirm that.
+    pub(crate) fn is_exploratory(&self) -> bool {
+        self.outcome == Outcome::Better && (self.other_tries > 0 || self.shares_no_fingerprint())
     }
 }
 

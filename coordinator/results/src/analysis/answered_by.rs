@@ -8,7 +8,8 @@ use roundhouse_proto::{ReportedModel, SessionEvent};
 
 use crate::model::answered_by::AnsweringModel;
 
-/// The maximum number of models in a list, and of the replicas of each. A server can send a new name with every answer.
+/// The maximum number of models in a list, and of the replicas and fingerprints of each. A server can send a new name
+/// with every answer.
 const LISTED_MAX: usize = 32;
 
 /// Returns the models that answered, those with the most samples first.
@@ -29,6 +30,7 @@ pub(super) fn for_run(run: &RunSummary) -> Vec<AnsweringModel> {
                 asked: asked.to_owned(),
                 reported: ReportedModel {
                     replica: String::new(),
+                    system_fingerprint: String::new(),
                     ..reported.clone()
                 },
                 passed: (!run.is_unjudged).then_some(0),
@@ -38,6 +40,7 @@ pub(super) fn for_run(run: &RunSummary) -> Vec<AnsweringModel> {
             if model.replicas.len() < LISTED_MAX {
                 model.replicas.insert(call.replica.clone());
             }
+            count_fingerprint(&mut model.system_fingerprints, &call.system_fingerprint);
             if counted.insert(key) {
                 model.samples += 1;
                 if let Some(passed) = &mut model.passed
@@ -53,6 +56,16 @@ pub(super) fn for_run(run: &RunSummary) -> Vec<AnsweringModel> {
     models.sort_by_key(|model| Reverse(model.samples));
     models.truncate(LISTED_MAX);
     models
+}
+
+/// Keeps the fingerprints that sort first, so that two runs on one large pool of servers list the same ones.
+fn count_fingerprint(counts: &mut BTreeMap<String, u64>, fingerprint: &str) {
+    if !fingerprint.is_empty() {
+        *counts.entry(fingerprint.to_owned()).or_default() += 1;
+    }
+    if counts.len() > LISTED_MAX {
+        counts.pop_last();
+    }
 }
 
 /// Maps each pair of a requested and a reported name to its fullest report of the weights. The value is `None` if

@@ -26,6 +26,7 @@ use crate::files::error::ReportError;
 use crate::files::judged::{examples_of, report_of};
 use crate::files::ledger;
 use crate::files::session::{final_solution, history};
+use crate::model::answer_days::AnswerDays;
 use crate::model::moment;
 use crate::model::provenance::Provenance;
 use crate::model::scores::{HarnessIdioms, RoundResult};
@@ -377,6 +378,7 @@ fn summary(
         retry: Some(retry),
         pass_at_k: figures.pass_at,
         answered_by: figures.answered_by,
+        answer_days: AnswerDays::from_run(run),
         temperature_ignored: figures.temperature_ignored,
         unknown_finish_reasons: figures.unknown_finish_reasons,
         method_faults: figures.method_faults,

@@ -1,6 +1,6 @@
 //! The models that answered a run's calls, according to their servers.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use roundhouse_proto::ReportedModel;
 use serde::{Deserialize, Serialize};
@@ -17,6 +17,9 @@ pub struct AnsweringModel {
     #[serde(flatten)]
     pub(crate) reported: ReportedModel,
     pub(crate) replicas: BTreeSet<String>,
+    /// The number of answers with each `system_fingerprint`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) system_fingerprints: BTreeMap<String, u64>,
     /// The samples with at least one answer from this model.
     pub(crate) samples: usize,
     /// How many of them passed. `None` if the run is unjudged.

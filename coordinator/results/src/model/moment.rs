@@ -37,7 +37,7 @@ pub fn later(stamp: WallTimestamp, ms: u64) -> WallTimestamp {
 
 /// Converts a timestamp to local time. An out-of-range timestamp becomes the Unix epoch, and an out-of-range offset
 /// becomes UTC.
-fn local(stamp: WallTimestamp) -> DateTime {
+pub(super) fn local(stamp: WallTimestamp) -> DateTime {
     let moment = Timestamp::from_microsecond(stamp.unix_us).unwrap_or(Timestamp::UNIX_EPOCH);
     Offset::from_seconds(stamp.offset_s)
         .unwrap_or(Offset::UTC)

@@ -19,6 +19,7 @@ use roundhouse_proto::{Audit, Failure, Speaker, StopReason, Tier, Usage, Verdict
 use serde::{Deserialize, Serialize};
 use strum::IntoStaticStr;
 
+use super::answer_days::AnswerDays;
 use super::answered_by::AnsweringModel;
 use super::copies::{RunCopies, SampleCopy};
 use super::failures::{FailureCause, FailureSummary};
@@ -161,6 +162,9 @@ pub struct SummaryDocument {
     /// Present only if a server named its model.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) answered_by: Vec<AnsweringModel>,
+    /// `None` if the time of no answer is known, and in files of older releases.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) answer_days: Option<AnswerDays>,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) unknown_finish_reasons: BTreeMap<String, u64>,
     /// Present only if an external method gave a reason to doubt the score.

@@ -1,5 +1,6 @@
 //! Words the curve of retrying, and the conclusion of a method's comparison with it.
 
+mod drift;
 mod outcome;
 
 use roundhouse_core::run::ReportLanguage;
@@ -135,6 +136,7 @@ impl RetryTexts {
         };
 
         let mut lines = self.outcome_lines(name, comparison);
+        lines.extend(self.drift_lines(comparison));
         lines.extend(self.sample_lines(comparison));
 
         lines.push(heading);
@@ -312,7 +314,9 @@ impl RetryTexts {
         if !settings.is_empty() {
             lines.push(fill(self.differing, &[&settings.join(", ")]));
         }
-        if comparison.other_tries > 0 && comparison.outcome != Outcome::Better {
+        let outcome_names_tries =
+            comparison.outcome == Outcome::Better && !comparison.shares_no_fingerprint();
+        if comparison.other_tries > 0 && !outcome_names_tries {
             lines.push(fill(self.other_tries, &[&comparison.other_tries]));
         }
         if comparison.only_public_tests {

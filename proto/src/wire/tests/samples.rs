@@ -213,6 +213,7 @@ pub(super) fn response_event() -> SessionEvent {
             root: "step-100".to_owned(),
             parent: "base".to_owned(),
             weight_version: "7".to_owned(),
+            system_fingerprint: "fp_1".to_owned(),
         })),
     }
 }

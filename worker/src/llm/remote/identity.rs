@@ -12,6 +12,7 @@ pub(super) struct NamedModel {
     pub(super) name: String,
     /// SGLang sends this only in answers that are not streamed.
     weight_version: String,
+    system_fingerprint: String,
 }
 
 impl NamedModel {
@@ -24,6 +25,10 @@ impl NamedModel {
             }
             if self.weight_version.is_empty() {
                 self.weight_version = weight_version_in(&object["metadata"]);
+            }
+            if self.system_fingerprint.is_empty() {
+                self.system_fingerprint
+                    .push_str(object["system_fingerprint"].as_str().unwrap_or_default());
             }
         }
     }
@@ -152,12 +157,12 @@ impl ExpectedModel {
 
         Self {
             listed: ReportedModel {
-                replica: String::new(),
                 model,
                 root: root.to_owned(),
                 parent: entry.parent.clone(),
                 // An adapter runs on the weights of its base.
                 weight_version: sole.unwrap_or(entry).weight_version.clone(),
+                ..ReportedModel::default()
             },
             synonyms,
             adapter,
@@ -190,6 +195,7 @@ impl ExpectedModel {
             root: redact(&self.listed.root),
             parent: redact(&self.listed.parent),
             weight_version: redact(weight_version),
+            system_fingerprint: redact(&answered.system_fingerprint),
         };
         reported.sanitize();
         reported

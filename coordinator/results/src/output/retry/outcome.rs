@@ -35,6 +35,7 @@ impl RetryTexts {
     pub(super) fn outcome_lines(&self, name: &str, comparison: &SamplingComparison) -> Vec<String> {
         let others = comparison.other_tries;
         let template = match comparison.outcome {
+            Outcome::Better if comparison.shares_no_fingerprint() => self.may_be_other_model,
             Outcome::Better if others > 0 => self.is_exploratory,
             Outcome::Better => self.is_better,
             Outcome::Worse => self.is_worse,
@@ -96,9 +97,7 @@ impl RetryTexts {
         let fresh = Remedy::FreshSamples(format!("fresh-{id}"));
 
         let (template, remedy) = match comparison.reasons.first() {
-            None if comparison.outcome == Outcome::Better && comparison.other_tries > 0 => {
-                (self.confirm, fresh)
-            }
+            None if comparison.is_exploratory() => (self.confirm, fresh),
             None => return None,
             Some(Reason::DifferentModels { .. }) => (self.fix_model, fresh),
             Some(Reason::TemperatureIgnored) => (self.fix_temperature, fresh),

@@ -256,3 +256,69 @@ fn facts_follow_the_outcome_in_order() {
         assert!(lines[index].contains(part), "{part}: {lines:#?}");
     }
 }
+
+/// Returns the conclusion about a method that always wins. `method` and `baseline` have keys of their summaries.
+fn win_with(method: &Value, baseline: &Value) -> String {
+    let side = |name, samples, keys: &Value| {
+        let mut run = run(name, &[samples; 2], &json!({"tokens": 9}), "private");
+        let given: SummaryDocument = serde_json::from_value(keys.clone()).unwrap();
+
+        let summary = std::sync::Arc::get_mut(run.summary.as_mut().unwrap()).unwrap();
+        summary.answered_by = given.answered_by;
+        summary.answer_days = given.answer_days;
+        summary.timestamp = given.timestamp;
+        run
+    };
+
+    let pairs = RunPair::with_first(&[
+        ("a", &side("direct", "ff", baseline)),
+        ("b", &side("mine.py", "P", method)),
+    ]);
+    pairs[0].conclusion(ReportLanguage::En, &[]).join(" ")
+}
+
+#[test]
+fn win_is_exploratory_without_a_shared_fingerprint() {
+    let answered =
+        |counts| json!({"answered_by": [{"asked": "m", "model": "m", "system_fingerprints": counts}]});
+    for (method, baseline, is_named, is_exploratory) in [
+        (json!({"new": 20}), json!({"old": 40}), true, true),
+        (json!({"new": 20, "old": 20}), json!({"old": 40}), true, false),
+        (json!({"new": 20}), json!({"new": 4, "old": 36}), true, false),
+        (
+            json!({"a": 12, "b": 8}),
+            json!({"a": 15, "b": 22, "c": 3}),
+            false,
+            false,
+        ),
+        (json!({"new": 20}), json!({}), false, false),
+    ] {
+        let text = win_with(&answered(method), &answered(baseline));
+
+        assert!(text.starts_with("mine.py is better"), "{text}");
+        assert_eq!(text.contains("system fingerprint"), is_named, "{text}");
+        assert_eq!(text.contains("exploratory"), is_exploratory, "{text}");
+        assert_eq!(text.contains("To confirm it"), is_exploratory, "{text}");
+    }
+}
+
+#[test]
+fn conclusion_gives_different_days() {
+    let days = |first, last| json!({"answer_days": {"first": first, "last": last}});
+    let method = days("2026-12-15", "2026-12-15");
+    assert!(!win_with(&method, &method).contains("drawn"));
+
+    let older_release = json!({"timestamp": "2026-10-01T23:10:00.5"});
+    for (baseline, expected) in [
+        (days("2026-12-01", "2026-12-15"), "from 2026-12-01 to 2026-12-15"),
+        (older_release, "on 2026-10-01"),
+    ] {
+        let text = win_with(&method, &baseline);
+        let sentence =
+            format!("The method's samples were drawn on 2026-12-15, and the baseline's {expected}.");
+        assert!(
+            text.contains(&sentence) && !text.contains("exploratory"),
+            "{text}"
+        );
+    }
+}

@@ -75,14 +75,15 @@ fn event() -> impl Strategy<Value = SessionEvent> {
             role: None,
             paid_by: None,
             answered_by: name_n.map(|n| {
-                let [replica, model, root, parent, weight_version] =
-                    [character; 5].map(|text| text.repeat(n));
+                let [replica, model, root, parent, weight_version, system_fingerprint] =
+                    [character; 6].map(|text| text.repeat(n));
                 Box::new(ReportedModel {
                     replica,
                     model,
                     root,
                     parent,
                     weight_version,
+                    system_fingerprint,
                 })
             }),
         },
