@@ -38,6 +38,7 @@ mod settings;
 mod stages;
 mod summary_files;
 mod unpacking;
+mod vendors;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

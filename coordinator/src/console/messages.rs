@@ -13,7 +13,9 @@ use roundhouse_dataset::samples::SamplesError;
 use roundhouse_dataset::{DatasetError, LoadedDataset, RowWarning, SelectionError};
 use roundhouse_proto::amounts::{counted, plural};
 use roundhouse_proto::diagnostic::Hint;
-use roundhouse_proto::{ApiFormat, Audit, FinishReason, Language, StopReason, TesterMode};
+use roundhouse_proto::{
+    ApiFormat, Audit, FinishReason, Language, RepeatRules, Sampling, SessionEvent, StopReason, TesterMode,
+};
 use roundhouse_results::analysis::failures::last_answer_of_coder;
 use roundhouse_results::files::recording::RecordingStats;
 use roundhouse_results::files::recording::playback::PlaybackError;
@@ -340,6 +342,42 @@ pub fn without_program(run: &RunSummary, failures: &FailureSummary) {
             );
             hint!("{}", EN.failures.remedy(remedy));
         }
+    }
+}
+
+/// Warns if reasoning has used up a limit that was meant for the answer alone, as that of `--preset seed` is. A session
+/// continues without its plan or its tests, so the sample need not fail. If one has, [`without_program`] warns.
+pub fn with_cut_off_reasoning(run: &RunSummary) {
+    let session = &run.spec.session;
+    let limit = session.sampling.max_tokens;
+    let is_low = session.repeat_rules == RepeatRules::FixedLimit && limit < Sampling::default().max_tokens;
+    let truncated = ProblemOutcome::NoProgram(StopReason::Truncated);
+    if !is_low || run.problems.iter().any(|problem| problem.outcome == truncated) {
+        return;
+    }
+
+    let is_cut_off = |event: &&SessionEvent| {
+        let SessionEvent::Said {
+            finish,
+            reasoning,
+            usage,
+            ..
+        } = event
+        else {
+            return false;
+        };
+        let has_reasoned = reasoning.is_some() || usage.is_some_and(|usage| usage.reasoning > 0);
+        *finish == FinishReason::Length && has_reasoned
+    };
+    let events = run.problems.iter().flat_map(|problem| &problem.events);
+    let count = events.filter(is_cut_off).count();
+
+    if count > 0 {
+        warning!(
+            "the limit of {limit} tokens includes the model's reasoning, and has cut off {}",
+            counted(count, "answer")
+        );
+        hint!("turn the reasoning off with `--reasoning-effort none`, or raise `--max-tokens`");
     }
 }
 

@@ -39,7 +39,7 @@ use super::run::LocalRun;
 use super::{deferred, observed};
 use crate::console::messages::{
     from_unmarked_reasoning, hint, kept, key_hint, name_of_copy, notice, recorded, retry_hint, state_text,
-    stuck_hint, suggestion, warning, without_program, without_tests,
+    stuck_hint, suggestion, warning, with_cut_off_reasoning, without_program, without_tests,
 };
 use crate::console::run_printer::{RunCapacity, RunPrinter};
 use crate::console::signals::ShutdownSignals;
@@ -444,6 +444,7 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
         );
 
         without_program(summary, &figures.failures);
+        with_cut_off_reasoning(summary);
         from_unmarked_reasoning(summary);
         figures
     }

@@ -27,7 +27,7 @@ words! {
         several_programs "有 {} 个样本的标准输出里有多个程序, 被评测的可能是草稿" "In {} sample{s}, the method's standard output held several programs, so a draft may have been judged",
         unknown_finish "{} 个回答以未知原因 `{}` 结束, 按完整回答处理; 如果这表示服务器故障, 则得分偏低" "{} answer{s} ended with the unknown reason `{}` and counted as complete. If it means that the server failed, the score is too low",
         hint "建议: {}" "Likely remedy: {}",
-        more_tokens "用 `--max-tokens N` 提高上限 (推理也计入其中); 如果 transcript.jsonl 中的 token 数少于上限, 则应增大服务器的上下文" "raise the limit with `--max-tokens N`, which includes reasoning; if transcript.jsonl shows fewer tokens than the limit, raise the server's context instead",
+        more_tokens "用 `--max-tokens N` 提高上限 (推理也计入其中); 如果 transcript.jsonl 中的 token 数少于上限, 则应增大服务器的上下文。对于推理模型, 也可用 `--reasoning-effort none` 关闭推理" "raise the limit with `--max-tokens N`, which includes reasoning; if transcript.jsonl shows fewer tokens than the limit, raise the server's context instead. A thinking model needs fewer tokens with `--reasoning-effort none`",
         larger_context "在服务器上为模型设置更大的上下文" "give the model a larger context at its server",
         read_refusals "查看这些题目的 transcript.jsonl" "see transcript.jsonl of these problems",
         trim_prompt "许多模型在以换行结尾的提示词之后会立即结束回答; 如果此模型也是如此, 得分会偏低, `--trim-prompt` 可以避免" "many models end their answer at once after a prompt that ends with a line break; if this one does, the score is too low, and `--trim-prompt` avoids it",

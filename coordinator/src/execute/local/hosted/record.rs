@@ -105,6 +105,7 @@ impl ResultRecord {
 
             messages::audited(run.audit);
             messages::without_program(&run, &figures.failures);
+            messages::with_cut_off_reasoning(&run);
             messages::from_unmarked_reasoning(&run);
         });
         format!("{}{warnings}", String::from_utf8_lossy(&scores))

@@ -161,6 +161,7 @@ pub(super) static RULES: &[RefusalRule] = &[
         ],
         texts: &[
             "model not exist",
+            "supported api model names",
             "does not have access to model",
             "is not a valid model id",
             "invalid model name",
