@@ -6,7 +6,7 @@ use std::hash::{DefaultHasher, Hash, Hasher as _};
 use crate::model::run_data::{RunData, SampleTableRow};
 
 /// Where each sample of a run was drawn. It has only hashes, because a table keeps one for each of its runs.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct SampleOrigins {
     /// The key of both maps stands for the problem and the sample's number.
     own: HashMap<u64, FirstCall>,
@@ -14,7 +14,7 @@ pub(crate) struct SampleOrigins {
 }
 
 /// The call with which a sample begins.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct FirstCall {
     payer: u64,
     in_ledger: Option<u64>,

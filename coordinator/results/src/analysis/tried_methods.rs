@@ -6,6 +6,7 @@ use roundhouse_core::run::RunSpec;
 use roundhouse_proto::GenerationMethod;
 
 use super::run_pair::RunPair;
+use super::shared_samples::SampleOrigins;
 use crate::model::measurement::{Aspect, Difference, Measurement};
 use crate::model::provenance::Provenance;
 use crate::model::run_data::RunData;
@@ -18,6 +19,7 @@ pub struct TriedMethod {
     model: String,
     problems: BTreeSet<String>,
     measurement: Measurement,
+    origins: SampleOrigins,
     /// Whether `run --new` has replaced the run, which makes it a try of its own.
     pub is_superseded: bool,
 }
@@ -36,6 +38,7 @@ impl TriedMethod {
             model: summary.model.clone(),
             problems: run.rows.iter().map(|row| row.problem_id().to_owned()).collect(),
             measurement: Measurement::from_run(run),
+            origins: SampleOrigins::from_run(run),
             is_superseded: false,
         })
     }
@@ -56,6 +59,7 @@ impl TriedMethod {
                 .map(|problem| problem.source_id.clone())
                 .collect(),
             measurement: Measurement::from_spec(spec),
+            origins: SampleOrigins::default(),
             is_superseded: false,
         })
     }
@@ -69,7 +73,9 @@ impl TriedMethod {
             })
         };
 
-        let is_redrawn = self.is_superseded || other.is_superseded;
+        // `--new` also replaces the smaller runs whose samples a run has reused. They remain one try.
+        let is_either_replaced = self.is_superseded || other.is_superseded;
+        let is_redrawn = is_either_replaced && self.origins.shared_with(&other.origins) == 0;
         self.run_id == other.run_id
             || (!is_redrawn
                 && !self
