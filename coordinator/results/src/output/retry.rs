@@ -13,6 +13,7 @@ use super::sentences::{Texts, fill};
 use crate::analysis::against_sampling::{Outcome, SamplingComparison};
 use crate::analysis::retry::CostUnit;
 use crate::analysis::run_pair::RunPair;
+use crate::analysis::tried_methods::is_direct;
 use crate::model::retry::RetryPoint;
 use crate::model::summary::SummaryDocument;
 use crate::statistics::pass_at::shown;
@@ -307,6 +308,8 @@ impl RetryTexts {
             .differing
             .iter()
             .filter(|(name, _)| *name != TEMPERATURE)
+            // That a method has other prompts than plain sampling is what the user compares.
+            .filter(|(name, [_, baseline])| !(*name == "prompts" && is_direct(baseline)))
             .map(|(name, [method, baseline])| self.differing_setting(name, method, baseline))
             .collect();
 

@@ -69,6 +69,7 @@ fn conclusion_names_both_snapshots() {
     );
     assert!(text.contains("answering model: A m-01; B m-09"), "{text}");
     assert!(text.contains("answered-by (m-09 against m-01)"), "{text}");
+    assert!(!text.contains("prompts ("), "{text}");
 }
 
 #[test]
@@ -81,7 +82,6 @@ fn conclusion_depends_on_the_cost() {
             "mine.py scores 100.0 % with 1,375 tokens for each problem. Retrying scores 37.5 % at that cost (k = 1.5).",
             "The difference, +62.5 points [",
             "], is significant.",
-            "differ in: prompts (mine.py against direct).",
             "mine.py is better than retrying at the same cost. The temperature differs: 0 for the method, 0.8 for",
         ],
     );
