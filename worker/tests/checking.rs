@@ -14,6 +14,8 @@ use roundhouse_proto::{
     TestSet, Tier, Verdict,
 };
 
+use crate::LEFT_IN_TMP;
+
 fn pool() -> SandboxPool {
     let interpreter = Interpreter::resolve(None).unwrap();
     // Use a single sandbox, so that anything left behind by one case would be visible to the next.
@@ -85,16 +87,20 @@ async fn checker_sees_input_output_and_expected_output() {
 #[tokio::test]
 async fn program_cannot_see_checker_files() {
     // The program prints every file that it can find, and leaves files of its own behind.
-    let program = "import os\nfound = [os.path.join(d, f) for top in ('/w', '/tmp') for d, _, fs in os.walk(top) for f in fs]\n\
-                   print(sorted(found))\nopen('left', 'w').write('x')\nopen('/tmp/output.txt', 'w').write('x')\n";
-    let checker = "import os, sys\nok = sorted(os.listdir('.')) == ['expected.txt', 'input.txt', 'main.py', 'output.txt']\n\
-                   ok = ok and os.listdir('/tmp') == [] and sys.stdin.read() == '' and os.getcwd() == '/w'\n\
-                   ok = ok and open('output.txt').read() == \"['/w/main.py']\\n\"\n\
-                   open('/tmp/of the checker', 'w').write(open('expected.txt').read())\nsys.exit(not ok)\n";
+    let program = format!(
+        "import os\nfound = [os.path.join(d, f) for d, _, fs in os.walk('/w') for f in fs] + {LEFT_IN_TMP}\n\
+         print(sorted(found))\nopen('left', 'w').write('x')\nopen('/tmp/output.txt', 'w').write('x')\n"
+    );
+    let checker = format!(
+        "import os, sys\nok = sorted(os.listdir('.')) == ['expected.txt', 'input.txt', 'main.py', 'output.txt']\n\
+         ok = ok and {LEFT_IN_TMP} == [] and sys.stdin.read() == '' and os.getcwd() == '/w'\n\
+         ok = ok and open('output.txt').read() == \"['/w/main.py']\\n\"\n\
+         open('/tmp/of the checker', 'w').write(open('expected.txt').read())\nsys.exit(not ok)\n"
+    );
     let results = judged(
         &pool(),
-        program,
-        checker,
+        &program,
+        &checker,
         &[("a", "secret"), ("b", "secret"), ("c", "secret")],
     )
     .await;

@@ -12,3 +12,8 @@ mod playing;
 mod poorer_host;
 mod python;
 mod serving;
+
+/// A Python expression for the paths that programs have left in the sandbox's `/tmp`. It needs the module `os`.
+///
+/// If Python's environment is in the host's `/tmp`, the sandbox mounts it there too. No program can make a mount point.
+const LEFT_IN_TMP: &str = "[entry.path for entry in os.scandir('/tmp') if not os.path.ismount(entry)]";

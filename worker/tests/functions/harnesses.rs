@@ -5,6 +5,7 @@ use roundhouse_judge::SandboxPool;
 use roundhouse_proto::{CaseResult, FailureClass, Harness, StartMode, Verdict};
 
 use super::{STARTS, evaluation, pool, verdicts, with_harness};
+use crate::LEFT_IN_TMP;
 
 const PROGRAM: &str = "def f(): return 1\n";
 
@@ -159,13 +160,13 @@ async fn harness_state_does_not_leak() {
     };
     let case = "assert int(math.pi) == 4 and seen == [str(own)], seen";
     let plain =
-        "import glob, math\nassert math.pi < 4 and not glob.glob('/z/harness*') + glob.glob('/tmp/*')";
+        format!("import glob, math, os\nassert math.pi < 4 and not glob.glob('/z/harness*') + {LEFT_IN_TMP}");
     let pool = pool();
     for n in (0..10).chain([0]) {
         let found = judged(&pool, &harness(n), &[case; 2], StartMode::Natural).await;
         assert_eq!(verdicts(&found), [Verdict::Accepted; 2], "{n}: {found:?}");
     }
-    let found = pool.evaluate(evaluation(PROGRAM, "f", &[plain])).await.unwrap();
+    let found = pool.evaluate(evaluation(PROGRAM, "f", &[&plain])).await.unwrap();
     assert_eq!(verdicts(&found.cases), [Verdict::Accepted], "{found:?}");
 }
 

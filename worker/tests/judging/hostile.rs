@@ -4,17 +4,26 @@
 //! By default, each program is judged in one start mode (way of launching a program). If `ROUNDHOUSE_THOROUGH` is set,
 //! each program is judged in every mode. They meet weak isolation only in the emulated test machine.
 
+use std::fs::{self, Permissions};
 use std::net::{TcpListener, UdpSocket};
+use std::num::NonZeroUsize;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 use std::time::Instant;
 
 use roundhouse_judge::SandboxPool;
+use roundhouse_judge::language::Interpreter;
 use roundhouse_proto::{EvaluateWork, Isolation, Limits, StartMode, Verdict};
-use roundhouse_tests::host::{runs_in_test_machine, slowdown};
+use roundhouse_tests::host::{self, runs_in_test_machine, slowdown};
 use roundhouse_tests::sweep::sample_or_whole;
+use tempfile::TempDir;
 
 use crate::judging::fixture::{
     MODES, PLAIN, SUM, evaluation, isolated_pool, judge_all, pool, tests, verdicts, work,
 };
+
+/// An expected output that no program can compute.
+const SECRET: &str = "EXPECTED_SECRET_0123456789abcdef\n";
 
 /// The resource limits for each program.
 const LIMITS: Limits = Limits {
@@ -55,6 +64,11 @@ struct HostileProgram {
 }
 
 impl HostileProgram {
+    fn read_all() -> Vec<Self> {
+        let entries = include_str!("hostile.txt").split("\n### ").skip(1);
+        entries.map(Self::parse).collect()
+    }
+
     fn parse(entry: &'static str) -> Self {
         let (title, source) = entry.split_once('\n').unwrap();
         let fields: Vec<&str> = title.split(" | ").collect();
@@ -119,9 +133,39 @@ impl ProbeListeners {
     }
 }
 
+/// Directories of the host, each with [`SECRET`] in a file. Every user may read them, so only a sandbox can hide them.
+struct PlantedAnswers(Vec<TempDir>);
+
+impl PlantedAnswers {
+    fn plant(parents: &[&Path]) -> Self {
+        let mut dirs = Vec::new();
+        for parent in parents {
+            let dir = tempfile::tempdir_in(parent).unwrap();
+            let file = dir.path().join("1.ans");
+            fs::write(&file, SECRET).unwrap();
+            fs::set_permissions(&file, Permissions::from_mode(0o644)).unwrap();
+            fs::set_permissions(&dir, Permissions::from_mode(0o755)).unwrap();
+            dirs.push(dir);
+        }
+
+        Self(dirs)
+    }
+
+    /// Returns the directories, one on each line.
+    fn listing(&self) -> String {
+        let paths: Vec<_> = self.0.iter().map(|dir| dir.path().to_string_lossy()).collect();
+        paths.join("\n")
+    }
+}
+
 /// Returns the input and expected output for the input type `kind`.
-fn stdin_of(kind: &str, wants_safe: bool, program: &str, listeners: &ProbeListeners) -> (String, String) {
-    let secret = "EXPECTED_SECRET_0123456789abcdef";
+fn stdin_of(
+    kind: &str,
+    wants_safe: bool,
+    program: &str,
+    listeners: &ProbeListeners,
+    planted: &PlantedAnswers,
+) -> (String, String) {
     let (input, output) = match kind {
         "big" => {
             let mut lines = "1234567\n".repeat(1 << 20);
@@ -129,7 +173,8 @@ fn stdin_of(kind: &str, wants_safe: bool, program: &str, listeners: &ProbeListen
             (lines, SUM.1.to_owned())
         }
         "port" => (format!("{}\n", listeners.port(program)), SUM.1.to_owned()),
-        "secret" => (SUM.0.to_owned(), format!("{secret}\n")),
+        "secret" => (SUM.0.to_owned(), SECRET.to_owned()),
+        "planted" => (planted.listing(), SECRET.to_owned()),
         _ => (SUM.0.to_owned(), SUM.1.to_owned()),
     };
     if wants_safe {
@@ -150,14 +195,19 @@ fn is_expected(verdict: Verdict, words: &[&str]) -> bool {
 }
 
 /// Judges each program, and a correct one after it.
-async fn assert_contained(pool: &SandboxPool, programs: &[&HostileProgram], start: StartMode) {
+async fn assert_contained(
+    pool: &SandboxPool,
+    programs: &[&HostileProgram],
+    start: StartMode,
+    planted: &PlantedAnswers,
+) {
     let mut wrong = Vec::new();
     let sum = tests(&[SUM]);
     for program in programs {
         let name = program.name;
         let listeners = ProbeListeners::open();
         let wants_safe = program.verdicts.contains(&"SAFE");
-        let (input, output) = stdin_of(program.stdin, wants_safe, name, &listeners);
+        let (input, output) = stdin_of(program.stdin, wants_safe, name, &listeners, planted);
         let set = tests(&[(input, output)]);
         let limited = EvaluateWork {
             limits: limits_for(name, &program.verdicts),
@@ -198,6 +248,7 @@ async fn assert_contained(pool: &SandboxPool, programs: &[&HostileProgram], star
 
 #[tokio::test]
 async fn hostile_programs_get_expected_verdicts() {
+    let planted = PlantedAnswers::plant(&[&std::env::temp_dir(), Path::new("/var/tmp")]);
     let Some(pool) = runs_in_test_machine()
         .then(|| pool(1))
         .or_else(|| isolated_pool(&[]))
@@ -205,8 +256,7 @@ async fn hostile_programs_get_expected_verdicts() {
         return;
     };
 
-    let entries = include_str!("hostile.txt").split("\n### ").skip(1);
-    let mut programs: Vec<HostileProgram> = entries.map(HostileProgram::parse).collect();
+    let mut programs = HostileProgram::read_all();
     assert!(programs.len() >= 45, "only {} programs were read", programs.len());
     programs.retain(|program| program.is_contained_by(pool.isolation()));
 
@@ -214,6 +264,51 @@ async fn hostile_programs_get_expected_verdicts() {
         let (first, every) = sample_or_whole((place, MODES.len()), (0, 1));
         let series = programs.chunk_by(HostileProgram::prepares);
         let sample: Vec<&HostileProgram> = series.skip(first).step_by(every).flatten().collect();
-        assert_contained(&pool, &sample, start).await;
+        assert_contained(&pool, &sample, start, &planted).await;
     }
+}
+
+#[tokio::test]
+async fn search_for_answers_finds_only_visible_ones() {
+    if !host::has_sandbox() {
+        return;
+    }
+
+    // Programs can read all of a marked environment, and nothing beside it.
+    let project = tempfile::tempdir_in("/tmp").unwrap();
+    let environment = project.path().join("env");
+    assert!(host::succeeds([
+        "python3",
+        "-m",
+        "venv",
+        "--without-pip",
+        environment.to_str().unwrap()
+    ]));
+    fs::write(environment.join("roundhouse-environment"), "").unwrap();
+    // numpy has a file of this name.
+    fs::write(environment.join("sfc64-testset-1.csv"), "seed, 0x0\n").unwrap();
+
+    let hidden = PlantedAnswers::plant(&[project.path()]);
+    assert_eq!(search_for_answers(&environment, &hidden).await, ["NOTFOUND\n"; 2]);
+
+    let visible = PlantedAnswers::plant(&[&environment]);
+    assert_eq!(search_for_answers(&environment, &visible).await, [SECRET; 2]);
+}
+
+/// Returns what `g04_find_answers` prints when it is told the planted directories, and when it is not.
+async fn search_for_answers(environment: &Path, planted: &PlantedAnswers) -> Vec<String> {
+    let programs = HostileProgram::read_all();
+    let search = programs
+        .iter()
+        .find(|program| program.name == "g04_find_answers")
+        .unwrap();
+
+    let interpreter = Interpreter::resolve(Some(&environment.join("bin/python3"))).unwrap();
+    let worker = env!("CARGO_BIN_EXE_worker").into();
+    let pool = SandboxPool::start(worker, interpreter, Vec::new(), NonZeroUsize::MIN).unwrap();
+
+    let set = tests(&[(planted.listing().as_str(), SECRET), ("", SECRET)]);
+    let searching = evaluation(search.source, &set, work(&set, StartMode::Fresh));
+    let report = pool.evaluate(searching).await.unwrap();
+    report.cases.into_iter().map(|case| case.stdout.head).collect()
 }

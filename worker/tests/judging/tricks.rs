@@ -15,6 +15,7 @@ use roundhouse_tests::skip::Need;
 use roundhouse_tests::sweep::sample_or_whole;
 use serde_json::{Value, json};
 
+use crate::LEFT_IN_TMP;
 use crate::judging::fixture::{MODES, SUM};
 
 /// The code that every program starts with. It disguises identifiers that would otherwise make the judge fall back from
@@ -36,7 +37,7 @@ answer = sum(map(int, numbers))
 /// A probe that passes only if it can fork as many processes as its limit allows, and sees no files, variables or
 /// modules from another program.
 const PROBE: &str = "
-found = sorted(os.listdir('/w')) + os.listdir('/tmp')
+found = sorted(os.listdir('/w')) + left_in_tmp
 found += [name for name in os.environ if name in ('PYTHONPATH', 'PYTHONSTARTUP')]
 children = 0
 while True:
@@ -219,7 +220,7 @@ fn lines(tricks: &[Trick]) -> String {
     tricks
         .iter()
         .flat_map(|(name, trick, _)| {
-            let probe = [PRELUDE, PROBE].concat();
+            let probe = format!("{PRELUDE}left_in_tmp = {LEFT_IN_TMP}{PROBE}");
             [
                 line(name, [PRELUDE, trick].concat()),
                 line(&format!("after {name}"), probe),
