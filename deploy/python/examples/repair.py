@@ -8,7 +8,7 @@ from typing import Any
 
 import verifiers.v1 as vf
 
-from roundhouse_bench import Judge
+from roundhouse_bench import InfrastructureError, Judge
 from roundhouse_bench.rewards import CodeReward
 
 __all__ = ["RepairEnv", "RepairTaskset"]  # verifiers loads these classes
@@ -25,6 +25,11 @@ class Problem(vf.TaskData):
 class RepairTask(vf.Task[Problem]):
     @vf.reward
     async def hidden_tests(self, trace: vf.Trace) -> float:
+        # If the context is too small for the first prompt, verifiers ends the chat as if nothing had failed.
+        errors = [call.error for call in trace.calls if call.error]
+        if errors and trace.num_turns == 0:
+            raise InfrastructureError(f"the model server refused the prompt: {errors[-1].message}")
+
         # The thread keeps the event loop free. Do not catch errors here: they are not wrong answers.
         rewards = await asyncio.to_thread(code_reward.score, [trace.last_reply], [self.data.hidden])
         return rewards[0]

@@ -10,11 +10,12 @@ from typing import Any
 
 from inspect_ai import Epochs, Task, task
 from inspect_ai.dataset import MemoryDataset, Sample
-from inspect_ai.model import ChatMessageSystem, ChatMessageUser, GenerateConfig
+from inspect_ai.model import ChatMessageSystem, ChatMessageUser, GenerateConfig, ModelOutput
 from inspect_ai.scorer import CORRECT, INCORRECT, Score, Target, accuracy, scorer, stderr
 from inspect_ai.solver import TaskState
 
 from ._benchmark import Benchmark, Problem
+from ._errors import InfrastructureError
 from ._judge import log_once
 from ._pass_at import reported_k
 
@@ -60,14 +61,30 @@ class VerdictScorer:
         if output.choices and stop_reason == "unknown":
             log_once("a reply ended for an unknown reason; if the server failed, the score is too low")
 
+        reply = output.completion
         finish_reason = _FINISH_REASONS.get(stop_reason, "stop")
-        result = await self.benchmark.ajudge(state.sample_id, output.completion, finish_reason)
+        explanation = None if output.choices else _NO_REPLY
+
+        # As in a run, a full context is the model's failure only if its own replies have filled it.
+        if stop_reason == "model_length" and _is_server_error(output):
+            if not _has_earlier_reply(state):
+                raise InfrastructureError(
+                    f"the model server refused the prompt: {output.completion}\n"
+                    "hint: lower `--max-tokens`, or give the model a larger context"
+                )
+
+            reply = None
+            # With `length`, the report would advise a higher limit of tokens.
+            finish_reason = "stop"
+            explanation = f"the conversation outgrew the model's context: {output.completion}"
+
+        result = await self.benchmark.ajudge(state.sample_id, reply, finish_reason)
         self.judged_count += 1
 
         return Score(
             value=CORRECT if result.passed else INCORRECT,
             answer=result.program,
-            explanation=result.explanation if output.choices else _NO_REPLY,
+            explanation=explanation or result.explanation,
             metadata={key: getattr(result, key) for key in _METADATA},
         )
 
@@ -126,6 +143,21 @@ class _ReportKeeper:
 
     def _is_greedy(self) -> bool:
         return self._benchmark.sampling.get("temperature") == 0
+
+
+def _is_server_error(output: ModelOutput) -> bool:
+    """Whether Inspect has made this output from the server's error.
+
+    A reply that filled the context has the same stop reason, but comes with a usage or an id. Few providers set `error`.
+    """
+    has_tokens = output.usage is not None and output.usage.output_tokens > 0
+    has_id = bool(getattr(output, "response_id", None))
+    return bool(output.error) or not (has_tokens or has_id)
+
+
+def _has_earlier_reply(state: TaskState) -> bool:
+    replies = (message for message in state.messages if message.role == "assistant" and message.source == "generate")
+    return any(reply.id != state.output.message.id for reply in replies)
 
 
 def _sample(problem: Problem) -> Sample:

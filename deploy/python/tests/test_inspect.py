@@ -79,3 +79,29 @@ def test_log_has_the_points_and_names_a_limit_of_inspect(tmp_path):
     assert "Points: 41.67%" in kept["report"]
     assert kept["report"].startswith("warning: 1 of 3 samples failed because Inspect ended the sample")
     assert "retry" not in kept["report"]
+
+
+def test_refused_request_is_not_judged_as_a_reply(tmp_path):
+    refusal = {"text": "Too long.", "stop": "model_length"}
+    error = "InfrastructureError('the model server refused the prompt: Too long."
+    cases = [
+        ([refusal], error),
+        # Anthropic's provider adds the usage of the call's earlier requests.
+        ([{**refusal, "error": "too long", "tokens": 5}], error),
+        ([{"text": SQUARE, "stop": "stop"}, refusal], "I the conversation outgrew the model's context: Too long."),
+        # A filter's error may quote a program from the prompt.
+        ([{"text": RIGHT, "stop": "content_filter"}], "I NO_CODE"),
+        # These are replies that filled the context.
+        ([{"text": "Let me", "stop": "model_length", "tokens": 2}], "I TRUNCATED"),
+        ([{"text": "Let me", "stop": "model_length", "id": "reply-1"}], "I TRUNCATED"),
+        ([{"text": RIGHT, "stop": "model_length", "tokens": 9}], "C AC"),
+    ]
+    (tmp_path / "rows.jsonl").write_text(json.dumps(TWICE))
+    epochs = json.dumps([calls for calls, _ in cases])
+    command = [os.environ["ROUNDHOUSE_INSPECT"], TESTS / "inspect_scripted.py", "rows.jsonl", epochs]
+    variables = {"XDG_CACHE_HOME": tmp_path, "XDG_DATA_HOME": tmp_path, "PYTHONPATH": TESTS.parent}
+
+    printed = subprocess.check_output(command, cwd=tmp_path, env={**os.environ, **variables}, text=True)
+
+    expected = [start for _, start in cases]
+    assert [line[: len(start)] for line, start in zip(printed.splitlines(), expected)] == expected

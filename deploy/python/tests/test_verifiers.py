@@ -39,6 +39,7 @@ RIGHT = program("statistics.median(numbers)")
 UNSORTED = program("numbers[len(numbers) // 2]")
 ONLY_PUBLIC = program("sorted(numbers)[len(numbers) // 2]")
 RAISES = program("numbers[99]")
+REFUSAL = {"error": {"message": "The prompt is too long.", "code": "context_length_exceeded"}}
 
 
 class ScriptedModel(BaseHTTPRequestHandler):
@@ -47,7 +48,12 @@ class ScriptedModel(BaseHTTPRequestHandler):
     def do_POST(self):
         request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         self.server.requests.append(request)
-        message = {"role": "assistant", "content": self.server.replies.pop(0)}
+        reply = self.server.replies.pop(0)
+        if reply is REFUSAL:
+            self.respond(400, "application/json", json.dumps(reply))
+            return
+
+        message = {"role": "assistant", "content": reply}
         common = {"id": "scripted", "created": 0, "model": request["model"]}
         choice = {"index": 0, "finish_reason": "stop"}
         if request.get("stream"):
@@ -56,7 +62,10 @@ class ScriptedModel(BaseHTTPRequestHandler):
         else:
             whole = {**common, "object": "chat.completion", "choices": [{**choice, "message": message}]}
             kind, body = "application/json", json.dumps(whole)
-        self.send_response(200)
+        self.respond(200, kind, body)
+
+    def respond(self, status, kind, body):
+        self.send_response(status)
         self.send_header("Content-Type", kind)
         self.end_headers()
         self.wfile.write(body.encode())
@@ -132,6 +141,10 @@ def test_public_tests_give_feedback_and_hidden_tests_the_reward(evaluate, model)
 
 def test_infrastructure_error_gives_no_reward(evaluate):
     # With one turn, only the reward calls the judge.
-    [trace] = evaluate([RIGHT], "--env.turns", "1", judge="Judge(python='/nowhere/python')")
-    assert (trace["ok"], trace["rewards"]) == (False, {"hidden_tests": None})
-    assert "InfrastructureError" in trace["errors"][0]["message"]
+    flags = ["--env.turns", "1", "--num-rollouts", "2"]
+    unjudged, refused = evaluate([RIGHT, REFUSAL], *flags, judge="Judge(python='/nowhere/python')")
+
+    for trace in [unjudged, refused]:
+        assert (trace["ok"], trace["rewards"]) == (False, {"hidden_tests": None})
+        assert "InfrastructureError" in trace["errors"][0]["message"]
+    assert "The prompt is too long." in refused["errors"][0]["message"]
