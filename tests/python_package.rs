@@ -71,8 +71,7 @@ fn benchmarks_and_code_eval_pass_pytest() {
 
 #[test]
 fn inspect_task_passes_pytest() {
-    let what = "Python with the packages of tests/requirements-exports.txt";
-    if let Some(inspect) = Need::EXPORT_TOOLS.variable("ROUNDHOUSE_INSPECT", what)
+    if let Some(inspect) = python_with_inspect()
         && let Some(python) = python_with(&["pytest"])
     {
         pytest(
@@ -126,6 +125,12 @@ pub(crate) fn python_with(packages: &[&str]) -> Option<OsString> {
     Need::PYTHON_PACKAGES
         .check(has_packages, &reason)
         .then_some(python)
+}
+
+/// Returns the Python that has Inspect, or reports the current test as skipped.
+fn python_with_inspect() -> Option<OsString> {
+    let what = "Python with the packages of tests/requirements-exports.txt";
+    Need::EXPORT_TOOLS.variable("ROUNDHOUSE_INSPECT", what)
 }
 
 /// Runs the test files with additional environment variables. An empty value removes a variable.

@@ -8,7 +8,7 @@ use std::path::Path;
 use roundhouse_tests::skip::Need;
 use roundhouse_tests::{ProcessOutput, TestDir, entries, host, shared, workspace};
 
-use super::{pytest_command, python_with};
+use super::{pytest_command, python_with, python_with_inspect};
 
 const PACKAGE: &str = "deploy/python/roundhouse_bench";
 /// The tests, and the files that they read.
@@ -34,6 +34,12 @@ fn tests_of_4328ba8_pass() {
 #[ignore = "slow tier"]
 fn tests_of_0b6ce2e_pass() {
     assert_only_listed_tests_fail("0b6ce2e");
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn tests_of_e11bdce_pass() {
+    assert_only_listed_tests_fail("e11bdce");
 }
 
 #[test]
@@ -75,6 +81,12 @@ fn assert_only_listed_tests_fail(release: &str) {
         Some(shared) => command.env("ROUNDHOUSE_SHARED", shared),
         None => command.arg("--ignore-glob=*/test_published.py"),
     };
+    if place.path().join(FILES[0]).join("test_inspect.py").exists() {
+        match python_with_inspect() {
+            Some(inspect) => command.env("ROUNDHOUSE_INSPECT", inspect),
+            None => command.arg("--ignore-glob=*/test_inspect.py"),
+        };
+    }
     // A test of 165e0f1 forks without flushing its output first.
     let ran = ProcessOutput::of(command.env("PYTHONUNBUFFERED", "1").output().unwrap());
     let outcomes = ran.stdout.lines().filter(|line| line.starts_with(FILES[0]));

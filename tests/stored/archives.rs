@@ -4,6 +4,7 @@
 //! the README beside the archives.
 
 mod fleets;
+mod reuse;
 mod unpacked;
 
 use std::collections::BTreeSet;
@@ -49,6 +50,10 @@ archives! {
         experiments 3/4 3/4 +0, files 4/5 +3, finished 6/10=70% +0, fleet 3/4 3/5=70% 3/5=70% +3, generated 3/5=70% +0, \
         postgres 3/4 3/5=70% 3/5=70% +3, recording.jsonl 3/4 +0, rejudged 3/4 +0",
         [("answers", "--limit 4 --base-url http://127.0.0.1:18744/v1"), ("experiments", "--time-limit 5s")];
+    opens_e11bdce: "crashed 1/3 incomplete (1 error) +0, \
+        fleet 0/4 0/4 0/6 0/6 1/2 1/3 incomplete (1 error) 2/4 2/4 2/4 3/5 6/12 6/12 +9, \
+        grown 1/2 1/2 3/5 4/6 +3, halfway 0/4 0/6 2/4 6/12 +8, included 2/3 +2, large 25/50 +0, \
+        staged 0/4 0/6 2/4 6/12 +0, versions 2/4 2/4 2/4 +6", [];
 }
 
 fn file_of(test: &str) -> String {
@@ -92,6 +97,9 @@ fn check(file: &str, outcomes: &str, flags: &[(&str, &str)]) {
             "generated" => judge_generated_runs(&archive),
             "check.json" => filter_training_set(&archive),
             "backup.tar.zst" => fleets::finish_backup(&archive),
+            _ if archive.path("mine").exists() && !runs_below(&path).is_empty() => {
+                reuse::finish(&archive, part)
+            }
             _ if part.ends_with("recording.jsonl") => replay(&archive, part),
             _ if path.join("store.sql").exists() => {
                 let Some(scores) = fleets::finish_in_postgres(&archive, part, flags) else {

@@ -44,8 +44,10 @@ impl UnpackedArchive {
                 )
                 .unwrap();
             }
-            if method.exists() {
-                fs::write(method, place.path().join("method.py").to_str().unwrap()).unwrap();
+            if let Ok(stored) = fs::read_to_string(&method) {
+                // Each archive was made in a directory `/tmp/NAME`.
+                let in_archive: PathBuf = Path::new(&stored).components().skip(3).collect();
+                fs::write(method, place.path().join(in_archive).to_str().unwrap()).unwrap();
             }
         }
         Self { place, model }
@@ -59,6 +61,8 @@ impl UnpackedArchive {
     pub(super) fn try_coordinator(&self, line: &str) -> ProcessOutput {
         let mut command = self.place.command(&coordinator());
         command.args(line.split_whitespace()).env("PATH", "/usr/bin:/bin");
+        // A fleet without credentials reuses only the runs of the same user name.
+        command.env("USER", "lab");
         ProcessOutput::of(command.output().unwrap())
     }
 
@@ -119,14 +123,19 @@ pub(super) fn runs_below(dir: &Path) -> Vec<PathBuf> {
         .collect()
 }
 
-/// Returns `PASSED/TOTAL` for each run in `dir`, followed by `=PERCENT%` if it has points. All of them must be complete.
+/// Returns `PASSED/TOTAL` for each run in `dir`, followed by `=PERCENT%` if it has points, or by its status if it is
+/// not complete.
 pub(super) fn scores(dir: &Path) -> String {
     let score = |run_dir: PathBuf| {
         let summary = &json(&run_dir.join("summary.json"))["summary"];
-        assert_eq!(summary["status"], "complete", "{}", run_dir.display());
         assert_calls_are_unique(&run_dir);
 
         let passed = format!("{}/{}", summary["passed"], summary["total"]);
+        let status = summary["status"].as_str().unwrap();
+        if status != "complete" {
+            return format!("{passed} {status}");
+        }
+
         match summary["points"]["rate"].as_f64() {
             Some(percent) => format!("{passed}={percent}%"),
             None => passed,
