@@ -1,7 +1,7 @@
 //! A mock model server for OpenAI's Chat Completions, Completions and Responses APIs, and Anthropic's Messages API. A
 //! script decides each response, and the request path selects the API. The server counts the tokens that it serves. A
 //! request that does not conform to the vendor's API documentation gets the vendor's error and never reaches the
-//! script.
+//! script. An [`Imitation`] adds the rules of one vendor's model.
 //!
 //! The server uses only the standard library, with one thread per connection on a free port of 127.0.0.1. Token counts
 //! are derived from the texts ([`Tokens::of`]), so that tests can check totals.
@@ -10,10 +10,12 @@ mod chat;
 mod completions;
 mod format;
 mod http;
+mod imitation;
 mod messages;
 mod responses;
 mod script;
 pub mod sessions;
+pub mod vendors;
 
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
@@ -25,6 +27,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use format::EventStream;
+pub use imitation::Imitation;
 pub use script::{ReasoningVisibility, Reply, Request, ScriptedResponse, ServerFault, Tokens, UsageDialect};
 
 /// Size of the listen backlog.

@@ -26,7 +26,7 @@ impl WireFormat for Chat {
         const OBJECT: &str = "chat.completion.chunk";
         let event = |delta: Value| {
             let choice = json!({"index": 0, "delta": delta, "finish_reason": null});
-            data(&object(OBJECT, request, vec![choice]))
+            data(&object(OBJECT, request, reply, vec![choice]))
         };
         let mut content = String::new();
         for (key, text) in texts(reply) {
@@ -57,13 +57,18 @@ fn texts(reply: &Reply) -> impl Iterator<Item = (&'static str, &str)> {
 }
 
 /// Builds the JSON object for a response or a stream chunk of the given `kind`.
-pub(super) fn object(kind: &str, request: &Request, choices: Vec<Value>) -> Value {
-    json!({"id": "c", "object": kind, "created": 1, "model": request.model(), "choices": Value::Array(choices)})
+pub(super) fn object(kind: &str, request: &Request, reply: &Reply, choices: Vec<Value>) -> Value {
+    let mut object = json!({"id": "c", "object": kind, "created": 1, "model": reply.model(request)});
+    object["choices"] = Value::Array(choices);
+    if let Some(fingerprint) = reply.fingerprint {
+        object["system_fingerprint"] = json!(fingerprint);
+    }
+    object
 }
 
 /// Builds a non-streaming response, including its usage.
 pub(super) fn whole(kind: &str, request: &Request, reply: &Reply, choice: Value) -> Value {
-    let mut body = object(kind, request, vec![choice]);
+    let mut body = object(kind, request, reply, vec![choice]);
     if reply.dialect != UsageDialect::Silent {
         body["usage"] = usage(request, reply);
     }
@@ -75,10 +80,10 @@ pub(super) fn finish(kind: &str, request: &Request, reply: &Reply, mut choice: V
     if reply.dialect == UsageDialect::OnChoice {
         choice["usage"] = usage(request, reply);
     }
-    let mut events = data(&object(kind, request, vec![choice]));
+    let mut events = data(&object(kind, request, reply, vec![choice]));
     let is_asked = request.body["stream_options"]["include_usage"] == true;
     if matches!(reply.dialect, UsageDialect::OpenAi | UsageDialect::DeepSeek) && is_asked {
-        let mut event = object(kind, request, Vec::new());
+        let mut event = object(kind, request, reply, Vec::new());
         event["usage"] = usage(request, reply);
         events.push_str(&data(&event));
     }

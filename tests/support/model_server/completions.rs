@@ -39,7 +39,7 @@ impl WireFormat for Completions {
     }
 
     fn stream(&self, request: &Request, reply: &Reply) -> EventStream {
-        let event = |piece: &String| data(&chat::object(OBJECT, request, vec![choice(piece, None)]));
+        let event = |piece: &String| data(&chat::object(OBJECT, request, reply, vec![choice(piece, None)]));
         EventStream {
             first: self.keep_alive(),
             content: reply.pieces(&reply.text).iter().map(event).collect(),

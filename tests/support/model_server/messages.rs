@@ -43,7 +43,7 @@ impl WireFormat for Messages {
             "output_tokens": tokens.output,
             "output_tokens_details": {"thinking_tokens": tokens.reasoning},
         });
-        json!({"id": "msg_1", "type": "message", "role": "assistant", "model": request.model(),
+        json!({"id": "msg_1", "type": "message", "role": "assistant", "model": reply.model(request),
                "content": blocks(request, reply), "stop_reason": stop_reason, "stop_sequence": null, "usage": usage})
     }
 

@@ -51,7 +51,7 @@ impl WireFormat for Responses {
 
     fn whole(&self, request: &Request, reply: &Reply) -> Value {
         let tokens = Tokens::of(request, reply);
-        let mut response = response(request, status(reply));
+        let mut response = response(reply.model(request), status(reply));
         response["incomplete_details"] = json!(incomplete(reply).map(|reason| json!({"reason": reason})));
         response["output"] = items(request, reply).iter().map(OutputItem::finished).collect();
         response["usage"] = json!({
@@ -71,7 +71,7 @@ impl WireFormat for Responses {
             events_n += 1;
             named(&format!("response.{name}"), event)
         };
-        let begun = json!({"response": response(request, "in_progress")});
+        let begun = json!({"response": response(reply.model(request), "in_progress")});
         let first = event("created", begun.clone()) + &event("in_progress", begun);
         let mut content = String::new();
         for (index, item) in items(request, reply).iter().enumerate() {
@@ -118,7 +118,7 @@ impl WireFormat for Responses {
 
     fn fault_event(&self, request: &Request, stream: &EventStream, fault: ServerFault) -> String {
         let (_, error) = self.fault(fault);
-        let mut response = response(request, "failed");
+        let mut response = response(request.model(), "failed");
         response["error"] = json!({"code": error["code"], "message": error["message"]});
         named(
             "response.failed",
@@ -233,8 +233,8 @@ fn status(reply: &Reply) -> &'static str {
 }
 
 /// A response without output.
-fn response(request: &Request, status: &str) -> Value {
-    json!({"id": "resp_1", "object": "response", "created_at": 1, "model": request.model(), "status": status,
+fn response(model: &str, status: &str) -> Value {
+    json!({"id": "resp_1", "object": "response", "created_at": 1, "model": model, "status": status,
            "error": null, "incomplete_details": null, "output": [], "usage": null,
            "parallel_tool_calls": true, "tool_choice": "auto", "tools": []})
 }

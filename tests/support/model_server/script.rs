@@ -50,6 +50,13 @@ impl Request {
         self.body["stream"] == true
     }
 
+    /// Returns the limit on the output tokens, under any API's name for it.
+    pub fn token_limit(&self) -> Option<u64> {
+        ["max_completion_tokens", "max_output_tokens", "max_tokens"]
+            .into_iter()
+            .find_map(|field| self.body[field].as_u64())
+    }
+
     /// Returns the role and text of each message. A system prompt comes first, and a plain prompt counts as a user
     /// message.
     pub fn messages(&self) -> Vec<(&str, &str)> {
@@ -196,6 +203,10 @@ pub struct Reply {
     pub dialect: UsageDialect,
     /// Number of characters per streamed event.
     pub piece_chars: usize,
+    /// The model that the response names, if it does not repeat the requested name.
+    pub snapshot: Option<&'static str>,
+    /// The value of `system_fingerprint` in the Chat Completions and Completions APIs.
+    pub fingerprint: Option<&'static str>,
 }
 
 impl Reply {
@@ -210,6 +221,8 @@ impl Reply {
             finish: Some("stop".to_owned()),
             dialect: UsageDialect::OpenAi,
             piece_chars: 16,
+            snapshot: None,
+            fingerprint: None,
         }
     }
 
@@ -271,6 +284,11 @@ impl Reply {
             }
         }
         reply
+    }
+
+    /// Returns the model that the response to `request` names.
+    pub(super) fn model<'a>(&self, request: &'a Request) -> &'a str {
+        self.snapshot.unwrap_or(request.model())
     }
 
     /// Splits `text` into one piece per streamed event.
