@@ -10,6 +10,7 @@ mod deploy;
 mod differential;
 mod fitting;
 mod hosts;
+mod journey;
 mod kernels;
 mod python_package;
 mod real_data;

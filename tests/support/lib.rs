@@ -173,12 +173,17 @@ impl TestDir {
 
     /// Runs a command line as a user would paste it into a shell, with the built programs on the `PATH`.
     pub fn shell(&self, line: &str) -> ProcessOutput {
+        ProcessOutput::of(self.shell_command(line).output().expect("the shell starts"))
+    }
+
+    /// Creates the command that [`Self::shell`] runs.
+    pub fn shell_command(&self, line: &str) -> Command {
         let programs = coordinator().with_file_name("");
         let mut shell = self.command(Path::new("/bin/sh"));
         shell
             .args(["-c", &format!("PATH=\"$0:$PATH\"; {line}")])
             .arg(programs);
-        ProcessOutput::of(shell.output().expect("the shell starts"))
+        shell
     }
 
     /// Names of the directory's entries, sorted.

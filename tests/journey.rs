@@ -1,0 +1,99 @@
+//! A researcher's journey with a method of their own, in every setting.
+//!
+//! [`steps`] has the journey, which knows no setting. A test here is a setting: it names a server, and what that server
+//! adds to every step.
+
+mod bill;
+mod console;
+mod model;
+mod real_server;
+mod researcher;
+mod setting;
+mod step;
+mod steps;
+
+use roundhouse_tests::model_server::vendors;
+
+use setting::Setting;
+use steps::{JOURNEY, short_form};
+
+const NO_TEMPERATURE: &str = "note: `temperature` is left out";
+/// The lists of OpenAI and SGLang do not say which API a model needs, so the method and both stages each check that.
+const ONE_FOR_EACH_RUN: usize = 3;
+
+#[test]
+fn whole_journey_on_plain_server() {
+    Setting::PLAIN.check(JOURNEY);
+}
+
+#[test]
+fn short_form_on_openai_chat() {
+    let setting = Setting {
+        vendor: &vendors::OPENAI_CHAT,
+        refusals: &[
+            "'max_tokens' is not supported",
+            "'temperature' does not support",
+            "'top_p' is not supported",
+            // A check first asks for a few tokens, and only then for the run's limit.
+            "Could not finish the message",
+        ],
+        says: &[NO_TEMPERATURE],
+        extra_checks: ONE_FOR_EACH_RUN,
+        ..Setting::PLAIN
+    };
+    setting.check(short_form());
+}
+
+#[test]
+fn short_form_on_openai_responses() {
+    let setting = Setting {
+        vendor: &vendors::OPENAI_RESPONSES,
+        api: "responses",
+        refusals: &["'temperature' is not supported", "'top_p' is not supported"],
+        says: &[NO_TEMPERATURE],
+        extra_checks: ONE_FOR_EACH_RUN,
+    };
+    setting.check(short_form());
+}
+
+#[test]
+fn short_form_on_anthropic() {
+    let setting = Setting {
+        vendor: &vendors::ANTHROPIC,
+        api: "messages",
+        refusals: &["32768 > 32000"],
+        says: &[NO_TEMPERATURE],
+        ..Setting::PLAIN
+    };
+    setting.check(short_form());
+}
+
+#[test]
+fn short_form_on_deepseek() {
+    let setting = Setting {
+        vendor: &vendors::DEEPSEEK,
+        ..Setting::PLAIN
+    };
+    setting.check(short_form());
+}
+
+#[test]
+fn short_form_on_openrouter() {
+    let setting = Setting {
+        vendor: &vendors::OPENROUTER,
+        refusals: &["maximum context length is 32768"],
+        ..Setting::PLAIN
+    };
+    setting.check(short_form());
+}
+
+#[test]
+fn short_form_on_sglang() {
+    let setting = Setting {
+        vendor: &vendors::SGLANG,
+        refusals: &["at most 4096 completion tokens", "maximum context length of 4096"],
+        extra_checks: ONE_FOR_EACH_RUN,
+        ..Setting::PLAIN
+    };
+    setting.check(short_form());
+}

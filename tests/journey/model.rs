@@ -1,0 +1,105 @@
+//! The journey's mock model, which answers under a vendor's rules and keeps an account.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use roundhouse_tests::model_server::{Imitation, ModelServer, Reply, Request, ScriptedResponse};
+
+use super::bill::Bill;
+
+/// The whole prompt of a call that checks or identifies the model.
+const CHECK_PROMPT: &str = "Hi";
+/// Answers are so long that all calls cost about the same.
+const PADDING_TOKENS: usize = 1_500;
+
+pub(super) struct MockModel {
+    server: ModelServer,
+    account: Arc<Mutex<Account>>,
+}
+
+/// What the server has done since it started.
+#[derive(Clone, Default)]
+pub(super) struct Account {
+    pub(super) bill: Bill,
+    /// The checks that it has answered.
+    pub(super) checks: usize,
+    /// The bodies of the vendor's refusals.
+    pub(super) refusals: Vec<String>,
+    /// The calls that it has left without an answer.
+    pub(super) held: usize,
+    /// The total of the bill at which it holds the next call.
+    hold_at: Option<usize>,
+}
+
+impl MockModel {
+    pub(super) fn start(vendor: &'static Imitation) -> Self {
+        let account = Arc::new(Mutex::new(Account::default()));
+        let server = ModelServer::start({
+            let account = Arc::clone(&account);
+            move |request| account.lock().respond(vendor, request)
+        });
+        server.set_model_entries(&vendor.model_entries());
+
+        Self { server, account }
+    }
+
+    pub(super) fn url(&self) -> String {
+        self.server.url()
+    }
+
+    pub(super) fn account(&self) -> Account {
+        self.account.lock().clone()
+    }
+
+    /// Answers this many further calls, and then leaves one without an answer.
+    pub(super) fn hold_after(&self, calls: usize) {
+        let mut account = self.account.lock();
+        account.hold_at = Some(account.bill.total() + calls);
+    }
+}
+
+impl Account {
+    fn respond(&mut self, vendor: &Imitation, request: &Request) -> ScriptedResponse {
+        if let Some(refusal) = vendor.refusal(request) {
+            if let ScriptedResponse::Status { body, .. } = &refusal {
+                self.refusals.push(body.clone());
+            }
+            return refusal;
+        }
+
+        if request.messages() == [("user", CHECK_PROMPT)] {
+            self.checks += 1;
+            return vendor.answer(request, Reply::text("Hello!"));
+        }
+
+        if self.hold_at == Some(self.bill.total()) {
+            self.hold_at = None;
+            self.held += 1;
+            return ScriptedResponse::Hang;
+        }
+
+        if request.prompt().starts_with("Please") {
+            self.bill.method += 1;
+        } else {
+            self.bill.baseline += 1;
+        }
+        vendor.answer(request, solution(request))
+    }
+}
+
+/// Every program is another one, of the same length. It comes last, so a limit that is too low cuts it off.
+fn solution(request: &Request) -> Reply {
+    let factor = if request.prompt().starts_with("Please work carefully") {
+        2
+    } else {
+        0
+    };
+    let padding = "So. ".repeat(PADDING_TOKENS);
+    let number = request.number;
+    let text = format!("{padding}\n```python\ncall = '{number:04}'\nprint({factor} * int(input()))\n```");
+
+    Reply {
+        piece_chars: 2_000,
+        ..Reply::text(text)
+    }
+}

@@ -1,0 +1,150 @@
+//! The researcher's project and shell.
+
+use std::fs;
+use std::process::{Child, Output, Stdio};
+
+use roundhouse_tests::processes::kill_9;
+use roundhouse_tests::{ProcessOutput, TestDir, wait_until};
+use serde_json::json;
+
+use super::bill::Bill;
+use super::console::Console;
+use super::step::Change;
+
+/// The README's comparison. With one call at a time, a budget or a kill always ends it at the same call.
+const COMMAND: &str = "coordinator run --problems p.jsonl --method mine.py:solve --against-sampling \
+                       --baseline-samples auto --lang en --sequential";
+const PROBLEMS: usize = 8;
+const METHOD: &str = "\
+from prompts import DRAFT, PLAN
+
+def solve(problem, drafts):
+    plan = problem.ask(PLAN.format(problem.statement))
+    answers = [problem.ask(DRAFT.format(problem.statement, plan[:200])) for _ in range(drafts)]
+    return max(answers, key=answers.count)
+";
+const PROMPTS: &str = "\
+PLAN = 'Please say in one sentence how to solve this task: {}'
+DRAFT = 'Please work quickly, and write a short Python program for this task: {} Your plan: {}'
+";
+
+pub(super) struct Researcher {
+    place: TestDir,
+    key: String,
+    /// The latest command line.
+    line: String,
+    console: Console,
+}
+
+impl Researcher {
+    /// Writes the project. `flags` choose the server and the model.
+    pub(super) fn new(flags: &str, key: &str) -> Self {
+        let place = TestDir::new();
+        let problems: String = (0..PROBLEMS).map(problem_line).collect();
+        for (name, text) in [
+            ("p.jsonl", problems.as_str()),
+            ("mine.py", METHOD),
+            ("prompts.py", PROMPTS),
+        ] {
+            fs::write(place.path().join(name), text).unwrap();
+        }
+
+        Self {
+            place,
+            key: key.to_owned(),
+            line: format!("{COMMAND} {flags}"),
+            console: Console::default(),
+        }
+    }
+
+    pub(super) fn apply(&mut self, changes: &[Change]) {
+        for change in changes {
+            match *change {
+                Change::Set(flag) => self.set(flag),
+                Change::EditPrompt(old, new) => self.edit_prompt(old, new),
+                Change::Follow(words) => self.follow(words),
+                Change::FillIn(placeholder, value) => self.line = self.line.replace(placeholder, value),
+            }
+        }
+    }
+
+    /// Runs the command to its end.
+    pub(super) fn run(&mut self) -> Console {
+        let output = self.start().wait_with_output().unwrap();
+        self.read(output)
+    }
+
+    /// Runs the command, and kills it once `is_due` holds.
+    pub(super) fn run_and_kill(&mut self, is_due: impl Fn() -> bool) -> Console {
+        let child = self.start();
+        let pid = child.id();
+        let reading = std::thread::spawn(|| child.wait_with_output().unwrap());
+
+        wait_until("the kill is due", || is_due() || reading.is_finished());
+        if !reading.is_finished() {
+            kill_9(pid);
+        }
+
+        self.read(reading.join().unwrap())
+    }
+
+    /// Returns what all runs so far have paid for, according to their ledgers.
+    pub(super) fn recorded_bill(&self) -> Bill {
+        Bill::from_ledgers(&self.place.path().join("baseline_outputs"))
+    }
+
+    fn set(&mut self, flag: &str) {
+        let name = flag.split_inclusive('=').next().unwrap();
+        let others: Vec<&str> = self
+            .line
+            .split(' ')
+            .filter(|word| !word.starts_with(name))
+            .collect();
+        self.line = format!("{} {flag}", others.join(" "));
+    }
+
+    fn edit_prompt(&self, old: &str, new: &str) {
+        let path = self.place.path().join("prompts.py");
+        let text = fs::read_to_string(&path).unwrap();
+        fs::write(path, text.replace(old, new)).unwrap();
+    }
+
+    fn follow(&mut self, words: &str) {
+        let Some(hint) = self.console.hint(words) else {
+            panic!("no hint has `{words}` in:\n{}", self.console.text);
+        };
+
+        self.line = if hint.starts_with("--") {
+            format!("{} {hint}", self.line)
+        } else {
+            hint.to_owned()
+        };
+    }
+
+    fn start(&self) -> Child {
+        let mut shell = self.place.shell_command(&format!("exec {}", self.line));
+        shell.env("OPENAI_API_KEY", &self.key);
+        shell.stdout(Stdio::piped()).stderr(Stdio::piped());
+        shell.spawn().unwrap()
+    }
+
+    fn read(&mut self, output: Output) -> Console {
+        let ProcessOutput { code, stdout, stderr } = ProcessOutput::of(output);
+        self.console = Console {
+            code,
+            text: stderr + &stdout,
+        };
+        self.console.clone()
+    }
+}
+
+fn problem_line(number: usize) -> String {
+    let row = json!({
+        "name": format!("p{number}"),
+        "description": format!("Read an integer below {}, and print twice its value.", 10 + number),
+        "public_tests": {"input": ["2"], "output": ["4"]},
+        "private_tests": {"input": ["7"], "output": ["14"]},
+        "generated_tests": {"input": [], "output": []},
+    });
+    format!("{row}\n")
+}
