@@ -234,7 +234,9 @@ impl<'a> ActiveCall<'a> {
     fn adapt(&mut self, fault: &RequestFailure, message: &str) -> Result<bool, CallError> {
         let model = self.model;
         let call = self.request.call;
-        let fewer_tokens = fault.tokens_below(self.request.max_tokens);
+        let fewer_tokens = fault
+            .refusal()
+            .and_then(|refusal| refusal.tokens_below(self.request.max_tokens, call.prompt_tokens()));
 
         match fault.meaning() {
             Some(RefusalKind::KeyRefused) => {

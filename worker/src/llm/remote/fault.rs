@@ -83,11 +83,6 @@ impl RequestFailure {
         self.refusal()?.wait()
     }
 
-    /// Returns the `max_tokens` to try next, after a request for `sent` tokens was refused as too large.
-    pub(super) fn tokens_below(&self, sent: u32) -> Option<u32> {
-        self.refusal()?.tokens_below(sent)
-    }
-
     /// Returns the kind of outage if this fault blocks every session in the run.
     pub(super) fn outage(&self) -> Option<OutageCause> {
         match self {

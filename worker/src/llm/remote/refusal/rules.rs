@@ -55,6 +55,7 @@ const ANSWER_TOKENS: &[&str] = &[
     "max_tokens",
     "max_new_tokens",
     "max_output_tokens",
+    "maximum tokens",
     "output tokens",
 ];
 
@@ -306,6 +307,7 @@ pub(super) static RULES: &[RefusalRule] = &[
             "range of max_tokens",
             "maximum allowed number of output tokens",
             "cannot be greater than",
+            "exceeds the model limit of",
         ],
         about: ANSWER_TOKENS,
         meaning: RefusalKind::TooManyTokens,

@@ -116,7 +116,7 @@ fn fuzz_refusals_parse_arbitrary_bytes() {
         let refusal = ServerRefusal::read(status, &bytes, None);
         let text = refusal.text(&str::to_owned);
         assert!(text.chars().count() <= MESSAGE_CHARS_MAX + 60, "{text}");
-        assert!(refusal.tokens_below(sent).is_none_or(|next| next < sent));
+        assert!(refusal.tokens_below(sent, 200).is_none_or(|next| next < sent));
     });
 }
 
@@ -132,7 +132,7 @@ fn rejection_of_non_optional_parameter_is_permanent() {
 
 #[test]
 fn token_limit_errors_yield_lower_max_tokens() {
-    let below = |body: &str, sent| ServerRefusal::read(400, body.as_bytes(), None).tokens_below(sent);
+    let below = |body: &str, sent| ServerRefusal::read(400, body.as_bytes(), None).tokens_below(sent, 200);
     for (body, sent, expected) in [
         // Errors from OpenAI, DeepSeek, Groq, Alibaba and Anthropic.
         (
@@ -174,7 +174,7 @@ fn token_limit_errors_yield_lower_max_tokens() {
         (
             r#"{"error": {"message": "This model's maximum context length is 4096 tokens. However, you requested 4096 output tokens and your prompt contains at least 1 input tokens, for a total of at least 4097 tokens.", "code": 400}}"#,
             4_096,
-            Some(2_048),
+            Some(3_646),
         ),
         (
             r#"{"object": "error", "message": "Requested token count exceeds the model's maximum context length of 4096 tokens. You requested a total of 4500 tokens: 404 tokens from the input messages and 4096 tokens for the completion."}"#,
@@ -225,7 +225,7 @@ fn token_limit_errors_yield_lower_max_tokens() {
         (
             "The maximum context length is 32768 tokens, which leaves 0 input tokens.",
             32_768,
-            Some(16_384),
+            Some(32_318),
         ),
         (
             "over the context window's limit (error 7): requested 33000",
@@ -318,7 +318,7 @@ fn per_minute_limit_lowers_max_tokens() {
         let message = format!(
             "Request too large for m on tokens per min (TPM): Limit 6000, Requested {requested}. Visit /rate-limits."
         );
-        ServerRefusal::read(429, message.as_bytes(), None).tokens_below(4_096)
+        ServerRefusal::read(429, message.as_bytes(), None).tokens_below(4_096, 200)
     };
     assert_eq!(below(8_500), Some(1_596));
     assert_eq!(below(12_000), None);

@@ -14,11 +14,15 @@ const PROMPT_ALONE: [&str; 3] = [
 ];
 /// An unknown refusal with one of these words may be about the token limit.
 const SIZE_WORDS: [&str; 5] = ["token", "context", "length", "too large", "too long"];
+/// The percentages of a prompt's estimated size that are reserved for it, in turn. Code and numbers have short tokens.
+const PROMPT_PERCENTS: [u64; 2] = [150, 400];
+/// The tokens that are reserved for the chat template.
+const TEMPLATE_TOKENS: u64 = 100;
 
 impl ServerRefusal {
     /// Returns the `max_tokens` to try after a request for `sent` tokens was refused, or `None` if a lower value would
-    /// not help.
-    pub(in crate::llm::remote) fn tokens_below(&self, sent: u32) -> Option<u32> {
+    /// not help. `prompt_tokens` is our own estimate.
+    pub(in crate::llm::remote) fn tokens_below(&self, sent: u32, prompt_tokens: u64) -> Option<u32> {
         let message = self.message.to_ascii_lowercase();
         let useful = |tokens: u64| {
             let tokens = u32::try_from(tokens).ok()?;
@@ -33,7 +37,9 @@ impl ServerRefusal {
             RefusalKind::ContextLimit | RefusalKind::BeyondRateLimit => {
                 // Some servers write `32,768`.
                 let ungrouped = message.replace(',', "");
-                let room = stated_room(&ungrouped, sent).unwrap_or(power_of_two_below(sent).into());
+                let room = stated_room(&ungrouped, sent)
+                    .or_else(|| estimated_room(&ungrouped, sent, prompt_tokens))
+                    .unwrap_or(power_of_two_below(sent).into());
                 // The message may have been misread, so no call gives up above the limit of a plain run.
                 useful(room).or(useful(Sampling::default().max_tokens.into()))
             }
@@ -81,6 +87,19 @@ fn stated_room(message: &str, sent: u32) -> Option<u64> {
         .find(|room| *room < u64::from(sent))
 }
 
+/// Estimates the room if the message has only the size of the context, as those of vLLM do. Halving the limit would
+/// cut off answers that fit, and perhaps only on the side of a comparison that has the longer prompts.
+fn estimated_room(message: &str, sent: u32, prompt_tokens: u64) -> Option<u64> {
+    let context = number_after(message, "maximum context length")?;
+    let refused = sent.min(u32::try_from(context).ok()?);
+    let lowest = power_of_two_below(refused).max(TOKENS_MIN);
+
+    PROMPT_PERCENTS
+        .into_iter()
+        .map(|percent| context.saturating_sub((prompt_tokens + TEMPLATE_TOKENS) * percent / 100))
+        .find(|room| (u64::from(lowest)..u64::from(refused)).contains(room))
+}
+
 /// Returns the context size minus the prompt size, if the message contains both numbers.
 fn remaining_context(message: &str) -> Option<u64> {
     // vLLM stops counting once it reaches the limit, so its number is only a lower bound: "at least 1 input tokens".
@@ -122,6 +141,11 @@ fn is_prompt_count(after: &str) -> bool {
 fn without_excess(message: &str, sent: u32) -> Option<u64> {
     let limit = number_after(message, "maximum context length").or_else(|| number_after(message, "limit"))?;
     let requested = number_after(message, "requested")?;
+    // vLLM names the token limit here, and not the total.
+    if requested == u64::from(sent) {
+        return None;
+    }
+
     let excess = requested.checked_sub(limit)?;
     Some(u64::from(sent).saturating_sub(excess))
 }

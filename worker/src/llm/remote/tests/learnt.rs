@@ -181,7 +181,19 @@ async fn small_context_lowers_max_tokens() {
         "{:?}",
         called.result
     );
-    assert_eq!(tokens_asked_for(&called.server), [4096, 2048, 1024, 512, 256]);
+    let prompt = ask().prompt_tokens() + 100;
+    assert_eq!(
+        tokens_asked_for(&called.server),
+        [
+            4096,
+            4096 - prompt * 3 / 2,
+            4096 - prompt * 4,
+            2048,
+            1024,
+            512,
+            256
+        ]
+    );
 }
 
 #[tokio::test]

@@ -137,6 +137,7 @@ pub(in crate::llm::remote) const DOCUMENTED: &[DocumentedRefusal] = &[
     ("TGI", 422, r#"{"error": "Input validation error: `inputs` must have less than 1024 tokens. Given: 5013", "error_type": "validation"}"#, ContextLimit),
     ("TGI", 422, r#"{"error": "Input validation error: `temperature` must be strictly positive", "error_type": "validation"}"#, Unsupported(OptionalParameter::Temperature)),
     ("Alibaba", 400, r#"{"error": {"message": "Access denied, please make sure your account is in good standing.", "type": "Arrearage", "param": null, "code": "Arrearage"}}"#, KeyRefused),
+    ("Bedrock", 400, r#"{"message": "The maximum tokens you requested exceeds the model limit of 2048."}"#, TooManyTokens),
     ("Alibaba", 400, r#"{"error": {"message": "Range of input length should be [1, 129024]", "type": "invalid_request_error", "param": null, "code": "invalid_parameter_error"}}"#, ContextLimit),
     ("Alibaba", 400, r#"{"error": {"message": "Range of max_tokens should be [1, 2000]", "type": "invalid_request_error", "param": null, "code": "invalid_parameter_error"}}"#, TooManyTokens),
     ("OpenRouter", 400, r#"{"error": {"code": 400, "message": "Gemini blocked the request: PROHIBITED_CONTENT"}}"#, Filtered),
