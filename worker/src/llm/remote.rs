@@ -212,7 +212,13 @@ impl RemoteModel {
     }
 
     fn adaptation(&self, model: &str) -> RequestAdaptation {
-        self.learnt.lock().get(model).cloned().unwrap_or_default()
+        let mut learnt = self.learnt.lock();
+        let Some(adaptation) = learnt.get_mut(model) else {
+            return RequestAdaptation::default();
+        };
+
+        adaptation.expire();
+        adaptation.clone()
     }
 
     /// Updates the adjustments that requests to `model` need. They apply to all calls to that model.

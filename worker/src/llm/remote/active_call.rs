@@ -259,7 +259,7 @@ impl<'a> ActiveCall<'a> {
             {
                 model.remember(&call.model, |learnt| _ = learnt.without.insert(parameter));
             }
-            // Lower the token limit only once per call, in case the server reports a lower limit every time.
+            // Lower the token limit only once between two waits, in case the server reports a lower limit every time.
             Some(RefusalKind::TooManyTokens)
                 if !self.has_learnt_tokens
                     && let Some(next) = fewer_tokens =>
@@ -369,6 +369,7 @@ impl<'a> ActiveCall<'a> {
                 self.wait(wait, &message).await;
                 // In the meantime, another session may have found that this model's requests need further adjustments.
                 self.request.adaptation = model.adaptation(&self.request.call.model);
+                self.has_learnt_tokens = false;
                 return Ok(());
             }
             // The gate decides whether the call moves to another replica.

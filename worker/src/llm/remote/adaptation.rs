@@ -2,7 +2,12 @@
 //! errors.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
+use tokio::time::Instant;
+
+/// How long a model's highest token limit is remembered. A worker can outlive its server's restart with a larger context.
+const TOKENS_MAX_LIFETIME: Duration = Duration::from_secs(30);
 /// The maximum number of stop sequences that OpenAI accepts. Other servers accept at least as many, or none at all.
 pub(super) const FEW_STOPS: usize = 4;
 
@@ -76,6 +81,7 @@ pub(super) struct RequestAdaptation {
     pub(super) without: BTreeSet<OptionalParameter>,
     /// The highest `max_tokens` that the model accepts.
     tokens_max: Option<u32>,
+    tokens_max_expiry: Option<Instant>,
     /// Whether the model's server has truncated a prompt.
     has_cut_prompts: bool,
     /// The owner in the server's list of models, once it is known.
@@ -91,6 +97,17 @@ impl RequestAdaptation {
     /// Lowers the `max_tokens` limit to `tokens_max`, unless the limit is already lower.
     pub(super) fn lower(&mut self, tokens_max: u32) {
         self.tokens_max = Some(self.tokens(tokens_max));
+        self.tokens_max_expiry = Some(Instant::now() + TOKENS_MAX_LIFETIME);
+    }
+
+    /// Forgets an old token limit, so that the next call finds out whether it still holds. A refusal costs nothing.
+    pub(super) fn expire(&mut self) {
+        if self
+            .tokens_max_expiry
+            .is_some_and(|expiry| expiry <= Instant::now())
+        {
+            self.tokens_max = None;
+        }
     }
 
     /// The `max_tokens` to send instead of `wanted`.

@@ -150,6 +150,13 @@ async fn lower_token_limit_is_remembered() {
     assert_eq!(without_parameters(model.call(&ask()).await), Ok(expected));
     assert_eq!(tokens_asked_for(&server), [4096, 2000, 2000]);
 
+    // A minute later, the server may have been restarted with a larger context.
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_mins(1)).await;
+    tokio::time::resume();
+    assert_eq!(without_parameters(model.call(&ask()).await), Ok(reply("yes")));
+    assert_eq!(tokens_asked_for(&server), [4096, 2000, 2000, 4096]);
+
     // The client lowers `max_tokens` only once, even if the server reports a lower limit every time.
     let less = |n: u32| bad_request(&format!("max_tokens is too large: this model takes at most {n}"));
     let called = call([less(4000), less(3999), less(3998)]).await;
