@@ -176,6 +176,9 @@ impl RetryTexts {
                     lines.push(fill(template, &[&side, &count, &facts.samples]));
                 }
             }
+            if facts.answers_cut_off > 0 {
+                lines.push(fill(self.cut_off, &[&side, &facts.answers_cut_off]));
+            }
         }
 
         if let Some(values) = comparison.differing.get(TEMPERATURE) {

@@ -62,6 +62,9 @@ pub(crate) struct SideFacts {
     pub(crate) crashed: usize,
     pub(crate) refused: usize,
     pub(crate) missing: usize,
+    /// The answers that reached their token limit, in all of the side's runs.
+    #[serde(skip_serializing_if = "roundhouse_proto::is_default")]
+    pub(crate) answers_cut_off: usize,
     /// The number of judged samples that made no call.
     pub(crate) without_call: usize,
     /// The calls of the samples that are not missing. Without a ledger, a sample counts as one call.
@@ -195,11 +198,13 @@ impl<'r> Side<'r> {
         }
 
         let count = |fate| problems.values().flatten().filter(|one| one.fate == fate).count();
+        let summaries = runs.iter().filter_map(|run| run.summary.as_deref());
         let facts = SideFacts {
             samples: problems.values().map(Vec::len).sum(),
             crashed: count(Fate::Crashed),
             refused: count(Fate::Refused),
             missing: count(Fate::Missing),
+            answers_cut_off: summaries.map(|summary| summary.answers_cut_off).sum(),
             ..SideFacts::default()
         };
         Self {

@@ -10,15 +10,17 @@ use crate::model::provenance::{Provenance, token_limit};
 /// Two contexts differ if one is this many times as large. Their sizes are only estimates, since a server need not
 /// say what would fit, and a larger context is usually at least twice as large.
 const CONTEXT_RATIO: f64 = 1.75;
+/// The same for a single call, whose estimate is rougher. A run can have copied it from before the context was raised.
+const CALL_RATIO: f64 = 3.0;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct TokenLimits {
     /// The limits that were not lowered to fit beside a prompt.
     chosen: BTreeSet<u64>,
-    /// The highest limit that was.
-    lowered: Option<u64>,
-    /// The most tokens that such a limit and its prompt had together.
-    context: Option<u64>,
+    /// The limits that were.
+    lowered: BTreeSet<u64>,
+    /// The tokens that each of those had together with its prompt.
+    contexts: BTreeSet<u64>,
     /// The limits, as a message shows them.
     pub(super) text: String,
 }
@@ -37,15 +39,19 @@ impl TokenLimits {
                 continue;
             };
             if group.lowered_to_fit.is_some() && limit < ceiling {
-                limits.lowered = limits.lowered.max(Some(limit));
-                limits.context = limits.context.max(group.lowered_to_fit);
+                limits.lowered.insert(limit);
+                limits.contexts.extend(group.lowered_to_fit);
             } else {
                 limits.chosen.insert(limit.min(ceiling));
             }
         }
 
         let mut values: Vec<String> = limits.chosen.iter().map(u64::to_string).collect();
-        values.extend(limits.lowered.map(|limit| format!("≤{limit}")));
+        match limits.lowered.first().zip(limits.lowered.last()) {
+            Some((lowest, highest)) if lowest < highest => values.push(format!("{lowest}–{highest}")),
+            Some((only, _)) => values.push(only.to_string()),
+            None => {}
+        }
         limits.text = values.join("/");
         limits
     }
@@ -58,21 +64,24 @@ impl TokenLimits {
     }
 
     fn highest(&self) -> Option<u64> {
-        self.chosen.last().copied().max(self.lowered)
+        self.chosen.last().max(self.lowered.last()).copied()
     }
 
-    /// Returns the limits with `highest` in place of the lowered ones, unless the context is clearly too small for it.
+    /// Returns the limits with `highest` in place of the lowered ones, unless a context is clearly too small for it.
     fn before_lowering(&self, highest: u64) -> BTreeSet<u64> {
+        let reaches = |context: &u64, ratio: f64| *context as f64 * ratio > highest as f64;
         let has_sent_it = self.highest() == Some(highest);
         let has_room = self
-            .context
-            .is_some_and(|context| context as f64 * CONTEXT_RATIO > highest as f64);
+            .contexts
+            .iter()
+            .any(|context| reaches(context, CONTEXT_RATIO));
+        let is_one_context = self.contexts.iter().all(|context| reaches(context, CALL_RATIO));
 
         let mut limits = self.chosen.clone();
-        if has_sent_it || has_room {
+        if (has_sent_it || has_room) && is_one_context {
             limits.insert(highest);
         } else {
-            limits.extend(self.lowered);
+            limits.extend(&self.lowered);
         }
         limits
     }
@@ -121,6 +130,8 @@ mod tests {
             ("3896+200", "7992+200"),
             ("2048+200", "4096+200"),
             ("3896+200", "32768"),
+            ("2048+200 8192", "8192"),
+            ("3896+200 32568+200", "32468+300"),
             ("3896+200", "512"),
             ("3896+200", "512 3796+300"),
         ] {

@@ -266,6 +266,7 @@ fn win_with(method: &Value, baseline: &Value) -> String {
         let summary = std::sync::Arc::get_mut(run.summary.as_mut().unwrap()).unwrap();
         summary.answered_by = given.answered_by;
         summary.answer_days = given.answer_days;
+        summary.answers_cut_off = given.answers_cut_off;
         summary.timestamp = given.timestamp;
         run
     };
@@ -321,4 +322,11 @@ fn conclusion_gives_different_days() {
             "{text}"
         );
     }
+}
+
+#[test]
+fn conclusion_counts_cut_off_answers() {
+    let text = win_with(&json!({}), &json!({"answers_cut_off": 24}));
+    assert!(text.contains("The baseline had 24 answers cut off"), "{text}");
+    assert!(!text.contains("The method had"), "{text}");
 }

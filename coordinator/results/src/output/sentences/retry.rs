@@ -61,6 +61,7 @@ words! {
         the_baseline "基线" "The baseline",
         crashed "{} 有 {}/{} 个样本崩溃或超时。它们计为失败，成本照计。" "{} crashed or timed out in {} of {} sample{s}. Those count as failed, and keep their cost.",
         refused "{} 有 {}/{} 个样本的提示词被拒绝。它们计为失败。" "{} had its prompt refused in {} of {} sample{s}. Those count as failed.",
+        cut_off "{} 有 {} 个回答因 Token 上限或上下文不足而被截断，得分可能因此偏低。" "{} had {} answer{s} cut off by the token limit or the context, which may lower its score.",
         without_call "{} 有 {}/{} 个样本未经被计数的调用就给出了回答。" "{} answered without a counted call in {} of {} sample{s}.",
         estimated "{} 有 {}/{} 次调用没有 Token 数，其成本是估算的。" "{} has no token count for {} of {} call{s}, whose cost is estimated.",
         temperature "温度不同：方法为 {}，基线为 {}。" "The temperature differs: {} for the method, {} for the baseline.",
