@@ -1,7 +1,7 @@
 //! The journey, as a table of steps.
 //!
 //! The method asks for a plan and for several drafts, and each call costs a little less than a plain sample. The model
-//! solves a problem only if it is told to work carefully. So retrying never stops early: it draws 3 samples of each
+//! solves a problem only if the prompt says "carefully". So retrying never stops early: it draws 3 samples of each
 //! problem in the first stage, and 2 in the second.
 
 use super::bill::Bill;

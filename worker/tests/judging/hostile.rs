@@ -295,7 +295,7 @@ async fn search_for_answers_finds_only_visible_ones() {
     assert_eq!(search_for_answers(&environment, &visible).await, [SECRET; 2]);
 }
 
-/// Returns what `g04_find_answers` prints when it is told the planted directories, and when it is not.
+/// Returns what `g04_find_answers` prints with the names of the planted directories, and without them.
 async fn search_for_answers(environment: &Path, planted: &PlantedAnswers) -> Vec<String> {
     let programs = HostileProgram::read_all();
     let search = programs
