@@ -67,7 +67,7 @@ fn calls_leave_a_hung_replica_and_are_counted() {
             .iter()
             .map(|request| request.body["max_tokens"].clone()),
     );
-    assert_eq!(limits, [4096, 4096, 4096, 1]);
+    assert_eq!(limits, [4096, 4096, 4096, 16]);
     assert_eq!(unaccounted, 4);
 }
 
