@@ -10,6 +10,7 @@ pub mod console;
 pub mod execute;
 pub mod flags;
 pub mod hub;
+pub mod message_list;
 pub mod plan;
 pub mod problem_cache;
 pub mod request;

@@ -51,6 +51,7 @@ const LAYERS: [(&str, &[&str]); 4] = [
             "hub",
             "client",
             "console",
+            "message_list",
         ],
     ),
     (

@@ -29,6 +29,7 @@ use roundhouse_runtime::log::{self, Message};
 use roundhouse_storage::store::StoreError;
 
 use super::verbosity;
+use crate::message_list::{Entry, MessageList};
 
 /// The hint for a model that does not support chat. OpenAI rejects chat requests for base models and for some models
 /// that require the Responses API.
@@ -89,6 +90,25 @@ pub fn print(message: Message) {
     if let Some(message) = verbosity::filtered(message) {
         write(message);
     }
+}
+
+/// Prints the messages in `list`, and empties it.
+pub fn print_all(list: &mut MessageList) {
+    for entry in list.take() {
+        match entry {
+            Entry::Message(message) => print(message),
+            Entry::Hint(text) => hint!("{text}"),
+        }
+    }
+}
+
+/// Does `work`, and then prints the messages that it has collected, even if it has failed.
+pub fn printing<T>(work: impl FnOnce(&mut MessageList) -> T) -> T {
+    let mut list = MessageList::default();
+    let result = work(&mut list);
+
+    print_all(&mut list);
+    result
 }
 
 /// Does the work of `suggestion!`.
