@@ -24,6 +24,7 @@ use crate::console::{exit_code, messages, verbosity};
 use crate::flags::config::{FlagValues, typed_flags};
 use crate::flags::run::{RunArgs, flag_against_resume};
 use crate::flags::spec::has_benchmark_and_inherited_problems;
+use crate::message_list::MessageList;
 use crate::request::RunRequest;
 use crate::request::machine::Machine;
 
@@ -228,7 +229,7 @@ fn without_problems_variable(subcommand: &str) -> clap::Command {
 }
 
 /// Returns the request of a `run` or `evaluate` command that describes one run on this machine.
-fn request_for(words: &[String]) -> anyhow::Result<RunRequest<Machine>> {
+fn request_for(words: &[String], messages: &mut MessageList) -> anyhow::Result<RunRequest<Machine>> {
     let parse_with = |command: clap::Command| {
         command
             .no_binary_name(true)
@@ -251,7 +252,7 @@ fn request_for(words: &[String]) -> anyhow::Result<RunRequest<Machine>> {
     if let CoordinatorCommand::Run(args) = command {
         Ok(args.into_request(None))
     } else if let CoordinatorCommand::Evaluate(args) = command {
-        args.local_request(&subcommand_flags(&CoordinatorCli::command(), &matches))
+        args.local_request(&subcommand_flags(&CoordinatorCli::command(), &matches), messages)
     } else {
         bail!("expected `run` or `evaluate`")
     }

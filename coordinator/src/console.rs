@@ -8,7 +8,7 @@ pub mod exit_code;
 pub mod messages;
 pub mod progress;
 pub mod prompt;
-pub mod protocol;
+mod protocol;
 pub mod run_printer;
 pub mod sections;
 pub mod signals;

@@ -5,21 +5,63 @@ use std::fmt::Display;
 use roundhouse_runtime::log::{Level, Message};
 
 /// Messages and their hints, in order.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub struct MessageList {
     entries: Vec<Entry>,
+    receiver: Option<MessageReceiver>,
 }
 
-/// One line of a [`MessageList`].
+/// Takes the messages out of a list before the work that collects them has returned.
+pub type MessageReceiver = fn(&mut MessageList);
+
+/// One item of a [`MessageList`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Entry {
     /// A message with its label.
     Message(Message),
     /// What the user can do about the message before it.
     Hint(String),
+    /// A note about a run's departures from its benchmark's protocol.
+    Departures(DepartureNote),
+}
+
+/// Lists a run's departures from its benchmark's protocol. They stay separate, because an experiment shows each only once.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DepartureNote {
+    /// The text before the list, without a label.
+    pub heading: String,
+    /// One line for each departure.
+    pub lines: Vec<String>,
+    /// When the user sees the note.
+    pub visibility: DepartureVisibility,
+}
+
+/// When the user sees a [`DepartureNote`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DepartureVisibility {
+    /// Only if runs print their whole output. Otherwise the experiment's table lists the departures.
+    WithWholeRuns,
+    /// Also if each run prints only one line.
+    Always,
 }
 
 impl MessageList {
+    /// Creates a list that [`Self::flush`] hands to `receiver`.
+    pub fn with_receiver(receiver: MessageReceiver) -> Self {
+        Self {
+            entries: Vec::new(),
+            receiver: Some(receiver),
+        }
+    }
+
+    /// Hands over the messages so far, before a step that may take long or show its progress. A list without a receiver
+    /// keeps them.
+    pub fn flush(&mut self) {
+        if let Some(receiver) = self.receiver {
+            receiver(self);
+        }
+    }
+
     /// Adds a note, which `--quiet` drops.
     pub fn note(&mut self, text: impl Display) {
         self.push(format!("note: {text}").into());
@@ -40,6 +82,11 @@ impl MessageList {
         self.entries.push(Entry::Hint(text.to_string()));
     }
 
+    /// Adds a note about departures from a protocol.
+    pub fn departures(&mut self, note: DepartureNote) {
+        self.entries.push(Entry::Departures(note));
+    }
+
     /// Adds a message that has its label.
     pub fn push(&mut self, message: Message) {
         self.entries.push(Entry::Message(message));
@@ -48,5 +95,42 @@ impl MessageList {
     /// Removes all entries, and returns them.
     pub fn take(&mut self) -> Vec<Entry> {
         std::mem::take(&mut self.entries)
+    }
+}
+
+impl PartialEq for MessageList {
+    fn eq(&self, other: &Self) -> bool {
+        self.entries == other.entries
+    }
+}
+
+impl Eq for MessageList {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::console::messages::{captured, note, printing};
+
+    fn download(messages: &mut MessageList) {
+        messages.warning("before");
+        messages.flush();
+        note!("progress");
+        messages.warning("after");
+    }
+
+    #[test]
+    fn flushed_messages_precede_progress() {
+        let printed = captured(|| printing(download));
+
+        assert_eq!(printed, "warning: before\nnote: progress\nwarning: after\n");
+    }
+
+    #[test]
+    fn list_without_receiver_keeps_messages() {
+        let mut messages = MessageList::default();
+        download(&mut messages);
+
+        let expected = ["before", "after"].map(|text| Entry::Message(Message::warning(text)));
+        assert_eq!(messages.take(), expected);
     }
 }

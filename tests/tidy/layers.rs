@@ -82,6 +82,18 @@ const LAYERS: [(&str, &[&str]); 4] = [
 /// The layers of `coordinator/src` that parse the command line.
 const CLAP_LAYERS: [&str; 3] = ["cli", "commands", "flags"];
 
+/// The folders of `coordinator/src` that never print. They add their messages to a `MessageList`.
+const SILENT_FOLDERS: [&str; 2] = ["spec", "plan"];
+/// What those folders may use of `console`: errors, formatting and live progress.
+const SILENT_CONSOLE_ITEMS: [&str; 5] = [
+    "exit_code::self",
+    "exit_code::usage",
+    "exit_code::WithHint",
+    "messages::in_backticks",
+    "count::CountProgress",
+];
+const PRINT_MACROS: [&str; 4] = ["print", "println", "eprint", "eprintln"];
+
 /// The modules that one file declares and the items that it imports, excluding those in its tests.
 #[derive(Default)]
 struct References {
@@ -92,6 +104,8 @@ struct References {
     paths: BTreeSet<Vec<String>>,
     /// Whether the file names the crate `clap`.
     mentions_clap: bool,
+    /// Those of [`PRINT_MACROS`] that the file calls.
+    print_macros: BTreeSet<String>,
 }
 
 impl References {
@@ -108,6 +122,20 @@ impl References {
             .filter_map(|path| path.strip_prefix(parent))
             .map(|rest| rest.first().map_or("self", String::as_str))
             .collect()
+    }
+
+    /// Returns the macros and the items of `console` with which the file could print.
+    fn printers(&self) -> Vec<String> {
+        let mut printers: Vec<String> = self.print_macros.iter().cloned().collect();
+        for path in &self.paths {
+            if let [layer, item @ ..] = &path[..]
+                && layer == "console"
+                && !SILENT_CONSOLE_ITEMS.contains(&item.join("::").as_str())
+            {
+                printers.push(path.join("::"));
+            }
+        }
+        printers
     }
 
     fn scan(&mut self, stream: TokenStream, module: &[String]) {
@@ -130,6 +158,9 @@ impl References {
                 _ if is(first, "crate") => rest = self.follow(after, &[]),
                 _ if is(first, "super") => rest = self.follow(after, parent_of(module)),
                 _ if is(first, "clap") => self.mentions_clap = true,
+                (_, [next, ..]) if is(next, "!") && PRINT_MACROS.iter().any(|name| is(first, name)) => {
+                    self.print_macros.insert(first.to_string());
+                }
                 _ => {}
             }
         }
@@ -330,6 +361,37 @@ fn only_command_line_layers_mention_clap() {
     }
 
     assert_eq!(faults, [""; 0], "only {CLAP_LAYERS:?} may use clap");
+}
+
+#[test]
+fn silent_folders_never_print() {
+    let mut faults = Vec::new();
+    for (module, references) in read_all(&workspace().join("coordinator/src")) {
+        let path: PathBuf = module.iter().collect();
+        if SILENT_FOLDERS.iter().any(|folder| path.starts_with(folder)) {
+            for printer in references.printers() {
+                faults.push(format!("{}.rs uses `{printer}`", path.display()));
+            }
+        }
+    }
+
+    assert_eq!(faults, [""; 0], "add the message to a `MessageList` instead");
+}
+
+#[test]
+fn ways_to_print_are_detected() {
+    for (text, expected) in [
+        (
+            "use crate::console::messages::{in_backticks, note};",
+            "console::messages::note",
+        ),
+        ("use crate::console;", "console"),
+        ("fn f() { eprintln!() }", "eprintln"),
+        ("use crate::console::exit_code::{self, WithHint as _};", ""),
+    ] {
+        let printers = References::of(text, &[]).printers();
+        assert_eq!(printers.join(" "), expected, "{text}");
+    }
 }
 
 #[test]

@@ -16,12 +16,14 @@ use roundhouse_storage::data_dir::STATE_DIR;
 
 use crate::client::{AccessOptions, CoordinatorConnection, block_on};
 use crate::console::exit_code::usage;
+use crate::console::messages::printing;
 use crate::execute::fleet;
 use crate::flags::config::FlagValues;
 use crate::flags::judging::{HostArgs, JudgingArgs};
 use crate::flags::selection::SelectionArgs;
 use crate::flags::spec::OutputArgs;
 use crate::flags::values::percent;
+use crate::message_list::MessageList;
 use crate::request::command::TypedCommand;
 use crate::request::machine::Machine;
 use crate::request::method::MethodChoice;
@@ -167,8 +169,9 @@ pub fn run(args: &EvaluateArgs, typed: &FlagValues) -> anyhow::Result<ExitCode> 
 }
 
 fn judge_on_fleet(args: &EvaluateArgs, typed: &FlagValues) -> anyhow::Result<ExitCode> {
+    let run = printing(|messages| args.run_request(Fleet::default(), typed, messages))?;
     let request = FleetRequest {
-        runs: vec![args.run_request(Fleet::default(), typed)?],
+        runs: vec![run],
         subdirectory: String::new(),
         is_experiment: false,
         reuse: Reuse::StoredRuns,
@@ -190,7 +193,7 @@ fn judge_on_fleet(args: &EvaluateArgs, typed: &FlagValues) -> anyhow::Result<Exi
 fn judge_here(args: &EvaluateArgs, typed: &FlagValues) -> anyhow::Result<ExitCode> {
     use crate::request::{Approval, LocalRequest};
 
-    let run = args.local_request(typed)?;
+    let run = printing(|messages| args.local_request(typed, messages))?;
     let run_dirs = match run.stored_run() {
         Some(dir) => experiment::run_dirs(dir)?,
         None => Vec::new(),
@@ -230,7 +233,11 @@ impl EvaluateArgs {
     }
 
     /// Returns the request to judge on this machine.
-    pub(crate) fn local_request(&self, typed: &FlagValues) -> anyhow::Result<RunRequest<Machine>> {
+    pub(crate) fn local_request(
+        &self,
+        typed: &FlagValues,
+        messages: &mut MessageList,
+    ) -> anyhow::Result<RunRequest<Machine>> {
         let eval_workers = variable("ROUNDHOUSE_EVAL_WORKERS")?;
         if eval_workers.is_some_and(|slots| !(1..=4096).contains(&slots)) {
             return Err(usage("`ROUNDHOUSE_EVAL_WORKERS` must be from 1 to 4096"));
@@ -242,10 +249,15 @@ impl EvaluateArgs {
             output_dir: self.output_dir.clone(),
             ..Machine::default()
         };
-        self.run_request(machine, typed)
+        self.run_request(machine, typed, messages)
     }
 
-    fn run_request<Place>(&self, place: Place, typed: &FlagValues) -> anyhow::Result<RunRequest<Place>> {
+    fn run_request<Place>(
+        &self,
+        place: Place,
+        typed: &FlagValues,
+        messages: &mut MessageList,
+    ) -> anyhow::Result<RunRequest<Place>> {
         let mut options = RunOptions {
             benchmark: self.benchmark.clone(),
             problems: self.problems.clone(),
@@ -271,7 +283,7 @@ impl EvaluateArgs {
                 keeps_sessions: is_run || self.evaluate_rounds,
                 run_content: None,
             };
-            past_run::complete(&mut options, &mut samples)?;
+            past_run::complete(&mut options, &mut samples, messages)?;
             AnswerSource::Samples(samples)
         } else {
             AnswerSource::StoredRun(

@@ -12,7 +12,7 @@ use roundhouse_worker::generate::prompts::{self, PromptError};
 
 use crate::client::table::print;
 use crate::console::exit_code::{self, WithHint as _};
-use crate::console::messages::{hint, note};
+use crate::console::messages::{hint, note, printing};
 use crate::spec::benchmark::BenchmarkChoice;
 use crate::spec::templates::file_name;
 
@@ -64,7 +64,8 @@ pub fn run(command: &PromptsCommand) -> anyhow::Result<()> {
 /// Returns the templates of a benchmark's protocol, by name. The map is empty if no benchmark is given, or if the
 /// benchmark uses the built-in templates.
 fn benchmark_templates(flag: Option<&str>) -> anyhow::Result<TemplateSources> {
-    let protocol = BenchmarkChoice::from_flag(flag)?.and_then(|choice| choice.protocol());
+    let choice = printing(|messages| BenchmarkChoice::from_flag(flag, messages))?;
+    let protocol = choice.and_then(|choice| choice.protocol());
     let templates = protocol
         .into_iter()
         .flat_map(|protocol| &protocol.prompts.templates);

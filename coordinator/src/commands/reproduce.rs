@@ -22,8 +22,9 @@ use roundhouse_worker::generate::prompts;
 
 use crate::client::table::print;
 use crate::console::exit_code::{WithHint as _, usage};
-use crate::console::messages::{note, warning};
+use crate::console::messages::{note, printing, warning};
 use crate::hub::Hub;
+use crate::message_list::MessageList;
 use crate::request::RunRequest;
 use crate::request::machine::Machine;
 use crate::saved_runs::stages::refuse_later_stage;
@@ -35,7 +36,7 @@ use crate::spec::protocol;
 const URL_PLACEHOLDER: &str = "URL";
 
 /// Turns the arguments that follow `coordinator` into the request that the program makes of them.
-pub type CommandParser = fn(&[String]) -> anyhow::Result<RunRequest<Machine>>;
+pub type CommandParser = fn(&[String], &mut MessageList) -> anyhow::Result<RunRequest<Machine>>;
 
 /// Arguments of `coordinator reproduce`.
 #[derive(Debug, Args)]
@@ -126,7 +127,7 @@ fn command_args(args: &ReproduceArgs, recipe: &RunRecipe) -> anyhow::Result<Vec<
     let command = add_source_flags(args, &recipe.source, &mut flags)?;
 
     let name = find_benchmark(args, recipe)?;
-    let choice = BenchmarkChoice::from_flag(name.as_deref())
+    let choice = printing(|messages| BenchmarkChoice::from_flag(name.as_deref(), messages))
         .context("read the benchmark of the run, or that of `--benchmark DIR`")?;
     if let Some(name) = name {
         flags.add("--benchmark", name);
@@ -328,7 +329,7 @@ fn problems(
     {
         // Do not download the data just to print a command.
         if args.run || !benchmark.needs_download(&[]) {
-            let paths = benchmark.files(&Hub::from_environment())?;
+            let paths = printing(|messages| benchmark.files(&Hub::from_environment(), messages))?;
             check_unchanged(&paths, choice, data_set.sha256)?;
         }
         return Ok(Vec::new());

@@ -10,7 +10,7 @@ use roundhouse_core::views::status::{RunState, StallReason, WorkerView};
 use roundhouse_core::views::summary::{ProblemOutcome, RunSummary};
 use roundhouse_dataset::quarantine::QuarantineError;
 use roundhouse_dataset::samples::SamplesError;
-use roundhouse_dataset::{DatasetError, LoadedDataset, RowWarning, SelectionError};
+use roundhouse_dataset::{DatasetError, SelectionError};
 use roundhouse_proto::amounts::{counted, plural};
 use roundhouse_proto::diagnostic::Hint;
 use roundhouse_proto::{
@@ -22,7 +22,6 @@ use roundhouse_results::files::recording::playback::PlaybackError;
 use roundhouse_results::files::results_copy::ResultsCopy;
 use roundhouse_results::files::run_dir::error::RunDirError;
 use roundhouse_results::model::failures::{FailureRemedy, FailureSummary};
-use roundhouse_results::model::provenance::REFERENCE_MODEL;
 use roundhouse_results::model::summary::RepeatedCalls;
 use roundhouse_results::output::sentences::EN;
 use roundhouse_runtime::log::{self, Message};
@@ -35,9 +34,6 @@ use crate::message_list::{Entry, MessageList};
 /// that require the Responses API.
 pub const BASE_MODEL_HINT: &str = "measure a base model with `--api completions`; OpenAI's `-pro` and `-codex` models \
     need `--api responses`";
-
-/// The maximum number of warnings to print about data set rows. The rest are only counted.
-const WARNINGS_SHOWN: usize = 10;
 
 thread_local! {
     /// The messages that [`captured`] has collected so far.
@@ -98,13 +94,14 @@ pub fn print_all(list: &mut MessageList) {
         match entry {
             Entry::Message(message) => print(message),
             Entry::Hint(text) => hint!("{text}"),
+            Entry::Departures(note) => super::protocol::print_departures(&note),
         }
     }
 }
 
-/// Does `work`, and then prints the messages that it has collected, even if it has failed.
+/// Does `work`, and prints its messages whenever it flushes them and when it returns, even if it has failed.
 pub fn printing<T>(work: impl FnOnce(&mut MessageList) -> T) -> T {
-    let mut list = MessageList::default();
+    let mut list = MessageList::with_receiver(print_all);
     let result = work(&mut list);
 
     print_all(&mut list);
@@ -215,31 +212,6 @@ pub fn recorded(written: RecordingStats, file: &Path) {
     );
 }
 
-/// Prints a data set's warnings. If `model` is `reference`, also notes that the score does not come from a real model.
-pub fn loaded(warnings: &[RowWarning], model: &str) {
-    // The warnings that concern the score come first.
-    let mut warnings: Vec<&RowWarning> = warnings.iter().collect();
-    warnings.sort_by_key(|warning| matches!(warning, RowWarning::IgnoredField { .. }));
-    for warning in warnings.iter().take(WARNINGS_SHOWN) {
-        warning!("{warning}");
-    }
-
-    let more = warnings.len().saturating_sub(WARNINGS_SHOWN);
-    if more > 0 {
-        warning!(
-            "{}; list them all with `coordinator dataset show FILE`",
-            counted(more, "more warning")
-        );
-    }
-
-    if model == REFERENCE_MODEL {
-        notice!(
-            "`{REFERENCE_MODEL}` is not a model: it answers with the data set's own solutions, so the result \
-             tests the data set and this installation, not a model"
-        );
-    }
-}
-
 /// Returns the note on how a local worker runs programs, or `None` if it runs none.
 pub fn setup_of(worker: &WorkerView) -> Option<String> {
     let isolation = worker.isolation?;
@@ -248,27 +220,6 @@ pub fn setup_of(worker: &WorkerView) -> Option<String> {
         "note: judging with {}, in a sandbox with the isolation `{isolation}`",
         tools.join(" and ")
     ))
-}
-
-/// Prints which files make up a data set, unless the user specified exactly one file. Warns if the wrong files might
-/// have been picked.
-pub fn files(loaded: &LoadedDataset) {
-    let shown = |path: &Path| roundhouse_text::quote::plain(&path.to_string_lossy(), usize::MAX);
-    let files: Vec<&Path> = loaded.files().collect();
-    match files[..] {
-        [only] if loaded.paths.iter().any(|path| path != only) => note!("reading `{}`", shown(only)),
-        [first, .., last] => note!(
-            "reading {} files as one data set, from `{}` to `{}`",
-            files.len(),
-            shown(first),
-            shown(last)
-        ),
-        _ => {}
-    }
-
-    for doubt in &loaded.doubts {
-        warning!("{doubt}");
-    }
 }
 
 /// Warns if an audit found that a test gets a different verdict when rerun in a fresh interpreter, or that a checker

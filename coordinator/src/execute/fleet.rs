@@ -28,7 +28,7 @@ use self::submission::{SubmitOutput, upload_and_submit};
 use crate::client::CoordinatorConnection;
 use crate::client::seen::SeenRun;
 use crate::client::table::print_json_or;
-use crate::console::messages::{note, suggestion};
+use crate::console::messages::{note, printing, suggestion};
 use crate::console::verbosity;
 use crate::execute::equal_rules;
 use crate::execute::unused::{RunFacts, UnusedFlags, Way};
@@ -121,13 +121,13 @@ async fn resolve(
     purpose: RunPurpose,
     cache: &ProblemCache,
 ) -> anyhow::Result<ResolvedRun> {
-    let inputs = resolving::inputs(&run)?;
-    if inputs.check_before_download(&run.options)? {
+    let inputs = printing(|messages| resolving::inputs(&run, messages))?;
+    if printing(|messages| inputs.check_before_download(&run.options, messages))? {
         // Any response proves that the coordinator is reachable and accepts the credential.
         client.run(RunId(Uuid::new_v4())).await?;
     }
 
-    let problems = inputs.load_with(&run.options, cache)?;
+    let problems = printing(|messages| inputs.load_with(&run.options, cache, messages))?;
     if request.output == FleetOutput::Follow && !request.is_experiment {
         let session = problems
             .given
@@ -137,13 +137,15 @@ async fn resolve(
         following::print_header(lang, problems.title(), session.as_ref());
     }
 
-    let mut built = BuiltRun::new(&run, &inputs, &problems)?;
+    let mut built = printing(|messages| BuiltRun::new(&run, &inputs, &problems, messages))?;
     if equal_rules::may_have_lower_limit(&run) {
         let mut own = built.spec.clone();
         let planner = fetch_related(client, request, &mut own).await?;
         if !equal_rules::is_stored(&own, built.earlier.as_ref(), planner.stored()) {
             run.prepare_for_baseline();
-            built = verbosity::silently(|| BuiltRun::new(&run, &inputs, &problems))?;
+            built = verbosity::silently(|| {
+                printing(|messages| BuiltRun::new(&run, &inputs, &problems, messages))
+            })?;
         }
     }
 
@@ -161,7 +163,9 @@ async fn resolve(
             "add `--name NAME`",
         ) {
             run.options.baseline_temperature = None;
-            built = verbosity::silently(|| BuiltRun::new(&run, &inputs, &problems))?;
+            built = verbosity::silently(|| {
+                printing(|messages| BuiltRun::new(&run, &inputs, &problems, messages))
+            })?;
         }
     }
 

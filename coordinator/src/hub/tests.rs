@@ -11,6 +11,7 @@ use roundhouse_tests::entries;
 use roundhouse_tests::hub::{DownloadFault, HeaderRewrite, MockHub};
 
 use super::*;
+use crate::message_list::MessageList;
 
 const REPOSITORY: &str = "owner/set";
 const COMMIT: &str = "0123456789abcdef0123456789abcdef01234567";
@@ -281,7 +282,8 @@ fn mirrors_with_different_headers_are_supported() {
 #[test]
 fn default_variant_is_chosen_once_and_prefers_cache() {
     let world = HubFixture::new();
-    let parse = || crate::spec::benchmark::BenchmarkChoice::parse("humaneval+").unwrap();
+    let parse =
+        || crate::spec::benchmark::BenchmarkChoice::parse("humaneval+", &mut MessageList::default()).unwrap();
     let earlier = parse();
     assert_eq!(earlier.variant(&world.hub).unwrap().0, "hub");
     let sha256 = "272720b90ac375502c8ed23cd791c2a93dfb22a911641a494da74a426c09f101";
@@ -298,7 +300,8 @@ fn offline_default_is_the_cached_variant() {
         ("HF_HOME", home.path().to_str().unwrap()),
         ("HF_HUB_OFFLINE", "1"),
     ]);
-    let parse = || crate::spec::benchmark::BenchmarkChoice::parse("humaneval+").unwrap();
+    let parse =
+        || crate::spec::benchmark::BenchmarkChoice::parse("humaneval+", &mut MessageList::default()).unwrap();
     assert_eq!(parse().variant(&hub).unwrap().0, "v0.1.10");
     let source = parse().benchmark.download.clone().unwrap();
     let repository = RepositoryCache::new(&hub.cache, &source.repository);

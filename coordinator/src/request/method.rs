@@ -11,7 +11,7 @@ use roundhouse_worker::external::{InstalledMethod, MethodFileError, split_functi
 use serde_json::Value;
 
 use crate::console::exit_code::{self, WithHint as _};
-use crate::console::messages::warning;
+use crate::message_list::MessageList;
 
 /// The default for `--method-timeout`.
 const TIMEOUT: Duration = Duration::from_secs(10 * 60);
@@ -98,7 +98,7 @@ impl MethodOptions {
     ///
     /// # Errors
     /// Returns a usage error with the reason and a hint.
-    pub fn check(&self) -> anyhow::Result<()> {
+    pub fn check(&self, messages: &mut MessageList) -> anyhow::Result<()> {
         let has_limits = self.method_timeout.is_some() || self.method_calls.is_some();
         match &self.choice {
             Some(MethodChoice::Unknown(name)) => {
@@ -126,18 +126,20 @@ impl MethodOptions {
                 "`--method-arg` applies only to a method of your own",
             )
             .hint("leave it out, or add `--method FILE.py:FUNCTION`")),
-            _ => self.check_arguments(),
+            _ => self.check_arguments(messages),
         }
     }
 
-    fn check_arguments(&self) -> anyhow::Result<()> {
+    fn check_arguments(&self, messages: &mut MessageList) -> anyhow::Result<()> {
         let mut names = BTreeSet::new();
         for (name, value) in &self.arguments {
             if !names.insert(name) {
                 return Err(exit_code::usage(format!("`--method-arg` sets `{name}` twice")));
             }
             if let Some(text @ ("True" | "False" | "None")) = value.as_str() {
-                warning!("`--method-arg {name}={text}` passes a text; JSON has `true`, `false` and `null`");
+                messages.warning(format!(
+                    "`--method-arg {name}={text}` passes a text; JSON has `true`, `false` and `null`"
+                ));
             }
         }
 

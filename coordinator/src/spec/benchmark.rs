@@ -14,8 +14,9 @@ use roundhouse_text::number::bytes;
 use roundhouse_text::quote::quoted;
 
 use crate::console::exit_code::{WithHint as _, usage};
-use crate::console::messages::{in_backticks, note, warning};
+use crate::console::messages::in_backticks;
 use crate::hub::{DataFile, Hub, RemoteSource, remember};
+use crate::message_list::MessageList;
 
 /// The manifest file that marks a directory as a benchmark.
 const MANIFEST: &str = "benchmark.toml";
@@ -51,17 +52,17 @@ impl BenchmarkChoice {
     ///
     /// # Errors
     /// Fails if the benchmark or variant does not exist, or if the benchmark's directory is invalid.
-    pub fn parse(text: &str) -> anyhow::Result<Self> {
+    pub fn parse(text: &str, messages: &mut MessageList) -> anyhow::Result<Self> {
         let (name, named) = split(text);
         let directory = Path::new(name);
 
         let choice = match Benchmark::named(name) {
             Some(benchmark) => {
                 if has_manifest(name) {
-                    warning!(
+                    messages.warning(format!(
                         "`{name}` is the built-in benchmark; for the directory of that name, write \
                          `./{name}`"
-                    );
+                    ));
                 }
                 Self::built_in(benchmark)
             }
@@ -86,8 +87,8 @@ impl BenchmarkChoice {
     ///
     /// # Errors
     /// Fails in the same cases as [`Self::parse`].
-    pub fn from_flag(text: Option<&str>) -> anyhow::Result<Option<Self>> {
-        text.map(Self::parse).transpose()
+    pub fn from_flag(text: Option<&str>, messages: &mut MessageList) -> anyhow::Result<Option<Self>> {
+        text.map(|text| Self::parse(text, messages)).transpose()
     }
 
     /// Selects a built-in benchmark with its default variant.
@@ -111,6 +112,7 @@ impl BenchmarkChoice {
         flag: Option<&str>,
         data: &'p [PathBuf],
         problems: &'p [PathBuf],
+        messages: &mut MessageList,
     ) -> anyhow::Result<(Option<Self>, &'p [PathBuf])> {
         if flag.is_none()
             && let [only] = data
@@ -120,11 +122,11 @@ impl BenchmarkChoice {
             let is_benchmark =
                 has_manifest(name) || (!only.exists() && similar(name, built_in_names()).is_some());
             if is_benchmark {
-                return Ok((Some(Self::parse(text)?), &[]));
+                return Ok((Some(Self::parse(text, messages)?), &[]));
             }
         }
 
-        let choice = Self::from_flag(flag)?;
+        let choice = Self::from_flag(flag, messages)?;
         let paths = if data.is_empty() { problems } else { data };
         Ok((choice, paths))
     }
@@ -209,12 +211,16 @@ impl BenchmarkChoice {
             .protocol(self.named_or_default().map(|(name, _)| name))
     }
 
-    /// Like [`Self::variant`], but also prints notes and warnings about the variant. Used by commands that go on to
+    /// Like [`Self::variant`], but also adds notes and warnings about the variant. Used by commands that go on to
     /// read the variant's data.
     ///
     /// # Errors
     /// Fails if the benchmark specifies no data.
-    pub fn announce_variant(&self, hub: &Hub) -> anyhow::Result<(&'static str, &'static BenchmarkVariant)> {
+    pub fn announce_variant(
+        &self,
+        hub: &Hub,
+        messages: &mut MessageList,
+    ) -> anyhow::Result<(&'static str, &'static BenchmarkVariant)> {
         let name = self.name();
         if let Some(packages) = &self.benchmark.layouts()[0].packages
             && let Some(source) = &packages.source
@@ -232,13 +238,13 @@ impl BenchmarkChoice {
             } else {
                 "`HF_HUB_OFFLINE` is set"
             };
-            note!(
+            messages.note(format!(
                 "using `{name}:{chosen}`, because {why} and the usual variant `{name}:{usual}` is \
                  neither on the hub nor in the cache"
-            );
+            ));
         }
 
-        self.warn_of(chosen, variant);
+        self.warn_of(chosen, variant, messages);
         Ok((chosen, variant))
     }
 
@@ -291,13 +297,14 @@ impl BenchmarkChoice {
     ///
     /// # Errors
     /// Fails if the benchmark specifies no data, or if a missing file cannot be downloaded.
-    pub fn files(&self, hub: &Hub) -> anyhow::Result<Vec<PathBuf>> {
-        let (name, variant) = self.announce_variant(hub)?;
+    pub fn files(&self, hub: &Hub, messages: &mut MessageList) -> anyhow::Result<Vec<PathBuf>> {
+        let (name, variant) = self.announce_variant(hub, messages)?;
         let title = format!("`{}:{name}`", self.name());
 
         let files = match self.place(variant) {
             DataLocation::Local(directory, files) => local(directory, files),
-            DataLocation::Remote(source) => self.locate(hub, variant, source).and_then(|files| {
+            DataLocation::Remote(source) => self.locate(hub, variant, source, messages).and_then(|files| {
+                messages.flush();
                 hub.download(&title, files.iter())?;
                 remember(&files);
                 Ok(files.iter().map(DataFile::path).collect())
@@ -316,7 +323,9 @@ impl BenchmarkChoice {
         hub: &Hub,
         variant: &BenchmarkVariant,
         source: RemoteSource<'_>,
+        messages: &mut MessageList,
     ) -> anyhow::Result<Vec<DataFile>> {
+        messages.flush();
         let files = hub
             .locate(source)
             .map_err(|error| self.with_local_files_hint(error, variant))?;
@@ -326,13 +335,13 @@ impl BenchmarkChoice {
             && let Some(stated) = variant.bytes
             && total_bytes < stated / 2
         {
-            warning!(
+            messages.warning(format!(
                 "the files of this variant of `{}` should have about {}, but have only {}; tests may be \
                  missing",
                 self.name(),
                 bytes(stated),
                 bytes(total_bytes)
-            );
+            ));
         }
         Ok(files)
     }
@@ -357,10 +366,10 @@ impl BenchmarkChoice {
 
     /// Returns the benchmark name and rules to record in the results when the benchmark's own files ([`Self::files`])
     /// are used. `problems` is the number of problems in those files.
-    pub fn naming_of_own(&self, hub: &Hub, problems: u32) -> BenchmarkRules {
+    pub fn naming_of_own(&self, hub: &Hub, problems: u32, messages: &mut MessageList) -> BenchmarkRules {
         let variant = self
             .variant(hub)
-            .filter(|(name, variant)| self.has_count(name, variant, problems));
+            .filter(|(name, variant)| self.has_count(name, variant, problems, messages));
         BenchmarkRules {
             has_own_files: variant.is_some(),
             ..self.naming(variant)
@@ -372,7 +381,7 @@ impl BenchmarkChoice {
     ///
     /// The number of problems is the only clue to which variant the files hold. Unless the user specified the variant,
     /// it is therefore recognised only if no other variant has the same number of problems.
-    pub fn naming_of_given(&self, problems: u32) -> BenchmarkRules {
+    pub fn naming_of_given(&self, problems: u32, messages: &mut MessageList) -> BenchmarkRules {
         let variants = self.benchmark.variants.iter();
         let alike = variants.filter(|(_, variant)| variant.problems == Some(problems));
         // A variant that adds examples has the rows of another one.
@@ -381,10 +390,10 @@ impl BenchmarkChoice {
 
         // Check the count first, so that its warning also appears for a variant that cannot be identified.
         if let Some((name, variant)) = self.named_or_default()
-            && self.has_count(name, variant, problems)
+            && self.has_count(name, variant, problems, messages)
             && is_identifiable
         {
-            self.warn_of(name, variant);
+            self.warn_of(name, variant, messages);
             return self.naming(Some((name, variant)));
         }
         self.naming(None)
@@ -394,7 +403,11 @@ impl BenchmarkChoice {
     /// record in the results. Otherwise returns `None`.
     ///
     /// For example, HumanEval and HumanEval+ have the same fields and the same number of problems, but different tests.
-    pub fn naming_of_mismatched(&self, loaded: &LoadedDataset) -> Option<BenchmarkRules> {
+    pub fn naming_of_mismatched(
+        &self,
+        loaded: &LoadedDataset,
+        messages: &mut MessageList,
+    ) -> Option<BenchmarkRules> {
         if self.directory.is_some() {
             return None;
         }
@@ -409,7 +422,7 @@ impl BenchmarkChoice {
             "the rows look like those of {}, so the score may not be one of {title}",
             detected.title
         );
-        warning!("{text}");
+        messages.warning(&text);
         Some(BenchmarkRules {
             warning: Some(text),
             ..self.naming(None)
@@ -453,25 +466,31 @@ impl BenchmarkChoice {
         }
     }
 
-    /// Whether the variant has `found` problems, or states no number. Prints a warning if it states another one.
-    fn has_count(&self, name: &str, variant: &BenchmarkVariant, found: u32) -> bool {
+    /// Whether the variant has `found` problems, or states no number. Warns if it states another one.
+    fn has_count(
+        &self,
+        name: &str,
+        variant: &BenchmarkVariant,
+        found: u32,
+        messages: &mut MessageList,
+    ) -> bool {
         let Some(expected) = variant.problems.filter(|expected| *expected != found) else {
             return true;
         };
 
-        warning!(
+        messages.warning(format!(
             "`{}:{name}` has {expected} problems, but these files have {found}; the results do not name \
              the variant, and cannot be compared with its scores",
             self.name()
-        );
+        ));
         false
     }
 
-    fn warn_of(&self, name: &str, variant: &BenchmarkVariant) {
+    fn warn_of(&self, name: &str, variant: &BenchmarkVariant, messages: &mut MessageList) {
         match (warning_of(variant), &self.directory) {
-            (Some(text), Some(_)) => warning!("`{}:{name}`: {text}", self.name()),
+            (Some(text), Some(_)) => messages.warning(format!("`{}:{name}`: {text}", self.name())),
             // The user cannot mend a built-in benchmark, and the reports repeat its caveat beside the score.
-            (Some(text), None) => crate::console::messages::notice!("`{}:{name}`: {text}", self.name()),
+            (Some(text), None) => messages.notice(format!("`{}:{name}`: {text}", self.name())),
             (None, _) => {}
         }
     }
@@ -589,7 +608,7 @@ mod tests {
             assert_eq!(similar(text, built_in_names()), near, "{text}");
         }
         assert_eq!(
-            BenchmarkChoice::parse("livecodebench:release_v5")
+            BenchmarkChoice::parse("livecodebench:release_v5", &mut MessageList::default())
                 .unwrap_err()
                 .to_string(),
             "`livecodebench` has no variant `release_v5`\n\
@@ -597,7 +616,9 @@ mod tests {
              `v5_2408_2502`, `v5_2410_2502`, `v5_only`, `v6`, `v6_2408_2505`, `v6_2502_2505`, `v6_only`"
         );
         assert_eq!(
-            BenchmarkChoice::parse("mbpp:sanitised").unwrap_err().to_string(),
+            BenchmarkChoice::parse("mbpp:sanitised", &mut MessageList::default())
+                .unwrap_err()
+                .to_string(),
             "`mbpp` has no variant `sanitised`\n\
              hint: did you mean `mbpp:sanitized`? Its variants are `sanitized`, `test`"
         );
@@ -613,7 +634,9 @@ mod tests {
             ("humaneval+", 164, "humaneval+"),
             ("humaneval+:hub", 164, "humaneval+:hub"),
         ] {
-            let naming = BenchmarkChoice::parse(text).unwrap().naming_of_given(problems);
+            let naming = BenchmarkChoice::parse(text, &mut MessageList::default())
+                .unwrap()
+                .naming_of_given(problems, &mut MessageList::default());
             assert_eq!(naming.name.unwrap(), name, "{text}");
         }
     }

@@ -30,9 +30,8 @@ use roundhouse_storage::single_run;
 use uuid::Uuid;
 
 use crate::console::count::CountProgress;
-use crate::console::exit_code::WithHint as _;
-use crate::console::messages::note;
-use crate::console::{self, exit_code};
+use crate::console::exit_code::{self, WithHint as _};
+use crate::message_list::MessageList;
 use crate::problem_cache::ProblemCache;
 use crate::request::machine::HostOptions;
 use crate::request::options::{ATTEMPTS_MAX, RunOptions};
@@ -40,7 +39,7 @@ use crate::spec::checker::{ComparatorRules, read_quarantine};
 use crate::spec::inputs::{ProblemOrigin, RunInputs, RunProblems};
 use crate::spec::presets;
 use crate::spec::survey::ProblemSurvey;
-use crate::spec::{estimate, packages, protocol, size};
+use crate::spec::{announcement, estimate, packages, protocol, size};
 
 /// The error context for a failed blob write.
 const STORE: &str = "store the problems";
@@ -98,7 +97,11 @@ pub struct RunDraft<'a> {
 ///
 /// # Errors
 /// Fails in the same cases as [`crate::request::calls::CallOptions::settings`].
-pub(super) fn call_settings(options: &RunOptions, inputs: &RunInputs) -> anyhow::Result<CallSettings> {
+pub(super) fn call_settings(
+    options: &RunOptions,
+    inputs: &RunInputs,
+    messages: &mut MessageList,
+) -> anyhow::Result<CallSettings> {
     if inputs.model_at == ModelAt::Offline {
         return Ok(CallSettings::default());
     }
@@ -106,7 +109,7 @@ pub(super) fn call_settings(options: &RunOptions, inputs: &RunInputs) -> anyhow:
     let speaker_models = options.model_for.iter().map(|flag| flag.model.as_str());
     options
         .calls
-        .settings(speaker_models.chain([inputs.model.as_str()]))
+        .settings(speaker_models.chain([inputs.model.as_str()]), messages)
 }
 
 /// Returns the requested judging options for `language`, apart from the comparator.
@@ -126,7 +129,7 @@ fn language_of(options: &RunOptions, given: Option<&SampleSet>, loaded: &LoadedD
 }
 
 impl<'a> RunDraft<'a> {
-    /// Drafts the run that the options describe. Unpacks its problems, and prints any warnings about them.
+    /// Drafts the run that the options describe. Unpacks its problems, and adds any warnings about them.
     ///
     /// # Errors
     /// Fails if no problem is selected, a problem has no given sample, or a file passed to a flag is unusable.
@@ -134,6 +137,7 @@ impl<'a> RunDraft<'a> {
         options: &'a RunOptions,
         inputs: &'a RunInputs,
         data: &'a RunProblems,
+        messages: &mut MessageList,
     ) -> anyhow::Result<Self> {
         let loaded = &data.loaded;
         let source = &data.origin;
@@ -154,7 +158,7 @@ impl<'a> RunDraft<'a> {
             needs_statements: given.is_none() && inputs.model_at != ModelAt::Offline,
             language: Some(language_of(options, given.map(|given| &given.samples), loaded)),
         };
-        let (mut problems, left_out) = packages::select(loaded, &selection, unsupported)?;
+        let (mut problems, left_out) = packages::select(loaded, &selection, unsupported, messages)?;
         if let Some(given) = given {
             given.samples.check(&problems, given.is_partial)?;
             problems.retain(|problem| given.samples.count(problem) > 0);
@@ -177,15 +181,16 @@ impl<'a> RunDraft<'a> {
         presets::check_infill(&choices, loaded.info.layout.has_gaps(), &inputs.model)?;
         templates.templates.extend(inputs.templates.templates.clone());
 
-        let calls = call_settings(options, inputs)?;
+        let calls = call_settings(options, inputs, messages)?;
         let rules = ComparatorRules::read(
             options.judging.comparator.as_ref(),
             options.judging.checkers.as_deref(),
             loaded,
             source.protocol,
+            messages,
         )?;
         let quarantine = match &options.judging.quarantine {
-            Some(path) => Some(read_quarantine(path, rules.comparator, loaded)?),
+            Some(path) => Some(read_quarantine(path, rules.comparator, loaded, messages)?),
             None => None,
         };
 
@@ -215,19 +220,19 @@ impl<'a> RunDraft<'a> {
             environment: None,
         };
         draft.survey.package_notes.left_out = left_out;
-        draft.store_problems(given)?;
+        draft.store_problems(given, messages)?;
 
         presets::check_round_tests(&draft.choices, draft.survey.joined.is_some())?;
         if given.is_none() {
             presets::check_tagged_prompt(&draft.choices, &draft.templates)?;
         }
-        draft.survey.warn(draft.model, &loaded.info.layout);
+        draft.survey.warn(draft.model, &loaded.info.layout, messages);
         Ok(draft)
     }
 
-    /// Prints the range of the problems' contest dates, and any departures from the benchmark's protocol.
-    pub fn announce(&self, started: WallTimestamp) {
-        console::protocol::announce(&self.spec(started).data_set);
+    /// Notes the range of the problems' contest dates, and any departures from the benchmark's protocol.
+    pub fn announce(&self, started: WallTimestamp, messages: &mut MessageList) {
+        announcement::announce(&self.spec(started).data_set, messages);
     }
 
     /// Returns the environment that the run has on `host`, before its reference solutions are checked.
@@ -240,13 +245,14 @@ impl<'a> RunDraft<'a> {
         }
     }
 
-    /// Prints the number of model calls.
-    pub fn announce_calls(&self) {
+    /// Notes the number of model calls.
+    pub fn announce_calls(&self, messages: &mut MessageList) {
         if self.model_at != ModelAt::Offline && self.options.stage.is_none() {
-            note!(
-                "{}",
-                estimate::calls(&self.choices, self.problems.len(), self.samples())
-            );
+            messages.note(estimate::calls(
+                &self.choices,
+                self.problems.len(),
+                self.samples(),
+            ));
         }
     }
 

@@ -9,7 +9,7 @@ use roundhouse_core::run::CallSettings;
 use roundhouse_results::analysis::figures::USD_PER_MILLION_TOKENS;
 
 use crate::console::exit_code::{self, WithHint as _};
-use crate::console::messages::note;
+use crate::message_list::MessageList;
 use crate::request::calls::CallOptions;
 
 impl CallOptions {
@@ -17,7 +17,11 @@ impl CallOptions {
     ///
     /// # Errors
     /// Fails if the price file cannot be read, or if a dollar budget is set and a model has no price.
-    pub fn settings<'a>(&self, models: impl IntoIterator<Item = &'a str>) -> anyhow::Result<CallSettings> {
+    pub fn settings<'a>(
+        &self,
+        models: impl IntoIterator<Item = &'a str>,
+        messages: &mut MessageList,
+    ) -> anyhow::Result<CallSettings> {
         let file_prices = self.file_prices()?;
         let models: BTreeSet<&str> = models.into_iter().collect();
 
@@ -33,10 +37,10 @@ impl CallOptions {
                     ),
                 );
             } else if !self.price.is_empty() || self.prices.is_some() {
-                note!(
+                messages.note(format!(
                     "no price for `{model}`; its cost is estimated at ${USD_PER_MILLION_TOKENS} per million \
                      tokens"
-                );
+                ));
             }
         }
 
@@ -128,7 +132,12 @@ mod tests {
             prices: Some(file.clone()),
             ..CallOptions::default()
         };
-        let prices = |flags: &[&str]| args(flags).settings(["a", "b", "c"]).unwrap().prices;
+        let prices = |flags: &[&str]| {
+            args(flags)
+                .settings(["a", "b", "c"], &mut MessageList::default())
+                .unwrap()
+                .prices
+        };
         let million = |n: u64| n * MICROS;
         let of_a = ("a".to_owned(), price(million(1), million(1), million(2)));
         let of_b = ("b".to_owned(), price(million(3), 500_000, million(4)));
@@ -149,7 +158,10 @@ mod tests {
             budget: Some(DollarAmount(5 * MICROS)),
             ..CallOptions::default()
         };
-        let error = args.settings(["gpt"]).unwrap_err().to_string();
+        let error = args
+            .settings(["gpt"], &mut MessageList::default())
+            .unwrap_err()
+            .to_string();
         assert!(
             error.starts_with("`--budget` needs the price of `gpt`"),
             "{error}"
@@ -158,6 +170,13 @@ mod tests {
             budget_tokens: Some(7),
             ..CallOptions::default()
         };
-        assert_eq!(tokens.settings(["gpt"]).unwrap().budget.tokens, Some(7));
+        assert_eq!(
+            tokens
+                .settings(["gpt"], &mut MessageList::default())
+                .unwrap()
+                .budget
+                .tokens,
+            Some(7)
+        );
     }
 }

@@ -19,7 +19,7 @@ use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_text::quote::quoted;
 
 use crate::console::exit_code::{self, WithHint as _};
-use crate::console::messages::warning;
+use crate::message_list::MessageList;
 use crate::request::judging::RuleChoice;
 
 /// Reads the file passed to `--quarantine`. Warns if the quarantine list was created with a different comparator.
@@ -30,6 +30,7 @@ pub fn read_quarantine(
     path: &Path,
     comparator: Comparator,
     loaded: &LoadedDataset,
+    messages: &mut MessageList,
 ) -> anyhow::Result<QuarantineFile> {
     let file = QuarantineFile::read(path, &loaded.info, &loaded.problems)?;
 
@@ -37,11 +38,11 @@ pub fn read_quarantine(
     if let Some(rule) = &file.rule
         && *rule != run_rule
     {
-        warning!(
+        messages.warning(format!(
             "the quarantine `{}` was created with `--comparator {}`, but this run uses `{run_rule}`",
             path.display(),
             roundhouse_text::quote::plain(rule, roundhouse_text::quote::QUOTED_CHARS_MAX)
-        );
+        ));
     }
     Ok(file)
 }
@@ -73,6 +74,7 @@ impl ComparatorRules {
         directory: Option<&Path>,
         loaded: &LoadedDataset,
         protocol: Option<&BenchmarkProtocol>,
+        messages: &mut MessageList,
     ) -> anyhow::Result<Self> {
         let prescribed = protocol.and_then(|protocol| protocol.comparator);
         let (comparator, text) = match rule {
@@ -84,7 +86,7 @@ impl ComparatorRules {
             }
         };
         let files = match directory {
-            Some(directory) => directory::checkers(directory, &loaded.problems)?,
+            Some(directory) => directory::checkers(directory, &loaded.problems, messages)?,
             None => BTreeMap::new(),
         };
 

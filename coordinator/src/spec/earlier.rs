@@ -14,7 +14,7 @@ use roundhouse_results::model::provenance::ProgramOrigin;
 
 use super::build::{RunDraft, judging_choices};
 use super::inputs::{RunInputs, RunProblems};
-use crate::console::messages::{hint, warning};
+use crate::message_list::MessageList;
 use crate::request::options::RunOptions;
 
 /// The settings of a run that were different under the earlier protocol. `None` stands for one that a flag has set.
@@ -125,7 +125,7 @@ pub fn changes(earlier: &RunSpec, current: &RunSpec) -> String {
 }
 
 /// Warns that the command keeps these runs, each given with its changes. `again` tells the user how to start new ones.
-pub fn warn(runs: &[(&str, &str)], again: &str) {
+pub fn warn(runs: &[(&str, &str)], again: &str, messages: &mut MessageList) {
     if runs.is_empty() {
         return;
     }
@@ -134,8 +134,8 @@ pub fn warn(runs: &[(&str, &str)], again: &str) {
         .iter()
         .map(|(name, changes)| format!("\n  - {name}: {changes}"))
         .collect();
-    warning!(
+    messages.warning(format!(
         "the protocol of a benchmark has changed, and these runs keep the one that they began with:{runs}"
-    );
-    hint!("to measure again under the current protocol, {again}");
+    ));
+    messages.hint(format!("to measure again under the current protocol, {again}"));
 }

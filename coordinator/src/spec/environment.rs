@@ -12,7 +12,7 @@ use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::shell::shell_word;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
-use crate::console::messages::warning;
+use crate::message_list::MessageList;
 use crate::spec::benchmark::split;
 use crate::spec::inputs::ProblemOrigin;
 
@@ -95,14 +95,18 @@ pub fn difference(python: &Path, environment: &PythonEnvironment) -> anyhow::Res
     Ok(Some(reason))
 }
 
-/// If tests that open sockets will fail in this sandbox, prints a warning and returns it.
-pub fn warn_of_sockets(environment: &PythonEnvironment, flags: IsolationFlags) -> Option<&'static str> {
+/// If tests that open sockets will fail in this sandbox, adds a warning and returns it.
+pub fn warn_of_sockets(
+    environment: &PythonEnvironment,
+    flags: IsolationFlags,
+    messages: &mut MessageList,
+) -> Option<&'static str> {
     if !environment.expects_loopback || flags.allow_loopback {
         return None;
     }
 
     let text = "some tests open sockets and fail without `--allow-loopback`, so the score may be too low";
-    warning!("{text}");
+    messages.warning(text);
     Some(text)
 }
 

@@ -8,7 +8,7 @@ use roundhouse_proto::AssemblyRules;
 use roundhouse_results::output::export::samples::rows_of_summary;
 
 use super::replies::StoredReplies;
-use crate::console::messages::{note, warning};
+use crate::message_list::MessageList;
 use crate::request::options::RunOptions;
 use crate::request::{RunContent, SampleSource};
 
@@ -23,30 +23,33 @@ pub struct GivenSamples {
 }
 
 impl GivenSamples {
-    /// Reads the samples for the problems of `loaded`, and prints any warnings about them.
+    /// Reads the samples for the problems of `loaded`, and adds any warnings about them.
     pub(super) fn read(
         source: &SampleSource,
         options: &RunOptions,
         loaded: &LoadedDataset,
+        messages: &mut MessageList,
     ) -> anyhow::Result<Self> {
         let sample_options = SampleOptions {
             language: options.language.or(loaded.info.language),
             limit: options.selection.limit,
             are_replies: options.extraction.is_some(),
         };
+
+        messages.flush();
         let samples = SampleSet::read(&source.path, loaded, sample_options, |text| {
             Ok(rows_of_summary(text)?)
         })?;
         for text in samples.warnings() {
-            warning!("{text}");
+            messages.warning(text);
         }
 
         let replies = match source.run_content {
-            Some(RunContent::Replies) => Some(StoredReplies::open(&source.path, &samples)?),
+            Some(RunContent::Replies) => Some(StoredReplies::open(&source.path, &samples, messages)?),
             Some(RunContent::Programs) | None => None,
         };
         if source.run_content.is_none() && samples.names_in_run().next().is_some() {
-            warn_of_unknown_run(source, options);
+            warn_of_unknown_run(source, options, messages);
         }
 
         Ok(Self {
@@ -93,18 +96,19 @@ impl GivenSamples {
 }
 
 /// Says what is lost if a run's programs come without its rules.
-fn warn_of_unknown_run(source: &SampleSource, options: &RunOptions) {
+fn warn_of_unknown_run(source: &SampleSource, options: &RunOptions, messages: &mut MessageList) {
     if source.path.is_dir() {
-        warning!("the directory does not record the run's judging flags, so none of them is kept");
+        messages.warning("the directory does not record the run's judging flags, so none of them is kept");
     } else {
-        note!(
-            "only the programs are read from this file; to keep the run's judging flags, name its directory"
+        messages.note(
+            "only the programs are read from this file; to keep the run's judging flags, name its directory",
         );
     }
 
     if options.extraction.is_some() {
-        warning!(
-            "`--extraction` finds no replies here; it needs a run's directory with the settings and the transcripts"
+        messages.warning(
+            "`--extraction` finds no replies here; it needs a run's directory with the settings and the \
+             transcripts",
         );
     }
 }

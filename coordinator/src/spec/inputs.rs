@@ -17,8 +17,8 @@ use roundhouse_results::files::recording::playback::LoadedRecording;
 use roundhouse_results::model::provenance::REFERENCE_MODEL;
 
 use crate::console::exit_code::{WithHint as _, usage};
-use crate::console::messages::{self, note, warning};
 use crate::hub::Hub;
+use crate::message_list::MessageList;
 use crate::problem_cache::ProblemCache;
 use crate::request::SampleSource;
 use crate::request::options::RunOptions;
@@ -142,10 +142,14 @@ impl RunInputs {
     ///
     /// # Errors
     /// Fails, with hints, if a flag is missing or the session flags conflict.
-    pub fn for_local_run(options: &RunOptions, endpoints: &ConfiguredEndpoints) -> anyhow::Result<Self> {
-        let benchmark = BenchmarkChoice::from_flag(options.benchmark.as_deref())?;
+    pub fn for_local_run(
+        options: &RunOptions,
+        endpoints: &ConfiguredEndpoints,
+        messages: &mut MessageList,
+    ) -> anyhow::Result<Self> {
+        let benchmark = BenchmarkChoice::from_flag(options.benchmark.as_deref(), messages)?;
         let (source, problems) = model_source::decide(options, endpoints, Path::exists)?;
-        Self::resolve(options, source, problems, benchmark)
+        Self::resolve(options, source, problems, benchmark, messages)
     }
 
     /// Resolves the inputs for a run that a coordinator's workers will execute. `endpoint` selects one of the workers'
@@ -153,18 +157,26 @@ impl RunInputs {
     ///
     /// # Errors
     /// Fails, with hints, if a flag is missing or the session flags conflict.
-    pub fn for_fleet(options: &RunOptions, endpoint: Option<&str>) -> anyhow::Result<Self> {
-        let benchmark = BenchmarkChoice::from_flag(options.benchmark.as_deref())?;
+    pub fn for_fleet(
+        options: &RunOptions,
+        endpoint: Option<&str>,
+        messages: &mut MessageList,
+    ) -> anyhow::Result<Self> {
+        let benchmark = BenchmarkChoice::from_flag(options.benchmark.as_deref(), messages)?;
         let (source, problems) = model_source::decide_for_fleet(options, endpoint, Path::exists)?;
-        Self::resolve(options, source, problems, benchmark)
+        Self::resolve(options, source, problems, benchmark, messages)
     }
 
     /// Resolves the inputs for judging existing programs.
     ///
     /// # Errors
     /// Fails if the benchmark is unknown, or if it has to be downloaded and the samples are missing.
-    pub fn for_samples(options: &RunOptions, samples: &SampleSource) -> anyhow::Result<Self> {
-        let benchmark = BenchmarkChoice::from_flag(options.benchmark.as_deref())?;
+    pub fn for_samples(
+        options: &RunOptions,
+        samples: &SampleSource,
+        messages: &mut MessageList,
+    ) -> anyhow::Result<Self> {
+        let benchmark = BenchmarkChoice::from_flag(options.benchmark.as_deref(), messages)?;
         let path = &samples.path;
         if let Some(choice) = &benchmark
             && choice.needs_download(&options.problems)
@@ -190,6 +202,7 @@ impl RunInputs {
         source: ModelSource,
         mut problems: ProblemSource,
         benchmark: Option<BenchmarkChoice>,
+        messages: &mut MessageList,
     ) -> anyhow::Result<Self> {
         let (model, model_at, playback) = match source {
             ModelSource::Reference => (REFERENCE_MODEL.to_owned(), ModelAt::Offline, None),
@@ -204,7 +217,11 @@ impl RunInputs {
             ModelSource::Model { endpoint, model } => (model, ModelAt::Endpoint { name: endpoint }, None),
         };
 
-        presets::check(options, playback.as_ref().map(LoadedRecording::settings))?;
+        presets::check(
+            options,
+            playback.as_ref().map(LoadedRecording::settings),
+            messages,
+        )?;
         presets::check_stop(&options.stop)?;
         if options.prefill {
             presets::check_prefill(options, benchmark.as_ref().and_then(BenchmarkChoice::protocol))?;
@@ -263,10 +280,10 @@ impl RunInputs {
         presets::session(options, recorded, protocol)
     }
 
-    /// Prints the warnings about replaying the recording in this run.
-    pub fn warn_of_playback(&self, spec: &RunSpec) {
+    /// Adds the warnings about replaying the recording in this run.
+    pub fn warn_of_playback(&self, spec: &RunSpec, messages: &mut MessageList) {
         for warning in self.playback.iter().flat_map(|playback| playback.warnings(spec)) {
-            warning!("{warning}");
+            messages.warning(warning);
         }
     }
 
@@ -275,7 +292,11 @@ impl RunInputs {
     ///
     /// # Errors
     /// Fails if a download is needed and one of those files is unusable.
-    pub fn check_before_download(&self, options: &RunOptions) -> anyhow::Result<bool> {
+    pub fn check_before_download(
+        &self,
+        options: &RunOptions,
+        messages: &mut MessageList,
+    ) -> anyhow::Result<bool> {
         let Some(choice) = &self.benchmark else {
             return Ok(false);
         };
@@ -286,7 +307,7 @@ impl RunInputs {
             return Ok(false);
         }
 
-        call_settings(options, self)?;
+        call_settings(options, self, messages)?;
         if let Some(path) = &options.judging.quarantine {
             path.metadata()
                 .with_context(|| format!("read `{}`", path.display()))?;
@@ -303,18 +324,23 @@ impl RunInputs {
     ///
     /// # Errors
     /// Fails if the problems cannot be downloaded or read.
-    pub fn load(&self, options: &RunOptions) -> anyhow::Result<RunProblems> {
-        self.load_with(options, &ProblemCache::default())
+    pub fn load(&self, options: &RunOptions, messages: &mut MessageList) -> anyhow::Result<RunProblems> {
+        self.load_with(options, &ProblemCache::default(), messages)
     }
 
     /// Like [`Self::load`], for a run that shares its data with others.
     ///
     /// # Errors
     /// Fails in the same cases.
-    pub fn load_with(&self, options: &RunOptions, cache: &ProblemCache) -> anyhow::Result<RunProblems> {
-        let (loaded, origin) = self.list_problems(cache)?;
+    pub fn load_with(
+        &self,
+        options: &RunOptions,
+        cache: &ProblemCache,
+        messages: &mut MessageList,
+    ) -> anyhow::Result<RunProblems> {
+        let (loaded, origin) = self.list_problems(cache, messages)?;
         let given = match &self.samples {
-            Some(source) => Some(GivenSamples::read(source, options, &loaded)?),
+            Some(source) => Some(GivenSamples::read(source, options, &loaded, messages)?),
             None => None,
         };
 
@@ -326,7 +352,11 @@ impl RunInputs {
         })
     }
 
-    fn list_problems(&self, cache: &ProblemCache) -> anyhow::Result<(Arc<LoadedDataset>, ProblemOrigin)> {
+    fn list_problems(
+        &self,
+        cache: &ProblemCache,
+        messages: &mut MessageList,
+    ) -> anyhow::Result<(Arc<LoadedDataset>, ProblemOrigin)> {
         match &self.problems {
             ProblemSource::Bundled | ProblemSource::OfRecording => {
                 let origin = ProblemOrigin {
@@ -336,17 +366,23 @@ impl RunInputs {
                 Ok((Arc::new(bundled::load()?), origin))
             }
             ProblemSource::Named(paths) => {
-                list_named(cache, paths, self.benchmark.as_ref(), RowPurpose::Score)
+                list_named(cache, paths, self.benchmark.as_ref(), RowPurpose::Score, messages)
             }
             ProblemSource::Usual(path) => {
-                note!("no problems given; using those of `{}`", path.display());
-                list_named(cache, std::slice::from_ref(path), None, RowPurpose::Score)
+                messages.note(format!("no problems given; using those of `{}`", path.display()));
+                list_named(
+                    cache,
+                    std::slice::from_ref(path),
+                    None,
+                    RowPurpose::Score,
+                    messages,
+                )
             }
         }
     }
 }
 
-/// Lists the problems in `paths`, or in the benchmark's own files if `paths` is empty. Prints which files were read.
+/// Lists the problems in `paths`, or in the benchmark's own files if `paths` is empty. Notes which files were read.
 ///
 /// # Errors
 /// Fails if the problems cannot be downloaded or read.
@@ -354,8 +390,9 @@ pub fn load_named(
     paths: &[PathBuf],
     choice: Option<&BenchmarkChoice>,
     purpose: RowPurpose,
+    messages: &mut MessageList,
 ) -> anyhow::Result<(Arc<LoadedDataset>, ProblemOrigin)> {
-    list_named(&ProblemCache::default(), paths, choice, purpose)
+    list_named(&ProblemCache::default(), paths, choice, purpose, messages)
 }
 
 fn list_named(
@@ -363,16 +400,19 @@ fn list_named(
     paths: &[PathBuf],
     choice: Option<&BenchmarkChoice>,
     purpose: RowPurpose,
+    messages: &mut MessageList,
 ) -> anyhow::Result<(Arc<LoadedDataset>, ProblemOrigin)> {
     let hub = Hub::from_environment();
     let benchmark_files = match choice {
-        Some(choice) if paths.is_empty() => Some(choice.files(&hub)?),
+        Some(choice) if paths.is_empty() => Some(choice.files(&hub, messages)?),
         Some(_) | None => None,
     };
     let files = benchmark_files.as_deref().unwrap_or(paths);
     let named = choice.map(|choice| choice.benchmark);
+
+    messages.flush();
     let loaded = cache.list(purpose, files, named)?;
-    messages::files(&loaded);
+    note_files(&loaded, messages);
 
     let variant = choice.and_then(|choice| match benchmark_files {
         Some(_) => choice.variant(&hub),
@@ -384,10 +424,10 @@ fn list_named(
     let problem_count = u32::try_from(problem_count).unwrap_or(u32::MAX);
 
     let benchmark = match choice {
-        Some(choice) if benchmark_files.is_some() => choice.naming_of_own(&hub, problem_count),
+        Some(choice) if benchmark_files.is_some() => choice.naming_of_own(&hub, problem_count, messages),
         Some(choice) => choice
-            .naming_of_mismatched(&loaded)
-            .unwrap_or_else(|| choice.naming_of_given(problem_count)),
+            .naming_of_mismatched(&loaded, messages)
+            .unwrap_or_else(|| choice.naming_of_given(problem_count, messages)),
         None => BenchmarkRules::default(),
     };
 
@@ -400,4 +440,27 @@ fn list_named(
         named,
     };
     Ok((loaded, origin))
+}
+
+/// Notes which files make up a data set, unless the user specified exactly one file. Warns if the wrong files might
+/// have been picked.
+fn note_files(loaded: &LoadedDataset, messages: &mut MessageList) {
+    let shown = |path: &Path| roundhouse_text::quote::plain(&path.to_string_lossy(), usize::MAX);
+    let files: Vec<&Path> = loaded.files().collect();
+    match files[..] {
+        [only] if loaded.paths.iter().any(|path| path != only) => {
+            messages.note(format!("reading `{}`", shown(only)));
+        }
+        [first, .., last] => messages.note(format!(
+            "reading {} files as one data set, from `{}` to `{}`",
+            files.len(),
+            shown(first),
+            shown(last)
+        )),
+        _ => {}
+    }
+
+    for doubt in &loaded.doubts {
+        messages.warning(doubt);
+    }
 }

@@ -14,7 +14,8 @@ use roundhouse_results::analysis::recorded_rules::RecordedRules;
 use roundhouse_text::limits::{AuditRate, MemoryLimit, TimeLimit};
 
 use super::benchmark::{BenchmarkChoice, split};
-use crate::console::messages::{hint, in_backticks, notice, warning};
+use crate::console::messages::in_backticks;
+use crate::message_list::MessageList;
 use crate::request::judging::{RuleChoice, TierList};
 use crate::request::options::RunOptions;
 
@@ -29,9 +30,13 @@ struct KeptFlags<'a> {
     lost: Vec<&'static str>,
 }
 
-/// Adds the flags of `run` that `options` do not replace, and prints them.
-pub(super) fn keep(run: &RecordedRules, options: &mut RunOptions) -> anyhow::Result<()> {
-    let choice = BenchmarkChoice::from_flag(options.benchmark.as_deref())?;
+/// Adds the flags of `run` that `options` do not replace, and reports them.
+pub(super) fn keep(
+    run: &RecordedRules,
+    options: &mut RunOptions,
+    messages: &mut MessageList,
+) -> anyhow::Result<()> {
+    let choice = BenchmarkChoice::from_flag(options.benchmark.as_deref(), messages)?;
     let named_layout = choice
         .as_ref()
         .and_then(|choice| layout_in(choice.benchmark, run));
@@ -53,17 +58,18 @@ pub(super) fn keep(run: &RecordedRules, options: &mut RunOptions) -> anyhow::Res
     flags.note_files();
 
     if choice.is_some() && named_layout.is_none() {
-        flags.print_replaced();
+        flags.report_replaced(messages);
         return Ok(());
     }
-    flags.print_kept();
+    flags.report_kept(messages);
 
     let may_be_edited = choice.is_some_and(|choice| choice.directory.is_some());
     if run.departures.is_none() && may_be_edited && has_rules_of_benchmark {
-        warning!(
-            "if you have edited the benchmark's limits or comparator since the run, the old ones are among these"
+        messages.warning(
+            "if you have edited the benchmark's limits or comparator since the run, the old ones are \
+             among these",
         );
-        hint!("pass the new values as flags");
+        messages.hint("pass the new values as flags");
     }
 
     *options = flags.options;
@@ -249,35 +255,38 @@ impl KeptFlags<'_> {
         is_kept
     }
 
-    fn print_kept(&self) {
+    fn report_kept(&self, messages: &mut MessageList) {
         if !self.kept.is_empty() {
-            notice!("keeping the run's judging flags: {}", in_backticks(&self.kept));
+            messages.notice(format!(
+                "keeping the run's judging flags: {}",
+                in_backticks(&self.kept)
+            ));
         }
         if !self.lost.is_empty() {
-            warning!(
+            messages.warning(format!(
                 "the run had {}, which cannot be kept, so the results may differ",
                 in_backticks(&self.lost)
-            );
-            hint!("a flag that names a file or opens the sandbox must be given again");
+            ));
+            messages.hint("a flag that names a file or opens the sandbox must be given again");
         }
         if self.usual.is_none() && self.run.departures.is_none() {
-            warning!(
-                "the run's limits and comparator are not kept, because they may be those of its benchmark"
+            messages.warning(
+                "the run's limits and comparator are not kept, because they may be those of its benchmark",
             );
-            hint!("name that benchmark with `--benchmark DIR`");
+            messages.hint("name that benchmark with `--benchmark DIR`");
         }
     }
 
-    fn print_replaced(&self) {
+    fn report_replaced(&self, messages: &mut MessageList) {
         let mut flags: Vec<&str> = self.kept.iter().map(String::as_str).collect();
         flags.extend(&self.lost);
 
         if !flags.is_empty() {
-            warning!(
+            messages.warning(format!(
                 "this is not the run's benchmark, so its own rules replace the run's {}",
                 in_backticks(flags)
-            );
-            hint!("repeat any of these flags that you want to keep");
+            ));
+            messages.hint("repeat any of these flags that you want to keep");
         }
     }
 }

@@ -8,7 +8,7 @@ use roundhouse_proto::run::SessionChanges;
 use roundhouse_proto::{Comparator, ProblemSpec, PromptSet, SessionSettings, TesterMode, is_default};
 use roundhouse_worker::generate::problem_kind::ProblemKind;
 
-use crate::console::messages::{hint, warning};
+use crate::message_list::MessageList;
 
 /// Returns the kind of a problem that `comparator` judges. No judging flag changes the kind of a package.
 pub fn kind_of(unpacked: &UnpackedProblem, comparator: Comparator) -> ProblemKind {
@@ -77,24 +77,28 @@ pub fn adopt(problem: &mut ProblemSpec, asked: &ProblemSpec) {
 }
 
 /// Warns that a command keeps the earlier wording. `again` tells the user how to start anew.
-pub fn warn(again: &str) {
-    warning!(
-        "the prompts for contest packages have been corrected, and this command keeps those of its stored runs"
+pub fn warn(again: &str, messages: &mut MessageList) {
+    messages.warning(
+        "the prompts for contest packages have been corrected, and this command keeps those of its \
+         stored runs",
     );
-    hint!("to measure again with the current prompts, {again}");
+    messages.hint(format!("to measure again with the current prompts, {again}"));
 }
 
 /// Warns if a command may keep verdicts that release 0.5 gave to interactive programs.
-pub fn warn_of_earlier_verdicts(spec: &RunSpec) {
+pub fn warn_of_earlier_verdicts(spec: &RunSpec, messages: &mut MessageList) {
     let is_affected = |problem: &ProblemSpec| {
         let is_earlier = problem.package.is_some() && problem.wording().is_none();
         is_earlier && spec.comparator_of(problem).is_interactive()
     };
     if spec.problems.iter().any(is_affected) {
-        warning!(
-            "release 0.5 gave TLE to interactive programs that send many queries at once, and stored verdicts stay"
+        messages.warning(
+            "release 0.5 gave TLE to interactive programs that send many queries at once, and stored \
+             verdicts stay",
         );
-        hint!("to judge them again, use `coordinator evaluate --samples RUN_DIR` with the run's problems");
+        messages.hint(
+            "to judge them again, use `coordinator evaluate --samples RUN_DIR` with the run's problems",
+        );
     }
 }
 

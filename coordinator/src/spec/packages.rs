@@ -7,9 +7,9 @@ use roundhouse_proto::run::benchmark::PackageNotes;
 use roundhouse_text::quote::quoted;
 
 use super::build::RunDraft;
-use crate::console::messages::notice;
+use crate::message_list::MessageList;
 
-/// Selects problems, and prints those that are left out as unsupported. Returns the problems and the ids of the others.
+/// Selects problems, and notes those that are left out as unsupported. Returns the problems and the ids of the others.
 ///
 /// # Errors
 /// Fails like [`select_supported`].
@@ -17,6 +17,7 @@ pub fn select<'p>(
     loaded: &'p LoadedDataset,
     selection: &ProblemSelection<'_>,
     rule: UnsupportedRule,
+    messages: &mut MessageList,
 ) -> anyhow::Result<(Vec<&'p ProblemHead>, Vec<String>)> {
     let selected = select_supported(loaded, selection, rule)?;
     if !selected.left_out.is_empty() {
@@ -25,10 +26,10 @@ pub fn select<'p>(
             .iter()
             .map(|(id, why)| format!("\n  - {}: {why}", quoted(id)))
             .collect();
-        notice!(
+        messages.notice(format!(
             "leaving out {}:{reasons}",
             counted(selected.left_out.len(), "problem")
-        );
+        ));
     }
 
     let left_out_ids = selected.left_out.into_iter().map(|(id, _)| id).collect();

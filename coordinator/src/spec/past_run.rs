@@ -12,7 +12,7 @@ use roundhouse_storage::data_dir::state_dir_of;
 use roundhouse_storage::single_run;
 
 use super::kept_flags;
-use crate::console::messages::{hint, note, notice, warning};
+use crate::message_list::MessageList;
 use crate::request::options::RunOptions;
 use crate::request::{RunContent, SampleSource};
 
@@ -20,16 +20,21 @@ use crate::request::{RunContent, SampleSource};
 ///
 /// # Errors
 /// Fails if the benchmark in `options` cannot be read.
-pub fn complete(options: &mut RunOptions, samples: &mut SampleSource) -> anyhow::Result<()> {
+pub fn complete(
+    options: &mut RunOptions,
+    samples: &mut SampleSource,
+    messages: &mut MessageList,
+) -> anyhow::Result<()> {
     let Some(run) = read_rules(&samples.path) else {
         return Ok(());
     };
 
-    let content = choose_content(&run, options);
+    let content = choose_content(&run, options, messages);
     samples.run_content = Some(content);
     if content == RunContent::Replies {
-        note!(
-            "the programs are extracted from the run's replies again, and judged without their rounds, tokens and cost"
+        messages.note(
+            "the programs are extracted from the run's replies again, and judged without their rounds, \
+             tokens and cost",
         );
         samples.keeps_sessions = false;
         options.patch = run.patch;
@@ -40,20 +45,21 @@ pub fn complete(options: &mut RunOptions, samples: &mut SampleSource) -> anyhow:
                 .get_or_insert_with(|| format!("{} (extraction {rule})", run.model));
         }
         if std::mem::take(&mut options.evaluate_rounds) {
-            warning!("`--evaluate-rounds` has no effect, because `--extraction` replaces the programs");
+            messages
+                .warning("`--evaluate-rounds` has no effect, because `--extraction` replaces the programs");
         }
     } else if options.judging.no_patch && run.patch {
-        warning!("`--no-patch` does not remove what the run has added to its programs");
-        hint!(
+        messages.warning("`--no-patch` does not remove what the run has added to its programs");
+        messages.hint(format!(
             "add `--extraction {}` to take the programs from its replies again",
             run.extraction
-        );
+        ));
     }
 
     if run.evaluate_rounds && !samples.keeps_sessions {
-        warning!("the run had `--evaluate-rounds`, but only its final programs are judged");
+        messages.warning("the run had `--evaluate-rounds`, but only its final programs are judged");
     }
-    kept_flags::keep(&run, options)
+    kept_flags::keep(&run, options, messages)
 }
 
 /// Reads a local run's specification, which exists from its start, or else the summary.
@@ -71,7 +77,7 @@ fn read_rules(run_dir: &Path) -> Option<RecordedRules> {
 }
 
 /// Decides whether `--extraction` is applied to the run's replies. If it cannot be, says why and drops the flag.
-fn choose_content(run: &RecordedRules, options: &mut RunOptions) -> RunContent {
+fn choose_content(run: &RecordedRules, options: &mut RunOptions, messages: &mut MessageList) -> RunContent {
     let Some(rule) = options.extraction else {
         return RunContent::Programs;
     };
@@ -80,7 +86,9 @@ fn choose_content(run: &RecordedRules, options: &mut RunOptions) -> RunContent {
     let is_same_rule = rule == run.extraction && run.extraction_version == ExtractionVersion::CURRENT;
     let obstacle = match run.final_programs {
         FinalPrograms::LastReply if is_same_rule && !removes_patches => {
-            notice!("the run already used `--extraction {rule}`, so its programs stay the same");
+            messages.notice(format!(
+                "the run already used `--extraction {rule}`, so its programs stay the same"
+            ));
             return RunContent::Programs;
         }
         FinalPrograms::LastReply => return RunContent::Replies,
@@ -90,7 +98,7 @@ fn choose_content(run: &RecordedRules, options: &mut RunOptions) -> RunContent {
         FinalPrograms::Given => "the run was given its programs, and has no replies",
     };
 
-    warning!("`--extraction` has no effect, because {obstacle}");
+    messages.warning(format!("`--extraction` has no effect, because {obstacle}"));
     options.extraction = None;
     RunContent::Programs
 }

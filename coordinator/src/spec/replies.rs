@@ -14,7 +14,7 @@ use roundhouse_results::files::session::TRANSCRIPT_FILE;
 use roundhouse_text::quote::quoted;
 use serde::Deserialize;
 
-use crate::console::messages::warning;
+use crate::message_list::MessageList;
 
 /// The transcripts of a run. They are read one at a time.
 pub(super) struct StoredReplies {
@@ -32,7 +32,11 @@ struct StoredCall {
 
 impl StoredReplies {
     /// Opens the transcripts, and warns if some of `samples` have none.
-    pub(super) fn open(run_dir: &Path, samples: &SampleSet) -> anyhow::Result<Self> {
+    pub(super) fn open(
+        run_dir: &Path,
+        samples: &SampleSet,
+        messages: &mut MessageList,
+    ) -> anyhow::Result<Self> {
         let replies = Self {
             files: ProblemReader::open(run_dir)?,
         };
@@ -44,10 +48,10 @@ impl StoredReplies {
             }
         }
         if missing > 0 {
-            warning!(
+            messages.warning(format!(
                 "`--extraction` has no effect on {}, for which the directory has no replies",
                 counted(missing, "sample")
-            );
+            ));
         }
         Ok(replies)
     }

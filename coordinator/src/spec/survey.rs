@@ -10,10 +10,14 @@ use roundhouse_judge::language::{JoinedTestsError, Toolchain};
 use roundhouse_proto::amounts::{counted, plural};
 use roundhouse_proto::run::benchmark::PackageNotes;
 use roundhouse_proto::{Language, TaskType};
+use roundhouse_results::model::provenance::REFERENCE_MODEL;
 use roundhouse_runtime::log::Message;
 use roundhouse_text::quote::quoted;
 
-use crate::console::messages::{self, warning};
+use crate::message_list::MessageList;
+
+/// The maximum number of warnings to show about data set rows. The rest are only counted.
+const WARNINGS_SHOWN: usize = 10;
 
 /// Facts about the selected problems.
 #[derive(Debug, Default)]
@@ -120,20 +124,20 @@ impl ProblemSurvey {
         toolchain.check_joined(self.libraries.iter().map(String::as_str))
     }
 
-    /// Prints the warnings about these problems that are relevant to a run with `model`.
-    pub fn warn(&self, model: &str, layout: &RowLayout) {
-        messages::loaded(&self.warnings, model);
+    /// Adds the warnings about these problems that are relevant to a run with `model`.
+    pub fn warn(&self, model: &str, layout: &RowLayout, messages: &mut MessageList) {
+        warn_of_rows(&self.warnings, model, messages);
 
         if self.without_reference_count > 0 {
-            warning!(
+            messages.warning(format!(
                 "the data set has no reference solution for {} of {}; `--model reference` fails on {}",
                 self.without_reference_count,
                 counted(self.problem_count, "problem"),
                 plural(self.without_reference_count, "it", "them")
-            );
+            ));
         }
 
-        self.warn_of_unused_keys(layout);
+        self.warn_of_unused_keys(layout, messages);
 
         if let Some((first, mark)) = self.with_skips.first() {
             let warning = Message::warning(format!(
@@ -147,7 +151,7 @@ impl ProblemSurvey {
                 "if the benchmark's own harness runs these checks, remove the mark with the filter \
                  `replace` in the test's template",
             );
-            messages::print(warning);
+            messages.push(warning);
         }
 
         if let Some(first) = self.without_interactor.first() {
@@ -158,12 +162,12 @@ impl ProblemSurvey {
                 quoted(first)
             ))
             .hint("provide interactors with `--checkers DIR`");
-            messages::print(warning);
+            messages.push(warning);
         }
     }
 
     /// Warns about the benchmark's keys for a kind of task that no selected problem has.
-    fn warn_of_unused_keys(&self, layout: &RowLayout) {
+    fn warn_of_unused_keys(&self, layout: &RowLayout, messages: &mut MessageList) {
         let (task, description) = if self.function_count == 0 {
             (TaskType::Stdio, "read standard input")
         } else if self.function_count == self.problem_count {
@@ -173,7 +177,34 @@ impl ProblemSurvey {
         };
 
         for key in layout.keys_unused_by(&task) {
-            warning!("the benchmark's key `{key}` has no effect, since all selected problems {description}");
+            messages.warning(format!(
+                "the benchmark's key `{key}` has no effect, since all selected problems {description}"
+            ));
         }
+    }
+}
+
+/// Adds a data set's warnings. If `model` is `reference`, also notes that the score does not come from a real model.
+fn warn_of_rows(warnings: &[RowWarning], model: &str, messages: &mut MessageList) {
+    // The warnings that concern the score come first.
+    let mut warnings: Vec<&RowWarning> = warnings.iter().collect();
+    warnings.sort_by_key(|warning| matches!(warning, RowWarning::IgnoredField { .. }));
+    for warning in warnings.iter().take(WARNINGS_SHOWN) {
+        messages.warning(warning);
+    }
+
+    let more = warnings.len().saturating_sub(WARNINGS_SHOWN);
+    if more > 0 {
+        messages.warning(format!(
+            "{}; list them all with `coordinator dataset show FILE`",
+            counted(more, "more warning")
+        ));
+    }
+
+    if model == REFERENCE_MODEL {
+        messages.notice(format!(
+            "`{REFERENCE_MODEL}` is not a model: it answers with the data set's own solutions, so the result \
+             tests the data set and this installation, not a model"
+        ));
     }
 }

@@ -6,21 +6,31 @@ use std::thread::JoinHandle;
 use roundhouse_judge::language::{HIDDEN_PACKAGE_HINT, ModuleAbsence, PythonInstallation, USUAL_PACKAGES};
 use roundhouse_proto::diagnostic::Diagnostic;
 
-use crate::console::messages::{hint, in_backticks, warning};
+use crate::console::messages::in_backticks;
+use crate::message_list::{MessageList, MessageReceiver};
 
 /// A [`check`] of a harness's packages on a thread of its own, because it starts the interpreter several times. Dropping
 /// this value waits for the thread, so that no warning is lost.
 pub(crate) struct BackgroundCheck(Option<JoinHandle<()>>);
 
 impl BackgroundCheck {
-    pub(crate) fn start(interpreter: &PythonInstallation, harness_packages: &[String]) -> Self {
+    /// Starts the check. `receiver` gets its messages as soon as it ends.
+    pub(crate) fn start(
+        interpreter: &PythonInstallation,
+        harness_packages: &[String],
+        receiver: MessageReceiver,
+    ) -> Self {
         let interpreter = interpreter.clone();
         let harness_packages = harness_packages.to_vec();
 
         let thread = std::thread::spawn(move || {
-            if let Err(error) = check(&interpreter, &BTreeSet::new(), &harness_packages) {
-                warning!("cannot check the packages of the benchmark's own harness: {error:#}");
+            let mut messages = MessageList::default();
+            if let Err(error) = check(&interpreter, &BTreeSet::new(), &harness_packages, &mut messages) {
+                messages.warning(format!(
+                    "cannot check the packages of the benchmark's own harness: {error:#}"
+                ));
             }
+            receiver(&mut messages);
         });
         Self(Some(thread))
     }
@@ -43,6 +53,7 @@ pub(crate) fn check(
     interpreter: &PythonInstallation,
     test_packages: &BTreeSet<String>,
     harness_packages: &[String],
+    messages: &mut MessageList,
 ) -> anyhow::Result<()> {
     let harness_only = harness_packages
         .iter()
@@ -84,12 +95,12 @@ pub(crate) fn check(
             remedies.push(remedy.clone());
         }
         if !optional.is_empty() {
-            warning!(
+            messages.warning(format!(
                 "this benchmark's own harness always has {}, {why}; programs that use it will fail here, \
                  and the score may be too low",
                 in_backticks(&optional)
-            );
-            hint!("{remedy}");
+            ));
+            messages.hint(remedy);
         }
     }
 

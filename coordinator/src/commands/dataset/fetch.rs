@@ -10,7 +10,7 @@ use roundhouse_storage::new_file::NewFile;
 
 use crate::client::table::print;
 use crate::console::exit_code::usage;
-use crate::console::messages::note;
+use crate::console::messages::{note, printing};
 use crate::hub::{DataFile, Hub, remember};
 use crate::spec::benchmark::{BenchmarkChoice, DataLocation};
 
@@ -44,7 +44,7 @@ pub struct FetchArgs {
 /// Downloads the data of a benchmark.
 pub fn run(args: &FetchArgs) -> anyhow::Result<()> {
     let named = args.dataset.as_deref().or(args.benchmark.as_deref());
-    let mut choice = BenchmarkChoice::parse(named.unwrap_or_default())?;
+    let mut choice = printing(|messages| BenchmarkChoice::parse(named.unwrap_or_default(), messages))?;
     if let Some(variant) = &args.split {
         choice = choice.with_variant(variant)?;
     }
@@ -53,7 +53,7 @@ pub fn run(args: &FetchArgs) -> anyhow::Result<()> {
         hub.endpoint.clone_from(endpoint);
     }
 
-    let (name, variant) = choice.announce_variant(&hub)?;
+    let (name, variant) = printing(|messages| choice.announce_variant(&hub, messages))?;
     let title = format!("`{}:{name}`", choice.name());
     let DataLocation::Remote(source) = choice.place(variant) else {
         return Err(usage(format!(
@@ -71,7 +71,7 @@ pub fn run(args: &FetchArgs) -> anyhow::Result<()> {
         hub.assets = dir.join("assets");
     }
 
-    let files = choice.locate(&hub, variant, source)?;
+    let files = printing(|messages| choice.locate(&hub, variant, source, messages))?;
     let paths = if args.cache_only {
         hub.download(&title, files.iter())?;
         files.iter().map(DataFile::path).collect()

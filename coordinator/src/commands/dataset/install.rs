@@ -18,7 +18,7 @@ use rustix::fs::Mode;
 
 use crate::client::table::print;
 use crate::console::exit_code::usage;
-use crate::console::messages::{hint, note, warning};
+use crate::console::messages::{hint, note, printing, warning};
 use crate::spec::benchmark::BenchmarkChoice;
 use crate::spec::environment::{default_directory, difference, python_in};
 
@@ -50,7 +50,7 @@ pub struct InstallArgs {
 
 /// Builds the environment or finishes a partial build, and prints the path of its interpreter.
 pub fn run(args: &InstallArgs) -> anyhow::Result<()> {
-    let choice = BenchmarkChoice::parse(&args.benchmark)?;
+    let choice = printing(|messages| BenchmarkChoice::parse(&args.benchmark, messages))?;
     let Some(environment) = &choice.benchmark.layouts()[0].environment else {
         return Err(usage(format!(
             "`{}` needs no environment of its own",

@@ -8,6 +8,7 @@ use roundhouse_dataset::samples::SAMPLES_MAX;
 use roundhouse_proto::{ExtractionRule, GenerationMethod, Language};
 use roundhouse_text::or_none::OrNone;
 
+use crate::console::messages::printing;
 use crate::execute::local::{ParentProcess, host_benchmark};
 use crate::flags::judging::{HostArgs, JudgingArgs};
 use crate::flags::selection::SelectionArgs;
@@ -78,9 +79,9 @@ pub fn run(args: &ServeArgs) -> anyhow::Result<()> {
     // A folder of results that is named after a built-in benchmark must not replace that benchmark.
     let is_path = as_path[0].exists() && Benchmark::named(&args.name).is_none();
     let (choice, problems) = if is_path && args.problems.is_empty() {
-        BenchmarkChoice::from_arguments(None, &as_path, &[])?
+        printing(|messages| BenchmarkChoice::from_arguments(None, &as_path, &[], messages))?
     } else {
-        BenchmarkChoice::from_arguments(Some(&args.name), &[], &args.problems)?
+        printing(|messages| BenchmarkChoice::from_arguments(Some(&args.name), &[], &args.problems, messages))?
     };
 
     // The parent makes one call for each sample.

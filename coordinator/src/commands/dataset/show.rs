@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use crate::client::table::print_json_or;
 use crate::console::count;
-use crate::console::messages::warning;
+use crate::console::messages::{printing, warning};
 use crate::spec::benchmark::BenchmarkChoice;
 use crate::spec::inputs::load_named;
 use roundhouse_dataset::benchmark::protocol::BenchmarkProtocol;
@@ -55,9 +55,11 @@ pub struct ShowArgs {
 
 /// Prints the contents of a problems file.
 pub fn run(args: &ShowArgs) -> anyhow::Result<()> {
-    let (choice, paths) =
-        BenchmarkChoice::from_arguments(args.benchmark.as_deref(), &args.data, &args.problems)?;
-    let (loaded, origin) = load_named(paths, choice.as_ref(), RowPurpose::Score)?;
+    let (choice, paths) = printing(|messages| {
+        BenchmarkChoice::from_arguments(args.benchmark.as_deref(), &args.data, &args.problems, messages)
+    })?;
+    let (loaded, origin) =
+        printing(|messages| load_named(paths, choice.as_ref(), RowPurpose::Score, messages))?;
 
     if let Some(id) = &args.prompt {
         return super::prompt::show(&loaded, &origin, id.first(), args.json);
@@ -203,7 +205,8 @@ impl DataSetOverview {
             needs_statements: false,
             language: None,
         };
-        let (problems, _) = crate::spec::packages::select(loaded, window, unsupported)?;
+        let (problems, _) =
+            printing(|messages| crate::spec::packages::select(loaded, window, unsupported, messages))?;
 
         let mut list = Vec::new();
         let mut warnings = Vec::new();

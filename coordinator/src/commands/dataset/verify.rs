@@ -32,7 +32,7 @@ use self::packages::{JudgedSubmission, MissingLimits, VerificationPass};
 use self::training::{RowChecker, WeakTests};
 use crate::client::block_on;
 use crate::console::count::{self, CountProgress};
-use crate::console::messages::{hint, note, warning};
+use crate::console::messages::{hint, note, printing, warning};
 use crate::console::{exit_code, messages};
 use crate::sandboxes;
 use crate::spec::benchmark::BenchmarkChoice;
@@ -178,8 +178,9 @@ struct OutputFile {
 
 /// Verifies a data set.
 pub fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
-    let (choice, paths) =
-        BenchmarkChoice::from_arguments(args.benchmark.as_deref(), &args.data, &args.problems)?;
+    let (choice, paths) = printing(|messages| {
+        BenchmarkChoice::from_arguments(args.benchmark.as_deref(), &args.data, &args.problems, messages)
+    })?;
     let comparator = args.comparator.as_ref();
     let checkers = args.checkers.as_deref();
     if let Some(choice) = &choice
@@ -188,7 +189,7 @@ pub fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
         check_flags(comparator, checkers, choice.benchmark)?;
     }
 
-    let (loaded, origin) = load_named(paths, choice.as_ref(), args.purpose())?;
+    let (loaded, origin) = printing(|messages| load_named(paths, choice.as_ref(), args.purpose(), messages))?;
     let reward_protocol = if args.purpose() == RowPurpose::Reward {
         origin.protocol.map(BenchmarkProtocol::earlier)
     } else {
@@ -196,9 +197,11 @@ pub fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
     };
     let protocol = reward_protocol.as_ref().or(origin.protocol);
     let problems = select_problems(args, &loaded, &origin)?;
+    let comparators =
+        printing(|messages| ComparatorRules::read(comparator, checkers, &loaded, protocol, messages))?;
     let rule = JudgingRules {
         args,
-        comparators: ComparatorRules::read(comparator, checkers, &loaded, protocol)?,
+        comparators,
         layout: &loaded.info.layout,
         protocol,
     };
@@ -209,7 +212,7 @@ pub fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
     for toolchain in &toolchains {
         inventory.survey.check_joined_tests(toolchain)?;
     }
-    inventory.survey.warn("", rule.layout);
+    printing(|messages| inventory.survey.warn("", rule.layout, messages));
     let interpreter = find_interpreter(&rule, &origin, &inventory.survey)?;
 
     // Open the file now, so that any error is reported before an hour is spent on judging.
@@ -320,7 +323,8 @@ fn select_problems<'a>(
         language: None,
     };
 
-    let (problems, _) = crate::spec::packages::select(loaded, &selection, unsupported)?;
+    let (problems, _) =
+        printing(|messages| crate::spec::packages::select(loaded, &selection, unsupported, messages))?;
     Ok(problems)
 }
 
@@ -419,10 +423,10 @@ fn find_interpreter(
 
     if let Some(needed) = needed {
         environment::check(&interpreter, needed, origin, &rule.layout.format)?;
-        environment::warn_of_sockets(needed, args.isolation.flags());
+        printing(|messages| environment::warn_of_sockets(needed, args.isolation.flags(), messages));
     }
     if args.purpose() == RowPurpose::Score {
-        test_packages::check(&interpreter, &survey.packages, &[])?;
+        printing(|messages| test_packages::check(&interpreter, &survey.packages, &[], messages))?;
     }
     Ok(interpreter)
 }

@@ -15,7 +15,7 @@ use roundhouse_worker::external::MethodPlace;
 
 use super::{CommandParser, URL_PLACEHOLDER};
 use crate::console::messages::{hint, note, warning};
-use crate::console::verbosity;
+use crate::message_list::MessageList;
 use crate::request::judging::RuleChoice;
 use crate::request::machine::Machine;
 use crate::request::options::RunOptions;
@@ -37,7 +37,9 @@ enum Finding {
 /// Warns if the command `words` would fail, or would give another run than that of `recipe`.
 pub(super) fn warn_of_differences(recipe: &RunRecipe, words: &[String], parse: CommandParser) {
     // The command says all about its problems when it runs.
-    let finding = verbosity::silently(|| compare(recipe, parse(&with_address(words))?));
+    let mut dropped = MessageList::default();
+    let request = parse(&with_address(words), &mut dropped);
+    let finding = request.and_then(|request| compare(recipe, request, &mut dropped));
 
     match finding {
         Ok(Finding::Compared(changes)) if changes.is_empty() => {}
@@ -88,7 +90,11 @@ fn with_address(words: &[String]) -> Vec<String> {
     words
 }
 
-fn compare(recipe: &RunRecipe, request: RunRequest<Machine>) -> anyhow::Result<Finding> {
+fn compare(
+    recipe: &RunRecipe,
+    request: RunRequest<Machine>,
+    messages: &mut MessageList,
+) -> anyhow::Result<Finding> {
     let mut options = request.options;
     if reads_pipe(&options) {
         return Ok(Finding::Unknown("one of its files can be read only once"));
@@ -97,19 +103,19 @@ fn compare(recipe: &RunRecipe, request: RunRequest<Machine>) -> anyhow::Result<F
     // A fleet's run needs no endpoint or key here. The API of a conversation belongs to the endpoint.
     options.api = options.api.filter(|api| *api == ApiFormat::Completions);
     let inputs = match &request.answers {
-        AnswerSource::Samples(samples) => RunInputs::for_samples(&options, samples)?,
-        AnswerSource::Model | AnswerSource::StoredRun(_) => RunInputs::for_fleet(&options, None)?,
+        AnswerSource::Samples(samples) => RunInputs::for_samples(&options, samples, messages)?,
+        AnswerSource::Model | AnswerSource::StoredRun(_) => RunInputs::for_fleet(&options, None, messages)?,
     };
 
     let Some(recorded) = &recipe.fingerprints else {
         return Ok(Finding::Unknown("the run's release recorded no fingerprints"));
     };
-    if inputs.check_before_download(&options)? {
+    if inputs.check_before_download(&options, messages)? {
         return Ok(Finding::Unknown("the benchmark's data is not downloaded"));
     }
 
-    let problems = inputs.load(&options)?;
-    let mut draft = RunDraft::new(&options, &inputs, &problems)?;
+    let problems = inputs.load(&options, messages)?;
+    let mut draft = RunDraft::new(&options, &inputs, &problems, messages)?;
     draft.environment = Some(draft.local_environment(&request.place.host));
     let (spec, _) = draft.build_spec(stamp())?;
 

@@ -9,6 +9,7 @@ use roundhouse_proto::MethodId;
 use crate::client::CoordinatorConnection;
 use crate::client::seen::SeenWorkerState;
 use crate::console::exit_code::{WithHint as _, usage};
+use crate::console::messages::printing;
 use crate::request::method::{MethodChoice, MethodOptions};
 
 /// Replaces a name that is not built in with the method that the connected workers have under that name.
@@ -32,7 +33,9 @@ pub(super) async fn resolve(
         .collect();
 
     let Some(method) = named.pop_first() else {
-        let unknown = options.check().err().map(|error| error.to_string());
+        let unknown = printing(|messages| options.check(messages))
+            .err()
+            .map(|error| error.to_string());
         return Err(usage(unknown.unwrap_or_default()).hint(format!(
             "or first start a worker with `worker join --role gen --method {name}=PATH`"
         )));

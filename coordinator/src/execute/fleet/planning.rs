@@ -16,7 +16,7 @@ use crate::client::CoordinatorConnection;
 use crate::client::download::download;
 use crate::client::listing::RunScope;
 use crate::client::seen::SeenRun;
-use crate::console::messages::warning;
+use crate::console::messages::{printing, warning};
 use crate::execute::reasons;
 use crate::plan::packages::WordingScope;
 use crate::plan::{
@@ -110,9 +110,9 @@ impl FleetPlanner {
         };
         // A retry has the wording of the run that it retries.
         if spec.parent.is_none() && packages::keep_earlier_wording(spec, &self.stored, scope) {
-            package_wording::warn(again);
+            printing(|messages| package_wording::warn(again, messages));
         }
-        package_wording::warn_of_earlier_verdicts(spec);
+        printing(|messages| package_wording::warn_of_earlier_verdicts(spec, messages));
         packages::keep_earlier_questions(spec, &self.stored, |_, _| None);
 
         let mut wanted = WantedRun::new(spec, built.earlier.as_ref(), purpose);
@@ -163,7 +163,7 @@ impl FleetPlanner {
             );
         }
         if let Reason::EarlierProtocol { changes, .. } = &step.reason {
-            earlier::warn(&[(&step.run.name, changes)], again);
+            printing(|messages| earlier::warn(&[(&step.run.name, changes)], again, messages));
         }
 
         if matches!(step.action, Action::Ask) {

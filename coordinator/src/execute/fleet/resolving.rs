@@ -6,7 +6,8 @@ use roundhouse_core::run::RunSpec;
 use roundhouse_dataset::BlobSpool;
 use roundhouse_server::driver::stamp;
 
-use crate::console::messages::note;
+use crate::console::messages::printing;
+use crate::message_list::MessageList;
 use crate::request::{AnswerSource, Fleet, RunRequest};
 use crate::spec::build::RunDraft;
 use crate::spec::earlier::EarlierSettings;
@@ -38,28 +39,31 @@ impl BuiltRun {
     /// # Errors
     /// Fails if a choice is missing or the problems cannot be read.
     pub fn load(request: &RunRequest<Fleet>) -> anyhow::Result<Self> {
-        let inputs = inputs(request)?;
-        inputs.check_before_download(&request.options)?;
+        printing(|messages| {
+            let inputs = inputs(request, messages)?;
+            inputs.check_before_download(&request.options, messages)?;
 
-        let problems = inputs.load(&request.options)?;
-        Self::new(request, &inputs, &problems)
+            let problems = inputs.load(&request.options, messages)?;
+            Self::new(request, &inputs, &problems, messages)
+        })
     }
 
-    /// Builds the run, and prints any warnings about it. Its id is random.
+    /// Builds the run, and adds any warnings about it. Its id is random.
     pub(super) fn new(
         request: &RunRequest<Fleet>,
         inputs: &RunInputs,
         problems: &RunProblems,
+        messages: &mut MessageList,
     ) -> anyhow::Result<Self> {
-        let draft = RunDraft::new(&request.options, inputs, problems)?;
-        note_needs_of_workers(&draft);
-        draft.announce(stamp());
-        draft.announce_calls();
+        let draft = RunDraft::new(&request.options, inputs, problems, messages)?;
+        note_needs_of_workers(&draft, messages);
+        draft.announce(stamp(), messages);
+        draft.announce_calls(messages);
 
         let earlier = EarlierSettings::for_draft(&draft);
         let (mut spec, parts) = draft.build_spec(stamp())?;
         spec.priority = request.place.priority.unwrap_or(0);
-        inputs.warn_of_playback(&spec);
+        inputs.warn_of_playback(&spec, messages);
 
         let compared = request.baseline.map(|_| ComparedRun {
             request: request.clone(),
@@ -75,36 +79,38 @@ impl BuiltRun {
 }
 
 /// Resolves where a run's problems and answers come from.
-pub(super) fn inputs(request: &RunRequest<Fleet>) -> anyhow::Result<RunInputs> {
+pub(super) fn inputs(request: &RunRequest<Fleet>, messages: &mut MessageList) -> anyhow::Result<RunInputs> {
     match &request.answers {
-        AnswerSource::Model => RunInputs::for_fleet(&request.options, request.place.endpoint.as_deref()),
-        AnswerSource::Samples(samples) => RunInputs::for_samples(&request.options, samples),
+        AnswerSource::Model => {
+            RunInputs::for_fleet(&request.options, request.place.endpoint.as_deref(), messages)
+        }
+        AnswerSource::Samples(samples) => RunInputs::for_samples(&request.options, samples, messages),
         AnswerSource::StoredRun(dir) => bail!("`{}` can be continued only on this machine", dir.display()),
     }
 }
 
 /// Says what the evaluation workers must have installed, since a client cannot check that.
-fn note_needs_of_workers(draft: &RunDraft<'_>) {
+fn note_needs_of_workers(draft: &RunDraft<'_>, messages: &mut MessageList) {
     let layout = &draft.loaded.info.layout;
     let packages = &draft.survey.packages;
 
     for package in layout.usual_packages(draft.language()) {
         if !packages.contains(package) {
-            note!(
+            messages.note(format!(
                 "this benchmark's own harness always has `{package}`; install it in the Python of every \
                  evaluation worker, or programs that import it will fail"
-            );
+            ));
         }
     }
 
     if !packages.is_empty() {
         let names: Vec<&str> = packages.iter().map(String::as_str).collect();
-        note!(
+        messages.note(format!(
             "the tests need {}; install what is missing in the Python of every evaluation worker. The \
              sandbox hides most packages, except in a virtual environment that has a file \
              `roundhouse-environment`",
             names.join(", ")
-        );
+        ));
     }
 
     if let Some(environment) = &layout.environment {
@@ -113,16 +119,16 @@ fn note_needs_of_workers(draft: &RunDraft<'_>) {
         } else {
             ""
         };
-        note!(
+        messages.note(format!(
             "every evaluation worker needs this benchmark's environment: run \
              `coordinator dataset install` on its host, and start it with `--python PATH{loopback}`"
-        );
+        ));
     }
 
     if layout.checks_references {
-        note!(
+        messages.note(
             "to find the problems whose reference solution fails on the workers, submit \
-             `--model reference` too"
+             `--model reference` too",
         );
     }
 }

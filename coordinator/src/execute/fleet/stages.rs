@@ -17,7 +17,7 @@ use crate::client::CoordinatorConnection;
 use crate::client::listing::RunScope;
 use crate::client::seen::SeenRun;
 use crate::console::exit_code::{INCOMPLETE, INTERRUPTED, WithHint as _, usage};
-use crate::console::messages::{hint, notice};
+use crate::console::messages::{hint, notice, printing};
 use crate::console::verbosity;
 use crate::execute::stages::{GrowingBaseline, may_extend};
 use crate::plan::{KnownRun, Step};
@@ -90,9 +90,9 @@ impl FleetBaseline<'_> {
     async fn plan(&self, stage: &RunRequest<Fleet>) -> anyhow::Result<(BuiltRun, Step)> {
         let subdirectory = &self.request.subdirectory;
         let mut built = verbosity::silently(|| {
-            let inputs = resolving::inputs(stage)?;
-            let problems = inputs.load_with(&stage.options, self.cache)?;
-            BuiltRun::new(stage, &inputs, &problems)
+            let inputs = printing(|messages| resolving::inputs(stage, messages))?;
+            let problems = printing(|messages| inputs.load_with(&stage.options, self.cache, messages))?;
+            printing(|messages| BuiltRun::new(stage, &inputs, &problems, messages))
         })?;
         built.spec.calls.budget_group = Some(subdirectory.clone());
 

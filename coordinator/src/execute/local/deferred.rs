@@ -18,7 +18,7 @@ use roundhouse_text::quote::quoted;
 use serde::{Deserialize, Serialize};
 
 use super::run::LocalRun;
-use crate::console::messages::{hint, note};
+use crate::console::messages::{hint, note, printing};
 use crate::request::Stages;
 use crate::spec::build::RunDraft;
 use crate::spec::test_packages;
@@ -118,7 +118,9 @@ pub(super) fn check_needs(
         "{}: expected top-level packages",
         reading()
     );
-    test_packages::check(interpreter, &needs.packages, &needs.harness_packages)?;
+    printing(|messages| {
+        test_packages::check(interpreter, &needs.packages, &needs.harness_packages, messages)
+    })?;
 
     if let Some(toolchain) = toolchain
         && let Some(libraries) = needs.libraries

@@ -20,7 +20,7 @@ use super::spending::command_prices;
 use super::stored::read_status;
 use crate::comparison::{ConcludedExperiment, print_table};
 use crate::console::exit_code::INCOMPLETE;
-use crate::console::messages::{hint, note, notice, warning};
+use crate::console::messages::{hint, note, notice, printing, warning};
 use crate::console::signals::exit_on_unawaited_signal;
 use crate::execute::equal_rules::LossRepeats;
 use crate::plan::{KnownRun, Reason};
@@ -272,7 +272,7 @@ impl<'a> OpenExperiment<'a> {
         }
 
         let again = format!("move a run's directory out of `{}`", self.dir.display());
-        earlier::warn(&kept, &again);
+        printing(|messages| earlier::warn(&kept, &again, messages));
     }
 }
 

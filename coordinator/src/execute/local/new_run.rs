@@ -34,7 +34,7 @@ use super::{
 };
 use crate::console::RunConsole;
 use crate::console::exit_code::{INCOMPLETE, WithHint as _, usage};
-use crate::console::messages::{self, note, notice, suggestion};
+use crate::console::messages::{self, note, notice, printing, suggestion};
 use crate::request::{AnswerSource, Stages};
 use crate::spec::build::{RunDraft, store_single_run};
 use crate::spec::environment;
@@ -77,7 +77,7 @@ pub(super) async fn start(run: LocalRun<'_>) -> anyhow::Result<RunExit> {
     let mut new = NewRun::resolve(run).await?;
 
     let cache = &run.machine().problem_cache;
-    let mut problems = new.inputs.load_with(options, cache)?;
+    let mut problems = printing(|messages| new.inputs.load_with(options, cache, messages))?;
     if run.part.is_none() {
         cache.forget_listings();
     }
@@ -113,9 +113,9 @@ pub(super) async fn start(run: LocalRun<'_>) -> anyhow::Result<RunExit> {
     if run.part.is_none() {
         run.facts(&draft.spec(started)).warn();
     }
-    draft.announce(started);
+    printing(|messages| draft.announce(started, messages));
     if run.source().is_none() {
-        draft.announce_calls();
+        printing(|messages| draft.announce_calls(messages));
     }
     if !preview::is_run_approved(run.approval, &draft)? {
         return Ok(RunExit {
@@ -186,7 +186,7 @@ impl<'a> NewRun<'a> {
     /// Finds the model. If the problems have to be downloaded, first checks whatever does not depend on them.
     async fn resolve(run: LocalRun<'a>) -> anyhow::Result<Self> {
         let options = &run.request.options;
-        let (inputs, servers) = run.inputs()?;
+        let (inputs, servers) = printing(|messages| run.inputs(messages))?;
         if options.model.is_none()
             && let ModelAt::Endpoint { name: Some(name) } = &inputs.model_at
         {
@@ -212,7 +212,7 @@ impl<'a> NewRun<'a> {
             sources,
             replies: ReplySources::default(),
         };
-        if new.inputs.check_before_download(options)? && !run.is_dry() {
+        if printing(|messages| new.inputs.check_before_download(options, messages))? && !run.is_dry() {
             proof::before_download(run, &new.inputs, &new.servers).await?;
             // `--serve` loads its model only after the proof in the problems' own language and environment.
             if run.server.is_none() {
@@ -236,7 +236,9 @@ impl<'a> NewRun<'a> {
         if let Some(python) = python {
             environment::check(python, needed, &problems.origin, &layout.format)?;
         }
-        if let Some(warning) = environment::warn_of_sockets(needed, self.run.isolation()) {
+        if let Some(warning) =
+            printing(|messages| environment::warn_of_sockets(needed, self.run.isolation(), messages))
+        {
             problems
                 .origin
                 .benchmark
@@ -263,9 +265,13 @@ impl<'a> NewRun<'a> {
         let harness_packages = draft.loaded.info.layout.usual_packages(draft.language());
         // If the check can only warn, and the run costs no money, the run need not wait for it.
         let background = if draft.given.is_some() && survey.packages.is_empty() {
-            Some(BackgroundCheck::start(python, harness_packages))
+            Some(BackgroundCheck::start(
+                python,
+                harness_packages,
+                messages::print_all,
+            ))
         } else {
-            test_packages::check(python, &survey.packages, harness_packages)?;
+            printing(|messages| test_packages::check(python, &survey.packages, harness_packages, messages))?;
             None
         };
 
@@ -372,7 +378,7 @@ impl<'a> NewRun<'a> {
             .unwrap_or(&self.servers)
             .store(data_dir)?;
 
-        draft.share_tests(blobs)?;
+        printing(|messages| draft.share_tests(blobs, messages))?;
         if self.run.request.stages == Stages::Generate {
             deferred::store_needs(&draft, data_dir)?;
         }
@@ -425,7 +431,7 @@ impl<'a> NewRun<'a> {
     }
 
     fn print_advice(&self, spec: &RunSpec) {
-        self.inputs.warn_of_playback(spec);
+        printing(|messages| self.inputs.warn_of_playback(spec, messages));
         if self.run.has_few_sessions() && spec.model_at != ModelAt::Offline && spec.source.is_none() {
             suggestion!(
                 "generation mostly waits for the network; to generate more samples at once, use \
@@ -458,7 +464,7 @@ fn draft<'p>(
     inputs: &'p RunInputs,
     problems: &'p RunProblems,
 ) -> anyhow::Result<RunDraft<'p>> {
-    let mut draft = RunDraft::new(&run.request.options, inputs, problems)?;
+    let mut draft = printing(|messages| RunDraft::new(&run.request.options, inputs, problems, messages))?;
     if !run.is_dry() {
         let sample_count = draft.sample_counts().map(|(_, count)| count).sum();
         memory::check_memory(sample_count, memory::memory_bytes(0), messages::print)?;

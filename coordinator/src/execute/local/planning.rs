@@ -21,16 +21,17 @@ use super::stored::{self, ID_CHARS, StoredRuns, UnreadableRun};
 use super::{model_check, observed, proof, served};
 use crate::client::block_on;
 use crate::console::exit_code::{WithHint as _, usage};
-use crate::console::messages::{hint, notice, warning};
-use crate::console::protocol;
+use crate::console::messages::{hint, notice, printing, warning};
 use crate::execute::unused::UnusedFlags;
 use crate::execute::{equal_rules, reasons};
+use crate::message_list::MessageList;
 use crate::plan::packages::WordingScope;
 use crate::plan::{Action, KnownRun, MethodHistory, Planner, ReuseScope, Step, WantedRun, packages};
 use crate::request::machine::Machine;
 use crate::request::options::RunOptions;
 use crate::request::{Approval, LocalExperiment, Reuse, RunPurpose, RunRequest, Stages};
 use crate::saved_runs::superseded::SupersededRuns;
+use crate::spec::announcement;
 use crate::spec::build::RunDraft;
 use crate::spec::earlier::{self, EarlierSettings};
 use crate::spec::estimate::RunEstimate;
@@ -156,7 +157,7 @@ impl<'a> DirectoryPlanner<'a> {
         } = self.resolve_like_stored(&mut request, server.as_ref(), purpose)?;
         let run = LocalRun::new(&request, self.approval, server.as_ref());
 
-        announce_protocol(run, &spec);
+        printing(|messages| announce_protocol(run, &spec, messages));
         spec.observed = observed::current(run, request.stages, &spec, &servers)?;
 
         let subject = subject(&request.options, &spec);
@@ -272,14 +273,15 @@ impl<'a> DirectoryPlanner<'a> {
         server: Option<&ServedModel>,
         purpose: RunPurpose,
     ) -> anyhow::Result<ResolvedRun> {
-        let mut resolved = resolve(LocalRun::new(request, self.approval, server))?;
+        let mut resolved =
+            printing(|messages| resolve(LocalRun::new(request, self.approval, server), messages))?;
 
         for spec in resolved.own_spec.iter_mut().chain([&mut resolved.spec]) {
             if packages::keep_earlier_wording(spec, &self.stored.runs, WordingScope::Experiment) {
-                package_wording::warn("choose another `--output-dir`");
+                printing(|messages| package_wording::warn("choose another `--output-dir`", messages));
             }
         }
-        package_wording::warn_of_earlier_verdicts(&resolved.spec);
+        printing(|messages| package_wording::warn_of_earlier_verdicts(&resolved.spec, messages));
 
         if self.reuse == Reuse::StoredRuns || purpose == RunPurpose::Baseline {
             for spec in resolved.own_spec.iter_mut().chain([&mut resolved.spec]) {
@@ -489,15 +491,16 @@ fn note_earlier_replies(step: &Step, reply_sources: &[String]) {
 }
 
 /// Reads a run's problems, and builds its specification.
-fn resolve(run: LocalRun<'_>) -> anyhow::Result<ResolvedRun> {
+fn resolve(run: LocalRun<'_>, messages: &mut MessageList) -> anyhow::Result<ResolvedRun> {
     let request = run.request;
-    let (inputs, servers) = run.inputs()?;
-    if inputs.check_before_download(&request.options)? && !run.is_dry() {
+    let (inputs, servers) = run.inputs(messages)?;
+    if inputs.check_before_download(&request.options, messages)? && !run.is_dry() {
+        messages.flush();
         block_on(proof::before_download(run, &inputs, &servers))?;
     }
 
-    let problems = inputs.load_with(&request.options, &request.place.problem_cache)?;
-    let mut draft = RunDraft::new(&request.options, &inputs, &problems)?;
+    let problems = inputs.load_with(&request.options, &request.place.problem_cache, messages)?;
+    let mut draft = RunDraft::new(&request.options, &inputs, &problems, messages)?;
     draft.environment = Some(draft.local_environment(&request.place.host));
 
     let statements = draft.statement_lengths().repeat(draft.samples() as usize);
@@ -516,11 +519,11 @@ fn resolve(run: LocalRun<'_>) -> anyhow::Result<ResolvedRun> {
     })
 }
 
-fn announce_protocol(run: LocalRun<'_>, spec: &RunSpec) {
-    protocol::announce(&spec.data_set);
+fn announce_protocol(run: LocalRun<'_>, spec: &RunSpec, messages: &mut MessageList) {
+    announcement::announce(&spec.data_set, messages);
     // No table follows, or the user decides before it.
     if run.approval != Approval::Given || run.request.stages == Stages::Generate {
-        protocol::announce_departures(&spec.data_set);
+        announcement::announce_departures(&spec.data_set, messages);
     }
 }
 

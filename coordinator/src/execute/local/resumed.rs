@@ -29,11 +29,12 @@ use super::run::{LocalRun, variable};
 use super::{
     deferred, interpreter, method_edits, method_file, model_check, new_rules, observed, proof, served,
 };
+use crate::console::RunConsole;
 use crate::console::exit_code::{WithHint as _, nothing_to_do, usage};
-use crate::console::messages::{self, hint, note, warning};
-use crate::console::{self, RunConsole};
+use crate::console::messages::{self, hint, note, printing, warning};
 use crate::execute::unused::{RunFacts, Way};
 use crate::request::Stages;
+use crate::spec::announcement;
 use crate::spec::model_servers::ModelServers;
 
 /// A stored run whose state is open.
@@ -101,7 +102,7 @@ pub(super) async fn resume(run: LocalRun<'_>, path: &Path) -> anyhow::Result<Exi
         spec.data_set.title(),
         (!spec.only_judges()).then_some(&spec.session),
     );
-    console::protocol::announce(&spec.data_set);
+    printing(|messages| announcement::announce(&spec.data_set, messages));
     print_loaded(&mut console, &spec, &run_dir)?;
 
     let mut method = run.request.options.method.file().cloned();

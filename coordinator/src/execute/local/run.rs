@@ -20,6 +20,7 @@ use crate::client::{block_on, block_on_with};
 use crate::console::exit_code::{INCOMPLETE, WithHint as _, usage};
 use crate::console::messages::note;
 use crate::execute::unused::{RunFacts, Way};
+use crate::message_list::MessageList;
 use crate::plan::KnownRun;
 use crate::request::machine::{EndpointOptions, Machine};
 use crate::request::{AnswerSource, Approval, RunRequest, Stages};
@@ -148,10 +149,13 @@ impl<'a> LocalRun<'a> {
     }
 
     /// Resolves the inputs of a new run, and finds the servers of its model.
-    pub(super) fn inputs(self) -> anyhow::Result<(RunInputs, ModelServers)> {
+    pub(super) fn inputs(self, messages: &mut MessageList) -> anyhow::Result<(RunInputs, ModelServers)> {
         let options = &self.request.options;
         if let AnswerSource::Samples(samples) = &self.request.answers {
-            return Ok((RunInputs::for_samples(options, samples)?, ModelServers::default()));
+            return Ok((
+                RunInputs::for_samples(options, samples, messages)?,
+                ModelServers::default(),
+            ));
         }
 
         let endpoints = if self.is_dry() {
@@ -159,7 +163,7 @@ impl<'a> LocalRun<'a> {
         } else {
             self.configured_endpoints()?
         };
-        let inputs = RunInputs::for_local_run(options, &endpoints)?;
+        let inputs = RunInputs::for_local_run(options, &endpoints, messages)?;
         let servers = match &inputs.model_at {
             ModelAt::Endpoint { name: Some(name) } => ModelServers::new(endpoints.servers_of(name)),
             ModelAt::Offline | ModelAt::Endpoint { name: None } => ModelServers::default(),

@@ -18,9 +18,8 @@ use roundhouse_results::files::run_dir::name::safe_names;
 use roundhouse_results::model::provenance::REFERENCE_MODEL;
 
 use super::{RunDraft, STORE, source_ids};
-use crate::console::exit_code;
-use crate::console::exit_code::WithHint as _;
-use crate::console::messages::notice;
+use crate::console::exit_code::{self, WithHint as _};
+use crate::message_list::MessageList;
 use crate::problem_cache::{ProblemReader, ReadProblem, WantedCases};
 use crate::request::options::ProblemNames;
 use crate::spec::given::GivenSamples;
@@ -35,7 +34,11 @@ impl<'a> RunDraft<'a> {
     }
 
     /// Reads, surveys and stores each selected problem, along with its programs in `given`.
-    pub(super) fn store_problems(&mut self, given: Option<&GivenSamples>) -> anyhow::Result<()> {
+    pub(super) fn store_problems(
+        &mut self,
+        given: Option<&GivenSamples>,
+        messages: &mut MessageList,
+    ) -> anyhow::Result<()> {
         let mut names = self.source_names();
         let completion = if given.is_some() {
             None
@@ -49,6 +52,7 @@ impl<'a> RunDraft<'a> {
             WantedCases::Nothing
         };
 
+        messages.flush();
         let problems = self.reader(wanted).read(self.problems.clone());
         for (index, read) in problems.enumerate() {
             let ReadProblem {
@@ -105,16 +109,16 @@ impl<'a> RunDraft<'a> {
             self.stored.push((spec, programs));
         }
 
-        self.announce_reviews();
+        self.announce_reviews(messages);
         Ok(())
     }
 
-    fn announce_reviews(&self) {
+    fn announce_reviews(&self, messages: &mut MessageList) {
         let mut problems = self.stored.iter().map(|(problem, _)| problem);
         if problems.any(|problem| problem.session_changes().tester.is_some()) {
-            notice!(
-                "a tester's cases cannot run if a problem is interactive or has `include/`, so the current prompts \
-                 have the tester review those programs"
+            messages.notice(
+                "a tester's cases cannot run if a problem is interactive or has `include/`, so the \
+                 current prompts have the tester review those programs",
             );
         }
     }

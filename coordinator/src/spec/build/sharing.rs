@@ -7,7 +7,7 @@ use roundhouse_storage::blobs::BlobStore;
 use roundhouse_text::quote::plain;
 
 use super::{RunDraft, STORE};
-use crate::console::messages::{hint, warning};
+use crate::message_list::MessageList;
 use crate::problem_cache::WantedCases;
 
 impl<'a> RunDraft<'a> {
@@ -15,7 +15,7 @@ impl<'a> RunDraft<'a> {
     ///
     /// # Errors
     /// Fails if the store cannot be written, or if the data set is needed and has changed.
-    pub fn share_tests(&mut self, store: &BlobStore) -> anyhow::Result<()> {
+    pub fn share_tests(&mut self, store: &BlobStore, messages: &mut MessageList) -> anyhow::Result<()> {
         let digests: Vec<Digest> = self.unpacked_blobs.keys().copied().collect();
         let report = self
             .cache
@@ -23,10 +23,11 @@ impl<'a> RunDraft<'a> {
             .context(STORE)?;
         if let Some(file) = report.damaged.first() {
             let shown = plain(&file.to_string_lossy(), usize::MAX);
-            warning!("`{shown}` is damaged, so the new run does not share it");
-            hint!("check the run that it belongs to with `coordinator repair RUN_DIR`");
+            messages.warning(format!("`{shown}` is damaged, so the new run does not share it"));
+            messages.hint("check the run that it belongs to with `coordinator repair RUN_DIR`");
         }
 
+        messages.flush();
         for problem in self
             .reader(WantedCases::Nothing)
             .unpack(self.incomplete_problems())

@@ -8,7 +8,7 @@ use roundhouse_dataset::ProblemHead;
 use roundhouse_proto::checker::{CPP_EXTENSIONS, CheckerFile, CheckerKind};
 use roundhouse_text::quote::quoted;
 
-use crate::console::messages::warning;
+use crate::message_list::MessageList;
 
 /// Returns the checkers and interactors in a directory, keyed by problem position. Warns about files that match no
 /// problem.
@@ -18,6 +18,7 @@ use crate::console::messages::warning;
 pub(super) fn checkers(
     directory: &Path,
     problems: &[ProblemHead],
+    messages: &mut MessageList,
 ) -> anyhow::Result<BTreeMap<u32, CheckerFile>> {
     // Match each file name against the ids, so that a data set id is never used as a path. If a file name matches both
     // an id and a problem name, the id wins.
@@ -60,12 +61,12 @@ pub(super) fn checkers(
     }
 
     if let Some(first) = unused.first() {
-        warning!(
+        messages.warning(format!(
             "{} of the files in `{}` match no problem, such as {}",
             unused.len(),
             directory.display(),
             quoted(first)
-        );
+        ));
     }
 
     for (position, mut interactor) in interactors {

@@ -13,14 +13,19 @@ use roundhouse_results::files::recording::RecordedSettings;
 use roundhouse_results::model::provenance::REFERENCE_MODEL;
 
 use crate::console::exit_code::{self, WithHint as _};
+use crate::message_list::MessageList;
 use crate::request::options::RunOptions;
 
 /// Checks that the session flags are compatible. `recorded` holds the settings of a replayed recording.
 ///
 /// # Errors
 /// Returns a usage error with the reason and a hint.
-pub fn check(options: &RunOptions, recorded: Option<&RecordedSettings>) -> anyhow::Result<()> {
-    options.method.check()?;
+pub fn check(
+    options: &RunOptions,
+    recorded: Option<&RecordedSettings>,
+    messages: &mut MessageList,
+) -> anyhow::Result<()> {
+    options.method.check(messages)?;
     if let Some(conflict) = find_conflict(options, recorded) {
         return Err(conflict.into());
     }
@@ -351,7 +356,7 @@ mod tests {
     use super::*;
 
     fn refusal(flags: &str, recorded: Option<&RecordedSettings>) -> String {
-        let checked = check(&parsed(flags).unwrap(), recorded);
+        let checked = check(&parsed(flags).unwrap(), recorded, &mut MessageList::default());
         checked.err().map(|error| error.to_string()).unwrap_or_default()
     }
 

@@ -15,7 +15,7 @@ use roundhouse_worker::commands::{cores, io_runtime};
 use rustix::process::{Signal, getpid, kill_process};
 
 use super::{NewRun, draft};
-use crate::console::messages::{self, in_backticks, note};
+use crate::console::messages::{self, in_backticks, note, printing};
 use crate::execute::local::earlier_replies::ReplySources;
 use crate::execute::local::hosted::HostedRun;
 use crate::execute::local::run::LocalRun;
@@ -66,17 +66,17 @@ async fn prepare(run: LocalRun<'_>, parent: &ParentProcess) -> anyhow::Result<(H
     let new = NewRun {
         run,
         // Like a fleet's model, this one needs no endpoint here.
-        inputs: RunInputs::for_fleet(options, None)?,
+        inputs: printing(|messages| RunInputs::for_fleet(options, None, messages))?,
         servers: ModelServers::default(),
         sources: None,
         replies: ReplySources::default(),
     };
 
-    if new.inputs.check_before_download(options)? {
+    if printing(|messages| new.inputs.check_before_download(options, messages))? {
         let python = interpreter::find(Some(host.python.as_ref().unwrap_or(&parent.python)))?;
         proof::prove(run, &python, options.language.as_slice(), &new.servers, None).await?;
     }
-    let mut problems = new.inputs.load(options)?;
+    let mut problems = printing(|messages| new.inputs.load(options, messages))?;
 
     let layout = Arc::clone(&problems.loaded.info.layout);
     let environment_id = layout.environment.as_ref().map(PythonEnvironment::id);
@@ -86,7 +86,7 @@ async fn prepare(run: LocalRun<'_>, parent: &ParentProcess) -> anyhow::Result<(H
 
     let draft = draft(run, &new.inputs, &problems)?;
     new.check_host(&python, &draft).await?;
-    draft.announce(stamp());
+    printing(|messages| draft.announce(stamp(), messages));
 
     if layout.checks_references
         && !host.skip_references

@@ -1,0 +1,42 @@
+//! Notes for the user before a run starts: which problems it has, and how it departs from the benchmark's protocol.
+
+use roundhouse_core::run::DataSet;
+use roundhouse_results::output::sentences::EN;
+
+use crate::message_list::{DepartureNote, DepartureVisibility, MessageList};
+
+/// Notes the range of the problems' contest dates, the faulty problems, the part of the problems that a small run uses,
+/// and any departures from the benchmark's protocol.
+pub fn announce(data_set: &DataSet, messages: &mut MessageList) {
+    let rules = data_set.rules();
+    if let Some(window) = &rules.window {
+        messages.note(uncapitalised(&EN.window(window)));
+    }
+    for text in EN.about_problems(&rules) {
+        messages.note(uncapitalised(&text));
+    }
+
+    add_departures(data_set, DepartureVisibility::WithWholeRuns, messages);
+}
+
+/// Notes the departures from the benchmark's protocol, even if each run prints only one line.
+pub fn announce_departures(data_set: &DataSet, messages: &mut MessageList) {
+    add_departures(data_set, DepartureVisibility::Always, messages);
+}
+
+fn add_departures(data_set: &DataSet, visibility: DepartureVisibility, messages: &mut MessageList) {
+    if let Some(departures) = &data_set.rules().departures {
+        let (heading, lines) = EN.departures(departures);
+        messages.departures(DepartureNote {
+            heading: uncapitalised(heading),
+            lines,
+            visibility,
+        });
+    }
+}
+
+fn uncapitalised(text: &str) -> String {
+    let mut chars = text.chars();
+    let first = chars.next().into_iter().flat_map(char::to_lowercase);
+    first.chain(chars).collect()
+}
