@@ -2,36 +2,16 @@
 //!
 //! The runs take turns, each with all cores and with what is left of the budget. Each has its own state, model servers
 //! and Python environment.
-//!
-//! `experiment` performs the steps within one budget. Before a run pays for a call, `proof` checks that this host can
-//! judge, `references` judges the reference solutions, `observed` records the model and the machine, and `method_edits`
-//! looks for changes to a method. `deferred` and `resumed` hand a run from `--generate-only` to `evaluate --run`.
 
+mod answers;
 mod baselines;
-mod checkpoints;
-mod deferred;
-mod earlier_replies;
 mod experiment;
-mod foreground;
-mod hosted;
-mod interpreter;
-mod keyless;
-mod local_workers;
-mod method_edits;
-mod method_file;
-mod model_check;
-mod new_rules;
-mod new_run;
-mod observed;
+mod host;
+mod model;
+mod perform;
 mod planning;
 mod preview;
-mod proof;
-mod references;
-mod resumed;
 mod run;
-mod served;
-mod source_run;
-mod sources;
 mod spending;
 mod stages;
 mod stored;
@@ -43,10 +23,13 @@ use anyhow::Context;
 use roundhouse_core::views::status::RunState;
 
 use self::experiment::OpenExperiment;
-pub use self::new_run::hosting::{ParentProcess, host_benchmark};
+use self::model::checkpoints;
+use self::model::served::CurrentServer;
+use self::perform::perform;
+pub use self::perform::{ParentProcess, host_benchmark};
 use self::planning::PlannedRun;
 use self::run::LocalRun;
-use self::served::CurrentServer;
+use self::stored::{directory, new_rules};
 use crate::console::exit_code::{INCOMPLETE, INTERRUPTED, NOTHING_TO_DO, nothing_to_do};
 use crate::console::messages::{self, note};
 use crate::console::signals::exit_on_unawaited_signal;
@@ -110,7 +93,7 @@ pub fn execute(request: &LocalRequest) -> anyhow::Result<ExitCode> {
 
 /// Whether the run in `run_dir` has ended with errors.
 pub(crate) fn is_incomplete(run_dir: &Path) -> anyhow::Result<bool> {
-    let status = stored::read_status(run_dir)?;
+    let status = directory::read_status(run_dir)?;
     Ok(status.is_some_and(|status| matches!(status.state, RunState::Incomplete { .. })))
 }
 
@@ -143,7 +126,7 @@ fn take_turns<'a>(turns: &[Turn<'a>], server: &mut CurrentServer<'a>) -> anyhow:
                 if server.is_some() {
                     exit_on_unawaited_signal().context("listen for Ctrl-C")?;
                 }
-                LocalRun::new(request, *approval, server).perform()
+                perform(LocalRun::new(request, *approval, server))
             }
             Turn::Planned(planned, experiment) if experiment.is_useless_baseline(planned)? => {
                 messages::notice!("{}", messages::BASELINE_SKIPPED);

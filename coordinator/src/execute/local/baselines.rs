@@ -2,7 +2,7 @@
 
 use super::experiment::OpenExperiment;
 use super::planning::PlannedRun;
-use super::stored::read_status;
+use super::stored::directory::read_status;
 
 impl OpenExperiment<'_> {
     /// Returns the runs in the order of their turns. A baseline of external methods comes after the last of them.

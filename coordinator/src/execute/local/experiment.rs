@@ -13,11 +13,12 @@ use roundhouse_results::files::summary::SUMMARY_FILE;
 use roundhouse_storage::data_dir::STATE_DIR;
 use roundhouse_worker::llm::served::ServedModel;
 
+use super::perform::perform;
 use super::planning::{self, LocalPlan, PlannedRun};
 use super::preview;
 use super::run::{ExperimentPart, LocalRun};
 use super::spending::command_prices;
-use super::stored::read_status;
+use super::stored::directory::read_status;
 use crate::comparison::{ConcludedExperiment, print_table};
 use crate::console::exit_code::INCOMPLETE;
 use crate::console::messages::{hint, note, notice, printing, warning};
@@ -81,7 +82,7 @@ impl<'a> OpenExperiment<'a> {
 
     /// Shows the steps if the user has asked for that, and returns whether they are performed.
     pub(super) fn is_approved(&self, approval: Approval) -> anyhow::Result<bool> {
-        let is_approved = preview::is_approved(approval, || preview::describe_steps(self.runs()))?;
+        let is_approved = preview::is_approved(approval, || planning::describe_steps(self.runs()))?;
         if approval == Approval::DryRun {
             self.warn_of_earlier_protocols();
         }
@@ -240,7 +241,7 @@ impl<'a> OpenExperiment<'a> {
             server,
             part: Some(&part),
         };
-        local.perform()
+        perform(local)
     }
 
     /// Returns the run's request, with the part of the budget that the other runs have not used.

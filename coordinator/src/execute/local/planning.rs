@@ -15,10 +15,12 @@ use roundhouse_server::driver::stamp;
 use roundhouse_text::quote::quoted;
 use roundhouse_worker::llm::served::ServedModel;
 
-use super::method_edits::StoredFiles;
+use super::host::{observed, proof};
+use super::model::{model_check, served};
 use super::run::{LocalRun, variable};
-use super::stored::{self, ID_CHARS, StoredRuns, UnreadableRun};
-use super::{model_check, observed, proof, served};
+use super::stored::directory::{self, ID_CHARS, StoredRuns, UnreadableRun};
+use super::stored::method_edits::StoredFiles;
+use super::stored::observations;
 use crate::client::block_on;
 use crate::console::exit_code::{WithHint as _, usage};
 use crate::console::messages::{hint, notice, printing, warning};
@@ -38,6 +40,12 @@ use crate::spec::estimate::RunEstimate;
 use crate::spec::model_servers::ModelServers;
 use crate::spec::package_wording;
 use crate::spec::presets;
+
+/// What follows the estimates for `--baseline-samples auto`.
+const LATER_STAGES: &str = "\nThese estimates have only the baseline's first stage. With its later stages, the baseline costs \
+    about as much as the method, plus three samples.\nIts last stage is drawn whole, which can add about half: \
+    15 samples for a method that costs ten.\nFor a dearer method, it goes beyond the cost of ten samples only with \
+    `--budget` or `--budget-tokens`.\n";
 
 /// The distinct runs of an experiment.
 pub(super) struct LocalPlan {
@@ -286,7 +294,7 @@ impl<'a> DirectoryPlanner<'a> {
         if self.reuse == Reuse::StoredRuns || purpose == RunPurpose::Baseline {
             for spec in resolved.own_spec.iter_mut().chain([&mut resolved.spec]) {
                 packages::keep_earlier_questions(spec, &self.stored.runs, |run, digest| {
-                    stored::read_blob(&self.dir.join(&run.name), digest)
+                    directory::read_blob(&self.dir.join(&run.name), digest)
                 });
             }
         }
@@ -298,7 +306,7 @@ impl<'a> DirectoryPlanner<'a> {
         let Some(first) = self.first_stage else {
             return Ok(());
         };
-        let Some(status) = stored::read_status(&self.dir.join(&first.name))? else {
+        let Some(status) = directory::read_status(&self.dir.join(&first.name))? else {
             return Ok(());
         };
 
@@ -422,7 +430,7 @@ impl<'a> DirectoryPlanner<'a> {
 
             let run_dir = self.dir.join(&stored.run.name);
             if stored.progress.is_none()
-                && let Ok(Some(status)) = stored::read_status(&run_dir)
+                && let Ok(Some(status)) = directory::read_status(&run_dir)
             {
                 stored.progress = Some(status.progress);
             }
@@ -430,7 +438,7 @@ impl<'a> DirectoryPlanner<'a> {
                 && stored.run.differs_in(&wanted.run, &[Aspect::Libraries])
                 && self.searched_for_imports.insert(stored.run.name.clone())
             {
-                progress.has_failed_import = observed::has_failed_import(&run_dir);
+                progress.has_failed_import = observations::has_failed_import(&run_dir);
             }
         }
     }
@@ -553,4 +561,50 @@ fn subject(options: &RunOptions, spec: &RunSpec) -> String {
         Some(stage) => format!("{subject}_stage-{}", stage.number),
         None => subject,
     }
+}
+
+/// Describes each step of an experiment, and adds up their estimates.
+pub(super) fn describe_steps(runs: &[PlannedRun]) -> String {
+    let mut text = String::new();
+    let mut total: Option<RunEstimate> = None;
+
+    for PlannedRun { step, estimate, .. } in runs {
+        let name = &step.run.name;
+        let stored_count = step.reused.count;
+        let sample_count = step.run.questions.count();
+
+        if matches!(step.action, Action::Finished) {
+            text += &format!("{name}: complete\n\n");
+        } else if let Some(source) = step.judged_source() {
+            text += &format!(
+                "{name}: judges the answers of {}, which costs nothing\n\n",
+                source.name
+            );
+        } else if stored_count == sample_count {
+            text += &format!("{name}: judges stored answers, which costs nothing\n\n");
+        } else if let Some(estimate) = estimate {
+            let rest = match stored_count {
+                0 => String::new(),
+                _ => format!(" (has {stored_count} of {sample_count} samples)"),
+            };
+            text += &format!("{name}{rest}: {}\n", estimate.text());
+            total = Some(match total {
+                Some(total) => total.followed_by(estimate),
+                None => estimate.clone(),
+            });
+        } else {
+            text += &format!("{name}: an offline model costs nothing\n\n");
+        }
+    }
+
+    if let Some(total) = total {
+        text += &format!("all of these runs: {}", total.text());
+    }
+    if runs
+        .iter()
+        .any(|run| run.request.has_auto_baseline() && run.estimate.is_some())
+    {
+        text += LATER_STAGES;
+    }
+    text
 }

@@ -1,7 +1,6 @@
 //! One run on this machine: its request, and what the command has arranged around it.
 
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
 
 use anyhow::{Context, bail};
 use roundhouse_core::limits::pricing::BudgetUnit;
@@ -11,14 +10,13 @@ use roundhouse_judge::isolation::IsolationFlags;
 use roundhouse_proto::ExternalMethod;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_results::files::recording;
-use roundhouse_worker::commands::{cores, io_runtime};
+use roundhouse_results::files::run_dir::name::safe_name;
+use roundhouse_worker::commands::cores;
 use roundhouse_worker::llm::served::ServedModel;
 
-use super::keyless;
-use super::{new_run, resumed, served};
-use crate::client::{block_on, block_on_with};
-use crate::console::exit_code::{INCOMPLETE, WithHint as _, usage};
-use crate::console::messages::note;
+use super::model::keyless;
+use super::model::served;
+use crate::console::exit_code::{WithHint as _, usage};
 use crate::execute::unused::{RunFacts, Way};
 use crate::message_list::MessageList;
 use crate::plan::KnownRun;
@@ -38,39 +36,32 @@ const FEW_SESSIONS: u32 = 8;
 
 /// A run that is about to start or to continue.
 #[derive(Clone, Copy)]
-pub(super) struct LocalRun<'a> {
-    pub(super) request: &'a RunRequest<Machine>,
-    pub(super) approval: Approval,
+pub(crate) struct LocalRun<'a> {
+    pub(crate) request: &'a RunRequest<Machine>,
+    pub(crate) approval: Approval,
     /// The server of `--serve`, which the runs of one model share.
-    pub(super) server: Option<&'a ServedModel>,
-    pub(super) part: Option<&'a ExperimentPart<'a>>,
+    pub(crate) server: Option<&'a ServedModel>,
+    pub(crate) part: Option<&'a ExperimentPart<'a>>,
 }
 
 /// What an experiment has planned for one of its runs.
-pub(super) struct ExperimentPart<'a> {
+pub(crate) struct ExperimentPart<'a> {
     /// The name of the run's directory, and the fingerprints that the run must have.
-    pub(super) run: &'a KnownRun,
+    pub(crate) run: &'a KnownRun,
     /// The directories of the runs from which it takes samples.
-    pub(super) sources: Vec<PathBuf>,
+    pub(crate) sources: Vec<PathBuf>,
     /// The directories of the runs whose replies its external method may get.
-    pub(super) reply_sources: Vec<PathBuf>,
+    pub(crate) reply_sources: Vec<PathBuf>,
     /// The model's servers. They replace any that are stored, because the directory may come from another user.
-    pub(super) servers: ModelServers,
+    pub(crate) servers: ModelServers,
     /// The command that continues the experiment, and with it the run.
-    pub(super) command: &'a str,
+    pub(crate) command: &'a str,
     /// How the experiment's cost was approved. A run that turns out to cost more is approved in the same way.
-    pub(super) approval: Approval,
-}
-
-/// How a run has stopped.
-pub(super) struct RunExit {
-    pub(super) code: ExitCode,
-    /// The run's directory, or `None` if the run was only estimated.
-    pub(super) dir: Option<PathBuf>,
+    pub(crate) approval: Approval,
 }
 
 impl<'a> LocalRun<'a> {
-    pub(super) fn new(
+    pub(crate) fn new(
         request: &'a RunRequest<Machine>,
         approval: Approval,
         server: Option<&'a ServedModel>,
@@ -83,65 +74,22 @@ impl<'a> LocalRun<'a> {
         }
     }
 
-    /// Follows the run to its end. If it stops because its own model server has died, resumes it once that is back.
-    pub(super) fn perform(self) -> anyhow::Result<ExitCode> {
-        let Some(server) = self.server else {
-            return Ok(self.attempt()?.code);
-        };
-        served::warn_of_other_command(self);
-
-        // This loop ends because a server is restarted only a few times.
-        let mut request = self.request.clone();
-        loop {
-            let deaths = server.deaths().ok();
-            let exit = LocalRun {
-                request: &request,
-                ..self
-            }
-            .attempt()?;
-
-            match exit.dir {
-                Some(dir) if exit.code == INCOMPLETE.into() && Some(server.deaths()?) != deaths => {
-                    note!("the model server died during the run, so the run is resumed");
-                    request.continue_in(dir);
-                    // The first attempt has printed the warnings about them.
-                    request.options.given_flags.clear();
-                }
-                Some(_) | None => return Ok(exit.code),
-            }
-        }
-    }
-
-    fn attempt(self) -> anyhow::Result<RunExit> {
-        match &self.request.answers {
-            AnswerSource::Model => block_on(new_run::start(self)),
-            AnswerSource::Samples(_) => block_on_with(io_runtime(cores() as usize), new_run::start(self)),
-            AnswerSource::StoredRun(dir) => {
-                let code = block_on(resumed::resume(self, dir))?;
-                Ok(RunExit {
-                    code,
-                    dir: Some(dir.clone()),
-                })
-            }
-        }
-    }
-
-    pub(super) fn machine(self) -> &'a Machine {
+    pub(crate) fn machine(self) -> &'a Machine {
         &self.request.place
     }
 
-    pub(super) fn is_dry(self) -> bool {
+    pub(crate) fn is_dry(self) -> bool {
         self.approval == Approval::DryRun
     }
 
     /// Describes a new or a planned run, for the warnings about its flags.
-    pub(super) fn facts(self, spec: &'a RunSpec) -> RunFacts<'a> {
+    pub(crate) fn facts(self, spec: &'a RunSpec) -> RunFacts<'a> {
         let way = if self.is_dry() { Way::DryRun } else { Way::Local };
         RunFacts::new(self.request, spec, way)
     }
 
     /// Returns the directory of the first run whose sessions a new run takes over.
-    pub(super) fn source(self) -> Option<&'a Path> {
+    pub(crate) fn source(self) -> Option<&'a Path> {
         match &self.request.answers {
             AnswerSource::Samples(samples) => samples.keeps_sessions.then_some(&samples.path),
             AnswerSource::Model | AnswerSource::StoredRun(_) => Some(self.part?.sources.first()?),
@@ -149,7 +97,7 @@ impl<'a> LocalRun<'a> {
     }
 
     /// Resolves the inputs of a new run, and finds the servers of its model.
-    pub(super) fn inputs(self, messages: &mut MessageList) -> anyhow::Result<(RunInputs, ModelServers)> {
+    pub(crate) fn inputs(self, messages: &mut MessageList) -> anyhow::Result<(RunInputs, ModelServers)> {
         let options = &self.request.options;
         if let AnswerSource::Samples(samples) = &self.request.answers {
             return Ok((
@@ -172,15 +120,27 @@ impl<'a> LocalRun<'a> {
     }
 
     /// Returns how the model is reached. With `--serve`, that includes the address of the run's own server.
-    pub(super) fn endpoints(self) -> EndpointOptions {
+    pub(crate) fn endpoints(self) -> EndpointOptions {
         match self.server {
             Some(server) => served::endpoints(self.request, server),
             None => self.machine().endpoints.clone(),
         }
     }
 
+    /// Starts the run's server, if it has one that is not running, and waits until it answers.
+    pub(crate) fn wait_for_server(self, model: &str) -> anyhow::Result<()> {
+        let Some(server) = self.server else {
+            return Ok(());
+        };
+
+        let beside_run = self.request.stored_run().and_then(Path::parent);
+        let log_dir = beside_run.unwrap_or(&self.machine().output_dir);
+        let log = log_dir.join(format!("server-{}.log", safe_name(model)));
+        Ok(server.wait_until_ready(model, log)?)
+    }
+
     /// Returns the endpoints that the request and this machine's variables define.
-    pub(super) fn configured_endpoints(self) -> anyhow::Result<ConfiguredEndpoints> {
+    pub(crate) fn configured_endpoints(self) -> anyhow::Result<ConfiguredEndpoints> {
         let options = self.endpoints();
         let endpoints =
             ConfiguredEndpoints::new(&options, self.request.options.api, variable).map_err(usage)?;
@@ -193,7 +153,7 @@ impl<'a> LocalRun<'a> {
     }
 
     /// Returns which weaker forms of isolation the user accepts.
-    pub(super) fn isolation(self) -> IsolationFlags {
+    pub(crate) fn isolation(self) -> IsolationFlags {
         let host = &self.machine().host;
         IsolationFlags {
             allow_weak_isolation: host.allow_weak_isolation,
@@ -204,7 +164,7 @@ impl<'a> LocalRun<'a> {
     }
 
     /// Returns the number of concurrent sessions of a new run.
-    pub(super) fn generation_slots(self) -> u32 {
+    pub(crate) fn generation_slots(self) -> u32 {
         if self.request.stages == Stages::Judge {
             0
         } else if self.request.options.sequential {
@@ -216,7 +176,7 @@ impl<'a> LocalRun<'a> {
 
     /// Returns the number of concurrent evaluations. Unless the user has chosen it, a command that only judges gets
     /// enough for all cores, and any other gets `usual`.
-    pub(super) fn evaluation_slots(self, usual: u32) -> u32 {
+    pub(crate) fn evaluation_slots(self, usual: u32) -> u32 {
         self.machine().eval_workers.unwrap_or(match self.request.stages {
             Stages::Judge => cores().saturating_mul(SLOTS_PER_CORE).min(SLOTS_MAX),
             Stages::Generate | Stages::Both => usual,
@@ -224,12 +184,12 @@ impl<'a> LocalRun<'a> {
     }
 
     /// Whether the number of concurrent sessions is left at a default that is low, because there are few cores.
-    pub(super) fn has_few_sessions(self) -> bool {
+    pub(crate) fn has_few_sessions(self) -> bool {
         self.machine().workers.is_none() && !self.request.options.sequential && cores() / 2 < FEW_SESSIONS
     }
 
     /// Returns a clause that says where the run's limit in `unit` comes from. It is empty outside an experiment.
-    pub(super) fn budget_origin(self, unit: BudgetUnit) -> &'static str {
+    pub(crate) fn budget_origin(self, unit: BudgetUnit) -> &'static str {
         let calls = &self.request.options.calls;
         let is_given = match unit {
             BudgetUnit::Dollars => calls.budget.is_some(),
@@ -247,7 +207,7 @@ impl<'a> LocalRun<'a> {
     }
 
     /// Checks that `--record` can be honoured, if it is given.
-    pub(super) fn check_recording(self, external: Option<&ExternalMethod>) -> anyhow::Result<()> {
+    pub(crate) fn check_recording(self, external: Option<&ExternalMethod>) -> anyhow::Result<()> {
         match (&self.machine().record, external) {
             (None, _) => Ok(()),
             (Some(file), None) => Ok(recording::check(file)?),
@@ -257,7 +217,7 @@ impl<'a> LocalRun<'a> {
     }
 
     /// Checks that a run of an experiment has the settings and problems after which its directory is named.
-    pub(super) fn check_planned(self, spec: &RunSpec) -> anyhow::Result<()> {
+    pub(crate) fn check_planned(self, spec: &RunSpec) -> anyhow::Result<()> {
         if let Some(part) = self.part
             && RunFingerprints::compute(spec).relation_to(&part.run.fingerprints) != RunRelation::Same
         {
@@ -277,6 +237,6 @@ impl<'a> LocalRun<'a> {
 }
 
 /// Reads an environment variable.
-pub(super) fn variable(name: &str) -> Option<String> {
+pub(crate) fn variable(name: &str) -> Option<String> {
     Some(std::env::var_os(name)?.to_string_lossy().into_owned())
 }

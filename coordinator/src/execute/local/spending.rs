@@ -5,7 +5,7 @@ use roundhouse_text::quote::quoted;
 
 use super::experiment::OpenExperiment;
 use super::planning::PlannedRun;
-use super::stored::{names_in, read_status};
+use super::stored::directory::{names_in, read_status};
 use crate::console::messages::{hint, warning};
 use crate::console::verbosity;
 

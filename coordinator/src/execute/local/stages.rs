@@ -6,12 +6,13 @@ use anyhow::Context as _;
 use roundhouse_core::limits::pricing::PriceTable;
 use roundhouse_worker::llm::served::ServedModel;
 
+use super::Tally;
 use super::experiment::OpenExperiment;
+use super::model::model_check;
+use super::model::served::CurrentServer;
 use super::planning::{PlannedRun, plan_stage};
 use super::run::{LocalRun, variable};
-use super::served::{self, CurrentServer};
-use super::stored::{StoredRuns, read_status};
-use super::{Tally, model_check};
+use super::stored::directory::{StoredRuns, read_status};
 use crate::client::block_on;
 use crate::console::exit_code::INCOMPLETE;
 use crate::console::messages::{self, hint, warning};
@@ -116,7 +117,7 @@ impl OpenExperiment<'_> {
 
         verbosity::turn_to_run(None);
         let run = LocalRun::new(&stage.request, Approval::Given, server);
-        served::wait(run, model)?;
+        run.wait_for_server(model)?;
         let servers = match server {
             Some(server) => stage.servers.at(&server.url()),
             None => stage.servers.clone(),

@@ -9,15 +9,15 @@ use roundhouse_judge::language::PythonInstallation;
 use roundhouse_proto::Language;
 use roundhouse_runtime::endpoint::KeySource;
 
-use super::run::LocalRun;
 use super::{deferred, interpreter};
+use crate::execute::local::run::LocalRun;
 use crate::host_check;
 use crate::spec::inputs::RunInputs;
 use crate::spec::model_servers::ModelServers;
 
 /// Proves that programs in `languages` can be judged. `state` is the run's data directory, unless the run will create
 /// a private one.
-pub(super) async fn prove(
+pub(crate) async fn prove(
     run: LocalRun<'_>,
     interpreter: &PythonInstallation,
     languages: &[Language],
@@ -37,12 +37,12 @@ pub(super) async fn prove(
 }
 
 /// Whether the evaluation worker might start without one of these installed languages. The run would then wait for ever.
-pub(super) fn worker_may_lack(languages: &[Language]) -> bool {
+pub(crate) fn worker_may_lack(languages: &[Language]) -> bool {
     languages.iter().copied().any(roundhouse_judge::needs_namespaces)
 }
 
 /// Proves as much as is known without the problems, which may still need another language or environment.
-pub(super) async fn before_download(
+pub(crate) async fn before_download(
     run: LocalRun<'_>,
     inputs: &RunInputs,
     servers: &ModelServers,

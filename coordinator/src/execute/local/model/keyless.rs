@@ -13,7 +13,7 @@ use crate::spec::endpoints::ConfiguredEndpoints;
 use crate::spec::model_source::is_offline;
 
 /// Returns this machine's endpoints. If none has the model, adds the one that its vendor's key would define.
-pub(super) fn endpoints(
+pub(crate) fn endpoints(
     flags: &EndpointOptions,
     options: &RunOptions,
     variable: fn(&str) -> Option<String>,

@@ -12,18 +12,18 @@ use roundhouse_server::PersistentState;
 use roundhouse_storage::data_dir::STATE_DIR;
 use roundhouse_worker::external::{InstalledMethod, MethodPlace};
 
-use super::stored::StoredRuns;
+use super::directory::StoredRuns;
 use crate::console::exit_code::{WithHint as _, usage};
 use crate::execute::reasons;
 use crate::plan::{FileState, KnownRun, Step};
 
 /// The files of the stored runs of an experiment, by the names of the runs. Each store is opened only once.
 #[derive(Default)]
-pub(super) struct StoredFiles(BTreeMap<String, MethodFiles>);
+pub(crate) struct StoredFiles(BTreeMap<String, MethodFiles>);
 
 impl StoredFiles {
     /// Marks each run in `dir` that has a version of the `wanted` method with the state of its files.
-    pub(super) fn compare(
+    pub(crate) fn compare(
         &mut self,
         dir: &Path,
         stored: &mut StoredRuns,
@@ -50,7 +50,7 @@ impl StoredFiles {
     }
 
     /// Says on what grounds a step takes stored samples for those of today's method.
-    pub(super) fn explain(&self, step: &Step) {
+    pub(crate) fn explain(&self, step: &Step) {
         let used = step.sources().first().unwrap_or(&step.run);
         let Some(files) = self.0.get(&used.name) else {
             return;
@@ -70,7 +70,7 @@ impl StoredFiles {
 }
 
 /// Checks that the remaining samples of a resumed run would read what its finished samples have read.
-pub(super) fn check_resumed(state: &PersistentState, method: &InstalledMethod) -> anyhow::Result<()> {
+pub(crate) fn check_resumed(state: &PersistentState, method: &InstalledMethod) -> anyhow::Result<()> {
     let mut finished = sessions(state);
     finished.retain(|events| {
         events

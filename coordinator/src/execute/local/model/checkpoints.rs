@@ -24,7 +24,7 @@ const UNFINISHED: [&str; 4] = ["tmp", "part", "partial", "incomplete"];
 const DEPTH_MAX: u32 = 3;
 
 /// Replaces the runs of each pattern with those of its finished checkpoints. The runs of one model stay together.
-pub(super) fn expanded(request: &LocalRequest) -> anyhow::Result<Vec<RunRequest<Machine>>> {
+pub(crate) fn expanded(request: &LocalRequest) -> anyhow::Result<Vec<RunRequest<Machine>>> {
     let mut all = Vec::new();
     for runs in request.runs.chunk_by(served::share_server) {
         if let Some(serve) = &runs[0].place.serve

@@ -17,7 +17,7 @@ use roundhouse_storage::data_dir::state_dir_of;
 use roundhouse_storage::store::RecordStore as _;
 use roundhouse_storage::{private_file, single_run};
 
-use super::stored::{AMENDED_FILE, ends_with_id};
+use super::directory::{AMENDED_FILE, ends_with_id};
 use crate::console::exit_code::{WithHint as _, usage};
 use crate::console::messages::{note, notice};
 use crate::request::judging::{FLAGS_FOR_NEW_RUNS, FLAGS_FOR_STORED_RUNS};
@@ -26,7 +26,7 @@ use crate::request::{RunRequest, Stages};
 use crate::spec::amended;
 
 /// Checks that every stored run can take its flags, so that a refusal does not leave the runs with different rules.
-pub(super) fn check_all(requests: &[RunRequest<Machine>]) -> anyhow::Result<()> {
+pub(crate) fn check_all(requests: &[RunRequest<Machine>]) -> anyhow::Result<()> {
     for request in requests {
         if let Some(run_dir) = request.stored_run()
             && has_flags(request)
@@ -39,7 +39,7 @@ pub(super) fn check_all(requests: &[RunRequest<Machine>]) -> anyhow::Result<()> 
 }
 
 /// Returns the run's specification under the request's flags, or `None` if they change nothing.
-pub(super) fn changed_spec(
+pub(crate) fn changed_spec(
     request: &RunRequest<Machine>,
     run_dir: &Path,
     state: &PersistentState,
@@ -72,7 +72,7 @@ pub(super) fn changed_spec(
 }
 
 /// Makes `spec` the run's specification.
-pub(super) fn store(spec: &RunSpec, state: &mut PersistentState) -> anyhow::Result<()> {
+pub(crate) fn store(spec: &RunSpec, state: &mut PersistentState) -> anyhow::Result<()> {
     let text = serde_json::to_vec(spec).context("encode the run")?;
     let spec_blob = state.blobs.put(&text).context("store the settings of the run")?;
 
@@ -90,7 +90,7 @@ pub(super) fn store(spec: &RunSpec, state: &mut PersistentState) -> anyhow::Resu
 }
 
 /// Makes the run's record and its file name the same specification.
-pub(super) fn finish_change(state: &mut PersistentState) -> anyhow::Result<()> {
+pub(crate) fn finish_change(state: &mut PersistentState) -> anyhow::Result<()> {
     let has_verdicts = has_verdicts(state);
     let Some(spec_blob) = single_run::submitted_blob(&state.data_dir) else {
         return Ok(());
@@ -127,7 +127,7 @@ fn has_flags(request: &RunRequest<Machine>) -> bool {
 }
 
 /// Whether the run has a verdict, apart from those between rounds.
-pub(super) fn has_verdicts(state: &PersistentState) -> bool {
+pub(crate) fn has_verdicts(state: &PersistentState) -> bool {
     let is_finished = state.stored.runs.iter().any(|record| record.finished.is_some());
     let mut evaluations = state.stored.jobs.iter().filter(|job| is_evaluation(job));
     is_finished || evaluations.any(|job| job.state.outcome().is_some())

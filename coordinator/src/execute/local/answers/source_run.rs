@@ -14,16 +14,16 @@ use roundhouse_results::model::settings::decides_column;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
 use super::sources::{RunSources, SourceDir};
-use super::stored::read_blob;
 use crate::console::exit_code::usage;
 use crate::console::messages::note;
+use crate::execute::local::stored::directory::read_blob;
 use crate::plan::KnownRun;
 use crate::spec::benchmark::split;
 use crate::spec::package_wording;
 
 /// Makes the run in `dir` the source of `spec`, which has that run's programs as samples. If `spec` cannot take over
 /// their sessions, it stays as it is.
-pub(super) fn for_samples(
+pub(crate) fn for_samples(
     dir: &Path,
     spec: &mut RunSpec,
     parts: &mut BlobSpool,

@@ -42,7 +42,7 @@ struct ReferenceSolution {
 ///
 /// # Errors
 /// Fails if the sandboxes cannot be created or a solution gets no verdict.
-pub(super) async fn failing(
+pub(crate) async fn failing(
     draft: &RunDraft<'_>,
     interpreter: &PythonInstallation,
     flags: IsolationFlags,

@@ -25,13 +25,13 @@ use roundhouse_text::quote::quoted;
 use roundhouse_worker::external::InstalledMethod;
 
 use super::foreground::{self, ForegroundRun, WorkerSetup, print_loaded};
-use super::run::{LocalRun, variable};
-use super::{
-    deferred, interpreter, method_edits, method_file, model_check, new_rules, observed, proof, served,
-};
 use crate::console::RunConsole;
 use crate::console::exit_code::{WithHint as _, nothing_to_do, usage};
 use crate::console::messages::{self, hint, note, printing, warning};
+use crate::execute::local::host::{deferred, interpreter, observed, proof};
+use crate::execute::local::model::{model_check, served};
+use crate::execute::local::run::{LocalRun, variable};
+use crate::execute::local::stored::{method_edits, method_file, new_rules, observations};
 use crate::execute::unused::{RunFacts, Way};
 use crate::request::Stages;
 use crate::spec::announcement;
@@ -67,7 +67,7 @@ pub(super) async fn resume(run: LocalRun<'_>, path: &Path) -> anyhow::Result<Exi
     let mut resumed = ResumedRun {
         run,
         path,
-        observed: observed::stored(&data_dir, &spec),
+        observed: observations::stored(&data_dir, &spec),
         data_dir,
         state,
         spec: Arc::clone(&spec),
@@ -397,14 +397,14 @@ impl ResumedRun<'_> {
 
         if facts != self.observed {
             Arc::make_mut(&mut self.spec).observed = facts;
-            observed::record(&self.spec, &mut self.state)?;
+            observations::record(&self.spec, &mut self.state)?;
         }
         Ok(())
     }
 
     /// Records that further answers come from today's server, if that is another one.
     fn record_server(&mut self, current: &ObservedFacts) -> anyhow::Result<()> {
-        let mut facts = observed::stored(&self.data_dir, &self.spec);
+        let mut facts = observations::stored(&self.data_dir, &self.spec);
         if facts.server.is_none() || facts.server == current.server {
             return Ok(());
         }
@@ -415,7 +415,7 @@ impl ResumedRun<'_> {
             facts.add_server(current.server);
         }
         Arc::make_mut(&mut self.spec).observed = facts;
-        observed::record(&self.spec, &mut self.state)
+        observations::record(&self.spec, &mut self.state)
     }
 
     /// Whether more than judging is left.
@@ -441,8 +441,8 @@ impl ResumedRun<'_> {
     /// Checks that the models can be called. While there are programs to judge, a failure is only a warning.
     async fn check_models(&self, servers: &ModelServers) -> anyhow::Result<()> {
         let session = &self.spec.session;
-        served::check_resumed(self.run, &self.spec)?;
-        served::wait(self.run, &session.model)?;
+        served::check_resumed(&self.run.endpoints(), &self.spec)?;
+        self.run.wait_for_server(&session.model)?;
 
         let models = BTreeSet::from(session.models());
         let trial = model_check::trial_for_session(session, &self.run.machine().endpoints);

@@ -3,7 +3,7 @@
 pub(super) mod hosting;
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 
@@ -25,16 +25,18 @@ use roundhouse_storage::blobs::BlobStore;
 use roundhouse_storage::data_dir::{STATE_DIR, write_state_link};
 use roundhouse_storage::single_run;
 
-use super::earlier_replies::ReplySources;
 use super::foreground::{ForegroundRun, WorkerSetup, print_loaded};
-use super::run::{LocalRun, RunExit, variable};
-use super::sources::RunSources;
-use super::{
-    deferred, interpreter, method_file, model_check, observed, preview, proof, references, served, source_run,
-};
 use crate::console::RunConsole;
 use crate::console::exit_code::{INCOMPLETE, WithHint as _, usage};
 use crate::console::messages::{self, note, notice, printing, suggestion};
+use crate::execute::local::answers::earlier_replies::ReplySources;
+use crate::execute::local::answers::source_run;
+use crate::execute::local::answers::sources::RunSources;
+use crate::execute::local::host::{deferred, interpreter, observed, proof, references};
+use crate::execute::local::model::model_check;
+use crate::execute::local::preview;
+use crate::execute::local::run::{LocalRun, variable};
+use crate::execute::local::stored::method_file;
 use crate::request::{AnswerSource, Stages};
 use crate::spec::build::{RunDraft, store_single_run};
 use crate::spec::environment;
@@ -42,6 +44,13 @@ use crate::spec::inputs::{RunInputs, RunProblems};
 use crate::spec::model_servers::ModelServers;
 use crate::spec::package_wording;
 use crate::spec::test_packages::{self, BackgroundCheck};
+
+/// How a run has stopped.
+pub(super) struct RunExit {
+    pub(super) code: ExitCode,
+    /// The run's directory, or `None` if the run was only estimated.
+    pub(super) dir: Option<PathBuf>,
+}
 
 /// A run whose model is known, and whose directory does not exist yet.
 struct NewRun<'a> {
@@ -299,7 +308,7 @@ impl<'a> NewRun<'a> {
         }
         let options = &self.run.request.options;
         let model = self.inputs.model.as_str();
-        served::wait(self.run, model)?;
+        self.run.wait_for_server(model)?;
 
         let speaker_models = options.model_for.iter().map(|choice| choice.model.as_str());
         let models = speaker_models.chain([model]).collect();

@@ -14,7 +14,7 @@ use crate::console::exit_code::{WithHint as _, usage};
 const FILE: &str = "method-path";
 
 /// Saves the method's path in the run's data directory.
-pub(super) fn store(method: &InstalledMethod, data_dir: &Path) -> anyhow::Result<()> {
+pub(crate) fn store(method: &InstalledMethod, data_dir: &Path) -> anyhow::Result<()> {
     let path = data_dir.join(FILE);
     private_file::write(&path, &method.path.to_string_lossy())
         .with_context(|| format!("write `{}`", path.display()))
@@ -24,7 +24,7 @@ pub(super) fn store(method: &InstalledMethod, data_dir: &Path) -> anyhow::Result
 ///
 /// # Errors
 /// Fails if that file is not the one with which the run began.
-pub(super) fn resumed(
+pub(crate) fn resumed(
     id: &MethodId,
     moved: Option<&InstalledMethod>,
     data_dir: &Path,

@@ -1,6 +1,4 @@
-//! Observes a local run's model and machine, and reads what a stored run has observed.
-//!
-//! Every value is normalised, so two facts differ only if the things do. Nothing here calls a server.
+//! Reads and records what a run has observed of its model and its machine, and normalises those facts.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -8,9 +6,8 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use roundhouse_core::record::{JobOutcome, StoreWrite};
+use roundhouse_core::run::RunSpec;
 use roundhouse_core::run::observed::ObservedFacts;
-use roundhouse_core::run::{ModelAt, RunSpec};
-use roundhouse_judge::language::PythonInstallation;
 use roundhouse_proto::{Digest, EvaluationReport, JobKind, Language, Payload};
 use roundhouse_results::analysis::failures;
 use roundhouse_server::PersistentState;
@@ -18,12 +15,8 @@ use roundhouse_storage::blobs::BlobStore;
 use roundhouse_storage::data_dir::state_dir_of;
 use roundhouse_storage::single_run;
 use roundhouse_storage::store::RecordStore as _;
-use roundhouse_worker::llm::checkpoint::{CheckpointPaths, CheckpointStamp};
 
-use super::run::LocalRun;
-use super::{interpreter, served};
-use crate::request::Stages;
-use crate::spec::environment;
+use crate::execute::local::model::served;
 use crate::spec::model_servers::ModelServers;
 
 /// The file in which older releases stored the interpreter's path.
@@ -31,40 +24,8 @@ const OLD_PYTHON_FILE: &str = "python-path";
 /// The file in which older releases stored the digest of the command of `--serve`.
 const OLD_COMMAND_FILE: &str = "serve-digest";
 
-/// Returns what the run would observe now. The facts about judging are unknown if this command gives no verdicts, or if
-/// the machine lacks the toolchain.
-///
-/// # Errors
-/// Fails if `--python` names no usable interpreter, except in a dry run.
-pub(super) fn current(
-    run: LocalRun<'_>,
-    stages: Stages,
-    spec: &RunSpec,
-    servers: &ModelServers,
-) -> anyhow::Result<ObservedFacts> {
-    let mut facts = ObservedFacts::default();
-    if stages != Stages::Judge {
-        facts.server = served::command_digest(run).or_else(|| address_digest(servers));
-        facts.checkpoint = checkpoint(run, spec).map(|stamp| stamp.digest);
-    }
-    if stages == Stages::Generate {
-        return Ok(facts);
-    }
-
-    if let Some(python) = deciding_python(run, spec)? {
-        facts.python = Some(interpreter::usual_path(&python.executable));
-        facts.libraries = Some(python.libraries());
-        facts.toolchain = Some(python.name);
-    }
-    if spec.session.language != Language::Python3 {
-        let toolchain = interpreter::toolchain(spec.session.language).ok().flatten();
-        facts.toolchain = toolchain.map(|toolchain| toolchain.name().to_owned());
-    }
-    Ok(facts)
-}
-
 /// Returns what the run in `data_dir` has observed. Older releases kept a few of the facts in files of their own.
-pub(super) fn stored(data_dir: &Path, spec: &RunSpec) -> ObservedFacts {
+pub(crate) fn stored(data_dir: &Path, spec: &RunSpec) -> ObservedFacts {
     let mut facts = spec.observed.clone();
     if facts != ObservedFacts::default() {
         return facts;
@@ -72,7 +33,7 @@ pub(super) fn stored(data_dir: &Path, spec: &RunSpec) -> ObservedFacts {
 
     let read = |name: &str| fs::read_to_string(data_dir.join(name)).ok();
     if depends_on_python(spec) {
-        facts.python = read(OLD_PYTHON_FILE).map(|path| interpreter::usual_path(Path::new(&path)));
+        facts.python = read(OLD_PYTHON_FILE).map(|path| usual_path(Path::new(&path)));
     }
 
     facts.server = if served::was_served(spec) {
@@ -85,7 +46,7 @@ pub(super) fn stored(data_dir: &Path, spec: &RunSpec) -> ObservedFacts {
 }
 
 /// Returns the specification of the run in `run_dir` with its [`stored`] facts, if that can be read.
-pub(super) fn read_spec(run_dir: &Path) -> Option<RunSpec> {
+pub(crate) fn read_spec(run_dir: &Path) -> Option<RunSpec> {
     let data_dir = state_dir_of(run_dir).ok()?;
     let (mut spec, _) = single_run::submitted(&data_dir).ok()?;
     spec.observed = stored(&data_dir, &spec);
@@ -93,7 +54,7 @@ pub(super) fn read_spec(run_dir: &Path) -> Option<RunSpec> {
 }
 
 /// Whether a program of the run in `run_dir` has failed on an import. The run's store must not be open.
-pub(super) fn has_failed_import(run_dir: &Path) -> bool {
+pub(crate) fn has_failed_import(run_dir: &Path) -> bool {
     let Some(data_dir) = state_dir_of(run_dir).ok().filter(|dir| dir.is_dir()) else {
         return false;
     };
@@ -121,7 +82,7 @@ pub(super) fn has_failed_import(run_dir: &Path) -> bool {
 }
 
 /// Stores `spec`, which differs from the run's specification only in its observed facts.
-pub(super) fn record(spec: &RunSpec, state: &mut PersistentState) -> anyhow::Result<()> {
+pub(crate) fn record(spec: &RunSpec, state: &mut PersistentState) -> anyhow::Result<()> {
     let text = serde_json::to_vec(spec).context("encode the run")?;
     let spec_blob = state.blobs.put(&text).context("store the settings of the run")?;
 
@@ -134,26 +95,25 @@ pub(super) fn record(spec: &RunSpec, state: &mut PersistentState) -> anyhow::Res
     single_run::record(&state.data_dir, spec_blob)
 }
 
-/// Returns the checkpoint that the run's cached answers must come from.
-pub(super) fn checkpoint_for_cache(run: LocalRun<'_>, spec: &RunSpec) -> Option<CheckpointStamp> {
-    run.machine().endpoints.answers.as_ref()?;
+/// Returns one path for all names of an interpreter. In a virtual environment, the directory decides the packages, so
+/// the link to the executable is not followed.
+pub(crate) fn usual_path(python: &Path) -> String {
+    let directory = python
+        .parent()
+        .and_then(|directory| directory.canonicalize().ok());
+    let usual = match directory {
+        Some(directory) if directory.with_file_name("pyvenv.cfg").is_file() => {
+            let plain = directory.join("python");
+            plain.exists().then_some(plain)
+        }
+        Some(_) | None => python.canonicalize().ok(),
+    };
 
-    // A run that is resumed from another directory may not find the files.
-    let recorded = spec.observed.checkpoint.map(|digest| CheckpointStamp {
-        digest,
-        written_unix_s: 0,
-    });
-    checkpoint(run, spec).or(recorded)
+    usual.as_deref().unwrap_or(python).to_string_lossy().into_owned()
 }
 
-fn checkpoint(run: LocalRun<'_>, spec: &RunSpec) -> Option<CheckpointStamp> {
-    if spec.model_at == ModelAt::Offline {
-        return None;
-    }
-    CheckpointPaths::new(&spec.session.models(), run.machine().serve.as_ref()).stamp()
-}
-
-fn address_digest(servers: &ModelServers) -> Option<Digest> {
+/// Identifies the servers by their addresses.
+pub(crate) fn address_digest(servers: &ModelServers) -> Option<Digest> {
     let urls: BTreeSet<String> = servers
         .as_slice()
         .iter()
@@ -164,27 +124,9 @@ fn address_digest(servers: &ModelServers) -> Option<Digest> {
     (!lines.is_empty()).then(|| Digest::compute(lines.as_bytes()))
 }
 
-fn depends_on_python(spec: &RunSpec) -> bool {
+/// Whether the verdicts of a run depend on the interpreter.
+pub(crate) fn depends_on_python(spec: &RunSpec) -> bool {
     spec.session.language == Language::Python3 || spec.comparators().any(|rule| rule.checker().is_some())
-}
-
-/// Finds the interpreter on which the run's verdicts would depend.
-fn deciding_python(run: LocalRun<'_>, spec: &RunSpec) -> anyhow::Result<Option<PythonInstallation>> {
-    if !depends_on_python(spec) {
-        return Ok(None);
-    }
-
-    let named = run.machine().host.python.as_deref();
-    let local = spec.data_set.rules().environment.clone().unwrap_or_default();
-    let path = environment::python(named, local.id.as_deref());
-
-    match interpreter::find(path.as_deref()) {
-        // The benchmark's environment is not installed, and the interpreter on the PATH cannot replace it.
-        Ok(python) if local.id.is_some() && path.is_none() && python.environment_file().is_none() => Ok(None),
-        Ok(python) => Ok(Some(python)),
-        Err(error) if named.is_some() && !run.is_dry() => Err(error),
-        Err(_) => Ok(None),
-    }
 }
 
 fn read_report(report: &Payload, blobs: &BlobStore) -> Option<EvaluationReport> {

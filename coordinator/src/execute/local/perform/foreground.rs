@@ -35,8 +35,6 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::local_workers::LocalWorkers;
-use super::run::LocalRun;
-use super::{deferred, observed};
 use crate::console::messages::{
     from_unmarked_reasoning, hint, kept, key_hint, name_of_copy, notice, recorded, retry_hint, state_text,
     stuck_hint, suggestion, warning, with_cut_off_reasoning, without_program, without_tests,
@@ -44,6 +42,8 @@ use crate::console::messages::{
 use crate::console::run_printer::{RunCapacity, RunPrinter};
 use crate::console::signals::ShutdownSignals;
 use crate::console::{self, ProgressCounts, RunConsole, exit_code, messages, verbosity};
+use crate::execute::local::host::{deferred, observed};
+use crate::execute::local::run::LocalRun;
 use crate::observer::{ServerObserver, follow};
 use crate::request::Stages;
 use crate::spec::model_servers::ModelServers;

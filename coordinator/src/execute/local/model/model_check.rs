@@ -22,15 +22,15 @@ const MODELS_SHOWN: usize = 10;
 
 /// The models that answer to a session's names at the moment.
 #[derive(Default)]
-pub(super) struct CurrentModels {
-    pub(super) answerers: Answerers,
+pub(crate) struct CurrentModels {
+    pub(crate) answerers: Answerers,
     /// For each name, the error of a server that has not identified its model.
     errors: BTreeMap<String, TrialError>,
 }
 
 impl CurrentModels {
     /// Says why no server has identified `model`, or returns `None` if one has.
-    pub(super) fn why_unknown(&self, model: &str) -> Option<String> {
+    pub(crate) fn why_unknown(&self, model: &str) -> Option<String> {
         if self.answerers.knows(model) {
             return None;
         }
@@ -47,7 +47,7 @@ impl CurrentModels {
 }
 
 /// Returns the settings of the trial calls for a run whose problems have not been read yet.
-pub(super) fn trial_for_options(options: &RunOptions, endpoints: &EndpointOptions) -> TrialSettings {
+pub(crate) fn trial_for_options(options: &RunOptions, endpoints: &EndpointOptions) -> TrialSettings {
     TrialSettings {
         kind: call_kind(options.api),
         options: options.request_fields(),
@@ -57,7 +57,7 @@ pub(super) fn trial_for_options(options: &RunOptions, endpoints: &EndpointOption
 }
 
 /// Returns the settings of the trial calls for a run that has these settings.
-pub(super) fn trial_for_session(session: &SessionSettings, endpoints: &EndpointOptions) -> TrialSettings {
+pub(crate) fn trial_for_session(session: &SessionSettings, endpoints: &EndpointOptions) -> TrialSettings {
     TrialSettings {
         kind: call_kind(session.completion.is_some().then_some(ApiFormat::Completions)),
         options: session.options.clone(),
@@ -67,7 +67,7 @@ pub(super) fn trial_for_session(session: &SessionSettings, endpoints: &EndpointO
 }
 
 /// Warns if Anthropic would silently ignore the reasoning effort.
-pub(super) fn warn_of_ignored_effort(options: &RunOptions, servers: &ModelServers) {
+pub(crate) fn warn_of_ignored_effort(options: &RunOptions, servers: &ModelServers) {
     let is_ignored = servers
         .as_slice()
         .iter()
@@ -82,7 +82,7 @@ pub(super) fn warn_of_ignored_effort(options: &RunOptions, servers: &ModelServer
 ///
 /// # Errors
 /// Fails if no server is usable. The message includes the reason and a hint.
-pub(super) async fn check(
+pub(crate) async fn check(
     servers: &ModelServers,
     models: &BTreeSet<&str>,
     mut trial: TrialSettings,
@@ -144,7 +144,7 @@ pub(super) async fn check(
 }
 
 /// Asks each server which models answer to the session's names. That takes a short call.
-pub(super) async fn current_models(
+pub(crate) async fn current_models(
     servers: &ModelServers,
     session: &SessionSettings,
     options: &EndpointOptions,
@@ -218,7 +218,7 @@ fn trial_suffix() -> String {
 ///
 /// # Errors
 /// Fails if one of them is known not to.
-pub(super) async fn check_prefill(
+pub(crate) async fn check_prefill(
     servers: &ModelServers,
     model: &str,
     variable: impl Fn(&str) -> Option<String>,

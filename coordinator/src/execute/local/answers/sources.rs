@@ -19,7 +19,7 @@ use roundhouse_storage::data_dir::STATE_DIR;
 use roundhouse_storage::single_run;
 use roundhouse_storage::store::{RecordStore as _, SledStore};
 
-use super::observed;
+use crate::execute::local::stored::observations;
 use crate::plan::KnownRun;
 use crate::spec::model_servers::ModelServers;
 
@@ -27,23 +27,23 @@ use crate::spec::model_servers::ModelServers;
 const COMMIT_RECORDS_MAX: usize = 4_096;
 
 /// A run directory from which sessions are taken.
-pub(super) struct SourceDir {
-    pub(super) known: KnownRun,
-    pub(super) spec: Arc<RunSpec>,
+pub(crate) struct SourceDir {
+    pub(crate) known: KnownRun,
+    pub(crate) spec: Arc<RunSpec>,
     data_dir: PathBuf,
-    pub(super) blobs: BlobStore,
+    pub(crate) blobs: BlobStore,
 }
 
 /// The sources of a new run, and the sessions that it takes from them.
-pub(super) struct RunSources {
+pub(crate) struct RunSources {
     dirs: Vec<SourceDir>,
     questions: RunQuestions,
-    pub(super) copy: LocalCopy,
+    pub(crate) copy: LocalCopy,
 }
 
 impl SourceDir {
     /// Opens the run in `dir`. Returns `None` if it has not begun.
-    pub(super) fn open(dir: &Path) -> anyhow::Result<Option<(Self, LocalSource)>> {
+    pub(crate) fn open(dir: &Path) -> anyhow::Result<Option<(Self, LocalSource)>> {
         let data_dir = dir.join(STATE_DIR);
         ensure!(
             single_run::is_of_one_run(&data_dir),
@@ -71,7 +71,7 @@ impl SourceDir {
 
 impl RunSources {
     /// Opens the runs in `dirs`, and selects their sessions for `questions`.
-    pub(super) fn open(dirs: &[PathBuf], questions: &RunQuestions) -> anyhow::Result<Self> {
+    pub(crate) fn open(dirs: &[PathBuf], questions: &RunQuestions) -> anyhow::Result<Self> {
         let mut sources = Vec::new();
         for dir in dirs {
             let source =
@@ -82,7 +82,7 @@ impl RunSources {
         Ok(Self::new(sources, questions.clone()))
     }
 
-    pub(super) fn new(sources: Vec<(SourceDir, LocalSource)>, questions: RunQuestions) -> Self {
+    pub(crate) fn new(sources: Vec<(SourceDir, LocalSource)>, questions: RunQuestions) -> Self {
         let (dirs, runs) = sources.into_iter().unzip();
         Self {
             dirs,
@@ -92,7 +92,7 @@ impl RunSources {
     }
 
     /// Names the sources in `spec`. A run that makes no call also describes the generation as its first source does.
-    pub(super) fn attach_to(&self, spec: &mut RunSpec) {
+    pub(crate) fn attach_to(&self, spec: &mut RunSpec) {
         let used = self.used();
         let is_complete = self.copy.is_complete();
         spec.set_sources(
@@ -111,7 +111,7 @@ impl RunSources {
         }
 
         // Otherwise a later run would take these samples for those of today's server.
-        let facts = observed::stored(&first.data_dir, &first.spec);
+        let facts = observations::stored(&first.data_dir, &first.spec);
         if is_complete {
             spec.observed.server = facts.server;
             spec.observed.checkpoint = facts.checkpoint;
@@ -121,7 +121,7 @@ impl RunSources {
     }
 
     /// Returns the servers that gave the answers, if the new run calls none. Its experiment warns when it names others.
-    pub(super) fn answering_servers(&self) -> anyhow::Result<Option<ModelServers>> {
+    pub(crate) fn answering_servers(&self) -> anyhow::Result<Option<ModelServers>> {
         match self.used().first() {
             Some(first) if self.copy.is_complete() => ModelServers::read(&first.data_dir),
             Some(_) | None => Ok(None),
@@ -129,7 +129,7 @@ impl RunSources {
     }
 
     /// Stores the sessions of the new run `spec` in `data_dir`, and the blobs that they refer to.
-    pub(super) fn copy_sessions(
+    pub(crate) fn copy_sessions(
         &self,
         spec: &RunSpec,
         spec_blob: Digest,

@@ -1,19 +1,14 @@
 //! `--serve`: gives a run the address of its own model server.
 
-use std::path::Path;
-
 use anyhow::Context;
 use roundhouse_core::run::{ModelAt, RunSpec};
 use roundhouse_proto::Digest;
-use roundhouse_results::files::run_dir::name::safe_name;
 use roundhouse_runtime::endpoint::{EndpointFlag, NamedUrl};
 use roundhouse_text::quote::quoted;
 use roundhouse_worker::llm::served::{ServeOptions, ServedModel};
 
-use super::observed;
-use super::run::LocalRun;
 use crate::console::exit_code::{WithHint as _, usage};
-use crate::console::messages::{self, hint, warning};
+use crate::console::messages;
 use crate::request::RunRequest;
 use crate::request::machine::{EndpointOptions, Machine};
 use crate::spec::model_source::is_offline;
@@ -23,14 +18,14 @@ const ENDPOINT: &str = "serve-command";
 
 /// The server that consecutive runs of one model share.
 #[derive(Default)]
-pub(super) struct CurrentServer<'a> {
+pub(crate) struct CurrentServer<'a> {
     previous: Option<&'a RunRequest<Machine>>,
     server: Option<ServedModel>,
 }
 
 impl<'a> CurrentServer<'a> {
     /// Returns the server for the next run, and stops any other. It starts only if the run needs it.
-    pub(super) fn switch_to(
+    pub(crate) fn switch_to(
         &mut self,
         request: &'a RunRequest<Machine>,
     ) -> anyhow::Result<Option<&ServedModel>> {
@@ -43,12 +38,12 @@ impl<'a> CurrentServer<'a> {
 }
 
 /// Whether two runs have the same model and the same command.
-pub(super) fn share_server(one: &RunRequest<Machine>, other: &RunRequest<Machine>) -> bool {
+pub(crate) fn share_server(one: &RunRequest<Machine>, other: &RunRequest<Machine>) -> bool {
     one.options.model == other.options.model && one.place.serve == other.place.serve
 }
 
 /// Returns the server that a run asks for, which has not started yet.
-pub(super) fn server_for(request: &RunRequest<Machine>) -> anyhow::Result<Option<ServedModel>> {
+pub(crate) fn server_for(request: &RunRequest<Machine>) -> anyhow::Result<Option<ServedModel>> {
     let Some(options) = &request.place.serve else {
         return Ok(None);
     };
@@ -70,7 +65,7 @@ pub(super) fn server_for(request: &RunRequest<Machine>) -> anyhow::Result<Option
 }
 
 /// Checks that no two models are served by the same command.
-pub(super) fn check_commands_differ(requests: &[RunRequest<Machine>]) -> anyhow::Result<()> {
+pub(crate) fn check_commands_differ(requests: &[RunRequest<Machine>]) -> anyhow::Result<()> {
     let fixed: Vec<&RunRequest<Machine>> = requests
         .iter()
         .filter(|request| request.place.serves_fixed_model())
@@ -88,7 +83,7 @@ pub(super) fn check_commands_differ(requests: &[RunRequest<Machine>]) -> anyhow:
 }
 
 /// Returns the run's endpoint options, with the address of `server`.
-pub(super) fn endpoints(request: &RunRequest<Machine>, server: &ServedModel) -> EndpointOptions {
+pub(crate) fn endpoints(request: &RunRequest<Machine>, server: &ServedModel) -> EndpointOptions {
     let mut endpoints = request.place.endpoints.clone();
     let url = server.url();
 
@@ -107,35 +102,9 @@ pub(super) fn endpoints(request: &RunRequest<Machine>, server: &ServedModel) -> 
     endpoints
 }
 
-/// Starts the run's server, if it has one that is not running, and waits until it answers.
-pub(super) fn wait(run: LocalRun<'_>, model: &str) -> anyhow::Result<()> {
-    let Some(server) = run.server else {
-        return Ok(());
-    };
-
-    let beside_run = run.request.stored_run().and_then(Path::parent);
-    let log_dir = beside_run.unwrap_or(&run.machine().output_dir);
-    let log = log_dir.join(format!("server-{}.log", safe_name(model)));
-    Ok(server.wait_until_ready(model, log)?)
-}
-
-/// Warns if the run's stored answers came from another command.
-pub(super) fn warn_of_other_command(run: LocalRun<'_>) {
-    let run_dir = run.request.stored_run().or(run.source());
-    let stored = run_dir.and_then(observed::read_spec).filter(was_served);
-    let command = stored.and_then(|spec| spec.observed.server);
-
-    if command.is_some() && command != command_digest(run) {
-        warning!(
-            "this run was made with another command for `--serve`, or with that command in another directory"
-        );
-        hint!("if that is a different model, give it a different name, so that it gets its own run");
-    }
-}
-
 /// Checks that a resumed run does not call the port that its own server once had, where another model may be now.
-pub(super) fn check_resumed(run: LocalRun<'_>, spec: &RunSpec) -> anyhow::Result<()> {
-    if was_served(spec) && !has_address(&run.endpoints()) {
+pub(crate) fn check_resumed(endpoints: &EndpointOptions, spec: &RunSpec) -> anyhow::Result<()> {
+    if was_served(spec) && !has_address(endpoints) {
         return Err(
             usage("the run started its own model server, and a run never stores that command")
                 .hint("add `--serve COMMAND` again, or give a server's address with `--base-url URL`"),
@@ -145,13 +114,13 @@ pub(super) fn check_resumed(run: LocalRun<'_>, spec: &RunSpec) -> anyhow::Result
 }
 
 /// Whether the run began with `--serve`.
-pub(super) fn was_served(spec: &RunSpec) -> bool {
+pub(crate) fn was_served(spec: &RunSpec) -> bool {
     matches!(&spec.model_at, ModelAt::Endpoint { name: Some(name) } if name == ENDPOINT)
 }
 
 /// Returns a digest of the run's command, which may itself contain a secret.
-pub(super) fn command_digest(run: LocalRun<'_>) -> Option<Digest> {
-    let identity = run.machine().serve.as_ref()?.identity();
+pub(crate) fn command_digest(machine: &Machine) -> Option<Digest> {
+    let identity = machine.serve.as_ref()?.identity();
     Some(Digest::compute(identity.as_bytes()))
 }
 

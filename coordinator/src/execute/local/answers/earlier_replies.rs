@@ -21,7 +21,7 @@ use crate::spec::model_servers::ModelServers;
 
 /// The runs whose replies a new run gets, the preferred one first.
 #[derive(Default)]
-pub(super) struct ReplySources {
+pub(crate) struct ReplySources {
     runs: Vec<ReplySource>,
 }
 
@@ -34,7 +34,7 @@ struct ReplySource {
 
 impl ReplySources {
     /// Opens those of the runs in `dirs` that have replies, and that have used the same API as `servers`.
-    pub(super) fn open(dirs: &[PathBuf], servers: &ModelServers) -> Self {
+    pub(crate) fn open(dirs: &[PathBuf], servers: &ModelServers) -> Self {
         let mut runs = Vec::new();
         // An earlier step of the command may have failed to create its run.
         for dir in dirs.iter().filter(|dir| dir.exists()) {
@@ -47,13 +47,13 @@ impl ReplySources {
     }
 
     /// Returns who has given the first replies, or `None` if there are none.
-    pub(super) fn answerers(&self) -> Option<Answerers> {
+    pub(crate) fn answerers(&self) -> Option<Answerers> {
         let first_of = |run: &ReplySource| Some(answerers(&run.summary, *run.samples.values().next()?));
         self.runs.iter().find_map(first_of)
     }
 
     /// Leaves out the samples that another model than one of `current` has answered.
-    pub(super) fn select_for(&mut self, current: &Answerers) {
+    pub(crate) fn select_for(&mut self, current: &Answerers) {
         let mut first_change = None;
         for ReplySource { summary, samples, .. } in &mut self.runs {
             samples.retain(|_, index| {
@@ -71,7 +71,7 @@ impl ReplySources {
     }
 
     /// Adds a blob to `parts` for each sample of `spec` that has earlier replies. Returns them by position.
-    pub(super) fn collect(
+    pub(crate) fn collect(
         &self,
         spec: &RunSpec,
         parts: &mut BlobSpool,

@@ -17,8 +17,8 @@ use roundhouse_storage::private_file;
 use roundhouse_text::quote::quoted;
 use serde::{Deserialize, Serialize};
 
-use super::run::LocalRun;
 use crate::console::messages::{hint, note, printing};
+use crate::execute::local::run::LocalRun;
 use crate::request::Stages;
 use crate::spec::build::RunDraft;
 use crate::spec::test_packages;
@@ -37,12 +37,12 @@ struct TestNeeds {
 }
 
 /// Whether this machine runs any of the run's programs.
-pub(super) fn needs_sandbox(stages: Stages, session: &SessionSettings) -> bool {
+pub(crate) fn needs_sandbox(stages: Stages, session: &SessionSettings) -> bool {
     stages != Stages::Generate || session.runs_tests()
 }
 
 /// Says why a run needs the sandbox in spite of `--generate-only`, if it does.
-pub(super) fn explain_sandbox(stages: Stages, session: &SessionSettings) {
+pub(crate) fn explain_sandbox(stages: Stages, session: &SessionSettings) {
     if stages == Stages::Generate && session.runs_tests() {
         let method = quoted(session.method_name());
         note!(
@@ -54,7 +54,7 @@ pub(super) fn explain_sandbox(stages: Stages, session: &SessionSettings) {
 }
 
 /// Returns the command that judges the run.
-pub(super) fn evaluate_command(run: LocalRun<'_>, run_dir: &Path) -> String {
+pub(crate) fn evaluate_command(run: LocalRun<'_>, run_dir: &Path) -> String {
     let mut command = format!("coordinator evaluate --run {}", shell_path(run_dir));
     if run.machine().host.allow_loopback {
         command.push_str(" --allow-loopback");
@@ -63,7 +63,7 @@ pub(super) fn evaluate_command(run: LocalRun<'_>, run_dir: &Path) -> String {
 }
 
 /// Saves what the tests need, for [`check_needs`] on the other machine.
-pub(super) fn store_needs(draft: &RunDraft<'_>, data_dir: &Path) -> anyhow::Result<()> {
+pub(crate) fn store_needs(draft: &RunDraft<'_>, data_dir: &Path) -> anyhow::Result<()> {
     let survey = &draft.survey;
     let libraries = survey.libraries.iter().cloned();
     let needs = TestNeeds {
@@ -78,7 +78,7 @@ pub(super) fn store_needs(draft: &RunDraft<'_>, data_dir: &Path) -> anyhow::Resu
 }
 
 /// Checks that this machine has what the tests need, if the run began with `--generate-only`.
-pub(super) fn check_needs(
+pub(crate) fn check_needs(
     spec: &RunSpec,
     interpreter: &PythonInstallation,
     toolchain: Option<&Toolchain>,

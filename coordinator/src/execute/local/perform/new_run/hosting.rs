@@ -16,10 +16,10 @@ use rustix::process::{Signal, getpid, kill_process};
 
 use super::{NewRun, draft};
 use crate::console::messages::{self, in_backticks, note, printing};
-use crate::execute::local::earlier_replies::ReplySources;
-use crate::execute::local::hosted::HostedRun;
+use crate::execute::local::answers::earlier_replies::ReplySources;
+use crate::execute::local::host::{interpreter, proof, references};
+use crate::execute::local::perform::hosted::HostedRun;
 use crate::execute::local::run::LocalRun;
-use crate::execute::local::{interpreter, proof, references};
 use crate::request::machine::Machine;
 use crate::request::{Approval, RunRequest};
 use crate::sandboxes;

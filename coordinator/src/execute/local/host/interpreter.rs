@@ -16,10 +16,11 @@ use roundhouse_proto::shell::{shell_path, shell_word};
 use roundhouse_proto::{Language, SessionSettings};
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
-use super::run::LocalRun;
-use super::{deferred, observed};
+use super::deferred;
 use crate::console::exit_code::{self, WithHint as _};
 use crate::console::messages::{hint, warning};
+use crate::execute::local::run::LocalRun;
+use crate::execute::local::stored::observations::{self, usual_path};
 use crate::request::Stages;
 use crate::spec::environment;
 
@@ -29,15 +30,15 @@ static INTERPRETERS: Mutex<BTreeMap<Option<PathBuf>, PythonInstallation>> = Mute
 static TOOLCHAINS: Mutex<BTreeMap<Language, Arc<Toolchain>>> = Mutex::new(BTreeMap::new());
 
 /// The Python 3 interpreter of a run.
-pub(super) struct RunPython {
+pub(crate) struct RunPython {
     /// The path that the workers get, unless they take the interpreter on the PATH.
-    pub(super) path: Option<PathBuf>,
+    pub(crate) path: Option<PathBuf>,
     /// `None` if this machine runs no programs.
-    pub(super) installation: Option<PythonInstallation>,
+    pub(crate) installation: Option<PythonInstallation>,
 }
 
 /// Chooses the interpreter of the benchmark's `environment`, if that is installed and the user has not named another.
-pub(super) fn choose(
+pub(crate) fn choose(
     run: LocalRun<'_>,
     stages: Stages,
     session: &SessionSettings,
@@ -61,7 +62,7 @@ pub(super) fn choose(
 }
 
 /// Finds the Python 3 interpreter at `path`, or else the one on the PATH.
-pub(super) fn find(path: Option<&Path>) -> anyhow::Result<PythonInstallation> {
+pub(crate) fn find(path: Option<&Path>) -> anyhow::Result<PythonInstallation> {
     let key = path.map(Path::to_owned);
     if let Some(known) = INTERPRETERS.lock().get(&key) {
         return Ok(known.clone());
@@ -80,7 +81,7 @@ pub(super) fn find(path: Option<&Path>) -> anyhow::Result<PythonInstallation> {
 }
 
 /// Finds the toolchain for a language. Returns `None` for Python, whose interpreter has already been found.
-pub(super) fn toolchain(language: Language) -> anyhow::Result<Option<Arc<Toolchain>>> {
+pub(crate) fn toolchain(language: Language) -> anyhow::Result<Option<Arc<Toolchain>>> {
     if language == Language::Python3 {
         return Ok(None);
     }
@@ -93,26 +94,9 @@ pub(super) fn toolchain(language: Language) -> anyhow::Result<Option<Arc<Toolcha
     Ok(Some(toolchain))
 }
 
-/// Returns one path for all names of an interpreter. In a virtual environment, the directory decides the packages, so
-/// the link to the executable is not followed.
-pub(super) fn usual_path(python: &Path) -> String {
-    let directory = python
-        .parent()
-        .and_then(|directory| directory.canonicalize().ok());
-    let usual = match directory {
-        Some(directory) if directory.with_file_name("pyvenv.cfg").is_file() => {
-            let plain = directory.join("python");
-            plain.exists().then_some(plain)
-        }
-        Some(_) | None => python.canonicalize().ok(),
-    };
-
-    usual.as_deref().unwrap_or(python).to_string_lossy().into_owned()
-}
-
 /// Warns if the run in `run_dir`, whose programs are judged again, had another interpreter than `python`.
-pub(super) fn warn_of_other(python: &Path, run_dir: &Path) {
-    if let Some(spec) = observed::read_spec(run_dir)
+pub(crate) fn warn_of_other(python: &Path, run_dir: &Path) {
+    if let Some(spec) = observations::read_spec(run_dir)
         && let Some(stored) = spec.observed.python
         && usual_path(Path::new(&stored)) != usual_path(python)
     {
@@ -125,7 +109,7 @@ pub(super) fn warn_of_other(python: &Path, run_dir: &Path) {
 
 /// Checks that `python` is the run's interpreter. `--python` may name another one only if the run's is gone, or if the
 /// run allows mixed versions. `resume` is the command that resumes the run, without `--python`.
-pub(super) fn check_path(
+pub(crate) fn check_path(
     named: Option<&Path>,
     spec: &RunSpec,
     stored: &str,
@@ -156,7 +140,7 @@ pub(super) fn check_path(
 }
 
 /// Warns if the run in `run_dir` continues with other libraries than it began with.
-pub(super) fn warn_of_other_libraries(stored: &ObservedFacts, current: &ObservedFacts, run_dir: &Path) {
+pub(crate) fn warn_of_other_libraries(stored: &ObservedFacts, current: &ObservedFacts, run_dir: &Path) {
     let (Some(before), Some(now)) = (&stored.libraries, &current.libraries) else {
         return;
     };
@@ -182,7 +166,7 @@ pub(super) fn warn_of_other_libraries(stored: &ObservedFacts, current: &Observed
 }
 
 /// Checks that the interpreter or compiler version matches the version that judged the run's first programs.
-pub(super) fn check_version(
+pub(crate) fn check_version(
     spec: &RunSpec,
     record: Option<&RunRecord>,
     interpreter: &str,
