@@ -402,6 +402,11 @@ pub fn block_on<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Res
     block_on_with(tokio::runtime::Runtime::new(), work)
 }
 
+/// Waits for `work` in a synchronous function that runs within [`block_on`].
+pub fn wait_for<T>(work: impl Future<Output = T>) -> T {
+    tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(work))
+}
+
 /// Like [`block_on`], with the given runtime.
 ///
 /// # Errors

@@ -1,12 +1,14 @@
-//! The executors, which carry out a request on this machine or on a fleet.
+//! Carries out a request, on this machine or on a fleet.
 //!
-//! Each resolves the runs, describes them and the stored ones to the [planner](crate::plan), and performs its steps. An
-//! executor never decides what is reused.
+//! A back end, `local` or `fleet`, describes the wanted and the stored runs to the [planner](crate::plan). For an
+//! experiment, the `driver` then decides what happens next, and `experiment` has the back end do it. A back end never
+//! decides what is reused, or what comes next.
 
-mod equal_rules;
+mod driver;
+mod experiment;
 pub mod fleet;
 #[cfg(feature = "local")]
 pub mod local;
-mod reasons;
-mod stages;
+mod planned;
+mod tally;
 pub(crate) mod unused;

@@ -4,13 +4,17 @@
 //! server, so this machine and a fleet reuse runs by the same rules.
 //!
 //! `reuse` chooses among the stored runs, `samples` lists those that have single samples to offer, and `versions` those
-//! whose replies an edited method may get.
+//! whose replies an edited method may get. `renewal` decides what `--new` replaces, and `reasons` explains a step.
 
 mod baselines;
+pub mod directory;
 mod known;
-pub mod packages;
+pub mod older_releases;
+pub mod reasons;
+pub mod renewal;
 mod reuse;
 mod samples;
+mod stored;
 #[cfg(test)]
 mod tests;
 mod versions;
@@ -20,10 +24,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use roundhouse_core::run::fingerprint::RunRelation;
 use roundhouse_results::model::measurement::{Aspect, Difference};
 
+pub use self::baselines::ModelCheck;
 use self::known::Candidate;
 pub use self::known::{KeptSettings, KnownRun, RunProgress, StoredRun, WantedRun};
 pub use self::samples::ReusedSamples;
-pub use self::versions::{FileState, KnownMethod, MethodHistory};
+pub use self::stored::{StoredRuns, UnreadableRun};
+pub use self::versions::{FileState, KnownMethod};
 use crate::request::RunPurpose;
 
 /// What is done for one wanted run.
@@ -161,44 +167,20 @@ impl Planner {
         Ok(step)
     }
 
-    /// Returns the names of the stored runs that must be set aside, so that `wanted` gets new answers. A baseline keeps its
-    /// samples, and so do another version of a method and a run that an earlier step needs.
-    pub fn superseded_by(&self, wanted: &WantedRun, stored: &[StoredRun]) -> Vec<String> {
-        if wanted.purpose == RunPurpose::Baseline {
-            return Vec::new();
-        }
-
-        // A method that only samples differs from its baseline in nothing but the number of samples.
-        let is_baseline = |run: &KnownRun| {
-            wanted.may_repeat
-                && run.is_plain_sampling
-                && run.samples_per_problem > wanted.run.samples_per_problem
-        };
-
-        stored
-            .iter()
-            .map(|stored| &stored.run)
-            .filter(|run| !is_baseline(run))
-            .filter(|run| wanted.may_use(run) || wanted.run.could_be_combined_with(run))
-            .filter(|run| self.index_of(run).is_none() && run.edited_files().is_none())
-            .map(|run| run.name.clone())
-            .collect()
-    }
-
     /// Returns the methods of each baseline, as indices into the steps that are not [`Action::Shared`].
-    pub fn into_baselines(self) -> BTreeMap<usize, BTreeSet<usize>> {
-        self.baselines
+    pub fn baselines(&self) -> &BTreeMap<usize, BTreeSet<usize>> {
+        &self.baselines
     }
 
     /// Returns the stored runs, and those that earlier steps create.
-    pub fn all_runs<'a>(&'a self, stored: &'a [StoredRun]) -> impl Iterator<Item = &'a KnownRun> {
+    fn all_runs<'a>(&'a self, stored: &'a [StoredRun]) -> impl Iterator<Item = &'a KnownRun> {
         let planned = self.planned.iter().map(|planned| &planned.run);
         let new = planned.filter(|run| run.find_in(stored).is_none());
         stored.iter().map(|stored| &stored.run).chain(new)
     }
 
     /// Whether an earlier step has a run of this name.
-    pub fn has_planned(&self, name: &str) -> bool {
+    fn has_planned(&self, name: &str) -> bool {
         self.planned.iter().any(|planned| planned.run.name == name)
     }
 
@@ -251,6 +233,16 @@ impl Step {
             Action::Reuse(sources) => sources,
             Action::Finished | Action::Continue | Action::Ask | Action::Shared => &[],
         }
+    }
+
+    /// Returns the number of samples that the step has to ask for.
+    pub fn unpaid_count(&self) -> usize {
+        self.run.questions.count() - self.reused.count
+    }
+
+    /// Returns the run whose samples the step prefers: its first source, or else its own run.
+    pub fn answering_run(&self) -> &KnownRun {
+        self.sources().first().unwrap_or(&self.run)
     }
 
     /// Returns the source whose answers this step only judges again, if that is all it does.

@@ -83,8 +83,12 @@ pub(crate) fn refuse_parent(dir: &Path) -> anyhow::Result<()> {
 /// Lists the runs with results in the directory that holds `run_dir`, which is usually an experiment.
 pub(crate) fn beside(run_dir: &Path) -> Vec<RunPath> {
     let real = run_dir.canonicalize().unwrap_or_default();
-    let entries = real.parent().and_then(|parent| fs::read_dir(parent).ok());
-    let dirs: Vec<PathBuf> = entries
+    real.parent().map(inside).unwrap_or_default()
+}
+
+/// Lists the runs with results that are directly in `dir`.
+pub(crate) fn inside(dir: &Path) -> Vec<RunPath> {
+    let dirs: Vec<PathBuf> = fs::read_dir(dir)
         .into_iter()
         .flatten()
         .flatten()

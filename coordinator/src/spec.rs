@@ -9,7 +9,6 @@ pub mod benchmark;
 pub mod build;
 mod calls;
 pub mod checker;
-pub mod earlier;
 pub mod endpoints;
 #[cfg(feature = "local")]
 pub mod environment;

@@ -83,7 +83,7 @@ const LAYERS: [(&str, &[&str]); 4] = [
 const CLAP_LAYERS: [&str; 3] = ["cli", "commands", "flags"];
 
 /// The folders of `coordinator/src` that never print. They add their messages to a `MessageList`.
-const SILENT_FOLDERS: [&str; 2] = ["spec", "plan"];
+const SILENT_FOLDERS: [&str; 3] = ["spec", "plan", "execute/driver"];
 /// What those folders may use of `console`: errors, formatting and live progress.
 const SILENT_CONSOLE_ITEMS: [&str; 5] = [
     "exit_code::self",

@@ -26,8 +26,6 @@ pub(super) enum RunOutput {
 
 struct Verbosity {
     is_quiet: bool,
-    /// Whether all messages are dropped.
-    is_silent: bool,
     experiment: Option<ExperimentOutput>,
     /// Whether the latest message was dropped, and so its hints are.
     dropped_latest: bool,
@@ -52,14 +50,6 @@ pub fn be_quiet() {
 /// Whether the command has `--quiet`.
 pub fn is_quiet() -> bool {
     VERBOSITY.lock().is_quiet
-}
-
-/// Does `work` without printing its messages.
-pub fn silently<T>(work: impl FnOnce() -> T) -> T {
-    VERBOSITY.lock().is_silent = true;
-    let result = work();
-    VERBOSITY.lock().is_silent = false;
-    result
 }
 
 /// Notes that the command is an experiment.
@@ -125,7 +115,6 @@ impl Verbosity {
     const fn new() -> Self {
         Self {
             is_quiet: false,
-            is_silent: false,
             experiment: None,
             dropped_latest: false,
         }
@@ -142,7 +131,7 @@ impl Verbosity {
 
     fn filtered(&mut self, mut message: Message) -> Option<Message> {
         let is_brief = self.run_output() != RunOutput::Everything;
-        self.dropped_latest = self.is_silent || (self.is_quiet && message.level == Level::Info);
+        self.dropped_latest = self.is_quiet && message.level == Level::Info;
 
         if let Some(experiment) = &mut self.experiment {
             if !experiment.has_begun && message.level != Level::Error {

@@ -2,18 +2,17 @@
 //!
 //! The runs take turns, each with all cores and with what is left of the budget. Each has its own state, model servers
 //! and Python environment.
+//!
+//! `experiment` is the driver's back end, and `perform` carries out one run. They use the other parts: `model`, `host`,
+//! `stored` and `answers`.
 
 mod answers;
-mod baselines;
 mod experiment;
 mod host;
 mod model;
 mod perform;
-mod planning;
 mod preview;
 mod run;
-mod spending;
-mod stages;
 mod stored;
 
 use std::path::Path;
@@ -22,18 +21,15 @@ use std::process::ExitCode;
 use anyhow::Context;
 use roundhouse_core::views::status::RunState;
 
-use self::experiment::OpenExperiment;
-use self::model::checkpoints;
-use self::model::served::CurrentServer;
+use self::model::{checkpoints, served};
 use self::perform::perform;
 pub use self::perform::{ParentProcess, host_benchmark};
-use self::planning::PlannedRun;
 use self::run::LocalRun;
 use self::stored::{directory, new_rules};
-use crate::console::exit_code::{INCOMPLETE, INTERRUPTED, NOTHING_TO_DO, nothing_to_do};
-use crate::console::messages::{self, note};
+use super::tally::Tally;
+use crate::console::exit_code::nothing_to_do;
 use crate::console::signals::exit_on_unawaited_signal;
-use crate::console::verbosity;
+use crate::console::{messages, verbosity};
 use crate::host_check::refusal_in;
 use crate::problem_cache::ProblemCache;
 use crate::request::machine::Machine;
@@ -54,41 +50,11 @@ pub fn execute(request: &LocalRequest) -> anyhow::Result<ExitCode> {
         run.place.problem_cache = problem_cache.clone();
     }
 
-    let Some(experiment) = &request.experiment else {
-        if runs.len() > 1 {
-            new_rules::check_all(&runs)?;
-        }
-
-        // There are no stored runs to compare with, so the problems are read only when their run begins.
-        let turns: Vec<Turn<'_>> = runs
-            .iter()
-            .map(|run| Turn::Alone(run, request.approval))
-            .collect();
-        return Ok(take_turns(&turns, &mut CurrentServer::default())?.exit_code());
-    };
-
-    // Plan every run first, so that a mistake in the last one shows before the first one has cost anything.
-    let mut experiment = OpenExperiment::plan(experiment, runs, request.approval)?;
-    if !experiment.is_approved(request.approval)? {
-        return Ok(ExitCode::SUCCESS);
+    match (&request.experiment, &runs[..]) {
+        (Some(experiment), _) => experiment::execute(experiment, runs, request.approval),
+        (None, [run]) => perform_alone(run, request.approval),
+        (None, _) => perform_each(&runs, request.approval),
     }
-    experiment.begin()?;
-
-    let turns: Vec<Turn<'_>> = experiment
-        .in_order()
-        .into_iter()
-        .map(|run| Turn::Planned(run, &experiment))
-        .collect();
-    let mut server = CurrentServer::default();
-    let mut tally = take_turns(&turns, &mut server)?;
-    experiment.draw_later_stages(&mut server, &mut tally);
-    drop(server);
-    if tally.is_interrupted() {
-        return Ok(tally.last_code);
-    }
-
-    experiment.conclude(tally.unfinished + tally.failed, tally.turns)?;
-    Ok(tally.combined_code())
 }
 
 /// Whether the run in `run_dir` has ended with errors.
@@ -97,58 +63,29 @@ pub(crate) fn is_incomplete(run_dir: &Path) -> anyhow::Result<bool> {
     Ok(status.is_some_and(|status| matches!(status.state, RunState::Incomplete { .. })))
 }
 
-/// One run of the command.
-enum Turn<'a> {
-    Alone(&'a RunRequest<Machine>, Approval),
-    Planned(&'a PlannedRun, &'a OpenExperiment<'a>),
+/// Performs a run that has no stored runs to be compared with. It needs no plan, so its problems are read only once.
+fn perform_alone(request: &RunRequest<Machine>, approval: Approval) -> anyhow::Result<ExitCode> {
+    let server = served::server_for(request)?;
+    if server.is_some() {
+        exit_on_unawaited_signal().context("listen for Ctrl-C")?;
+    }
+    perform(LocalRun::new(request, approval, server.as_ref()))
 }
 
-/// How the turns have ended.
-#[derive(Default)]
-struct Tally {
-    turns: usize,
-    /// The runs that have stopped without all their verdicts.
-    unfinished: usize,
-    /// The runs that could not start or continue.
-    failed: usize,
-    last_code: ExitCode,
-}
+/// Continues the stored runs that the user has named, one after another.
+fn perform_each(runs: &[RunRequest<Machine>], approval: Approval) -> anyhow::Result<ExitCode> {
+    new_rules::check_all(runs)?;
 
-/// Performs the runs one after another, until the user interrupts.
-fn take_turns<'a>(turns: &[Turn<'a>], server: &mut CurrentServer<'a>) -> anyhow::Result<Tally> {
     let mut tally = Tally::default();
-
-    for (number, turn) in (1..).zip(turns) {
-        verbosity::turn_to_run(Some((number, turns.len())));
-        let ended = match turn {
-            Turn::Alone(request, approval) => {
-                let server = server.switch_to(request)?;
-                if server.is_some() {
-                    exit_on_unawaited_signal().context("listen for Ctrl-C")?;
-                }
-                perform(LocalRun::new(request, *approval, server))
-            }
-            Turn::Planned(planned, experiment) if experiment.is_useless_baseline(planned)? => {
-                messages::notice!("{}", messages::BASELINE_SKIPPED);
-                Ok(INCOMPLETE.into())
-            }
-            Turn::Planned(planned, experiment) => {
-                let server = server.switch_to(&planned.request)?;
-                if verbosity::prints_whole_runs() {
-                    note!("run {number} of {}: `{}`", turns.len(), planned.step.run.name);
-                }
-                experiment.perform(planned, server)
-            }
-        };
-
-        match ended {
-            Ok(code) => tally.add(code),
-            // One unreachable model must not keep the others from running.
-            Err(error) if turns.len() > 1 && refusal_in(&error).is_none() => {
+    for (index, run) in runs.iter().enumerate() {
+        verbosity::turn_to_run(Some((index + 1, runs.len())));
+        match perform_alone(run, approval) {
+            Ok(code) => tally.add(index, code),
+            Err(error) if refusal_in(&error).is_some() => return Err(error),
+            Err(error) => {
                 messages::error(&error);
-                tally.add_failure();
+                tally.add_failure(index);
             }
-            Err(error) => return Err(error),
         }
         if tally.is_interrupted() {
             break;
@@ -156,43 +93,5 @@ fn take_turns<'a>(turns: &[Turn<'a>], server: &mut CurrentServer<'a>) -> anyhow:
     }
 
     verbosity::turn_to_run(None);
-    Ok(tally)
-}
-
-impl Tally {
-    fn add(&mut self, code: ExitCode) {
-        self.turns += 1;
-        self.last_code = code;
-        if code != ExitCode::SUCCESS && code != NOTHING_TO_DO.into() {
-            self.unfinished += 1;
-        }
-    }
-
-    fn add_failure(&mut self) {
-        self.turns += 1;
-        self.failed += 1;
-    }
-
-    fn is_interrupted(&self) -> bool {
-        self.last_code == INTERRUPTED.into()
-    }
-
-    /// Returns the run's own exit code if there was only one, or if it was interrupted.
-    fn exit_code(&self) -> ExitCode {
-        if self.turns == 1 || self.is_interrupted() {
-            self.last_code
-        } else {
-            self.combined_code()
-        }
-    }
-
-    fn combined_code(&self) -> ExitCode {
-        if self.failed > 0 {
-            ExitCode::FAILURE
-        } else if self.unfinished > 0 {
-            INCOMPLETE.into()
-        } else {
-            ExitCode::SUCCESS
-        }
-    }
+    Ok(tally.exit_code())
 }

@@ -10,9 +10,9 @@ use roundhouse_results::model::measurement::{Aspect, Difference, Measurement};
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 
 use super::KnownMethod;
+use super::older_releases::protocol::{self, EarlierSettings};
+use super::older_releases::questions::PackageQuestions;
 use crate::request::RunPurpose;
-use crate::spec::earlier::{self, EarlierSettings};
-use crate::spec::package_questions::PackageQuestions;
 
 /// What is kept of a run's specification in order to compare it with others.
 #[derive(Clone, Debug)]
@@ -240,13 +240,13 @@ impl WantedRun {
     pub fn new(spec: &RunSpec, earlier_settings: Option<&EarlierSettings>, purpose: RunPurpose) -> Self {
         let describe = |earlier_spec: RunSpec| EarlierRun {
             run: KnownRun::new("", &earlier_spec),
-            changes: earlier::changes(&earlier_spec, spec),
+            changes: protocol::changes(&earlier_spec, spec),
             spec: earlier_spec,
         };
 
         let mut earlier = Vec::new();
         if spec.session.runs_tests() {
-            earlier.push(describe(earlier::with_default_round_limits(spec)));
+            earlier.push(describe(protocol::with_default_round_limits(spec)));
         }
         if let Some(settings) = earlier_settings {
             earlier.push(describe(settings.run_for(spec)));

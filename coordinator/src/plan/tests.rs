@@ -12,11 +12,11 @@ use roundhouse_proto::{Digest, ExtractionVersion, RepeatRules, TaskType};
 use roundhouse_tests::run_fixture::Fixture;
 use serde_json::json;
 
+use super::older_releases::protocol::{self, EarlierSettings};
 use super::*;
 use crate::commands::submit::SubmitArgs;
 use crate::execute::fleet::resolving::BuiltRun;
 use crate::flags::spec::SpecArgs;
-use crate::spec::earlier::{self, EarlierSettings};
 
 const USUAL: &str = r#"--model m; --benchmark DIR; title = "Sums"; fields.id = "id"; fields.statement = "task";
     protocol.method = "direct"; tests = [{ field = "shown", tier = "public" }, { field = "hidden" }]"#;
@@ -248,7 +248,7 @@ fn run_with_default_round_limits_is_found() {
         ("--method DIR/method.sh; --time-limit 3s", "same"),
     ] {
         let new = built(dir.path(), &[USUAL, "--problems DIR/rows.jsonl", flags]).unwrap();
-        let stored = earlier::with_default_round_limits(&new.spec);
+        let stored = protocol::with_default_round_limits(&new.spec);
         assert_eq!(
             outcome(&stored, &new.spec, new.earlier.as_ref()),
             expected,
@@ -305,7 +305,7 @@ fn two_methods_share_one_baseline() {
     ];
     assert_eq!(shared, [false, false, false, true]);
     assert_eq!(
-        planner.into_baselines(),
+        *planner.baselines(),
         BTreeMap::from([(1, BTreeSet::from([0, 2]))])
     );
 }

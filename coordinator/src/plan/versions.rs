@@ -7,7 +7,7 @@ use roundhouse_core::run::RunSpec;
 use roundhouse_proto::MethodId;
 use roundhouse_results::model::measurement::Aspect;
 
-use super::KnownRun;
+use super::{KnownRun, Planner, StoredRuns, WantedRun};
 
 /// The most runs whose replies one run can get. Each run has copies of those that it has used.
 const REPLY_SOURCES_MAX: usize = 16;
@@ -37,10 +37,35 @@ pub enum FileState {
 }
 
 /// The runs of an experiment whose method has one name.
-pub struct MethodHistory<'a> {
+struct MethodHistory<'a> {
     wanted: &'a KnownRun,
     usable: Vec<&'a KnownRun>,
     replaced: Vec<&'a KnownRun>,
+}
+
+impl Planner {
+    /// Numbers the version of the `wanted` method, in a command that began at `started_unix_us`. Returns the names of the
+    /// runs whose replies it may get. The `stored` runs need the state of their files.
+    pub fn place_among_versions(
+        &self,
+        wanted: &mut WantedRun,
+        stored: &StoredRuns,
+        started_unix_us: i64,
+    ) -> Vec<String> {
+        let history = MethodHistory::new(&wanted.run, self.all_runs(&stored.runs), &stored.replaced);
+        let number = history.current_number();
+        let reply_sources = if wanted.is_paid && !wanted.is_renewed {
+            history.reply_sources()
+        } else {
+            Vec::new()
+        };
+
+        if let Some(method) = &mut wanted.run.method {
+            method.number = number;
+            method.renewed_unix_us = wanted.is_renewed.then_some(started_unix_us);
+        }
+        reply_sources
+    }
 }
 
 impl KnownMethod {
@@ -80,7 +105,7 @@ impl KnownRun {
 
 impl<'a> MethodHistory<'a> {
     /// Selects the runs that have the method of `wanted`. `replaced` are those that `--new` has set aside.
-    pub fn new(
+    fn new(
         wanted: &'a KnownRun,
         usable: impl Iterator<Item = &'a KnownRun>,
         replaced: &'a [KnownRun],
@@ -93,7 +118,7 @@ impl<'a> MethodHistory<'a> {
     }
 
     /// Returns the number of the version whose runs all have today's files, or else the next one.
-    pub fn current_number(&self) -> u32 {
+    fn current_number(&self) -> u32 {
         let mut is_current: BTreeMap<u32, bool> = BTreeMap::new();
         for run in self.usable.iter().chain(&self.replaced) {
             if let (Some(method), Some(wanted)) = (&run.method, &self.wanted.method) {
@@ -108,7 +133,7 @@ impl<'a> MethodHistory<'a> {
     }
 
     /// Names the runs whose replies the wanted run may get if the same model still answers, the newest first.
-    pub fn reply_sources(&self) -> Vec<String> {
+    fn reply_sources(&self) -> Vec<String> {
         let has_subject = |run: &&KnownRun| run.has_subject_of(self.wanted);
         let mut runs: Vec<&KnownRun> = self.usable.iter().copied().filter(has_subject).collect();
 

@@ -9,16 +9,9 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use roundhouse_storage::disk::if_found;
-use roundhouse_storage::private_file;
 
 /// The file in the experiment's directory, with a JSON list of directory names.
 const FILE: &str = ".superseded.json";
-
-#[derive(Default)]
-pub(crate) struct SupersededRuns {
-    names: BTreeSet<String>,
-    has_changed: bool,
-}
 
 /// Whether `--new` has replaced the run in `run_dir`.
 ///
@@ -27,47 +20,33 @@ pub(crate) struct SupersededRuns {
 pub(crate) fn is_superseded(run_dir: &Path) -> anyhow::Result<bool> {
     let name = run_dir.file_name().unwrap_or_default().to_string_lossy();
     let experiment_dir = run_dir.parent().unwrap_or(run_dir);
-    Ok(SupersededRuns::read(experiment_dir)?.contains(&name))
+    Ok(read(experiment_dir)?.contains(name.as_ref()))
 }
 
-#[cfg_attr(
-    not(feature = "local"),
-    expect(dead_code, reason = "this build only reads the list")
-)]
-impl SupersededRuns {
-    pub(crate) fn read(dir: &Path) -> anyhow::Result<Self> {
-        let path = dir.join(FILE);
-        let reading = || {
-            format!(
-                "read the runs that `--new` has replaced from `{}`",
-                path.display()
-            )
-        };
-        let Some(text) = if_found(fs::read(&path)).with_context(reading)? else {
-            return Ok(Self::default());
-        };
+/// Returns the names of the replaced runs of the local experiment in `dir`.
+pub(crate) fn read(dir: &Path) -> anyhow::Result<BTreeSet<String>> {
+    let path = dir.join(FILE);
+    let reading = || {
+        format!(
+            "read the runs that `--new` has replaced from `{}`",
+            path.display()
+        )
+    };
 
-        Ok(Self {
-            names: serde_json::from_slice(&text).with_context(reading)?,
-            has_changed: false,
-        })
+    match if_found(fs::read(&path)).with_context(reading)? {
+        Some(text) => serde_json::from_slice(&text).with_context(reading),
+        None => Ok(BTreeSet::new()),
+    }
+}
+
+/// Replaces that list, unless it is the same.
+#[cfg(feature = "local")]
+pub(crate) fn save(dir: &Path, names: &BTreeSet<String>) -> anyhow::Result<()> {
+    if read(dir)? == *names {
+        return Ok(());
     }
 
-    pub(crate) fn contains(&self, name: &str) -> bool {
-        self.names.contains(name)
-    }
-
-    pub(crate) fn insert(&mut self, name: String) {
-        self.has_changed |= self.names.insert(name);
-    }
-
-    pub(crate) fn save(&self, dir: &Path) -> anyhow::Result<()> {
-        if !self.has_changed {
-            return Ok(());
-        }
-
-        let path = dir.join(FILE);
-        private_file::write(&path, &serde_json::to_string_pretty(&self.names)?)
-            .with_context(|| format!("write `{}`", path.display()))
-    }
+    let path = dir.join(FILE);
+    roundhouse_storage::private_file::write(&path, &serde_json::to_string_pretty(names)?)
+        .with_context(|| format!("write `{}`", path.display()))
 }

@@ -72,7 +72,7 @@ pub struct RunDraft<'a> {
     unpacked_blobs: BTreeMap<Digest, &'a ProblemHead>,
     cache: &'a ProblemCache,
     /// The base model's prompts under the earlier protocol, by row, if the current one trims them.
-    pub(super) earlier_prompts: BTreeMap<u32, CompletionPrompt>,
+    pub(crate) earlier_prompts: BTreeMap<u32, CompletionPrompt>,
     /// The criteria that selected the problems.
     pub selection: ProblemSelection<'a>,
     /// The settings of the sessions.
@@ -113,7 +113,7 @@ pub(super) fn call_settings(
 }
 
 /// Returns the requested judging options for `language`, apart from the comparator.
-pub(super) fn judging_choices(options: &RunOptions, language: Language) -> JudgingChoices {
+pub(crate) fn judging_choices(options: &RunOptions, language: Language) -> JudgingChoices {
     JudgingChoices {
         timeouts_max: options.judging.timeouts_max,
         ..options.judging.choices(language)

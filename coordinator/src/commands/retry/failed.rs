@@ -23,7 +23,7 @@ use crate::client::seen::SeenRun;
 use crate::client::table::print_json_or;
 use crate::client::{ControlClient, CoordinatorConnection};
 use crate::console::exit_code::nothing_to_do;
-use crate::console::messages::note;
+use crate::console::messages::{note, printing};
 use crate::execute::fleet::planning::{FleetPlanner, fetch_spec};
 use crate::execute::fleet::resolving::BuiltRun;
 use crate::execute::fleet::submission::{SubmitOutput, upload_and_submit};
@@ -66,14 +66,15 @@ pub(super) async fn retry(
         return Ok(nothing_to_do(reason));
     }
 
-    let mut planner = FleetPlanner::fetch(client, "", &[&spec]).await?;
+    let mut planner = FleetPlanner::new("", Vec::new());
+    planner.fetch(client, &spec).await?;
     let mut built = BuiltRun {
         spec,
         parts: BlobSpool::default(),
         earlier: None,
-        compared: None,
+        statements: Vec::new(),
     };
-    planner.add(&mut built, RunPurpose::Measured, "")?;
+    printing(|messages| planner.add(&mut built, RunPurpose::Measured, "", messages))?;
     let BuiltRun { mut spec, parts, .. } = built;
     let submitted = upload_and_submit(client, &mut spec, "", parts).await?;
 

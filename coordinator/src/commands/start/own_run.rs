@@ -20,7 +20,7 @@ use roundhouse_storage::blobs::BlobStore;
 use roundhouse_text::run_id::brief;
 
 use super::StartArgs;
-use crate::console::messages::retry_hint;
+use crate::console::messages::{printing, retry_hint};
 use crate::execute::fleet::planning::FleetPlanner;
 use crate::execute::fleet::resolving::BuiltRun;
 use crate::execute::unused::{RunFacts, Way};
@@ -111,11 +111,8 @@ impl OwnRun {
             }
         }
 
-        let step = planner.add(
-            &mut self.built,
-            RunPurpose::Measured,
-            "use `coordinator submit --new`",
-        )?;
+        let again = "use `coordinator submit --new`";
+        let step = printing(|messages| planner.add(&mut self.built, RunPurpose::Measured, again, messages))?;
         RunFacts::new(&self.request, &self.built.spec, Way::Submitted)
             .with_step(&step, planner.stored())
             .warn();

@@ -1,4 +1,4 @@
-//! Continues the runs that earlier submissions have left on a coordinator, and joins their budget.
+//! Submits the runs of a command so that they continue those of earlier commands, and join their budget.
 
 use roundhouse_core::limits::pricing::RunBudget;
 use roundhouse_core::run::{RunSource, RunSpec};
@@ -8,18 +8,88 @@ use roundhouse_proto::amounts::counted;
 use roundhouse_proto::wire::v1;
 use roundhouse_text::run_id::brief;
 
-use super::SubmittedRun;
+use super::preparing::PlannedFleetRun;
 use super::resolving::BuiltRun;
+use super::submission::{SubmitOutput, upload_and_submit};
 use crate::client::{ControlClient, CoordinatorConnection};
 use crate::console::messages::{hint, note, warning};
+use crate::request::FleetRequest;
 
-/// Returns one of the planned runs that exists already. New runs join its budget, even if it has another owner or none.
-pub(super) async fn first_existing_run(
+/// Submits the runs of one command.
+pub(super) struct Submitter<'a> {
+    client: &'a CoordinatorConnection,
+    request: &'a FleetRequest,
+    /// The stored run whose budget the new ones join.
+    budget_owner: Option<RunId>,
+    /// The runs that [`Self::note_joined_budget`] has not counted yet.
+    submitted: Vec<SubmitOutput>,
+}
+
+impl<'a> Submitter<'a> {
+    pub(super) async fn new(
+        client: &'a CoordinatorConnection,
+        request: &'a FleetRequest,
+        planned: &[PlannedFleetRun],
+    ) -> anyhow::Result<Self> {
+        let mut budget_owner = None;
+        if request.is_experiment {
+            let ids = planned.iter().map(|run| run.step.run.id);
+            budget_owner = first_existing_run(client, ids).await?;
+        }
+
+        Ok(Self {
+            client,
+            request,
+            budget_owner,
+            submitted: Vec::new(),
+        })
+    }
+
+    /// Submits a run, or finds it again. In an experiment, a run that is found is also continued.
+    pub(super) async fn submit(&mut self, built: &mut BuiltRun) -> anyhow::Result<SubmitOutput> {
+        let spec = &mut built.spec;
+        spec.continues = spec.stage.map(|stage| stage.baseline).or(self.budget_owner);
+        continue_source(self.client, spec).await?;
+
+        let parts = std::mem::take(&mut built.parts);
+        let output = upload_and_submit(self.client, spec, &self.request.subdirectory, parts).await?;
+        if output.repeated && self.request.is_experiment {
+            continue_run(self.client, spec.run, spec.calls.budget).await?;
+        }
+
+        self.submitted.push(output.clone());
+        Ok(output)
+    }
+
+    /// Tells the user if the budget also counts earlier runs, unless the command only repeats exactly those.
+    pub(super) async fn note_joined_budget(&mut self) -> anyhow::Result<()> {
+        let runs = std::mem::take(&mut self.submitted);
+        let Some(first) = runs.first() else { return Ok(()) };
+
+        let new_count = runs.iter().filter(|run| !run.repeated).count() as u64;
+        let resolved = self.client.resolve(first.run).await?;
+        let total = resolved.budget_run_count.unwrap_or(0);
+
+        let only_repeats = new_count == 0 && total <= runs.len() as u64;
+        if total > new_count && !only_repeats {
+            note!(
+                "this file joins the budget of the experiment `{}`, which already has {}",
+                self.request.subdirectory,
+                counted(total - new_count, "run")
+            );
+            hint!("for a separate experiment with its own budget, submit it with `--name NAME`");
+        }
+        Ok(())
+    }
+}
+
+/// Returns one of the `runs` that exists already. New runs join its budget, even if it has another owner or none.
+async fn first_existing_run(
     client: &CoordinatorConnection,
-    planned: &[BuiltRun],
+    runs: impl Iterator<Item = RunId>,
 ) -> anyhow::Result<Option<RunId>> {
-    for BuiltRun { spec, .. } in planned {
-        let resolved = client.resolve(spec.run).await?;
+    for run in runs {
+        let resolved = client.resolve(run).await?;
         // An older coordinator joins budgets by their names alone, and would refuse the field.
         if resolved.known.is_some() && resolved.budget_run_count.is_some() {
             return Ok(Some(resolved.run));
@@ -28,34 +98,8 @@ pub(super) async fn first_existing_run(
     Ok(None)
 }
 
-/// Tells the user if the budget also counts earlier runs, unless the command only repeats exactly those.
-pub(super) async fn note_joined_budget(
-    client: &CoordinatorConnection,
-    name: &str,
-    runs: &[SubmittedRun],
-) -> anyhow::Result<()> {
-    let Some(first) = runs.first() else { return Ok(()) };
-
-    let new_count = runs.iter().filter(|run| !run.output.repeated).count() as u64;
-    let resolved = client.resolve(first.output.run).await?;
-    let total = resolved.budget_run_count.unwrap_or(0);
-
-    let only_repeats = new_count == 0 && total <= runs.len() as u64;
-    if total > new_count && !only_repeats {
-        note!(
-            "this file joins the budget of the experiment `{name}`, which already has {}",
-            counted(total - new_count, "run")
-        );
-        hint!("for a separate experiment with its own budget, submit it with `--name NAME`");
-    }
-    Ok(())
-}
-
 /// Gives `spec` the ids that its sources have on the coordinator. If the only one has the same questions, continues it.
-pub(super) async fn continue_source(
-    client: &CoordinatorConnection,
-    spec: &mut RunSpec,
-) -> anyhow::Result<()> {
+async fn continue_source(client: &CoordinatorConnection, spec: &mut RunSpec) -> anyhow::Result<()> {
     if spec.source.is_none() {
         return Ok(());
     }

@@ -15,15 +15,14 @@ use super::resolving::BuiltRun;
 use crate::client::CoordinatorConnection;
 use crate::client::download::download;
 use crate::client::listing::RunScope;
-use crate::client::seen::SeenRun;
-use crate::console::messages::{printing, warning};
-use crate::execute::reasons;
-use crate::plan::packages::WordingScope;
+use crate::client::seen::{RunList, SeenRun};
+use crate::message_list::MessageList;
+use crate::plan::older_releases::packages::{OlderRuns, WordingScope};
+use crate::plan::older_releases::protocol;
 use crate::plan::{
-    Action, KnownRun, Planner, Reason, ReuseScope, RunProgress, Step, StoredRun, WantedRun, packages,
+    Action, KnownRun, Planner, Reason, ReuseScope, RunProgress, Step, StoredRun, WantedRun, reasons,
 };
-use crate::request::RunPurpose;
-use crate::spec::{earlier, package_wording};
+use crate::request::{Reuse, RunPurpose};
 
 /// The planner, with the caller's runs in one subdirectory. Those that `--new` has started are left out.
 #[derive(Default)]
@@ -55,25 +54,24 @@ impl FleetPlanner {
         self.planner = Planner::new(ReuseScope::Samples);
     }
 
-    /// Downloads the specifications of the runs that may be related to one of `wanted`.
+    /// Adds the runs that may be related to `wanted`, unless it has them already.
     pub(crate) async fn fetch(
+        &mut self,
         client: &CoordinatorConnection,
-        subdirectory: &str,
-        wanted: &[&RunSpec],
-    ) -> anyhow::Result<Self> {
-        let mut list = client.runs(RunScope::All).await?;
-        let caller = list.caller.as_ref();
-        list.runs.retain(|run| {
-            run.run.is_from_digest()
-                && is_in(run, subdirectory)
-                && caller.is_none_or(|caller| caller.continues(run.owner.as_ref()))
-                && wanted.iter().any(|spec| resembles(run, spec))
-        });
-        list.runs
-            .sort_by_key(|run| (run.owner.as_ref() != caller, run.started_unix_s));
+        wanted: &RunSpec,
+    ) -> anyhow::Result<()> {
+        let Some(subdirectory) = &self.subdirectory else {
+            return Ok(());
+        };
+        let mut list = list_runs(client, subdirectory).await?;
+        self.damaged = list.damaged.iter().map(|damaged| damaged.run).collect();
 
-        let damaged = list.damaged.iter().map(|damaged| damaged.run).collect();
-        let mut planner = Self::new(subdirectory, damaged);
+        let is_known = |run: &SeenRun| self.stored.iter().any(|stored| stored.run.id == run.run);
+        list.runs
+            .retain(|run| run.run.is_from_digest() && resembles(run, wanted) && !is_known(run));
+        list.runs
+            .sort_by_key(|run| (run.owner != list.caller, run.started_unix_s));
+
         for run in &list.runs {
             let progress = RunProgress {
                 answers: run.generated_n.saturating_sub(run.errors_n),
@@ -84,9 +82,9 @@ impl FleetPlanner {
             let mut spec = fetch_spec(client, run).await?;
             // `coordinator priority` may have changed it.
             spec.priority = run.priority;
-            planner.add_stored(&spec, progress);
+            self.add_stored(&spec, progress);
         }
-        Ok(planner)
+        Ok(())
     }
 
     pub(crate) fn add_stored(&mut self, spec: &RunSpec, progress: RunProgress) {
@@ -102,18 +100,10 @@ impl FleetPlanner {
         built: &mut BuiltRun,
         purpose: RunPurpose,
         again: &str,
+        messages: &mut MessageList,
     ) -> anyhow::Result<Step> {
         let spec = &mut built.spec;
-        let scope = match spec.calls.budget_group {
-            Some(_) => WordingScope::Experiment,
-            None => WordingScope::SameRun,
-        };
-        // A retry has the wording of the run that it retries.
-        if spec.parent.is_none() && packages::keep_earlier_wording(spec, &self.stored, scope) {
-            printing(|messages| package_wording::warn(again, messages));
-        }
-        printing(|messages| package_wording::warn_of_earlier_verdicts(spec, messages));
-        packages::keep_earlier_questions(spec, &self.stored, |_, _| None);
+        self.older_runs(spec, purpose).fit_packages(spec, again, messages);
 
         let mut wanted = WantedRun::new(spec, built.earlier.as_ref(), purpose);
         if let Some(subdirectory) = &self.subdirectory {
@@ -125,7 +115,7 @@ impl FleetPlanner {
         // A retry of failed problems is meant to ask the model again, so that needs no explanation.
         let may_surprise = wanted.is_paid && spec.parent.is_none();
         if may_surprise || !matches!(step.action, Action::Ask) {
-            self.explain(&step, again);
+            self.explain(&wanted, &step, again, messages);
         }
 
         if let Some(earlier) = wanted.into_earlier_spec(&step.run) {
@@ -143,38 +133,54 @@ impl FleetPlanner {
         &self.stored
     }
 
-    pub(super) fn into_baselines(self) -> BTreeMap<usize, BTreeSet<usize>> {
-        self.planner.into_baselines()
+    /// Returns the stored runs, for fitting `wanted` to those of older releases.
+    pub(super) fn older_runs(&self, wanted: &RunSpec, purpose: RunPurpose) -> OlderRuns<'_> {
+        OlderRuns {
+            stored: self.stored(),
+            read_blob: &|_, _| None,
+            scope: match wanted.calls.budget_group {
+                Some(_) => WordingScope::Experiment,
+                None => WordingScope::SameRun,
+            },
+            reuse: Reuse::StoredRuns,
+            purpose,
+        }
     }
 
-    fn explain(&self, step: &Step, again: &str) {
-        reasons::explain(step);
-        if step
-            .sources()
-            .first()
-            .unwrap_or(&step.run)
-            .find_in(&self.stored)
-            .is_some()
-        {
-            reasons::explain_method(
-                step,
-                "",
-                "the workers' other files, libraries or environment variables",
-            );
+    pub(super) fn baselines(&self) -> &BTreeMap<usize, BTreeSet<usize>> {
+        self.planner.baselines()
+    }
+
+    fn explain(&self, wanted: &WantedRun, step: &Step, again: &str, messages: &mut MessageList) {
+        reasons::explain(wanted, step, None, messages);
+        if step.answering_run().find_in(self.stored()).is_some() {
+            let unknown = "the workers' other files, libraries or environment variables";
+            reasons::explain_method(step, "", unknown, messages);
         }
         if let Reason::EarlierProtocol { changes, .. } = &step.reason {
-            printing(|messages| earlier::warn(&[(&step.run.name, changes)], again, messages));
+            protocol::warn(&[(&step.run.name, changes)], again, messages);
         }
 
         if matches!(step.action, Action::Ask) {
             for run in self.damaged.iter().filter(|run| run.is_from_digest()) {
-                warning!(
+                messages.warning(format!(
                     "run {} is damaged; if it has these answers, cancel the new run and repair that one",
                     brief(*run)
-                );
+                ));
             }
         }
     }
+}
+
+/// Lists the caller's runs in `subdirectory`, and all damaged ones.
+pub(super) async fn list_runs(client: &CoordinatorConnection, subdirectory: &str) -> anyhow::Result<RunList> {
+    let mut list = client.runs(RunScope::All).await?;
+    let caller = list.caller.as_ref();
+
+    list.runs.retain(|run| {
+        is_in(run, subdirectory) && caller.is_none_or(|caller| caller.continues(run.owner.as_ref()))
+    });
+    Ok(list)
 }
 
 /// Downloads a run's specification.
@@ -186,7 +192,7 @@ pub(crate) async fn fetch_spec(client: &CoordinatorConnection, run: &SeenRun) ->
     serde_json::from_slice(&text).with_context(reading)
 }
 
-pub(super) fn is_in(run: &SeenRun, subdirectory: &str) -> bool {
+fn is_in(run: &SeenRun, subdirectory: &str) -> bool {
     match &run.subdirectory {
         Some(name) => name == subdirectory,
         // An older coordinator reports only the whole path.

@@ -1,16 +1,15 @@
 //! Builds the specification and the blobs of a run for a coordinator.
 
 use anyhow::bail;
-use roundhouse_core::limits::pricing::PriceTable;
-use roundhouse_core::run::RunSpec;
+use roundhouse_core::run::{ModelAt, RunSpec};
 use roundhouse_dataset::BlobSpool;
 use roundhouse_server::driver::stamp;
 
 use crate::console::messages::printing;
 use crate::message_list::MessageList;
+use crate::plan::older_releases::protocol::EarlierSettings;
 use crate::request::{AnswerSource, Fleet, RunRequest};
 use crate::spec::build::RunDraft;
-use crate::spec::earlier::EarlierSettings;
 use crate::spec::inputs::{RunInputs, RunProblems};
 
 /// A run that is ready to be submitted.
@@ -21,16 +20,8 @@ pub struct BuiltRun {
     pub parts: BlobSpool,
     /// The settings that the same flags gave under an earlier protocol.
     pub earlier: Option<EarlierSettings>,
-    /// Set if the run is a method with a baseline, or that baseline.
-    pub compared: Option<ComparedRun>,
-}
-
-/// What the command has asked for one side of a comparison.
-#[derive(Clone)]
-pub struct ComparedRun {
-    pub(super) request: RunRequest<Fleet>,
-    /// The command's prices. A run that has stored answers may get others.
-    pub(super) prices: PriceTable,
+    /// The length of each sample's statement, in bytes. It is empty if no estimate is needed.
+    pub statements: Vec<usize>,
 }
 
 impl BuiltRun {
@@ -60,20 +51,20 @@ impl BuiltRun {
         draft.announce(stamp(), messages);
         draft.announce_calls(messages);
 
+        let statements = match draft.model_at {
+            ModelAt::Offline => Vec::new(),
+            ModelAt::Endpoint { .. } => draft.statement_lengths().repeat(draft.samples() as usize),
+        };
         let earlier = EarlierSettings::for_draft(&draft);
         let (mut spec, parts) = draft.build_spec(stamp())?;
         spec.priority = request.place.priority.unwrap_or(0);
         inputs.warn_of_playback(&spec, messages);
 
-        let compared = request.baseline.map(|_| ComparedRun {
-            request: request.clone(),
-            prices: spec.calls.prices.clone(),
-        });
         Ok(Self {
             spec,
             parts,
             earlier,
-            compared,
+            statements,
         })
     }
 }

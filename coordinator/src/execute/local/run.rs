@@ -17,6 +17,7 @@ use roundhouse_worker::llm::served::ServedModel;
 use super::model::keyless;
 use super::model::served;
 use crate::console::exit_code::{WithHint as _, usage};
+use crate::console::messages::printing;
 use crate::execute::unused::{RunFacts, Way};
 use crate::message_list::MessageList;
 use crate::plan::KnownRun;
@@ -80,6 +81,15 @@ impl<'a> LocalRun<'a> {
 
     pub(crate) fn is_dry(self) -> bool {
         self.approval == Approval::DryRun
+    }
+
+    /// Does a part of building the run, and prints its messages. Those of a later stage would repeat the first stage's.
+    pub(crate) fn announcing<T>(self, work: impl FnOnce(&mut MessageList) -> T) -> T {
+        if self.request.options.stage.is_some() {
+            work(&mut MessageList::default())
+        } else {
+            printing(work)
+        }
     }
 
     /// Describes a new or a planned run, for the warnings about its flags.

@@ -7,7 +7,7 @@ use roundhouse_core::run::ModelAt;
 use roundhouse_proto::{GenerationMethod, Sampling, Speaker, StartMode, TesterMode};
 use roundhouse_results::model::provenance::REFERENCE_MODEL;
 
-use super::{RunFacts, ServerFacts, Way};
+use super::facts::{RunFacts, ServerFacts, Way};
 use crate::plan::KeptSettings;
 use crate::request::Stages;
 

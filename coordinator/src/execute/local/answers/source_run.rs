@@ -18,8 +18,8 @@ use crate::console::exit_code::usage;
 use crate::console::messages::note;
 use crate::execute::local::stored::directory::read_blob;
 use crate::plan::KnownRun;
+use crate::plan::older_releases::wording;
 use crate::spec::benchmark::split;
-use crate::spec::package_wording;
 
 /// Makes the run in `dir` the source of `spec`, which has that run's programs as samples. If `spec` cannot take over
 /// their sessions, it stays as it is.
@@ -141,7 +141,7 @@ fn adopt_problem(
         );
     }
 
-    package_wording::adopt(problem, asked);
+    wording::adopt(problem, asked);
 
     let asked = asked.clone();
     problem.reference = asked.reference;

@@ -18,20 +18,24 @@ const ENDPOINT: &str = "serve-command";
 
 /// The server that consecutive runs of one model share.
 #[derive(Default)]
-pub(crate) struct CurrentServer<'a> {
-    previous: Option<&'a RunRequest<Machine>>,
+pub(crate) struct CurrentServer {
+    previous: Option<RunRequest<Machine>>,
     server: Option<ServedModel>,
 }
 
-impl<'a> CurrentServer<'a> {
+impl CurrentServer {
     /// Returns the server for the next run, and stops any other. It starts only if the run needs it.
     pub(crate) fn switch_to(
         &mut self,
-        request: &'a RunRequest<Machine>,
+        request: &RunRequest<Machine>,
     ) -> anyhow::Result<Option<&ServedModel>> {
-        let previous = self.previous.replace(request);
-        if !previous.is_some_and(|previous| share_server(previous, request)) {
+        if !self
+            .previous
+            .as_ref()
+            .is_some_and(|previous| share_server(previous, request))
+        {
             self.server = server_for(request)?;
+            self.previous = Some(request.clone());
         }
         Ok(self.server.as_ref())
     }

@@ -37,12 +37,12 @@ use crate::execute::local::model::model_check;
 use crate::execute::local::preview;
 use crate::execute::local::run::{LocalRun, variable};
 use crate::execute::local::stored::method_file;
+use crate::plan::older_releases::wording;
 use crate::request::{AnswerSource, Stages};
 use crate::spec::build::{RunDraft, store_single_run};
 use crate::spec::environment;
 use crate::spec::inputs::{RunInputs, RunProblems};
 use crate::spec::model_servers::ModelServers;
-use crate::spec::package_wording;
 use crate::spec::test_packages::{self, BackgroundCheck};
 
 /// How a run has stopped.
@@ -86,7 +86,7 @@ pub(super) async fn start(run: LocalRun<'_>) -> anyhow::Result<RunExit> {
     let mut new = NewRun::resolve(run).await?;
 
     let cache = &run.machine().problem_cache;
-    let mut problems = printing(|messages| new.inputs.load_with(options, cache, messages))?;
+    let mut problems = run.announcing(|messages| new.inputs.load_with(options, cache, messages))?;
     if run.part.is_none() {
         cache.forget_listings();
     }
@@ -122,7 +122,7 @@ pub(super) async fn start(run: LocalRun<'_>) -> anyhow::Result<RunExit> {
     if run.part.is_none() {
         run.facts(&draft.spec(started)).warn();
     }
-    printing(|messages| draft.announce(started, messages));
+    run.announcing(|messages| draft.announce(started, messages));
     if run.source().is_none() {
         printing(|messages| draft.announce_calls(messages));
     }
@@ -399,7 +399,7 @@ impl<'a> NewRun<'a> {
         spec.observed = observed::current(self.run, self.run.request.stages, &spec, &self.servers)?;
         if let Some(planned) = self.run.part.and_then(|part| part.run.packages.as_ref()) {
             if planned.has_earlier_wording_of(&spec) {
-                package_wording::restore_all(&mut spec);
+                wording::restore_all(&mut spec);
             }
             planned.pass_on(&mut spec, |_| None);
         }
@@ -473,7 +473,8 @@ fn draft<'p>(
     inputs: &'p RunInputs,
     problems: &'p RunProblems,
 ) -> anyhow::Result<RunDraft<'p>> {
-    let mut draft = printing(|messages| RunDraft::new(&run.request.options, inputs, problems, messages))?;
+    let mut draft =
+        run.announcing(|messages| RunDraft::new(&run.request.options, inputs, problems, messages))?;
     if !run.is_dry() {
         let sample_count = draft.sample_counts().map(|(_, count)| count).sum();
         memory::check_memory(sample_count, memory::memory_bytes(0), messages::print)?;

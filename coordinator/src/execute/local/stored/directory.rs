@@ -6,7 +6,6 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use roundhouse_core::limits::pricing::{RunBudget, Spending};
-use roundhouse_core::run::fingerprint::RunRelation;
 use roundhouse_core::runs::sources::{LocalSource, SessionProgress};
 use roundhouse_core::views::status::RunState;
 use roundhouse_proto::{Digest, Usage};
@@ -18,30 +17,12 @@ use roundhouse_storage::disk::if_found;
 use roundhouse_storage::single_run;
 
 use super::observations;
-use crate::plan::{KnownRun, Planner, RunProgress, StoredRun};
-use crate::saved_runs::superseded::SupersededRuns;
+use crate::plan::directory::ends_with_id;
+use crate::plan::{KnownRun, RunProgress, StoredRun, StoredRuns, UnreadableRun};
+use crate::saved_runs::superseded;
 
-/// How many characters of a run's id end its directory name.
-pub(crate) const ID_CHARS: usize = 12;
 /// An empty file in the data directory of a run whose rules `evaluate --run` has changed.
 pub(crate) const AMENDED_FILE: &str = "amended";
-
-/// The runs whose directories an experiment has named.
-pub(crate) struct StoredRuns {
-    /// Their progress is not read yet, since that means opening a store.
-    pub(crate) runs: Vec<StoredRun>,
-    pub(crate) unreadable: Vec<UnreadableRun>,
-    /// The runs that are in neither list.
-    pub(crate) superseded: SupersededRuns,
-    /// Those of them that can be read. They keep the numbers of their methods' versions.
-    pub(crate) replaced: Vec<KnownRun>,
-}
-
-/// A run directory whose settings cannot be read.
-pub(crate) struct UnreadableRun {
-    pub(crate) name: String,
-    pub(crate) error: anyhow::Error,
-}
 
 /// What a run's store says about it.
 pub(crate) struct StoredStatus {
@@ -55,71 +36,38 @@ pub(crate) struct StoredStatus {
     pub(crate) unpriced: BTreeMap<String, Usage>,
 }
 
-impl StoredRuns {
-    pub(crate) fn read(dir: &Path) -> anyhow::Result<Self> {
-        let names = names_in(dir)?;
-        let mut stored = Self {
-            runs: Vec::new(),
-            unreadable: Vec::new(),
-            superseded: SupersededRuns::read(dir)?,
-            replaced: Vec::new(),
-        };
+/// Reads the runs whose directories an experiment has named. It leaves out their progress, which means opening a store.
+pub(crate) fn read_runs(dir: &Path) -> anyhow::Result<StoredRuns> {
+    let names = names_in(dir)?;
+    let mut stored = StoredRuns {
+        superseded: superseded::read(dir)?,
+        ..StoredRuns::default()
+    };
 
-        for name in names {
-            if !ends_with_id(&name) {
-                continue;
-            }
-            if stored.superseded.contains(&name) {
-                let spec = observations::read_spec(&dir.join(&name));
-                stored
-                    .replaced
-                    .extend(spec.map(|spec| KnownRun::new(&name, &spec)));
-                continue;
-            }
-
-            let data_dir = dir.join(&name).join(STATE_DIR);
-            match single_run::submitted(&data_dir) {
-                Ok((mut spec, _)) => {
-                    spec.observed = observations::stored(&data_dir, &spec);
-                    let mut run = KnownRun::new(&name, &spec);
-                    run.is_amended = data_dir.join(AMENDED_FILE).exists();
-                    stored.runs.push(StoredRun { run, progress: None });
-                }
-                Err(error) => stored.unreadable.push(UnreadableRun { name, error }),
-            }
+    for name in names {
+        if !ends_with_id(&name) {
+            continue;
         }
-        Ok(stored)
-    }
-
-    /// Returns the first of `name`, `name-2`, `name-3` and so on that can be the directory of a new run. The name has
-    /// only the fingerprints, so a related run may have it: one with another interpreter, or one that `--new` replaced.
-    pub(crate) fn place_for(&self, name: &str, wanted: &KnownRun, planner: &Planner) -> String {
-        let has_related_run = |name: &str| {
-            self.runs.iter().any(|StoredRun { run, .. }| {
-                run.name == name
-                    && run.fingerprints.relation_to(&wanted.fingerprints) != RunRelation::Different
-            })
-        };
-
-        let mut candidate = name.to_owned();
-        let mut number = 1;
-        while self.superseded.contains(&candidate)
-            || planner.has_planned(&candidate)
-            || has_related_run(&candidate)
-        {
-            number += 1;
-            candidate = format!("{name}-{number}");
+        if stored.superseded.contains(&name) {
+            let spec = observations::read_spec(&dir.join(&name));
+            stored
+                .replaced
+                .extend(spec.map(|spec| KnownRun::new(&name, &spec)));
+            continue;
         }
-        candidate
-    }
 
-    /// Keeps the run `name` from being used again.
-    pub(crate) fn supersede(&mut self, name: String) {
-        let replaced = self.runs.extract_if(.., |stored| stored.run.name == name);
-        self.replaced.extend(replaced.map(|stored| stored.run));
-        self.unreadable.retain(|run| run.name != name);
-        self.superseded.insert(name);
+        let data_dir = dir.join(&name).join(STATE_DIR);
+        match single_run::submitted(&data_dir) {
+            Ok((mut spec, _)) => {
+                spec.observed = observations::stored(&data_dir, &spec);
+                let mut run = KnownRun::new(&name, &spec);
+                run.is_amended = data_dir.join(AMENDED_FILE).exists();
+                stored.runs.push(StoredRun { run, progress: None });
+            }
+            Err(error) => stored.unreadable.push(UnreadableRun { name, error }),
+        }
     }
+    Ok(stored)
 }
 
 /// Reads a run's status from its store, since a killed run has no current summary. Returns `None` if the run has not
@@ -168,17 +116,6 @@ pub(crate) fn read_blob(run_dir: &Path, digest: Digest) -> Option<Vec<u8>> {
     let blobs = run_dir.join(STATE_DIR).join(BLOBS_DIR);
     let content = fs::read(digest.path_in(&blobs)).ok()?;
     (Digest::compute(&content) == digest).then_some(content)
-}
-
-/// Whether a name ends with `_ID`, or with `_ID-2` and so on.
-pub(crate) fn ends_with_id(name: &str) -> bool {
-    let ending = name.rsplit('_').next().unwrap_or(name);
-    let id = match ending.split_once('-') {
-        Some((id, number)) if number.parse::<u32>().is_ok() => id,
-        Some(_) | None => ending,
-    };
-
-    id.len() == ID_CHARS && id.bytes().all(|digit| digit.is_ascii_hexdigit())
 }
 
 pub(crate) fn names_in(dir: &Path) -> anyhow::Result<Vec<String>> {

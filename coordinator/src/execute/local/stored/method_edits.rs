@@ -12,10 +12,9 @@ use roundhouse_server::PersistentState;
 use roundhouse_storage::data_dir::STATE_DIR;
 use roundhouse_worker::external::{InstalledMethod, MethodPlace};
 
-use super::directory::StoredRuns;
 use crate::console::exit_code::{WithHint as _, usage};
-use crate::execute::reasons;
-use crate::plan::{FileState, KnownRun, Step};
+use crate::message_list::MessageList;
+use crate::plan::{FileState, KnownRun, Step, StoredRuns, reasons};
 
 /// The files of the stored runs of an experiment, by the names of the runs. Each store is opened only once.
 #[derive(Default)]
@@ -50,9 +49,8 @@ impl StoredFiles {
     }
 
     /// Says on what grounds a step takes stored samples for those of today's method.
-    pub(crate) fn explain(&self, step: &Step) {
-        let used = step.sources().first().unwrap_or(&step.run);
-        let Some(files) = self.0.get(&used.name) else {
+    pub(crate) fn explain(&self, step: &Step, messages: &mut MessageList) {
+        let Some(files) = self.0.get(&step.answering_run().name) else {
             return;
         };
 
@@ -65,7 +63,7 @@ impl StoredFiles {
         } else {
             "its libraries, other programs or environment variables"
         };
-        reasons::explain_method(step, &unchanged, unknown);
+        reasons::explain_method(step, &unchanged, unknown, messages);
     }
 }
 

@@ -17,9 +17,10 @@ use roundhouse_storage::data_dir::state_dir_of;
 use roundhouse_storage::store::RecordStore as _;
 use roundhouse_storage::{private_file, single_run};
 
-use super::directory::{AMENDED_FILE, ends_with_id};
+use super::directory::AMENDED_FILE;
 use crate::console::exit_code::{WithHint as _, usage};
 use crate::console::messages::{note, notice};
+use crate::plan::directory::ends_with_id;
 use crate::request::judging::{FLAGS_FOR_NEW_RUNS, FLAGS_FOR_STORED_RUNS};
 use crate::request::machine::Machine;
 use crate::request::{RunRequest, Stages};

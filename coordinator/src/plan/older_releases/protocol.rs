@@ -12,10 +12,8 @@ use roundhouse_proto::{Comparator, CompletionPrompt, ExtractionRule, Limits, Lim
 use roundhouse_results::model::measurement::{Difference, Measurement};
 use roundhouse_results::model::provenance::ProgramOrigin;
 
-use super::build::{RunDraft, judging_choices};
-use super::inputs::{RunInputs, RunProblems};
 use crate::message_list::MessageList;
-use crate::request::options::RunOptions;
+use crate::spec::build::{RunDraft, judging_choices};
 
 /// The settings of a run that were different under the earlier protocol. `None` stands for one that a flag has set.
 pub struct EarlierSettings {
@@ -84,24 +82,6 @@ pub fn with_default_round_limits(current: &RunSpec) -> RunSpec {
     spec.session.limits = Limits::default();
     spec.round_limits_rule = LimitsRule::default();
     spec
-}
-
-/// Returns the run of a release in which the sides of a comparison did not share their defaults, if that is another run.
-pub fn with_own_defaults(
-    current: &RunSpec,
-    options: &RunOptions,
-    inputs: &RunInputs,
-    problems: &RunProblems,
-) -> Option<RunSpec> {
-    let mut options = options.clone();
-    options.baseline_temperature.take()?;
-    let own = inputs.choices(&options, problems);
-
-    let mut spec = current.clone();
-    spec.session.sampling = own.sampling;
-    spec.session.repeat_rules = own.repeat_rules;
-    spec.session.call_rules = own.call_rules;
-    (spec.session != current.session).then_some(spec)
 }
 
 /// Lists the settings in which a run under the earlier protocol differs from the current one.

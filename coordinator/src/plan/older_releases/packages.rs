@@ -4,9 +4,28 @@ use roundhouse_core::run::RunSpec;
 use roundhouse_core::run::fingerprint::RunFingerprints;
 use roundhouse_proto::Digest;
 
-use super::{KnownRun, Step, StoredRun};
-use crate::spec::package_questions::PackageQuestions;
-use crate::spec::package_wording;
+use super::questions::PackageQuestions;
+use super::wording;
+use crate::message_list::MessageList;
+use crate::plan::known::{KnownRun, StoredRun};
+use crate::request::{Reuse, RunPurpose};
+
+/// Reads a blob of a stored run, if that is at hand.
+pub type BlobReader<'a> = &'a dyn Fn(&KnownRun, Digest) -> Option<Vec<u8>>;
+
+/// The stored runs, any of which an older release may have made, and how the wanted run uses them.
+pub struct OlderRuns<'a> {
+    /// The runs.
+    pub stored: &'a [StoredRun],
+    /// Their blobs.
+    pub read_blob: BlobReader<'a>,
+    /// Which of them pass their wording on.
+    pub scope: WordingScope,
+    /// Whether the command has `--new`.
+    pub reuse: Reuse,
+    /// What the wanted run is for.
+    pub purpose: RunPurpose,
+}
 
 /// Which stored runs pass their wording on to a wanted one.
 #[derive(Clone, Copy)]
@@ -17,6 +36,21 @@ pub enum WordingScope {
     SameRun,
 }
 
+impl OlderRuns<'_> {
+    /// Makes `spec` ask of its contest packages what the stored runs have asked. `again` tells the user how to start anew.
+    pub fn fit_packages(&self, spec: &mut RunSpec, again: &str, messages: &mut MessageList) {
+        // A retry has the wording of the run that it retries.
+        if spec.parent.is_none() && keep_earlier_wording(spec, self.stored, self.scope) {
+            wording::warn(again, messages);
+        }
+        wording::warn_of_earlier_verdicts(spec, messages);
+
+        if self.reuse == Reuse::StoredRuns || self.purpose == RunPurpose::Baseline {
+            keep_earlier_questions(spec, self.stored, self.read_blob);
+        }
+    }
+}
+
 /// Gives `spec` the wording of release 0.5 if the `stored` runs have it. Returns whether that changes a prompt.
 pub fn keep_earlier_wording(spec: &mut RunSpec, stored: &[StoredRun], scope: WordingScope) -> bool {
     let mut packages = stored.iter().filter_map(|stored| stored.run.packages.as_ref());
@@ -25,7 +59,7 @@ pub fn keep_earlier_wording(spec: &mut RunSpec, stored: &[StoredRun], scope: Wor
     }
 
     let mut earlier = spec.clone();
-    let has_changed = package_wording::restore_all(&mut earlier);
+    let has_changed = wording::restore_all(&mut earlier);
     if has_changed && is_asked(spec, stored) {
         return false;
     }
@@ -84,17 +118,4 @@ pub fn keep_earlier_questions(
             packages.pass_on(spec, |digest| read_blob(run, digest));
         }
     }
-}
-
-/// Whether the step takes samples from a run that had other derived time limits.
-pub fn has_other_limits(step: &Step) -> bool {
-    let Some(packages) = &step.run.packages else {
-        return false;
-    };
-
-    let mut sources = step
-        .sources()
-        .iter()
-        .filter_map(|source| source.packages.as_ref());
-    sources.any(|source| packages.has_other_limits_than(source))
 }

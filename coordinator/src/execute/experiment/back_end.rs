@@ -1,0 +1,72 @@
+//! What an experiment needs of the place where its runs take place.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use roundhouse_core::limits::pricing::Spending;
+use roundhouse_results::analysis::tried_methods::TriedMethod;
+
+use crate::execute::driver::facts::RunStatus;
+use crate::execute::planned::{CommandPlan, PlannedRun};
+use crate::plan::{KnownRun, ModelCheck};
+use crate::request::RunRequest;
+
+/// A planned run of the back end `B`.
+pub(in crate::execute) type RunOn<B> = PlannedRun<<B as BackEnd>::Place, <B as BackEnd>::Setup>;
+/// All planned runs of the back end `B`.
+pub(in crate::execute) type PlanOn<B> = CommandPlan<<B as BackEnd>::Place, <B as BackEnd>::Setup>;
+
+/// Reports facts and performs steps. Every step may be repeated, and then pays for nothing twice.
+pub(in crate::execute) trait BackEnd: Sized {
+    /// The part of a request that says where it takes place.
+    type Place: Clone;
+    /// What it keeps with each planned run.
+    type Setup;
+
+    /// The most runs that can be active at a time.
+    const RUNNING_MAX: usize;
+
+    /// Returns how far a run has come.
+    fn status(&self, run: &RunOn<Self>) -> anyhow::Result<RunStatus>;
+
+    /// Returns the directory on this machine that has the results of a run, once it has been followed.
+    fn results_dir(&self, run: &RunOn<Self>) -> PathBuf;
+
+    /// Adds up what counts against the experiment's budget.
+    fn spent(&self) -> anyhow::Result<Spending>;
+
+    /// Returns the methods of this command and of earlier ones.
+    fn tried_methods(&self) -> anyhow::Result<Vec<TriedMethod>>;
+
+    /// Whether the other runs would fail in the same way as the one that has had this error.
+    fn affects_all_runs(&self, error: &anyhow::Error) -> bool;
+
+    /// Plans a later stage of the baseline `first`. It prints nothing, since the messages would repeat those of `first`.
+    fn plan_stage(
+        &mut self,
+        first: &RunOn<Self>,
+        request: RunRequest<Self::Place>,
+    ) -> anyhow::Result<PlannedStage<Self>>;
+
+    /// Finds out whether `stage` would get the model that has answered `first`.
+    fn check_model(&mut self, first: &RunOn<Self>, stage: &RunOn<Self>) -> anyhow::Result<ModelCheck>;
+
+    /// Starts or continues a run. It need not make progress before it is followed.
+    fn start(&mut self, run: &mut RunOn<Self>) -> anyhow::Result<()>;
+
+    /// Gives a started run a moment to finish a sample.
+    fn await_sample(&mut self, run: &RunOn<Self>) -> anyhow::Result<()>;
+
+    /// Shows a run's progress until it stops or the user interrupts, and returns its exit code.
+    fn follow(&mut self, run: &RunOn<Self>) -> anyhow::Result<ExitCode>;
+
+    /// Asks again for a run's lost samples, and follows it.
+    fn repeat_losses(&mut self, run: &RunOn<Self>) -> anyhow::Result<ExitCode>;
+}
+
+/// A later stage of a baseline.
+pub(in crate::execute) struct PlannedStage<B: BackEnd> {
+    pub(in crate::execute) run: RunOn<B>,
+    /// The first stage, as it is stored.
+    pub(in crate::execute) first: KnownRun,
+}

@@ -1,0 +1,127 @@
+//! Ends an experiment: prints its table, what to do next, and at the very end its conclusions.
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use roundhouse_core::limits::pricing::{RunBudget, Spending};
+use roundhouse_proto::amounts::counted;
+use roundhouse_proto::shell::shell_path;
+use roundhouse_results::files::summary::SUMMARY_FILE;
+
+use super::back_end::{BackEnd, PlanOn};
+use crate::comparison::{ConcludedExperiment, print_table};
+use crate::console::messages::{hint, note, notice, printing};
+use crate::execute::tally::Tally;
+use crate::request::Stages;
+use crate::request::command::TypedCommand;
+
+/// What the end of an experiment needs besides its runs.
+pub(crate) struct Ending<'a> {
+    /// The command that continues the experiment.
+    pub(crate) command: &'a TypedCommand,
+    /// The experiment's directory, if it is on this machine.
+    pub(crate) dir: Option<&'a Path>,
+    /// The cache of `--answers`.
+    pub(crate) answers: Option<&'a Path>,
+    /// The stored limits at which runs have stopped. They stay in force where the command gives none.
+    pub(crate) stopping_budget: RunBudget,
+}
+
+impl Ending<'_> {
+    /// Prints the end, unless the user has interrupted. Returns the command's exit code.
+    pub(in crate::execute) fn print<B: BackEnd>(
+        &self,
+        back_end: &B,
+        plan: &PlanOn<B>,
+        tally: &Tally,
+    ) -> anyhow::Result<ExitCode> {
+        if tally.is_interrupted() {
+            return Ok(tally.exit_code());
+        }
+        let options = &plan.runs[0].request.options;
+        let lang = options.lang.unwrap_or_default();
+        let unfinished = tally.unfinished();
+
+        let scored = scored_dirs(back_end, plan);
+        if !scored.is_empty() {
+            print_table(&scored, lang)?;
+        }
+        if let Some(dir) = self.dir {
+            printing(|messages| plan.warn_of_earlier_protocols(dir, messages));
+            if unfinished.is_empty() {
+                note!(
+                    "`coordinator view {}` shows the runs in a browser",
+                    shell_path(dir)
+                );
+            }
+        }
+
+        let has_conclusions = !scored.is_empty() && !plan.baselines.is_empty();
+        let given_budget = options.calls.budget().unwrap_or_default();
+        let budget = given_budget.or(self.stopping_budget);
+        let needs_spending = has_conclusions || (!unfinished.is_empty() && budget != RunBudget::default());
+        let mut experiment = ConcludedExperiment {
+            dir: self.dir,
+            lang,
+            command: self.command,
+            answers: self.answers,
+            seed: options.seed,
+            budget: Some(budget),
+            spent: if needs_spending {
+                back_end.spent()?
+            } else {
+                Spending::default()
+            },
+            tried: Vec::new(),
+        };
+
+        if !unfinished.is_empty() {
+            notice!(
+                "{} of {} did not finish",
+                unfinished.len(),
+                counted(tally.run_count(), "run")
+            );
+        }
+        let is_stopped_by_user = |&run: &usize| {
+            back_end
+                .status(&plan.runs[run])
+                .is_ok_and(|status| status.is_stopped_by_user)
+        };
+        if !unfinished.iter().all(is_stopped_by_user) {
+            print_next_step(&experiment, given_budget);
+        }
+
+        if has_conclusions {
+            experiment.tried = back_end.tried_methods()?;
+            let dir_of = |run: usize| back_end.results_dir(&plan.runs[run]);
+            experiment.print(&plan.baselines, dir_of, |baseline| plan.given_prices(baseline))?;
+        }
+        Ok(tally.exit_code())
+    }
+}
+
+/// Returns the directories of the runs that have a score.
+fn scored_dirs<B: BackEnd>(back_end: &B, plan: &PlanOn<B>) -> Vec<PathBuf> {
+    plan.runs
+        .iter()
+        .filter(|run| run.request.stages != Stages::Generate && run.request.options.stage.is_none())
+        .map(|run| back_end.results_dir(run))
+        .filter(|dir| dir.join(SUMMARY_FILE).exists())
+        .collect()
+}
+
+fn print_next_step(experiment: &ConcludedExperiment<'_>, given_budget: RunBudget) {
+    if let Some((_, reason)) = given_budget.is_reached(experiment.spent) {
+        notice!("all runs together: {reason}");
+    }
+
+    let command = experiment.command_to_continue();
+    if experiment
+        .budget
+        .is_some_and(|budget| budget.is_reached(experiment.spent).is_some())
+    {
+        hint!("continue the experiment with a higher budget, such as `{command}`");
+    } else {
+        hint!("continue the experiment with `{command}`");
+    }
+}

@@ -1,0 +1,95 @@
+//! Shares one budget among the runs of a local experiment.
+
+use std::path::Path;
+
+use roundhouse_core::limits::pricing::{PriceTable, RunBudget, Spending};
+use roundhouse_text::quote::quoted;
+
+use super::planning::PlannedLocalRun;
+use crate::console::messages::{hint, warning};
+use crate::console::verbosity;
+use crate::execute::local::stored::directory::{names_in, read_status};
+
+/// The budget of all runs in a directory.
+pub(super) struct ExperimentBudget<'a> {
+    dir: &'a Path,
+    /// The budget that the command gives.
+    given: Option<RunBudget>,
+    /// The stored limits at which runs have stopped.
+    pub(super) stopping: RunBudget,
+    prices: PriceTable,
+}
+
+impl<'a> ExperimentBudget<'a> {
+    pub(super) fn new(dir: &'a Path, runs: &[PlannedLocalRun]) -> anyhow::Result<Self> {
+        Ok(Self {
+            dir,
+            given: runs[0].request.options.calls.budget(),
+            stopping: RunBudget::default(),
+            prices: command_prices(runs)?,
+        })
+    }
+
+    /// Returns the part of the budget that the other runs have not used.
+    pub(super) fn left_for(&self, run: &PlannedLocalRun) -> anyhow::Result<RunBudget> {
+        match self.given {
+            Some(budget) if run.estimate.is_some() => Ok(budget.less(self.spent(Some(&run.step.run.name))?)),
+            Some(_) | None => Ok(RunBudget::default()),
+        }
+    }
+
+    /// Notes the limit that has stopped the run in `run_dir`, if one has.
+    pub(super) fn record_stop(&mut self, run_dir: &Path) -> anyhow::Result<()> {
+        if let Some(budget) = read_status(run_dir)?.and_then(|status| status.exhausted_budget) {
+            self.stopping = budget.or(self.stopping);
+        }
+        Ok(())
+    }
+
+    /// Adds up what the runs have spent, apart from the run named `except`. Calls that had no price get the command's.
+    pub(super) fn spent(&self, except: Option<&str>) -> anyhow::Result<Spending> {
+        let mut names = names_in(self.dir)?;
+        names.retain(|name| Some(name.as_str()) != except);
+
+        let mut total = Spending::default();
+        for name in names {
+            let Some(status) = read_status(&self.dir.join(name))? else {
+                continue;
+            };
+
+            total = total.plus(status.spent);
+            for (model, usage) in status.unpriced {
+                match self.prices.get(&model) {
+                    Some(price) => total.cost = total.cost.plus(price.cost(usage, None)),
+                    None => self.warn_of_missing_price(&model),
+                }
+            }
+        }
+        Ok(total)
+    }
+
+    fn warn_of_missing_price(&self, model: &str) {
+        let has_dollar_budget = self.given.is_some_and(|budget| budget.micros.is_some());
+        let text = format!(
+            "`--budget` does not count the earlier calls to {}, which had no price",
+            quoted(model)
+        );
+
+        if has_dollar_budget && verbosity::is_new(&text) {
+            warning!("{text}");
+            hint!("to count them, add `--price MODEL=IN,OUT`, or use `--budget-tokens`");
+        }
+    }
+}
+
+/// Returns all prices of a command. One without a model's name covers only the models that the command calls.
+fn command_prices(runs: &[PlannedLocalRun]) -> anyhow::Result<PriceTable> {
+    let mut prices = PriceTable::new();
+    for planned in runs {
+        prices.extend(planned.request.options.calls.named_prices()?);
+    }
+    for planned in runs {
+        prices.extend(planned.step.run.kept.calls.prices.clone());
+    }
+    Ok(prices)
+}

@@ -1,0 +1,337 @@
+//! Describes the runs of a local experiment, and those in its directory, to the planner.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use anyhow::Context as _;
+use roundhouse_core::run::RunSpec;
+use roundhouse_proto::SessionSettings;
+use roundhouse_results::model::measurement::Aspect;
+use roundhouse_server::driver::stamp;
+use roundhouse_worker::llm::served::ServedModel;
+
+use crate::client::block_on;
+use crate::console::exit_code::{WithHint as _, usage};
+use crate::console::messages::printing;
+use crate::execute::local::host::{observed, proof};
+use crate::execute::local::model::{model_check, served};
+use crate::execute::local::run::{LocalRun, variable};
+use crate::execute::local::stored::method_edits::StoredFiles;
+use crate::execute::local::stored::{directory, observations};
+use crate::execute::planned::{CommandPlan, PlannedRun, estimate, plan_with_baselines};
+use crate::execute::unused::UnusedFlags;
+use crate::message_list::MessageList;
+use crate::plan::directory::UsualDirectory;
+use crate::plan::older_releases::defaults::DefaultsChoice;
+use crate::plan::older_releases::packages::{OlderRuns, WordingScope};
+use crate::plan::older_releases::protocol::EarlierSettings;
+use crate::plan::renewal::{CurrentModel, note_kept_baseline};
+use crate::plan::{KnownRun, Planner, ReuseScope, StoredRun, StoredRuns, WantedRun, reasons};
+use crate::request::machine::Machine;
+use crate::request::{Approval, Reuse, RunPurpose, RunRequest, Stages};
+use crate::spec::build::RunDraft;
+use crate::spec::model_servers::ModelServers;
+use crate::spec::{announcement, presets};
+
+/// A run with its step. Its problems are read again when its turn comes, so that only one data set is held at a time.
+pub(super) type PlannedLocalRun = PlannedRun<Machine, LocalSetup>;
+
+/// What a local run needs besides its request and its step.
+pub(super) struct LocalSetup {
+    /// The names of the runs whose replies its external method may get.
+    pub(super) reply_sources: Vec<String>,
+    pub(super) servers: ModelServers,
+    pub(super) session: SessionSettings,
+}
+
+/// Gathers the facts that the planner needs. It never changes the directory.
+pub(super) struct DirectoryPlanner<'a> {
+    dir: &'a Path,
+    approval: Approval,
+    reuse: Reuse,
+    stored: StoredRuns,
+    files: StoredFiles,
+    /// The names of the runs whose verdicts have been searched for a failed import.
+    searched_for_imports: BTreeSet<String>,
+    started_unix_us: i64,
+    /// The baseline's first stage, if a later one is planned.
+    first_stage: Option<StoredRun>,
+    planner: Planner,
+    unused: UnusedFlags,
+}
+
+struct ResolvedRun {
+    spec: RunSpec,
+    defaults: Option<DefaultsChoice>,
+    earlier: Option<EarlierSettings>,
+    servers: ModelServers,
+    /// The length of each sample's statement, in bytes.
+    statements: Vec<usize>,
+}
+
+impl LocalSetup {
+    /// Returns the run's servers, at the current address of its own `server` if it has one.
+    pub(super) fn servers_with(&self, server: Option<&ServedModel>) -> ModelServers {
+        match server {
+            Some(server) => self.servers.at(&server.url()),
+            None => self.servers.clone(),
+        }
+    }
+}
+
+impl<'a> DirectoryPlanner<'a> {
+    pub(super) fn read(dir: &'a Path, approval: Approval, reuse: Reuse) -> anyhow::Result<Self> {
+        Ok(Self {
+            dir,
+            approval,
+            reuse,
+            stored: directory::read_runs(dir)?,
+            files: StoredFiles::default(),
+            searched_for_imports: BTreeSet::new(),
+            started_unix_us: stamp().unix_us,
+            first_stage: None,
+            planner: Planner::new(ReuseScope::SamplesAlsoForStoredRuns),
+            unused: UnusedFlags::default(),
+        })
+    }
+
+    /// Plans the runs and their baselines, and prints the reasons.
+    pub(super) fn plan(
+        &mut self,
+        mut requests: Vec<RunRequest<Machine>>,
+    ) -> anyhow::Result<CommandPlan<Machine, LocalSetup>> {
+        served::check_commands_differ(&requests)?;
+        for request in &mut requests {
+            self.dir.clone_into(&mut request.place.output_dir);
+            request.place.data_dir = None;
+        }
+
+        let add = |request, purpose, messages: &mut MessageList| self.add(request, purpose, messages);
+        let runs = printing(|messages| plan_with_baselines(requests, messages, add))?;
+        self.unused.warn();
+
+        Ok(CommandPlan {
+            runs,
+            baselines: self.planner.baselines().clone(),
+        })
+    }
+
+    /// Prepares for planning a later stage of the baseline `name`, and returns that baseline.
+    pub(super) fn read_first_stage(&mut self, name: &str) -> anyhow::Result<KnownRun> {
+        let found = self.stored.runs.iter().find(|stored| stored.run.name == name);
+        let run = &found
+            .with_context(|| format!("read the settings of `{name}`"))?
+            .run;
+        let status = directory::read_status(&self.dir.join(name))?;
+
+        self.first_stage = Some(StoredRun {
+            run: run.clone(),
+            progress: status.map(|status| status.progress),
+        });
+        Ok(run.clone())
+    }
+
+    /// Returns the names of the runs that `--new` has replaced, in this command or before.
+    pub(super) fn into_superseded(self) -> BTreeSet<String> {
+        self.stored.superseded
+    }
+
+    /// Plans the next run.
+    pub(super) fn add(
+        &mut self,
+        mut request: RunRequest<Machine>,
+        purpose: RunPurpose,
+        messages: &mut MessageList,
+    ) -> anyhow::Result<PlannedLocalRun> {
+        let server = served::server_for(&request)?;
+        let ResolvedRun {
+            mut spec,
+            earlier,
+            servers,
+            statements,
+            ..
+        } = self.resolve_like_stored(&mut request, server.as_ref(), purpose, messages)?;
+        let run = LocalRun::new(&request, self.approval, server.as_ref());
+
+        announce_protocol(run, &spec, messages);
+        spec.observed = observed::current(run, request.stages, &spec, &servers)?;
+
+        let mut wanted = WantedRun::new(&spec, earlier.as_ref(), purpose);
+        wanted.may_repeat = request.baseline.is_some();
+        wanted.is_renewed = self.reuse == Reuse::Nothing;
+        wanted.server = match &request.place.serve {
+            Some(serve) => serve.identity(),
+            None => servers.flags(),
+        };
+
+        if let Some(method) = request.options.method.file() {
+            self.files
+                .compare(self.dir, &mut self.stored, &wanted.run, method)?;
+        }
+        let mut reply_sources =
+            self.planner
+                .place_among_versions(&mut wanted, &self.stored, self.started_unix_us);
+
+        self.planner.renew(&wanted, &mut self.stored);
+        self.read_progress(&wanted);
+        if !self.planner.kept_baselines(&wanted, &self.stored.runs).is_empty() {
+            let current = current_model(run, &spec.session, &servers, messages);
+            self.planner
+                .renew_other_models(&wanted, &current, &mut self.stored, messages);
+        }
+
+        let usual = UsualDirectory::new(self.dir, &request.options, &spec, &wanted.run);
+        wanted.run.name = usual.assign(&wanted, &self.planner, &mut self.stored);
+        if let Some(first) = &self.first_stage {
+            self.stored.keep_model_of(first, &wanted.run);
+        }
+
+        let step = self
+            .planner
+            .add(&wanted, &self.stored.runs)
+            .map_err(|duplicate| {
+                usage(duplicate)
+                    .hint("remove one, or give each server a name of its own with `endpoint = \"NAME=URL\"`")
+            })?;
+        usual.check(&wanted, &spec, &step, &self.stored)?;
+        reply_sources.retain(|name| step.sources().iter().all(|source| source.name != *name));
+
+        // A run that gets stored replies does not simply ask again.
+        let replaced = if reply_sources.is_empty() {
+            usual.replaced_run(&self.stored)
+        } else {
+            None
+        };
+        reasons::explain(&wanted, &step, replaced, messages);
+        self.files.explain(&step, messages);
+        reasons::note_earlier_replies(&step, &reply_sources, messages);
+        note_kept_baseline(&wanted, &step, &self.stored.runs, messages);
+
+        let mut facts = run.facts(&spec).with_step(&step, &self.stored.runs);
+        facts.is_experiment = true;
+        self.unused.add(&facts);
+
+        Ok(PlannedRun {
+            estimate: estimate(&spec, &step, &statements, run.generation_slots()),
+            request,
+            step,
+            setup: LocalSetup {
+                reply_sources,
+                servers,
+                session: spec.session,
+            },
+        })
+    }
+
+    /// Resolves a request as the release would have that began its experiment.
+    fn resolve_like_stored(
+        &self,
+        request: &mut RunRequest<Machine>,
+        server: Option<&ServedModel>,
+        purpose: RunPurpose,
+        messages: &mut MessageList,
+    ) -> anyhow::Result<ResolvedRun> {
+        let older = OlderRuns {
+            stored: &self.stored.runs,
+            read_blob: &|run, digest| directory::read_blob(&self.dir.join(&run.name), digest),
+            scope: WordingScope::Experiment,
+            reuse: self.reuse,
+            purpose,
+        };
+
+        let mut resolved = resolve(LocalRun::new(request, self.approval, server), messages)?;
+        if let Some(defaults) = resolved.defaults.take()
+            && defaults.apply(request, resolved.earlier.as_ref(), &older, messages)
+        {
+            resolved = resolve(LocalRun::new(request, self.approval, server), messages)?;
+        }
+
+        older.fit_packages(&mut resolved.spec, "choose another `--output-dir`", messages);
+        Ok(resolved)
+    }
+
+    /// Reads the progress of the runs that `wanted` may use. A store that cannot be opened fails when its turn comes.
+    fn read_progress(&mut self, wanted: &WantedRun) {
+        for stored in &mut self.stored.runs {
+            if !wanted.may_use(&stored.run) {
+                continue;
+            }
+
+            let run_dir = self.dir.join(&stored.run.name);
+            if stored.progress.is_none()
+                && let Ok(Some(status)) = directory::read_status(&run_dir)
+            {
+                stored.progress = Some(status.progress);
+            }
+            if let Some(progress) = &mut stored.progress
+                && stored.run.differs_in(&wanted.run, &[Aspect::Libraries])
+                && self.searched_for_imports.insert(stored.run.name.clone())
+            {
+                progress.has_failed_import = observations::has_failed_import(&run_dir);
+            }
+        }
+    }
+}
+
+/// Reads a run's problems, and builds its specification.
+fn resolve(run: LocalRun<'_>, messages: &mut MessageList) -> anyhow::Result<ResolvedRun> {
+    let request = run.request;
+    let (inputs, servers) = run.inputs(messages)?;
+    if inputs.check_before_download(&request.options, messages)? && !run.is_dry() {
+        messages.flush();
+        block_on(proof::before_download(run, &inputs, &servers))?;
+    }
+
+    let problems = inputs.load_with(&request.options, &request.place.problem_cache, messages)?;
+    let mut draft = RunDraft::new(&request.options, &inputs, &problems, messages)?;
+    draft.environment = Some(draft.local_environment(&request.place.host));
+
+    let statements = draft.statement_lengths().repeat(draft.samples() as usize);
+    let earlier = EarlierSettings::for_draft(&draft);
+    let (spec, _) = draft.build_spec(stamp())?;
+    if request.baseline.is_some() {
+        presets::check_retrying(&spec)?;
+    }
+
+    Ok(ResolvedRun {
+        defaults: DefaultsChoice::new(request, &spec, &inputs, &problems),
+        spec,
+        earlier,
+        servers,
+        statements,
+    })
+}
+
+fn announce_protocol(run: LocalRun<'_>, spec: &RunSpec, messages: &mut MessageList) {
+    announcement::announce(&spec.data_set, messages);
+    // No table follows, or the user decides before it.
+    if run.approval != Approval::Given || run.request.stages == Stages::Generate {
+        announcement::announce_departures(&spec.data_set, messages);
+    }
+}
+
+/// Asks the servers which model the run will get, if they can be asked yet.
+fn current_model(
+    run: LocalRun<'_>,
+    session: &SessionSettings,
+    servers: &ModelServers,
+    messages: &mut MessageList,
+) -> CurrentModel {
+    if run.machine().serve.is_some() {
+        return CurrentModel::Served;
+    }
+    if run.is_dry() {
+        return CurrentModel::Unknown;
+    }
+
+    let asking = model_check::current_models(servers, session, &run.machine().endpoints, variable);
+    let Ok(current) = block_on(asking) else {
+        return CurrentModel::Unknown;
+    };
+    if let Some(reason) = current.why_unknown(&session.model) {
+        messages.warning(format!(
+            "the stored baseline may come from another model, because {reason}"
+        ));
+    }
+    CurrentModel::Identified(current.answerers)
+}

@@ -1,0 +1,203 @@
+//! The planned runs of a command, in the form that both back ends share, and what they would cost.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use roundhouse_core::limits::pricing::PriceTable;
+use roundhouse_core::run::{ModelAt, RunSpec};
+
+use super::driver::facts::{GrowthTerms, RunOutline};
+use crate::message_list::MessageList;
+use crate::plan::older_releases::protocol;
+use crate::plan::{Action, Reason, Step, reasons};
+use crate::request::{RunPurpose, RunRequest};
+use crate::spec::estimate::RunEstimate;
+
+/// What follows the estimates for `--baseline-samples auto`.
+const LATER_STAGES: &str = "\nThese estimates have only the baseline's first stage. With its later stages, the baseline costs \
+    about as much as the method, plus three samples.\nIts last stage is drawn whole, which can add about half: \
+    15 samples for a method that costs ten.\nFor a dearer method, it goes beyond the cost of ten samples only with \
+    `--budget` or `--budget-tokens`.\n";
+
+/// The distinct runs of a command.
+pub(super) struct CommandPlan<Place, Setup> {
+    /// There is at least one. The later stages of baselines are added as they are planned.
+    pub(super) runs: Vec<PlannedRun<Place, Setup>>,
+    /// The methods of each baseline, as indices into `runs`.
+    pub(super) baselines: BTreeMap<usize, BTreeSet<usize>>,
+}
+
+/// A run with its step.
+pub(super) struct PlannedRun<Place, Setup> {
+    pub(super) request: RunRequest<Place>,
+    pub(super) step: Step,
+    /// `None` for an offline model.
+    pub(super) estimate: Option<RunEstimate>,
+    /// What else its back end needs in order to start it.
+    pub(super) setup: Setup,
+}
+
+impl<Place: Clone, Setup> CommandPlan<Place, Setup> {
+    /// Describes a run to the driver.
+    pub(super) fn outline(&self, index: usize) -> RunOutline {
+        let PlannedRun {
+            request,
+            step,
+            estimate,
+            ..
+        } = &self.runs[index];
+        let methods: Vec<usize> = self
+            .baselines
+            .get(&index)
+            .into_iter()
+            .flatten()
+            .copied()
+            .collect();
+
+        let grows = !methods.is_empty() && request.has_auto_baseline() && estimate.is_some();
+        let growth = grows.then(|| GrowthTerms {
+            prices: self.given_prices(index),
+            has_budget: request.options.calls.budget().is_some(),
+        });
+        RunOutline {
+            is_external: step.run.method.is_some(),
+            is_compared: request.baseline.is_some(),
+            sources: self.sources_among(index, step),
+            methods,
+            growth,
+        }
+    }
+
+    /// Returns those of the first `count` runs from which `step` takes samples.
+    pub(super) fn sources_among(&self, count: usize, step: &Step) -> Vec<usize> {
+        let index_of = |name: &str| {
+            self.runs[..count]
+                .iter()
+                .position(|run| run.step.run.name == name)
+        };
+        step.sources()
+            .iter()
+            .filter_map(|source| index_of(&source.name))
+            .collect()
+    }
+
+    /// Returns the prices that the command gives for a baseline and its methods.
+    pub(super) fn given_prices(&self, baseline: usize) -> PriceTable {
+        let compared = self.baselines[&baseline].iter().chain([&baseline]);
+        compared
+            .flat_map(|&index| self.runs[index].step.run.kept.calls.prices.clone())
+            .collect()
+    }
+
+    /// Warns of the runs in `dir` that keep an earlier protocol.
+    pub(super) fn warn_of_earlier_protocols(&self, dir: &Path, messages: &mut MessageList) {
+        let mut kept = Vec::new();
+        for PlannedRun { step, .. } in &self.runs {
+            if let Reason::EarlierProtocol { changes, .. } = &step.reason {
+                kept.push((step.run.name.as_str(), changes.as_str()));
+            }
+        }
+
+        let again = format!("move a run's directory out of `{}`", dir.display());
+        protocol::warn(&kept, &again, messages);
+    }
+}
+
+/// Plans each request and its baseline with `add`, and returns the distinct runs. Planning them all before the first one
+/// starts shows a mistake in the last one before it has cost anything.
+pub(super) fn plan_with_baselines<Place: Clone, Setup>(
+    requests: Vec<RunRequest<Place>>,
+    messages: &mut MessageList,
+    mut add: impl FnMut(
+        RunRequest<Place>,
+        RunPurpose,
+        &mut MessageList,
+    ) -> anyhow::Result<PlannedRun<Place, Setup>>,
+) -> anyhow::Result<Vec<PlannedRun<Place, Setup>>> {
+    let mut runs = Vec::new();
+    for mut request in requests {
+        request.prepare_for_baseline();
+        let measured = add(request, RunPurpose::Measured, messages)?;
+        messages.flush();
+
+        let Some(request) = measured.request.baseline_run() else {
+            runs.push(measured);
+            continue;
+        };
+        let baseline = add(request, RunPurpose::Baseline, messages)?;
+        reasons::name_differences(&measured.step.run, &baseline.step.run, messages);
+        runs.extend([measured, baseline]);
+    }
+
+    runs.retain(|planned| !matches!(planned.step.action, Action::Shared));
+    Ok(runs)
+}
+
+/// Estimates the samples that `step` has to ask for, `width` at a time. `statements` has the length of each sample's
+/// statement. Returns `None` for an offline model.
+pub(super) fn estimate(spec: &RunSpec, step: &Step, statements: &[usize], width: u32) -> Option<RunEstimate> {
+    if spec.model_at == ModelAt::Offline {
+        return None;
+    }
+
+    // A fleet says how many samples a stopped run has, but not which.
+    let unpaid: Vec<usize> = statements
+        .iter()
+        .zip(&step.reused.by_sample)
+        .filter(|(_, is_reused)| !**is_reused)
+        .map(|(length, _)| *length)
+        .take(step.unpaid_count())
+        .collect();
+    Some(RunEstimate::compute(
+        &spec.session,
+        &step.run.kept.calls,
+        &unpaid,
+        width,
+    ))
+}
+
+/// Describes each step of an experiment, and adds up their estimates.
+pub(super) fn describe_steps<Place: Clone, Setup>(runs: &[PlannedRun<Place, Setup>]) -> String {
+    let mut text = String::new();
+    let mut total: Option<RunEstimate> = None;
+
+    for PlannedRun { step, estimate, .. } in runs {
+        let name = &step.run.name;
+        let stored_count = step.reused.count;
+        let sample_count = step.run.questions.count();
+
+        if matches!(step.action, Action::Finished) {
+            text += &format!("{name}: complete\n\n");
+        } else if let Some(source) = step.judged_source() {
+            text += &format!(
+                "{name}: judges the answers of {}, which costs nothing\n\n",
+                source.name
+            );
+        } else if stored_count == sample_count {
+            text += &format!("{name}: judges stored answers, which costs nothing\n\n");
+        } else if let Some(estimate) = estimate {
+            let rest = match stored_count {
+                0 => String::new(),
+                _ => format!(" (has {stored_count} of {sample_count} samples)"),
+            };
+            text += &format!("{name}{rest}: {}\n", estimate.text());
+            total = Some(match total {
+                Some(total) => total.followed_by(estimate),
+                None => estimate.clone(),
+            });
+        } else {
+            text += &format!("{name}: an offline model costs nothing\n\n");
+        }
+    }
+
+    if let Some(total) = total {
+        text += &format!("all of these runs: {}", total.text());
+    }
+    if runs
+        .iter()
+        .any(|run| run.request.has_auto_baseline() && run.estimate.is_some())
+    {
+        text += LATER_STAGES;
+    }
+    text
+}
