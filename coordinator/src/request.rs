@@ -52,7 +52,7 @@ pub struct FleetRequest {
     pub subdirectory: String,
     /// Whether the runs share a budget and a table.
     pub is_experiment: bool,
-    /// Whether stored runs are used.
+    /// Whether stored runs are used. An experiment's baseline is used in any case.
     pub reuse: Reuse,
     /// What the command prints.
     pub output: FleetOutput,
@@ -143,9 +143,10 @@ pub enum Approval {
 }
 
 /// Whether a command uses the runs of earlier commands.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Reuse {
     /// It continues them, or judges their answers again.
+    #[default]
     StoredRuns,
     /// It asks the model again.
     Nothing,

@@ -5,7 +5,7 @@ pub(crate) mod stages;
 pub(crate) mod superseded;
 pub(crate) mod terms;
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::fs::{self, File};
 use std::io::{BufReader, Read};
 use std::path::{Path, PathBuf};
@@ -41,7 +41,7 @@ pub(crate) struct RunPath {
     /// The canonical path, used to match the directory to a coordinator's runs. Empty if the directory no longer
     /// exists.
     pub(crate) real: PathBuf,
-    /// Whether `run --new` has replaced the run, and the user has not named its directory. Tables leave such a run out.
+    /// Whether `--new` has replaced the run, and the user has not named its directory. Tables leave such a run out.
     pub(crate) is_superseded: bool,
 }
 
@@ -58,10 +58,7 @@ pub(crate) fn find(dirs: &[PathBuf]) -> Vec<RunPath> {
     found.retain(|run| seen.insert(run.real.clone()));
     found.retain(|run| dirs.contains(&run.path) || stage::read(&run.path).is_none());
 
-    for run in found.iter_mut().filter(|run| !dirs.contains(&run.path)) {
-        // A damaged list is reported by the commands that continue the experiment.
-        run.is_superseded = superseded::is_superseded(&run.path).unwrap_or(false);
-    }
+    mark_superseded(found.iter_mut().filter(|run| !dirs.contains(&run.path)));
     found
 }
 
@@ -97,9 +94,7 @@ pub(crate) fn inside(dir: &Path) -> Vec<RunPath> {
         .collect();
 
     let mut runs = find(&dirs);
-    for run in &mut runs {
-        run.is_superseded = superseded::is_superseded(&run.path).unwrap_or(false);
-    }
+    mark_superseded(runs.iter_mut());
     runs
 }
 
@@ -110,6 +105,20 @@ pub(crate) fn tried_beside(run_dirs: &[PathBuf]) -> Vec<TriedMethod> {
     runs.filter(|run| seen.insert(run.real.clone()))
         .filter_map(|run| run.tried_method())
         .collect()
+}
+
+/// Marks the runs that `--new` has replaced, on this machine or on a fleet.
+fn mark_superseded<'a>(runs: impl Iterator<Item = &'a mut RunPath>) {
+    let mut ids_by_parent = HashMap::new();
+    for run in runs {
+        let ids = ids_by_parent
+            .entry(run.real.with_file_name(""))
+            .or_insert_with_key(|parent| superseded::on_fleet(parent));
+        let is_named = !ids.is_empty() && run.figures().is_ok_and(|figures| ids.contains(&figures.run_id));
+
+        // A damaged list is reported by the commands that continue the experiment.
+        run.is_superseded = is_named || superseded::is_superseded(&run.path).unwrap_or(false);
+    }
 }
 
 /// Adds `dir` if it is a run directory. Otherwise, searches it for runs up to `levels` deep.

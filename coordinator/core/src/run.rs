@@ -224,6 +224,9 @@ pub struct CallSettings {
 /// The maximum number of sources of one run.
 pub const SOURCES_MAX: usize = 16;
 
+/// The most runs that `--new` can replace in one experiment of a fleet.
+pub const SUPERSEDED_MAX: usize = 20_000;
+
 /// A run from which another run takes samples.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunSource {
@@ -321,6 +324,10 @@ pub struct RunSpec {
     /// The runs that may have samples which `source` lacks, the preferred one first. Older coordinators refuse this field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub further_sources: Vec<RunSource>,
+    /// The runs of a fleet's experiment that `--new` had replaced when this one was submitted. Older coordinators refuse
+    /// this field.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub superseded: BTreeSet<RunId>,
     /// What a local run has observed of its model and of its machine.
     #[serde(default, skip_serializing_if = "is_default")]
     pub observed: ObservedFacts,
@@ -363,6 +370,7 @@ impl RunSpec {
             parent: None,
             stage: None,
             continues: None,
+            superseded: BTreeSet::new(),
             source: None,
             further_sources: Vec::new(),
             observed: ObservedFacts::default(),

@@ -20,3 +20,4 @@ pub mod run_dir;
 pub mod session;
 pub mod stage;
 pub mod summary;
+pub mod superseded;

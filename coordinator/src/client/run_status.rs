@@ -14,6 +14,9 @@ use super::table::table;
 use crate::console::exit_code::nothing_to_do;
 use crate::console::messages::{crash_hint, hint, retry_hint, state_text};
 
+/// The reason with which `submit --new` cancels a run.
+pub const REPLACED: &str = "replaced by --new";
+
 /// Formats the state of a run, with the reason.
 pub fn state(run: &SeenRun) -> String {
     match &run.pause {
@@ -54,6 +57,9 @@ pub fn next_step(client: &CoordinatorConnection, run: &SeenRun) -> Option<String
              workers with `{}`",
             client.command("workers")
         )),
+        RunState::Cancelled { reason } if reason.contains(REPLACED) => {
+            Some("to follow the new run, repeat the experiment's command without `--new`".to_owned())
+        }
         state => retry_hint(state, &command("retry")),
     }
 }

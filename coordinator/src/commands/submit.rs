@@ -41,7 +41,10 @@ pub struct SubmitArgs {
     #[arg(long, help_heading = "Submission")]
     pub wait: bool,
     /// Start a new run even if an identical one was already submitted
-    #[arg(long, conflicts_with_all = ["config", "against_sampling"], help_heading = "Submission")]
+    ///
+    /// In an experiment, the new runs replace the earlier ones, which keep their files. To continue the new runs, repeat
+    /// the command without this flag. The baseline of `--against-sampling` is not drawn again.
+    #[arg(long, help_heading = "Submission")]
     pub new: bool,
     /// Priority of the run, from -100 to 100 [default: 0]
     ///

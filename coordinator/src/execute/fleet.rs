@@ -7,6 +7,7 @@
 mod back_end;
 mod continuing;
 mod following;
+mod history;
 mod method;
 pub mod planning;
 mod preparing;
@@ -14,6 +15,7 @@ mod progress;
 pub mod resolving;
 pub mod submission;
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use anyhow::Context as _;
@@ -35,7 +37,7 @@ use crate::client::table::print_json_or;
 use crate::console::exit_code::{WithHint as _, usage};
 use crate::console::messages::{notice, suggestion};
 use crate::problem_cache::ProblemCache;
-use crate::request::{FleetOutput, FleetRequest, RunRequest};
+use crate::request::{FleetOutput, FleetRequest, Reuse, RunRequest};
 
 /// Submits the runs of `request`, or finds them again, and follows them if it asks for that.
 ///
@@ -44,8 +46,15 @@ use crate::request::{FleetOutput, FleetRequest, RunRequest};
 pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> anyhow::Result<ExitCode> {
     check_stages(client, request).await?;
 
+    let superseded = if request.is_experiment {
+        history::superseded(client, &request.subdirectory).await?
+    } else {
+        BTreeSet::new()
+    };
     let cache = &ProblemCache::default();
-    let mut plan = RunPreparer::new(client, request, cache).await?.plan()?;
+    let mut plan = RunPreparer::new(client, request, cache, superseded)
+        .await?
+        .plan()?;
     let mut submitter = Submitter::new(client, request, &plan.runs).await?;
 
     if !request.is_experiment {
@@ -71,6 +80,7 @@ pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> 
         request,
         cache,
         submitter,
+        superseded: plan.runs[0].setup.built.spec.superseded.clone(),
         downloads: downloads.path(),
     };
     let tally = drive(&mut back_end, &mut plan, &request.command)?;
@@ -143,6 +153,10 @@ fn print_experiment(request: &FleetRequest, outputs: &[SubmitOutput]) -> anyhow:
         .collect();
 
     print_json_or(request.output == FleetOutput::Json, &outputs, &text)?;
-    suggestion!("repeat this command with `--wait` to follow the runs and print their table");
+    let without_new = match request.reuse {
+        Reuse::StoredRuns => "",
+        Reuse::Nothing => " and without `--new`",
+    };
+    suggestion!("repeat this command with `--wait`{without_new} to follow the runs and print their table");
     Ok(())
 }

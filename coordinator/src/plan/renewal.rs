@@ -1,6 +1,9 @@
 //! `--new`: decides which stored runs an experiment stops using.
 
+use std::collections::BTreeSet;
+
 use roundhouse_core::runs::sources::Answerers;
+use roundhouse_proto::RunId;
 use roundhouse_results::model::measurement::Aspect;
 
 use super::{KnownRun, Planner, Step, StoredRun, StoredRuns, WantedRun};
@@ -86,6 +89,16 @@ impl Planner {
             .map(|run| run.name.clone())
             .collect()
     }
+}
+
+/// Returns the id for a new run in a fleet's `subdirectory`. A replaced run keeps its id, so the new one also depends on
+/// the runs that are `superseded`. Clients that submit the same run at once still get the same id.
+pub fn fleet_run_id(wanted: &KnownRun, subdirectory: &str, superseded: &BTreeSet<RunId>) -> RunId {
+    let mut name = subdirectory.to_owned();
+    for run in superseded {
+        name += &format!("/{run}");
+    }
+    wanted.fingerprints.run_id(&name)
 }
 
 /// Says so if `step` uses a stored baseline in spite of `--new`.

@@ -1,19 +1,31 @@
 //! The runs of an experiment that `--new` has replaced. They keep their files, but no command reuses them.
 //!
 //! The list is saved before the first new run begins. So a command that is interrupted, and then repeated without
-//! `--new`, never fills its table with the old runs that it had not yet reached.
+//! `--new`, never fills its table with the old runs that it had not yet reached. On a fleet, each new run carries the
+//! whole list instead.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
 use anyhow::Context as _;
+use roundhouse_results::files::superseded;
 use roundhouse_storage::disk::if_found;
 
 /// The file in the experiment's directory, with a JSON list of directory names.
 const FILE: &str = ".superseded.json";
 
-/// Whether `--new` has replaced the run in `run_dir`.
+/// Returns the ids of the runs that `submit --new` has replaced, according to the run directories in `dir`.
+pub(super) fn on_fleet(dir: &Path) -> BTreeSet<String> {
+    // An unreadable directory counts as empty.
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    entries
+        .filter_map(|entry| superseded::read(&entry.path()))
+        .flatten()
+        .collect()
+}
+
+/// Whether `run --new` has replaced the run in `run_dir`.
 ///
 /// # Errors
 /// Fails if the list of its experiment cannot be read.

@@ -20,7 +20,7 @@ pub struct TriedMethod {
     problems: BTreeSet<String>,
     measurement: Measurement,
     origins: SampleOrigins,
-    /// Whether `run --new` has replaced the run, which makes it a try of its own.
+    /// Whether `--new` has replaced the run, which makes it a try of its own.
     pub is_superseded: bool,
 }
 
@@ -62,6 +62,11 @@ impl TriedMethod {
             origins: SampleOrigins::default(),
             is_superseded: false,
         })
+    }
+
+    /// Adds what a specification lacks: where the samples in `results` were drawn.
+    pub fn trace_samples(&mut self, results: &RunData) {
+        self.origins = SampleOrigins::from_run(results);
     }
 
     /// Whether the runs differ at most in their problems, their number of samples, their judging or their server.

@@ -21,6 +21,7 @@ use crate::files::run_dir::name::ARCHIVE_FILE;
 use crate::files::session::problem_files;
 use crate::files::stage::STAGE_FILE;
 use crate::files::summary::SUMMARY_FILE;
+use crate::files::superseded;
 use crate::output::readable::{REPORT_FILE, report_of_bytes};
 
 /// How much text of a report is collected before it is written, in bytes.
@@ -90,6 +91,7 @@ impl RunDir {
         if let Some(stage) = &run.spec.stage {
             files.push((STAGE_FILE.to_owned(), json(STAGE_FILE, stage)?));
         }
+        files.extend(superseded::encode(&run.spec));
         files.push((LEDGER_FILE.to_owned(), reports.ledger));
         files.push((REPORT_FILE.to_owned(), reports.readable.clone().into()));
 

@@ -131,6 +131,7 @@ fn retry_spec(parent: RunSpec, positions: &BTreeSet<u32>, started: WallTimestamp
         parent: Some(parent.run),
         stage: None,
         continues: None,
+        superseded: BTreeSet::new(),
         source: None,
         further_sources: Vec::new(),
         ..parent

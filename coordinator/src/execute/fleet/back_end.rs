@@ -1,5 +1,6 @@
 //! The driver's back end for a fleet, on which all runs can be active at once.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -16,9 +17,9 @@ use roundhouse_results::files::summary::SUMMARY_FILE;
 use roundhouse_text::run_id::brief;
 
 use super::continuing::{self, Submitter};
-use super::following;
-use super::planning::{fetch_spec, list_runs};
+use super::planning::list_runs;
 use super::preparing::{FleetSetup, PlannedFleetRun, RunPreparer};
+use super::{following, history};
 use crate::client::run_files::fetch_file;
 use crate::client::seen::SeenRun;
 use crate::client::{CoordinatorConnection, wait_for};
@@ -39,6 +40,8 @@ pub(super) struct FleetBackEnd<'a> {
     pub(super) request: &'a FleetRequest,
     pub(super) cache: &'a ProblemCache,
     pub(super) submitter: Submitter<'a>,
+    /// The runs that `--new` has replaced, in this command or before.
+    pub(super) superseded: BTreeSet<RunId>,
     /// The directory into which the results are downloaded.
     pub(super) downloads: &'a Path,
 }
@@ -86,13 +89,11 @@ impl BackEnd for FleetBackEnd<'_> {
     }
 
     fn tried_methods(&self) -> anyhow::Result<Vec<TriedMethod>> {
-        let list = wait_for(list_runs(self.client, &self.request.subdirectory))?;
-
-        let mut tried = Vec::new();
-        for run in list.runs.iter().filter(|run| run.generated_n > 0) {
-            tried.extend(TriedMethod::from_spec(&wait_for(fetch_spec(self.client, run))?));
-        }
-        Ok(tried)
+        wait_for(history::tried_methods(
+            self.client,
+            &self.request.subdirectory,
+            &self.superseded,
+        ))
     }
 
     /// A run's own trouble shows in its state. An error comes from the coordinator, which all runs share.
@@ -105,7 +106,13 @@ impl BackEnd for FleetBackEnd<'_> {
         first: &PlannedFleetRun,
         request: RunRequest<Fleet>,
     ) -> anyhow::Result<PlannedStage<Self>> {
-        let mut preparer = wait_for(RunPreparer::new(self.client, self.request, self.cache))?;
+        let superseded = self.superseded.clone();
+        let mut preparer = wait_for(RunPreparer::new(
+            self.client,
+            self.request,
+            self.cache,
+            superseded,
+        ))?;
         Ok(PlannedStage {
             run: preparer.add(request, RunPurpose::Baseline, &mut MessageList::default())?,
             first: first.step.run.clone(),

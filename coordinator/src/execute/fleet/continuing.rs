@@ -8,12 +8,14 @@ use roundhouse_proto::amounts::counted;
 use roundhouse_proto::wire::v1;
 use roundhouse_text::run_id::brief;
 
+use super::planning::list_runs;
 use super::preparing::PlannedFleetRun;
 use super::resolving::BuiltRun;
 use super::submission::{SubmitOutput, upload_and_submit};
+use crate::client::run_status::REPLACED;
 use crate::client::{ControlClient, CoordinatorConnection};
-use crate::console::messages::{hint, note, warning};
-use crate::request::FleetRequest;
+use crate::console::messages::{hint, note, notice, warning};
+use crate::request::{FleetRequest, Reuse};
 
 /// Submits the runs of one command.
 pub(super) struct Submitter<'a> {
@@ -21,6 +23,7 @@ pub(super) struct Submitter<'a> {
     request: &'a FleetRequest,
     /// The stored run whose budget the new ones join.
     budget_owner: Option<RunId>,
+    must_cancel_replaced: bool,
     /// The runs that [`Self::note_joined_budget`] has not counted yet.
     submitted: Vec<SubmitOutput>,
 }
@@ -34,13 +37,15 @@ impl<'a> Submitter<'a> {
         let mut budget_owner = None;
         if request.is_experiment {
             let ids = planned.iter().map(|run| run.step.run.id);
-            budget_owner = first_existing_run(client, ids).await?;
+            let replaced = planned[0].setup.built.spec.superseded.iter().copied();
+            budget_owner = first_existing_run(client, ids.chain(replaced)).await?;
         }
 
         Ok(Self {
             client,
             request,
             budget_owner,
+            must_cancel_replaced: request.is_experiment && request.reuse == Reuse::Nothing,
             submitted: Vec::new(),
         })
     }
@@ -55,6 +60,11 @@ impl<'a> Submitter<'a> {
         let output = upload_and_submit(self.client, spec, &self.request.subdirectory, parts).await?;
         if output.repeated && self.request.is_experiment {
             continue_run(self.client, spec.run, spec.calls.budget).await?;
+        }
+
+        // The runs count as replaced only now that a new one names them.
+        if std::mem::take(&mut self.must_cancel_replaced) {
+            cancel_replaced(self.client, &self.request.subdirectory, spec).await?;
         }
 
         self.submitted.push(output.clone());
@@ -96,6 +106,39 @@ async fn first_existing_run(
         }
     }
     Ok(None)
+}
+
+/// Returns the runs that `spec` names as replaced, and that have not ended.
+pub(super) async fn open_replaced_runs(
+    client: &CoordinatorConnection,
+    subdirectory: &str,
+    spec: &RunSpec,
+) -> anyhow::Result<Vec<RunId>> {
+    let mut runs = list_runs(client, subdirectory).await?.runs;
+    runs.retain(|run| !run.state.is_over() && spec.superseded.contains(&run.run));
+    Ok(runs.iter().map(|run| run.run).collect())
+}
+
+/// Cancels those runs, since they would pay for answers that the experiment ignores.
+async fn cancel_replaced(
+    client: &CoordinatorConnection,
+    subdirectory: &str,
+    spec: &RunSpec,
+) -> anyhow::Result<()> {
+    for run in open_replaced_runs(client, subdirectory, spec).await? {
+        let name = brief(run);
+        let request = v1::CancelRequest {
+            run: run.into(),
+            reason: REPLACED.to_owned(),
+        };
+        match client.call(ControlClient::cancel, request).await {
+            Ok(_) => notice!("run {name} is cancelled, because `--new` has replaced it"),
+            Err(error) => warning!(
+                "run {name} is replaced, but may still call the model, since it cannot be cancelled: {error}"
+            ),
+        }
+    }
+    Ok(())
 }
 
 /// Gives `spec` the ids that its sources have on the coordinator. If the only one has the same questions, continues it.

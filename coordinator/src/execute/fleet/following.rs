@@ -56,6 +56,7 @@ pub(super) async fn follow(
     let command = |name: &str| client.command(&format!("{name} {id}"));
     let again = match request.reuse {
         Reuse::StoredRuns => "; to follow it again, repeat the same `coordinator submit … --wait`",
+        Reuse::Nothing if request.is_experiment => "; to follow it again, repeat the command without `--new`",
         Reuse::Nothing => "",
     };
     notice!("run {id} continues in the background");

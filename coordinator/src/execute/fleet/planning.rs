@@ -20,16 +20,20 @@ use crate::message_list::MessageList;
 use crate::plan::older_releases::packages::{OlderRuns, WordingScope};
 use crate::plan::older_releases::protocol;
 use crate::plan::{
-    Action, KnownRun, Planner, Reason, ReuseScope, RunProgress, Step, StoredRun, WantedRun, reasons,
+    Action, KnownRun, Planner, Reason, ReuseScope, RunProgress, Step, StoredRun, StoredRuns, WantedRun,
+    reasons, renewal,
 };
 use crate::request::{Reuse, RunPurpose};
 
-/// The planner, with the caller's runs in one subdirectory. Those that `--new` has started are left out.
+/// The planner, with the caller's runs in one subdirectory. Those that a plain `submit --new` has started are left out.
 #[derive(Default)]
 pub(crate) struct FleetPlanner {
     /// The subdirectory, from which the ids of new runs are derived. Without it, they keep their random ids.
     subdirectory: Option<String>,
-    stored: Vec<StoredRun>,
+    stored: StoredRuns,
+    /// The ids of the runs that `--new` has replaced, even if they have been deleted since.
+    superseded: BTreeSet<RunId>,
+    reuse: Reuse,
     /// The runs whose settings cannot be read.
     damaged: Vec<RunId>,
     planner: Planner,
@@ -54,6 +58,12 @@ impl FleetPlanner {
         self.planner = Planner::new(ReuseScope::Samples);
     }
 
+    /// Says which runs of the experiment `--new` has replaced so far, and whether this command replaces more.
+    pub(super) fn continue_experiment(&mut self, superseded: BTreeSet<RunId>, reuse: Reuse) {
+        self.superseded = superseded;
+        self.reuse = reuse;
+    }
+
     /// Adds the runs that may be related to `wanted`, unless it has them already.
     pub(crate) async fn fetch(
         &mut self,
@@ -66,9 +76,10 @@ impl FleetPlanner {
         let mut list = list_runs(client, subdirectory).await?;
         self.damaged = list.damaged.iter().map(|damaged| damaged.run).collect();
 
-        let is_known = |run: &SeenRun| self.stored.iter().any(|stored| stored.run.id == run.run);
+        let usable = self.stored().iter().map(|stored| &stored.run);
+        let known: BTreeSet<RunId> = usable.chain(&self.stored.replaced).map(|run| run.id).collect();
         list.runs
-            .retain(|run| run.run.is_from_digest() && resembles(run, wanted) && !is_known(run));
+            .retain(|run| run.run.is_from_digest() && resembles(run, wanted) && !known.contains(&run.run));
         list.runs
             .sort_by_key(|run| (run.owner != list.caller, run.started_unix_s));
 
@@ -88,10 +99,17 @@ impl FleetPlanner {
     }
 
     pub(crate) fn add_stored(&mut self, spec: &RunSpec, progress: RunProgress) {
-        self.stored.push(StoredRun {
+        self.stored.runs.push(StoredRun {
             run: KnownRun::new(&brief(spec.run), spec),
             progress: Some(progress),
         });
+
+        self.superseded.extend(&spec.superseded);
+        let replaced = self
+            .stored
+            .runs
+            .extract_if(.., |stored| self.superseded.contains(&stored.run.id));
+        self.stored.replaced.extend(replaced.map(|stored| stored.run));
     }
 
     /// Plans the next run, and gives it the id and the source of its step. `again` tells the user how to start a new run.
@@ -106,12 +124,17 @@ impl FleetPlanner {
         self.older_runs(spec, purpose).fit_packages(spec, again, messages);
 
         let mut wanted = WantedRun::new(spec, built.earlier.as_ref(), purpose);
+        wanted.is_renewed = self.reuse == Reuse::Nothing;
+        self.planner.renew(&wanted, &mut self.stored);
+        self.superseded
+            .extend(self.stored.replaced.iter().map(|run| run.id));
+
         if let Some(subdirectory) = &self.subdirectory {
-            wanted.run.id = wanted.run.fingerprints.run_id(subdirectory);
+            wanted.run.id = renewal::fleet_run_id(&wanted.run, subdirectory, &self.superseded);
         }
         wanted.run.name = brief(wanted.run.id);
 
-        let step = self.planner.add(&wanted, &self.stored)?;
+        let step = self.planner.add(&wanted, &self.stored.runs)?;
         // A retry of failed problems is meant to ask the model again, so that needs no explanation.
         let may_surprise = wanted.is_paid && spec.parent.is_none();
         if may_surprise || !matches!(step.action, Action::Ask) {
@@ -122,6 +145,7 @@ impl FleetPlanner {
             *spec = earlier;
         }
         spec.run = step.run.id;
+        spec.superseded.clone_from(&self.superseded);
         spec.set_sources(step.run.sources.clone());
         for source in step.sources() {
             source.pass_prices_to(spec, step.judged_source().is_some());
@@ -130,7 +154,11 @@ impl FleetPlanner {
     }
 
     pub(crate) fn stored(&self) -> &[StoredRun] {
-        &self.stored
+        &self.stored.runs
+    }
+
+    pub(super) fn superseded(&self) -> &BTreeSet<RunId> {
+        &self.superseded
     }
 
     /// Returns the stored runs, for fitting `wanted` to those of older releases.
@@ -142,7 +170,7 @@ impl FleetPlanner {
                 Some(_) => WordingScope::Experiment,
                 None => WordingScope::SameRun,
             },
-            reuse: Reuse::StoredRuns,
+            reuse: self.reuse,
             purpose,
         }
     }
@@ -152,7 +180,9 @@ impl FleetPlanner {
     }
 
     fn explain(&self, wanted: &WantedRun, step: &Step, again: &str, messages: &mut MessageList) {
-        reasons::explain(wanted, step, None, messages);
+        let replaced = self.stored.replaced.iter().rfind(|run| wanted.repeats(run));
+        reasons::explain(wanted, step, replaced.map(|run| run.name.as_str()), messages);
+        renewal::note_kept_baseline(wanted, step, self.stored(), messages);
         if step.answering_run().find_in(self.stored()).is_some() {
             let unknown = "the workers' other files, libraries or environment variables";
             reasons::explain_method(step, "", unknown, messages);
@@ -161,7 +191,7 @@ impl FleetPlanner {
             protocol::warn(&[(&step.run.name, changes)], again, messages);
         }
 
-        if matches!(step.action, Action::Ask) {
+        if matches!(step.action, Action::Ask) && !wanted.is_renewed {
             for run in self.damaged.iter().filter(|run| run.is_from_digest()) {
                 messages.warning(format!(
                     "run {} is damaged; if it has these answers, cancel the new run and repair that one",

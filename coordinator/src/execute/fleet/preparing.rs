@@ -1,5 +1,7 @@
 //! Builds and plans the runs of a request. Nothing here changes the coordinator.
 
+use std::collections::BTreeSet;
+
 use roundhouse_proto::RunId;
 use uuid::Uuid;
 
@@ -40,18 +42,22 @@ pub(super) struct RunPreparer<'a> {
 }
 
 impl<'a> RunPreparer<'a> {
+    /// `superseded` has the runs of the experiment that `--new` has replaced so far.
     pub(super) async fn new(
         client: &'a CoordinatorConnection,
         request: &'a FleetRequest,
         cache: &'a ProblemCache,
+        superseded: BTreeSet<RunId>,
     ) -> anyhow::Result<Self> {
-        let mut planner = match request.reuse {
-            Reuse::StoredRuns => FleetPlanner::new(&request.subdirectory, Vec::new()),
-            Reuse::Nothing => FleetPlanner::for_separate_runs(),
+        let mut planner = if request.reuse == Reuse::Nothing && !request.is_experiment {
+            FleetPlanner::for_separate_runs()
+        } else {
+            FleetPlanner::new(&request.subdirectory, Vec::new())
         };
 
         let mut is_coordinator_old = false;
         if request.is_experiment {
+            planner.continue_experiment(superseded, request.reuse);
             is_coordinator_old = !client.resolve(RunId(Uuid::new_v4())).await?.combines_samples;
             if !is_coordinator_old {
                 planner.combine_samples();
@@ -72,8 +78,18 @@ impl<'a> RunPreparer<'a> {
     pub(super) fn plan(mut self) -> anyhow::Result<CommandPlan<Fleet, FleetSetup>> {
         let requests = self.request.runs.clone();
         let add = |request, purpose, messages: &mut MessageList| self.add(request, purpose, messages);
-        let runs = printing(|messages| plan_with_baselines(requests, messages, add))?;
+        let mut runs = printing(|messages| plan_with_baselines(requests, messages, add))?;
         self.unused.warn();
+
+        // The first run stores the whole list. So if the command is interrupted, and then repeated without `--new`, its
+        // table never has the old runs that it had not reached.
+        for run in &mut runs {
+            run.setup
+                .built
+                .spec
+                .superseded
+                .clone_from(self.planner.superseded());
+        }
 
         Ok(CommandPlan {
             runs,

@@ -65,6 +65,7 @@ impl RunFingerprints {
             continues: _,
             source: _,
             further_sources: _,
+            superseded: _,
             lang: _,
             files: _,
             categories: _,

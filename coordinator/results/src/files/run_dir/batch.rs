@@ -21,6 +21,7 @@ use super::error::RunDirError;
 use super::name;
 use crate::files::blobs::BlobReader;
 use crate::files::session::{NamedFile, problem_files};
+use crate::files::superseded;
 
 /// The maximum number of files and directories that a batch keeps open, well below the per-process limit. A larger
 /// batch is flushed in several groups.
@@ -48,11 +49,16 @@ impl FileBatch {
         }
     }
 
-    /// Adds the files that follow from the specification: the statements, and any ready-made programs.
+    /// Adds the files that follow from the specification: the statements, any ready-made programs, and the list of
+    /// replaced runs.
     ///
     /// # Errors
     /// Fails if a blob cannot be read or a file cannot be written.
     pub fn add_statements(&mut self, spec: &RunSpec, blobs: &dyn BlobReader) -> Result<(), RunDirError> {
+        if let Some(file) = superseded::encode(spec) {
+            self.add(&[], vec![file])?;
+        }
+
         for problem in &spec.problems {
             let summary = ProblemSummary {
                 generation: problem.given.as_ref().map(GivenProgram::outcome),

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::ops::RangeInclusive;
 
-use roundhouse_core::run::{ModelAt, PRIORITY_MAX, RunSpec, SOURCES_MAX};
+use roundhouse_core::run::{ModelAt, PRIORITY_MAX, RunSpec, SOURCES_MAX, SUPERSEDED_MAX};
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::run::benchmark::{BenchmarkRules, DEPARTURES_MAX, SCORES_MAX};
 use roundhouse_proto::run::category::TAGS_MAX;
@@ -173,6 +173,7 @@ pub(super) fn check(spec: &RunSpec, run: RunId) -> Result<(), WireError> {
     if spec.method_version.is_some() {
         return Err(SPEC.refuse("method_version", "none outside a local run", "a version"));
     }
+    entries("superseded", spec.superseded.len(), SUPERSEDED_MAX)?;
     entries("further_sources", spec.further_sources.len(), SOURCES_MAX - 1)?;
     for source in spec.sources() {
         plain_name("source.name", &source.name)?;

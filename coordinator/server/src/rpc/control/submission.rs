@@ -112,6 +112,24 @@ impl RunSubmitter {
         self.lock.lock().await
     }
 
+    /// Refuses a run that would hide another person's run from the tables. Only a personal credential identifies a person.
+    fn check_superseded(&self, spec: &RunSpec, caller: Option<&Owner>) -> Result<(), Status> {
+        for &run in &spec.superseded {
+            if let Some(owner) = self.registry.entry(run).and_then(|entry| entry.owner.clone())
+                && let Some(caller) = caller
+                && [owner.kind, caller.kind].contains(&OwnerKind::Personal)
+                && *caller != owner
+            {
+                let reason = format!(
+                    "run {} belongs to {owner}, so {caller} may not replace it",
+                    brief(run)
+                );
+                return Err(Status::permission_denied(reason));
+            }
+        }
+        Ok(())
+    }
+
     async fn accept(
         &self,
         run: RunId,
@@ -175,6 +193,8 @@ impl RunSubmitter {
                 .hint("submit without `--priority`, or use the access file of an admin with `--access FILE`"),
             ));
         }
+
+        self.check_superseded(&spec, owner.as_ref())?;
 
         let mut source_holds = Vec::new();
         for source in spec.sources() {
