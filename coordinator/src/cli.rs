@@ -74,7 +74,8 @@ pub enum CoordinatorCommand {
     /// Submit a run to a coordinator
     #[command(short_help = &[
         "benchmark", "problems", "subset", "limit", "ids", "samples", "model", "endpoint", "method", "language",
-        "temperature", "max-tokens", "budget", "access", "coordinator", "wait", "new", "config", "against-sampling",
+        "temperature", "max-tokens", "budget", "dry-run", "access", "coordinator", "wait", "new", "config",
+        "against-sampling",
     ])]
     Submit(Box<submit::SubmitArgs>),
     /// Show the progress of a coordinator's runs

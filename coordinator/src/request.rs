@@ -152,7 +152,7 @@ pub enum Reuse {
     Nothing,
 }
 
-/// What a command prints about the runs that it has submitted.
+/// What a command prints about its runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FleetOutput {
     /// Their ids and directories.
@@ -161,6 +161,8 @@ pub enum FleetOutput {
     Json,
     /// Their progress and their results.
     Follow,
+    /// What they would cost. Nothing is submitted.
+    Estimate,
 }
 
 /// What a run is for in its experiment.

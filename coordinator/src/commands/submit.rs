@@ -46,6 +46,11 @@ pub struct SubmitArgs {
     /// the command without this flag. The baseline of `--against-sampling` is not drawn again.
     #[arg(long, help_heading = "Submission")]
     pub new: bool,
+    /// Show what would be reused, and estimate calls, tokens, time and cost, without submitting anything
+    ///
+    /// The cost estimate needs prices, from `--price` or `--prices`.
+    #[arg(long, conflicts_with = "json", help_heading = "Cost")]
+    pub dry_run: bool,
     /// Priority of the run, from -100 to 100 [default: 0]
     ///
     /// Runs with a higher priority are scheduled first, and runs with equal priority share the slots. Only admins can
@@ -87,7 +92,9 @@ pub fn run(args: &SubmitArgs, typed: &FlagValues) -> anyhow::Result<ExitCode> {
 
 impl SubmitArgs {
     fn request(&self, typed: &FlagValues) -> anyhow::Result<FleetRequest> {
-        let output = if self.wait {
+        let output = if self.dry_run {
+            FleetOutput::Estimate
+        } else if self.wait {
             FleetOutput::Follow
         } else if self.json {
             FleetOutput::Json

@@ -26,14 +26,15 @@ use roundhouse_text::run_id::brief;
 use uuid::Uuid;
 
 use self::back_end::FleetBackEnd;
-use self::continuing::Submitter;
-use self::preparing::RunPreparer;
+use self::continuing::{Submitter, open_replaced_runs};
+use self::preparing::{PlannedFleetRun, RunPreparer};
 use self::submission::SubmitOutput;
 use super::experiment::drive;
 use super::experiment::ending::Ending;
+use super::planned::describe_steps;
 use crate::client::CoordinatorConnection;
 use crate::client::seen::SeenRun;
-use crate::client::table::print_json_or;
+use crate::client::table::{print, print_json_or};
 use crate::console::exit_code::{WithHint as _, usage};
 use crate::console::messages::{notice, suggestion};
 use crate::problem_cache::ProblemCache;
@@ -55,8 +56,12 @@ pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> 
     let mut plan = RunPreparer::new(client, request, cache, superseded)
         .await?
         .plan()?;
-    let mut submitter = Submitter::new(client, request, &plan.runs).await?;
+    if request.output == FleetOutput::Estimate {
+        print_estimate(client, request, &plan.runs).await?;
+        return Ok(ExitCode::SUCCESS);
+    }
 
+    let mut submitter = Submitter::new(client, request, &plan.runs).await?;
     if !request.is_experiment {
         let built = &mut plan.runs[0].setup.built;
         let output = submitter.submit(built).await?;
@@ -104,10 +109,29 @@ async fn check_stages(client: &CoordinatorConnection, request: &FleetRequest) ->
         return Err(usage("`--baseline-samples auto` needs a newer coordinator")
             .hint("upgrade the coordinator, or give a number of samples"));
     }
-    if request.output != FleetOutput::Follow {
+    if matches!(request.output, FleetOutput::Text | FleetOutput::Json) {
         notice!("without `--wait`, the baseline gets only its first stage");
     }
     Ok(())
+}
+
+/// Prints what the command would do without `--dry-run`.
+async fn print_estimate(
+    client: &CoordinatorConnection,
+    request: &FleetRequest,
+    runs: &[PlannedFleetRun],
+) -> anyhow::Result<()> {
+    if !request.is_experiment {
+        return print(&runs[0].describe());
+    }
+
+    if request.reuse == Reuse::Nothing {
+        let first = &runs[0].setup.built.spec;
+        for run in open_replaced_runs(client, &request.subdirectory, first).await? {
+            notice!("`--new` would cancel run {}", brief(run));
+        }
+    }
+    print(&describe_steps(runs))
 }
 
 /// Follows a run that is not part of an experiment, or says where to find it.

@@ -103,6 +103,35 @@ impl<Place: Clone, Setup> CommandPlan<Place, Setup> {
     }
 }
 
+impl<Place, Setup> PlannedRun<Place, Setup> {
+    /// Says what the step would do, and what that would cost.
+    pub(super) fn describe(&self) -> String {
+        let step = &self.step;
+        let name = &step.run.name;
+
+        if matches!(step.action, Action::Finished) {
+            format!("{name}: complete\n")
+        } else if matches!(step.action, Action::Continue) && step.reused.are_being_drawn {
+            format!("{name}: is running already, so its remaining calls are not estimated\n")
+        } else if let Some(source) = step.judged_source() {
+            format!(
+                "{name}: judges the answers of {}, which costs nothing\n",
+                source.name
+            )
+        } else if step.unpaid_count() == 0 {
+            format!("{name}: judges stored answers, which costs nothing\n")
+        } else if let Some(estimate) = &self.estimate {
+            let stored = match step.reused.count {
+                0 => String::new(),
+                count => format!(" (has {count} of {} samples)", step.run.questions.count()),
+            };
+            format!("{name}{stored}: {}", estimate.text())
+        } else {
+            format!("{name}: an offline model costs nothing\n")
+        }
+    }
+}
+
 /// Plans each request and its baseline with `add`, and returns the distinct runs. Planning them all before the first one
 /// starts shows a mistake in the last one before it has cost anything.
 pub(super) fn plan_with_baselines<Place: Clone, Setup>(
@@ -158,38 +187,13 @@ pub(super) fn estimate(spec: &RunSpec, step: &Step, statements: &[usize], width:
 
 /// Describes each step of an experiment, and adds up their estimates.
 pub(super) fn describe_steps<Place: Clone, Setup>(runs: &[PlannedRun<Place, Setup>]) -> String {
-    let mut text = String::new();
-    let mut total: Option<RunEstimate> = None;
+    let mut text: String = runs.iter().map(|run| run.describe() + "\n").collect();
 
-    for PlannedRun { step, estimate, .. } in runs {
-        let name = &step.run.name;
-        let stored_count = step.reused.count;
-        let sample_count = step.run.questions.count();
-
-        if matches!(step.action, Action::Finished) {
-            text += &format!("{name}: complete\n\n");
-        } else if let Some(source) = step.judged_source() {
-            text += &format!(
-                "{name}: judges the answers of {}, which costs nothing\n\n",
-                source.name
-            );
-        } else if stored_count == sample_count {
-            text += &format!("{name}: judges stored answers, which costs nothing\n\n");
-        } else if let Some(estimate) = estimate {
-            let rest = match stored_count {
-                0 => String::new(),
-                _ => format!(" (has {stored_count} of {sample_count} samples)"),
-            };
-            text += &format!("{name}{rest}: {}\n", estimate.text());
-            total = Some(match total {
-                Some(total) => total.followed_by(estimate),
-                None => estimate.clone(),
-            });
-        } else {
-            text += &format!("{name}: an offline model costs nothing\n\n");
-        }
-    }
-
+    let total = runs
+        .iter()
+        .filter(|run| run.step.unpaid_count() > 0 && !matches!(run.step.action, Action::Finished))
+        .filter_map(|run| run.estimate.clone())
+        .reduce(|total, estimate| total.followed_by(&estimate));
     if let Some(total) = total {
         text += &format!("all of these runs: {}", total.text());
     }

@@ -103,6 +103,10 @@ impl Candidate<'_> {
         self.progress.map_or(0, |progress| progress.answers as usize)
     }
 
+    pub(super) fn is_active(&self) -> bool {
+        self.progress.is_some_and(|progress| progress.is_active)
+    }
+
     pub(super) fn has_all_answers(&self) -> bool {
         self.answers() == self.run.questions.count()
     }

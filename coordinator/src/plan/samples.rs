@@ -20,6 +20,8 @@ pub struct ReusedSamples {
     pub count: usize,
     /// Whether there may be more, because a fleet does not say which samples a stopped run has.
     pub is_lower_bound: bool,
+    /// Whether a fleet is still working on a run that they come from.
+    pub are_being_drawn: bool,
     /// For each sample, whether it is known to be among them.
     pub by_sample: Vec<bool>,
     /// The start of the oldest run that may have drawn one of them.
@@ -40,8 +42,7 @@ pub(super) struct Offer<'a> {
 
 impl<'a> Offer<'a> {
     pub(super) fn new(candidate: Candidate<'a>, wanted: &KnownRun) -> Self {
-        let is_active = candidate.progress.is_some_and(|progress| progress.is_active);
-        let gets_all_answers = candidate.is_planned || is_active || candidate.has_all_answers();
+        let gets_all_answers = candidate.is_planned || candidate.is_active() || candidate.has_all_answers();
         let known_sessions = candidate.progress.and_then(|progress| progress.sessions.as_ref());
         let has_nothing =
             candidate.progress.is_some() && candidate.answers() == 0 && !candidate.run.sources.is_empty();
@@ -99,10 +100,8 @@ impl<'a> Offer<'a> {
 
     /// Whether it may have yet to copy from its own sources, and so would have nothing if it were cancelled.
     fn may_await_sources(&self) -> bool {
-        let Candidate { run, progress, .. } = self.candidate;
-        progress.is_some_and(|progress| progress.is_active)
-            && !run.sources.is_empty()
-            && !self.candidate.has_all_answers()
+        let candidate = self.candidate;
+        candidate.is_active() && !candidate.run.sources.is_empty() && !candidate.has_all_answers()
     }
 
     /// Whether its samples may stand beside those of other runs, and beside new ones.
@@ -142,6 +141,7 @@ impl ReusedSamples {
         Self {
             count,
             is_lower_bound: count < by_sample.len() && offers.iter().any(|offer| !offer.is_exact),
+            are_being_drawn: offers.iter().any(|offer| offer.candidate.is_active()),
             by_sample,
             since: wanted.started,
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use roundhouse_proto::RunId;
+use roundhouse_proto::{Role, RunId};
 use uuid::Uuid;
 
 use super::following::print_header;
@@ -10,6 +10,7 @@ use super::method;
 use super::planning::FleetPlanner;
 use super::resolving::{self, BuiltRun};
 use super::submission::SubmitOutput;
+use crate::client::seen::SeenWorkerState;
 use crate::client::{CoordinatorConnection, wait_for};
 use crate::console::messages::printing;
 use crate::execute::planned::{CommandPlan, PlannedRun, estimate, plan_with_baselines};
@@ -38,6 +39,8 @@ pub(super) struct RunPreparer<'a> {
     planner: FleetPlanner,
     /// Whether the coordinator is too old for the runs of an experiment to share single samples.
     is_coordinator_old: bool,
+    /// How many sessions an estimate expects to be active at a time.
+    generation_slots: u32,
     unused: UnusedFlags,
 }
 
@@ -64,12 +67,18 @@ impl<'a> RunPreparer<'a> {
             }
         }
 
+        let generation_slots = match request.output {
+            FleetOutput::Estimate => generation_slots(client).await?.max(1),
+            FleetOutput::Text | FleetOutput::Json | FleetOutput::Follow => 1,
+        };
+
         Ok(Self {
             client,
             request,
             cache,
             planner,
             is_coordinator_old,
+            generation_slots,
             unused: UnusedFlags::default(),
         })
     }
@@ -118,6 +127,7 @@ impl<'a> RunPreparer<'a> {
         let step = self.planner.add(&mut built, purpose, again, messages)?;
 
         let way = match self.request.output {
+            FleetOutput::Estimate => Way::FleetDryRun,
             FleetOutput::Follow => Way::Followed,
             FleetOutput::Text | FleetOutput::Json => Way::Submitted,
         };
@@ -125,8 +135,13 @@ impl<'a> RunPreparer<'a> {
         facts.is_experiment = self.request.is_experiment;
         self.unused.add(&facts);
 
+        let width = if built.spec.parallel {
+            self.generation_slots
+        } else {
+            1
+        };
         Ok(PlannedRun {
-            estimate: estimate(&built.spec, &step, &built.statements, 1),
+            estimate: estimate(&built.spec, &step, &built.statements, width),
             request: run,
             step,
             setup: FleetSetup {
@@ -186,4 +201,16 @@ impl<'a> RunPreparer<'a> {
         }
         Ok(built)
     }
+}
+
+/// Adds up the generation slots of the connected workers.
+async fn generation_slots(client: &CoordinatorConnection) -> anyhow::Result<u32> {
+    let workers = client.workers().await?;
+    let slots = workers
+        .iter()
+        .filter(|worker| worker.state == SeenWorkerState::Joined && !worker.draining)
+        .flat_map(|worker| &worker.roles)
+        .filter(|load| load.role == Role::Gen)
+        .map(|load| load.slots);
+    Ok(slots.fold(0, u32::saturating_add))
 }

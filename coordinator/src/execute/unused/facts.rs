@@ -38,6 +38,8 @@ pub(crate) enum Way {
     Resumed,
     /// It finds that the run in that directory has ended.
     Ended,
+    /// It only estimates the run for a fleet.
+    FleetDryRun,
     /// It leaves the run to a fleet.
     Submitted,
     /// It submits the run, and prints its progress.

@@ -57,7 +57,7 @@ pub(super) const RUN_RULES: &[RunRule] = &[
     },
     Rule {
         flags: &["confirm-cost", "record", "fail-under"],
-        applies: |run| run.way == Way::DryRun,
+        applies: |run| run.is_dry(),
         reason: "`--dry-run` starts no run",
     },
     Rule {
@@ -233,7 +233,11 @@ impl RunFacts<'_> {
     }
 
     fn is_on_fleet(&self) -> bool {
-        matches!(self.way, Way::Submitted | Way::Followed)
+        matches!(self.way, Way::Submitted | Way::Followed | Way::FleetDryRun)
+    }
+
+    fn is_dry(&self) -> bool {
+        matches!(self.way, Way::DryRun | Way::FleetDryRun)
     }
 
     fn is_resumed(&self) -> bool {
@@ -243,7 +247,7 @@ impl RunFacts<'_> {
     /// Whether the command prints an estimate or a comparison, which use its own prices even for a stored run.
     fn uses_own_prices(&self) -> bool {
         let compares = self.has_baseline && self.way != Way::Submitted;
-        compares || self.way == Way::DryRun || self.options.has_flag("confirm-cost")
+        compares || self.is_dry() || self.options.has_flag("confirm-cost")
     }
 
     fn is_offline(&self) -> bool {
