@@ -95,6 +95,44 @@ impl Comparison {
             .collect()
     }
 
+    /// Returns the limit of tokens of each call for a sample, without the first `count` calls.
+    fn limits_since(&self, count: usize) -> Vec<Option<u64>> {
+        let requests = self.server.requests();
+        requests
+            .iter()
+            .filter(|request| request.body.to_string().contains("This is"))
+            .skip(count)
+            .map(|request| request.body["max_tokens"].as_u64())
+            .collect()
+    }
+
+    /// Starts a fleet whose worker has the server and the executable method.
+    fn fleet(&self) -> Fleet {
+        let method = format!("four={}", self.place.path().join("four").display());
+        let endpoint = format!("lab={}", self.server.url());
+        let mut fleet = Fleet::start();
+        fleet.join(
+            &[
+                "--role",
+                "gen,eval",
+                "--slots",
+                "2",
+                "--endpoint",
+                &endpoint,
+                "--method",
+                &method,
+            ],
+            &[],
+        );
+        fleet
+    }
+
+    fn submit(&self, fleet: &Fleet, flags: &str, code: i32) -> String {
+        let line = format!("submit --wait {FLAGS} {flags}");
+        let words: Vec<&str> = line.split_whitespace().collect();
+        text_of(&fleet.client_in(self.place.path(), &words), code)
+    }
+
     /// Counts the calls for samples, as opposed to those that only identify the model.
     fn calls(&self) -> usize {
         let requests = self.server.requests();
@@ -218,28 +256,9 @@ fn dear_method_needs_a_budget_and_survives_a_kill() {
 #[test]
 fn fleet_draws_stages_within_its_budget_and_repeats_losses() {
     let comparison = Comparison::losing(&[14]);
-    let method = format!("four={}", comparison.place.path().join("four").display());
-    let endpoint = format!("lab={}", comparison.server.url());
-    let mut fleet = Fleet::start();
-    fleet.join(
-        &[
-            "--role",
-            "gen,eval",
-            "--slots",
-            "2",
-            "--endpoint",
-            &endpoint,
-            "--method",
-            &method,
-        ],
-        &[],
-    );
-
-    let submit = |flags: &str, code| {
-        let line = format!("submit --wait {FLAGS} {AUTO} --method ./four {flags}");
-        let words: Vec<&str> = line.split_whitespace().collect();
-        text_of(&fleet.client_in(comparison.place.path(), &words), code)
-    };
+    let fleet = comparison.fleet();
+    let submit =
+        |flags: &str, code| comparison.submit(&fleet, &format!("{AUTO} --method ./four {flags}"), code);
 
     // A call has a little over 5,000 tokens, so this budget ends in the third stage.
     assert_has(&submit("--budget-tokens 85000", 3), "repeating the samples");
@@ -325,14 +344,38 @@ fn only_repeated_runs_keep_their_lower_limit() {
         comparison.run(&flags, 0);
         comparison.run(&flags, 0);
 
-        let requests = comparison.server.requests();
-        let limits: Vec<_> = requests
-            .iter()
-            .filter(|request| request.body.to_string().contains("This is"))
-            .skip(calls_before)
-            .map(|request| request.body["max_tokens"].as_u64())
-            .collect();
+        let limits = comparison.limits_since(calls_before);
         assert_eq!(limits, vec![Some(32_768); new_calls], "{earlier_runs:?}");
+    }
+}
+
+#[test]
+fn stored_comparison_pays_only_for_further_baseline_samples() {
+    for is_on_fleet in [false, true] {
+        let comparison = Comparison::losing(&[]);
+        fs::write(comparison.place.path().join("e.toml"), "ids = 'hard'").unwrap();
+        let fleet = is_on_fleet.then(|| comparison.fleet());
+        let measure = |method: &str| {
+            let flags = format!("--config e.toml --method {method}");
+            match &fleet {
+                Some(fleet) => comparison.submit(fleet, &flags, 0),
+                None => comparison.run(&flags, 0),
+            }
+        };
+
+        // These are the two runs that an earlier release made for the comparison.
+        measure("./four");
+        measure("direct --samples 2");
+
+        for (samples, new_calls) in [("3", 1), ("auto", 2)] {
+            let calls_before = comparison.calls();
+            measure(&format!("./four --against-sampling --baseline-samples {samples}"));
+            assert_eq!(
+                comparison.limits_since(calls_before),
+                vec![Some(4_096); new_calls],
+                "{samples}"
+            );
+        }
     }
 }
 

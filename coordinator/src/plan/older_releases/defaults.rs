@@ -6,7 +6,7 @@ use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 use super::packages::OlderRuns;
 use super::protocol::EarlierSettings;
 use crate::message_list::MessageList;
-use crate::plan::known::WantedRun;
+use crate::plan::known::{KnownRun, StoredRun, WantedRun};
 use crate::request::{Reuse, RunPurpose, RunRequest};
 use crate::spec::inputs::{RunInputs, RunProblems};
 
@@ -53,24 +53,31 @@ impl DefaultsChoice {
         older: &OlderRuns<'_>,
         messages: &mut MessageList,
     ) -> bool {
-        let is_stored = |mut spec: RunSpec| {
-            older.fit_packages(&mut spec, "", &mut MessageList::default());
-            let wanted = WantedRun::new(&spec, earlier, older.purpose);
-            older.stored.iter().any(|stored| wanted.repeats(&stored.run))
+        let may_change = match older.purpose {
+            RunPurpose::Measured => older.reuse == Reuse::StoredRuns && is_old_kind(&self.own),
+            RunPurpose::Baseline => may_have_lower_limit(request),
         };
+        if !may_change || older.stored.is_empty() {
+            return false;
+        }
+
+        let name = one_line(self.own.session.method_name(), NAME_CHARS_MAX);
+        let [own, shared] = [self.own, self.shared].map(|mut spec| {
+            older.fit_packages(&mut spec, "", &mut MessageList::default());
+            WantedRun::new(&spec, earlier, older.purpose)
+        });
 
         if older.purpose == RunPurpose::Baseline {
-            let needs_shared = may_have_lower_limit(request) && !is_stored(self.own);
+            let needs_shared = !baseline_keeps_own(&own, &shared, older.stored);
             if needs_shared {
                 request.prepare_for_baseline();
             }
             return needs_shared;
         }
 
-        let name = one_line(self.own.session.method_name(), NAME_CHARS_MAX);
-        let may_keep =
-            older.reuse == Reuse::StoredRuns && !request.has_auto_baseline() && is_old_kind(&self.own);
-        if !may_keep || !is_stored(self.own) || is_stored(self.shared) {
+        // Release 0.5 had no later stages, so such a command continues its comparison only if both sides are stored.
+        let is_new_comparison = request.has_auto_baseline() && !has_baseline(&own.run, older.stored);
+        if is_new_comparison || !is_stored(&own, older.stored) || is_stored(&shared, older.stored) {
             return false;
         }
 
@@ -82,6 +89,51 @@ impl DefaultsChoice {
         request.options.baseline_temperature = None;
         true
     }
+}
+
+/// Whether a stored run has exactly the questions of `wanted`. It need not have finished.
+fn is_stored(wanted: &WantedRun, stored: &[StoredRun]) -> bool {
+    stored.iter().any(|stored| wanted.repeats(&stored.run))
+}
+
+/// Whether a stored run has several plain samples for the problems of `method`, under the same limit of tokens.
+fn has_baseline(method: &KnownRun, stored: &[StoredRun]) -> bool {
+    stored.iter().any(|StoredRun { run, .. }| {
+        run.is_plain_sampling
+            && run.samples_per_problem > 1
+            && run.has_subject_of(method)
+            && problem_count(run) == problem_count(method)
+            && run.fingerprints.part("max-tokens") == method.fingerprints.part("max-tokens")
+    })
+}
+
+/// Whether a baseline has its own defaults. Release 0.6 may have drawn it again with the shared ones, so the defaults
+/// under which it has more tries count.
+fn baseline_keeps_own(own: &WantedRun, shared: &WantedRun, stored: &[StoredRun]) -> bool {
+    if is_stored(own, stored) {
+        return true;
+    }
+
+    let own_tries = stored_tries(&own.run, stored);
+    own_tries > 0 && own_tries >= stored_tries(&shared.run, stored) && !is_stored(shared, stored)
+}
+
+/// Returns the most samples of each problem that one stored run has for `wanted`, if it has all problems.
+fn stored_tries(wanted: &KnownRun, stored: &[StoredRun]) -> usize {
+    let tries_in = |run: &KnownRun| {
+        let tries = run.samples_per_problem.min(wanted.samples_per_problem) as usize;
+        let shared_count = wanted.questions.count_shared_with(&run.questions);
+        (shared_count == tries * problem_count(wanted)).then_some(tries)
+    };
+    stored
+        .iter()
+        .filter_map(|stored| tries_in(&stored.run))
+        .max()
+        .unwrap_or(0)
+}
+
+fn problem_count(run: &KnownRun) -> usize {
+    run.questions.count() / run.samples_per_problem.max(1) as usize
 }
 
 /// Whether release 0.5 could run this method. It had neither Python functions nor arguments.
