@@ -1,6 +1,7 @@
 //! Tests a fleet that several people share: who owns a run, who may change it, and whose budget it counts against.
 
 mod large_runs;
+mod renewing;
 mod shares;
 
 use std::fs;
