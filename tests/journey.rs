@@ -4,6 +4,7 @@
 //! adds to every step.
 
 mod bill;
+mod built_in_steps;
 mod console;
 mod model;
 mod real_server;
@@ -14,6 +15,7 @@ mod steps;
 
 use roundhouse_tests::model_server::vendors;
 
+use built_in_steps::BUILT_IN_JOURNEY;
 use setting::Setting;
 use steps::{JOURNEY, short_form};
 
@@ -24,6 +26,20 @@ const ONE_FOR_EACH_RUN: usize = 3;
 #[test]
 fn whole_journey_on_plain_server() {
     Setting::PLAIN.check(JOURNEY);
+}
+
+#[test]
+fn built_in_method_on_this_machine() {
+    Setting::PLAIN.check(BUILT_IN_JOURNEY);
+}
+
+#[test]
+fn built_in_method_on_a_fleet() {
+    let setting = Setting {
+        is_on_fleet: true,
+        ..Setting::PLAIN
+    };
+    setting.check(BUILT_IN_JOURNEY);
 }
 
 #[test]
@@ -52,6 +68,7 @@ fn short_form_on_openai_responses() {
         refusals: &["'temperature' is not supported", "'top_p' is not supported"],
         says: &[NO_TEMPERATURE],
         extra_checks: ONE_FOR_EACH_RUN,
+        ..Setting::PLAIN
     };
     setting.check(short_form());
 }

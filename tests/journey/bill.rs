@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use roundhouse_tests::entries;
+use roundhouse_tests::{TestDir, entries, json};
 use serde_json::Value;
 
 /// The answered calls of each side. Checks of the model and refused requests are counted apart.
@@ -14,14 +14,16 @@ pub(super) struct Bill {
 }
 
 impl Bill {
-    /// Adds up the ledgers of all experiments in `outputs`.
-    pub(super) fn from_ledgers(outputs: &Path) -> Self {
+    /// Adds up the ledgers of all experiments that were run or coordinated in `place`.
+    pub(super) fn from_ledgers(place: &TestDir) -> Self {
+        let outputs = place.path().join("baseline_outputs");
         let mut bill = Self::default();
-        for experiment in entries(outputs) {
+        for experiment in entries(&outputs) {
             let dir = outputs.join(experiment);
             for run in entries(&dir) {
-                let calls = paid_calls(&dir.join(&run).join("ledger.jsonl"));
-                if run.contains("_direct_") {
+                let run_dir = dir.join(run);
+                let calls = paid_calls(&run_dir.join("ledger.jsonl"));
+                if calls > 0 && is_baseline(&run_dir) {
                     bill.baseline += calls;
                 } else {
                     bill.method += calls;
@@ -41,6 +43,10 @@ impl Bill {
     pub(super) fn total(self) -> usize {
         self.method + self.baseline
     }
+}
+
+fn is_baseline(run_dir: &Path) -> bool {
+    json(&run_dir.join("summary.json"))["summary"]["provenance"]["method"] == "direct"
 }
 
 fn paid_calls(ledger: &Path) -> usize {

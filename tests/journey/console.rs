@@ -3,12 +3,13 @@
 use super::step::{Conclusion, Outcome};
 
 /// A part of the first sentence of each outcome.
-const OUTCOMES: [(&str, Outcome); 4] = [
+const OUTCOMES: [(&str, Outcome); 5] = [
     ("No significant difference was found", Outcome::NoDifference),
     (
         "at the same cost, because the run is unfinished",
         Outcome::Unfinished,
     ),
+    ("because it costs more than all tries", Outcome::TooFewTries),
     ("but this result is exploratory", Outcome::Exploratory),
     ("is better than retrying at the same cost.", Outcome::Better),
 ];

@@ -78,7 +78,7 @@ impl Account {
             return ScriptedResponse::Hang;
         }
 
-        if request.prompt().starts_with("Please") {
+        if request.body.to_string().contains("Please") {
             self.bill.method += 1;
         } else {
             self.bill.baseline += 1;

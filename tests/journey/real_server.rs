@@ -23,13 +23,13 @@ fn short_form_with_real_model() {
     };
     let model = var("ROUNDHOUSE_REAL_MODEL_NAME").unwrap_or_else(|_| "any".to_owned());
     let key = var("ROUNDHOUSE_REAL_MODEL_KEY").unwrap_or_default();
-    let flags = format!(
-        "--base-url {} --model {}",
+    let command = format!(
+        "run --base-url {} --model {}",
         shell_word(url.to_str().unwrap()),
         shell_word(&model)
     );
 
-    let mut researcher = Researcher::new(&flags, &key);
+    let mut researcher = Researcher::new(&command, &key);
     let mut paid_before = Bill::default();
     for step in short_form() {
         researcher.apply(step.changes);

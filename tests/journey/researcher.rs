@@ -12,8 +12,8 @@ use super::console::Console;
 use super::step::Change;
 
 /// The README's comparison. With one call at a time, a budget or a kill always ends it at the same call.
-const COMMAND: &str = "coordinator run --problems p.jsonl --method mine.py:solve --against-sampling \
-                       --baseline-samples auto --lang en --sequential";
+const COMPARISON: &str =
+    "--problems p.jsonl --against-sampling --baseline-samples auto --lang en --sequential";
 const PROBLEMS: usize = 8;
 const METHOD: &str = "\
 from prompts import DRAFT, PLAN
@@ -27,6 +27,10 @@ const PROMPTS: &str = "\
 PLAN = 'Please say in one sentence how to solve this task: {}'
 DRAFT = 'Please work quickly, and write a short Python program for this task: {} Your plan: {}'
 ";
+/// The templates for the built-in method. The second is so long that a repair costs almost three plain samples.
+const FIRST_TEMPLATE: &str = "Please write a short Python program.";
+const REPAIR_TEMPLATE: &str =
+    "Please work quickly, and repair your program: {{ report }} {{ 'Go. ' * 3000 }}";
 
 pub(super) struct Researcher {
     place: TestDir,
@@ -37,14 +41,17 @@ pub(super) struct Researcher {
 }
 
 impl Researcher {
-    /// Writes the project. `flags` choose the server and the model.
-    pub(super) fn new(flags: &str, key: &str) -> Self {
+    /// Writes the project. `command` is a subcommand, with the flags that choose the server and the model.
+    pub(super) fn new(command: &str, key: &str) -> Self {
         let place = TestDir::new();
         let problems: String = (0..PROBLEMS).map(problem_line).collect();
+        fs::create_dir(place.path().join("templates")).unwrap();
         for (name, text) in [
             ("p.jsonl", problems.as_str()),
             ("mine.py", METHOD),
             ("prompts.py", PROMPTS),
+            ("templates/coder.j2", FIRST_TEMPLATE),
+            ("templates/coder_repair.j2", REPAIR_TEMPLATE),
         ] {
             fs::write(place.path().join(name), text).unwrap();
         }
@@ -52,7 +59,7 @@ impl Researcher {
         Self {
             place,
             key: key.to_owned(),
-            line: format!("{COMMAND} {flags}"),
+            line: format!("coordinator {command} {COMPARISON}"),
             console: Console::default(),
         }
     }
@@ -61,6 +68,7 @@ impl Researcher {
         for change in changes {
             match *change {
                 Change::Set(flag) => self.set(flag),
+                Change::Remove(flag) => self.line = self.line.replace(flag, ""),
                 Change::EditPrompt(old, new) => self.edit_prompt(old, new),
                 Change::Follow(words) => self.follow(words),
                 Change::FillIn(placeholder, value) => self.line = self.line.replace(placeholder, value),
@@ -88,9 +96,14 @@ impl Researcher {
         self.read(reading.join().unwrap())
     }
 
+    /// Whether the latest command was killed.
+    pub(super) fn was_killed(&self) -> bool {
+        self.console.code.is_none() && !self.console.text.is_empty()
+    }
+
     /// Returns what all runs so far have paid for, according to their ledgers.
     pub(super) fn recorded_bill(&self) -> Bill {
-        Bill::from_ledgers(&self.place.path().join("baseline_outputs"))
+        Bill::from_ledgers(&self.place)
     }
 
     fn set(&mut self, flag: &str) {
@@ -104,9 +117,11 @@ impl Researcher {
     }
 
     fn edit_prompt(&self, old: &str, new: &str) {
-        let path = self.place.path().join("prompts.py");
-        let text = fs::read_to_string(&path).unwrap();
-        fs::write(path, text.replace(old, new)).unwrap();
+        for name in ["prompts.py", "templates/coder_repair.j2"] {
+            let path = self.place.path().join(name);
+            let text = fs::read_to_string(&path).unwrap();
+            fs::write(path, text.replace(old, new)).unwrap();
+        }
     }
 
     fn follow(&mut self, words: &str) {

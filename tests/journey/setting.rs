@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::{Imitation, vendors};
 
 use super::bill::Bill;
@@ -11,6 +12,8 @@ use super::step::{Conclusion, End, Step};
 
 /// Where the journey takes place. No setting changes an exit code, a conclusion, a warning or a bill.
 pub(super) struct Setting {
+    /// Whether the researcher uses `submit --wait` in place of `run`.
+    pub(super) is_on_fleet: bool,
     pub(super) vendor: &'static Imitation,
     /// The value of `--api`.
     pub(super) api: &'static str,
@@ -33,6 +36,7 @@ struct StepResult<'a> {
 
 impl Setting {
     pub(super) const PLAIN: Self = Self {
+        is_on_fleet: false,
         vendor: &vendors::PLAIN,
         api: "chat",
         refusals: &[],
@@ -42,32 +46,46 @@ impl Setting {
 
     pub(super) fn check(&self, steps: impl IntoIterator<Item = &'static Step>) {
         let model = MockModel::start(self.vendor);
-        let flags = format!(
-            "--base-url {} --api {} --model {}",
-            model.url(),
-            self.api,
-            self.vendor.model
-        );
-        let mut researcher = Researcher::new(&flags, "sk-of-the-journey");
+        let mut fleet = self.is_on_fleet.then(|| start_fleet(&model, self.api));
+        let start = match &fleet {
+            Some(fleet) => format!("submit --wait --coordinator {}", fleet.url),
+            None => format!("run --base-url {} --api {}", model.url(), self.api),
+        };
+        let command = format!("{start} --model {}", self.vendor.model);
+        let mut researcher = Researcher::new(&command, "sk-of-the-journey");
 
         for step in steps {
-            self.check_step(step, &mut researcher, &model);
+            self.check_step(step, &mut researcher, &model, fleet.as_mut());
         }
 
         let account = model.account();
-        assert_eq!(
-            researcher.recorded_bill(),
-            account.bill,
-            "the ledgers have the server's bill"
-        );
+        let recorded = match &fleet {
+            Some(fleet) => Bill::from_ledgers(&fleet.place),
+            None => researcher.recorded_bill(),
+        };
+        assert_eq!(recorded, account.bill, "the ledgers have the server's bill");
 
         let expected = self.refusals.iter().copied().collect();
         let refusals = account.refusals.iter().map(String::as_str);
         assert_eq!(shortened(refusals, &expected), expected);
     }
 
-    fn check_step(&self, step: &Step, researcher: &mut Researcher, model: &MockModel) {
+    fn check_step(
+        &self,
+        step: &Step,
+        researcher: &mut Researcher,
+        model: &MockModel,
+        fleet: Option<&mut Fleet>,
+    ) {
         let before = model.account();
+        if let Some(fleet) = fleet
+            && researcher.was_killed()
+        {
+            // The worker still waits for the call that the server has held.
+            fleet.kill_worker(0);
+            fleet.restart_worker(0);
+        }
+
         researcher.apply(step.changes);
         let console = match step.end {
             End::Exit(_) => researcher.run(),
@@ -111,6 +129,26 @@ impl StepResult<'_> {
             bill: step.bill,
         }
     }
+}
+
+fn start_fleet(model: &MockModel, api: &str) -> Fleet {
+    let endpoint = format!("lab={}", model.url());
+    let mut fleet = Fleet::start();
+    fleet.join(
+        &[
+            "--role",
+            "gen,eval",
+            "--slots",
+            "2",
+            "--endpoint",
+            &endpoint,
+            "--api",
+            api,
+        ],
+        &[],
+    );
+    fleet.wait_for_output("joined", 1);
+    fleet
 }
 
 /// Replaces each message with the one of `parts` that it contains. Any other message stays whole.

@@ -23,7 +23,9 @@ pub(super) struct Step {
 pub(super) enum Change {
     /// Types `--FLAG=VALUE`, in place of an earlier value.
     Set(&'static str),
-    /// Replaces the first text with the second in the file that the method imports.
+    /// Leaves out a switch.
+    Remove(&'static str),
+    /// Replaces the first text with the second in the method's prompts.
     EditPrompt(&'static str, &'static str),
     /// Follows the hint of the previous command that has these words. The hint gives a command, or a flag to add.
     Follow(&'static str),
@@ -35,7 +37,7 @@ pub(super) enum Change {
 #[derive(Clone, Copy)]
 pub(super) enum End {
     Exit(i32),
-    /// It gets `kill -9` during the first call that goes beyond the step's bill.
+    /// It gets `kill -9` during the first call that goes beyond the step's bill, and so does a fleet's worker.
     Killed,
 }
 
@@ -55,6 +57,7 @@ pub(super) struct Conclusion {
 pub(super) enum Outcome {
     NoDifference,
     Unfinished,
+    TooFewTries,
     Exploratory,
     Better,
 }

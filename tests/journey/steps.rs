@@ -16,7 +16,7 @@ const SHORT_FORM: [&str; 3] = ["compare", "edit the prompt", "raise the subset"]
 pub(super) const JOURNEY: &[Step] = &[
     Step {
         name: "compare",
-        changes: &[Set("--subset=1"), Set("--method-arg=drafts=3")],
+        changes: &[Set("--method=mine.py:solve"), Set("--subset=1"), Set("--method-arg=drafts=3")],
         end: Exit(0),
         conclusion: Some(Conclusion { outcome: NoDifference, score: 0, problems: 1, others: 0 }),
         warnings: &[],
