@@ -349,6 +349,35 @@ fn no_command_imports_another() {
 }
 
 #[test]
+fn parts_of_execute_form_no_circle() {
+    let modules = read_all(&workspace().join("coordinator/src"));
+    for folder in modules
+        .keys()
+        .filter(|module| module.starts_with(&["execute".to_owned()]))
+    {
+        let mut imports: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+        for (module, references) in &modules {
+            if let Some([part, ..]) = module.strip_prefix(&folder[..]) {
+                let others = references
+                    .imports_from(folder)
+                    .into_iter()
+                    .filter(|other| other != part);
+                imports.entry(part).or_default().extend(others);
+            }
+        }
+
+        // Without a circle, some part always imports none of the remaining ones.
+        while let Some((&lowest, _)) = imports
+            .iter()
+            .find(|(_, others)| others.iter().all(|other| !imports.contains_key(other)))
+        {
+            imports.remove(lowest);
+        }
+        assert!(imports.is_empty(), "in {}: {imports:#?}", folder.join("/"));
+    }
+}
+
+#[test]
 fn only_command_line_layers_mention_clap() {
     let mut faults = Vec::new();
     for (module, references) in read_all(&workspace().join("coordinator/src")) {
