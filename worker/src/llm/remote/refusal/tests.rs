@@ -323,3 +323,10 @@ fn per_minute_limit_lowers_max_tokens() {
     assert_eq!(below(8_500), Some(1_596));
     assert_eq!(below(12_000), None);
 }
+
+#[test]
+fn per_minute_limit_may_count_only_max_tokens() {
+    let message = b"Request too large for m on tokens per min (TPM): Limit 30000, Requested 32768.";
+    let refusal = ServerRefusal::read(429, message, None);
+    assert_eq!(refusal.tokens_below(32_768, 200), Some(30_000));
+}

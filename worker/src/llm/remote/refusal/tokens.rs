@@ -139,10 +139,11 @@ fn is_prompt_count(after: &str) -> bool {
 /// Returns `sent` minus the amount by which the request exceeds the limit. The message must contain both the limit and
 /// the requested total, as the messages from OpenAI, OpenRouter, Groq and Kimi do.
 fn without_excess(message: &str, sent: u32) -> Option<u64> {
-    let limit = number_after(message, "maximum context length").or_else(|| number_after(message, "limit"))?;
+    let context = number_after(message, "maximum context length");
+    let limit = context.or_else(|| number_after(message, "limit"))?;
     let requested = number_after(message, "requested")?;
-    // vLLM names the token limit here, and not the total.
-    if requested == u64::from(sent) {
+    // In a message about the context, vLLM names the token limit here, and not the total.
+    if context.is_some() && requested == u64::from(sent) {
         return None;
     }
 
