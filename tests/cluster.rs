@@ -20,6 +20,7 @@ mod standby;
 mod stopping;
 mod user_commands;
 mod viewing;
+mod warnings;
 mod watching;
 
 use std::fs;

@@ -14,6 +14,7 @@ pub mod sections;
 pub mod signals;
 pub mod terminal;
 pub mod verbosity;
+pub mod warnings;
 
 use std::fmt::Display;
 use std::fs::{File, OpenOptions};
@@ -230,17 +231,11 @@ impl<W: Write> RunConsole<W> {
         } else {
             self.scores(figures);
         }
-        for line in texts.failures.unknown_finishes(&figures.unknown_finish_reasons) {
+        for line in texts.answer_warnings(figures) {
             self.line(&format!("  ⚠️ {line}"));
         }
-        for line in texts.failures.method_faults(&figures.method_faults) {
-            self.line(&format!("  ⚠️ {line}"));
-        }
-        if figures.temperature_ignored {
-            self.line(&format!("  ⚠️ {}", texts.answered_by.greedy));
-        }
-        for line in texts.answered_by.lines(&figures.answered_by) {
-            self.line(&line);
+        for line in texts.answered_by.notes(&figures.answered_by) {
+            self.line(&format!("  - {line}"));
         }
         self.times(figures.times);
         self.tokens(figures);
@@ -313,14 +308,10 @@ impl<W: Write> RunConsole<W> {
             self.line(&texts.score_range(&range, figures.problems));
         }
 
-        let package_lines =
-            texts
-                .packages
-                .beside_score(figures.points, &figures.packages, figures.unused_scores);
-        for line in package_lines {
-            self.line(&line);
+        if let Some(points) = figures.points {
+            self.line(&texts.packages.mean_points(points));
         }
-        if let Some(line) = texts.unsupported(&figures.unsupported) {
+        for line in texts.judging_warnings(figures) {
             self.line(&format!("  ⚠️ {line}"));
         }
 

@@ -45,9 +45,7 @@ pub(crate) trait ServerObserver {
     /// Handles Ctrl-C or SIGTERM. If the loop continues, a new query starts immediately.
     fn on_signal(&mut self) -> Option<Self::RunEnd>;
     /// Prints the warning that unusually many of a run's samples have failed early.
-    fn on_failure_warning(&mut self, run: RunId, warning: &str) {
-        self.print(Message::warning(format!("{}: {warning}", self.subject(run))));
-    }
+    fn on_failure_warning(&mut self, run: RunId, warning: &str);
     /// Returns the name to use for a run in messages.
     fn subject(&self, run: RunId) -> String;
     /// Prints a line to stderr.

@@ -29,3 +29,4 @@ mod suites;
 pub(crate) mod summary;
 mod temperature;
 pub mod tried_methods;
+mod warnings;

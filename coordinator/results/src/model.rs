@@ -20,3 +20,4 @@ pub mod stages;
 pub mod subject;
 pub mod summary;
 pub mod terms;
+pub mod warnings;

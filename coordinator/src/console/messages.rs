@@ -7,23 +7,16 @@ use std::io::Write;
 use std::path::Path;
 
 use roundhouse_core::views::status::{RunState, StallReason, WorkerView};
-use roundhouse_core::views::summary::{ProblemOutcome, RunSummary};
 use roundhouse_dataset::quarantine::QuarantineError;
 use roundhouse_dataset::samples::SamplesError;
 use roundhouse_dataset::{DatasetError, SelectionError};
 use roundhouse_proto::amounts::{counted, plural};
 use roundhouse_proto::diagnostic::Hint;
-use roundhouse_proto::{
-    ApiFormat, Audit, FinishReason, Language, RepeatRules, Sampling, SessionEvent, StopReason, TesterMode,
-};
-use roundhouse_results::analysis::failures::last_answer_of_coder;
+use roundhouse_proto::{ApiFormat, Language};
 use roundhouse_results::files::recording::RecordingStats;
 use roundhouse_results::files::recording::playback::PlaybackError;
 use roundhouse_results::files::results_copy::ResultsCopy;
 use roundhouse_results::files::run_dir::error::RunDirError;
-use roundhouse_results::model::failures::{FailureRemedy, FailureSummary};
-use roundhouse_results::model::summary::RepeatedCalls;
-use roundhouse_results::output::sentences::EN;
 use roundhouse_runtime::log::{self, Message};
 use roundhouse_storage::store::StoreError;
 
@@ -220,206 +213,6 @@ pub fn setup_of(worker: &WorkerView) -> Option<String> {
         "note: judging with {}, in a sandbox with the isolation `{isolation}`",
         tools.join(" and ")
     ))
-}
-
-/// Warns if an audit found that a test gets a different verdict when rerun in a fresh interpreter, or that a checker
-/// might accept wrong programs.
-pub fn audited(audit: Audit) {
-    if audit.mismatched > 0 {
-        warning!(
-            "{} of {} audited tests had a different verdict in a fresh interpreter; the fresh verdict counts",
-            audit.mismatched,
-            audit.audited
-        );
-        hint!(
-            "use `--zygote natural` or `--zygote fresh` for programs that behave differently when they are \
-             forked"
-        );
-    }
-
-    if audit.empty_accepted > 0 {
-        warning!(
-            "the score may be too high: a checker that accepts an empty output passed tests of {} of the programs",
-            audit.empty_accepted
-        );
-        hint!(
-            "a checker must exit with status 1 for a wrong output, since what it prints is ignored; \
-             `checker_message` in `evaluation.json` marks the problems"
-        );
-    }
-
-    if audit.output_unchecked > 0 {
-        warning!(
-            "the score may be too high: an interactor passed tests of {} of the programs and wrote `output.txt`, \
-             which no checker read",
-            audit.output_unchecked
-        );
-        hint!(
-            "if it leaves the decision to a checker, put both into `--checkers DIR`, or use \
-             `--comparator interactor:FILE,checker:FILE`"
-        );
-    }
-}
-
-/// Prints how many calls were repeated after an unusable response.
-pub fn repeated(calls: RepeatedCalls) {
-    if calls.total > 0 {
-        note!(
-            "calls repeated after an unusable answer: {} ({} with a higher token limit)",
-            calls.total,
-            calls.with_more_tokens
-        );
-    }
-}
-
-/// Warns if some samples count as failed because the model produced no program for them, unless the warning in
-/// `failures` covers them. The run's settings or the model server may be the cause.
-pub fn without_program(run: &RunSummary, failures: &FailureSummary) {
-    let mut causes = vec![
-        (StopReason::Truncated, "their answers were cut off"),
-        (
-            StopReason::ContextLimit,
-            "the conversation outgrew the model's context",
-        ),
-        (
-            StopReason::Refused,
-            "the model refused, or the provider filtered the call",
-        ),
-    ];
-    let is_base_model = run.spec.session.completion.is_some();
-    if is_base_model {
-        causes.push((StopReason::NoCode, "the model ended its answer at once"));
-    }
-
-    for (reason, cause) in causes {
-        let Some(remedy) = FailureRemedy::for_missing_program(&run.spec, reason) else {
-            continue;
-        };
-        let is_covered = failures
-            .warning
-            .as_ref()
-            .is_some_and(|warning| warning.remedy == remedy);
-        let count = run
-            .problems
-            .iter()
-            .filter(|problem| problem.outcome == ProblemOutcome::NoProgram(reason))
-            .count();
-
-        if count > 0 && !is_covered {
-            warning!(
-                "{count} of {} samples {} as failed, because {cause}",
-                run.problems.len(),
-                plural(count, "has no program and counts", "have no program and count")
-            );
-            hint!("{}", EN.failures.remedy(remedy));
-        }
-    }
-}
-
-/// Warns if reasoning has used up a limit that was meant for the answer alone, as that of `--preset seed` is. A session
-/// continues without its plan or its tests, so the sample need not fail. If one has, [`without_program`] warns.
-pub fn with_cut_off_reasoning(run: &RunSummary) {
-    let session = &run.spec.session;
-    let limit = session.sampling.max_tokens;
-    let is_low = session.repeat_rules == RepeatRules::FixedLimit && limit < Sampling::default().max_tokens;
-    let truncated = ProblemOutcome::NoProgram(StopReason::Truncated);
-    if !is_low || run.problems.iter().any(|problem| problem.outcome == truncated) {
-        return;
-    }
-
-    let is_cut_off = |event: &&SessionEvent| {
-        let SessionEvent::Said {
-            finish,
-            reasoning,
-            usage,
-            ..
-        } = event
-        else {
-            return false;
-        };
-        let has_reasoned = reasoning.is_some() || usage.is_some_and(|usage| usage.reasoning > 0);
-        *finish == FinishReason::Length && has_reasoned
-    };
-    let events = run.problems.iter().flat_map(|problem| &problem.events);
-    let count = events.filter(is_cut_off).count();
-
-    if count > 0 {
-        warning!(
-            "the limit of {limit} tokens includes the model's reasoning, and has cut off {}",
-            counted(count, "answer")
-        );
-        hint!("turn the reasoning off with `--reasoning-effort none`, or raise `--max-tokens`");
-    }
-}
-
-/// Warns if programs may come from unfinished reasoning. If a chat template opens the reasoning, an answer that is cut
-/// off has no mark at all, and only the run's other answers show that the model reasons.
-pub fn from_unmarked_reasoning(run: &RunSummary) {
-    let (cut_off, finished): (Vec<_>, Vec<_>) = run
-        .problems
-        .iter()
-        .filter(|problem| matches!(problem.outcome, ProblemOutcome::Judged { .. }))
-        .filter_map(last_answer_of_coder)
-        .partition(|(finish, _)| *finish == FinishReason::Length);
-    let reasoned = finished
-        .iter()
-        .filter(|(_, reasoning)| reasoning.is_some())
-        .count();
-    let unmarked = cut_off
-        .iter()
-        .filter(|(_, reasoning)| reasoning.is_none())
-        .count();
-
-    let is_reasoning_model = reasoned * 2 > finished.len();
-    if unmarked > 0 && is_reasoning_model {
-        warning!(
-            "for {unmarked} of {} samples a draft may have been judged: their answers were cut off, and lack the \
-             mark that ends this model's reasoning",
-            run.problems.len()
-        );
-        hint!("raise `--max-tokens`, or let the server separate the reasoning");
-    }
-}
-
-/// Warns if sessions ended after their first program because they had no tests to run.
-pub fn without_tests(run: &RunSummary) {
-    let count = run
-        .problems
-        .iter()
-        .filter_map(|problem| problem.generation.as_ref())
-        .filter(|generation| generation.stop_reason == StopReason::NoCases)
-        .count();
-    if count == 0 {
-        return;
-    }
-
-    let total = run.problems.len();
-    if run.spec.session.tester == TesterMode::Public {
-        warning!(
-            "for {count} of {total} samples the problem has no public tests, so the first program was judged"
-        );
-
-        let built_in = roundhouse_dataset::Benchmark::built_in()
-            .iter()
-            .find(|benchmark| benchmark.title == run.spec.data_set.name);
-        if !run.spec.judges_examples
-            && let Some(benchmark) = built_in
-            && benchmark.variants.named("examples").is_some()
-        {
-            hint!(
-                "`--benchmark {}:examples` uses the statements' examples",
-                benchmark.name
-            );
-        }
-    } else {
-        warning!(
-            "for {count} of {total} samples the tester wrote no usable tests, so the first program was judged"
-        );
-        hint!(
-            "see `round_0/tests_raw.txt` of the problem; `--tester public` uses the problem's examples instead, and \
-             `--method direct` needs no tests"
-        );
-    }
 }
 
 /// Returns the hint for a blocked `coordinator run`. `resume` is the command that resumes the run.

@@ -16,13 +16,14 @@ use roundhouse_proto::Failure;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_runtime::log::Message;
 
-use super::messages::{audited, note, print, repeated};
+use super::messages::note;
 use super::progress::tail_note;
 use super::verbosity::{self, RunOutput};
+use super::warnings::{self, EarlyWarning};
 use super::{ConcurrencyMode, ProgressCounts, ProgressDisplay as Bars, RunConsole};
 use roundhouse_results::analysis::figures::RunStatistics;
 use roundhouse_results::model::subject::benchmark_name;
-use roundhouse_results::output::sentences::{EN, Texts};
+use roundhouse_results::output::sentences::Texts;
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 
 /// The slots and CPU cores available to a run.
@@ -56,8 +57,7 @@ pub struct RunPrinter<W: Write> {
     has_results: bool,
     /// Whether the run leaves its judging to another machine.
     only_generates: bool,
-    /// Whether the warning about early failures has been printed.
-    has_warned: bool,
+    early_warning: EarlyWarning,
     /// Whether the line for a problem without a program has been explained.
     has_explained: bool,
     started: BTreeSet<u32>,
@@ -92,7 +92,7 @@ impl<W: Write> RunPrinter<W> {
             has_generated: false,
             has_results: false,
             only_generates: false,
-            has_warned: false,
+            early_warning: EarlyWarning::Due,
             has_explained: false,
             started: BTreeSet::new(),
             generated: BTreeSet::new(),
@@ -103,7 +103,7 @@ impl<W: Write> RunPrinter<W> {
     /// Leaves out the evaluation step, and the warning about early failures, which is a share of the verdicts.
     pub fn omit_evaluation(&mut self) {
         self.only_generates = true;
-        self.has_warned = true;
+        self.early_warning = EarlyWarning::Printed;
     }
 
     /// Leaves out the generation step, which has taken place elsewhere.
@@ -118,10 +118,10 @@ impl<W: Write> RunPrinter<W> {
 
     /// Returns the warning about early failures for printing, unless it is empty or has been printed.
     pub fn unless_warned(&mut self, warning: &str) -> Option<Message> {
-        if warning.is_empty() || self.has_warned {
+        if warning.is_empty() || self.early_warning == EarlyWarning::Printed {
             return None;
         }
-        self.has_warned = true;
+        self.early_warning = EarlyWarning::Printed;
         Some(Message::warning(warning))
     }
 
@@ -311,14 +311,7 @@ impl<W: Write> RunPrinter<W> {
         if !figures.failures.causes.is_empty() && verbosity::prints_whole_runs() {
             note!("{} {}", words.heading, words.causes(&figures.failures).join("; "));
         }
-        if let Some(warning) = &figures.failures.warning
-            && let Some(message) = self.unless_warned(&EN.failures.warning_with_hint(warning))
-        {
-            print(message);
-        }
-
-        repeated(figures.repeated);
-        audited(figures.audit);
+        warnings::print_closing(&self.spec, figures, self.early_warning);
     }
 }
 

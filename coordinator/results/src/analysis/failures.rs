@@ -16,7 +16,8 @@ use crate::files::judged::report_of;
 use crate::model::failures::{ExceptionCount, FailureCause, FailureSummary, FailureWarning};
 use crate::statistics::pass_at::so_far;
 
-pub use self::sample::{SampleFailure, has_failed_import, last_answer_of_coder};
+pub(super) use self::sample::last_answer_of_coder;
+pub use self::sample::{SampleFailure, has_failed_import};
 
 /// The percentage of early failures that causes the warning. Published answers of ordinary models, all in Python,
 /// had at most 8 % on HumanEval, CRUXEval, LiveCodeBench and APPS, and 18 % on CodeContests.

@@ -17,6 +17,7 @@ use crate::model::scores::{
     CategoryScore, HarnessIdioms, JudgeableCounts, MeanPoints, RoundStatistics, SuiteScores,
 };
 use crate::model::summary::RepeatedCalls;
+use crate::model::warnings::SessionWarning;
 use crate::statistics::pass_at::{PassAt, SampleCounts, estimate_each_k, shown};
 use crate::statistics::score_range::ScoreRange;
 
@@ -49,6 +50,8 @@ pub struct RunStatistics {
     pub packages: PackageNotes,
     /// Why the samples failed.
     pub failures: FailureSummary,
+    /// The warnings about how the sessions ended.
+    pub warnings: Vec<SessionWarning>,
     /// The models that answered, according to their servers.
     pub answered_by: Vec<AnsweringModel>,
     /// Whether nearly all problems got identical answers at a high temperature.
@@ -136,6 +139,7 @@ impl RunStatistics {
             percent_after_failures: None,
             unsupported: BTreeSet::new(),
             failures: FailureSummary::default(),
+            warnings: Vec::new(),
             answered_by: super::answered_by::for_run(run),
             temperature_ignored: super::temperature::is_ignored(run),
             unknown_finish_reasons: super::requests::count_remarks(run, RemarkForm::UNKNOWN_FINISH),

@@ -23,12 +23,13 @@ impl RunFigures {
     /// # Errors
     /// Fails if the input is not a valid summary.json or was written by a newer release.
     pub fn from_summary(bytes: &[u8]) -> Result<Self, SummaryError> {
-        SummaryDocument::read(bytes).map(SummaryDocument::figures)
+        Ok(SummaryDocument::read(bytes)?.figures())
     }
 }
 
 impl SummaryDocument {
-    fn figures(self) -> RunFigures {
+    /// Returns the run's statistics.
+    pub fn figures(&self) -> RunFigures {
         let busy = |seconds: fn(&BusyTimes) -> f64| {
             self.busy_s.as_ref().map_or(0, |busy| milliseconds(seconds(busy)))
         };
@@ -44,14 +45,14 @@ impl SummaryDocument {
         let cost_may_be_incomplete = self.cost.as_ref().is_some_and(|cost| cost.may_be_incomplete);
 
         // Prefer the exact cost, because release 0.1.0 wrote a flat-rate estimate even when the exact cost was known.
-        let cost = self.cost.and_then(|cost| {
+        let cost = self.cost.as_ref().and_then(|cost| {
             Some(CallCost {
                 usd: cost.exact_usd.or(cost.estimate_usd.known())?,
                 is_exact: cost.exact_usd.is_some(),
             })
         });
 
-        let lost = self.token_usage.lost;
+        let lost = &self.token_usage.lost;
         let figures = RunStatistics {
             is_unjudged: self.unjudged,
             is_later_stage: self.stage.is_some(),
@@ -64,20 +65,21 @@ impl SummaryDocument {
             unused_scores: self.judge.unused_scores,
             packages,
             percent_after_failures: self.judge.percent_after_failures,
-            unsupported: self.judge.unsupported,
-            failures: self.failures,
-            answered_by: self.answered_by,
+            unsupported: self.judge.unsupported.clone(),
+            failures: self.failures.clone(),
+            warnings: self.warnings.clone(),
+            answered_by: self.answered_by.clone(),
             temperature_ignored: self.temperature_ignored,
-            unknown_finish_reasons: self.unknown_finish_reasons,
-            method_faults: self.method_faults,
-            pass_at: self.pass_at_k,
+            unknown_finish_reasons: self.unknown_finish_reasons.clone(),
+            method_faults: self.method_faults.clone(),
+            pass_at: self.pass_at_k.clone(),
             errors: self.errors,
             open: self.open,
             judgeable: self.judgeable,
-            suites: self.suites,
-            by_category: self.by_category,
-            harness_idioms: self.harness_idioms,
-            rounds: self.rounds,
+            suites: self.suites.clone(),
+            by_category: self.by_category.clone(),
+            harness_idioms: self.harness_idioms.clone(),
+            rounds: self.rounds.clone(),
             audit: self.judge.audit,
             times: RoundedTimes::from_times(&times),
             tokens,

@@ -27,6 +27,7 @@ use crate::files::judged::{examples_of, report_of};
 use crate::files::ledger;
 use crate::files::session::{final_solution, history};
 use crate::model::answer_days::AnswerDays;
+use crate::model::failures::FailureSummary;
 use crate::model::moment;
 use crate::model::provenance::Provenance;
 use crate::model::scores::{HarnessIdioms, RoundResult};
@@ -84,12 +85,14 @@ impl RunStatistics {
             }
         }
 
+        let failures = judging.failure_summary(run);
         let mut statistics = Self {
             unused_scores: judging.unused_scores,
             samples_uncopied: judging.uncopied,
             percent_after_failures: judging.after_failures.large_percent(run),
             unsupported: judging.unsupported,
-            failures: judging.failures.summary(&run.spec),
+            warnings: super::warnings::for_run(run, &failures),
+            failures,
             harness_idioms: HarnessIdioms::count(run, blobs).ok().flatten(),
             ..Self::compute(run)
         };
@@ -160,6 +163,15 @@ impl EvaluationTotals {
             self.unsupported.extend(report.unsupported.iter().cloned());
             self.interpreters.insert(report.interpreter.clone());
         }
+    }
+
+    /// Returns why the samples failed. A run without a score gets no warning that its score may be too low.
+    fn failure_summary(&self, run: &RunSummary) -> FailureSummary {
+        let mut failures = self.failures.summary(&run.spec);
+        if run.is_unjudged || run.spec.stage.is_some() {
+            failures.warning = None;
+        }
+        failures
     }
 
     /// Counts a sample's results for each tier. `cases` lists the tiers one after the other.
@@ -298,6 +310,7 @@ fn summary(
 ) -> SummaryDocument {
     let spec = &*run.spec;
     let figures = RunStatistics::compute(run);
+    let failures = judging.failure_summary(run);
     let requests = RequestSummary::from_run(run);
     let departures = super::departures::list(run, &requests);
     let provenance = Provenance::from_run(run, run_dir, requests, judging.isolation, judging.interpreters);
@@ -342,7 +355,8 @@ fn summary(
         problems: Some(figures.problems),
         problems_joined: figures.problems_joined,
         samples_uncopied: judging.uncopied,
-        failures: judging.failures.summary(spec),
+        warnings: super::warnings::for_run(run, &failures),
+        failures,
         started: Some(moment::iso(spec.started)),
         lang: spec.lang,
         model: spec.session.model.clone(),
@@ -445,7 +459,6 @@ fn remove_scores(summary: &mut SummaryDocument) {
     summary.judgeable = None;
     summary.rounds = None;
     summary.harness_idioms = None;
-    summary.failures.warning = None;
     summary.points = None;
 
     summary.pass_at_k.clear();

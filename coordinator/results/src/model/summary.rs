@@ -31,6 +31,7 @@ use super::scores::{
     CategoryScore, HarnessIdioms, JudgeableCounts, MeanPoints, RoundResult, RoundStatistics, SuiteScores,
 };
 use super::stages::FIRST_STAGE;
+use super::warnings::SessionWarning;
 use crate::statistics::pass_at::PassAt;
 use crate::statistics::score_range::ScoreRange;
 
@@ -150,6 +151,8 @@ pub struct SummaryDocument {
     pub(crate) samples_uncopied: usize,
     /// Empty in files of older releases.
     pub(crate) failures: FailureSummary,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) warnings: Vec<SessionWarning>,
     pub(crate) pass_at_k: Vec<PassAt>,
     /// Empty without several samples and public verdicts. `None` in files of older releases.
     pub(crate) retry: Option<Vec<RetryPoint>>,

@@ -204,28 +204,15 @@ impl ReportText {
             self.line(&texts.score_range(&range, summary.problems.unwrap_or(summary.total)));
         }
 
-        for line in texts.packages.beside_score(
-            summary.points,
-            &summary.rules().package_notes(),
-            summary.judge.unused_scores,
-        ) {
-            self.line(&line);
+        if let Some(points) = summary.points {
+            self.line(&texts.packages.mean_points(points));
         }
 
-        for line in texts.failures.unknown_finishes(&summary.unknown_finish_reasons) {
+        for line in texts.report_warnings(&summary.figures().figures) {
             self.line(&format!("  ⚠️ {line}"));
         }
-        for line in texts.failures.method_faults(&summary.method_faults) {
-            self.line(&format!("  ⚠️ {line}"));
-        }
-        if summary.temperature_ignored {
-            self.line(&format!("  ⚠️ {}", texts.answered_by.greedy));
-        }
-        for line in texts.answered_by.lines(&summary.answered_by) {
-            self.line(&line);
-        }
-        if let Some(line) = texts.unsupported(&summary.judge.unsupported) {
-            self.line(&format!("  ⚠️ {line}"));
+        for line in texts.answered_by.notes(&summary.answered_by) {
+            self.line(&format!("  - {line}"));
         }
     }
 

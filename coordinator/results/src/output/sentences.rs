@@ -32,6 +32,7 @@ pub mod pages;
 pub mod retry;
 pub mod rounds;
 pub mod scores;
+pub mod warnings;
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -50,6 +51,7 @@ use self::pages::PageTexts;
 use self::retry::RetryTexts;
 use self::rounds::RoundTexts;
 use self::scores::ScoreTexts;
+use self::warnings::WarningTexts;
 use crate::model::scores::{HarnessIdioms, SuiteScore, SuiteScores};
 use crate::model::subject::benchmark_name;
 use crate::statistics::pass_at::PassAt;
@@ -197,6 +199,7 @@ words! {
         scores: ScoreTexts,
         answered_by: AnsweredByTexts,
         copies: CopyTexts,
+        warnings: WarningTexts,
     }
 }
 

@@ -22,6 +22,7 @@ use super::SCREEN;
 use super::fleet::KnownWorkers;
 use super::overview::{ClusterOverview, introduction, progress_of};
 use crate::console::messages::state_text;
+use crate::console::warnings::{self, EarlyWarning};
 use crate::observer::ServerObserver;
 use roundhouse_results::analysis::figures::RunStatistics;
 use roundhouse_results::statistics::score_range::ScoreRange;
@@ -61,6 +62,8 @@ pub(super) struct CoordinatorMonitor {
     exit_when_done: bool,
     /// The run described by the command-line flags.
     own_run: Option<RunId>,
+    /// Whether that run has had its warning about early failures.
+    early_warning: EarlyWarning,
     fleet: KnownWorkers,
     /// The output printed so far for each run.
     printed: BTreeMap<RunId, PrintedState>,
@@ -156,6 +159,13 @@ impl ServerObserver for CoordinatorMonitor {
         Some(RunEnd::Stopped)
     }
 
+    fn on_failure_warning(&mut self, run: RunId, warning: &str) {
+        if self.own_run == Some(run) {
+            self.early_warning = EarlyWarning::Printed;
+        }
+        self.print(Message::warning(format!("{}: {warning}", self.subject(run))));
+    }
+
     fn subject(&self, run: RunId) -> String {
         format!("run {}", self.name(run))
     }
@@ -180,6 +190,7 @@ impl CoordinatorMonitor {
             url,
             exit_when_done,
             own_run,
+            early_warning: EarlyWarning::Due,
             fleet: KnownWorkers::default(),
             printed: BTreeMap::new(),
             has_polled: false,
@@ -245,6 +256,13 @@ impl CoordinatorMonitor {
                     self.url.flags(CredentialRole::Client)
                 );
                 SCREEN.print_message(Hint(hint).to_string());
+            }
+        }
+
+        // Every other run has a client that prints its warnings.
+        if self.own_run == Some(run) {
+            for message in warnings::saved(&summary.spec, &dir, self.early_warning) {
+                SCREEN.print_message(message);
             }
         }
     }

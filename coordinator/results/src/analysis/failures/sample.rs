@@ -32,7 +32,7 @@ const NO_LIBRARY: [&str; 4] = [
 
 impl FailureRemedy {
     /// Returns the remedy for a session that ended without a program, unless the user's budget ended it.
-    pub fn for_missing_program(run: &RunSpec, reason: StopReason) -> Option<Self> {
+    pub(crate) fn for_missing_program(run: &RunSpec, reason: StopReason) -> Option<Self> {
         Some(match (reason, &run.session.completion) {
             (StopReason::Budget, _) => return None,
             (StopReason::Truncated, _) => Self::MoreTokens,
@@ -166,7 +166,7 @@ pub fn has_failed_import(report: &EvaluationReport) -> bool {
 }
 
 /// Returns how the coder's last answer ended, and its reasoning.
-pub fn last_answer_of_coder(problem: &ProblemSummary) -> Option<(FinishReason, Option<&Payload>)> {
+pub(crate) fn last_answer_of_coder(problem: &ProblemSummary) -> Option<(FinishReason, Option<&Payload>)> {
     problem.events.iter().rev().find_map(|event| match event {
         SessionEvent::Said {
             speaker: Speaker::Coder,

@@ -93,18 +93,6 @@ fn totals(lang: ReportLanguage, summary: &SummaryDocument) -> Result<String, Pag
     let pass_at: Vec<&PassAt> = shown(&summary.pass_at_k).filter(|pass| pass.k > 1).collect();
     let sampling = summary.provenance.as_ref().map(Provenance::sent_sampling);
 
-    let greedy_warning = summary
-        .temperature_ignored
-        .then(|| texts.answered_by.greedy.to_owned());
-    let model_warnings = [
-        texts.failures.unknown_finishes(&summary.unknown_finish_reasons),
-        texts.failures.method_faults(&summary.method_faults),
-        texts.answered_by.warnings(&summary.answered_by),
-        greedy_warning.into_iter().collect(),
-        texts
-            .packages
-            .warnings(&summary.rules().package_notes(), summary.judge.unused_scores),
-    ];
     let failure_warning = summary
         .failures
         .warning
@@ -115,8 +103,7 @@ fn totals(lang: ReportLanguage, summary: &SummaryDocument) -> Result<String, Pag
         s => to_value(summary),
         range => to_value(&summary.score_range()),
         window => rules.window.as_ref().map(|window| texts.window_of_run(window, problems)),
-        unsupported => texts.unsupported(&summary.judge.unsupported),
-        model_warnings => model_warnings.concat(),
+        warnings => texts.report_warnings(&summary.figures().figures),
         model_notes => texts.answered_by.notes(&summary.answered_by),
         copies => texts.copies.lines(summary),
         retry => texts.retry.lines(summary),

@@ -49,20 +49,12 @@ impl AnsweredByTexts {
     }
 
     /// Names the other models, unless their servers only repeat the requested name.
-    pub(crate) fn notes(&self, all: &[AnsweringModel]) -> Vec<String> {
+    pub fn notes(&self, all: &[AnsweringModel]) -> Vec<String> {
         let notable = all
             .iter()
             .filter(|model| !model.is_suspect(all) && model.reported.adds_to(&model.asked));
         notable
             .map(|model| report_line(&fill(self.same, &[&model.reported]), NAME_CHARS_MAX))
-            .collect()
-    }
-
-    /// Returns the lines that follow a score on the console and in REPORT.txt.
-    pub fn lines(&self, all: &[AnsweringModel]) -> Vec<String> {
-        let warnings = self.warnings(all).into_iter().map(|line| format!("  ⚠️ {line}"));
-        warnings
-            .chain(self.notes(all).iter().map(|line| format!("  - {line}")))
             .collect()
     }
 }

@@ -32,25 +32,12 @@ words! {
 }
 
 impl PackageTexts {
-    /// Returns the lines that belong directly below Pass@1.
-    pub fn beside_score(
-        &self,
-        points: Option<MeanPoints>,
-        notes: &PackageNotes,
-        unused_scores: usize,
-    ) -> Vec<String> {
-        let mut lines = Vec::new();
-        if let Some(points) = points {
-            let rate = format!("{:.2}", points.rate);
-            let low = format!("{:.1}", points.low);
-            let high = format!("{:.1}", points.high);
-            lines.push(fill(self.points, &[&rate, &low, &high]));
-        }
-
-        for line in self.warnings(notes, unused_scores) {
-            lines.push(format!("  ⚠️ {line}"));
-        }
-        lines
+    /// Formats the line with the mean share of the points.
+    pub fn mean_points(&self, points: MeanPoints) -> String {
+        let rate = format!("{:.2}", points.rate);
+        let low = format!("{:.1}", points.low);
+        let high = format!("{:.1}", points.high);
+        fill(self.points, &[&rate, &low, &high])
     }
 
     /// Returns the reasons to doubt a score.

@@ -36,8 +36,8 @@ use tokio::time::timeout;
 
 use super::local_workers::LocalWorkers;
 use crate::console::messages::{
-    from_unmarked_reasoning, hint, kept, key_hint, name_of_copy, notice, recorded, retry_hint, state_text,
-    stuck_hint, suggestion, warning, with_cut_off_reasoning, without_program, without_tests,
+    hint, kept, key_hint, name_of_copy, notice, recorded, retry_hint, state_text, stuck_hint, suggestion,
+    warning,
 };
 use crate::console::run_printer::{RunCapacity, RunPrinter};
 use crate::console::signals::ShutdownSignals;
@@ -442,17 +442,12 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
             copy,
             &summary.status,
         );
-
-        without_program(summary, &figures.failures);
-        with_cut_off_reasoning(summary);
-        from_unmarked_reasoning(summary);
         figures
     }
 
     fn done(&mut self, summary: &RunSummary, copy: Option<&str>) -> anyhow::Result<ExitCode> {
         let figures = self.print_end(summary, copy);
         self.run_dir.touch()?;
-        without_tests(summary);
 
         if self.run.part.is_none()
             && let Some(name) = first_failed(summary)

@@ -25,9 +25,9 @@ use roundhouse_text::quote::quoted;
 use roundhouse_worker::external::InstalledMethod;
 
 use super::foreground::{self, ForegroundRun, WorkerSetup, print_loaded};
-use crate::console::RunConsole;
 use crate::console::exit_code::{WithHint as _, nothing_to_do, usage};
 use crate::console::messages::{self, hint, note, printing, warning};
+use crate::console::{RunConsole, warnings};
 use crate::execute::local::host::{deferred, interpreter, observed, proof};
 use crate::execute::local::model::{model_check, served};
 use crate::execute::local::run::{LocalRun, variable};
@@ -79,7 +79,9 @@ pub(super) async fn resume(run: LocalRun<'_>, path: &Path) -> anyhow::Result<Exi
         .hand_over(&spec.problems, &resumed.data_dir);
     resumed.warn_of_unused_flags();
     if resumed.is_over() {
-        return resumed.report_end();
+        let code = resumed.report_end()?;
+        warnings::print_saved(&spec, path);
+        return Ok(code);
     }
 
     let servers = resumed.servers()?;

@@ -177,6 +177,27 @@ fn audits_are_written_and_read_back() {
 }
 
 #[test]
+fn report_words_audits_and_unknown_warnings() {
+    let mut file = summary(&Fixture::mixed());
+    assert_eq!(file["summary"].get("warnings"), None);
+    file["summary"]["judge"]["empty_accepted"] = json!(4);
+    file["summary"]["warnings"] = json!([
+        {"kind": "Pass@1", "samples": "many"},
+        {"kind": "refused", "samples": 2, "new": true},
+    ]);
+
+    let report = readable(&serde_json::to_vec(&file).unwrap());
+    for part in [
+        "让 4 个程序通过了测试",
+        "较新的版本",
+        "2 个样本 (共 6 个) 没有程序",
+        "Pass@1",
+    ] {
+        assert_eq!(report.matches(part).count(), 1, "{part}: {report}");
+    }
+}
+
+#[test]
 fn summary_records_judging_flags_and_problem_limits() {
     let mut fixture = Fixture::mixed();
     let spec = Arc::make_mut(&mut fixture.run.spec);

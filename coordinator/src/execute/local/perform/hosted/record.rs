@@ -13,6 +13,7 @@ use roundhouse_results::output::sentences::EN;
 
 use crate::console::RunConsole;
 use crate::console::messages::{self, note, warning};
+use crate::console::warnings::{EarlyWarning, print_closing};
 
 /// The number of results that are kept. Each takes about a kilobyte of memory.
 const RESULTS_MAX: usize = 100_000;
@@ -99,14 +100,7 @@ impl ResultRecord {
             if !causes.is_empty() {
                 note!("{} {}", EN.failures.heading, causes.join("; "));
             }
-            if let Some(early_failures) = &figures.failures.warning {
-                warning!("{}", EN.failures.warning_with_hint(early_failures));
-            }
-
-            messages::audited(run.audit);
-            messages::without_program(&run, &figures.failures);
-            messages::with_cut_off_reasoning(&run);
-            messages::from_unmarked_reasoning(&run);
+            print_closing(spec, &figures, EarlyWarning::Due);
         });
         format!("{}{warnings}", String::from_utf8_lossy(&scores))
     }

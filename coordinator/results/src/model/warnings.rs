@@ -1,0 +1,31 @@
+//! The warnings about a score that follow from how a run's sessions ended.
+
+use serde::{Deserialize, Serialize};
+
+use super::failures::FailureRemedy;
+
+/// A reason to doubt a score. [`crate::output::sentences`] has the wording.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+#[expect(missing_docs, reason = "the fields are what their names say")]
+pub enum SessionWarning {
+    /// Samples have no program, because their answers reached the token limit.
+    CutOff { samples: usize },
+    /// Samples have no program, because the conversation outgrew the model's context.
+    ContextLimit { samples: usize },
+    /// Samples have no program, because the model or its provider refused.
+    Refused { samples: usize },
+    /// Samples have no program, because a base model ended its answer at once.
+    EmptyAnswer { samples: usize, remedy: FailureRemedy },
+    /// Reasoning has used up a limit that was meant for the answer alone, as that of `--preset seed` is.
+    CutOffReasoning { answers: usize, max_tokens: u32 },
+    /// Programs may come from unfinished reasoning.
+    UnmarkedReasoning { samples: usize },
+    /// Sessions ended after their first program, because the problem has no public tests.
+    NoPublicTests { samples: usize },
+    /// Sessions ended after their first program, because the tester wrote no usable tests.
+    NoUsableTests { samples: usize },
+    /// A warning of a newer release.
+    #[serde(other)]
+    Unknown,
+}
