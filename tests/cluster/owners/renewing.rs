@@ -87,6 +87,12 @@ fn new_measures_an_edited_module_and_keeps_the_baseline() {
         .coordinator(&["compare", "--table", "baseline_outputs/e", "--lang", "en"]);
     assert_code(&table, 0);
     assert_has(&table.stdout, "--new has replaced it");
+
+    // Both commands draw the method's sample again, although neither replaces a run.
+    let slower = format!("{command} --new --time-limit 9s");
+    assert_has(&done(&fleet, "anna", &slower).stdout, "tried 2 other");
+    let larger = command.replace("--limit 1", "--limit 2");
+    assert_has(&done(&fleet, "anna", &larger).stdout, "tried 3 other");
 }
 
 #[test]

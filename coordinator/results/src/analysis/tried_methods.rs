@@ -8,7 +8,7 @@ use roundhouse_proto::GenerationMethod;
 use super::run_pair::RunPair;
 use super::shared_samples::SampleOrigins;
 use crate::model::measurement::{Aspect, Difference, Measurement};
-use crate::model::provenance::Provenance;
+use crate::model::provenance::{ProgramOrigin, Provenance};
 use crate::model::run_data::RunData;
 use crate::model::settings::SettingScope;
 
@@ -20,6 +20,8 @@ pub struct TriedMethod {
     problems: BTreeSet<String>,
     measurement: Measurement,
     origins: SampleOrigins,
+    /// Whether a model has answered, and `origins` says in which calls.
+    is_traced: bool,
     /// Whether `--new` has replaced the run, which makes it a try of its own.
     pub is_superseded: bool,
 }
@@ -39,6 +41,7 @@ impl TriedMethod {
             problems: run.rows.iter().map(|row| row.problem_id().to_owned()).collect(),
             measurement: Measurement::from_run(run),
             origins: SampleOrigins::from_run(run),
+            is_traced: has_known_calls(run),
             is_superseded: false,
         })
     }
@@ -60,6 +63,7 @@ impl TriedMethod {
                 .collect(),
             measurement: Measurement::from_spec(spec),
             origins: SampleOrigins::default(),
+            is_traced: false,
             is_superseded: false,
         })
     }
@@ -67,9 +71,11 @@ impl TriedMethod {
     /// Adds what a specification lacks: where the samples in `results` were drawn.
     pub fn trace_samples(&mut self, results: &RunData) {
         self.origins = SampleOrigins::from_run(results);
+        self.is_traced = has_known_calls(results);
     }
 
-    /// Whether the runs differ at most in their problems, their number of samples, their judging or their server.
+    /// Whether the runs are one try: neither has drawn the samples of the other again, and they differ at most in their
+    /// problems, their number of samples, their judging or their server.
     fn repeats(&self, other: &Self) -> bool {
         let changes_method = |difference: &Difference| {
             difference.shown_setting().is_some_and(|setting| {
@@ -78,9 +84,10 @@ impl TriedMethod {
             })
         };
 
-        // `--new` also replaces the smaller runs whose samples a run has reused. They remain one try.
-        let is_either_replaced = self.is_superseded || other.is_superseded;
-        let is_redrawn = is_either_replaced && self.origins.shared_with(&other.origins) == 0;
+        // New answers to the same problems are another chance to win, whatever has caused them.
+        let are_both_drawn = self.is_traced && other.is_traced && !self.problems.is_disjoint(&other.problems);
+        let may_be_redrawn = are_both_drawn || self.is_superseded || other.is_superseded;
+        let is_redrawn = may_be_redrawn && self.origins.shared_with(&other.origins) == 0;
         self.run_id == other.run_id
             || (!is_redrawn
                 && !self
@@ -135,6 +142,13 @@ pub fn count_other_tries<'t>(pairs: &mut [RunPair], tried: impl IntoIterator<Ite
         }
         comparison.other_tries = distinct.len() - corrected.len();
     }
+}
+
+fn has_known_calls(run: &RunData) -> bool {
+    let is_of_model = run
+        .provenance()
+        .is_some_and(|run| run.origin() == ProgramOrigin::Model);
+    is_of_model && run.rows.iter().any(|row| row.first_call.is_some())
 }
 
 pub(crate) fn is_direct(method: &str) -> bool {

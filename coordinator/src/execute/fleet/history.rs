@@ -42,11 +42,10 @@ pub(super) async fn tried_methods(
             continue;
         };
 
-        // Replaced runs that share samples are one try. A run whose files cannot be read counts as a try of its own.
         method.is_superseded = superseded.contains(&run.run);
-        if method.is_superseded
-            && let Ok(results) = fetch_results(client, run.run).await
-        {
+
+        // A run that is still active has no results yet.
+        if let Ok(results) = fetch_results(client, run.run).await {
             method.trace_samples(&results);
         }
         tried.push(method);
