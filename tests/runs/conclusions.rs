@@ -141,6 +141,17 @@ fn second_version_is_exploratory_until_confirmed() {
         "{second}"
     );
 
+    // This is what happens if a worker has the cache, which no flag of the client can bypass.
+    let flags = format!(
+        "--method mine.py:solve --answers cache --name cached --base-url {}",
+        server.url()
+    );
+    let cached = printed(&place, &format!("run {FLAGS} {flags}"));
+    assert!(
+        cached.contains("exploratory, because its answers are those of an earlier run"),
+        "{cached}"
+    );
+
     let calls_before = server.requests().len();
     let confirmed = follow_advice(&place, &second);
     assert!(confirmed.contains(BETTER), "{confirmed}");

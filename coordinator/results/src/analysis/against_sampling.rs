@@ -57,6 +57,10 @@ pub(crate) struct SamplingComparison {
     pub(crate) method_runs: BTreeSet<String>,
     /// The number of other methods, versions or arguments that were tried. Any makes `better` exploratory.
     pub(crate) other_tries: usize,
+    /// Whether most answers of both sides come from the cache of `--answers`. That makes `better` exploratory, since they
+    /// may be those of the very result that was to be confirmed. A method alone may just have repeated its own requests.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) from_cache: bool,
     /// The id of the method's run.
     #[serde(skip)]
     pub(crate) run_id: String,
@@ -118,6 +122,7 @@ impl SamplingComparison {
             methods: terms.methods,
             method_runs: terms.method_runs.clone(),
             other_tries: 0,
+            from_cache: is_mostly_cached(method) && is_mostly_cached(baseline),
             run_id: method.summary.as_ref()?.run_id.clone(),
             never_passed_public: percent_never_passing_public(&baseline_samples),
             identical_samples: percent_identical(baseline, problem_id(&[baseline, method])),
@@ -143,8 +148,16 @@ impl SamplingComparison {
 
     /// Whether the method has won, but fresh samples must confirm that.
     pub(crate) fn is_exploratory(&self) -> bool {
-        self.outcome == Outcome::Better && (self.other_tries > 0 || self.shares_no_fingerprint())
+        self.outcome == Outcome::Better
+            && (self.other_tries > 0 || self.from_cache || self.shares_no_fingerprint())
     }
+}
+
+fn is_mostly_cached(run: &RunData) -> bool {
+    run.summary.as_ref().is_some_and(|summary| {
+        let tokens = &summary.token_usage;
+        u64::from(tokens.reused.calls) > tokens.calls / 2
+    })
 }
 
 /// An outcome, and what it rests on.

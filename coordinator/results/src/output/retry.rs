@@ -325,6 +325,9 @@ impl RetryTexts {
         if comparison.other_tries > 0 && !outcome_names_tries {
             lines.push(fill(self.other_tries, &[&comparison.other_tries]));
         }
+        if comparison.from_cache {
+            lines.push(self.cached_answers.to_owned());
+        }
         if comparison.only_public_tests {
             lines.push(self.only_public.to_owned());
         }

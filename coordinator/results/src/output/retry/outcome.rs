@@ -37,6 +37,7 @@ impl RetryTexts {
         let template = match comparison.outcome {
             Outcome::Better if comparison.shares_no_fingerprint() => self.may_be_other_model,
             Outcome::Better if others > 0 => self.is_exploratory,
+            Outcome::Better if comparison.from_cache => self.is_from_cache,
             Outcome::Better => self.is_better,
             Outcome::Worse => self.is_worse,
             Outcome::NoDifferenceFound if comparison.test.too_few_problems => self.no_difference_on_few,

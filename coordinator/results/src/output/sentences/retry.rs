@@ -21,6 +21,8 @@ words! {
         is_better "{} 在相同成本下优于重试。" "{} is better than retrying at the same cost.",
         is_exploratory "{} 在相同成本下优于重试，但这只是探索性的结果：这些题目上还试过 {} 种其他版本、参数或方法。" "{} is better than retrying at the same cost, but this result is exploratory, because you tried {} other version{s} or method{s} on these problems.",
         may_be_other_model "{} 在相同成本下优于重试，但这只是探索性的结果：为双方作答的可能不是同一个模型。" "{} is better than retrying at the same cost, but this result is exploratory, because the model may have changed between the two sides.",
+        is_from_cache "{} 在相同成本下优于重试，但这只是探索性的结果：它的回答来自更早的运行。" "{} is better than retrying at the same cost, but this result is exploratory, because its answers are those of an earlier run.",
+        cached_answers "双方的大部分回答来自 `--answers` 的缓存。在集群中，要得到新的样本，生成 worker 不能使用该缓存。" "Most answers of both sides come from the cache of `--answers`. In a cluster, fresh samples need generation workers without that cache.",
         is_worse "{} 在相同成本下不如重试。" "{} is worse than retrying at the same cost.",
         no_difference "未发现 {} 与相同成本的重试有显著差异。" "No significant difference was found between {} and retrying at the same cost.",
         no_difference_on_few "未发现 {} 与相同成本的重试有显著差异，但题目太少，无法检出提升。" "No significant difference was found between {} and retrying at the same cost, but there are too few problems to show a gain.",
