@@ -98,14 +98,6 @@ impl MessageList {
     }
 }
 
-impl PartialEq for MessageList {
-    fn eq(&self, other: &Self) -> bool {
-        self.entries == other.entries
-    }
-}
-
-impl Eq for MessageList {}
-
 #[cfg(test)]
 mod tests {
     use super::*;

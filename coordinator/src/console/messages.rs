@@ -300,10 +300,6 @@ pub fn retry_hint(state: &RunState, command: &str) -> Option<String> {
     }
 }
 
-/// Says why `--against-sampling` leaves out a baseline.
-pub const BASELINE_SKIPPED: &str =
-    "the baseline is left out, because the method has no result to compare it with";
-
 /// Returns the hint for a run that its method's crashes have stopped. `command` continues the run.
 pub fn crash_hint(command: &str) -> String {
     format!(

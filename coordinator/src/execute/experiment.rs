@@ -18,7 +18,7 @@ use super::driver::{Command, Decision, Driver, Obstacle, REPEATS_MAX, RunEnd};
 use super::tally::Tally;
 use crate::comparison::BUDGET_MARGIN;
 use crate::console::exit_code::INCOMPLETE;
-use crate::console::messages::{self, BASELINE_SKIPPED, hint, note, notice, warning};
+use crate::console::messages::{self, hint, note, notice, warning};
 use crate::console::signals::exit_on_unawaited_signal;
 use crate::console::verbosity;
 use crate::plan::Action;
@@ -175,7 +175,9 @@ impl<B: BackEnd> Experiment<'_, B> {
         match obstacle {
             // The command has done all that it was allowed to do, so it succeeds.
             Obstacle::NoBudget(wanted) => return self.ask_for_budget(&wanted),
-            Obstacle::BrokenMethods => notice!("{BASELINE_SKIPPED}"),
+            Obstacle::BrokenMethods => {
+                notice!("the baseline is left out, because the method has no result to compare it with");
+            }
             Obstacle::UnfinishedSource(source) => notice!(
                 "`{}` has not started, because it takes samples from `{}`, which is unfinished",
                 self.name(run),

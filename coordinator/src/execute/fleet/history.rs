@@ -6,12 +6,11 @@ use anyhow::Context as _;
 use roundhouse_proto::RunId;
 use roundhouse_results::analysis::tried_methods::TriedMethod;
 use roundhouse_results::files::ledger::LEDGER_FILE;
-use roundhouse_results::files::summary::SUMMARY_FILE;
 use roundhouse_results::model::run_data::RunData;
 
 use super::planning::{fetch_spec, list_runs};
 use crate::client::CoordinatorConnection;
-use crate::client::run_files::fetch_file;
+use crate::client::run_files::{fetch_file, fetch_summary};
 
 /// Returns the runs in `subdirectory` that `--new` has replaced. An interrupted command may have named them only in the run
 /// of another model, so this reads the settings of every run.
@@ -54,7 +53,7 @@ pub(super) async fn tried_methods(
 }
 
 async fn fetch_results(client: &CoordinatorConnection, run: RunId) -> anyhow::Result<RunData> {
-    let summary = fetch_file(client, run, SUMMARY_FILE).await?;
+    let summary = fetch_summary(client, run).await?;
     let ledger = fetch_file(client, run, LEDGER_FILE).await?;
     RunData::parse(&summary, &ledger).context("read the results")
 }

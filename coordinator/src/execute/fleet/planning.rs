@@ -31,6 +31,8 @@ pub(crate) struct FleetPlanner {
     /// The subdirectory, from which the ids of new runs are derived. Without it, they keep their random ids.
     subdirectory: Option<String>,
     stored: StoredRuns,
+    /// The listed runs that are not in `stored` yet. `None` until the coordinator has been asked.
+    unread: Option<Vec<SeenRun>>,
     /// The ids of the runs that `--new` has replaced, even if they have been deleted since.
     superseded: BTreeSet<RunId>,
     reuse: Reuse,
@@ -73,17 +75,19 @@ impl FleetPlanner {
         let Some(subdirectory) = &self.subdirectory else {
             return Ok(());
         };
-        let mut list = list_runs(client, subdirectory).await?;
-        self.damaged = list.damaged.iter().map(|damaged| damaged.run).collect();
+        if self.unread.is_none() {
+            let mut list = list_runs(client, subdirectory).await?;
+            list.runs.retain(|run| run.run.is_from_digest());
+            list.runs
+                .sort_by_key(|run| (run.owner != list.caller, run.started_unix_s));
 
-        let usable = self.stored().iter().map(|stored| &stored.run);
-        let known: BTreeSet<RunId> = usable.chain(&self.stored.replaced).map(|run| run.id).collect();
-        list.runs
-            .retain(|run| run.run.is_from_digest() && resembles(run, wanted) && !known.contains(&run.run));
-        list.runs
-            .sort_by_key(|run| (run.owner != list.caller, run.started_unix_s));
+            self.damaged = list.damaged.iter().map(|damaged| damaged.run).collect();
+            self.unread = Some(list.runs);
+        }
 
-        for run in &list.runs {
+        let unread = self.unread.get_or_insert_default();
+        let related: Vec<SeenRun> = unread.extract_if(.., |run| resembles(run, wanted)).collect();
+        for run in &related {
             let progress = RunProgress {
                 answers: run.generated_n.saturating_sub(run.errors_n),
                 is_complete: run.state == RunState::Complete,
