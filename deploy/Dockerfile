@@ -6,7 +6,9 @@
 # BUILD_IMAGE  an image with Rust and a C compiler.
 # BINARIES     a directory of prebuilt binaries, such as the `dist` that `deploy/dist.sh` creates. Nothing is then
 #              compiled, and any BUILD_IMAGE with a shell will do.
-# BASE_IMAGE   the base image for `coordinator` and `worker-gen`; Debian or Ubuntu.
+# BASE_IMAGE   the base image for `coordinator` and `worker-gen`; Debian or Ubuntu. `worker-gen` runs methods with its
+#              Python 3, which is installed if it is missing.
+# GEN_PIP_PACKAGES  arguments of `pip install` for `worker-gen`: the packages that methods import, such as `openai`.
 # EVAL_IMAGE   the base image for `roundhouse` and `worker-eval`, which provides the interpreter and packages for
 #              programs; Debian or Ubuntu, python:3.12-slim for instance. Python 3 is installed if it is missing.
 # EVAL_PACKAGES  extra system packages for those images, such as `python3-pandas`, or compilers; README.md lists some.
@@ -44,9 +46,23 @@ ENV ROUNDHOUSE_DATA_DIR=/data/coordinator ROUNDHOUSE_OUTPUT_DIR=/baseline_output
 ENTRYPOINT ["coordinator"]
 CMD ["start"]
 
+# Debian lets pip install only into a virtual environment.
 FROM base AS worker-gen
+ARG GEN_PIP_PACKAGES=
+USER root
+RUN if ! python3 -c "${GEN_PIP_PACKAGES:+import ensurepip}" 2>/dev/null; then \
+      apt-get update \
+      && apt-get install --yes --no-install-recommends python3 ${GEN_PIP_PACKAGES:+python3-venv} \
+      && rm -rf /var/lib/apt/lists/*; \
+    fi \
+ && if [ -n "$GEN_PIP_PACKAGES" ]; then \
+      python3 -m venv --system-site-packages /opt/method-packages \
+      && /opt/method-packages/bin/pip install --no-cache-dir $GEN_PIP_PACKAGES; \
+    fi
 COPY --from=build /programs/worker /usr/local/bin/
-ENV XDG_STATE_HOME=/data
+# A method's libraries need a writable home for their caches.
+ENV XDG_STATE_HOME=/data HOME=/data PATH=/opt/method-packages/bin:$PATH
+USER 1000:1000
 ENTRYPOINT ["worker"]
 CMD ["join", "--role", "gen"]
 

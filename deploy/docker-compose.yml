@@ -14,6 +14,7 @@ x-build: &build
     BASE_IMAGE: ${BASE_IMAGE:-debian:bookworm-slim}
     EVAL_IMAGE: ${EVAL_IMAGE:-debian:bookworm-slim}
     EVAL_PACKAGES: ${EVAL_PACKAGES:-}
+    GEN_PIP_PACKAGES: ${GEN_PIP_PACKAGES:-}
     BINARIES: ${BINARIES:-}
 
 x-service: &service
@@ -58,6 +59,8 @@ services:
     image: ${IMAGES:-roundhouse}/worker-gen:${TAG:-latest}
     build: {<<: *build, target: worker-gen}
     command: join --role gen --slots ${GEN_SLOTS:-8} ${GEN_FLAGS:-}
+    # Methods start here, so relative paths work as they do with `coordinator run` in that directory.
+    working_dir: /methods
     environment:
       <<: *client
       OPENAI_API_KEY:
@@ -69,7 +72,10 @@ services:
       HTTPS_PROXY:
       NO_PROXY:
     security_opt: ["no-new-privileges:true"]
-    volumes: ["${SECRETS:-./secrets}:/run/secrets:ro"]
+    volumes:
+      - ${SECRETS:-./secrets}:/run/secrets:ro
+      # A mount of a single file would keep the old content after an editor replaces that file.
+      - ${METHODS:-./methods}:/methods:ro
     networks: [fleet, outside]
     depends_on: [coordinator]
     healthcheck: &worker-health
