@@ -1,5 +1,5 @@
-//! Tests a fleet in containers: program isolation, file ownership, and recovery from containers that are stopped,
-//! killed or disconnected.
+//! Tests a fleet in containers: program isolation, file ownership, edits to a method, and recovery from containers
+//! that are stopped, killed or disconnected.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -67,6 +67,43 @@ fn compose_cluster_completes_run_with_isolation() {
         worker["isolation"] == "full" || worker["isolation"] == "full-nocg",
         "{worker}"
     );
+
+    // A test of its own would have to start another cluster.
+    assert_method_edits_are_measured(&stack);
+}
+
+/// Edits one file at a time, since a new main file would hide an overlooked module. An edit may cost the method's one
+/// call, but not the baseline's two.
+fn assert_method_edits_are_measured(stack: &ComposeStack) {
+    let calls = compare_method(stack, "mine scores 100.0 %");
+    assert_eq!(calls, 1 + 2);
+
+    stack.save_method_file("steps.py", "def finish(answer): return 'print(0)'\n");
+    let calls = compare_method(stack, "mine scores 0.0 %");
+    assert!(calls <= 1, "{calls} calls after an edit to the module");
+
+    let without_module = "def solve(problem): return problem.ask(problem.statement)\n";
+    stack.save_method_file("mine.py", without_module);
+    let calls = compare_method(stack, "mine scores 100.0 %");
+    assert!(calls <= 1, "{calls} calls after an edit to the main file");
+}
+
+/// Compares `mine` with plain sampling, asserts that the output has `conclusion`, and returns the number of new calls.
+fn compare_method(stack: &ComposeStack, conclusion: &str) -> u64 {
+    let command = "run --rm -T submit --model reference --limit 1 --method mine --against-sampling \
+                   --baseline-samples 2 --wait --lang en";
+    let words: Vec<&str> = command.split_whitespace().collect();
+    let calls_before = stack.call_count();
+
+    let ran = stack.compose(&words);
+    assert!(
+        ran.stdout.contains(conclusion),
+        "expected `{conclusion}`\n{}\n{}",
+        ran.stdout,
+        ran.stderr
+    );
+
+    stack.call_count() - calls_before
 }
 
 #[test]

@@ -20,6 +20,19 @@ use serde_json::Value;
 /// The uid that owns the result files when the tests run as root. It does not belong to any user on the host.
 const USER: u32 = 4_711;
 
+/// The file `mine.py` of the method that the generation worker offers as `mine`.
+const METHOD: &str = "\
+import steps
+from roundhouse_method import Problem
+
+def solve(problem: Problem):
+    draft = problem.directory / 'draft'
+    draft.write_text(problem.ask(problem.statement))
+    return steps.finish(draft.read_text())
+";
+/// The file `steps.py` beside it.
+const METHOD_MODULE: &str = "def finish(answer): return answer\n";
+
 /// Timeout for a command. It is longer than the services' grace periods.
 const COMMAND_WITHIN: Duration = Duration::from_secs(180);
 /// Timeout for building the images from prebuilt binaries.
@@ -33,7 +46,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A test's containers, networks and volumes, which are all removed on drop.
 pub(crate) struct ComposeStack {
-    /// The test directory. Its `problems` and `outputs` subdirectories are mounted into the containers.
+    /// The test directory. Its `problems`, `methods` and `outputs` subdirectories are mounted into the containers.
     place: TestDir,
     /// The Compose command split into words, such as `docker` and `compose`.
     words: Vec<String>,
@@ -65,13 +78,15 @@ impl ComposeStack {
             coordinator: String::new(),
             begun: Instant::now(),
         };
-        for name in ["problems", "outputs", "secrets"] {
+        for name in ["problems", "methods", "outputs", "secrets"] {
             std::fs::create_dir(stack.path(name)).unwrap();
         }
         chown(stack.outputs(), Some(stack.user()), None).unwrap();
         // Use an empty env file, so that the developer's own `.env` is ignored.
         std::fs::write(stack.path("no.env"), "").unwrap();
         std::fs::copy(problems, stack.path("problems").join(&stack.problems)).unwrap();
+        stack.save_method_file("mine.py", METHOD);
+        stack.save_method_file("steps.py", METHOD_MODULE);
         static BUILT: Once = Once::new();
         let most = match std::env::var_os("BINARIES") {
             Some(directory) if !directory.is_empty() => BUILD_WITHIN,
@@ -109,6 +124,14 @@ impl ComposeStack {
         if user.is_root() { USER } else { user.as_raw() }
     }
 
+    /// Saves a file in the directory for methods as many editors do, by renaming a new file.
+    pub(crate) fn save_method_file(&self, name: &str, text: &str) {
+        let methods = self.path("methods");
+        let draft = methods.join(".draft");
+        std::fs::write(&draft, text).unwrap();
+        std::fs::rename(&draft, methods.join(name)).unwrap();
+    }
+
     fn command(&self, args: &[&str]) -> Command {
         let user = self.user().to_string();
         let mut command = self.place.command(Path::new(&self.words[0]));
@@ -122,6 +145,8 @@ impl ComposeStack {
             .env("UID", &user)
             .env("GID", &user)
             .env("PROBLEMS", self.path("problems"))
+            .env("METHODS", self.path("methods"))
+            .env("GEN_FLAGS", "--method mine=mine.py:solve")
             .env("OUTPUTS", self.outputs())
             .env("SECRETS", self.path("secrets"));
         if self.is_compose_v1() {
@@ -176,6 +201,12 @@ impl ComposeStack {
         let problems = ["--problems", &file, "--model", "reference"];
         let words = [&["run", "--rm", "-T", "submit", "--new"], &problems[..]].concat();
         self.compose(&words);
+    }
+
+    /// Returns the number of model calls of all runs.
+    pub(crate) fn call_count(&self) -> u64 {
+        let owners = self.ask(&["runs", "usage", "--json"]).unwrap();
+        owners[0]["calls_n"].as_u64().unwrap()
     }
 
     /// Returns the status of the most recently submitted run, or `None` if the coordinator does not respond.
