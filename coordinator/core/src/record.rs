@@ -4,7 +4,7 @@
 //! Each event produces one batch of writes. Records are small, because their large parts are stored as blobs. Each
 //! record holds the complete value for its key, so applying a batch is idempotent.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use roundhouse_proto::{
@@ -121,6 +121,9 @@ pub struct RunTotals {
     pub lost: LostCalls,
     pub spent_tokens: u64,
     pub spent_micros: u64,
+    /// The usage of each model that `spent_micros` leaves out. Older releases did not store it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub unpriced: BTreeMap<String, Usage>,
     pub active_ms: u64,
     pub generation_ms: Option<u64>,
 }

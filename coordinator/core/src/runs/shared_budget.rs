@@ -20,7 +20,7 @@ impl Coordinator {
         self.runs.get(&run).map(Run::spent)
     }
 
-    /// Returns the usage of each model that a loaded run has called without a price.
+    /// Returns the usage of each model that a run has called without a price.
     pub fn unpriced_usage(&self, run: RunId) -> Option<BTreeMap<String, Usage>> {
         self.runs.get(&run).map(Run::unpriced_usage)
     }
@@ -29,6 +29,11 @@ impl Coordinator {
     pub fn exhausted_budget(&self, run: RunId) -> Option<RunBudget> {
         let run = self.runs.get(&run)?;
         run.budget_reached().map(|_| run.budget())
+    }
+
+    /// Returns what counts against a run's shared budget, if it has one.
+    pub fn group_spent(&self, run: RunId) -> Option<Spending> {
+        self.runs.get(&run)?.group_spent
     }
 
     /// Returns the number of runs in a run's group, including that run, or 0 if it has no group.
@@ -69,13 +74,16 @@ impl Coordinator {
 
     /// Gives each run in a group the group's total. Call this when a run's spending changes, or a run comes or goes.
     pub(crate) fn share_spending(&mut self) {
-        let mut totals = BTreeMap::<_, Spending>::new();
+        let mut groups = BTreeMap::<_, Vec<&Run>>::new();
         for run in self.runs.values() {
             if let Some(group) = group_of(run) {
-                let total = totals.entry(group).or_default();
-                *total = total.plus(run.spent());
+                groups.entry(group).or_default().push(run);
             }
         }
+        let totals: BTreeMap<_, Spending> = groups
+            .into_iter()
+            .map(|(group, runs)| (group, spent_by(&runs)))
+            .collect();
 
         // The keys of `totals` borrow the runs, so all totals are looked up before any run changes.
         let total_per_run: Vec<Option<Spending>> = self
@@ -87,6 +95,32 @@ impl Coordinator {
             run.group_spent = total;
         }
     }
+}
+
+/// Adds up a group's spending. Calls that had no price get that of the newest run which has one for their model.
+fn spent_by(runs: &[&Run]) -> Spending {
+    let price_of = |model: &str| {
+        let priced = runs
+            .iter()
+            .filter(|run| run.spec.calls.prices.contains_key(model));
+        priced.max_by_key(|run| run.order)?.spec.calls.prices.get(model)
+    };
+    let has_prices = runs.iter().any(|run| !run.spec.calls.prices.is_empty());
+
+    let mut total = Spending::default();
+    for run in runs {
+        total = total.plus(run.spent());
+        if !has_prices {
+            continue;
+        }
+
+        for (model, usage) in run.unpriced_usage() {
+            if let Some(price) = price_of(&model) {
+                total.cost = total.cost.plus(price.cost(usage, None));
+            }
+        }
+    }
+    total
 }
 
 /// A borrowed [`BudgetGroup`].

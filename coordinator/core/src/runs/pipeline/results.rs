@@ -148,6 +148,7 @@ impl Run {
             generation_ms: self.generation_is_over().then(|| self.times().generation_ms),
             spent_tokens: spent.tokens,
             spent_micros: spent.cost.micros(),
+            unpriced: self.unpriced_usage(),
             ..RunTotals::default()
         };
 
@@ -289,11 +290,19 @@ impl Run {
 
     /// Returns the billed usage of each model for which [`Self::spent`] has no price.
     pub(crate) fn unpriced_usage(&self) -> BTreeMap<String, Usage> {
-        let mut unpriced = self.calls.unpriced.clone();
+        let (mut unpriced, unattributed) = match self.unloaded() {
+            // The totals of an older release do not tell the models apart.
+            Some(totals) if totals.unpriced.is_empty() && totals.spent_micros == 0 => {
+                (BTreeMap::new(), totals.usage)
+            }
+            Some(totals) => return totals.unpriced.clone(),
+            None => (self.calls.unpriced.clone(), self.lost.usage),
+        };
+
         let model = &self.spec.session.model;
         if !self.spec.calls.prices.contains_key(model) {
             let total = unpriced.entry(model.clone()).or_default();
-            *total = total.plus(self.lost.usage);
+            *total = total.plus(unattributed);
         }
 
         unpriced.retain(|_, usage| self.pays_for_calls() && usage.total() > 0);
