@@ -25,6 +25,8 @@ pub(super) struct TraceReader {
     wal_stamps: BTreeMap<String, String>,
     listed_dirs: BTreeSet<PathBuf>,
     written: BTreeSet<String>,
+    /// The stamp that the main file had when it was compared with the run's hash.
+    main_stamp: String,
     has_read_main_file: bool,
     /// Whether a Python child was not traced, or an entry could not be read.
     has_gap: bool,
@@ -42,6 +44,7 @@ struct OpenedFile {
 impl TraceReader {
     pub(super) fn new(place: MethodPlace, file: File) -> Self {
         Self {
+            main_stamp: stamp_of(&place.main_file.to_string_lossy()),
             place,
             file: file.take(TRACE_BYTES_MAX),
             unparsed: Vec::new(),
@@ -122,6 +125,12 @@ impl TraceReader {
             .canonicalize()
             .is_ok_and(|real| real == self.place.main_file)
         {
+            // It may have been saved while the interpreter was starting.
+            if !self.has_read_main_file && stamp != self.main_stamp {
+                self.news
+                    .read
+                    .insert(self.place.describe(path, FileContent::Overwritten));
+            }
             self.has_read_main_file = true;
             return;
         }
@@ -219,4 +228,31 @@ fn stamp_of(path: &str) -> String {
 
     let modified_ns = i128::from(status.mtime()) * 1_000_000_000 + i128::from(status.mtime_nsec());
     format!("{}:{modified_ns}", status.len())
+}
+
+#[cfg(test)]
+mod tests {
+    #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
+
+    use super::*;
+
+    #[test]
+    fn main_file_saved_during_the_start_counts_as_changed() {
+        let dir = tempfile::tempdir().unwrap();
+        let main_file = dir.path().canonicalize().unwrap().join("mine.py");
+        let path = main_file.to_str().unwrap();
+        std::fs::write(path, "old").unwrap();
+        let mut reader = TraceReader::new(
+            MethodPlace::new(&main_file).unwrap(),
+            tempfile::tempfile().unwrap(),
+        );
+
+        std::fs::write(path, "edited").unwrap();
+        reader.add_read(path, &stamp_of(path));
+
+        assert_eq!(
+            reader.take_news().changed_meanwhile(),
+            ["mine.py".to_owned()].into()
+        );
+    }
 }
