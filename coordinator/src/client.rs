@@ -4,6 +4,7 @@
 
 pub mod follow;
 
+pub mod checks;
 pub mod download;
 pub mod find;
 pub mod listing;
@@ -340,8 +341,20 @@ impl CoordinatorConnection {
     /// # Errors
     /// Same as [`Self::request`].
     pub async fn workers(&self) -> Result<Vec<SeenWorker>, ClientError> {
-        let reply = self.call(ControlClient::list_workers, v1::ListWorkersRequest {});
-        Ok(seen::workers(reply.await?)?)
+        let (workers, _) = self.workers_and_checks().await?;
+        Ok(workers)
+    }
+
+    /// Lists the workers, and counts the checks that wait for a generation worker.
+    ///
+    /// # Errors
+    /// Same as [`Self::request`].
+    pub async fn workers_and_checks(&self) -> Result<(Vec<SeenWorker>, u64), ClientError> {
+        let reply = self
+            .call(ControlClient::list_workers, v1::ListWorkersRequest {})
+            .await?;
+        let check_count = reply.checks_waiting_n;
+        Ok((seen::workers(reply)?, check_count))
     }
 }
 

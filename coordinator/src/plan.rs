@@ -4,9 +4,12 @@
 //! server, so this machine and a fleet reuse runs by the same rules.
 //!
 //! `reuse` chooses among the stored runs, `samples` lists those that have single samples to offer, and `versions` those
-//! whose replies an edited method may get. `renewal` decides what `--new` replaces, and `reasons` explains a step.
+//! whose replies an edited method may get. `copies` compares the files of a fleet's workers, `renewal` decides what
+//! `--new` replaces, and `reasons` explains a step.
 
 mod baselines;
+pub mod copies;
+mod current_models;
 pub mod directory;
 mod known;
 pub mod older_releases;
@@ -25,6 +28,7 @@ use roundhouse_core::run::fingerprint::RunRelation;
 use roundhouse_results::model::measurement::{Aspect, Difference};
 
 pub use self::baselines::ModelCheck;
+pub(crate) use self::current_models::CurrentModels;
 use self::known::Candidate;
 pub use self::known::{KeptSettings, KnownRun, RunProgress, StoredRun, WantedRun};
 pub use self::samples::ReusedSamples;
@@ -173,7 +177,7 @@ impl Planner {
     }
 
     /// Returns the stored runs, and those that earlier steps create.
-    fn all_runs<'a>(&'a self, stored: &'a [StoredRun]) -> impl Iterator<Item = &'a KnownRun> {
+    pub fn all_runs<'a>(&'a self, stored: &'a [StoredRun]) -> impl Iterator<Item = &'a KnownRun> {
         let planned = self.planned.iter().map(|planned| &planned.run);
         let new = planned.filter(|run| run.find_in(stored).is_none());
         stored.iter().map(|stored| &stored.run).chain(new)
@@ -233,6 +237,17 @@ impl Step {
             Action::Reuse(sources) => sources,
             Action::Finished | Action::Continue | Action::Ask | Action::Shared => &[],
         }
+    }
+
+    /// Whether the step creates a run.
+    pub fn is_new(&self) -> bool {
+        matches!(self.action, Action::Ask | Action::Reuse(_))
+    }
+
+    /// Whether the step's new run has stored samples beside new ones, other than by continuing its only source.
+    pub fn combines_samples(&self) -> bool {
+        let continues_source = matches!(self.sources(), [source] if source.questions == self.run.questions);
+        !self.sources().is_empty() && self.unpaid_count() > 0 && !continues_source
     }
 
     /// Returns the number of samples that the step has to ask for.

@@ -53,6 +53,8 @@ pub enum WorkerFeature {
     Packages,
     /// A contest package adds code to a program, or has a grader or a newer kind of validator.
     PackagePrograms,
+    /// The worker answers checks. No job needs that.
+    Checks,
 }
 
 impl WorkerFeature {
@@ -67,7 +69,8 @@ impl WorkerFeature {
             | Self::Completion
             | Self::Extraction
             | Self::Protocols
-            | Self::Infilling => Role::Gen,
+            | Self::Infilling
+            | Self::Checks => Role::Gen,
         }
     }
 
@@ -83,6 +86,7 @@ impl WorkerFeature {
             Self::Extraction => "extract a program as the benchmark does",
             Self::Protocols => "follow the benchmark's protocol",
             Self::Infilling => "fill a gap in a program",
+            Self::Checks => "check the files of a method, or the model",
             Self::Packages => "judge by the rules of a contest package",
             Self::PackagePrograms => {
                 "run the included code, the grader or the validator of this contest package"
@@ -132,6 +136,7 @@ impl RunWorkload<'_> {
             WorkerFeature::Protocols => {
                 session.call_rules.prefill.is_some() || session.extraction == ExtractionRule::Standalone
             }
+            WorkerFeature::Checks => false,
             WorkerFeature::Infilling => session.has_gaps,
             WorkerFeature::Packages => {
                 let mut comparators = self.problems.iter().filter_map(|problem| problem.comparator);

@@ -7,6 +7,7 @@
 
 pub mod amounts;
 pub mod api_format;
+pub mod check;
 pub mod checker;
 pub mod comparator;
 pub mod completion;

@@ -9,6 +9,7 @@ mod calls;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::api_format::ApiFormat;
+use crate::check::{CheckAnswer, CheckQuestion};
 use crate::digest::{Digest, Payload};
 use crate::evaluation::{Audit, Isolation};
 use crate::external_method::MethodId;
@@ -260,6 +261,18 @@ pub enum WorkerMsg {
         /// The result.
         result: ProbeResult,
     },
+    /// The answer to [`CoordMsg::Check`]. It is not repeated on a later link, since the coordinator asks again.
+    Checked {
+        /// The check's lease.
+        lease: LeaseId,
+        /// The answer.
+        answer: CheckAnswer,
+    },
+    /// Replaces [`Hello::methods`]. A worker sends it only after a check.
+    MethodsOffered {
+        /// The methods that the worker can start.
+        methods: Vec<MethodId>,
+    },
     /// A model call ended, or is no longer needed.
     CallEnded {
         /// The call's id.
@@ -382,6 +395,13 @@ pub enum CoordMsg {
     Abandon {
         /// The call's id.
         call: u64,
+    },
+    /// Answer a client's question. Only for a worker with [`WorkerFeature::Checks`].
+    Check {
+        /// A lease without a job. The worker requests the permits for the check's calls under it.
+        lease: LeaseId,
+        /// The question.
+        question: CheckQuestion,
     },
     /// Stop accepting new jobs. If `last` is set, exit after finishing the current ones.
     Drain {

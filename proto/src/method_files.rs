@@ -49,33 +49,56 @@ pub enum FileContent {
     Overwritten,
 }
 
-impl MethodFiles {
-    /// Unites the records of some sessions. `load` reads a blob of their run.
-    pub fn from_sessions<'e>(
-        sessions: impl IntoIterator<Item = &'e [SessionEvent]>,
-        load: impl Fn(&Digest) -> Option<Bytes>,
-    ) -> Self {
-        let mut all = Self::default();
-        let mut blobs = BTreeSet::new();
+/// The blobs in which some sessions have recorded their files.
+#[derive(Debug, Default)]
+pub struct FileRecords {
+    blobs: BTreeSet<Digest>,
+    /// Whether a session that has begun has no record.
+    has_gap: bool,
+}
+
+impl FileRecords {
+    /// Finds the records among the events of some sessions.
+    pub fn find<'e>(sessions: impl IntoIterator<Item = &'e [SessionEvent]>) -> Self {
+        let mut records = Self::default();
         for events in sessions {
             let mut has_record = false;
             for event in events {
                 if let SessionEvent::FilesRead { files } = event {
-                    blobs.insert(*files);
+                    records.blobs.insert(*files);
                     has_record = true;
                 }
             }
-            all.is_partial |= !has_record && !events.is_empty();
+            records.has_gap |= !has_record && !events.is_empty();
         }
+        records
+    }
 
-        for blob in blobs {
-            let bytes = load(&blob).unwrap_or_default();
+    /// Unites the records. `load` reads a blob of their run.
+    pub fn load(&self, load: impl Fn(&Digest) -> Option<Bytes>) -> MethodFiles {
+        let mut all = MethodFiles {
+            is_partial: self.has_gap,
+            ..MethodFiles::default()
+        };
+
+        for blob in &self.blobs {
+            let bytes = load(blob).unwrap_or_default();
             match serde_json::from_slice(&bytes) {
                 Ok(files) => all.merge(files),
                 Err(_) => all.is_partial = true,
             }
         }
         all
+    }
+}
+
+impl MethodFiles {
+    /// Unites the records of some sessions. `load` reads a blob of their run.
+    pub fn from_sessions<'e>(
+        sessions: impl IntoIterator<Item = &'e [SessionEvent]>,
+        load: impl Fn(&Digest) -> Option<Bytes>,
+    ) -> Self {
+        FileRecords::find(sessions).load(load)
     }
 
     /// Returns the reads of the files that the method does not write itself.

@@ -14,6 +14,7 @@ mod tables;
 
 mod bounds;
 mod case_stream;
+mod check;
 mod completion;
 mod evaluation;
 mod fields;

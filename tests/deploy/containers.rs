@@ -79,12 +79,12 @@ fn assert_method_edits_are_measured(stack: &ComposeStack) {
     assert_eq!(calls, 1 + 2);
 
     stack.save_method_file("steps.py", "def finish(answer): return 'print(0)'\n");
-    let calls = compare_method(stack, "mine scores 0.0 %");
+    let calls = compare_method(stack, "mine (2) scores 0.0 %");
     assert!(calls <= 1, "{calls} calls after an edit to the module");
 
     let without_module = "def solve(problem): return problem.ask(problem.statement)\n";
     stack.save_method_file("mine.py", without_module);
-    let calls = compare_method(stack, "mine scores 100.0 %");
+    let calls = compare_method(stack, "mine (3) scores 100.0 %");
     assert!(calls <= 1, "{calls} calls after an edit to the main file");
 }
 

@@ -126,6 +126,7 @@ pub(crate) fn event(event: &Event) -> String {
         | Event::PriorityRequested { .. }
         | Event::BudgetRequested { .. }
         | Event::LimitsRequested { .. }
+        | Event::CheckRequested { .. }
         | Event::CopiesStored
         | Event::SamplesLoaded { .. }
         | Event::ReleaseRequested { .. }

@@ -5,8 +5,8 @@
 //! `call_table`), and stores each new result before it delivers it. A method that starts again after a crash therefore
 //! retraces its steps at no cost.
 //!
-//! In a local run, `reads` records the files that the method reads, and `earlier` gives it the replies of its earlier
-//! versions.
+//! `reads` records the files that the method reads, `offered` says what they contain later, and `earlier` gives the
+//! method the replies of its earlier versions.
 //!
 //! This module never passes an infrastructure error to the method, which might catch it and print a wrong answer.
 
@@ -18,6 +18,7 @@ mod fault;
 mod function;
 mod installed;
 mod log;
+mod offered;
 mod output;
 mod process;
 mod reads;
@@ -32,6 +33,7 @@ pub(crate) use attempt::MethodAttempt;
 pub(crate) use earlier::ReusingModel;
 pub use earlier::{EarlierReplies, EarlierSession};
 pub use installed::{InstalledMethod, MethodFileError, split_function};
+pub(crate) use offered::OfferedMethods;
 pub use process::WITHHELD_VARIABLE;
 pub use reads::MethodPlace;
 pub(crate) use stored::StoredSteps;

@@ -10,6 +10,7 @@ pub mod notices;
 pub(crate) mod uploader;
 
 pub(crate) mod call_permits;
+mod checks;
 mod connection;
 mod table;
 #[cfg(test)]
@@ -27,6 +28,7 @@ use tokio::sync::watch;
 
 use crate::outbox::{Outbox, OutboxMessage};
 use call_permits::{CallPermits, FleetGate};
+use checks::CheckQueue;
 pub use connection::{ConnectOptions, LinkError, SilencePolicy};
 use table::JobTable;
 
@@ -152,6 +154,7 @@ pub struct Link {
     /// The maximum number of concurrent programs, or `None` if the coordinator has not set a limit on this connection.
     share: watch::Sender<Option<u32>>,
     calls: Arc<CallPermits>,
+    checks: CheckQueue,
 }
 
 impl Link {
@@ -175,6 +178,7 @@ impl Link {
             is_leaving: watch::Sender::new(false),
             share: watch::Sender::new(None),
             calls: Arc::default(),
+            checks: CheckQueue::new(),
         })
     }
 
@@ -265,6 +269,9 @@ impl Link {
         (self.refresh)(&mut hello);
 
         let table = self.table.lock();
+        if let Some(methods) = &table.methods {
+            hello.methods.clone_from(methods);
+        }
         for EndpointOffer { name, unusable, .. } in &mut hello.endpoints {
             if let Some(reason) = table.unusable.get(name) {
                 *unusable = Some(reason.clone());

@@ -1,6 +1,7 @@
 //! The worker's slots. Each slot runs one job, from the time the job is leased until the coordinator has stored its
 //! outcome.
 
+mod checks;
 #[cfg(feature = "judge")]
 mod judging;
 mod model;
@@ -21,6 +22,7 @@ use roundhouse_proto::{
 };
 use roundhouse_runtime::log::Message;
 use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
 use tracing::Instrument;
 
 #[cfg(feature = "judge")]
@@ -32,7 +34,9 @@ use self::model::{ConnectedModel, SessionModel};
 use self::no_judging::JobPriority;
 #[cfg(not(feature = "judge"))]
 pub(crate) use self::no_judging::JudgingResources;
-use crate::external::{EarlierReplies, InstalledMethod, MethodAttempt, ReusingModel, StoredSteps};
+use crate::external::{
+    EarlierReplies, InstalledMethod, MethodAttempt, OfferedMethods, ReusingModel, StoredSteps,
+};
 use crate::generate::prompts::PromptTemplates;
 use crate::generate::reference::ReferenceModel;
 use crate::generate::{
@@ -61,7 +65,7 @@ pub(crate) struct JobResources {
     pub(crate) judging: Option<Arc<JudgingResources>>,
     pub(crate) models: ModelClients,
     /// The external methods that this worker may run.
-    pub(crate) methods: Vec<InstalledMethod>,
+    pub(crate) methods: Arc<OfferedMethods>,
     /// Whether runs may pass arguments to them.
     pub(crate) allows_method_arguments: bool,
 }
@@ -116,8 +120,11 @@ impl From<VoidLease> for JobStop {
 
 impl JobResources {
     /// Runs the leased jobs from `grants` until that channel is closed. The number of slots offered to the coordinator
-    /// limits how many jobs run concurrently.
+    /// limits how many jobs run concurrently. Checks need no slot.
     pub(crate) async fn run(self: Arc<Self>, mut grants: mpsc::Receiver<JobGrant>) {
+        let mut checks = JoinSet::new();
+        checks.spawn(Arc::clone(&self).answer_checks());
+
         while let Some(grant) = grants.recv().await {
             tokio::spawn(Arc::clone(&self).run_in_slot(grant));
         }
@@ -273,7 +280,8 @@ impl JobResources {
                 let attempt = MethodAttempt {
                     task: &task,
                     method,
-                    installed: self.installed(method)?,
+                    installed: &self.installed(method)?,
+                    methods: &self.methods,
                     sample: work.sample,
                     stored: StoredSteps::load(&work.resume, &reports, &self.blobs).await?,
                     records_files: work.records_files,
@@ -307,14 +315,14 @@ impl JobResources {
     }
 
     /// Finds a run's external method among those that this worker's operator has installed.
-    fn installed(&self, wanted: &ExternalMethod) -> Result<&InstalledMethod, JobStop> {
+    fn installed(&self, wanted: &ExternalMethod) -> Result<InstalledMethod, JobStop> {
         if !wanted.arguments.is_empty() && !self.allows_method_arguments {
             let reason = "this worker allows no arguments for its methods".to_owned();
             return Err(JobStop::Returned(JobReturn::new(reason, 0)));
         }
 
         let id = &wanted.id;
-        let installed = self.methods.iter().find(|method| method.id.is_same_code(id));
+        let installed = self.methods.find(id);
         let reason = || format!("this worker does not have the method `{}`", id.name);
         installed.ok_or_else(|| JobStop::Returned(JobReturn::new(reason(), 0)))
     }

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use roundhouse_proto::link::{CoordMsg, WorkerMsg};
+use roundhouse_proto::method_files::FileRecords;
 use roundhouse_proto::{JobId, LeaseId, Role, RunId, SessionEvent, WorkerId};
 
 use crate::clock::EventTime;
@@ -27,6 +28,7 @@ use crate::runs::pending_files::PendingFiles;
 use crate::runs::pipeline::Run;
 use crate::views::figures::LifetimeCounters;
 use crate::views::summary::RunSummary;
+use crate::workers::checks::{CheckId, WorkerCheck};
 use crate::workers::fleet::Fleet;
 use crate::workers::join::RemovalReason;
 
@@ -102,6 +104,7 @@ pub struct Coordinator {
     pub(crate) runs: BTreeMap<RunId, Run>,
     pub(crate) queue: JobQueue,
     pub(crate) fleet: Fleet,
+    pub(crate) checks: BTreeMap<CheckId, WorkerCheck>,
     /// When each draining worker that has a deadline loses its jobs.
     pub(crate) drain_deadlines: BTreeMap<WorkerId, u64>,
     pub(crate) leases: LeaseTable,
@@ -119,6 +122,8 @@ pub struct Coordinator {
     pub(crate) serves_many: bool,
     /// See [`Self::is_copying`].
     pub(crate) is_copying: bool,
+    /// When the coordinator started.
+    pub(crate) started_ms: u64,
     /// Time of the last tick.
     pub(crate) ticked_ms: u64,
     /// Whether the last tick was late.
@@ -151,6 +156,7 @@ impl Coordinator {
             timing,
             epoch,
             runs: restore_runs(stored.runs, specs, now),
+            started_ms: now.monotonic_ms,
             ticked_ms: now.monotonic_ms,
             checked_ms: now.monotonic_ms,
             ..Self::default()
@@ -243,6 +249,14 @@ impl Coordinator {
         self.runs.get(&run).map(Run::summary)
     }
 
+    /// Returns the records of the files that a loaded run's method has read.
+    pub fn file_records(&self, run: RunId) -> Option<FileRecords> {
+        let problems = self.runs.get(&run)?.problems();
+        Some(FileRecords::find(
+            problems.iter().map(|problem| problem.events.as_slice()),
+        ))
+    }
+
     /// Handles one event and updates the state immediately. The writes in `effects` form one batch, and the commands
     /// may be executed once that batch is durable. The caller may handle the next event before the batch is durable.
     pub fn handle(&mut self, now: EventTime, event: Event, effects: &mut Effects) {
@@ -269,6 +283,9 @@ impl Coordinator {
             Event::DeleteRequested { run } => self.delete_requested(now, run, effects),
             Event::JudgingDeferred { run } => self.judging_deferred(run, effects),
             Event::StopRequested { run } => self.stop_requested(run, effects),
+            Event::CheckRequested { id, question, limits } => {
+                self.check_requested(now, id, question, limits, effects);
+            }
             Event::Joined { link, hello } => {
                 self.fleet.note_activity(link, now.monotonic_ms);
                 self.joined(now, link, *hello, effects);
@@ -363,6 +380,8 @@ impl Coordinator {
             WorkerMsg::CallsProgressed { calls } => {
                 self.calls_progressed(now, worker, link, calls, effects);
             }
+            WorkerMsg::Checked { lease, answer } => self.check_answered(link, lease, answer),
+            WorkerMsg::MethodsOffered { methods } => self.fleet.offer_methods(link, methods),
             WorkerMsg::Probed { call, result } => self.probed(now, (worker, call), result, effects),
             WorkerMsg::Nack {
                 lease,

@@ -4,6 +4,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use roundhouse_proto::check::CheckQuestion;
 use roundhouse_proto::link::{Hello, WorkerMsg};
 use roundhouse_proto::{Digest, RunId, WorkerId};
 
@@ -11,6 +12,7 @@ use crate::limits::pricing::RunBudget;
 use crate::owner::Owner;
 use crate::record::{PendingFile, StoredRecords, UserPause};
 use crate::run::{CallLimits, RunSpec};
+use crate::workers::checks::CheckId;
 
 /// Identifies one connection from a worker. A worker that reconnects gets a new id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -79,6 +81,12 @@ pub enum Event {
     JudgingDeferred { run: RunId },
     /// The user stops a run: leased jobs finish, nothing new starts.
     StopRequested { run: RunId },
+    /// A client begins a check, or still waits for it. A known check keeps its question.
+    CheckRequested {
+        id: CheckId,
+        question: CheckQuestion,
+        limits: CallLimits,
+    },
     /// A worker connected, and the protocol version has been negotiated.
     Joined { link: LinkId, hello: Box<Hello> },
     /// A worker that has joined sent a message.

@@ -10,6 +10,7 @@ mod tagged;
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
 
+use roundhouse_proto::check::AnsweringModel;
 use roundhouse_proto::names::UnknownName;
 use roundhouse_proto::run::benchmark::BenchmarkRules;
 use roundhouse_proto::run::category::ProblemCategory;
@@ -331,7 +332,11 @@ pub struct RunSpec {
     /// What a local run has observed of its model and of its machine.
     #[serde(default, skip_serializing_if = "is_default")]
     pub observed: ObservedFacts,
-    /// Set for a local run of an external method.
+    /// The models that a fleet's workers found just before the run was submitted, if they were asked. The run takes only
+    /// the stored samples and replies of these models. Older coordinators refuse this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub checked_models: Option<Vec<AnsweringModel>>,
+    /// Set for a run of an external method. Older coordinators refuse this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub method_version: Option<MethodVersion>,
     /// Difficulty and tags, keyed by 1-based data set row. Problems with neither are omitted.
@@ -374,6 +379,7 @@ impl RunSpec {
             source: None,
             further_sources: Vec::new(),
             observed: ObservedFacts::default(),
+            checked_models: None,
             method_version: None,
             categories: BTreeMap::new(),
             problems: Vec::new(),

@@ -1,5 +1,6 @@
-//! Tracks which workers are connected and what they offer, and handles joining and draining.
+//! Tracks which workers are connected and what they offer, and handles joining, checks and draining.
 
+pub mod checks;
 pub(crate) mod drain;
 pub(crate) mod fleet;
 pub mod interpreter;

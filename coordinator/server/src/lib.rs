@@ -12,6 +12,7 @@
 
 pub mod auth;
 pub mod driver;
+pub mod earlier_replies;
 pub mod failure_watch;
 pub mod memory;
 pub mod metrics;

@@ -450,6 +450,8 @@ impl LinkService {
             | WorkerMsg::CallWanted { .. }
             | WorkerMsg::CallsProgressed { .. }
             | WorkerMsg::Probed { .. }
+            | WorkerMsg::Checked { .. }
+            | WorkerMsg::MethodsOffered { .. }
             | WorkerMsg::Goodbye { .. } => return Ok(()),
         };
 

@@ -1,6 +1,7 @@
 //! The client as an owner of runs: its user name, and the runs that are its own.
 
 use roundhouse_core::Owner;
+use roundhouse_core::limits::pricing::Money;
 use roundhouse_proto::RunId;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::wire::{FieldReader, v1};
@@ -22,6 +23,10 @@ pub struct ResolvedRun {
     pub memory_bytes: Option<u64>,
     /// Whether a run may take only some of its samples from other runs.
     pub combines_samples: bool,
+    /// Whether the coordinator passes checks on to its workers, and accepts the version of a method.
+    pub checks_workers: bool,
+    /// What counts against the run's shared budget. An older coordinator reports nothing.
+    pub budget_spent: Money,
 }
 
 /// Returns the user's name from the environment.
@@ -49,6 +54,8 @@ impl CoordinatorConnection {
                 budget_run_count: Some(reply.budget_runs_n),
                 memory_bytes: reply.memory_bytes,
                 combines_samples: reply.combines_samples,
+                checks_workers: reply.checks_workers,
+                budget_spent: Money::from_micros(reply.budget_spent_micros),
             }),
             Err(ClientError::Unknown { .. }) => Ok(ResolvedRun {
                 run: asked,
@@ -56,6 +63,8 @@ impl CoordinatorConnection {
                 budget_run_count: None,
                 memory_bytes: None,
                 combines_samples: false,
+                checks_workers: false,
+                budget_spent: Money::default(),
             }),
             Err(error) => Err(error),
         }

@@ -16,6 +16,8 @@ use crate::console::messages::{crash_hint, hint, retry_hint, state_text};
 
 /// The reason with which `submit --new` cancels a run.
 pub const REPLACED: &str = "replaced by --new";
+/// The reason with which `submit` cancels the run of an earlier version of a method.
+pub const OUTDATED: &str = "its method was edited";
 
 /// Formats the state of a run, with the reason.
 pub fn state(run: &SeenRun) -> String {
@@ -59,6 +61,9 @@ pub fn next_step(client: &CoordinatorConnection, run: &SeenRun) -> Option<String
         )),
         RunState::Cancelled { reason } if reason.contains(REPLACED) => {
             Some("to follow the new run, repeat the experiment's command without `--new`".to_owned())
+        }
+        RunState::Cancelled { reason } if reason.contains(OUTDATED) => {
+            Some("to continue this run, undo the edit and repeat its command".to_owned())
         }
         state => retry_hint(state, &command("retry")),
     }

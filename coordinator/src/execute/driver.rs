@@ -118,7 +118,7 @@ struct DrivenStage {
 enum Readiness {
     /// It is time for this command.
     Due(Command),
-    /// Another run has to start first.
+    /// Another run has to start or to stop first.
     Later,
     /// This method has to finish a sample first.
     Held(usize),
@@ -264,6 +264,11 @@ impl Driver {
             {
                 return Ok(Readiness::Stored);
             }
+        }
+
+        let has_stopped = |&earlier: &usize| matches!(self.runs[earlier].phase, Phase::Stopped(_));
+        if !outline.after.iter().all(has_stopped) {
+            return Ok(Readiness::Later);
         }
         if let Some(hold) = self.hold_for(&outline.methods, facts)? {
             return Ok(hold);

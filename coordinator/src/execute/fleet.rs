@@ -6,16 +6,17 @@
 
 mod back_end;
 mod continuing;
+mod copies;
 mod following;
 mod history;
 mod method;
+mod model_check;
 pub mod planning;
 mod preparing;
 mod progress;
 pub mod resolving;
 pub mod submission;
 
-use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use anyhow::Context as _;
@@ -27,6 +28,7 @@ use uuid::Uuid;
 
 use self::back_end::FleetBackEnd;
 use self::continuing::{Submitter, open_replaced_runs};
+use self::history::ExperimentHistory;
 use self::preparing::{PlannedFleetRun, RunPreparer};
 use self::submission::SubmitOutput;
 use super::experiment::drive;
@@ -35,8 +37,8 @@ use super::planned::describe_steps;
 use crate::client::CoordinatorConnection;
 use crate::client::seen::SeenRun;
 use crate::client::table::{print, print_json_or};
-use crate::console::exit_code::{WithHint as _, usage};
-use crate::console::messages::{notice, suggestion};
+use crate::console::exit_code::{INTERRUPTED, WithHint as _, usage};
+use crate::console::messages::{notice, print_all, suggestion};
 use crate::problem_cache::ProblemCache;
 use crate::request::{FleetOutput, FleetRequest, Reuse, RunRequest};
 
@@ -47,15 +49,16 @@ use crate::request::{FleetOutput, FleetRequest, Reuse, RunRequest};
 pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> anyhow::Result<ExitCode> {
     check_stages(client, request).await?;
 
-    let superseded = if request.is_experiment {
-        history::superseded(client, &request.subdirectory).await?
+    let history = if request.is_experiment {
+        ExperimentHistory::read(client, &request.subdirectory).await?
     } else {
-        BTreeSet::new()
+        ExperimentHistory::default()
     };
     let cache = &ProblemCache::default();
-    let mut plan = RunPreparer::new(client, request, cache, superseded)
-        .await?
-        .plan()?;
+    let mut plan = RunPreparer::new(client, request, cache, history).await?.plan()?;
+    if request.output != FleetOutput::Follow {
+        print_caveats(&mut plan.runs);
+    }
     if request.output == FleetOutput::Estimate {
         print_estimate(client, request, &plan.runs).await?;
         return Ok(ExitCode::SUCCESS);
@@ -63,16 +66,20 @@ pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> 
 
     let mut submitter = Submitter::new(client, request, &plan.runs).await?;
     if !request.is_experiment {
-        let built = &mut plan.runs[0].setup.built;
-        let output = submitter.submit(built).await?;
-        return report_run(client, request, &built.spec, &output).await;
+        let output = submitter.submit(&mut plan.runs[0]).await?;
+        let code = report_run(client, request, &plan.runs[0].setup.built.spec, &output).await?;
+        if code != INTERRUPTED.into() {
+            compare_own_copies(client, &mut plan.runs).await;
+        }
+        print_caveats(&mut plan.runs);
+        return Ok(code);
     }
 
     // A command that does not wait cannot drive the experiment, so it starts all runs at once.
     if request.output != FleetOutput::Follow {
         let mut outputs = Vec::new();
         for run in &mut plan.runs {
-            outputs.push(submitter.submit(&mut run.setup.built).await?);
+            outputs.push(submitter.submit(run).await?);
         }
         submitter.note_joined_budget().await?;
         print_experiment(request, &outputs)?;
@@ -89,6 +96,10 @@ pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> 
         downloads: downloads.path(),
     };
     let tally = drive(&mut back_end, &mut plan, &request.command)?;
+    if !tally.is_interrupted() {
+        compare_own_copies(client, &mut plan.runs).await;
+    }
+    print_caveats(&mut plan.runs);
 
     let ending = Ending {
         command: &request.command,
@@ -97,6 +108,27 @@ pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> 
         stopping_budget: RunBudget::default(),
     };
     ending.print(&back_end, &plan, &tally)
+}
+
+/// Adds a caveat to each run whose samples have read other files than those beside the client's `--method PATH`.
+async fn compare_own_copies(client: &CoordinatorConnection, runs: &mut [PlannedFleetRun]) {
+    for run in runs {
+        // An older coordinator knows no files, and neither does a run that has not started.
+        if let Some(own) = run.request.options.method.file()
+            && let Ok(inspection) = client.inspect(run.setup.built.spec.run).await
+            && let Some(files) = copies::own_differences(own, &inspection.files)
+        {
+            run.setup.caveats.warning(format!(
+                "the score is not that of your copy of the method, which differs in {files}"
+            ));
+        }
+    }
+}
+
+fn print_caveats(runs: &mut [PlannedFleetRun]) {
+    for run in runs {
+        print_all(&mut run.setup.caveats);
+    }
 }
 
 /// Checks, before anything is paid for, that the command can draw later stages if it may need them.

@@ -31,6 +31,8 @@ pub(super) struct CommandPlan<Place, Setup> {
 pub(super) struct PlannedRun<Place, Setup> {
     pub(super) request: RunRequest<Place>,
     pub(super) step: Step,
+    /// The names of the runs whose replies its external method may get.
+    pub(super) reply_sources: Vec<String>,
     /// `None` for an offline model.
     pub(super) estimate: Option<RunEstimate>,
     /// What else its back end needs in order to start it.
@@ -44,6 +46,7 @@ impl<Place: Clone, Setup> CommandPlan<Place, Setup> {
             request,
             step,
             estimate,
+            reply_sources,
             ..
         } = &self.runs[index];
         let methods: Vec<usize> = self
@@ -59,7 +62,19 @@ impl<Place: Clone, Setup> CommandPlan<Place, Setup> {
             prices: self.given_prices(index),
             has_budget: request.options.calls.budget().is_some(),
         });
+
+        // With `--sequential`, a budget ends at the same call wherever the runs take place.
+        let follows_methods = !step.run.kept.parallel
+            && methods
+                .iter()
+                .all(|&method| self.runs[method].step.run.method.is_some());
+        let is_awaited = |&earlier: &usize| {
+            let gives_replies = step.is_new() && reply_sources.contains(&self.runs[earlier].step.run.name);
+            gives_replies || (follows_methods && methods.contains(&earlier))
+        };
+
         RunOutline {
+            after: (0..index).filter(is_awaited).collect(),
             is_external: step.run.method.is_some(),
             is_compared: request.baseline.is_some(),
             sources: self.sources_among(index, step),

@@ -5,7 +5,7 @@ use roundhouse_results::model::measurement::{Aspect, Difference, describe};
 use roundhouse_results::model::moment::to_the_second;
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 
-use super::{Action, KnownRun, Reason, Step, WantedRun};
+use super::{Action, FileState, KnownRun, Reason, Step, WantedRun};
 use crate::message_list::MessageList;
 
 /// The settings of the calls that the two sides need not share.
@@ -75,13 +75,23 @@ pub fn explain(wanted: &WantedRun, step: &Step, replaced: Option<&str>, messages
     }
 }
 
-/// Says why a step takes stored samples for those of today's external method. `unchanged` adds to its main file, and
-/// `unknown` lists what could not be compared.
-pub fn explain_method(step: &Step, unchanged: &str, unknown: &str, messages: &mut MessageList) {
+/// Says why a step takes stored samples for those of today's external method. `file_count` files were compared besides its
+/// main file, and `files` says whether that is all of them.
+pub fn explain_method(step: &Step, file_count: usize, files: &FileState, messages: &mut MessageList) {
     let Some(method) = &step.run.method else { return };
     if matches!(step.action, Action::Ask | Action::Shared) {
         return;
     }
+
+    let unchanged = match file_count {
+        0 => String::new(),
+        count => format!(" and {} that it read", counted(count, "file")),
+    };
+    let unknown = if *files == FileState::Unchanged {
+        "its libraries, other programs or environment variables"
+    } else {
+        "other files, its libraries or environment variables"
+    };
 
     let name = one_line(&method.id.name, NAME_CHARS_MAX);
     messages.notice(format!(
@@ -92,14 +102,18 @@ pub fn explain_method(step: &Step, unchanged: &str, unknown: &str, messages: &mu
 
 /// Says that the step's new run gets replies from the runs `reply_sources`, if it has anything to ask.
 pub fn note_earlier_replies(step: &Step, reply_sources: &[String], messages: &mut MessageList) {
-    let is_new = matches!(step.action, Action::Ask | Action::Reuse(_));
-    if is_new && step.unpaid_count() > 0 && !reply_sources.is_empty() {
+    if step.is_new() && step.unpaid_count() > 0 && !reply_sources.is_empty() {
         messages.notice(format!(
             "where a sample repeats a request from {} of the method, `{}` gets the stored reply at no cost",
             counted(reply_sources.len(), "earlier run"),
             step.run.name
         ));
     }
+}
+
+/// Says that a run gets fewer earlier replies than were planned, because of this `change`.
+pub fn unused_replies(change: &str) -> String {
+    format!("the earlier model's replies to the method are not reused, because {change}")
 }
 
 /// Names the settings in which the calls of a method will differ from those of its baseline.
@@ -183,11 +197,10 @@ fn reused_samples(step: &Step) -> String {
         ("", "")
     };
 
-    let continues_source = matches!(step.sources(), [source] if source.questions == step.run.questions);
-    let condition = if reused == total || continues_source {
-        ""
-    } else {
+    let condition = if step.combines_samples() {
         ", if the same model still answers"
+    } else {
+        ""
     };
 
     format!(

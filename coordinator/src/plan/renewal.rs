@@ -92,11 +92,15 @@ impl Planner {
 }
 
 /// Returns the id for a new run in a fleet's `subdirectory`. A replaced run keeps its id, so the new one also depends on
-/// the runs that are `superseded`. Clients that submit the same run at once still get the same id.
+/// the runs that are `superseded`, and on the version of its method. Clients that submit the same run at once still get
+/// the same id.
 pub fn fleet_run_id(wanted: &KnownRun, subdirectory: &str, superseded: &BTreeSet<RunId>) -> RunId {
     let mut name = subdirectory.to_owned();
     for run in superseded {
         name += &format!("/{run}");
+    }
+    if let Some(method) = wanted.method.as_ref().filter(|method| method.number > 1) {
+        name += &format!("/version {}", method.number);
     }
     wanted.fingerprints.run_id(&name)
 }

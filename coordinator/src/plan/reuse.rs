@@ -66,26 +66,34 @@ pub(super) fn choose(
 
 /// Finds the run that asks and judges the same as `wanted`, and that is the most similar in everything else.
 fn find_same<'a>(wanted: &KnownRun, candidates: &[Candidate<'a>]) -> Option<Candidate<'a>> {
-    candidates
-        .iter()
-        .filter(|candidate| candidate.run.fingerprints.relation_to(&wanted.fingerprints) == RunRelation::Same)
+    let is_same = |candidate: &Candidate<'a>| {
+        let run = candidate.run;
         // The samples of an overwritten checkpoint never get new ones beside them.
-        .filter(|candidate| candidate.has_all_answers() || !candidate.run.differs_in(wanted, &[Aspect::Checkpoint]))
-        .min_by_key(|candidate| {
-            let differs_in = |aspect| candidate.run.differs_in(wanted, &[aspect]);
-            (
-                differs_in(Aspect::Checkpoint),
-                has_outdated_verdicts(**candidate, wanted),
-                !candidate.is_planned,
-                differs_in(Aspect::Libraries),
-                // An older release may have made several such runs. Each of them is still found by its own flags.
-                differs_in(Aspect::Incidental),
-                Reverse(candidate.answers()),
-// Of the runs that have replaced another, the newest counts.
-Reverse((!candidate.run.sources.is_empty()).then_some(candidate.run.started.unix_us)),
-            )
-        })
-        .copied()
+        let is_usable = || candidate.has_all_answers() || !run.differs_in(wanted, &[Aspect::Checkpoint]);
+        run.fingerprints.relation_to(&wanted.fingerprints) == RunRelation::Same && is_usable()
+    };
+
+    let distance = |candidate: &Candidate<'a>| {
+        let run = candidate.run;
+        let differs_in = |aspect| run.differs_in(wanted, &[aspect]);
+        let version = run.method.as_ref().map(|method| method.number);
+        // Of the runs that have replaced another, the newest counts.
+        let replaced_unix_us = (!run.sources.is_empty()).then_some(run.started.unix_us);
+
+        (
+            differs_in(Aspect::Checkpoint),
+            has_outdated_verdicts(*candidate, wanted),
+            !candidate.is_planned,
+            differs_in(Aspect::Libraries),
+            // An older release may have made several such runs. Each of them is still found by its own flags.
+            differs_in(Aspect::Incidental),
+            Reverse(candidate.answers()),
+            Reverse(replaced_unix_us),
+            Reverse(version),
+        )
+    };
+
+    candidates.iter().copied().filter(is_same).min_by_key(distance)
 }
 
 /// Whether a new run takes the place of the `same` one.

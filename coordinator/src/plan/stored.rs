@@ -26,6 +26,15 @@ pub struct UnreadableRun {
 }
 
 impl StoredRuns {
+    /// Returns the usable and the replaced runs that have a version of the `wanted` method.
+    pub fn versions_of(&mut self, wanted: &KnownRun) -> Vec<&mut KnownRun> {
+        let usable = self.runs.iter_mut().map(|stored| &mut stored.run);
+        usable
+            .chain(&mut self.replaced)
+            .filter(|run| run.has_method_of(wanted))
+            .collect()
+    }
+
     /// Keeps the run `name` from being used again.
     pub fn supersede(&mut self, name: String) {
         let replaced = self.runs.extract_if(.., |stored| stored.run.name == name);

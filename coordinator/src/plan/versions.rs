@@ -3,14 +3,14 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use roundhouse_core::run::RunSpec;
+use roundhouse_core::run::{RunSpec, SOURCES_MAX};
 use roundhouse_proto::MethodId;
 use roundhouse_results::model::measurement::Aspect;
 
 use super::{KnownRun, Planner, StoredRuns, WantedRun};
 
 /// The most runs whose replies one run can get. Each run has copies of those that it has used.
-const REPLY_SOURCES_MAX: usize = 16;
+const REPLY_SOURCES_MAX: usize = SOURCES_MAX;
 
 /// The external method of a run.
 #[derive(Clone, Debug)]
@@ -87,8 +87,14 @@ impl KnownRun {
         methods.is_some_and(|(ours, theirs)| ours.id.name == theirs.id.name)
     }
 
+    /// Whether both runs have an external method with the same main file and function.
+    pub fn has_main_file_of(&self, other: &Self) -> bool {
+        let methods = self.method.as_ref().zip(other.method.as_ref());
+        methods.is_some_and(|(ours, theirs)| ours.id.is_same_code(&theirs.id))
+    }
+
     /// Names the files that have changed since the run's method read them.
-    pub(super) fn edited_files(&self) -> Option<&BTreeSet<String>> {
+    pub fn edited_files(&self) -> Option<&BTreeSet<String>> {
         match &self.method.as_ref()?.files {
             FileState::Edited(names) => Some(names),
             FileState::Unknown | FileState::Unchanged => None,

@@ -55,13 +55,13 @@ fn assert_has(text: &str, part: &str) {
 }
 
 #[test]
-fn new_measures_an_edited_module_and_keeps_the_baseline() {
+fn new_measures_an_unseen_edit_and_keeps_the_baseline() {
     let mut fleet = lab_with_experiment();
     let dir = fleet.place.path().to_owned();
-    let method =
-        "from wording import START\ndef solve(problem):\n    return problem.ask(START + problem.statement)\n";
+    // No worker can see a change in what `os.path.exists` finds.
+    let method = "import os\ndef solve(problem):\n    \
+                  return problem.ask('Please. ' * os.path.exists('polite') + problem.statement)\n";
     fs::write(dir.join("mine.py"), method).unwrap();
-    fs::write(dir.join("wording.py"), "START = ''").unwrap();
     let server = join(
         &mut fleet,
         &["--method", &format!("mine={}/mine.py:solve", dir.display())],
@@ -72,14 +72,15 @@ fn new_measures_an_edited_module_and_keeps_the_baseline() {
     );
     assert_has(&done(&fleet, "anna", &command).stdout, "mine scores 0.0 %");
 
-    fs::write(dir.join("wording.py"), "START = 'Please. '").unwrap();
+    fs::write(dir.join("polite"), "").unwrap();
     assert_has(&done(&fleet, "anna", &command).stderr, "add `--new`");
 
     for flag in [" --new", ""] {
         let conclusion = done(&fleet, "anna", &format!("{command}{flag}")).stdout;
         assert_has(&conclusion, "mine scores 100.0 %");
         assert_has(&conclusion, "tried 1 other");
-        assert_eq!(server.requests().len(), 1 + 2 + 1);
+        // The last two calls check the model, and measure the method.
+        assert_eq!(server.requests().len(), 1 + 2 + 2);
     }
 
     let table = fleet
@@ -88,11 +89,11 @@ fn new_measures_an_edited_module_and_keeps_the_baseline() {
     assert_code(&table, 0);
     assert_has(&table.stdout, "--new has replaced it");
 
-    // Both commands draw the method's sample again, although neither replaces a run.
+    // This draws the method's sample again, although it replaces no run. A larger subset then keeps its sample.
     let slower = format!("{command} --new --time-limit 9s");
     assert_has(&done(&fleet, "anna", &slower).stdout, "tried 2 other");
     let larger = command.replace("--limit 1", "--limit 2");
-    assert_has(&done(&fleet, "anna", &larger).stdout, "tried 3 other");
+    assert_has(&done(&fleet, "anna", &larger).stdout, "tried 2 other");
 }
 
 #[test]

@@ -61,6 +61,7 @@ impl World {
             | Event::PriorityRequested { .. }
             | Event::BudgetRequested { .. }
             | Event::LimitsRequested { .. }
+            | Event::CheckRequested { .. }
             | Event::CopiesStored
             | Event::SamplesLoaded { .. }
             | Event::ReleaseRequested { .. }
@@ -213,6 +214,7 @@ impl World {
             | CoordMsg::CallAllowed { .. }
             | CoordMsg::Probe { .. }
             | CoordMsg::Abandon { .. }
+            | CoordMsg::Check { .. }
             | CoordMsg::CallRefused { .. }) => {
                 panic!("the coordinator sent {other:?}, which simulated workers do not handle")
             }

@@ -95,6 +95,7 @@ impl World {
             | CoordMsg::CallAllowed { .. }
             | CoordMsg::Probe { .. }
             | CoordMsg::Abandon { .. }
+            | CoordMsg::Check { .. }
             | CoordMsg::CallRefused { .. }
             | CoordMsg::Drain { .. }
             | CoordMsg::Undrain

@@ -1,5 +1,7 @@
 //! `worker join`: sets up the worker's roles, connects to the coordinator, and runs jobs until the worker leaves.
 
+mod generation;
+
 use std::collections::BTreeMap;
 #[cfg(feature = "judge")]
 use std::num::NonZeroUsize;
@@ -11,14 +13,10 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use futures_util::future::OptionFuture;
 use roundhouse_proto::amounts::plural;
-use roundhouse_proto::diagnostic::Diagnostic;
-use roundhouse_proto::link::{
-    CpuLimits, ENDPOINT_NAME_BYTES_MAX, EndpointOffer, Hello, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN,
-};
+use roundhouse_proto::link::{CpuLimits, Hello, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
 use roundhouse_proto::wire::TRAITS_MAX;
-use roundhouse_proto::{CoordinatorId, Digest, Language, ProcessId, Role, amounts};
+use roundhouse_proto::{CoordinatorId, Language, ProcessId, Role, amounts};
 use roundhouse_runtime::access::{CoordinatorAccess, CoordinatorArgs};
-use roundhouse_runtime::endpoint::{NamedUrl, gather};
 use roundhouse_runtime::log::Message;
 use roundhouse_runtime::monitoring::MonitoringArgs;
 use strum::VariantArray;
@@ -27,17 +25,15 @@ use tokio::task::JoinSet;
 use uuid::Uuid;
 
 use super::labels;
-use crate::external::InstalledMethod;
+use crate::external::{InstalledMethod, OfferedMethods};
 use crate::generate::prompts::PromptTemplates;
 use crate::link::blob_client::BlobClient;
 use crate::link::leaving::StopSignals;
 use crate::link::notices::{ConnectionNotices, StderrSharing};
 use crate::link::{ConnectOptions, INVENTORY_EVERY, Link, LinkError, SilencePolicy, leaving, uploader};
-use crate::llm::answers::AnswerCache;
-use crate::llm::checkpoint::{CheckpointPaths, CheckpointStamp};
-use crate::llm::endpoint::{EndpointFlags, with_keys};
+use crate::llm::checkpoint::CheckpointStamp;
+use crate::llm::endpoint::EndpointFlags;
 use crate::llm::models::ModelClients;
-use crate::llm::remote::{CallOptions, DeliveryMode};
 use crate::llm::served::{ServeArgs, ServedModel};
 use crate::log::print_message;
 
@@ -259,7 +255,8 @@ async fn join(
         Some(options) => Some(ServedModel::new(options, print_message).context("find a free port")?),
         None => None,
     };
-    let models = models(args, served.as_ref(), console)?;
+    let models = generation::models(args, served.as_ref(), console)?;
+    let methods = generation::methods(args);
     let data_dir = data_dir(args, &access, known).await?;
 
     // Check the host first, because the server may take minutes to load its model.
@@ -286,7 +283,7 @@ async fn join(
     let limits = OutboxLimits::with_capacity(args.spool_limit);
     let outbox = Arc::new(Outbox::open(data_dir.spool(), limits)?);
 
-    let hello = initial_hello(args, &data_dir, &models, slots, cores, labels);
+    let hello = initial_hello(args, &data_dir, &models, &methods, slots, cores, labels);
     let description = format!("{} ({})", hello.name, slots_text(&hello.slots));
     let notices = ConnectionNotices::new(console, access.to_string(), description, Instant::now());
     let offered = judging.clone();
@@ -303,7 +300,7 @@ async fn join(
         prompts,
         judging,
         models,
-        methods: args.methods.clone(),
+        methods: Arc::new(methods),
         allows_method_arguments: args.allow_method_args,
     });
 
@@ -354,28 +351,12 @@ async fn join(
     Ok(code)
 }
 
-fn endpoint_offers(args: &JoinArgs, models: &ModelClients) -> Vec<EndpointOffer> {
-    let mut offers = models.offers(&loopback_id());
-
-    if let Some(options) = args.serve.options(None)
-        && let Some((name, _)) = &models.served
-        && let Some(offer) = offers.iter_mut().find(|offer| offer.name == *name)
-    {
-        let checkpoint = models
-            .checkpoint
-            .map(|stamp| stamp.digest.to_string())
-            .unwrap_or_default();
-        let digest = Digest::compute(format!("{} {checkpoint}", options.identity()).as_bytes());
-        offer.command = Some(digest.truncated());
-    }
-    offers
-}
-
 /// Describes this worker to the coordinator. [`refresh_hello`] fills in the parts that change.
 fn initial_hello(
     args: &JoinArgs,
     data_dir: &DataDir,
     models: &ModelClients,
+    methods: &OfferedMethods,
     slots: BTreeMap<Role, u32>,
     cores: u32,
     labels: BTreeMap<String, String>,
@@ -384,7 +365,7 @@ fn initial_hello(
         Some(name) => name.clone(),
         None => format!("{}-{}", host_name(), std::process::id()),
     };
-    let endpoints = endpoint_offers(args, models);
+    let endpoints = generation::endpoint_offers(args, models);
 
     Hello {
         protocol_min: PROTOCOL_VERSION_MIN,
@@ -400,7 +381,7 @@ fn initial_hello(
         cpu_limits: CpuLimits::default(),
         labels,
         endpoints,
-        methods: args.methods.iter().map(|method| method.id.clone()).collect(),
+        methods: methods.ids(),
         time_limit_ms: None,
         test_sets: Vec::new(),
         process: Some(ProcessId(Uuid::new_v4())),
@@ -526,98 +507,6 @@ async fn flush_outbox(outbox: &Outbox, data_dir: &DataDir, console: StderrSharin
     ExitCode::from(EXIT_UNDELIVERED)
 }
 
-/// Names the endpoint of `--serve` after its model, so that workers with different models offer different endpoints.
-fn endpoint_of(served: &ServedModel, model: Option<&str>) -> anyhow::Result<NamedUrl> {
-    let model = model
-        .ok_or_else(|| Diagnostic::new("`--serve` needs the name of its model").hint("add `--model NAME`"))?;
-
-    let is_forbidden = |c: char| !c.is_ascii_alphanumeric() && !"._-".contains(c);
-    let sanitized = model.to_ascii_lowercase().replace(is_forbidden, "-");
-    let start = sanitized.len().saturating_sub(ENDPOINT_NAME_BYTES_MAX);
-    let name = sanitized[start..]
-        .trim_start_matches('-')
-        .parse()
-        .context("name the endpoint of `--serve` after its model")?;
-
-    print_message(format!(
-        "note: runs choose this worker's server with `--endpoint {name}`"
-    ));
-    Ok(NamedUrl {
-        name,
-        url: served.url(),
-    })
-}
-
-/// Sets up the models for generation jobs. The result is empty if this is not a generation worker.
-fn models(
-    args: &JoinArgs,
-    served: Option<&ServedModel>,
-    console: StderrSharing,
-) -> anyhow::Result<ModelClients> {
-    if !args.roles.contains(&Role::Gen) {
-        let method = (!args.methods.is_empty()).then_some("--method");
-        return match args.endpoints.given().or(method).or(served.map(|_| "--serve")) {
-            None => Ok(ModelClients::default()),
-            Some(flag) => anyhow::bail!(
-                Diagnostic::new(format!("`{flag}` is only for generation workers"))
-                    .hint("add `--role gen`, or leave out the flag; evaluation workers need no API key")
-            ),
-        };
-    }
-
-    let flags = &args.endpoints;
-    let mut addresses = Vec::new();
-    let mut served_name = None;
-    if let Some(served) = served {
-        let address = endpoint_of(served, args.model.as_deref())?;
-        served_name = Some(address.name.to_string());
-        addresses.push(address);
-    }
-    addresses.extend_from_slice(&flags.endpoints);
-
-    let variable = |name: &str| Some(std::env::var_os(name)?.to_string_lossy().into_owned());
-    let servers = gather(&addresses, &flags.key_files, &flags.apis, variable)?;
-    let (endpoints, warnings) = with_keys(&servers, variable)?;
-    for warning in warnings {
-        print_message(Message::warning(warning));
-    }
-    if endpoints.is_empty() && console == StderrSharing::Own {
-        print_message(
-            Message::from("note: no endpoint and no API key; this worker can only run offline models").hint(
-                "set `OPENAI_API_KEY`, `ANTHROPIC_API_KEY` or `DEEPSEEK_API_KEY`, or `OPENAI_BASE_URL` \
-                 for your own server, or use `--endpoint NAME=URL` and `--api-key-file FILE`",
-            ),
-        );
-    }
-
-    let delivery = if args.endpoints.no_stream {
-        DeliveryMode::Whole
-    } else {
-        DeliveryMode::Stream
-    };
-    let answers = match &args.endpoints.answers {
-        Some(dir) => {
-            let opened = AnswerCache::open(dir);
-            Some(opened.with_context(|| format!("open the answer cache `{}`", dir.display()))?)
-        }
-        None => None,
-    };
-
-    let options = CallOptions::new(delivery).with_timeouts(args.endpoints.timeouts);
-    let mut models = ModelClients::new(endpoints, options).context(
-        "prepare the connections to endpoints; if this system has no CA certificates, install the package \
-         `ca-certificates` or set `SSL_CERT_FILE`",
-    )?;
-    models.answers = answers;
-    models.served = served_name.zip(args.model.clone());
-    models.checkpoint = match &args.model {
-        Some(model) => CheckpointPaths::new(&[model], args.serve.options(None).as_ref()).stamp(),
-        None => args.checkpoint,
-    };
-    models.answers_ids = flags.answers_ids(&servers)?;
-    Ok(models)
-}
-
 /// Creates the sandboxes. If the worker must not run programs on this host, prints the reason and returns the exit code
 /// as the inner error.
 #[cfg(feature = "judge")]
@@ -671,12 +560,6 @@ fn slots_text(slots: &BTreeMap<Role, u32>) -> String {
         .map(|(role, count)| format!("{role} {count}"))
         .collect();
     words.join(", ")
-}
-
-/// Identifies the loopback interface. Each container on a host can have its own.
-fn loopback_id() -> String {
-    let namespace = std::fs::read_link("/proc/self/ns/net").unwrap_or_default();
-    format!("{} {}", boot_id(), namespace.display())
 }
 
 fn boot_id() -> String {

@@ -1,5 +1,7 @@
 //! One attempt of an external method on one sample, from the start of its process to the stored outcome.
 
+use std::sync::Arc;
+
 use roundhouse_proto::{
     ExternalMethod, Failure, FailureClass, FinishReason, GenerationOutcome, MethodCrash, MethodEnding,
     Payload, SessionEvent, Speaker, StopReason,
@@ -11,6 +13,7 @@ use super::call_table::StepClaim;
 use super::chat::SPEAKERS;
 use super::fault::MethodFault;
 use super::installed::InstalledMethod;
+use super::offered::OfferedMethods;
 use super::output::has_several_programs;
 use super::process::{MethodProcess, withheld_variables};
 use super::reads::FileRecorder;
@@ -36,6 +39,7 @@ pub(crate) struct MethodAttempt<'a> {
     pub(crate) task: &'a SessionTask,
     pub(crate) method: &'a ExternalMethod,
     pub(crate) installed: &'a InstalledMethod,
+    pub(crate) methods: &'a Arc<OfferedMethods>,
     /// The zero-based sample number.
     pub(crate) sample: u32,
     pub(crate) stored: StoredSteps,
@@ -203,7 +207,9 @@ impl MethodAttempt<'_> {
             return Err(Failure::new(FailureClass::Job, message));
         }
 
-        let recorder = self.records_files.then(|| FileRecorder::create(&current.path));
+        let recorder = self
+            .records_files
+            .then(|| FileRecorder::create(&current.path, Arc::clone(self.methods)));
         let recorder = recorder
             .transpose()
             .map_err(std::io::Error::other)

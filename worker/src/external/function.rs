@@ -14,6 +14,8 @@ use rustix::io::Errno;
 use tempfile::TempDir;
 use tokio::process::Command;
 
+use super::installed::InstalledMethod;
+
 const RUNNER: &str = include_str!("roundhouse_method.py");
 const RUNNER_FILE: &str = "roundhouse_method.py";
 /// How much of a file's first line is read to find its interpreter.
@@ -77,10 +79,39 @@ impl FunctionRunner {
 
 /// Returns the interpreter that the first line of the file at `path` names, or else `python3`.
 pub(super) fn interpreter_of(path: &Path) -> io::Result<Command> {
-    let mut first_line = Vec::new();
+    Ok(interpreter(&first_line(path)?))
+}
+
+/// Returns the interpreter of a function or a script, if this host certainly lacks it.
+pub(super) fn missing_interpreter(method: &InstalledMethod) -> Option<PathBuf> {
+    let line = first_line(&method.path).ok()?;
+    if method.id.function.is_none() && !line.starts_with(b"#!") {
+        return None;
+    }
+
+    let command = interpreter(&line).into_std();
+    let mut program = Path::new(command.get_program());
+    // The options of `env` may change where it looks.
+    if program.ends_with("env")
+        && let Some(argument) = command.get_args().next()
+        && !argument.as_bytes().starts_with(b"-")
+    {
+        program = Path::new(argument);
+    }
+
+    let is_found = if program.components().count() > 1 {
+        program.is_file()
+    } else {
+        std::env::split_paths(&std::env::var_os("PATH")?).any(|dir| dir.join(program).is_file())
+    };
+    (!is_found).then(|| program.to_owned())
+}
+
+fn first_line(path: &Path) -> io::Result<Vec<u8>> {
+    let mut line = Vec::new();
     let beginning = File::open(path)?.take(FIRST_LINE_BYTES_MAX);
-    BufReader::new(beginning).read_until(b'\n', &mut first_line)?;
-    Ok(interpreter(&first_line))
+    BufReader::new(beginning).read_until(b'\n', &mut line)?;
+    Ok(line)
 }
 
 /// Reads a `#!` line as Linux does: a program, and at most one argument. Like Python, it also accepts a byte order mark

@@ -19,7 +19,7 @@ const CHUNK_BYTES: u64 = 64 << 10;
 /// An executable or a Python function that the operator allows this host to run as a method.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InstalledMethod {
-    /// The method's name, and the hash that the file had when it was installed.
+    /// The method's name, and the hash that the file had when it was opened.
     pub id: MethodId,
     /// The absolute path of the file.
     pub path: PathBuf,
@@ -34,6 +34,7 @@ pub enum MethodFileError {
     NotFile(PathBuf),
     NotExecutable(PathBuf),
     NoInterpreter(PathBuf),
+    MissingInterpreter(PathBuf),
     Encoding { path: PathBuf, fault: &'static str },
     Name(String),
 }
@@ -61,6 +62,10 @@ impl Diagnose for MethodFileError {
                  first line",
                 path.display()
             )),
+            Self::MissingInterpreter(program) => {
+                Diagnostic::new(format!("its interpreter `{}` is not installed", program.display()))
+                    .hint("install it, or name another one in a first line such as `#!/opt/venv/bin/python`")
+            }
             Self::Encoding { path, fault } => Diagnostic::new(format!(
                 "the method `{}` has {fault}, so Linux cannot start it",
                 path.display()

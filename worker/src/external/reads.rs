@@ -24,6 +24,7 @@ pub use self::content::MethodPlace;
 use self::trace::TraceReader;
 use super::function::interpreter_of;
 use super::installed::InstalledMethod;
+use super::offered::OfferedMethods;
 use crate::generate::SessionPort;
 use crate::llm::SessionInterruption;
 
@@ -36,13 +37,15 @@ const INTERIM_EVENTS_MAX: usize = 8;
 pub(super) struct FileRecorder {
     directory: TempDir,
     reader: Arc<Mutex<TraceReader>>,
+    main_file: PathBuf,
+    methods: Arc<OfferedMethods>,
     event_count: usize,
     /// What the last stored event says. A session without any record counts as partly known.
     is_partial: bool,
 }
 
 impl FileRecorder {
-    pub(super) fn create(main_file: &Path) -> io::Result<Self> {
+    pub(super) fn create(main_file: &Path, methods: Arc<OfferedMethods>) -> io::Result<Self> {
         let place = MethodPlace::new(main_file)?;
         let directory = tempfile::Builder::new()
             .prefix("roundhouse-reads-")
@@ -56,6 +59,8 @@ impl FileRecorder {
         Ok(Self {
             directory,
             reader: Arc::new(Mutex::new(TraceReader::new(place, trace))),
+            main_file: main_file.to_owned(),
+            methods,
             event_count: 0,
             is_partial: true,
         })
@@ -148,6 +153,7 @@ impl FileRecorder {
             return Ok(());
         }
 
+        self.methods.add_traced(self.main_file.clone(), news);
         self.event_count += 1;
         self.is_partial = news.is_partial;
         let blob = serde_json::to_vec(news).expect("its keys are texts");

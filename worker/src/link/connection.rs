@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use roundhouse_proto::CoordinatorId;
-use roundhouse_proto::link::{CoordMsg, EndpointOffer, JobGrant, PROGRESS_INTERVAL, WorkerMsg};
+use roundhouse_proto::link::{CoordMsg, Hello, JobGrant, PROGRESS_INTERVAL, WorkerMsg};
 use roundhouse_proto::wire::TRAITS_MAX;
 use roundhouse_proto::wire::v1;
 use roundhouse_runtime::access::{CoordinatorAccess, refusal};
@@ -36,7 +36,7 @@ const MESSAGE_BYTES_MAX: usize = 64 << 20;
 /// The capacity of the outgoing message queue.
 const OUTGOING_MAX: usize = 1_024;
 /// The maximum number of messages sent when a connection opens, not counting those in the outbox. The worker sends one
-/// message per endpoint and one per role.
+/// message per endpoint, one per role, and one for its methods.
 const OPENING_MAX: usize = 2 * TRAITS_MAX;
 /// The ping interval that is used until the coordinator specifies one.
 const INITIAL_PING_INTERVAL: Duration = Duration::from_secs(2);
@@ -122,8 +122,8 @@ struct LinkConnection<'a> {
     phase: ConnectionPhase,
     /// Replies to send ahead of the outbox's messages.
     replies: VecDeque<WorkerMsg>,
-    /// The endpoints listed in this connection's hello message.
-    offers: Vec<EndpointOffer>,
+    /// This connection's hello message.
+    hello: Hello,
     /// Whether the coordinator understands reports on calls in flight.
     watches_calls: bool,
     ping: Interval,
@@ -266,9 +266,8 @@ impl Link {
     ) -> Result<ConnectionEnd, LinkError> {
         let (sender, receiver) = mpsc::channel(OUTGOING_MAX);
         let hello = self.hello();
-        let offers = hello.endpoints.clone();
         // Cannot fail: the queue is empty.
-        let _ = sender.try_send(WorkerMsg::Hello(hello));
+        let _ = sender.try_send(WorkerMsg::Hello(hello.clone()));
         let outgoing = ReceiverStream::new(receiver).map(v1::WorkerMsg::from);
 
         // Each connection uses a new channel, so that a hung request is dropped along with its channel.
@@ -302,7 +301,7 @@ impl Link {
         let mut connection = LinkConnection {
             phase: ConnectionPhase::Joining,
             replies: VecDeque::new(),
-            offers,
+            hello,
             watches_calls: false,
             ping: every(INITIAL_PING_INTERVAL),
             ping_count: 0,
@@ -508,6 +507,9 @@ impl Link {
                 self.calls.order(call, CallOrder::Probe(wait));
             }
             CoordMsg::Abandon { call } => self.calls.order(call, CallOrder::Abandon),
+            CoordMsg::Check { lease, question } => {
+                connection.replies.extend(self.checks.push(lease, question));
+            }
             CoordMsg::Ack { lease, seq } => connection.replies.extend(self.acknowledge(lease, seq)),
             CoordMsg::TestReport { lease, round, report } => self.add_report(lease, round, report),
             CoordMsg::Cancel { lease, .. } | CoordMsg::Forget { lease } => {
@@ -550,7 +552,7 @@ impl Link {
 
         // Report the endpoints that were disabled after the hello message was built.
         let mut opening = Vec::new();
-        for offer in &connection.offers {
+        for offer in &connection.hello.endpoints {
             if offer.unusable.is_none()
                 && let Some(reason) = table.unusable.get(&offer.name)
             {
@@ -559,6 +561,12 @@ impl Link {
                     reason: reason.clone(),
                 });
             }
+        }
+
+        if let Some(methods) = table.methods.clone()
+            && methods != connection.hello.methods
+        {
+            opening.push(WorkerMsg::MethodsOffered { methods });
         }
 
         opening.extend(table.offer_all(&self.hello.slots, self.outbox.messages().is_full()));

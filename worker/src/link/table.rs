@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use roundhouse_proto::link::{JobGrant, RunningLease, WorkerMsg};
 use roundhouse_proto::work::Priority;
-use roundhouse_proto::{JobId, LeaseId, Role, Work};
+use roundhouse_proto::{JobId, LeaseId, MethodId, Role, Work};
 use tokio::sync::{mpsc, watch};
 
 use super::{LeaseUpdates, PREFETCH};
@@ -43,6 +43,8 @@ pub(super) struct JobTable {
     pub(super) is_drained: bool,
     /// The disabled endpoints, each with the reason.
     pub(super) unusable: BTreeMap<String, String>,
+    /// The external methods as of the last check, if there has been one.
+    pub(super) methods: Option<Vec<MethodId>>,
 }
 
 impl JobTable {

@@ -175,7 +175,7 @@ pub async fn identify(
     settings: &TrialSettings,
 ) -> Result<Result<ReportedModel, TrialError>, reqwest::Error> {
     let http = http_client(std::slice::from_ref(endpoint))?;
-    Ok(remote::identify(&http, endpoint, model, settings).await)
+    Ok(remote::identify(&http, endpoint, model, settings, &()).await)
 }
 
 /// Builds a client that never follows redirects, so that a key is sent only to its own endpoint.

@@ -22,6 +22,7 @@ impl Coordinator {
             self.take_back_from_lost(now, effects);
             self.cancel_stuck_jobs(now, effects);
             self.disconnect_unresponsive(now, effects);
+            self.expire_checks(now);
         }
 
         self.check_invariants(now, effects);

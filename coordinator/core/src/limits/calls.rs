@@ -22,6 +22,9 @@ use crate::run::CallLimits;
 use crate::runs::pipeline::{Run, RunMode};
 use crate::views::status::StallReason;
 
+/// The tokens that are reserved for the answer to a check, which is a greeting.
+const CHECK_ANSWER_TOKENS: u64 = 16;
+
 impl Run {
     pub(super) fn call_limits(&self) -> CallLimits {
         self.record.limits.unwrap_or(self.spec.calls.limits)
@@ -88,9 +91,8 @@ impl Coordinator {
             has_begun,
         } = wanted;
 
-        // The worker is notified separately that its lease is invalid.
         let Some(job) = self.job_under(link, lease) else {
-            return;
+            return self.check_call_wanted(now, worker, link, lease, wanted);
         };
         let Some(run) = self.runs.get(&job.run) else {
             return;
@@ -112,7 +114,7 @@ impl Coordinator {
         let request = CallRequest {
             id: (worker, call),
             link,
-            session: job,
+            session: Some(job),
             owner: run.record.owner.clone(),
             prompt_tokens: prompt_tokens.into(),
             answer_tokens_max: run.spec.session.sampling.max_tokens.into(),
@@ -124,6 +126,48 @@ impl Coordinator {
         if has_better_replica {
             self.probe_if_due(now, &job, link, call, effects);
         }
+    }
+
+    /// Queues the call of a check like that of a session, although no run pays for it.
+    fn check_call_wanted(
+        &mut self,
+        now: EventTime,
+        worker: WorkerId,
+        link: LinkId,
+        lease: LeaseId,
+        wanted: CallWanted,
+    ) {
+        // A session's worker is notified separately that its lease is invalid.
+        let Some(check) = self.check_call(link, lease) else {
+            return;
+        };
+
+        let address = ModelAddress {
+            endpoint: check.replica,
+            model: check.model,
+        };
+        let mut limits = self.limits_of(&address, check.owner.as_ref());
+        let is_of_admin = check
+            .owner
+            .as_ref()
+            .is_some_and(|owner| owner.kind == OwnerKind::Admin);
+        let scope = if is_of_admin {
+            &mut limits.fleet
+        } else {
+            &mut limits.own
+        };
+        *scope = scope.and(check.limits);
+
+        let request = CallRequest {
+            id: (worker, wanted.call),
+            link,
+            session: None,
+            owner: check.owner,
+            prompt_tokens: wanted.prompt_tokens.into(),
+            answer_tokens_max: CHECK_ANSWER_TOKENS,
+        };
+        self.limiter
+            .request(now.monotonic_ms, address, limits, request, wanted.has_begun);
     }
 
     /// Returns the strictest call limits among the runs that use a model and are not suspended. Those of an admin's run
@@ -256,7 +300,7 @@ impl Coordinator {
             .filter(|run| !run.is_over() && self.makes_no_call(run))
             .map(|run| run.spec.run)
             .collect();
-        self.refuse_waiting_calls(|request| halted_runs.contains(&request.session.run), effects);
+        self.refuse_waiting_calls(|session| halted_runs.contains(&session.run), effects);
 
         for (request, after_ms) in self.limiter.begin(now.monotonic_ms) {
             let (_, call) = request.id;
@@ -264,13 +308,14 @@ impl Coordinator {
         }
     }
 
-    /// Removes the waiting calls that match `is_refused`, and tells their workers.
+    /// Removes the waiting calls of the sessions that match `is_refused`, and tells their workers.
     pub(super) fn refuse_waiting_calls(
         &mut self,
-        is_refused: impl Fn(&CallRequest) -> bool,
+        is_refused: impl Fn(&JobId) -> bool,
         effects: &mut Effects,
     ) {
-        for request in self.limiter.remove_waiting(is_refused) {
+        let is_removed = |request: &CallRequest| request.session.as_ref().is_some_and(&is_refused);
+        for request in self.limiter.remove_waiting(is_removed) {
             let (_, call) = request.id;
             effects.send(request.link, CoordMsg::CallRefused { call });
         }

@@ -129,7 +129,7 @@ impl Coordinator {
             self.replica_of(id).map(ReplicaId::from_offer) == Some(replica)
                 && self.has_better_replica(now, id)
         });
-        self.refuse_waiting_calls(|request| leaving.contains(&request.session), effects);
+        self.refuse_waiting_calls(|session| leaving.contains(session), effects);
 
         // The sessions that leave a hung replica report it themselves.
         if !self.health.is_hung(now.monotonic_ms, replica)

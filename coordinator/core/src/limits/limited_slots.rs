@@ -54,15 +54,16 @@ impl Coordinator {
                 });
 
                 if let Some(demand) = fitting_demand
-                    && self.may_give_way(&call.session)
-                    && refused.insert(call.session)
+                    && let Some(session) = call.session
+                    && self.may_give_way(&session)
+                    && refused.insert(session)
                 {
                     demand.slots -= 1;
                 }
             }
         }
 
-        self.refuse_waiting_calls(|call| refused.contains(&call.session), effects);
+        self.refuse_waiting_calls(|session| refused.contains(session), effects);
     }
 
     /// Returns what the runs could use right now. An owner who has limits asks for one slot at a time, because their own

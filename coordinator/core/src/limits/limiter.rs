@@ -53,7 +53,8 @@ pub(crate) type CallId = (WorkerId, u64);
 pub(crate) struct CallRequest {
     pub(crate) id: CallId,
     pub(crate) link: LinkId,
-    pub(crate) session: JobId,
+    /// `None` for the call of a check.
+    pub(crate) session: Option<JobId>,
     pub(crate) owner: Option<Owner>,
     /// The estimated number of tokens in the prompt.
     pub(crate) prompt_tokens: u64,
@@ -91,7 +92,7 @@ pub(crate) struct WindowReduction {
 
 #[derive(Debug)]
 struct InFlight {
-    session: JobId,
+    session: Option<JobId>,
     owner: Option<Owner>,
     began_ms: u64,
     prompt_tokens: u64,
@@ -188,8 +189,8 @@ impl ModelLimiter {
         let request = self.waiting.remove(place)?;
 
         let answer_tokens = match self.answer_count {
-            0 => request.answer_tokens_max,
-            _ => self.answer_tokens as u64,
+            1.. if request.session.is_some() => self.answer_tokens as u64,
+            _ => request.answer_tokens_max,
         };
         let reserved = request.prompt_tokens.saturating_add(answer_tokens);
 
@@ -257,6 +258,10 @@ impl ModelLimiter {
             }
         }
 
+        // The short answer to a check says nothing about those of sessions.
+        if call.session.is_none() {
+            return;
+        }
         self.answer_count = (self.answer_count + 1).min(AVERAGED);
         let answer_tokens = tokens.saturating_sub(call.prompt_tokens) as f64;
         self.answer_tokens += (answer_tokens - self.answer_tokens) / f64::from(self.answer_count);
@@ -378,13 +383,16 @@ impl CallLimiter {
     /// Returns the sessions that are waiting for permission to make a call.
     pub(crate) fn waiting_sessions(&self) -> BTreeSet<JobId> {
         let waiting = self.lanes.values().flat_map(|lane| &lane.waiting);
-        waiting.map(|request| request.session).collect()
+        waiting.filter_map(|request| request.session).collect()
     }
 
     /// Returns why the oldest waiting call of the sessions that match `is_asked` has not started.
     pub(crate) fn wait_of(&self, now_ms: u64, is_asked: impl Fn(&JobId) -> bool) -> Option<CallWait> {
         self.lanes.iter().find_map(|(address, lane)| {
-            let call = lane.waiting.iter().find(|call| is_asked(&call.session))?;
+            let call = lane
+                .waiting
+                .iter()
+                .find(|call| call.session.as_ref().is_some_and(&is_asked))?;
             let cause = lane
                 .own_wait(now_ms, &call.owner)
                 .or_else(|| lane.fleet_wait(now_ms))?;
@@ -423,14 +431,14 @@ impl CallLimiter {
     /// Returns the session of a call, if the call is in flight.
     pub(crate) fn session_of(&self, id: CallId) -> Option<JobId> {
         let lane = self.lanes.get(self.address_of.get(&id)?)?;
-        lane.in_flight.get(&id).map(|call| call.session)
+        lane.in_flight.get(&id)?.session
     }
 
     /// Returns the run's sessions that have a call in flight.
     pub(crate) fn sessions_in_flight(&self, run: RunId) -> impl Iterator<Item = JobId> {
         let calls = self.lanes.values().flat_map(|lane| lane.in_flight.values());
         calls
-            .map(|call| call.session)
+            .filter_map(|call| call.session)
             .filter(move |session| session.run == run)
     }
 

@@ -1,8 +1,8 @@
-//! The place of a local run among the versions of its external method.
+//! The place of a run among the versions of its external method.
 
 use std::collections::BTreeMap;
 
-use roundhouse_proto::Digest;
+use roundhouse_proto::{Digest, RunId};
 use serde::{Deserialize, Serialize};
 
 /// One version of an external method. The workers of a run that has this record the files that the method reads.
@@ -13,6 +13,9 @@ pub struct MethodVersion {
     /// When `--new` asked for this run, if it did. The runs from before then give no replies any more.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub renewed_unix_us: Option<i64>,
+    /// The runs from which a fleet's coordinator fills `earlier_replies`, the preferred one first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub reply_sources: Vec<RunId>,
     /// The blob with the replies of earlier versions, by the position of each sample that has any.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub earlier_replies: BTreeMap<u32, Digest>,
@@ -23,6 +26,7 @@ impl Default for MethodVersion {
         Self {
             number: 1,
             renewed_unix_us: None,
+            reply_sources: Vec::new(),
             earlier_replies: BTreeMap::new(),
         }
     }

@@ -216,14 +216,16 @@ impl Coordinator {
         }
     }
 
-    /// Returns who answers the run's own calls, or `None` if no session has shown that yet.
+    /// Returns who answers the run's own calls, or `None` if neither a session nor a check has shown that yet.
     fn current_answerers(&self, run: &Run) -> Option<Answerers> {
         let mut own = run
             .problems()
             .iter()
             .filter(|problem| shows_answerers(problem))
             .peekable();
-        own.peek()?;
+        if own.peek().is_none() {
+            return self.checked_answerers(&run.spec);
+        }
 
         let mut answerers = Answerers::default();
         for problem in own {

@@ -11,7 +11,7 @@ mod test_sets;
 use std::collections::{BTreeMap, BTreeSet};
 
 use roundhouse_proto::link::{EndpointOffer, Hello, endpoint_of};
-use roundhouse_proto::{Digest, Language, ProcessId, Role, WorkerFeature, WorkerId};
+use roundhouse_proto::{Digest, Language, MethodId, ProcessId, Role, WorkerFeature, WorkerId};
 use strum::VariantArray;
 
 pub(crate) use self::matching::{JobDemand, WorkerLoad, WorkerMatch};
@@ -282,6 +282,19 @@ impl Fleet {
             worker.is_leaving = true;
             self.update_capacity();
         }
+    }
+
+    /// Replaces the external methods of the worker on this link.
+    pub(crate) fn offer_methods(&mut self, link: LinkId, methods: Vec<MethodId>) {
+        if let Some(worker) = self.worker_on_mut(link) {
+            worker.hello.methods = methods;
+        }
+    }
+
+    /// Returns the link and the description of each generation worker that accepts new jobs.
+    pub(crate) fn generators(&self) -> impl Iterator<Item = (LinkId, &Hello)> {
+        self.workers_with(Role::Gen)
+            .map(|worker| (worker.link, &worker.hello))
     }
 
     /// Removes the worker on this link.

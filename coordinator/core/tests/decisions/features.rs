@@ -25,7 +25,8 @@ fn use_feature(spec: &mut RunSpec, feature: WorkerFeature) {
         WorkerFeature::Extraction => spec.session.extraction = roundhouse_proto::ExtractionRule::LastBlock,
         WorkerFeature::Protocols => spec.session.extraction = roundhouse_proto::ExtractionRule::Standalone,
         WorkerFeature::Infilling => spec.session.has_gaps = true,
-        WorkerFeature::Harness
+        WorkerFeature::Checks
+        | WorkerFeature::Harness
         | WorkerFeature::Separation
         | WorkerFeature::JoinedTasks
         | WorkerFeature::Packages

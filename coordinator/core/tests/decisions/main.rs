@@ -4,6 +4,7 @@ mod adoption;
 mod budgets;
 mod calls;
 mod cancelling;
+mod checks;
 mod deferring;
 mod deleting;
 mod details;

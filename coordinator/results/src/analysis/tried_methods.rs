@@ -19,6 +19,8 @@ pub struct TriedMethod {
     model: String,
     problems: BTreeSet<String>,
     measurement: Measurement,
+    /// The version of its external method, if `measurement` lacks the method's files.
+    version: Option<u32>,
     origins: SampleOrigins,
     /// Whether a model has answered, and `origins` says in which calls.
     is_traced: bool,
@@ -40,6 +42,7 @@ impl TriedMethod {
             model: summary.model.clone(),
             problems: run.rows.iter().map(|row| row.problem_id().to_owned()).collect(),
             measurement: Measurement::from_run(run),
+            version: None,
             origins: SampleOrigins::from_run(run),
             is_traced: has_known_calls(run),
             is_superseded: false,
@@ -62,6 +65,7 @@ impl TriedMethod {
                 .map(|problem| problem.source_id.clone())
                 .collect(),
             measurement: Measurement::from_spec(spec),
+            version: spec.method_version.as_ref().map(|version| version.number),
             origins: SampleOrigins::default(),
             is_traced: false,
             is_superseded: false,
@@ -88,8 +92,13 @@ impl TriedMethod {
         let are_both_drawn = self.is_traced && other.is_traced && !self.problems.is_disjoint(&other.problems);
         let may_be_redrawn = are_both_drawn || self.is_superseded || other.is_superseded;
         let is_redrawn = may_be_redrawn && self.origins.shared_with(&other.origins) == 0;
+        let is_edited = self
+            .version
+            .zip(other.version)
+            .is_some_and(|(own, others)| own != others);
         self.run_id == other.run_id
             || (!is_redrawn
+                && !is_edited
                 && !self
                     .measurement
                     .differences(&other.measurement)

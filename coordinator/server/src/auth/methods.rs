@@ -39,7 +39,7 @@ impl AllowedCallers {
 }
 
 /// All gRPC methods, keyed by request path.
-const METHODS: [(&str, AllowedCallers); 24] = [
+const METHODS: [(&str, AllowedCallers); 26] = [
     ("/roundhouse.v1.Link/Link", AllowedCallers::Workers),
     ("/roundhouse.v1.Blobs/Stat", AllowedCallers::Everybody),
     ("/roundhouse.v1.Blobs/Read", AllowedCallers::Everybody),
@@ -53,6 +53,8 @@ const METHODS: [(&str, AllowedCallers); 24] = [
     ("/roundhouse.v1.Control/WatchRun", AllowedCallers::Clients),
     ("/roundhouse.v1.Control/Retry", AllowedCallers::Clients),
     ("/roundhouse.v1.Control/ListWorkers", AllowedCallers::Clients),
+    ("/roundhouse.v1.Control/CheckWorkers", AllowedCallers::Clients),
+    ("/roundhouse.v1.Control/InspectRun", AllowedCallers::Clients),
     ("/roundhouse.v1.Control/Health", AllowedCallers::Clients),
     ("/roundhouse.v1.Control/Fetch", AllowedCallers::Clients),
     ("/roundhouse.v1.Control/ListProblems", AllowedCallers::Clients),

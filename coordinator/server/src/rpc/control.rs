@@ -6,6 +6,7 @@
 //! one run is also checked against the run's owner.
 
 mod activity;
+mod checks;
 mod deletion;
 mod details;
 mod explain;
@@ -70,6 +71,7 @@ const STREAMS_MAX: usize = 256;
 pub struct ControlService {
     events: DriverHandle,
     registry: Arc<RunRegistry>,
+    blobs: BlobStore,
     reports: Arc<details::ReportReader>,
     watchers: RunWatchers,
     health: watch_channel::Receiver<StoreHealth>,
@@ -88,6 +90,7 @@ impl ControlService {
         Self {
             events: server.events.clone(),
             registry: Arc::clone(&server.registry),
+            blobs: blobs.clone(),
             reports: Arc::new(details::ReportReader::new(blobs)),
             watchers: server.watchers.clone(),
             health: server.health.clone(),
@@ -252,6 +255,16 @@ fn unknown(run: RunId) -> Status {
     )
 }
 
+/// Reads the limits of a request, in which 0 stands for none.
+fn call_limits(requests_per_minute: u64, tokens_per_minute: u64, connections: u64) -> CallLimits {
+    let limit = |value: u64| NonZeroU32::new(value.try_into().unwrap_or(u32::MAX));
+    CallLimits {
+        requests_per_minute: limit(requests_per_minute),
+        tokens_per_minute: limit(tokens_per_minute),
+        connections: limit(connections),
+    }
+}
+
 fn parse_run_id(fields: FieldReader, run: &bytes::Bytes) -> Result<RunId, Status> {
     Ok(RunId(fields.uuid("run", run).map_err(invalid)?))
 }
@@ -407,12 +420,11 @@ impl control_server::Control for ControlService {
             send(&self.events, Event::BudgetRequested { run, budget }).await?;
         }
 
-        let limit = |value: u64| NonZeroU32::new(value.try_into().unwrap_or(u32::MAX));
-        let limits = CallLimits {
-            requests_per_minute: limit(request.requests_per_minute),
-            tokens_per_minute: limit(request.tokens_per_minute),
-            connections: limit(request.connections),
-        };
+        let limits = call_limits(
+            request.requests_per_minute,
+            request.tokens_per_minute,
+            request.connections,
+        );
         let has_limits = limits != CallLimits::default();
         if has_limits {
             send(&self.events, Event::LimitsRequested { run, limits }).await?;
@@ -548,9 +560,30 @@ impl control_server::Control for ControlService {
         _: Request<v1::ListWorkersRequest>,
     ) -> Result<Response<v1::ListWorkersReply>, Status> {
         let _busy = self.activity.begin();
-        let views = self.read(Coordinator::worker_views).await?;
-        let workers = views.into_iter().map(status::worker_to_wire).collect();
-        Ok(Response::new(v1::ListWorkersReply { workers }))
+        let reading = self.read(|core, now| (core.worker_views(now), core.waiting_check_count()));
+        let (views, waiting_check_count) = reading.await?;
+
+        Ok(Response::new(v1::ListWorkersReply {
+            workers: views.into_iter().map(status::worker_to_wire).collect(),
+            checks_waiting_n: waiting_check_count as u64,
+        }))
+    }
+
+    async fn check_workers(
+        &self,
+        request: Request<v1::CheckWorkersRequest>,
+    ) -> Result<Response<v1::CheckWorkersReply>, Status> {
+        let _busy = self.activity.begin();
+        checks::check_workers(self, request).await.map(Response::new)
+    }
+
+    async fn inspect_run(
+        &self,
+        request: Request<v1::InspectRunRequest>,
+    ) -> Result<Response<v1::InspectRunReply>, Status> {
+        let _busy = self.activity.begin();
+        let run = parse_run_id(FieldReader::new("InspectRunRequest"), &request.get_ref().run)?;
+        checks::inspect_run(self, run).await.map(Response::new)
     }
 
     async fn health(&self, _: Request<v1::HealthRequest>) -> Result<Response<v1::HealthReply>, Status> {

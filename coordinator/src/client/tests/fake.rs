@@ -376,6 +376,7 @@ impl Control for Service {
                 repeated: false,
                 missing,
                 dir,
+                model_change: None,
             }));
         }
         if std::mem::take(&mut known.submitted_by_another) {
@@ -393,6 +394,7 @@ impl Control for Service {
             repeated,
             missing: Vec::new(),
             dir: known.runs[0].dir.clone(),
+            model_change: None,
         }))
     }
 
@@ -531,7 +533,21 @@ impl Control for Service {
         &self,
         _: Request<v1::ListWorkersRequest>,
     ) -> Result<Response<v1::ListWorkersReply>, Status> {
-        Ok(Response::new(v1::ListWorkersReply { workers: Vec::new() }))
+        Ok(Response::new(v1::ListWorkersReply::default()))
+    }
+
+    async fn check_workers(
+        &self,
+        _: Request<v1::CheckWorkersRequest>,
+    ) -> Result<Response<v1::CheckWorkersReply>, Status> {
+        Err(Status::unimplemented(""))
+    }
+
+    async fn inspect_run(
+        &self,
+        _: Request<v1::InspectRunRequest>,
+    ) -> Result<Response<v1::InspectRunReply>, Status> {
+        Err(Status::unimplemented(""))
     }
 
     async fn health(&self, _: Request<v1::HealthRequest>) -> Result<Response<v1::HealthReply>, Status> {

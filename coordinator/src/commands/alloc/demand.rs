@@ -10,8 +10,16 @@ use crate::client::seen::{SeenRun, SeenWorker, SeenWorkerState};
 pub(super) const LABEL: &str = "slurm_job";
 
 /// Returns the demand for workers with `role`, or `None` if the coordinator is too old to report it.
-pub(super) fn demand(role: Role, runs: &[SeenRun], workers: &[SeenWorker]) -> Option<RoleDemand> {
+pub(super) fn demand(
+    role: Role,
+    runs: &[SeenRun],
+    workers: &[SeenWorker],
+    waiting_check_count: u64,
+) -> Option<RoleDemand> {
     let mut demand = RoleDemand::default();
+    if role == Role::Gen {
+        demand.waiting = waiting_check_count;
+    }
 
     // A paused run starts no jobs.
     for run in runs.iter().filter(|run| run.state == RunState::Active) {
@@ -67,15 +75,15 @@ mod tests {
             free: 1,
             joined: [(AllocationId(12), SlotOccupancy { slots: 2, busy: 1 })].into(),
         };
-        assert_eq!(demand(Role::Eval, &runs, &workers), Some(evaluation));
+        assert_eq!(demand(Role::Eval, &runs, &workers, 1), Some(evaluation));
         let generation = RoleDemand {
-            waiting: 5,
+            waiting: 5 + 1,
             ..RoleDemand::default()
         };
-        assert_eq!(demand(Role::Gen, &runs, &workers), Some(generation));
+        assert_eq!(demand(Role::Gen, &runs, &workers, 1), Some(generation));
 
         active.evaluation_jobs_ready_n = None;
         let older = [SeenRun::try_from(active).unwrap()];
-        assert_eq!(demand(Role::Gen, &older, &workers), None);
+        assert_eq!(demand(Role::Gen, &older, &workers, 1), None);
     }
 }

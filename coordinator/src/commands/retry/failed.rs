@@ -67,7 +67,7 @@ pub(super) async fn retry(
     }
 
     let mut planner = FleetPlanner::new("", Vec::new());
-    planner.fetch(client, &spec).await?;
+    planner.fetch(client, &spec, &[]).await?;
     let mut built = BuiltRun {
         spec,
         parts: BlobSpool::default(),
@@ -134,8 +134,13 @@ fn retry_spec(parent: RunSpec, positions: &BTreeSet<u32>, started: WallTimestamp
         superseded: BTreeSet::new(),
         source: None,
         further_sources: Vec::new(),
+        checked_models: None,
         ..parent
     };
+    if let Some(version) = &mut spec.method_version {
+        version.reply_sources.clear();
+        version.earlier_replies.clear();
+    }
 
     spec.problems
         .retain(|problem| positions.contains(&problem.position) && !problem.lacks_interactor);

@@ -8,6 +8,7 @@ use anyhow::{anyhow, ensure};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command};
 use roundhouse_core::record::{JobOutcome, StoredRecords};
+use roundhouse_core::run::method_version::MethodVersion;
 use roundhouse_core::views::status::RunState;
 use roundhouse_core::{Owner, OwnerKind};
 use roundhouse_proto::RunId;
@@ -75,7 +76,10 @@ impl OwnRun {
             priority: None,
         };
         let request = RunRequest::new(args.spec.clone().into(), place).with_flags(typed);
-        let built = BuiltRun::load(&request)?;
+        let mut built = BuiltRun::load(&request)?;
+        if built.spec.session.external.is_some() {
+            built.spec.method_version = Some(MethodVersion::default());
+        }
         Ok(Some(Self { request, built }))
     }
 

@@ -51,6 +51,8 @@ pub(crate) struct RunOutline {
     pub(crate) is_compared: bool,
     /// The earlier runs of the command from which it takes samples.
     pub(crate) sources: Vec<usize>,
+    /// The earlier runs that have to stop before it starts, such as those whose replies it gets.
+    pub(crate) after: Vec<usize>,
     /// The methods whose baseline it is.
     pub(crate) methods: Vec<usize>,
     /// Set for a baseline that gets later stages.

@@ -230,6 +230,20 @@ fn baseline_waits_for_one_working_external_method() {
 }
 
 #[test]
+fn variant_waits_for_the_replies_of_an_earlier_one() {
+    let variant = RunOutline {
+        after: vec![0],
+        ..external()
+    };
+    let mut world = World::new([external(), variant, built_in()]);
+
+    assert_eq!(
+        world.drive(TOGETHER),
+        "start 0, start 2, follow 0, start 1, follow 2, follow 1"
+    );
+}
+
+#[test]
 fn broken_methods_get_no_baseline() {
     let world = || World {
         broken: vec![0],

@@ -17,6 +17,8 @@ use roundhouse_results::files::summary::SUMMARY_FILE;
 use roundhouse_text::run_id::brief;
 
 use super::continuing::{self, Submitter};
+use super::history::ExperimentHistory;
+use super::model_check::{WithoutWorker, current_models};
 use super::planning::list_runs;
 use super::preparing::{FleetSetup, PlannedFleetRun, RunPreparer};
 use super::{following, history};
@@ -27,7 +29,7 @@ use crate::console::messages::{note, warning};
 use crate::execute::driver::facts::{MethodHealth, RunStatus};
 use crate::execute::experiment::back_end::{BackEnd, PlannedStage};
 use crate::message_list::MessageList;
-use crate::plan::ModelCheck;
+use crate::plan::{Action, ModelCheck};
 use crate::problem_cache::ProblemCache;
 use crate::request::{Fleet, FleetRequest, RunPurpose, RunRequest};
 
@@ -79,11 +81,19 @@ impl BackEnd for FleetBackEnd<'_> {
 
     fn spent(&self) -> anyhow::Result<Spending> {
         let mut total = Spending::default();
-        for run in wait_for(list_runs(self.client, &self.request.subdirectory))?.runs {
+        let runs = wait_for(list_runs(self.client, &self.request.subdirectory))?.runs;
+        for run in &runs {
             total = total.plus(Spending {
                 tokens: run.usage.total(),
                 cost: run.cost_usd.unwrap_or_default(),
             });
+        }
+
+        // The budget also counts the calls that had no price.
+        if let Some(newest) = runs.first() {
+            total.cost = total
+                .cost
+                .max(wait_for(self.client.resolve(newest.run))?.budget_spent);
         }
         Ok(total)
     }
@@ -106,26 +116,42 @@ impl BackEnd for FleetBackEnd<'_> {
         first: &PlannedFleetRun,
         request: RunRequest<Fleet>,
     ) -> anyhow::Result<PlannedStage<Self>> {
-        let superseded = self.superseded.clone();
-        let mut preparer = wait_for(RunPreparer::new(
-            self.client,
-            self.request,
-            self.cache,
-            superseded,
-        ))?;
+        let history = ExperimentHistory {
+            superseded: self.superseded.clone(),
+            ..ExperimentHistory::default()
+        };
+        let mut preparer = wait_for(RunPreparer::new(self.client, self.request, self.cache, history))?;
+        preparer.first_stage = Some(first.setup.built.spec.run);
+
         Ok(PlannedStage {
             run: preparer.add(request, RunPurpose::Baseline, &mut MessageList::default())?,
             first: first.step.run.clone(),
         })
     }
 
-    /// Only the workers can reach the model. The conclusion compares the models that have answered.
-    fn check_model(&mut self, _: &PlannedFleetRun, _: &PlannedFleetRun) -> anyhow::Result<ModelCheck> {
-        Ok(ModelCheck::Passed)
+    /// If the coordinator or the workers are too old to check, the conclusion still compares the models that have answered.
+    fn check_model(
+        &mut self,
+        first: &PlannedFleetRun,
+        stage: &PlannedFleetRun,
+    ) -> anyhow::Result<ModelCheck> {
+        if !self.submitter.checks_workers {
+            return Ok(ModelCheck::Passed);
+        }
+
+        let spec = &stage.setup.built.spec;
+        let model = &spec.session.model;
+        let earlier = wait_for(self.client.inspect(first.setup.built.spec.run))?.answerers;
+        if !earlier.knows(model) {
+            return Ok(ModelCheck::Passed);
+        }
+
+        let current = wait_for(current_models(self.client, spec, WithoutWorker::Wait))?;
+        Ok(current.map_or(ModelCheck::Passed, |current| current.check_stage(&earlier, model)))
     }
 
     fn start(&mut self, run: &mut PlannedFleetRun) -> anyhow::Result<()> {
-        let submitted = wait_for(self.submitter.submit(&mut run.setup.built))?;
+        let submitted = wait_for(self.submitter.submit(run))?;
 
         // The coordinator may have given the run an id of its owner's.
         run.step.run.name = brief(submitted.run);
@@ -148,6 +174,9 @@ impl BackEnd for FleetBackEnd<'_> {
         let spec = &run.setup.built.spec;
         if spec.stage.is_none() {
             wait_for(self.submitter.note_joined_budget())?;
+            if matches!(run.step.action, Action::Finished) {
+                note!("nothing to do: run {} is already complete", run.step.run.name);
+            }
             following::print_header(spec.lang, spec.data_set.title(), Some(&spec.session));
         }
         wait_for(self.follow_and_download(run))

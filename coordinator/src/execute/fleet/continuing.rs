@@ -2,18 +2,18 @@
 
 use roundhouse_core::limits::pricing::RunBudget;
 use roundhouse_core::run::{RunSource, RunSpec};
-use roundhouse_core::views::status::RunState;
+use roundhouse_core::views::status::{PauseCause, RunState};
 use roundhouse_proto::RunId;
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::wire::v1;
 use roundhouse_text::run_id::brief;
 
+use super::model_check;
 use super::planning::list_runs;
 use super::preparing::PlannedFleetRun;
-use super::resolving::BuiltRun;
 use super::submission::{SubmitOutput, upload_and_submit};
-use crate::client::run_status::REPLACED;
-use crate::client::{ControlClient, CoordinatorConnection};
+use crate::client::run_status::{OUTDATED, REPLACED};
+use crate::client::{ClientError, ControlClient, CoordinatorConnection};
 use crate::console::messages::{hint, note, notice, warning};
 use crate::request::{FleetRequest, Reuse};
 
@@ -24,6 +24,8 @@ pub(super) struct Submitter<'a> {
     /// The stored run whose budget the new ones join.
     budget_owner: Option<RunId>,
     must_cancel_replaced: bool,
+    /// Whether the coordinator passes checks on to its workers.
+    pub(super) checks_workers: bool,
     /// The runs that [`Self::note_joined_budget`] has not counted yet.
     submitted: Vec<SubmitOutput>,
 }
@@ -45,20 +47,28 @@ impl<'a> Submitter<'a> {
             client,
             request,
             budget_owner,
+            checks_workers: client.resolve(planned[0].step.run.id).await?.checks_workers,
             must_cancel_replaced: request.is_experiment && request.reuse == Reuse::Nothing,
             submitted: Vec::new(),
         })
     }
 
     /// Submits a run, or finds it again. In an experiment, a run that is found is also continued.
-    pub(super) async fn submit(&mut self, built: &mut BuiltRun) -> anyhow::Result<SubmitOutput> {
+    pub(super) async fn submit(&mut self, run: &mut PlannedFleetRun) -> anyhow::Result<SubmitOutput> {
+        cancel_outdated(self.client, &run.setup.outdated).await?;
+
+        let built = &mut run.setup.built;
         let spec = &mut built.spec;
         spec.continues = spec.stage.map(|stage| stage.baseline).or(self.budget_owner);
         continue_source(self.client, spec).await?;
+        if self.checks_workers && run.step.is_new() {
+            model_check::confirm(self.client, spec, &run.step, self.request.output).await?;
+        }
 
         let parts = std::mem::take(&mut built.parts);
         let output = upload_and_submit(self.client, spec, &self.request.subdirectory, parts).await?;
         if output.repeated && self.request.is_experiment {
+            reopen_if_outdated(self.client, spec.run).await?;
             continue_run(self.client, spec.run, spec.calls.budget).await?;
         }
 
@@ -127,18 +137,63 @@ async fn cancel_replaced(
 ) -> anyhow::Result<()> {
     for run in open_replaced_runs(client, subdirectory, spec).await? {
         let name = brief(run);
-        let request = v1::CancelRequest {
-            run: run.into(),
-            reason: REPLACED.to_owned(),
-        };
-        match client.call(ControlClient::cancel, request).await {
-            Ok(_) => notice!("run {name} is cancelled, because `--new` has replaced it"),
+        match cancel(client, run, REPLACED).await {
+            Ok(()) => notice!("run {name} is cancelled, because `--new` has replaced it"),
             Err(error) => warning!(
                 "run {name} is replaced, but may still call the model, since it cannot be cancelled: {error}"
             ),
         }
     }
     Ok(())
+}
+
+/// Cancels those of the `outdated` runs that would go on calling the model, and so would mix two versions of their method.
+async fn cancel_outdated(client: &CoordinatorConnection, outdated: &[RunId]) -> anyhow::Result<()> {
+    for &run in outdated {
+        let Some(known) = client.run(run).await? else {
+            continue;
+        };
+        let goes_on = matches!(
+            known.state,
+            RunState::Active
+                | RunState::Paused {
+                    cause: PauseCause::NoModel,
+                    ..
+                }
+        );
+        if !goes_on || known.pause.is_some() || known.generated_n == known.problems_n {
+            continue;
+        }
+
+        let name = brief(run);
+        match cancel(client, run, OUTDATED).await {
+            Ok(()) => notice!("run {name} is cancelled, because {OUTDATED}"),
+            Err(error) => warning!(
+                "run {name} has an earlier version of the method, but may still call the model, since it cannot be cancelled: {error}"
+            ),
+        }
+    }
+    Ok(())
+}
+
+/// Reopens a run that was cancelled for an edit. The planner chooses such a run only once the edit is undone.
+async fn reopen_if_outdated(client: &CoordinatorConnection, run: RunId) -> anyhow::Result<()> {
+    if let Some(known) = client.run(run).await?
+        && matches!(&known.state, RunState::Cancelled { reason } if reason.contains(OUTDATED))
+    {
+        client
+            .call(ControlClient::retry, v1::RetryRequest { run: run.into() })
+            .await?;
+    }
+    Ok(())
+}
+
+async fn cancel(client: &CoordinatorConnection, run: RunId, reason: &str) -> Result<(), ClientError> {
+    let request = v1::CancelRequest {
+        run: run.into(),
+        reason: reason.to_owned(),
+    };
+    client.call(ControlClient::cancel, request).await.map(drop)
 }
 
 /// Gives `spec` the ids that its sources have on the coordinator. If the only one has the same questions, continues it.

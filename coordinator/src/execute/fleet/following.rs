@@ -6,7 +6,7 @@ use std::sync::Arc;
 use anyhow::{Context, bail};
 use bytes::Bytes;
 use roundhouse_core::run::{ReportLanguage, RunSpec};
-use roundhouse_core::views::status::RunState;
+use roundhouse_core::views::status::{PauseCause, RunState};
 use roundhouse_proto::SessionSettings;
 use roundhouse_results::analysis::saved_figures::RunFigures;
 use roundhouse_results::files::results_copy::ResultsCopy;
@@ -16,6 +16,7 @@ use roundhouse_text::run_id::brief;
 use crate::client::CoordinatorConnection;
 use crate::client::follow::{RunFollower, to_the_end};
 use crate::client::run_status::{next_step, state};
+use crate::client::seen::SeenRun;
 use crate::console::exit_code::{self, INTERRUPTED};
 use crate::console::messages::{hint, name_of_copy, note, notice};
 use crate::console::run_printer::RunPrinter;
@@ -46,7 +47,7 @@ pub(super) async fn follow(
     let id = brief(spec.run);
 
     let abandoned = tokio::select! {
-        ended = print_until_end(client, spec.clone(), dir, request.runs[0].fail_under) => match ended {
+        ended = print_until_end(client, spec.clone(), dir, request) => match ended {
             Ok(ended) => return Ok(ended),
             Err(error) => Err(error),
         },
@@ -69,7 +70,7 @@ async fn print_until_end(
     client: &CoordinatorConnection,
     spec: RunSpec,
     dir: &str,
-    fail_under: Option<f64>,
+    request: &FleetRequest,
 ) -> anyhow::Result<FollowedRun> {
     let id = spec.run;
     let copy = ResultsCopy::new(std::env::current_dir().context("find the working directory")?);
@@ -105,9 +106,30 @@ async fn print_until_end(
     }
 
     let run = follower.run();
-    let unfinished = (run.state != RunState::Complete).then(|| (state(run), next_step(client, run)));
+    let unfinished =
+        (run.state != RunState::Complete).then(|| (state(run), way_to_continue(client, request, run)));
     Ok(FollowedRun {
-        code: exit_code::for_run(unfinished, results.figures.pass_at_1(), fail_under),
+        code: exit_code::for_run(
+            unfinished,
+            results.figures.pass_at_1(),
+            request.runs[0].fail_under,
+        ),
         summary: Some(summary),
     })
+}
+
+/// Only an experiment's own command raises the budget of all of its runs, and concludes it.
+fn way_to_continue(client: &CoordinatorConnection, request: &FleetRequest, run: &SeenRun) -> Option<String> {
+    if let RunState::Paused {
+        cause: PauseCause::Budget(unit),
+        ..
+    } = run.state
+        && request.is_experiment
+        && run.pause.is_none()
+    {
+        let mut command = request.command.clone();
+        command.set(unit.flag().trim_start_matches('-'), "MORE");
+        return Some(format!("to continue, raise the budget: `{command}`"));
+    }
+    next_step(client, run)
 }

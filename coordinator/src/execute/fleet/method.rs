@@ -1,52 +1,86 @@
-//! Resolves the name of a method that workers have installed to its hash.
+//! Finds out which main file a method's name stands for on the workers.
 //!
-//! The hash becomes part of the run's id, so submitting again after a change to the method starts a new run.
+//! Its hash becomes part of the run's id, so submitting again after an edit starts a new run.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use roundhouse_proto::MethodId;
+use roundhouse_text::quote::quoted;
 
+use super::copies::{listed, listed_groups};
 use crate::client::CoordinatorConnection;
 use crate::client::seen::SeenWorkerState;
 use crate::console::exit_code::{WithHint as _, usage};
-use crate::console::messages::printing;
-use crate::request::method::{MethodChoice, MethodOptions};
+use crate::message_list::MessageList;
+use crate::request::method::MethodOptions;
 
-/// Replaces a name that is not built in with the method that the connected workers have under that name.
-///
-/// # Errors
-/// Fails if the coordinator cannot be reached, or if no worker has such a method, or if the workers disagree on it.
-pub(super) async fn resolve(
-    options: &mut MethodOptions,
-    client: &CoordinatorConnection,
-) -> anyhow::Result<()> {
-    let Some(MethodChoice::Unknown(name)) = &options.choice else {
-        return Ok(());
-    };
+/// The external methods of the workers that accept jobs, each with the names of those workers.
+pub(super) struct MethodOffers(BTreeMap<MethodId, Vec<String>>);
 
-    let workers = client.workers().await?;
-    let mut named: BTreeSet<MethodId> = workers
-        .into_iter()
-        .filter(|worker| worker.state == SeenWorkerState::Joined)
-        .flat_map(|worker| worker.methods)
-        .filter(|method| method.name == *name)
-        .collect();
+impl MethodOffers {
+    pub(super) async fn read(client: &CoordinatorConnection) -> anyhow::Result<Self> {
+        let mut workers = client.workers().await?;
+        workers.retain(|worker| worker.state == SeenWorkerState::Joined && !worker.draining);
 
-    let Some(method) = named.pop_first() else {
-        let unknown = printing(|messages| options.check(messages))
-            .err()
-            .map(|error| error.to_string());
-        return Err(usage(unknown.unwrap_or_default()).hint(format!(
-            "or first start a worker with `worker join --role gen --method {name}=PATH`"
-        )));
-    };
-    if !named.is_empty() {
-        return Err(usage(format!(
-            "the workers have different versions of the method `{name}`"
-        ))
-        .hint("choose one with `--method PATH`; `coordinator workers --json` shows the hashes"));
+        let mut offers: BTreeMap<MethodId, Vec<String>> = BTreeMap::new();
+        for worker in workers {
+            for method in worker.methods {
+                offers.entry(method).or_default().push(worker.name.clone());
+            }
+        }
+        Ok(Self(offers))
     }
 
-    options.choice = Some(MethodChoice::OfWorkers(method));
-    Ok(())
+    /// Returns the method that the workers have under `name`, if any has one.
+    ///
+    /// # Errors
+    /// Fails if the workers disagree on it.
+    pub(super) fn find(&self, name: &str) -> anyhow::Result<Option<MethodId>> {
+        let named: Vec<_> = self.0.iter().filter(|(method, _)| method.name == name).collect();
+        if named.len() < 2 {
+            return Ok(named.first().map(|(method, _)| MethodId::clone(method)));
+        }
+
+        let groups = listed_groups(named.iter().map(|(_, workers)| workers.as_slice()));
+        Err(usage(format!(
+            "the workers have different versions of the method `{name}`: its main file differs between {groups}"
+        ))
+        .hint("copy that file to all of them, or choose one version with `--method PATH`; a worker of 0.6 or older \
+               sees an edit only after a restart"))
+    }
+
+    /// Whether some worker would take the jobs of `wanted`.
+    pub(super) fn contains(&self, wanted: &MethodId) -> bool {
+        self.0.keys().any(|method| method.is_same_code(wanted))
+    }
+
+    /// Warns if workers seem to have the client's method `own`, but none has the same main file.
+    pub(super) fn warn_of_other_main_file(&self, own: &MethodId, messages: &mut MessageList) {
+        let similar = self
+            .0
+            .iter()
+            .filter(|(method, _)| method.function == own.function);
+
+        if !self.contains(own)
+            && let Some((method, workers)) = similar.min_by_key(|(method, _)| method.name != own.name)
+        {
+            messages.warning(format!(
+                "no worker has your copy of {}: it differs from {} on {}",
+                quoted(&own.name),
+                quoted(&method.name),
+                listed(workers)
+            ));
+            messages.hint("copy your file to the workers, and then repeat this command");
+        }
+    }
+}
+
+/// Returns the error for a `name` that neither a worker nor a stored run has.
+pub(super) fn unknown(options: &MethodOptions, name: &str) -> anyhow::Error {
+    let error = options.check(&mut MessageList::default()).err();
+    let message = error.map(|error| error.to_string()).unwrap_or_default();
+
+    usage(message).hint(format!(
+        "or first start a worker with `worker join --role gen --method {name}=PATH`"
+    ))
 }

@@ -30,7 +30,7 @@ use crate::request::{Reuse, RunPurpose};
 pub(crate) struct FleetPlanner {
     /// The subdirectory, from which the ids of new runs are derived. Without it, they keep their random ids.
     subdirectory: Option<String>,
-    stored: StoredRuns,
+    pub(super) stored: StoredRuns,
     /// The listed runs that are not in `stored` yet. `None` until the coordinator has been asked.
     unread: Option<Vec<SeenRun>>,
     /// The ids of the runs that `--new` has replaced, even if they have been deleted since.
@@ -38,7 +38,7 @@ pub(crate) struct FleetPlanner {
     reuse: Reuse,
     /// The runs whose settings cannot be read.
     damaged: Vec<RunId>,
-    planner: Planner,
+    pub(super) planner: Planner,
 }
 
 impl FleetPlanner {
@@ -66,11 +66,12 @@ impl FleetPlanner {
         self.reuse = reuse;
     }
 
-    /// Adds the runs that may be related to `wanted`, unless it has them already.
+    /// Adds the runs that may be related to `wanted`, and the `versions` of its method, unless it has them already.
     pub(crate) async fn fetch(
         &mut self,
         client: &CoordinatorConnection,
         wanted: &RunSpec,
+        versions: &[RunId],
     ) -> anyhow::Result<()> {
         let Some(subdirectory) = &self.subdirectory else {
             return Ok(());
@@ -86,7 +87,9 @@ impl FleetPlanner {
         }
 
         let unread = self.unread.get_or_insert_default();
-        let related: Vec<SeenRun> = unread.extract_if(.., |run| resembles(run, wanted)).collect();
+        let related: Vec<SeenRun> = unread
+            .extract_if(.., |run| resembles(run, wanted) || versions.contains(&run.run))
+            .collect();
         for run in &related {
             let progress = RunProgress {
                 answers: run.generated_n.saturating_sub(run.errors_n),
@@ -116,7 +119,8 @@ impl FleetPlanner {
         self.stored.replaced.extend(replaced.map(|stored| stored.run));
     }
 
-    /// Plans the next run, and gives it the id and the source of its step. `again` tells the user how to start a new run.
+    /// Plans the next run without asking the workers, and gives it the id and the source of its step. `again` tells the
+    /// user how to start a new run.
     pub(crate) fn add(
         &mut self,
         built: &mut BuiltRun,
@@ -124,11 +128,37 @@ impl FleetPlanner {
         again: &str,
         messages: &mut MessageList,
     ) -> anyhow::Result<Step> {
+        let wanted = self.describe(built, purpose, again, messages);
+        let step = self.choose(&mut built.spec, wanted, again, messages)?;
+
+        self.explain_method(&step, 0, messages);
+        Ok(step)
+    }
+
+    /// Describes the next run to the planner.
+    pub(super) fn describe(
+        &self,
+        built: &mut BuiltRun,
+        purpose: RunPurpose,
+        again: &str,
+        messages: &mut MessageList,
+    ) -> WantedRun {
         let spec = &mut built.spec;
         self.older_runs(spec, purpose).fit_packages(spec, again, messages);
 
         let mut wanted = WantedRun::new(spec, built.earlier.as_ref(), purpose);
         wanted.is_renewed = self.reuse == Reuse::Nothing;
+        wanted
+    }
+
+    /// Chooses the step for `wanted`, and writes it into `spec`.
+    pub(super) fn choose(
+        &mut self,
+        spec: &mut RunSpec,
+        mut wanted: WantedRun,
+        again: &str,
+        messages: &mut MessageList,
+    ) -> anyhow::Result<Step> {
         self.planner.renew(&wanted, &mut self.stored);
         self.superseded
             .extend(self.stored.replaced.iter().map(|run| run.id));
@@ -155,6 +185,40 @@ impl FleetPlanner {
             source.pass_prices_to(spec, step.judged_source().is_some());
         }
         Ok(step)
+    }
+
+    /// Says why `step` takes stored samples for those of today's method, of which `file_count` other files were compared.
+    pub(super) fn explain_method(&self, step: &Step, file_count: usize, messages: &mut MessageList) {
+        if let Some(stored) = step.answering_run().find_in(self.stored())
+            && let Some(method) = &stored.run.method
+        {
+            reasons::explain_method(step, file_count, &method.files, messages);
+        }
+    }
+
+    /// Reads who has answered the stored runs that match `is_needed`.
+    pub(super) async fn read_answerers(
+        &mut self,
+        client: &CoordinatorConnection,
+        is_needed: impl Fn(&KnownRun) -> bool,
+    ) -> anyhow::Result<()> {
+        for stored in self
+            .stored
+            .runs
+            .iter_mut()
+            .filter(|stored| is_needed(&stored.run))
+        {
+            if let Some(progress) = &mut stored.progress {
+                progress.answerers = client.inspect(stored.run.id).await?.answerers;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the ids of the stored or planned runs with these names.
+    pub(super) fn ids_of(&self, names: &[String]) -> Vec<RunId> {
+        let find = |name: &String| self.planner.all_runs(self.stored()).find(|run| run.name == *name);
+        names.iter().filter_map(find).map(|run| run.id).collect()
     }
 
     pub(crate) fn stored(&self) -> &[StoredRun] {
@@ -184,13 +248,10 @@ impl FleetPlanner {
     }
 
     fn explain(&self, wanted: &WantedRun, step: &Step, again: &str, messages: &mut MessageList) {
-        let replaced = self.stored.replaced.iter().rfind(|run| wanted.repeats(run));
+        let is_repeated = |run: &&KnownRun| wanted.repeats(run) && run.edited_files().is_none();
+        let replaced = self.stored.replaced.iter().rfind(is_repeated);
         reasons::explain(wanted, step, replaced.map(|run| run.name.as_str()), messages);
         renewal::note_kept_baseline(wanted, step, self.stored(), messages);
-        if step.answering_run().find_in(self.stored()).is_some() {
-            let unknown = "the workers' other files, libraries or environment variables";
-            reasons::explain_method(step, "", unknown, messages);
-        }
         if let Reason::EarlierProtocol { changes, .. } = &step.reason {
             protocol::warn(&[(&step.run.name, changes)], again, messages);
         }

@@ -1,12 +1,16 @@
-//! Builds and plans the runs of a request. Nothing here changes the coordinator.
+//! Builds and plans the runs of a request. Nothing here changes a stored run.
 
-use std::collections::BTreeSet;
+mod versions;
 
+use roundhouse_core::run::RunSpec;
 use roundhouse_proto::{Role, RunId};
+use roundhouse_server::driver::stamp;
 use uuid::Uuid;
 
 use super::following::print_header;
-use super::method;
+use super::history::ExperimentHistory;
+use super::method::MethodOffers;
+use super::model_check::{WithoutWorker, current_models};
 use super::planning::FleetPlanner;
 use super::resolving::{self, BuiltRun};
 use super::submission::SubmitOutput;
@@ -16,7 +20,9 @@ use crate::console::messages::printing;
 use crate::execute::planned::{CommandPlan, PlannedRun, estimate, plan_with_baselines};
 use crate::execute::unused::{RunFacts, UnusedFlags, Way};
 use crate::message_list::MessageList;
+use crate::plan::WantedRun;
 use crate::plan::older_releases::defaults::DefaultsChoice;
+use crate::plan::renewal::CurrentModel;
 use crate::problem_cache::ProblemCache;
 use crate::request::{Fleet, FleetOutput, FleetRequest, Reuse, RunPurpose, RunRequest};
 use crate::spec::presets;
@@ -27,6 +33,10 @@ pub(super) type PlannedFleetRun = PlannedRun<Fleet, FleetSetup>;
 /// What a fleet's run needs besides its request and its step.
 pub(super) struct FleetSetup {
     pub(super) built: BuiltRun,
+    /// The stored runs whose version of the method the workers no longer have.
+    pub(super) outdated: Vec<RunId>,
+    /// The warnings about the workers' files, which belong beside the score.
+    pub(super) caveats: MessageList,
     /// The coordinator's answer, once the run is submitted.
     pub(super) submitted: Option<SubmitOutput>,
 }
@@ -37,6 +47,14 @@ pub(super) struct RunPreparer<'a> {
     request: &'a FleetRequest,
     cache: &'a ProblemCache,
     planner: FleetPlanner,
+    history: ExperimentHistory,
+    /// `None` until a run has an external method.
+    offers: Option<MethodOffers>,
+    /// The baseline's first stage, if a later one is planned.
+    pub(super) first_stage: Option<RunId>,
+    started_unix_us: i64,
+    /// Whether the coordinator passes checks on to its workers.
+    checks_workers: bool,
     /// Whether the coordinator is too old for the runs of an experiment to share single samples.
     is_coordinator_old: bool,
     /// How many sessions an estimate expects to be active at a time.
@@ -45,12 +63,11 @@ pub(super) struct RunPreparer<'a> {
 }
 
 impl<'a> RunPreparer<'a> {
-    /// `superseded` has the runs of the experiment that `--new` has replaced so far.
     pub(super) async fn new(
         client: &'a CoordinatorConnection,
         request: &'a FleetRequest,
         cache: &'a ProblemCache,
-        superseded: BTreeSet<RunId>,
+        history: ExperimentHistory,
     ) -> anyhow::Result<Self> {
         let mut planner = if request.reuse == Reuse::Nothing && !request.is_experiment {
             FleetPlanner::for_separate_runs()
@@ -59,9 +76,12 @@ impl<'a> RunPreparer<'a> {
         };
 
         let mut is_coordinator_old = false;
+        let mut checks_workers = false;
         if request.is_experiment {
-            planner.continue_experiment(superseded, request.reuse);
-            is_coordinator_old = !client.resolve(RunId(Uuid::new_v4())).await?.combines_samples;
+            planner.continue_experiment(history.superseded.clone(), request.reuse);
+            let coordinator = client.resolve(RunId(Uuid::new_v4())).await?;
+            checks_workers = coordinator.checks_workers;
+            is_coordinator_old = !coordinator.combines_samples;
             if !is_coordinator_old {
                 planner.combine_samples();
             }
@@ -77,6 +97,11 @@ impl<'a> RunPreparer<'a> {
             request,
             cache,
             planner,
+            history,
+            offers: None,
+            first_stage: None,
+            started_unix_us: stamp().unix_us,
+            checks_workers,
             is_coordinator_old,
             generation_slots,
             unused: UnusedFlags::default(),
@@ -113,7 +138,7 @@ impl<'a> RunPreparer<'a> {
         purpose: RunPurpose,
         messages: &mut MessageList,
     ) -> anyhow::Result<PlannedFleetRun> {
-        wait_for(method::resolve(&mut run.options.method, self.client))?;
+        wait_for(self.resolve_method(&mut run.options.method, messages))?;
         let mut built = self.build(&mut run, purpose, messages)?;
         if self.is_coordinator_old && !self.planner.stored().is_empty() {
             messages.note("this coordinator is of an older release, so only whole runs are reused");
@@ -124,7 +149,28 @@ impl<'a> RunPreparer<'a> {
         } else {
             "add `--new`"
         };
-        let step = self.planner.add(&mut built, purpose, again, messages)?;
+        let mut wanted = self.planner.describe(&mut built, purpose, again, messages);
+        let version = wait_for(self.find_version(&mut wanted, &run.options.method))?;
+        if self.checks_workers {
+            match self.first_stage {
+                Some(first) => wait_for(self.keep_model_of(first, &wanted))?,
+                None => wait_for(self.renew_other_models(&wanted, &built.spec, messages))?,
+            }
+        }
+
+        let step = self.planner.choose(&mut built.spec, wanted, again, messages)?;
+        let mut setup = FleetSetup {
+            built,
+            outdated: Vec::new(),
+            caveats: MessageList::default(),
+            submitted: None,
+        };
+        let mut reply_sources = Vec::new();
+        match version {
+            Some(version) => reply_sources = self.apply_version(&version, &step, &mut setup, messages)?,
+            None => self.planner.explain_method(&step, 0, messages),
+        }
+        let built = &setup.built;
 
         let way = match self.request.output {
             FleetOutput::Estimate => Way::FleetDryRun,
@@ -144,11 +190,59 @@ impl<'a> RunPreparer<'a> {
             estimate: estimate(&built.spec, &step, &built.statements, width),
             request: run,
             step,
-            setup: FleetSetup {
-                built,
-                submitted: None,
-            },
+            reply_sources,
+            setup,
         })
+    }
+
+    /// Lets `--new` also replace the baselines that another model than today's has answered.
+    async fn renew_other_models(
+        &mut self,
+        wanted: &WantedRun,
+        spec: &RunSpec,
+        messages: &mut MessageList,
+    ) -> anyhow::Result<()> {
+        let fleet = &mut self.planner;
+        let output = self.request.output;
+        if output == FleetOutput::Estimate || fleet.planner.kept_baselines(wanted, fleet.stored()).is_empty()
+        {
+            return Ok(());
+        }
+
+        fleet
+            .read_answerers(self.client, |run| wanted.may_use(run))
+            .await?;
+        messages.flush();
+        let current = match current_models(self.client, spec, WithoutWorker::for_command(output)).await? {
+            Some(current) => current.for_kept_baselines(&spec.session.model, messages),
+            None => {
+                messages.warning("the stored baseline may come from another model, because no connected worker can check that");
+                CurrentModel::Unknown
+            }
+        };
+
+        fleet
+            .planner
+            .renew_other_models(wanted, &current, &mut fleet.stored, messages);
+        Ok(())
+    }
+
+    /// Keeps a later stage from taking the samples of another model than that of the `first` one.
+    async fn keep_model_of(&mut self, first: RunId, wanted: &WantedRun) -> anyhow::Result<()> {
+        let fleet = &mut self.planner;
+        fleet
+            .read_answerers(self.client, |run| run.id == first || wanted.may_use(run))
+            .await?;
+
+        if let Some(first) = fleet
+            .stored()
+            .iter()
+            .find(|stored| stored.run.id == first)
+            .cloned()
+        {
+            fleet.stored.keep_model_of(&first, &wanted.run);
+        }
+        Ok(())
     }
 
     /// Builds a run, with the defaults under which its comparison was begun, and fetches the related runs.
@@ -186,7 +280,10 @@ impl<'a> RunPreparer<'a> {
         let mut built = BuiltRun::new(run, &inputs, &problems, messages)?;
         built.spec.calls.budget_group.clone_from(&budget_group);
         messages.flush();
-        wait_for(self.planner.fetch(self.client, &built.spec))?;
+
+        let versions = self.history.versions_of(built.spec.session.method_name());
+        let versions: Vec<RunId> = versions.map(|(run, _)| *run).collect();
+        wait_for(self.planner.fetch(self.client, &built.spec, &versions))?;
 
         let older = self.planner.older_runs(&built.spec, purpose);
         if let Some(defaults) = DefaultsChoice::new(run, &built.spec, &inputs, &problems)

@@ -6,7 +6,7 @@ use roundhouse_dataset::BlobSpool;
 use roundhouse_proto::RunId;
 use roundhouse_proto::wire::{FieldReader, v1};
 use roundhouse_server::memory;
-use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
+use roundhouse_text::line::{MESSAGE_CHARS_MAX, NAME_CHARS_MAX, one_line};
 use roundhouse_text::run_id::brief;
 use serde::Serialize;
 use tonic::Code;
@@ -17,6 +17,7 @@ use crate::client::run_status::{next_step, state};
 use crate::client::seen::SeenRun;
 use crate::client::{ClientError, ControlClient, CoordinatorConnection};
 use crate::console::messages::{self, hint, notice};
+use crate::plan::reasons;
 use crate::request::{Fleet, RunRequest};
 
 /// The maximum number of times to upload blobs if some stay missing, or if other runs take the id.
@@ -84,6 +85,12 @@ pub(crate) async fn upload_and_submit(
             }
             reply => reply?,
         };
+        if let Some(change) = &reply.model_change {
+            notice!(
+                "{}",
+                reasons::unused_replies(&one_line(change, MESSAGE_CHARS_MAX))
+            );
+        }
         if reply.missing.is_empty() {
             return Ok(SubmitOutput {
                 run: spec.run,

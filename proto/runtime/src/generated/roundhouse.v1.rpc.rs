@@ -1368,6 +1368,58 @@ pub mod control_client {
                 .insert(GrpcMethod::new("roundhouse.v1.Control", "ListWorkers"));
             self.inner.unary(req, path, codec).await
         }
+        /// Begins a check by the generation workers, or reports its progress. The coordinator forgets a check unless the client
+        /// repeats the request within 15 seconds. An older coordinator does not implement this request.
+        pub async fn check_workers(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::wire::v1::CheckWorkersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::wire::v1::CheckWorkersReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/roundhouse.v1.Control/CheckWorkers",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("roundhouse.v1.Control", "CheckWorkers"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Reports which files a run's samples have read, and which models have answered them. An older coordinator does not
+        /// implement this request.
+        pub async fn inspect_run(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::wire::v1::InspectRunRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::wire::v1::InspectRunReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/roundhouse.v1.Control/InspectRun",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("roundhouse.v1.Control", "InspectRun"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Reports whether the coordinator is healthy.
         pub async fn health(
             &mut self,
@@ -1572,6 +1624,24 @@ pub mod control_server {
             request: tonic::Request<crate::wire::v1::ListWorkersRequest>,
         ) -> std::result::Result<
             tonic::Response<crate::wire::v1::ListWorkersReply>,
+            tonic::Status,
+        >;
+        /// Begins a check by the generation workers, or reports its progress. The coordinator forgets a check unless the client
+        /// repeats the request within 15 seconds. An older coordinator does not implement this request.
+        async fn check_workers(
+            &self,
+            request: tonic::Request<crate::wire::v1::CheckWorkersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::wire::v1::CheckWorkersReply>,
+            tonic::Status,
+        >;
+        /// Reports which files a run's samples have read, and which models have answered them. An older coordinator does not
+        /// implement this request.
+        async fn inspect_run(
+            &self,
+            request: tonic::Request<crate::wire::v1::InspectRunRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::wire::v1::InspectRunReply>,
             tonic::Status,
         >;
         /// Reports whether the coordinator is healthy.
@@ -2425,6 +2495,96 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListWorkersSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/roundhouse.v1.Control/CheckWorkers" => {
+                    #[allow(non_camel_case_types)]
+                    struct CheckWorkersSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<crate::wire::v1::CheckWorkersRequest>
+                    for CheckWorkersSvc<T> {
+                        type Response = crate::wire::v1::CheckWorkersReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<crate::wire::v1::CheckWorkersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::check_workers(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckWorkersSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/roundhouse.v1.Control/InspectRun" => {
+                    #[allow(non_camel_case_types)]
+                    struct InspectRunSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<crate::wire::v1::InspectRunRequest>
+                    for InspectRunSvc<T> {
+                        type Response = crate::wire::v1::InspectRunReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<crate::wire::v1::InspectRunRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::inspect_run(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = InspectRunSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -37,6 +37,7 @@ oneof! {
     CallRefused(CallRefused { call }),
     Probe(Probe { call, wait_ms }),
     Abandon(Abandon { call }),
+    Check(Check { lease: required, question: required }),
     Drain(Drain { last }),
     Undrain(Undrain {}),
     Restarting(Restarting { retry_after_ms, reason: optional(reason) }),

@@ -58,6 +58,8 @@ oneof! {
     }) => { WorkerMsg::CallEnded { call, end: CallEnd { tokens, throttled_ms, is_broken, error, visibility } } },
     CallsProgressed(CallsProgressed { calls: each(LEASES_MAX) }),
     Probed(Probed { call, result: choice(ProbeResult) }),
+    Checked(Checked { lease: required, answer: required }),
+    MethodsOffered(MethodsOffered { methods: each(TRAITS_MAX) }),
     Nack(Nack {
         lease: required,
         reason: reason,

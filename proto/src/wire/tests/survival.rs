@@ -6,9 +6,14 @@ use bytes::BufMut;
 use prost::Message;
 
 use super::samples;
+use crate::check::{CheckAnswer, CheckQuestion, ModelQuestion};
 use crate::link::{CoordMsg, WorkerMsg};
+use crate::method_files::FileContent;
 use crate::wire::{REASON_MAX_BYTES, WIRE_INLINE_MAX, WireError, v1};
-use crate::{EvaluationReport, Payload, PromptSet, ReferenceMaterial, TestSet};
+use crate::{
+    Digest, EvaluationReport, LeaseId, MethodId, Payload, PromptSet, ReferenceMaterial, ReportedModel,
+    TestSet,
+};
 
 fn assert_round_trips<D, W>(value: &D)
 where
@@ -45,9 +50,54 @@ fn worker_messages_survive_a_round_trip() {
 }
 
 #[test]
+fn checks_survive_a_round_trip() {
+    let lease = LeaseId { epoch: 1, seq: 2 };
+    let method = MethodId {
+        name: "mine".to_owned(),
+        sha256: Digest([3; 32]),
+        function: None,
+    };
+    let names = ["a", "b", "c"].map(str::to_owned);
+    let model = ModelQuestion {
+        endpoint: "lab/1".to_owned(),
+        model: "m".to_owned(),
+        options: "{}".to_owned(),
+        max_tokens: 4,
+        is_completion: true,
+    };
+
+    let files = CheckQuestion::Files {
+        method: method.clone(),
+        names: names.to_vec(),
+    };
+    for question in [CheckQuestion::Methods, files, CheckQuestion::Model(model)] {
+        assert_round_trips::<CoordMsg, v1::CoordMsg>(&CoordMsg::Check { lease, question });
+    }
+
+    let contents = [
+        FileContent::Absent,
+        FileContent::Overwritten,
+        FileContent::Sha256(Digest([5; 32])),
+    ];
+    let answer = CheckAnswer {
+        files: names.into_iter().zip(contents).collect(),
+        model: Some(ReportedModel::default()),
+        error: Some("why".to_owned()),
+    };
+    for msg in [
+        WorkerMsg::Checked { lease, answer },
+        WorkerMsg::MethodsOffered {
+            methods: vec![method],
+        },
+    ] {
+        assert_round_trips::<WorkerMsg, v1::WorkerMsg>(&msg);
+    }
+}
+
+#[test]
 fn needed_api_of_newer_worker_is_ignored() {
     let nack = v1::worker_msg::Msg::Nack(v1::Nack {
-        lease: Some(crate::LeaseId { epoch: 1, seq: 1 }.into()),
+        lease: Some(LeaseId { epoch: 1, seq: 1 }.into()),
         needed_api: Some("telepathy".to_owned()),
         ..v1::Nack::default()
     });

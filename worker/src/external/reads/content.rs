@@ -22,11 +22,13 @@ const RESULTS_COPY: &str = "baseline_results.json";
 /// The hashes of large files, by their device, their inode and the time of their last change.
 static LARGE_FILES: Mutex<BTreeMap<(u64, u64, i64, i64), Digest>> = Mutex::new(BTreeMap::new());
 
-/// The two directories from which a method finds its files.
+/// The directories from which a method finds its files.
 #[derive(Clone, Debug)]
 pub struct MethodPlace {
     pub(super) main_file: PathBuf,
     working_dir: PathBuf,
+    /// The directory in which the user names the main file. It differs from that of `main_file` for a symbolic link.
+    named_dir: PathBuf,
 }
 
 impl MethodPlace {
@@ -38,6 +40,7 @@ impl MethodPlace {
         Ok(Self {
             main_file: main_file.canonicalize()?,
             working_dir: std::env::current_dir()?,
+            named_dir: main_file.with_file_name(".").canonicalize()?,
         })
     }
 
@@ -50,7 +53,7 @@ impl MethodPlace {
             let contents = self.contents_of(file);
             let is_left_behind = file.content != FileContent::Absent
                 && !file.name.starts_with("../")
-                && content_of(&self.dir().join(&file.name)) == FileContent::Absent;
+                && self.content(&file.name) == FileContent::Absent;
             !is_left_behind && contents.iter().all(|content| *content == file.content)
         };
 
@@ -77,9 +80,21 @@ impl MethodPlace {
     pub fn differing_files(&self, hashes: &BTreeMap<String, Digest>) -> BTreeSet<String> {
         hashes
             .iter()
-            .filter(|&(name, hash)| content_of(&self.dir().join(name)) != FileContent::Sha256(*hash))
+            .filter(|&(name, hash)| self.content(name) != FileContent::Sha256(*hash))
             .map(|(name, _)| name.clone())
             .collect()
+    }
+
+    /// Hashes the file at this path from the method's directory.
+    pub fn content(&self, name: &str) -> FileContent {
+        content_of(&self.dir().join(name))
+    }
+
+    /// Whether this path from the method's directory stays below it, also through symbolic links.
+    pub fn contains(&self, name: &str) -> bool {
+        let path = self.dir().join(name);
+        let existing_part = path.ancestors().find_map(|part| part.canonicalize().ok());
+        existing_part.is_some_and(|real| real.starts_with(self.dir()) || real.starts_with(&self.named_dir))
     }
 
     pub(super) fn dir(&self) -> &Path {

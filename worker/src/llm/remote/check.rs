@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use reqwest::Client;
 use roundhouse_proto::amounts::counted;
+use roundhouse_proto::check::ModelQuestion;
 use roundhouse_proto::{ApiFormat, ReportedModel};
 use roundhouse_runtime::endpoint::BaseUrl;
 
@@ -18,7 +19,7 @@ use super::refusal::{RefusalKind, tidy};
 use super::trial::{self, TrialError, TrialSettings};
 use super::{RemoteModel, format};
 use crate::llm::endpoint::Endpoint;
-use crate::llm::{CallKind, ModelReply};
+use crate::llm::{CallGate, CallKind, ModelReply};
 
 /// The timeout for a check's call. The run starts without its answer, since the server may be loading the model.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
@@ -129,7 +130,7 @@ pub async fn check(
     for model in models {
         let mut answered_by = None;
         if suffix.is_some() || may_be_unusable(model, &offered) {
-            match trial::run(&server, model, settings, deadline).await {
+            match trial::run(&server, model, settings, deadline, &()).await {
                 Ok(reply) => {
                     check_suffix_counted(suffix.unwrap_or_default(), &reply)?;
                     answered_by = reply.answered_by;
@@ -155,11 +156,12 @@ pub async fn identify(
     endpoint: &Endpoint,
     model: &str,
     settings: &TrialSettings,
+    gate: &impl CallGate,
 ) -> Result<ReportedModel, TrialError> {
     let options = settings.call_options(IDENTIFY_TRIES, IDENTIFY_TIMEOUT);
     let server = RemoteModel::new(endpoint.clone(), http.clone(), options);
 
-    let error = match trial::run(&server, model, settings, IDENTIFY_TIMEOUT).await {
+    let error = match trial::run(&server, model, settings, IDENTIFY_TIMEOUT, gate).await {
         Ok(reply) => match reply.answered_by {
             Some(reported) if !reported.model.is_empty() => return Ok(*reported),
             Some(_) | None => {
@@ -176,6 +178,32 @@ pub async fn identify(
         return Err(error);
     }
     Ok(listed)
+}
+
+impl RemoteModel {
+    /// Answers a coordinator's question about this server, as [`identify`] does.
+    pub(crate) async fn identify(
+        &self,
+        question: &ModelQuestion,
+        gate: &impl CallGate,
+    ) -> Result<ReportedModel, TrialError> {
+        let kind = if question.is_completion {
+            CallKind::Completion {
+                stop: Vec::new(),
+                suffix: None,
+            }
+        } else {
+            CallKind::Conversation { system: None }
+        };
+        let settings = TrialSettings {
+            kind,
+            options: question.options.clone(),
+            max_tokens: question.max_tokens,
+            delivery: self.options.delivery,
+        };
+
+        identify(&self.http, &self.endpoint, &question.model, &settings, gate).await
+    }
 }
 
 /// Whether the server's list leaves it open if `model` can be called.

@@ -80,7 +80,7 @@ impl<P: CallPermit> SupervisedTry<'_, P> {
         let deadline = Instant::now() + wait;
         let mut result = ProbeResult::Answered;
         // Probes are rare, so their state is kept out of every call's future.
-        if let Err(error) = Box::pin(trial::run(&server, model, &settings, wait)).await {
+        if let Err(error) = Box::pin(trial::run(&server, model, &settings, wait, &())).await {
             tracing::warn!(endpoint = server.name(), model, %error, "a probe failed");
             result = match error.fault.map(|fault| fault.trouble()) {
                 Some(ErrorClass::Lasting) => ProbeResult::Answered,

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use roundhouse_proto::{FinishReason, Sampling};
+use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::active_call::ActiveCall;
@@ -13,7 +14,7 @@ use super::fault::RequestFailure;
 use super::refusal::RefusalKind;
 use super::{CallOptions, DeliveryMode, RemoteModel};
 use crate::llm::retry::RetryLimits;
-use crate::llm::{CallKind, ConversationMessage, ModelCall, ModelReply};
+use crate::llm::{CallGate, CallKind, CallWithheld, ConversationMessage, ModelCall, ModelReply};
 
 /// The token limit of a short trial. OpenAI's Responses API accepts no less, and a slow server has time for no more.
 pub(super) const SHORT_TOKENS: u32 = 16;
@@ -70,12 +71,13 @@ impl TrialError {
 }
 
 /// Makes a short call. If its low limit may have kept the model from answering, repeats it with the run's limit, which
-/// leaves room for reasoning. Each call may take until `deadline`.
+/// leaves room for reasoning. Each call may take until `deadline`, not counting its wait at the `gate`.
 pub(super) async fn run(
     server: &RemoteModel,
     model: &str,
     settings: &TrialSettings,
     deadline: Duration,
+    gate: &impl CallGate,
 ) -> Result<ModelReply, TrialError> {
     let mut call = ModelCall {
         model: model.to_owned(),
@@ -88,18 +90,18 @@ pub(super) async fn run(
         },
         ..ModelCall::from_messages(vec![ConversationMessage::user("Hi".to_owned())])
     };
-    let mut result = call_within(server, &call, deadline).await;
+    let mut result = call_within(server, &call, deadline, gate).await;
 
     let may_need_room = is_refused(&result) || result.as_ref().is_ok_and(hides_model);
     if may_need_room && call.sampling.max_tokens < settings.max_tokens {
         call.sampling.max_tokens = settings.max_tokens;
-        result = call_within(server, &call, deadline).await;
+        result = call_within(server, &call, deadline, gate).await;
     }
 
     // An option may suit only the run's own prompts. OpenAI's JSON mode, for one, needs a prompt that asks for JSON.
     if is_refused(&result) && !call.options.is_empty() {
         call.options.clear();
-        result = call_within(server, &call, deadline).await;
+        result = call_within(server, &call, deadline, gate).await;
     }
     result
 }
@@ -125,13 +127,21 @@ fn call_within<'a>(
     server: &'a RemoteModel,
     call: &'a ModelCall,
     deadline: Duration,
+    gate: &'a impl CallGate,
 ) -> BoxFuture<'a, Result<ModelReply, TrialError>> {
     Box::pin(async move {
         let mut active = ActiveCall::new(server, call);
-        let error = match timeout(deadline, active.run(&())).await {
-            Ok(Ok(reply)) => return Ok(reply),
-            Ok(Err(error)) => error.to_string(),
-            Err(_) => format!("no answer came within {} s", deadline.as_secs()),
+        let gate = TimedGate {
+            gate,
+            is_waiting: watch::Sender::new(false),
+        };
+        let error = tokio::select! {
+            biased;
+            result = active.run(&gate) => match result {
+                Ok(reply) => return Ok(reply),
+                Err(error) => error.to_string(),
+            },
+            () = gate.overrun(deadline) => format!("no answer came within {} s", deadline.as_secs()),
         };
 
         let Some(fault) = active.into_last_fault() else {
@@ -142,4 +152,35 @@ fn call_within<'a>(
             fault: Some(Box::new(fault)),
         })
     })
+}
+
+/// Keeps a fleet's rate limits from using up the deadline of a trial.
+struct TimedGate<'a, G> {
+    gate: &'a G,
+    is_waiting: watch::Sender<bool>,
+}
+
+impl<G> TimedGate<'_, G> {
+    /// Returns once the call has gone on for `deadline` without waiting at the gate.
+    async fn overrun(&self, deadline: Duration) {
+        let mut is_waiting = self.is_waiting.subscribe();
+        while timeout(deadline, is_waiting.wait_for(|is_waiting| *is_waiting))
+            .await
+            .is_ok()
+        {
+            // This cannot fail, because `self` owns the sender.
+            let _ = is_waiting.wait_for(|is_waiting| !is_waiting).await;
+        }
+    }
+}
+
+impl<G: CallGate> CallGate for TimedGate<'_, G> {
+    type CallPermit = G::CallPermit;
+
+    async fn enter(&self, call: &ModelCall) -> Result<G::CallPermit, CallWithheld> {
+        self.is_waiting.send_replace(true);
+        let permit = self.gate.enter(call).await;
+        self.is_waiting.send_replace(false);
+        permit
+    }
 }

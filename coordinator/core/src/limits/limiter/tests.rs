@@ -33,7 +33,7 @@ fn wanted(of: u64, call: u64) -> CallRequest {
     CallRequest {
         id: (worker(of), call),
         link: LinkId(of),
-        session: session(1),
+        session: Some(session(1)),
         owner: None,
         prompt_tokens: 100,
         answer_tokens_max: 100,
@@ -241,14 +241,14 @@ fn call_already_in_flight_counts_toward_limit() {
 fn removing_waiting_calls_unblocks_others() {
     let mut limiter = CallLimiter::default();
     let other = CallRequest {
-        session: session(2),
+        session: Some(session(2)),
         ..wanted(1, 7)
     };
     want(&mut limiter, 0, limits(0, 0, 1), 0..3);
     limiter.request(0, address(), limits(0, 0, 1), other.clone(), false);
     assert_eq!(limiter.begin(0).len(), 1);
     assert_eq!(
-        limiter.remove_waiting(|call| call.session.run == session(1).run),
+        limiter.remove_waiting(|call| call.session == Some(session(1))),
         [wanted(1, 1), wanted(1, 2)]
     );
     limiter.ended(1, (worker(1), 0), &ANSWERED);

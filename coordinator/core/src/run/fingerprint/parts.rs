@@ -53,6 +53,7 @@ impl RunFingerprints {
             prompt_set: _,
             // Observed facts never change an id.
             observed: _,
+            checked_models: _,
             method_version: _,
             // These say who does the work and when, who pays, and how the results are shown.
             run: _,

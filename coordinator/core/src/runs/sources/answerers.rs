@@ -2,9 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roundhouse_proto::{ReportedModel, SessionEvent, SessionSettings};
+use roundhouse_proto::check::AnsweringModel;
+use roundhouse_proto::{ReportedModel, RunId, SessionEvent, SessionSettings};
 
+use crate::coordinator::Coordinator;
+use crate::limits::endpoint;
+use crate::run::{ModelAt, RunSpec};
 use crate::runs::pipeline::{ProblemState, Run};
+use crate::views::summary::{ProblemSummary, RunSummary};
 
 /// The maximum number of models that are kept for one name. A server can send a new name with every answer.
 const MODELS_MAX: usize = 32;
@@ -19,7 +24,74 @@ pub struct Answerers {
     pub(super) servers: BTreeSet<u64>,
 }
 
+impl Coordinator {
+    /// Returns who has answered a loaded run.
+    pub fn answerers_of(&self, run: RunId) -> Option<Answerers> {
+        self.runs.get(&run).map(Answerers::from_run)
+    }
+
+    /// Returns who would answer a new run, if its models have been checked and a worker offers its endpoint.
+    pub fn checked_answerers(&self, spec: &RunSpec) -> Option<Answerers> {
+        let mut answerers = Answerers::from_models(spec.checked_models.as_ref()?);
+
+        let open = &self.fleet.capacity().open_endpoints;
+        let endpoint = match &spec.model_at {
+            ModelAt::Endpoint { name: Some(name) } => open.get(name)?.as_str(),
+            ModelAt::Endpoint { name: None } => endpoint::choose(&spec.session.model, open)?,
+            ModelAt::Offline => return None,
+        };
+
+        let servers = self.fleet.servers(endpoint);
+        answerers
+            .servers
+            .extend(servers.filter_map(|(_, offer)| offer.lasting_id()));
+        answerers.endpoint = Some(endpoint.to_owned());
+        Some(answerers)
+    }
+}
+
 impl Answerers {
+    /// Describes these models, on unknown servers.
+    pub fn from_models(models: &[AnsweringModel]) -> Self {
+        let mut answerers = Self::default();
+        for model in models {
+            answerers.add_model(&model.asked, &model.reported);
+        }
+        answerers
+    }
+
+    /// Returns who has answered one sample of a run.
+    pub fn from_sample(run: &RunSummary, sample: &ProblemSummary) -> Self {
+        let callers = sample.callers.iter().flatten();
+        let mut answerers = Self {
+            endpoint: run.endpoint.clone(),
+            servers: callers.filter_map(|caller| caller.server).collect(),
+            ..Self::default()
+        };
+        answerers.add_events(&run.spec.session, &sample.events);
+        answerers
+    }
+
+    pub(super) fn from_run(run: &Run) -> Self {
+        let mut answerers = Self::default();
+        for problem in run.problems() {
+            answerers.add_session(run, problem);
+        }
+        answerers
+    }
+
+    /// Lists the models, without their servers.
+    pub fn models(&self) -> Vec<AnsweringModel> {
+        let mut list = Vec::new();
+        for (asked, models) in &self.models {
+            list.extend(models.iter().map(|reported| AnsweringModel {
+                asked: asked.clone(),
+                reported: reported.clone(),
+            }));
+        }
+        list
+    }
+
     /// Notes that `reported` answers to the name `asked`.
     pub fn add_model(&mut self, asked: &str, reported: &ReportedModel) {
         if reported.model.is_empty() {
@@ -77,7 +149,7 @@ impl Answerers {
     }
 
     /// Notes the models that have answered in a session with these settings.
-    pub fn add_events(&mut self, settings: &SessionSettings, events: &[SessionEvent]) {
+    fn add_events(&mut self, settings: &SessionSettings, events: &[SessionEvent]) {
         for event in events {
             if let SessionEvent::Said {
                 speaker,

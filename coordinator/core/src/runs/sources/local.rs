@@ -77,11 +77,7 @@ impl LocalSource {
 
     /// Returns the models that have answered.
     pub fn answerers(&self) -> Answerers {
-        let mut answerers = Answerers::default();
-        for problem in self.0.problems() {
-            answerers.add_session(&self.0, problem);
-        }
-
+        let mut answerers = Answerers::from_run(&self.0);
         answerers.servers.clear();
         answerers
     }

@@ -86,16 +86,22 @@ pub(super) async fn resolve(
         let view = core
             .run_view(now, run)
             .filter(|view| is_continued(view.owner.as_ref()));
-        (run, view, core.budget_run_count(run), core.loaded_sample_count())
+        let reply = v1::ResolveRunReply {
+            run: run.into(),
+            budget_runs_n: core.budget_run_count(run) as u64,
+            budget_spent_micros: core.group_spent(run).unwrap_or_default().cost.micros(),
+            combines_samples: true,
+            checks_workers: true,
+            ..Default::default()
+        };
+        (reply, view, core.loaded_sample_count())
     });
-    let (run, view, budget_runs, loaded_samples) = resolved.await?;
+    let (reply, view, loaded_samples) = resolved.await?;
 
     Ok(v1::ResolveRunReply {
-        run: run.into(),
         status: view.map(|view| control.status_of(&view)),
-        budget_runs_n: budget_runs as u64,
         memory_bytes: Some(crate::memory::memory_bytes(loaded_samples)),
-        combines_samples: true,
+        ..reply
     })
 }
 

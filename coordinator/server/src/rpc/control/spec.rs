@@ -13,6 +13,7 @@ use std::fmt::Display;
 use std::ops::RangeInclusive;
 
 use roundhouse_core::run::{ModelAt, PRIORITY_MAX, RunSpec, SOURCES_MAX, SUPERSEDED_MAX};
+use roundhouse_proto::check::{AnsweringModel, CHECKED_MODELS_MAX};
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::run::benchmark::{BenchmarkRules, DEPARTURES_MAX, SCORES_MAX};
 use roundhouse_proto::run::category::TAGS_MAX;
@@ -170,8 +171,16 @@ pub(super) fn check(spec: &RunSpec, run: RunId) -> Result<(), WireError> {
     if let Some(group) = &spec.calls.budget_group {
         plain_text("calls.budget_group", group, NAME_MAX_BYTES)?;
     }
-    if spec.method_version.is_some() {
-        return Err(SPEC.refuse("method_version", "none outside a local run", "a version"));
+    if let Some(version) = &spec.method_version {
+        entries(
+            "method_version.reply_sources",
+            version.reply_sources.len(),
+            SOURCES_MAX,
+        )?;
+    }
+    if let Some(models) = &spec.checked_models {
+        let on_wire = models.iter().cloned().map(v1::AnsweringModel::from).collect();
+        SPEC.each::<_, AnsweringModel>("checked_models", on_wire, CHECKED_MODELS_MAX)?;
     }
     entries("superseded", spec.superseded.len(), SUPERSEDED_MAX)?;
     entries("further_sources", spec.further_sources.len(), SOURCES_MAX - 1)?;

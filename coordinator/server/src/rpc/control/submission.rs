@@ -5,6 +5,8 @@
 //! added to the core on the next startup. An unknown run is submitted again by the client. At worst, an empty directory
 //! is left behind.
 
+mod replies;
+
 use std::io::Write as _;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -133,7 +135,7 @@ impl RunSubmitter {
     async fn accept(
         &self,
         run: RunId,
-        digest: Digest,
+        mut digest: Digest,
         name: String,
         owner: Option<Owner>,
         priority_max: i8,
@@ -169,17 +171,19 @@ impl RunSubmitter {
                 repeated: true,
                 missing: Vec::new(),
                 dir: known.dir.display().to_string(),
+                model_change: None,
             });
         }
 
         let blobs = self.blobs.clone();
-        let spec = match blocking(move || read(&blobs, run, &digest)).await? {
+        let mut spec = match blocking(move || read(&blobs, run, &digest)).await? {
             SpecAvailability::Complete(spec) => spec,
             SpecAvailability::Incomplete(missing) => {
                 return Ok(v1::SubmitReply {
                     repeated: false,
                     missing: missing.into_iter().take(DIGESTS_MAX).map(Into::into).collect(),
                     dir: String::new(),
+                    model_change: None,
                 });
             }
         };
@@ -202,6 +206,7 @@ impl RunSubmitter {
         }
 
         let repeated = known.is_some();
+        let mut model_change = None;
         let entry = match known {
             Some(known) => known,
             None => {
@@ -213,6 +218,13 @@ impl RunSubmitter {
                     print_warning,
                 )
                 .map_err(|error| Status::failed_precondition(error.to_string()))?;
+
+                if let Some(supplied) = self.supply_replies(&spec, &name, owner.as_ref()).await? {
+                    spec = Arc::new(supplied.spec);
+                    digest = supplied.digest;
+                    model_change = supplied.model_change;
+                }
+
                 let submissions = self.clone();
                 let started = spec.started;
                 blocking(move || submissions.register(run, digest, name, owner, started)).await?
@@ -233,6 +245,7 @@ impl RunSubmitter {
             repeated,
             missing: Vec::new(),
             dir: entry.dir.display().to_string(),
+            model_change,
         })
     }
 

@@ -7,6 +7,7 @@ mod changes;
 mod deleting;
 mod listing;
 mod loading;
+mod ownership;
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -107,10 +107,7 @@ impl BackEnd for LocalBackEnd<'_> {
         let current = block_on(model_check::current_models(
             &servers, session, endpoints, variable,
         ))?;
-        Ok(match current.why_unknown(&session.model) {
-            Some(reason) => ModelCheck::Unanswered(reason),
-            None => ModelCheck::compare(&earlier, &current.answerers),
-        })
+        Ok(current.check_stage(&earlier, &session.model))
     }
 
     /// Stops the server of another model. The run itself makes progress only while it is followed.
@@ -140,7 +137,7 @@ impl BackEnd for LocalBackEnd<'_> {
                 .iter()
                 .map(|source| dir.join(&source.name))
                 .collect(),
-            reply_sources: setup.reply_sources.iter().map(|name| dir.join(name)).collect(),
+            reply_sources: run.reply_sources.iter().map(|name| dir.join(name)).collect(),
             servers: setup.servers_with(server),
             command: &self.experiment.command.to_string(),
             approval: self.approval,

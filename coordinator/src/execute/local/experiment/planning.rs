@@ -38,8 +38,6 @@ pub(super) type PlannedLocalRun = PlannedRun<Machine, LocalSetup>;
 
 /// What a local run needs besides its request and its step.
 pub(super) struct LocalSetup {
-    /// The names of the runs whose replies its external method may get.
-    pub(super) reply_sources: Vec<String>,
     pub(super) servers: ModelServers,
     pub(super) session: SessionSettings,
 }
@@ -215,8 +213,8 @@ impl<'a> DirectoryPlanner<'a> {
             estimate: estimate(&spec, &step, &statements, run.generation_slots()),
             request,
             step,
+            reply_sources,
             setup: LocalSetup {
-                reply_sources,
                 servers,
                 session: spec.session,
             },
@@ -328,10 +326,5 @@ fn current_model(
     let Ok(current) = block_on(asking) else {
         return CurrentModel::Unknown;
     };
-    if let Some(reason) = current.why_unknown(&session.model) {
-        messages.warning(format!(
-            "the stored baseline may come from another model, because {reason}"
-        ));
-    }
-    CurrentModel::Identified(current.answerers)
+    current.for_kept_baselines(&session.model, messages)
 }

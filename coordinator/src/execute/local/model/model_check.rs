@@ -1,50 +1,24 @@
 //! Checks that a run's models can be called. This happens before the run is created or incurs any cost.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use roundhouse_core::runs::sources::Answerers;
 use roundhouse_proto::{ApiFormat, Completion, ReportedModel, Sampling, SessionSettings};
 use roundhouse_runtime::endpoint::{ANTHROPIC_ENDPOINT, BASE_URL_ENDPOINT, EndpointName};
 use roundhouse_runtime::log::Message;
 use roundhouse_worker::llm::endpoint::{Endpoint, EndpointError, with_keys};
 use roundhouse_worker::llm::models::{self, ModelClients};
-use roundhouse_worker::llm::remote::{CallOptions, DeliveryMode, ModelCheckError, TrialError, TrialSettings};
+use roundhouse_worker::llm::remote::{CallOptions, DeliveryMode, ModelCheckError, TrialSettings};
 use roundhouse_worker::llm::{CallKind, protocol};
 
 use crate::console::exit_code::{self, WithHint as _};
 use crate::console::messages::{self, BASE_MODEL_HINT, in_backticks, warning};
+use crate::plan::CurrentModels;
 use crate::request::machine::EndpointOptions;
 use crate::request::options::RunOptions;
 use crate::spec::model_servers::ModelServers;
 
 /// The maximum number of models to list in a hint.
 const MODELS_SHOWN: usize = 10;
-
-/// The models that answer to a session's names at the moment.
-#[derive(Default)]
-pub(crate) struct CurrentModels {
-    pub(crate) answerers: Answerers,
-    /// For each name, the error of a server that has not identified its model.
-    errors: BTreeMap<String, TrialError>,
-}
-
-impl CurrentModels {
-    /// Says why no server has identified `model`, or returns `None` if one has.
-    pub(crate) fn why_unknown(&self, model: &str) -> Option<String> {
-        if self.answerers.knows(model) {
-            return None;
-        }
-
-        let cause = self
-            .errors
-            .get(model)
-            .map(|error| format!(": {error}"))
-            .unwrap_or_default();
-        Some(format!(
-            "the server has not said which model answers to `{model}`{cause}"
-        ))
-    }
-}
 
 /// Returns the settings of the trial calls for a run whose problems have not been read yet.
 pub(crate) fn trial_for_options(options: &RunOptions, endpoints: &EndpointOptions) -> TrialSettings {
@@ -162,7 +136,7 @@ pub(crate) async fn current_models(
             match identified? {
                 Ok(reported) => current.answerers.add_model(model, &reported),
                 Err(error) => {
-                    current.errors.insert(model.to_owned(), error);
+                    current.errors.insert(model.to_owned(), error.to_string());
                 }
             }
         }

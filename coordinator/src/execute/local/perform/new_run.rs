@@ -2,24 +2,23 @@
 
 pub(super) mod hosting;
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use roundhouse_core::run::method_version::MethodVersion;
 use roundhouse_core::run::{ModelAt, RunSpec};
 use roundhouse_core::{Event, WallTimestamp};
 use roundhouse_dataset::benchmark::environment::PythonEnvironment;
 use roundhouse_judge::language::PythonInstallation;
-use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::run::benchmark::LocalEnvironment;
 use roundhouse_proto::{Digest, Language, SessionSettings};
 use roundhouse_results::files::run_dir::RunDir;
 use roundhouse_results::output::sentences::Texts;
 use roundhouse_server::PersistentState;
 use roundhouse_server::driver::stamp;
+use roundhouse_server::earlier_replies::ReplySources;
 use roundhouse_server::memory;
 use roundhouse_storage::blobs::BlobStore;
 use roundhouse_storage::data_dir::{STATE_DIR, write_state_link};
@@ -29,15 +28,15 @@ use super::foreground::{ForegroundRun, WorkerSetup, print_loaded};
 use crate::console::RunConsole;
 use crate::console::exit_code::{INCOMPLETE, WithHint as _, usage};
 use crate::console::messages::{self, note, notice, printing, suggestion};
-use crate::execute::local::answers::earlier_replies::ReplySources;
-use crate::execute::local::answers::source_run;
 use crate::execute::local::answers::sources::RunSources;
+use crate::execute::local::answers::{earlier_replies, source_run};
 use crate::execute::local::host::{deferred, interpreter, observed, proof, references};
 use crate::execute::local::model::model_check;
 use crate::execute::local::preview;
 use crate::execute::local::run::{LocalRun, variable};
 use crate::execute::local::stored::method_file;
 use crate::plan::older_releases::wording;
+use crate::plan::reasons;
 use crate::request::{AnswerSource, Stages};
 use crate::spec::build::{RunDraft, store_single_run};
 use crate::spec::environment;
@@ -137,7 +136,7 @@ pub(super) async fn start(run: LocalRun<'_>) -> anyhow::Result<RunExit> {
     if let Some(part) = run.part
         && !new.has_answers()
     {
-        new.replies = ReplySources::open(&part.reply_sources, &new.servers);
+        new.replies = earlier_replies::open(&part.reply_sources, &new.servers);
         let session = draft.spec(started).session;
         let costs_more = confirm_models(
             new.run,
@@ -409,7 +408,8 @@ impl<'a> NewRun<'a> {
             spec.method_version = Some(MethodVersion {
                 number: planned.map_or(1, |method| method.number),
                 renewed_unix_us: planned.and_then(|method| method.renewed_unix_us),
-                earlier_replies: self.replies.collect(&spec, &mut parts)?,
+                reply_sources: Vec::new(),
+                earlier_replies: earlier_replies::collect(&self.replies, &spec, &mut parts)?,
             });
         }
 
@@ -503,18 +503,11 @@ async fn confirm_models(
     };
 
     let current = model_check::current_models(servers, session, &run.machine().endpoints, variable).await?;
-    for model in BTreeSet::from(session.models()) {
-        if earlier.knows(model)
-            && let Some(reason) = current.why_unknown(model)
-        {
-            let message = format!("stored answers cannot be combined with new ones, because {reason}");
-            let advice =
-                "repeat the command once the server answers; to ask for all samples again, add `--new`";
-            bail!(Diagnostic::new(message).hint(advice));
-        }
-    }
+    current.check_comparable(&earlier, session)?;
 
-    replies.select_for(&current.answerers);
+    if let Some(change) = replies.select_for(&current.answerers) {
+        notice!("{}", reasons::unused_replies(&change));
+    }
     if combines_samples
         && let Some(sources) = sources
         && let Some(message) = sources.copy.select_for(&current.answerers)

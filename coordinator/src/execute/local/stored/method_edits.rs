@@ -5,7 +5,6 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use roundhouse_proto::SessionEvent;
-use roundhouse_proto::amounts::counted;
 use roundhouse_proto::method_files::MethodFiles;
 use roundhouse_results::model::measurement::Difference;
 use roundhouse_server::PersistentState;
@@ -30,13 +29,7 @@ impl StoredFiles {
         method: &InstalledMethod,
     ) -> anyhow::Result<()> {
         let place = place_of(method)?;
-        let runs = stored
-            .runs
-            .iter_mut()
-            .map(|stored| &mut stored.run)
-            .chain(&mut stored.replaced);
-
-        for run in runs.filter(|run| run.has_method_of(wanted)) {
+        for run in stored.versions_of(wanted) {
             let files = self
                 .0
                 .entry(run.name.clone())
@@ -54,16 +47,12 @@ impl StoredFiles {
             return;
         };
 
-        let unchanged = match files.hashes().len() {
-            0 => String::new(),
-            count => format!(" and {} that it read", counted(count, "file")),
-        };
-        let unknown = if files.is_partial {
-            "other files, its libraries or environment variables"
+        let state = if files.is_partial {
+            FileState::Unknown
         } else {
-            "its libraries, other programs or environment variables"
+            FileState::Unchanged
         };
-        reasons::explain_method(step, &unchanged, unknown, messages);
+        reasons::explain_method(step, files.hashes().len(), &state, messages);
     }
 }
 

@@ -10,13 +10,13 @@ use roundhouse_judge::SandboxPool;
 use roundhouse_judge::isolation::IsolationDecision;
 use roundhouse_judge::language::{PythonInstallation, Toolchain};
 use roundhouse_server::driver::stamp;
+use roundhouse_server::earlier_replies::ReplySources;
 use roundhouse_worker::commands::judge::listen::{parent_ended, serve_benchmark};
 use roundhouse_worker::commands::{cores, io_runtime};
 use rustix::process::{Signal, getpid, kill_process};
 
 use super::{NewRun, draft};
 use crate::console::messages::{self, in_backticks, note, printing};
-use crate::execute::local::answers::earlier_replies::ReplySources;
 use crate::execute::local::host::{interpreter, proof, references};
 use crate::execute::local::perform::hosted::HostedRun;
 use crate::execute::local::run::LocalRun;

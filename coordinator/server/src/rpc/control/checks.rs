@@ -1,0 +1,109 @@
+//! Tells a client what stored samples have depended on, and has the workers check what those things are now.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use roundhouse_core::Event;
+use roundhouse_core::workers::checks::CheckId;
+use roundhouse_proto::RunId;
+use roundhouse_proto::check::{CHECKED_FILES_MAX, CheckQuestion};
+use roundhouse_proto::method_files::MethodFiles;
+use roundhouse_proto::wire::{FieldReader, REASON_MAX_BYTES, v1};
+use roundhouse_runtime::rpc::invalid;
+use tonic::{Request, Status};
+
+use super::{ControlService, call_limits, owners, parse_run_id, query, send, unknown};
+use crate::rpc::blobs::blocking;
+
+/// The most bytes that the names in one check may have together, so that a worker's answer fits into one message.
+const NAMES_BYTES_MAX: usize = 2 << 20;
+const REQUEST: FieldReader = FieldReader::new("CheckWorkersRequest");
+
+/// Begins or continues a check, and returns its progress.
+pub(super) async fn check_workers(
+    control: &ControlService,
+    request: Request<v1::CheckWorkersRequest>,
+) -> Result<v1::CheckWorkersReply, Status> {
+    let owner = owners::caller(&request, REQUEST, &request.get_ref().user)?;
+    let request = request.into_inner();
+    let id = CheckId {
+        owner,
+        number: request.id,
+    };
+    let progress = |id: CheckId| query(&control.events, move |core, now| core.check_progress(now, &id));
+
+    // A client must not learn of files that no method has read.
+    let mut question: CheckQuestion = REQUEST.required("question", request.question).map_err(invalid)?;
+    if let CheckQuestion::Files { names, .. } = &mut question {
+        names.clear();
+        if progress(id.clone()).await?.is_none() {
+            *names = names_read_by(control, &request.runs).await?;
+        }
+    }
+
+    let event = Event::CheckRequested {
+        id: id.clone(),
+        question,
+        limits: call_limits(
+            request.requests_per_minute,
+            request.tokens_per_minute,
+            request.connections,
+        ),
+    };
+    send(&control.events, event).await?;
+
+    match progress(id).await? {
+        Some(progress) => Ok(progress.into()),
+        None => Err(Status::resource_exhausted(
+            "the workers have too many checks in progress",
+        )),
+    }
+}
+
+/// Returns the files that a run's samples have read, and the models that have answered them.
+pub(super) async fn inspect_run(control: &ControlService, run: RunId) -> Result<v1::InspectRunReply, Status> {
+    let _samples = control.events.load(run).await?;
+    let answerers = query(&control.events, move |core, _| core.answerers_of(run)).await?;
+    let models = answerers.ok_or_else(|| unknown(run))?.models();
+
+    let files = files_of(control, run).await?;
+    let contents: BTreeSet<_> = files
+        .inputs()
+        .map(|file| (file.name.clone(), file.content))
+        .collect();
+
+    Ok(v1::InspectRunReply {
+        is_partial: files.is_partial || contents.len() > CHECKED_FILES_MAX,
+        files: contents
+            .into_iter()
+            .take(CHECKED_FILES_MAX)
+            .map(Into::into)
+            .collect(),
+        models: models.into_iter().map(Into::into).collect(),
+    })
+}
+
+/// Names the files that these runs have read. Those that do not fit into one check stay unchecked.
+async fn names_read_by(control: &ControlService, runs: &[Bytes]) -> Result<Vec<String>, Status> {
+    let mut names = BTreeSet::new();
+    for run in runs.iter().collect::<BTreeSet<_>>() {
+        let files = files_of(control, parse_run_id(REQUEST, run)?).await?;
+        names.extend(files.inputs().map(|file| file.name.clone()));
+    }
+
+    let mut bytes = 0;
+    names.retain(|name| {
+        bytes += name.len();
+        name.len() <= REASON_MAX_BYTES && bytes <= NAMES_BYTES_MAX
+    });
+    Ok(names.into_iter().take(CHECKED_FILES_MAX).collect())
+}
+
+async fn files_of(control: &ControlService, run: RunId) -> Result<MethodFiles, Status> {
+    let _samples = control.events.load(run).await?;
+    let records = query(&control.events, move |core, _| core.file_records(run)).await?;
+    let records = records.ok_or_else(|| unknown(run))?;
+
+    let blobs = control.blobs.clone();
+    blocking(move || Ok(records.load(|blob| blobs.read(blob).ok()))).await
+}

@@ -1,0 +1,158 @@
+//! Asks the workers for their copies of a method, and says where those differ or could not be checked.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use roundhouse_proto::MethodId;
+use roundhouse_proto::amounts::counted;
+use roundhouse_proto::check::CheckQuestion;
+use roundhouse_proto::method_files::FileContent;
+use roundhouse_text::quote::quoted;
+use roundhouse_worker::external::{InstalledMethod, MethodPlace};
+
+use crate::client::CoordinatorConnection;
+use crate::console::exit_code::{WithHint as _, usage};
+use crate::message_list::MessageList;
+use crate::plan::copies::{DifferingFile, MethodCopies, RecordedRun};
+use crate::plan::{KnownRun, Step};
+
+/// The most files or workers that one list names.
+const LISTED_MAX: usize = 4;
+
+/// Finds out what the stored `versions` have read, and what those files contain on the workers that offer `method`.
+pub(super) async fn gather(
+    client: &CoordinatorConnection,
+    method: &MethodId,
+    versions: &[&mut KnownRun],
+) -> anyhow::Result<MethodCopies> {
+    let mut runs = BTreeMap::new();
+    for run in versions {
+        let recorded = RecordedRun {
+            version: run.method.as_ref().map_or(1, |method| method.number),
+            inspection: client.inspect(run.id).await?,
+        };
+        runs.insert(run.id, recorded);
+    }
+
+    let question = CheckQuestion::Files {
+        method: method.clone(),
+        names: Vec::new(),
+    };
+    let ids: Vec<_> = runs.keys().copied().collect();
+    let mut workers = client.hash_on_workers(question, &ids).await?.answers;
+    workers.sort_by(|a, b| a.worker.cmp(&b.worker));
+
+    Ok(MethodCopies { workers, runs })
+}
+
+/// Returns the warnings that belong beside the score of `step`.
+///
+/// # Errors
+/// Fails if the step would ask for samples although the workers' copies have begun to differ.
+pub(super) fn review(copies: &MethodCopies, method: &MethodId, step: &Step) -> anyhow::Result<MessageList> {
+    let name = quoted(&method.name);
+    let (established, new): (Vec<_>, Vec<_>) = copies
+        .differing_files()
+        .into_iter()
+        .partition(|file| file.is_established);
+
+    if !new.is_empty() && step.unpaid_count() > 0 {
+        return Err(usage(describe(&name, &new)).hint(
+            "copy the same files to all of these workers, or drain those that lack the edit; if a file must differ \
+             between hosts, use an environment variable instead, or start again with another `--name`",
+        ));
+    }
+
+    let mut caveats = MessageList::default();
+    for files in [new, established].iter().filter(|files| !files.is_empty()) {
+        caveats.warning(describe(&name, files));
+    }
+    if !copies.runs.is_empty() {
+        warn_of_unchecked(copies, &name, step, &mut caveats);
+    }
+    Ok(caveats)
+}
+
+/// Lists the files below the directory of the client's method `own` that have none of the `known` contents.
+pub(super) fn own_differences(
+    own: &InstalledMethod,
+    known: &BTreeMap<String, BTreeSet<FileContent>>,
+) -> Option<String> {
+    let place = MethodPlace::new(&own.path).ok()?;
+    let differing: Vec<&String> = known
+        .iter()
+        .filter(|(name, contents)| place.contains(name) && !contents.contains(&place.content(name)))
+        .map(|(name, _)| name)
+        .collect();
+
+    (!differing.is_empty()).then(|| listed(&differing))
+}
+
+/// Quotes the first few of some untrusted names.
+pub(super) fn listed(names: &[impl AsRef<str>]) -> String {
+    let quoted: Vec<String> = names.iter().map(|name| quoted(name.as_ref())).collect();
+    shortened(quoted, "other").join(", ")
+}
+
+/// Names groups of workers, in words that fit after "between".
+pub(super) fn listed_groups<'a, N: AsRef<str> + 'a>(groups: impl Iterator<Item = &'a [N]>) -> String {
+    let name_group = |workers: &[N]| match workers {
+        [_] => listed(workers),
+        _ => format!("({})", listed(workers)),
+    };
+    shortened(groups.map(name_group).collect(), "other group").join(" and ")
+}
+
+fn shortened(mut entries: Vec<String>, rest: &str) -> Vec<String> {
+    if entries.len() > LISTED_MAX {
+        let others = counted(entries.len() - LISTED_MAX, rest);
+        entries.truncate(LISTED_MAX);
+        entries.push(others);
+    }
+    entries
+}
+
+fn describe(method: &str, files: &[DifferingFile<'_>]) -> String {
+    let clause = |file: &DifferingFile<'_>| {
+        let groups = listed_groups(file.workers.iter().map(Vec::as_slice));
+        format!("{} differs between {groups}", quoted(file.name))
+    };
+
+    let clauses = shortened(files.iter().map(clause).collect(), "other file");
+    format!(
+        "the workers have different copies of the method {method}: {}",
+        clauses.join("; ")
+    )
+}
+
+fn warn_of_unchecked(copies: &MethodCopies, method: &str, step: &Step, caveats: &mut MessageList) {
+    let silent = copies.workers.iter().filter(|worker| worker.answer.is_none());
+    let silent: Vec<&String> = silent.map(|worker| &worker.worker).collect();
+    let outside: Vec<String> = copies
+        .unchecked_files(step.answering_run().id)
+        .into_iter()
+        .collect();
+
+    if copies.workers.is_empty() {
+        caveats.warning(format!(
+            "the files of {method} were not checked, because no connected worker offers it; it counts as the version \
+             that was last submitted"
+        ));
+    } else if !silent.is_empty() {
+        caveats.warning(format!(
+            "the files of {method} were not checked on {}; a worker must be newer than 0.6, and answer within a minute",
+            listed(&silent)
+        ));
+    } else if !outside.is_empty() {
+        caveats.warning(format!(
+            "some files of {method} were not checked, because they are outside its directory and a worker has not read \
+             them since it started: {}",
+            listed(&outside)
+        ));
+    } else {
+        return;
+    }
+
+    if step.reused.count > 0 {
+        caveats.hint("if you have edited them, add `--new`");
+    }
+}

@@ -1,0 +1,176 @@
+//! Has the workers check which models answer, before stored answers are used beside new ones.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use roundhouse_core::limits::pricing::RunBudget;
+use roundhouse_core::run::{ModelAt, RunSpec};
+use roundhouse_core::runs::sources::Answerers;
+use roundhouse_proto::RunId;
+use roundhouse_proto::check::{CheckProgress, CheckQuestion, ModelQuestion};
+use roundhouse_text::quote::quoted;
+
+use crate::client::CoordinatorConnection;
+use crate::client::checks::WorkerCheck;
+use crate::console::messages::notice;
+use crate::plan::{CurrentModels, Step};
+use crate::request::FleetOutput;
+
+/// How long a check may take before the user learns what the command is waiting for.
+const SILENT_WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// What a check does while no worker offers the model's endpoint.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum WithoutWorker {
+    /// It waits, as a job would.
+    Wait,
+    GiveUp,
+}
+
+impl WithoutWorker {
+    pub(super) fn for_command(output: FleetOutput) -> Self {
+        match output {
+            FleetOutput::Follow => Self::Wait,
+            FleetOutput::Text | FleetOutput::Json | FleetOutput::Estimate => Self::GiveUp,
+        }
+    }
+}
+
+/// Asks each server which models would answer `spec`. Returns `None` if no connected worker can ask.
+pub(super) async fn current_models(
+    client: &CoordinatorConnection,
+    spec: &RunSpec,
+    without_worker: WithoutWorker,
+) -> anyhow::Result<Option<CurrentModels>> {
+    let mut current = CurrentModels::default();
+    for model in BTreeSet::from(spec.session.models()) {
+        let progress = identify(client, spec, model, without_worker).await?;
+        let answers: Vec<_> = progress
+            .answers
+            .into_iter()
+            .filter_map(|part| part.answer)
+            .collect();
+        if answers.is_empty() && progress.refusal.is_none() {
+            return Ok(None);
+        }
+
+        for reported in answers.iter().filter_map(|answer| answer.model.as_ref()) {
+            current.answerers.add_model(model, reported);
+        }
+        if let Some(error) = answers
+            .into_iter()
+            .find_map(|answer| answer.error)
+            .or(progress.refusal)
+        {
+            current.errors.insert(model.to_owned(), error);
+        }
+    }
+    Ok(Some(current))
+}
+
+/// Tells the coordinator in `spec` which models answer now, if its new run needs that.
+///
+/// A run that takes stored samples usually learns it for free, from its own first sample. But that sample may get earlier
+/// replies instead, and a budget may stop it.
+///
+/// # Errors
+/// Fails if a server does not identify the model of the earlier replies.
+pub(super) async fn confirm(
+    client: &CoordinatorConnection,
+    spec: &mut RunSpec,
+    step: &Step,
+    output: FleetOutput,
+) -> anyhow::Result<()> {
+    let mut reply_sources = Vec::new();
+    if let Some(version) = &mut spec.method_version {
+        reply_sources = answered_runs(client, std::mem::take(&mut version.reply_sources)).await?;
+    }
+    let may_be_stopped =
+        step.combines_samples() && spec.calls.budget != RunBudget::default() && output == FleetOutput::Follow;
+    if reply_sources.is_empty() && !may_be_stopped {
+        return Ok(());
+    }
+
+    let mut models = Vec::new();
+    let sample_sources = answered_runs(client, spec.sources().map(|source| source.run).collect()).await?;
+    for &run in reply_sources.iter().chain(&sample_sources) {
+        models.extend(client.inspect(run).await?.answerers.models());
+    }
+    let earlier = Answerers::from_models(&models);
+
+    if reply_sources.is_empty() {
+        if !models.is_empty()
+            && let Some(current) = current_models(client, spec, WithoutWorker::GiveUp).await?
+            && current.errors.is_empty()
+        {
+            spec.checked_models = Some(current.answerers.models());
+        }
+        return Ok(());
+    }
+
+    let Some(current) = current_models(client, spec, WithoutWorker::for_command(output)).await? else {
+        notice!(
+            "the method's earlier replies are not reused, because no connected worker can check the model"
+        );
+        return Ok(());
+    };
+    current.check_comparable(&earlier, &spec.session)?;
+
+    spec.checked_models = Some(current.answerers.models());
+    spec.method_version.get_or_insert_default().reply_sources = reply_sources;
+    Ok(())
+}
+
+/// Returns the coordinator's ids for those of the `planned` runs that have any answer.
+async fn answered_runs(client: &CoordinatorConnection, planned: Vec<RunId>) -> anyhow::Result<Vec<RunId>> {
+    let mut runs = Vec::new();
+    for run in planned {
+        if let Some(known) = client.resolve(run).await?.known
+            && (known.calls_n > 0 || known.generated_n > known.errors_n)
+        {
+            runs.push(known.run);
+        }
+    }
+    Ok(runs)
+}
+
+/// Polls the check of one model to its end. The workers bound its time.
+async fn identify(
+    client: &CoordinatorConnection,
+    spec: &RunSpec,
+    model: &str,
+    without_worker: WithoutWorker,
+) -> anyhow::Result<CheckProgress> {
+    let ModelAt::Endpoint { name } = &spec.model_at else {
+        return Ok(CheckProgress::default());
+    };
+    let question = ModelQuestion {
+        endpoint: name.clone().unwrap_or_default(),
+        model: model.to_owned(),
+        options: spec.session.options.clone(),
+        max_tokens: spec.session.sampling.max_tokens,
+        is_completion: spec.session.completion.is_some(),
+    };
+
+    let mut check = WorkerCheck::new(client, CheckQuestion::Model(question), spec.calls.limits);
+    let mut notice_at = Some(Instant::now() + SILENT_WAIT_MAX);
+    loop {
+        let progress = check.poll().await?;
+        let awaits_worker = progress.lacks_worker() && without_worker == WithoutWorker::Wait;
+        if !progress.is_pending && !awaits_worker {
+            return Ok(progress);
+        }
+
+        if notice_at
+            .take_if(|due| awaits_worker || *due < Instant::now())
+            .is_some()
+        {
+            let awaited = if awaits_worker {
+                "a generation worker with its endpoint"
+            } else {
+                "the server or a rate limit"
+            };
+            notice!("the check of the model {} waits for {awaited}", quoted(model));
+        }
+    }
+}

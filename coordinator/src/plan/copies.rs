@@ -1,0 +1,194 @@
+//! Compares the copies of a method on a fleet's workers with each other, and with what its stored samples have read.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use roundhouse_proto::RunId;
+use roundhouse_proto::check::WorkerAnswer;
+use roundhouse_proto::method_files::FileContent;
+
+use super::{FileState, KnownRun};
+use crate::client::checks::RunInspection;
+
+/// What is known of the files of one method, apart from its main file.
+#[derive(Default)]
+pub struct MethodCopies {
+    /// What each worker that offers the method has found.
+    pub workers: Vec<WorkerAnswer>,
+    /// The stored runs of all versions of the method.
+    pub runs: BTreeMap<RunId, RecordedRun>,
+}
+
+/// A stored run of the method.
+pub struct RecordedRun {
+    /// The number of its version.
+    pub version: u32,
+    /// What its samples have read.
+    pub inspection: RunInspection,
+}
+
+/// A file whose copies differ.
+#[derive(Debug, PartialEq, Eq)]
+pub struct DifferingFile<'a> {
+    /// The path from the method's directory.
+    pub name: &'a str,
+    /// The workers that have each of its contents.
+    pub workers: Vec<Vec<&'a str>>,
+    /// Whether the samples of one version have read all of these contents, as with a `.env` for each host.
+    pub is_established: bool,
+}
+
+impl MethodCopies {
+    /// Gives each of the stored `versions` the state of its files.
+    pub fn mark(&self, mut versions: Vec<&mut KnownRun>, wanted: &KnownRun) {
+        let latest = versions
+            .iter()
+            .filter(|run| run.has_main_file_of(wanted))
+            .max_by_key(|run| run.started.unix_us)
+            .map(|run| run.id);
+
+        for run in &mut versions {
+            if let Some(method) = &mut run.method {
+                method.files = self.state_of(run.id, latest);
+            }
+        }
+    }
+
+    /// Whether any worker has reported its files.
+    pub fn is_checked(&self) -> bool {
+        self.workers.iter().any(|worker| worker.answer.is_some())
+    }
+
+    /// Names the files in which some sample of `run` has found a content that no worker has.
+    pub fn edited_files(&self, run: RunId) -> BTreeSet<String> {
+        let is_edited = |name: &str, read: &BTreeSet<FileContent>| {
+            let current = self.holders_of(name);
+            !current.is_empty() && read.iter().any(|content| !current.contains_key(content))
+        };
+
+        let edited = self.files_of(run).filter(|(name, read)| is_edited(name, read));
+        edited.map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Names the files of `run` that some worker has not checked. Without a worker, that is all of them.
+    pub fn unchecked_files(&self, run: RunId) -> BTreeSet<String> {
+        let is_checked = |name: &str| {
+            self.is_checked()
+                && self
+                    .workers
+                    .iter()
+                    .all(|worker| content_on(worker, name).is_some())
+        };
+
+        let names = self.files_of(run).map(|(name, _)| name);
+        names.filter(|name| !is_checked(name)).cloned().collect()
+    }
+
+    /// Counts the files of `run` that exist, and that all workers have checked.
+    pub fn checked_count(&self, run: RunId) -> usize {
+        let unchecked = self.unchecked_files(run);
+        self.files_of(run)
+            .filter(|(name, read)| !unchecked.contains(*name) && !read.contains(&FileContent::Absent))
+            .count()
+    }
+
+    /// Returns the contents that the workers have in each file.
+    pub fn current_files(&self) -> BTreeMap<String, BTreeSet<FileContent>> {
+        let contents_of = |name: &str| self.holders_of(name).into_keys().collect();
+        self.checked_names()
+            .into_iter()
+            .map(|name| (name.to_owned(), contents_of(name)))
+            .collect()
+    }
+
+    /// Lists the files whose copies differ.
+    pub fn differing_files(&self) -> Vec<DifferingFile<'_>> {
+        let mut differing = Vec::new();
+        for name in self.checked_names() {
+            let holders = self.holders_of(name);
+            if holders.len() < 2 {
+                continue;
+            }
+
+            // Each of two versions may have read one of the contents, if an edit is undone on only one host.
+            let has_read_all = |run: &RecordedRun| {
+                holders
+                    .keys()
+                    .all(|content| self.has_read(run.version, name, content))
+            };
+            let is_established = self.runs.values().any(has_read_all);
+
+            let mut workers: Vec<Vec<&str>> = holders.into_values().collect();
+            workers.sort();
+            differing.push(DifferingFile {
+                name,
+                workers,
+                is_established,
+            });
+        }
+        differing
+    }
+
+    /// Compares the files of `run`. Those that cannot be checked are taken to be the ones of the `latest` run.
+    fn state_of(&self, run: RunId, latest: Option<RunId>) -> FileState {
+        let edited = self.edited_files(run);
+        if !edited.is_empty() {
+            return FileState::Edited(edited);
+        }
+
+        let recorded = &self.runs[&run];
+        let unchecked = self.unchecked_files(run);
+        let is_overtaken = |latest: RunId| {
+            self.runs[&latest].version != recorded.version && self.edited_files(latest).is_empty()
+        };
+        if !unchecked.is_empty() && latest.is_some_and(is_overtaken) {
+            return FileState::Edited(unchecked);
+        }
+
+        if self.is_checked() && unchecked.is_empty() && !recorded.inspection.is_partial {
+            FileState::Unchanged
+        } else {
+            FileState::Unknown
+        }
+    }
+
+    fn files_of(&self, run: RunId) -> impl Iterator<Item = (&String, &BTreeSet<FileContent>)> {
+        self.runs
+            .get(&run)
+            .into_iter()
+            .flat_map(|run| &run.inspection.files)
+    }
+
+    fn checked_names(&self) -> BTreeSet<&str> {
+        let answers = self.workers.iter().filter_map(|worker| worker.answer.as_ref());
+        answers
+            .flat_map(|answer| answer.files.keys())
+            .map(String::as_str)
+            .collect()
+    }
+
+    /// Returns the workers that have each content of a file.
+    fn holders_of(&self, name: &str) -> BTreeMap<FileContent, Vec<&str>> {
+        let mut holders: BTreeMap<_, Vec<&str>> = BTreeMap::new();
+        for worker in &self.workers {
+            if let Some(content) = content_on(worker, name) {
+                holders.entry(content).or_default().push(&worker.worker);
+            }
+        }
+        holders
+    }
+
+    fn has_read(&self, version: u32, name: &str, content: &FileContent) -> bool {
+        self.runs
+            .values()
+            .filter(|run| run.version == version)
+            .filter_map(|run| run.inspection.files.get(name))
+            .any(|read| read.contains(content))
+    }
+}
+
+fn content_on(worker: &WorkerAnswer, name: &str) -> Option<FileContent> {
+    worker.answer.as_ref()?.files.get(name).copied()
+}

@@ -1,0 +1,198 @@
+//! The external methods that a worker offers. Their files may be edited while it runs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use parking_lot::Mutex;
+use roundhouse_proto::MethodId;
+use roundhouse_proto::check::CHECKED_FILES_MAX;
+use roundhouse_proto::method_files::{FileContent, MethodFiles};
+use roundhouse_runtime::log::Message;
+
+use super::function::missing_interpreter;
+use super::installed::{InstalledMethod, MethodFileError};
+use super::reads::MethodPlace;
+use crate::log::print_message;
+
+/// The methods that the operator has installed on this worker.
+pub(crate) struct OfferedMethods {
+    installed: Vec<InstalledMethod>,
+    /// Those that could be started when they were last opened, with the hashes that they had then.
+    current: Mutex<Vec<InstalledMethod>>,
+    /// The names of the files that each method has read on this worker, by the path of its main file.
+    traced: Mutex<BTreeMap<PathBuf, BTreeSet<String>>>,
+}
+
+impl OfferedMethods {
+    pub(crate) fn new(installed: &[InstalledMethod]) -> Self {
+        Self {
+            installed: installed.to_vec(),
+            current: Mutex::new(installed.to_vec()),
+            traced: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn ids(&self) -> Vec<MethodId> {
+        self.current
+            .lock()
+            .iter()
+            .map(|method| method.id.clone())
+            .collect()
+    }
+
+    /// Hashes the main files again. A method that cannot be started is not offered, since it would take samples from the
+    /// other workers only to fail.
+    pub(crate) fn reopen(&self) {
+        let offered_before = self.ids();
+
+        let mut current = Vec::new();
+        for method in &self.installed {
+            let name = &method.id.name;
+            match open_startable(method) {
+                Ok(method) => current.push(method),
+                Err(error) if offered_before.iter().any(|id| id.name == *name) => {
+                    print_message(Message::warning(format!(
+                        "this worker does not offer `{name}`: {error}"
+                    )));
+                }
+                Err(_) => {}
+            }
+        }
+        *self.current.lock() = current;
+    }
+
+    /// Finds the method that runs the sessions of `wanted`. Two directories may have the same main file beside different
+    /// prompts, so the name decides between those.
+    pub(crate) fn find(&self, wanted: &MethodId) -> Option<InstalledMethod> {
+        let current = self.current.lock();
+        let same_code = current.iter().filter(|method| method.id.is_same_code(wanted));
+        same_code
+            .min_by_key(|method| method.id.name != wanted.name)
+            .cloned()
+    }
+
+    /// Hashes those of a method's files that are below its directory, or that it has read on this worker.
+    pub(crate) fn hash_files(&self, wanted: &MethodId, names: Vec<String>) -> BTreeMap<String, FileContent> {
+        let mut contents = BTreeMap::new();
+        let Some(method) = self.find(wanted) else {
+            return contents;
+        };
+        let Ok(place) = MethodPlace::new(&method.path) else {
+            return contents;
+        };
+
+        let traced = self.traced.lock().get(&method.path).cloned().unwrap_or_default();
+        for name in names {
+            if traced.contains(&name) || place.contains(&name) {
+                let content = place.content(&name);
+                contents.insert(name, content);
+            }
+        }
+        contents
+    }
+
+    /// Notes the files that a sample has read.
+    pub(super) fn add_traced(&self, main_file: PathBuf, files: &MethodFiles) {
+        let mut traced = self.traced.lock();
+        let names = traced.entry(main_file).or_default();
+
+        let room = CHECKED_FILES_MAX.saturating_sub(names.len());
+        names.extend(files.read.iter().take(room).map(|file| file.name.clone()));
+    }
+}
+
+fn open_startable(method: &InstalledMethod) -> Result<InstalledMethod, MethodFileError> {
+    let current = InstalledMethod::reopen(&method.id, &method.path)?;
+    match missing_interpreter(&current) {
+        Some(interpreter) => Err(MethodFileError::MissingInterpreter(interpreter)),
+        None => Ok(current),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
+
+    use std::fs;
+    use std::os::unix::fs::symlink;
+    use std::path::Path;
+
+    use roundhouse_proto::method_files::FileRead;
+
+    use super::*;
+
+    fn install(root: &Path, name: &str, text: &str) -> InstalledMethod {
+        let dir = root.join(name);
+        fs::create_dir_all(&dir).unwrap();
+        fs::write(dir.join("mine.py"), text).unwrap();
+        InstalledMethod::open(Some(name), &dir.join("mine.py:solve")).unwrap()
+    }
+
+    #[test]
+    fn outside_files_are_hashed_only_once_traced() {
+        let root = tempfile::tempdir().unwrap();
+        let method = install(root.path(), "lab", "");
+        let key = root.path().join("key");
+        fs::write(&key, "secret").unwrap();
+        symlink(root.path(), root.path().join("lab/link")).unwrap();
+
+        let methods = OfferedMethods::new(std::slice::from_ref(&method));
+        let names = [
+            "*.py",
+            "../*.py",
+            "../key",
+            "absent/a.txt",
+            "link/absent",
+            "link/key",
+            key.to_str().unwrap(),
+        ];
+        let checked = || -> Vec<String> {
+            let contents = methods.hash_files(&method.id, names.map(str::to_owned).to_vec());
+            contents.into_keys().collect()
+        };
+        assert_eq!(checked(), ["*.py", "absent/a.txt"]);
+
+        let mut files = MethodFiles::default();
+        files.read.insert(FileRead {
+            name: "../key".to_owned(),
+            path: String::new(),
+            from_working_dir: String::new(),
+            content: FileContent::Absent,
+        });
+        methods.add_traced(method.path.clone(), &files);
+        assert_eq!(checked(), ["*.py", "../key", "absent/a.txt"]);
+    }
+
+    #[test]
+    fn name_decides_between_equal_main_files() {
+        let root = tempfile::tempdir().unwrap();
+        let installed = ["a", "b"].map(|name| install(root.path(), name, ""));
+        let methods = OfferedMethods::new(&installed);
+
+        for method in installed {
+            assert_eq!(methods.find(&method.id), Some(method));
+        }
+    }
+
+    #[test]
+    fn method_is_offered_only_with_its_interpreter() {
+        let root = tempfile::tempdir().unwrap();
+        let methods = OfferedMethods::new(&[install(root.path(), "lab", "")]);
+
+        for (first_line, is_offered) in [
+            ("#!/no/such/python", false),
+            ("#!/bin/sh -e", true),
+            ("#!/usr/bin/env no-such-python", false),
+            ("#!/usr/bin/env sh\r\n", true),
+            ("#!/usr/bin/env -S PATH=/elsewhere own-python", true),
+        ] {
+            let edited = install(root.path(), "lab", first_line);
+            methods.reopen();
+            assert_eq!(
+                methods.ids(),
+                is_offered.then_some(edited.id).as_slice(),
+                "{first_line}"
+            );
+        }
+    }
+}
