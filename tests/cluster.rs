@@ -12,6 +12,7 @@ mod keys;
 mod limits;
 mod llmock;
 mod losses;
+mod methods;
 mod operations;
 mod owners;
 mod readme;

@@ -5,6 +5,7 @@
 
 mod bill;
 mod built_in_steps;
+mod cluster;
 mod console;
 mod model;
 mod real_server;
@@ -29,22 +30,23 @@ fn whole_journey_on_plain_server() {
 }
 
 #[test]
+fn whole_journey_on_a_fleet() {
+    Setting::FLEET.check(JOURNEY);
+}
+
+#[test]
 fn built_in_method_on_this_machine() {
     Setting::PLAIN.check(BUILT_IN_JOURNEY);
 }
 
 #[test]
 fn built_in_method_on_a_fleet() {
-    let setting = Setting {
-        is_on_fleet: true,
-        ..Setting::PLAIN
-    };
-    setting.check(BUILT_IN_JOURNEY);
+    Setting::FLEET.check(BUILT_IN_JOURNEY);
 }
 
 #[test]
 fn short_form_on_openai_chat() {
-    let setting = Setting {
+    let mut setting = Setting {
         vendor: &vendors::OPENAI_CHAT,
         refusals: &[
             "'max_tokens' is not supported",
@@ -57,6 +59,11 @@ fn short_form_on_openai_chat() {
         extra_checks: ONE_FOR_EACH_RUN,
         ..Setting::PLAIN
     };
+    setting.check(short_form());
+
+    // The checks by workers must adapt to this server too. Only a local run prints what its calls leave out.
+    setting.is_on_fleet = true;
+    setting.says = &[];
     setting.check(short_form());
 }
 

@@ -10,6 +10,7 @@ use roundhouse_tests::processes::{kill_9, terminate, tree};
 use roundhouse_tests::run_outcome::{run_outcome, undisturbed};
 use roundhouse_tests::{ProcessOutput, TestDir, coordinator, entries, wait_until};
 
+use super::methods::Lab;
 use super::{assert_code, run_dir, text_of};
 
 /// A fake `sbatch` that accepts an allocation, and starts it unless a file named `full` exists. The script writes the
@@ -227,4 +228,32 @@ fn rejected_submission_reports_sbatch_error() {
     assert_code(&ran, 1);
     let expected = "error: `sbatch` failed: invalid partition specified: nope\nhint: ";
     assert!(ran.stderr.contains(expected), "{}", ran.stderr);
+}
+
+#[test]
+fn check_of_the_model_starts_a_worker() {
+    let mut lab = Lab::start();
+    let slurm = FakeSlurm::new(&lab.fleet.place);
+    let worker_flags = lab.install("shared", "quickly");
+    let flags = [
+        "--role",
+        "gen",
+        "--max-workers",
+        "1",
+        "--idle-timeout",
+        "2s",
+        "--worker-flags",
+        &worker_flags,
+    ];
+    let _allocator = slurm.start(&lab.fleet, "gen", &flags);
+
+    let comparison = "--method shared/mine.py:solve --limit 1 --against-sampling --baseline-samples 2";
+    lab.expect(comparison, "scores 0.0 %", "bbpw");
+    wait_until("the idle worker has left", || {
+        slurm.states().iter().all(|state| state != "RUNNING")
+    });
+
+    lab.install("shared", "carefully");
+    lab.expect(comparison, "the score is not that of your copy", "");
+    lab.expect(&format!("{comparison} --new"), "scores 100.0 %", "cpw");
 }

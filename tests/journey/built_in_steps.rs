@@ -1,4 +1,4 @@
-//! The journey with a built-in method and templates of the researcher's own. A fleet cannot see edits to a method's files.
+//! The journey with a built-in method and templates of the researcher's own.
 //!
 //! The method writes a program and repairs it once, which costs between three and four plain samples. So retrying draws
 //! 3 samples of each problem in the first stage, and 2 in the second.

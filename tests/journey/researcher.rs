@@ -1,6 +1,7 @@
 //! The researcher's project and shell.
 
 use std::fs;
+use std::path::Path;
 use std::process::{Child, Output, Stdio};
 
 use roundhouse_tests::processes::kill_9;
@@ -62,6 +63,10 @@ impl Researcher {
             line: format!("coordinator {command} {COMPARISON}"),
             console: Console::default(),
         }
+    }
+
+    pub(super) fn project(&self) -> &Path {
+        self.place.path()
     }
 
     pub(super) fn apply(&mut self, changes: &[Change]) {

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::{Imitation, vendors};
 
 use super::bill::Bill;
+use super::cluster::Cluster;
 use super::model::MockModel;
 use super::researcher::Researcher;
 use super::step::{Conclusion, End, Step};
@@ -44,15 +44,23 @@ impl Setting {
         extra_checks: 0,
     };
 
+    pub(super) const FLEET: Self = Self {
+        is_on_fleet: true,
+        ..Self::PLAIN
+    };
+
     pub(super) fn check(&self, steps: impl IntoIterator<Item = &'static Step>) {
         let model = MockModel::start(self.vendor);
-        let mut fleet = self.is_on_fleet.then(|| start_fleet(&model, self.api));
+        let mut fleet = self.is_on_fleet.then(Cluster::start);
         let start = match &fleet {
-            Some(fleet) => format!("submit --wait --coordinator {}", fleet.url),
+            Some(fleet) => format!("submit --wait {}", fleet.access_flag()),
             None => format!("run --base-url {} --api {}", model.url(), self.api),
         };
         let command = format!("{start} --model {}", self.vendor.model);
         let mut researcher = Researcher::new(&command, "sk-of-the-journey");
+        if let Some(fleet) = &mut fleet {
+            fleet.start_workers(researcher.project(), &model.url(), self.api);
+        }
 
         for step in steps {
             self.check_step(step, &mut researcher, &model, fleet.as_mut());
@@ -60,7 +68,7 @@ impl Setting {
 
         let account = model.account();
         let recorded = match &fleet {
-            Some(fleet) => Bill::from_ledgers(&fleet.place),
+            Some(fleet) => fleet.recorded_bill(),
             None => researcher.recorded_bill(),
         };
         assert_eq!(recorded, account.bill, "the ledgers have the server's bill");
@@ -75,18 +83,17 @@ impl Setting {
         step: &Step,
         researcher: &mut Researcher,
         model: &MockModel,
-        fleet: Option<&mut Fleet>,
+        fleet: Option<&mut Cluster>,
     ) {
         let before = model.account();
-        if let Some(fleet) = fleet
-            && researcher.was_killed()
-        {
-            // The worker still waits for the call that the server has held.
-            fleet.kill_worker(0);
-            fleet.restart_worker(0);
+        researcher.apply(step.changes);
+        if let Some(fleet) = fleet {
+            fleet.copy_method(researcher.project());
+            if researcher.was_killed() {
+                fleet.restart_generators();
+            }
         }
 
-        researcher.apply(step.changes);
         let console = match step.end {
             End::Exit(_) => researcher.run(),
             End::Killed => {
@@ -129,26 +136,6 @@ impl StepResult<'_> {
             bill: step.bill,
         }
     }
-}
-
-fn start_fleet(model: &MockModel, api: &str) -> Fleet {
-    let endpoint = format!("lab={}", model.url());
-    let mut fleet = Fleet::start();
-    fleet.join(
-        &[
-            "--role",
-            "gen,eval",
-            "--slots",
-            "2",
-            "--endpoint",
-            &endpoint,
-            "--api",
-            api,
-        ],
-        &[],
-    );
-    fleet.wait_for_output("joined", 1);
-    fleet
 }
 
 /// Replaces each message with the one of `parts` that it contains. Any other message stays whole.

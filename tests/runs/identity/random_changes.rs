@@ -17,6 +17,7 @@ use roundhouse_tests::{TestDir, coordinator, json, wait_until};
 use serde_json::{Value, json};
 
 const PROBLEMS: usize = 4;
+const METHOD: &str = "mine.py:solve";
 
 /// What the user and the model's operator can change.
 #[derive(Debug)]
@@ -30,6 +31,8 @@ struct Setup {
     /// The expected output of each problem.
     outputs: [u32; PROBLEMS],
     weights: u32,
+    /// The revisions of an external method's main file and of its prompt, or `None` for a built-in method.
+    method: Option<[u32; 2]>,
 }
 
 /// A model whose answer depends only on the request and on its weights.
@@ -49,8 +52,10 @@ struct Books {
 }
 
 impl Setup {
-    fn new() -> Self {
+    /// Every other seed has an external method.
+    fn new(seed: u64) -> Self {
         Self {
+            method: seed.is_multiple_of(2).then_some([0, 0]),
             limit: 2,
             samples: 1,
             seed: 100,
@@ -62,6 +67,12 @@ impl Setup {
     }
 
     fn change(&mut self, rng: &mut SeededRng) {
+        if let Some(revisions) = &mut self.method
+            && rng.one_in(2)
+        {
+            revisions[rng.below(2)] ^= 1;
+        }
+
         let problem = rng.below(self.limit as usize);
         match rng.below(11) {
             0..=2 => self.limit = rng.between(1, PROBLEMS as u32),
@@ -90,6 +101,7 @@ impl Setup {
         let rows: Vec<Value> = (0..PROBLEMS).map(row).collect();
         super::write_rows(place, "p.jsonl", &rows);
 
+        let method = self.write_method(place);
         let Self {
             limit,
             samples,
@@ -98,10 +110,29 @@ impl Setup {
             ..
         } = self;
         let experiment = format!(
-            "model = 'm'\nproblems = 'p.jsonl'\nmethod = 'direct'\ntemperature = 1\nlimit = {limit}\n\
+            "model = 'm'\nproblems = 'p.jsonl'\nmethod = '{method}'\ntemperature = 1\nlimit = {limit}\n\
              samples = {samples}\nseed = {seed}\ntime-limit = '{time_limit}s'\n"
         );
         fs::write(place.path().join("paper.toml"), experiment).unwrap();
+    }
+
+    /// Returns the method's name. An edit to its main file changes the program, but not the request.
+    fn write_method(&self, place: &TestDir) -> &'static str {
+        let Some([main, prompt]) = self.method else {
+            return "direct";
+        };
+
+        let code = format!(
+            "from wording import START\ndef solve(problem):\n    \
+             return problem.ask(START + problem.statement).replace('print', 'edit = {main}\\nprint')\n"
+        );
+        fs::write(place.path().join("mine.py"), code).unwrap();
+        fs::write(
+            place.path().join("wording.py"),
+            format!("START = 'Wording {prompt}. '"),
+        )
+        .unwrap();
+        METHOD
     }
 
     /// Returns the results of a run that has nothing to reuse.
@@ -111,7 +142,14 @@ impl Setup {
         self.write_to(&place);
         model.load(self.weights);
 
-        let ran = place.coordinator(&["run", "--config", "paper.toml", "--base-url", &model.server.url()]);
+        let ran = place.coordinator(&[
+            "run",
+            "--trust-config",
+            "--config",
+            "paper.toml",
+            "--base-url",
+            &model.server.url(),
+        ]);
         assert_eq!(ran.code, Some(0), "{}", ran.stderr);
         results_in(&json(&place.path().join("baseline_results.json")))
     }
@@ -209,7 +247,7 @@ fn kill_with_workers(mut child: Child) {
 }
 
 fn seeds() -> Vec<u64> {
-    only_seed().map_or_else(|| sample_or_whole(1..2, 1..13).collect(), |seed| vec![seed])
+    only_seed().map_or_else(|| sample_or_whole(1..3, 1..25).collect(), |seed| vec![seed])
 }
 
 fn step_count() -> usize {
@@ -220,12 +258,13 @@ fn step_count() -> usize {
 fn local_experiment_equals_a_fresh_run() {
     for seed in seeds() {
         let mut rng = SeededRng::new(seed);
-        let mut setup = Setup::new();
+        let mut setup = Setup::new(seed);
         let place = TestDir::new();
         let model = Model::start();
         let url = model.server.url();
         let words = [
             "run",
+            "--trust-config",
             "--config",
             "paper.toml",
             "--workers",
@@ -266,15 +305,16 @@ fn local_experiment_equals_a_fresh_run() {
 fn submitted_experiment_equals_a_fresh_run() {
     for seed in seeds() {
         let mut rng = SeededRng::new(seed);
-        let mut setup = Setup::new();
+        let mut setup = Setup::new(seed);
         let mut fleet = Fleet::start();
         let model = Model::start();
         let endpoint = format!("lab={}", model.server.url());
-        let worker = fleet.join(
-            &["--role", "gen,eval", "--slots", "1", "--endpoint", &endpoint],
-            &[],
-        );
-        let words = ["submit", "--config", "paper.toml", "--wait"];
+        let mut flags = vec!["--role", "gen,eval", "--slots", "1", "--endpoint", &endpoint];
+        if setup.write_method(&fleet.place) == METHOD {
+            flags.extend(["--method", METHOD]);
+        }
+        let worker = fleet.join(&flags, &[]);
+        let words = ["submit", "--trust-config", "--config", "paper.toml", "--wait"];
 
         for _ in 0..step_count() {
             let weights = setup.weights;
@@ -287,6 +327,9 @@ fn submitted_experiment_equals_a_fresh_run() {
                 fleet.kill_worker(worker);
                 fleet.restart_worker(worker);
             }
+            wait_until("the worker has joined", || {
+                fleet.worker_output(worker).contains("joined")
+            });
 
             let first_call = model.paid_count();
             if rng.one_in(3) {
