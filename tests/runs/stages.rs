@@ -255,7 +255,8 @@ fn dear_method_needs_a_budget_and_survives_a_kill() {
 
 #[test]
 fn fleet_draws_stages_within_its_budget_and_repeats_losses() {
-    let comparison = Comparison::losing(&[14]);
+    // The second stage loses its first call, which follows the check of the model.
+    let comparison = Comparison::losing(&[15]);
     let fleet = comparison.fleet();
     let submit =
         |flags: &str, code| comparison.submit(&fleet, &format!("{AUTO} --method ./four {flags}"), code);
