@@ -244,6 +244,8 @@ impl Fixture {
             outcome,
             events,
             callers: Vec::new(),
+            readers: Vec::new(),
+            workers: Default::default(),
             generation,
             attempts: 1,
             calls_unaccounted: 0,

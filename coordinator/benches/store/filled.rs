@@ -76,6 +76,7 @@ fn job(problem: u32, kind: JobKind) -> JobId {
 fn record(job: JobId, subject: Option<EvaluationSubject>, state: StoredState) -> JobRecord {
     JobRecord {
         replica: None,
+        worker_name: None,
         job,
         attempts: 1,
         failed_attempts: 0,
@@ -150,6 +151,7 @@ fn event(problem: u32, seq: u64) -> SessionRecord {
         job: job(problem, JobKind::Generate),
         seq,
         at_ms: 123_456,
+        reader: None,
         caller: None,
         event,
     }

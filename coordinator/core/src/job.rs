@@ -53,6 +53,7 @@ pub(crate) struct Job {
     pub(crate) calls_unaccounted: u32,
     pub(crate) last_failure: Option<String>,
     pub(crate) replica: Option<Box<str>>,
+    pub(crate) worker_name: Option<Box<str>>,
     pub(crate) state: JobState,
     history: Option<Box<LeaseHistory>>,
 }
@@ -69,6 +70,7 @@ impl Job {
             calls_unaccounted: 0,
             last_failure: None,
             replica: None,
+            worker_name: None,
             state: JobState::Held,
             history: None,
         }
@@ -102,6 +104,7 @@ impl Job {
             calls_unaccounted: record.calls_unaccounted,
             last_failure: record.last_failure,
             replica: record.replica.map(String::into_boxed_str),
+            worker_name: record.worker_name.map(String::into_boxed_str),
             state,
             history,
         }
@@ -127,6 +130,7 @@ impl Job {
             calls_unaccounted: self.calls_unaccounted,
             last_failure: self.last_failure.clone(),
             replica: self.replica.as_deref().map(str::to_owned),
+            worker_name: self.worker_name.as_deref().map(str::to_owned),
             state,
             history: self.history().clone(),
         }
@@ -206,6 +210,7 @@ impl Job {
         self.state = JobState::Held;
         self.attempts = 0;
         self.failed_attempts = 0;
+        self.worker_name = None;
         true
     }
 

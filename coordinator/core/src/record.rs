@@ -209,6 +209,9 @@ pub enum JobOutcome {
 /// The maximum length of [`JobRecord::last_failure`] in characters. This bounds the size of a record.
 pub const LAST_FAILURE_CHARS_MAX: usize = 200;
 
+/// The maximum length of a worker's name in a record, in bytes. A host's name and a process id fit.
+pub const WORKER_NAME_BYTES_MAX: usize = 100;
+
 /// The stored record of a job.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct JobRecord {
@@ -236,6 +239,9 @@ pub struct JobRecord {
     /// The replica that the session uses or last used, if the run's endpoint has several.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replica: Option<String>,
+    /// The name of the worker on which a settled job ended. Local runs and releases up to 0.6 record none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub worker_name: Option<String>,
     /// The job's state.
     pub state: StoredState,
     /// The history of the job's past leases.
@@ -288,6 +294,9 @@ pub struct SessionRecord {
     /// The worker and attempt that delivered the event, if the event is a model's answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub caller: Option<AnswerOrigin>,
+    /// The name of the worker whose files a [`SessionEvent::FilesRead`] lists. The session may end on another one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reader: Option<String>,
     /// The event.
     pub event: SessionEvent,
 }

@@ -52,8 +52,8 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum length, in characters, of a failure reason or similar text when it is stored.
 const REASON_CHARS_MAX: usize = 600;
 /// The maximum stored size, in bytes, of each of the two lists in a session outcome: the patches and the notes. Excess
-/// entries are dropped. Both lists must fit in one record together with the outcome's program.
-const NOTES_BYTES_MAX: usize = 2_048;
+/// entries are dropped. Both lists must fit in one record together with the outcome's program and the worker's name.
+const NOTES_BYTES_MAX: usize = 1_920;
 /// The maximum combined size of a call's parameters, system message and reported model, in bytes of JSON. Up to this
 /// size, they fit in a record alongside the other inline values.
 const REQUEST_BYTES_MAX: usize = 700;

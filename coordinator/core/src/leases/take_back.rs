@@ -190,6 +190,7 @@ impl Coordinator {
 
         if let Some(attempts) = exhausted_attempts(job, attempts_max) {
             let failure = given_up(attempts, reason);
+            self.note_last_worker(&id, worker);
             self.settle(now, id, JobOutcome::Error(failure), effects);
             return;
         }

@@ -38,6 +38,11 @@ impl Coordinator {
             return;
         }
 
+        let reader = match (&event, self.fleet.worker_on(link)) {
+            (SessionEvent::FilesRead { .. }, Some(worker)) => self.recorded_name(worker),
+            _ => None,
+        };
+
         let Some(run) = self.runs.get_mut(&id.run) else {
             return;
         };
@@ -112,12 +117,13 @@ impl Coordinator {
             | SessionEvent::RoundEnd { .. } => None,
         };
 
-        let new_remarks = run.add_event(id.problem, caller, event.clone());
+        let new_remarks = run.add_event(id.problem, caller, reader.clone(), event.clone());
         effects.write(StoreWrite::Session(SessionRecord {
             job: id,
             seq,
             at_ms,
             caller,
+            reader,
             event: event.clone(),
         }));
         effects.send(link, CoordMsg::Ack { lease, seq });

@@ -4,7 +4,7 @@
 //! [`crate::leases::take_back`] instead.
 
 use roundhouse_proto::link::{CoordMsg, JobResult};
-use roundhouse_proto::{Failure, FailureClass, JobId, JobKind, LeaseId, RunId};
+use roundhouse_proto::{Failure, FailureClass, JobId, JobKind, LeaseId, RunId, WorkerId};
 
 use crate::clock::EventTime;
 use crate::coordinator::Coordinator;
@@ -12,7 +12,7 @@ use crate::effects::{Effects, ProgressEvent};
 use crate::event::LinkId;
 use crate::job::Job;
 use crate::leases::take_back::AttemptEnd;
-use crate::record::{JobOutcome, PendingFile, StoreWrite};
+use crate::record::{JobOutcome, PendingFile, StoreWrite, WORKER_NAME_BYTES_MAX};
 use crate::runs::pipeline::RunMode;
 
 impl Coordinator {
@@ -85,6 +85,10 @@ impl Coordinator {
 
     /// Records a job's final outcome. This is the only place where a job is settled.
     pub(crate) fn settle(&mut self, now: EventTime, id: JobId, outcome: JobOutcome, effects: &mut Effects) {
+        if let Some((_, worker)) = self.job(&id).and_then(Job::holder) {
+            self.note_last_worker(&id, worker);
+        }
+
         let Some(run) = self.runs.get_mut(&id.run) else {
             return;
         };
@@ -115,6 +119,26 @@ impl Coordinator {
             effects.notify(id.run, ProgressEvent::Judged { index });
         }
         self.after_settling(id.run, now, effects);
+    }
+
+    /// Notes on which worker a job has ended, before the job is settled.
+    pub(crate) fn note_last_worker(&mut self, id: &JobId, worker: WorkerId) {
+        let name = self.recorded_name(worker);
+        if let Some(job) = self.job_mut(id) {
+            job.worker_name = name.map(String::into_boxed_str);
+        }
+    }
+
+    /// Returns a worker's name in the form that fits a record. The workers of a local run have no name that its user knows.
+    pub(crate) fn recorded_name(&self, worker: WorkerId) -> Option<String> {
+        let exits_with_coordinator = self.timing.grace_max_ms() == 0;
+        if exits_with_coordinator {
+            return None;
+        }
+
+        let name = self.fleet.name_of(worker)?;
+        let end = name.floor_char_boundary(WORKER_NAME_BYTES_MAX);
+        Some(name[..end].replace(char::is_control, " "))
     }
 
     fn session_settled(&mut self, id: JobId, index: u32, effects: &mut Effects) {

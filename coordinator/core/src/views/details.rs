@@ -15,7 +15,7 @@ use crate::queue::role_of;
 use crate::run::{CallLimits, RunSpec};
 use crate::runs::pipeline::Run;
 use crate::views::explanation::{JobDiagnosis, JobStatus, LeaseHolder};
-use crate::views::summary::{ProblemOutcome, ProblemSummary};
+use crate::views::summary::{ProblemOutcome, ProblemSummary, SampleWorkers};
 
 /// The maximum number of running jobs listed in a run's details.
 pub const SLOWEST_MAX: usize = 10;
@@ -92,6 +92,7 @@ pub struct InterimProblem {
     pub round_count: usize,
     pub calls: CallTotals,
     pub evaluation_ms: u64,
+    pub workers: SampleWorkers,
 }
 
 /// Totals over the model answers that the coordinator accepted.

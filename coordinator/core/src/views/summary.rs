@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use roundhouse_proto::{Audit, Failure, GenerationOutcome, Payload, SessionEvent, StopReason};
+use serde::{Deserialize, Serialize};
 
 use crate::clock::WallTimestamp;
 use crate::leases::history::LostCalls;
@@ -54,6 +55,9 @@ pub struct ProblemSummary {
     pub events: Vec<SessionEvent>,
     /// The worker that delivered each model answer in `events`, if known.
     pub callers: Vec<Option<AnswerOrigin>>,
+    /// The name of the worker that sent each [`SessionEvent::FilesRead`] in `events`, if known.
+    pub readers: Vec<Option<String>>,
+    pub workers: SampleWorkers,
     /// The session's outcome, once it has ended.
     pub generation: Option<GenerationOutcome>,
     /// The number of session attempts since the job was created or last retried by the user.
@@ -66,6 +70,17 @@ pub struct ProblemSummary {
     pub rounds: Vec<RoundSummary>,
     /// The encoded [`roundhouse_proto::EvaluationReport`] of the final program on [`RunSpec::examples_of`].
     pub examples: Option<Payload>,
+}
+
+/// The names of a sample's workers, as far as they are recorded. They are untrusted text.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SampleWorkers {
+    /// The worker on which the session ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub generation: Option<String>,
+    /// The worker that judged the final program.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub evaluation: Option<String>,
 }
 
 /// The result of a round whose program is judged like a final program.

@@ -252,6 +252,7 @@ fn failed_session_stores_unaccounted_calls() {
     ));
     let why = failure(FailureClass::Model, "the model is gone");
     let settled = JobRecord {
+        worker_name: None,
         calls_unaccounted: 5,
         failed_attempts: 1,
         ..with_last_failure(

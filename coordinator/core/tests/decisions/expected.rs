@@ -297,6 +297,7 @@ pub(crate) fn asking(endpoint: &str, record: RunRecord) -> RunRecord {
 pub(crate) fn queued(job: JobId, subject: Option<EvaluationSubject>) -> JobRecord {
     JobRecord {
         replica: None,
+        worker_name: None,
         job,
         attempts: 0,
         failed_attempts: 0,
@@ -321,14 +322,20 @@ pub(crate) fn leased(job: JobRecord, attempts: u32, lease: LeaseId, n: u8) -> Jo
     }
 }
 
-/// Marks a job as settled on attempt number `attempts`.
+/// Marks a job as settled by worker 1 on attempt number `attempts`.
 pub(crate) fn settled(job: JobRecord, attempts: u32, outcome: JobOutcome) -> JobRecord {
     let state = StoredState::Settled(outcome);
     JobRecord {
         attempts,
         state,
-        ..job
+        ..ended_on(1, job)
     }
+}
+
+/// Names worker `n` as the one on which a job ended.
+pub(crate) fn ended_on(n: u8, job: JobRecord) -> JobRecord {
+    let worker_name = Some(format!("host {n}"));
+    JobRecord { worker_name, ..job }
 }
 
 /// Marks a job as judged on its first attempt.
@@ -432,6 +439,7 @@ pub(crate) fn stored_event(problem: u32, seq: u64, event: SessionEvent) -> Store
         job: generate(problem),
         seq,
         at_ms: 0,
+        reader: None,
         caller: is_answer.then(|| AnswerOrigin {
             worker: worker(1),
             attempt: 1,

@@ -82,6 +82,7 @@ fn job_fails_after_repeatedly_losing_its_worker() {
     let effects = bench.on(lost(2));
     let why = given_up(2, "its worker was lost");
     let error = JobRecord {
+        worker_name: None,
         failed_attempts: 2,
         ..with_last_failure(
             WORKER_LOST,
@@ -227,7 +228,7 @@ fn test_report_is_delivered_after_reconnect() {
     bench.sessions(1, lease(1), 1, &[coder_reply(1, 0), test_request(1, 0)]);
     bench.join(2, 2, 0, 1);
     bench.on(lost(1));
-    let done = judged_job(tests_job(1, 0), round_report(1, 0), 2);
+    let done = ended_on(2, judged_job(tests_job(1, 0), round_report(1, 0), 2));
     bench.expect(
         result(2, tests(1, 0), lease(2), evaluated(round_report(1, 0), 2)),
         &[StoreWrite::Job(done)],

@@ -202,7 +202,7 @@ fn reassigned_session_resumes_and_receives_report() {
             vec![grant(generate(1), lease(4), 2, Work::Generate(work))],
         )],
     );
-    let done = judged_job(tests_job(1, 1), round_report(1, 1), 4);
+    let done = ended_on(3, judged_job(tests_job(1, 1), round_report(1, 1), 4));
     bench.expect(
         result(3, tests(1, 1), lease(3), evaluated(round_report(1, 1), 4)),
         &[StoreWrite::Job(done)],

@@ -176,7 +176,7 @@ fn test_request_creates_urgent_job() {
             ],
         )],
     );
-    let done = judged_job(tests_job(2, 0), round_report(2, 0), 2);
+    let done = ended_on(2, judged_job(tests_job(2, 0), round_report(2, 0), 2));
     bench.expect(
         result(2, tests(2, 0), lease(3), evaluated(round_report(2, 0), 2)),
         &[StoreWrite::Job(done)],

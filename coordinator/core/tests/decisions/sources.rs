@@ -8,7 +8,7 @@ use roundhouse_core::run::{RunSource, RunSpec};
 use roundhouse_core::views::status::{PauseCause, RunState};
 use roundhouse_core::{Coordinator, Effects, Event, Owner, OwnerKind};
 use roundhouse_proto::link::WorkerMsg;
-use roundhouse_proto::{JobId, ReportedModel, RunId, SessionEvent, Usage, Work};
+use roundhouse_proto::{Digest, JobId, ReportedModel, RunId, SessionEvent, Usage, Work};
 
 use crate::disk::FakeDisk;
 use crate::expected::*;
@@ -69,6 +69,22 @@ fn restarted(bench: &TestBench) -> Coordinator {
 
 fn state(bench: &TestBench) -> Option<RunState> {
     Some(bench.coordinator.run_view(at(bench.now_ms), copy())?.state)
+}
+
+#[test]
+fn copies_keep_the_names_of_their_workers() {
+    let mut bench = waiting();
+    let files = Digest::compute(b"files");
+    bench.sessions(2, lease(2), 2, &[SessionEvent::FilesRead { files }]);
+    bench.finish(2, lease(2), 3);
+
+    for core in [&restarted(&bench), &bench.coordinator] {
+        for run in [run(), copy()] {
+            let sample = &core.summary(run).expect("the run exists").problems[1];
+            assert_eq!(sample.workers.generation.as_deref(), Some("host 1"));
+            assert_eq!(sample.readers, [Some("host 1".to_owned())]);
+        }
+    }
 }
 
 #[test]

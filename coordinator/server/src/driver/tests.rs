@@ -225,6 +225,7 @@ fn backlog() -> (Arc<RunSpec>, Vec<StoreWrite>) {
     };
     let job = |problem| JobRecord {
         replica: None,
+        worker_name: None,
         job: JobId {
             run,
             problem,

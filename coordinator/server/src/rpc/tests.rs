@@ -212,6 +212,7 @@ async fn worker_messages_fit_in_records() {
         job,
         seq: 1,
         at_ms: u64::MAX,
+        reader: None,
         caller: None,
         event,
     };
@@ -220,6 +221,7 @@ async fn worker_messages_fit_in_records() {
     };
     let settled = JobRecord {
         replica: None,
+        worker_name: Some("\"".repeat(roundhouse_core::record::WORKER_NAME_BYTES_MAX)),
         job,
         attempts: 100,
         failed_attempts: 100,

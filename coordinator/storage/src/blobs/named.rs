@@ -146,6 +146,7 @@ mod tests {
             }],
             jobs: vec![JobRecord {
                 replica: None,
+                worker_name: None,
                 job: JobId {
                     run: spec.run,
                     problem: 1,

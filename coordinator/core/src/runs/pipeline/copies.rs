@@ -112,6 +112,7 @@ fn copy_jobs(problem: &ProblemState, session: JobId, writes: &mut Vec<StoreWrite
         if is_retried || !job.is_settled() {
             record.state = StoredState::Queued;
             record.failed_attempts = 0;
+            record.worker_name = None;
         }
         writes.push(StoreWrite::Job(record));
     }
@@ -120,6 +121,7 @@ fn copy_jobs(problem: &ProblemState, session: JobId, writes: &mut Vec<StoreWrite
 /// Adds the records that copy a problem's session events to another run's `session`.
 fn copy_events(source: &RunSpec, problem: &ProblemState, session: JobId, writes: &mut Vec<StoreWrite>) {
     let mut callers = problem.callers.iter().copied();
+    let mut readers = problem.readers.iter().cloned();
     for (seq, event) in (1..).zip(&problem.events) {
         let is_answer = matches!(event, SessionEvent::Said { .. });
         let caller = if is_answer { callers.next().flatten() } else { None };
@@ -129,11 +131,19 @@ fn copy_events(source: &RunSpec, problem: &ProblemState, session: JobId, writes:
             ..caller
         });
 
+        let lists_files = matches!(event, SessionEvent::FilesRead { .. });
+        let reader = if lists_files {
+            readers.next().flatten()
+        } else {
+            None
+        };
+
         writes.push(StoreWrite::Session(SessionRecord {
             job: session,
             seq,
             at_ms: problem.generate.at_ms,
             caller,
+            reader,
             event: event.clone(),
         }));
     }

@@ -21,6 +21,7 @@ impl Run {
                 round_count: problem.rounds_ended().count(),
                 calls,
                 evaluation_ms: problem.final_evaluation().map_or(0, |job| job.busy_ms),
+                workers: problem.workers(),
             });
         }
 

@@ -4,7 +4,7 @@ use roundhouse_proto::{Failure, GenerationOutcome, JobId, JobKind, ProblemSpec, 
 
 use crate::job::Job;
 use crate::record::{AnswerOrigin, JobOutcome};
-use crate::views::summary::ProblemOutcome;
+use crate::views::summary::{ProblemOutcome, SampleWorkers};
 
 /// One problem of a run.
 #[derive(Debug)]
@@ -13,6 +13,8 @@ pub(crate) struct ProblemState {
     pub(crate) events: Vec<SessionEvent>,
     /// The worker that delivered each model answer in `events`.
     pub(crate) callers: Vec<Option<AnswerOrigin>>,
+    /// The name of the worker that sent each [`SessionEvent::FilesRead`] in `events`, if known.
+    pub(crate) readers: Vec<Option<String>>,
     /// The round tests, the final evaluation, and the evaluations of each round's program, sorted by [`JobKind`]. This
     /// is not a map, because a map would reserve space for eleven jobs and most problems have only one.
     pub(super) evaluations: Vec<Job>,
@@ -32,6 +34,7 @@ impl ProblemState {
             generate,
             events: Vec::new(),
             callers: Vec::new(),
+            readers: Vec::new(),
             evaluations: Vec::new(),
             counted: false,
         }
@@ -88,6 +91,14 @@ impl ProblemState {
     pub(crate) fn final_evaluation(&self) -> Option<&Job> {
         let index = self.find_evaluation(JobKind::Evaluate).ok()?;
         self.evaluations.get(index)
+    }
+
+    pub(super) fn workers(&self) -> SampleWorkers {
+        let name = |job: &Job| job.worker_name.as_deref().map(str::to_owned);
+        SampleWorkers {
+            generation: name(&self.generate),
+            evaluation: self.final_evaluation().and_then(name),
+        }
     }
 
     /// Returns the session's outcome, or why it failed. None until the session has ended.

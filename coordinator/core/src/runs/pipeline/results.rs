@@ -369,6 +369,8 @@ impl Run {
             outcome: problem.outcome(spec),
             events: problem.events.clone(),
             callers: problem.callers.clone(),
+            readers: problem.readers.clone(),
+            workers: problem.workers(),
             generation: problem.generation().and_then(Result::ok).cloned(),
             attempts: problem.generate.attempts,
             calls_unaccounted: problem.generate.calls_unaccounted,

@@ -133,6 +133,7 @@ fn settled(
     };
     StoreWrite::Job(JobRecord {
         replica: None,
+        worker_name: Some("\"".repeat(roundhouse_core::record::WORKER_NAME_BYTES_MAX)),
         job: JobId {
             kind,
             ..grant(1, Vec::new()).job
@@ -216,6 +217,7 @@ fn any_worker_message_can_be_stored() {
                 job,
                 seq: u64::MAX,
                 at_ms: u64::MAX,
+                reader: None,
                 caller: None,
                 event: event.clone(),
             })];

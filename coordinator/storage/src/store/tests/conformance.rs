@@ -48,6 +48,7 @@ fn job_record(problem: u32, kind: JobKind, state: StoredState) -> JobRecord {
     };
     JobRecord {
         replica: None,
+        worker_name: state.outcome().map(|_| "host".to_owned()),
         job,
         attempts: 1,
         failed_attempts: 0,
@@ -113,6 +114,7 @@ pub(in crate::store) fn session(problem: u32, seq: u64) -> SessionRecord {
         },
         seq,
         at_ms: seq * 10,
+        reader: None,
         caller: None,
         event,
     }
