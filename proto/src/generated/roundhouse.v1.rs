@@ -2749,6 +2749,12 @@ pub struct ProblemDetails {
     /// The problem's tags in the data set.
     #[prost(string, repeated, tag = "12")]
     pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The name of the worker on which the session ended, if it is recorded.
+    #[prost(string, optional, tag = "60")]
+    pub generation_worker: ::core::option::Option<::prost::alloc::string::String>,
+    /// The name of the worker that judged the final program, if it is recorded.
+    #[prost(string, optional, tag = "61")]
+    pub evaluation_worker: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// An operator's request to stop a run from starting new jobs.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
