@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use clap::Args;
+use roundhouse_core::views::summary::SampleWorkers;
 use roundhouse_proto::KnownFault;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::problem::problem_name;
@@ -68,6 +69,8 @@ struct ProblemDetails {
     known_fault: Option<KnownFault>,
     #[serde(skip_serializing_if = "Option::is_none")]
     crash: Option<CrashDetails>,
+    #[serde(skip_serializing_if = "roundhouse_proto::is_default")]
+    workers: SampleWorkers,
     /// The problem's result, if the run has a summary yet.
     #[serde(skip)]
     row: Option<SampleTableRow>,
@@ -207,6 +210,7 @@ impl ProblemDetails {
             command: files.command,
             evaluation: files.evaluation,
             known_fault: summary.and_then(|run| run.fault_of(row?)),
+            workers: row.map(|row| row.workers.clone()).unwrap_or_default(),
             row: row.cloned(),
         })
     }
@@ -254,7 +258,27 @@ impl ProblemDetails {
             page += &section("points by group", &lines);
         }
 
-        page + &self.verdict_section()
+        page + &self.workers_section() + &self.verdict_section()
+    }
+
+    fn workers_section(&self) -> String {
+        let SampleWorkers {
+            generation,
+            evaluation,
+        } = &self.workers;
+
+        let mut lines = Vec::new();
+        for (step, name) in [("generation", generation), ("evaluation", evaluation)] {
+            if let Some(name) = name {
+                lines.push(format!("{step}: {}", one_line(name, LINE_CHARS_MAX)));
+            }
+        }
+
+        if lines.is_empty() {
+            String::new()
+        } else {
+            section("workers", &lines)
+        }
     }
 
     fn round_line(&self, round: usize, outcome: &str) -> String {

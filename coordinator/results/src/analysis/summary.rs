@@ -279,6 +279,7 @@ pub(crate) fn result(
         tags: category.tags,
         date: category.date,
         answered_by: super::answered_by::for_sample(run, problem),
+        workers: problem.workers.clone(),
     })
 }
 

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use roundhouse_core::run::ReportLanguage;
+use roundhouse_core::views::summary::SampleWorkers;
 use roundhouse_proto::{Digest, KnownFault, Verdict};
 use serde::{Deserialize, Serialize};
 
@@ -124,6 +125,9 @@ pub struct SampleTableRow {
     pub is_joined: bool,
     /// How the program changed between rounds.
     pub changes: Vec<ProgramChange>,
+    /// The sample's workers. The overview that is made from a summary lacks them.
+    #[serde(skip)]
+    pub workers: SampleWorkers,
 }
 
 impl SampleTableRow {
@@ -315,6 +319,7 @@ impl From<ProblemResult> for SampleTableRow {
             difficulty: result.difficulty,
             tags: result.tags,
             date: result.date,
+            workers: result.workers,
             source_id: result.source_id,
             verdict,
             passed_tests: result.passed_tests,

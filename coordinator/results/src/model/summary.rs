@@ -12,6 +12,7 @@ use roundhouse_core::limits::pricing::Money;
 use roundhouse_core::limits::pricing::PriceTable;
 use roundhouse_core::record::LostCalls;
 use roundhouse_core::run::{DataSet, LaterStage, ReportLanguage};
+use roundhouse_core::views::summary::SampleWorkers;
 use roundhouse_proto::package::scoring::GroupPoints;
 use roundhouse_proto::run::benchmark::{BenchmarkRules, ProtocolDeparture};
 use roundhouse_proto::run::judging::LimitFrom;
@@ -440,6 +441,9 @@ pub(crate) struct ProblemResult {
     /// The models that answered. Present only if a server reported more than the requested name.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) answered_by: String,
+    /// Present only on a fleet.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) workers: SampleWorkers,
 }
 
 /// The result of a sample.

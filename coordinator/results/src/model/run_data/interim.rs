@@ -1,6 +1,7 @@
 //! Builds the rows of a run in progress from its coordinator's response.
 
 use roundhouse_core::limits::pricing::Money;
+use roundhouse_core::views::summary::SampleWorkers;
 use roundhouse_proto::wire::v1;
 
 use super::{RunData, SampleTableRow, SpeakerSpending};
@@ -42,6 +43,10 @@ fn row(problem: v1::ProblemDetails) -> SampleTableRow {
         seconds: calls.duration_ms.saturating_add(problem.evaluation_ms) as f64 / 1_000.0,
         difficulty: problem.difficulty,
         tags: problem.tags,
+        workers: SampleWorkers {
+            generation: problem.generation_worker,
+            evaluation: problem.evaluation_worker,
+        },
         ..SampleTableRow::default()
     }
 }

@@ -117,6 +117,8 @@ impl ReportReader {
             evaluation_ms: problem.evaluation_ms,
             difficulty: category.difficulty,
             tags: category.tags,
+            generation_worker: problem.workers.generation.clone(),
+            evaluation_worker: problem.workers.evaluation.clone(),
             ..v1::ProblemDetails::default()
         };
 
