@@ -29,4 +29,5 @@ mod suites;
 pub(crate) mod summary;
 mod temperature;
 pub mod tried_methods;
+mod unequal_workers;
 mod warnings;

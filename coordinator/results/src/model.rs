@@ -20,4 +20,5 @@ pub mod stages;
 pub mod subject;
 pub mod summary;
 pub mod terms;
+pub mod unequal_workers;
 pub mod warnings;

@@ -72,6 +72,7 @@ impl SummaryDocument {
             temperature_ignored: self.temperature_ignored,
             unknown_finish_reasons: self.unknown_finish_reasons.clone(),
             method_faults: self.method_faults.clone(),
+            unequal_workers: self.unequal_workers.clone(),
             pass_at: self.pass_at_k.clone(),
             errors: self.errors,
             open: self.open,

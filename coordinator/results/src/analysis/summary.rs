@@ -21,6 +21,7 @@ use super::requests::RequestSummary;
 use super::retry::{JudgedSamples, has_unjudged_examples};
 use super::round_points;
 use super::suites::SuitesCount;
+use super::unequal_workers::{FailedImports, FileDifferences};
 use crate::files::blobs::{BlobReader, text};
 use crate::files::error::ReportError;
 use crate::files::judged::{examples_of, report_of};
@@ -56,13 +57,17 @@ pub(crate) fn document(
     }
 
     let harness_idioms = HarnessIdioms::count(run, blobs)?;
+    let missing_modules = judging.imports.available_elsewhere(run, blobs);
     let mut document = summary(run, run_dir, judging, harness_idioms);
+    document.unequal_workers.missing_modules = missing_modules;
     if let Some(rounds) = &mut document.rounds {
         rounds.set_points(round_points::by_round(run, rounds.by_round.len(), blobs)?);
     }
 
     let files = method_files(run, blobs);
-    document.method_faults.changed_files = files.changed_meanwhile();
+    let differences = FileDifferences::find(run, &files, blobs);
+    document.method_faults.changed_files = differences.changed;
+    document.unequal_workers.differing_files = differences.differing;
     if let Some(provenance) = &mut document.provenance {
         provenance.method_files = files.hashes();
     }
@@ -96,7 +101,12 @@ impl RunStatistics {
             harness_idioms: HarnessIdioms::count(run, blobs).ok().flatten(),
             ..Self::compute(run)
         };
-        statistics.method_faults.changed_files = method_files(run, blobs).changed_meanwhile();
+
+        let differences = FileDifferences::find(run, &method_files(run, blobs), blobs);
+        statistics.method_faults.changed_files = differences.changed;
+        statistics.unequal_workers.differing_files = differences.differing;
+        statistics.unequal_workers.missing_modules = judging.imports.available_elsewhere(run, blobs);
+
         if has_all_reports {
             statistics.suites = judging.suites.finish(run.problems.len());
             statistics.points = judging.points.mean();
@@ -126,6 +136,7 @@ struct EvaluationTotals {
     unused_scores: usize,
     after_failures: TimeAfterFailures,
     failures: FailureTally,
+    imports: FailedImports,
     samples: JudgedSamples,
 }
 
@@ -156,6 +167,7 @@ impl EvaluationTotals {
             self.uncopied += usize::from(report.has_uncopied());
             self.unused_scores += usize::from(report.has_unused_score());
             self.after_failures.add(report);
+            self.imports.add(problem, report);
 
             let weakest = self.isolation.unwrap_or(report.isolation);
             self.isolation = Some(weakest.min(report.isolation));
@@ -397,6 +409,7 @@ fn summary(
         temperature_ignored: figures.temperature_ignored,
         unknown_finish_reasons: figures.unknown_finish_reasons,
         method_faults: figures.method_faults,
+        unequal_workers: figures.unequal_workers,
     }
 }
 

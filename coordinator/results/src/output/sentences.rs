@@ -33,6 +33,7 @@ pub mod retry;
 pub mod rounds;
 pub mod scores;
 pub mod warnings;
+pub mod workers;
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -52,6 +53,7 @@ use self::retry::RetryTexts;
 use self::rounds::RoundTexts;
 use self::scores::ScoreTexts;
 use self::warnings::WarningTexts;
+use self::workers::WorkerTexts;
 use crate::model::scores::{HarnessIdioms, SuiteScore, SuiteScores};
 use crate::model::subject::benchmark_name;
 use crate::statistics::pass_at::PassAt;
@@ -200,6 +202,7 @@ words! {
         answered_by: AnsweredByTexts,
         copies: CopyTexts,
         warnings: WarningTexts,
+        unequal_workers: WorkerTexts,
     }
 }
 

@@ -69,6 +69,13 @@ pub fn crash_message(test: &CaseResult, language: Language) -> String {
     one_line(&message, MESSAGE_CHARS_MAX)
 }
 
+/// Returns the module that Python could not find, if that ended the test.
+pub(crate) fn missing_module(test: &CaseResult) -> Option<&str> {
+    let exception = exception_in_traceback(&test.stderr_tail)?;
+    let quoted = exception.strip_prefix("ModuleNotFoundError: No module named '")?;
+    quoted.split('\'').next()
+}
+
 /// Returns the signal or the exit status, followed by the last line of standard error.
 fn describe_exit(test: &CaseResult) -> String {
     let end = match test.signal {

@@ -152,6 +152,7 @@ fn unplaced_cell(key: &str, run: &RunData, summary: &SummaryDocument, solved: &[
         offline: run.provenance().is_some_and(|provenance| provenance.offline),
         answered_by: summary.answered_by.clone(),
         method_faults: summary.method_faults.clone(),
+        unequal_workers: summary.unequal_workers.clone(),
         shares_samples: Vec::new(),
         pass_at_k: None,
         suites: None,

@@ -315,6 +315,7 @@ impl ScoreTable {
             notes.extend(texts.answered_by.notes(&cell.answered_by));
         }
         notes.extend(texts.failures.method_faults(&cell.method_faults));
+        notes.extend(texts.unequal_workers.warnings(&cell.unequal_workers));
 
         if let Some(range) = &cell.unfinished {
             notes.push(fill(

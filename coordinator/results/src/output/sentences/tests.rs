@@ -7,8 +7,9 @@ use std::path::{Path, PathBuf};
 use super::*;
 
 /// The files that may contain Chinese text.
-const TABLES: [&str; 10] = [
+const TABLES: [&str; 11] = [
     "results/src/output/sentences/warnings.rs",
+    "results/src/output/sentences/workers.rs",
     "results/src/output/sentences/packages.rs",
     "results/src/output/sentences/rounds.rs",
     "results/src/output/sentences/retry.rs",

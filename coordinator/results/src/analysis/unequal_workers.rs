@@ -1,0 +1,55 @@
+//! Finds the signs that a run's score depends on which worker took which sample.
+//!
+//! The samples enter with the names of their workers, and the differences leave. No worker is ever asked, and a sample
+//! without a name casts doubt on none.
+
+mod files;
+mod imports;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+
+use roundhouse_core::views::summary::{ProblemOutcome, RunSummary};
+
+pub(super) use self::files::FileDifferences;
+pub(super) use self::imports::FailedImports;
+use crate::model::retry::ErrorCause;
+use crate::model::unequal_workers::{SamplesByWorker, UnequalWorkers};
+
+/// The number of crashed samples from which workers are named.
+const CRASHES_MIN: usize = 3;
+
+impl UnequalWorkers {
+    /// Finds the workers on which the run's method only crashes. The other differences need the run's blobs.
+    pub(super) fn from_crashes(run: &RunSummary) -> Self {
+        let mut crashes = SamplesByWorker::new();
+        let mut working = BTreeSet::new();
+        for sample in &run.problems {
+            let Some(worker) = &sample.workers.generation else {
+                continue;
+            };
+
+            if sample.generation.is_some() {
+                working.insert(worker);
+            } else if let ProblemOutcome::Error(failure) = &sample.outcome
+                && ErrorCause::from_failure(failure) == ErrorCause::Crash
+            {
+                *crashes.entry(worker.clone()).or_default() += 1;
+            }
+        }
+
+        let crash_count: usize = crashes.values().sum();
+        let has_finished = run.problems.iter().any(|sample| sample.generation.is_some());
+
+        let mut found = Self::default();
+        if !working.is_empty() {
+            crashes.retain(|worker, samples| *samples >= CRASHES_MIN && !working.contains(worker));
+            found.crashing = crashes;
+        } else if !has_finished && crash_count >= CRASHES_MIN {
+            // A crash is quicker than a call, so one worker can stop a run before any other gets a sample.
+            found.all_crashing = crashes;
+        }
+        found
+    }
+}

@@ -1,0 +1,95 @@
+//! Tells a method's file that changed during a run from one of which the workers have different copies.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use roundhouse_core::views::summary::RunSummary;
+use roundhouse_proto::SessionEvent;
+use roundhouse_proto::method_files::{FileContent, MethodFiles};
+
+use crate::files::blobs::BlobReader;
+use crate::model::unequal_workers::WorkerGroups;
+
+/// The contents that each worker has found in one file. `None` stands for the workers whose names are not recorded.
+type ContentsByWorker<'r> = BTreeMap<Option<&'r str>, BTreeSet<FileContent>>;
+
+/// The files in which a run's samples found several contents.
+#[derive(Default)]
+pub(in crate::analysis) struct FileDifferences {
+    pub(in crate::analysis) changed: BTreeSet<String>,
+    pub(in crate::analysis) differing: BTreeMap<String, WorkerGroups>,
+}
+
+impl FileDifferences {
+    /// `all` has the files of all samples.
+    pub(in crate::analysis) fn find(run: &RunSummary, all: &MethodFiles, blobs: &dyn BlobReader) -> Self {
+        let mut found = Self::default();
+        if all.changed_meanwhile().is_empty() {
+            return found;
+        }
+
+        let mut by_name: BTreeMap<String, ContentsByWorker<'_>> = BTreeMap::new();
+        for (worker, events) in lists_by_worker(run) {
+            let mut files =
+                MethodFiles::from_sessions([events.as_slice()], |blob| blobs.read_blob(blob).ok());
+            // On a shared disk, one worker may read what the method has written on another.
+            files.written.clone_from(&all.written);
+            found.changed.extend(files.changed_meanwhile());
+
+            for file in files
+                .inputs()
+                .filter(|file| file.content != FileContent::Overwritten)
+            {
+                let contents = by_name.entry(file.name.clone()).or_default();
+                contents.entry(worker).or_default().insert(file.content);
+            }
+        }
+
+        for (name, contents) in by_name {
+            let distinct: BTreeSet<&FileContent> = contents.values().flatten().collect();
+            if let Some(groups) = differing_groups(&contents) {
+                found.differing.insert(name, groups);
+            } else if distinct.len() > 1 {
+                found.changed.insert(name);
+            }
+        }
+        found
+    }
+}
+
+/// Returns each worker's lists of files. A method starts over when its session moves, so only the last worker counts.
+fn lists_by_worker(run: &RunSummary) -> BTreeMap<Option<&str>, Vec<SessionEvent>> {
+    let mut by_worker: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for sample in &run.problems {
+        let last_worker = sample.workers.generation.as_deref();
+        let lists = sample
+            .events
+            .iter()
+            .filter(|event| matches!(event, SessionEvent::FilesRead { .. }));
+
+        for (index, list) in lists.enumerate() {
+            let reader = sample.readers.get(index).and_then(Option::as_deref);
+            let has_moved = reader
+                .zip(last_worker)
+                .is_some_and(|(reader, last)| reader != last);
+            if !has_moved {
+                by_worker.entry(reader).or_default().push(list.clone());
+            }
+        }
+    }
+    by_worker
+}
+
+/// Groups the workers by what they found, if two of them have no content in common.
+fn differing_groups(contents: &ContentsByWorker<'_>) -> Option<WorkerGroups> {
+    let mut groups: BTreeMap<&BTreeSet<FileContent>, BTreeSet<String>> = BTreeMap::new();
+    for (&worker, found) in contents {
+        if let Some(worker) = worker {
+            groups.entry(found).or_default().insert(worker.to_owned());
+        }
+    }
+
+    let differs = groups
+        .keys()
+        .any(|one| groups.keys().any(|other| one.is_disjoint(other)));
+    differs.then(|| groups.into_values().collect())
+}

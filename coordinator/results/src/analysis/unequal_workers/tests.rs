@@ -1,0 +1,221 @@
+//! Tests for when a run's records name a worker.
+
+#![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
+
+use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary};
+use roundhouse_proto::method_files::{FileContent, FileRead, MethodFiles};
+use roundhouse_proto::{
+    Digest, Failure, FailureClass, GenerationOutcome, Payload, SessionEvent, StopReason, Verdict,
+};
+use roundhouse_tests::run_fixture::Fixture;
+use serde_json::{Value, json};
+
+use crate::analysis::figures::RunStatistics;
+use crate::analysis::summary::document;
+use crate::files::judged::report_of;
+use crate::output::sentences::EN;
+
+#[test]
+fn worker_that_only_crashes_is_named() {
+    for (crashed, finished, expected) in [
+        ("a,a,a,b,c", "b", json!({"crashing": {"a": 3}})),
+        ("a,a", "b", json!({})),
+        ("a,a,a", "a,b", json!({})),
+        ("a,a,b", "", json!({"all_crashing": {"a": 2, "b": 1}})),
+        ("a,a", "", json!({})),
+        ("a,a,a", "?", json!({})),
+        ("?,?,?", "", json!({})),
+    ] {
+        assert_eq!(
+            findings(&crashing(crashed, finished)),
+            expected,
+            "{crashed} {finished}"
+        );
+    }
+}
+
+#[test]
+fn hostile_name_never_becomes_a_command() {
+    for (name, word) in [
+        ("a; b", "'a; b'"),
+        ("--undo", "WORKER"),
+        ("a`b", "WORKER"),
+        ("Pass@1\u{1b}[2J", "WORKER"),
+    ] {
+        let fixture = crashing(&[name; 3].join(","), "b");
+
+        let text = EN.answer_warnings(&figures(&fixture)).concat();
+        assert!(text.contains(&format!("`coordinator drain {word}`")), "{text}");
+        assert!(!text.contains("Pass@1") && !text.contains('\u{1b}'), "{text}");
+    }
+}
+
+#[test]
+fn module_is_named_if_another_judge_has_it() {
+    let named = json!({"missing_modules": {"numpy": {"a": 1}}});
+    let nothing = json!({});
+
+    for (judge, program, expected) in [
+        ("b", "import sys, numpy as np", &named),
+        ("b", "from numpy.linalg import det", &named),
+        ("a", "import numpy", &nothing),
+        ("?", "import numpy", &nothing),
+        ("b", "import numpy_financial", &nothing),
+        ("b", "from other import x, numpy", &nothing),
+        (
+            "b",
+            "try:\n    import numpy\nexcept ImportError:\n    pass",
+            &nothing,
+        ),
+        ("b", "\"\"\"\nimport numpy\n\"\"\"", &nothing),
+    ] {
+        let mut fixture = Fixture::empty();
+        add_judged(&mut fixture, "a", "import numpy", Verdict::RuntimeError);
+        add_judged(&mut fixture, judge, program, Verdict::Accepted);
+        assert_eq!(&findings(&fixture), expected, "{judge}: {program}");
+    }
+}
+
+#[test]
+fn module_that_all_judges_lack_names_none() {
+    let mut fixture = Fixture::empty();
+    for judge in ["a", "b"] {
+        add_judged(&mut fixture, judge, "import numpy", Verdict::RuntimeError);
+    }
+    assert_eq!(findings(&fixture), json!({}));
+}
+
+#[test]
+fn differing_copies_are_not_an_edit() {
+    for (reads, groups, changed_count) in [
+        ("a=1,b=1", Value::Null, 0),
+        ("a=1,b=2,c=1", json!([["a", "c"], ["b"]]), 0),
+        ("a=1,a=2,b=2", Value::Null, 1),
+        ("a=1,a=2,b=3", json!([["a"], ["b"]]), 1),
+        ("?=1,?=2", Value::Null, 1),
+        ("?=1,a=2", Value::Null, 1),
+    ] {
+        let fixture = reading(reads);
+        assert_eq!(findings(&fixture)["differing_files"][".env"], groups, "{reads}");
+        assert_eq!(
+            figures(&fixture).method_faults.changed_files.len(),
+            changed_count,
+            "{reads}"
+        );
+    }
+}
+
+#[test]
+fn warning_names_files_and_workers() {
+    assert_eq!(
+        EN.answer_warnings(&figures(&reading("a=1,b=2,c=1"))),
+        [
+            "The workers have different copies of the method's files, so the score may mix several versions: .env (a, c against b)"
+        ]
+    );
+}
+
+#[test]
+fn files_of_an_abandoned_attempt_are_ignored() {
+    let mut fixture = reading("a=1,b=2");
+    fixture.run.problems[1].workers.generation = recorded("a");
+    assert_eq!(EN.answer_warnings(&figures(&fixture)), [""; 0]);
+}
+
+fn figures(fixture: &Fixture) -> RunStatistics {
+    RunStatistics::with_reports(&fixture.run, &fixture.reader())
+}
+
+/// Returns what summary.json says, which must be what a console says.
+fn findings(fixture: &Fixture) -> Value {
+    let summary = document(&fixture.run, "run", &fixture.reader()).unwrap();
+    assert_eq!(summary.unequal_workers, figures(fixture).unequal_workers);
+    json!(summary.unequal_workers)
+}
+
+/// `?` stands for a name that is not recorded.
+fn recorded(worker: &str) -> Option<String> {
+    (worker != "?").then(|| worker.to_owned())
+}
+
+fn add_finished<'f>(fixture: &'f mut Fixture, worker: &str) -> &'f mut ProblemSummary {
+    let generation = GenerationOutcome {
+        program: None,
+        stop_reason: StopReason::NoCode,
+        patched: Vec::new(),
+        notes: Vec::new(),
+        unaccounted: 0,
+    };
+    let position = u32::try_from(fixture.run.problems.len()).unwrap() + 1;
+    fixture.add(
+        position,
+        ProblemOutcome::NoProgram(StopReason::NoCode),
+        Vec::new(),
+        Some(generation),
+    );
+
+    let sample = fixture.run.problems.last_mut().unwrap();
+    sample.workers.generation = recorded(worker);
+    sample
+}
+
+/// Builds a run with one sample for each worker in the two lists.
+fn crashing(crashed: &str, finished: &str) -> Fixture {
+    let mut fixture = Fixture::empty();
+    for worker in finished.split_terminator(',') {
+        add_finished(&mut fixture, worker);
+    }
+
+    for worker in crashed.split(',') {
+        let failure = Failure::new(FailureClass::Job, "the method `mine` ended with status 1");
+        let sample = add_finished(&mut fixture, worker);
+        sample.generation = None;
+        sample.outcome = ProblemOutcome::Error(failure);
+    }
+    fixture
+}
+
+fn add_judged(fixture: &mut Fixture, judge: &str, program: &str, verdict: Verdict) {
+    let mixed = Fixture::mixed();
+    let model = report_of(
+        &mixed.run.spec.problems[1],
+        &mixed.run.problems[1],
+        &mixed.reader(),
+    );
+    let mut report = model.unwrap().unwrap();
+    for case in &mut report.cases {
+        case.verdict = verdict;
+        case.stderr_tail = "ModuleNotFoundError: No module named 'numpy'\n".to_owned();
+    }
+
+    let sample = add_finished(fixture, "?");
+    sample.workers.evaluation = recorded(judge);
+    sample.generation.as_mut().unwrap().program = Some(Payload::text(program));
+    sample.outcome = ProblemOutcome::Judged {
+        passed: report.passed(),
+        total: 2,
+        report: Some(Payload::Inline(report.to_bytes())),
+    };
+}
+
+/// Builds a run with one sample for each `WORKER=CONTENT`. Each worker has the method in a directory of its own.
+fn reading(reads: &str) -> Fixture {
+    let mut fixture = Fixture::empty();
+    for (worker, content) in reads.split(',').filter_map(|read| read.split_once('=')) {
+        let mut list = MethodFiles::default();
+        list.read.insert(FileRead {
+            name: ".env".to_owned(),
+            path: format!("/{worker}/.env"),
+            from_working_dir: format!("{worker}/.env"),
+            content: FileContent::Sha256(Digest::compute(content.as_bytes())),
+        });
+        let blob = serde_json::to_vec(&list).unwrap();
+        let files = Digest::compute(&blob);
+        fixture.blobs.insert(files, blob.into());
+
+        let sample = add_finished(&mut fixture, worker);
+        sample.events.push(SessionEvent::FilesRead { files });
+        sample.readers.push(recorded(worker));
+    }
+    fixture
+}
