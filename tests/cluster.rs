@@ -19,6 +19,7 @@ mod readme;
 mod secure;
 mod standby;
 mod stopping;
+mod unequal_workers;
 mod user_commands;
 mod viewing;
 mod warnings;

@@ -139,6 +139,7 @@ impl ConcludedExperiment<'_> {
         let mut command = self.command.clone();
         match remedy {
             Remedy::Repeat => return self.command_to_continue(),
+            Remedy::Preparation(other) => return command.with_same_coordinator(other),
             Remedy::FreshSamples(name) => {
                 command.set("name", name);
 

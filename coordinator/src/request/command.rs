@@ -6,6 +6,9 @@ use roundhouse_proto::shell::shell_word;
 
 use super::options::FlagValues;
 
+/// The flags with which a client reaches its coordinator.
+const CONNECTION_FLAGS: [&str; 4] = ["access", "coordinator", "credential-file", "tls-ca"];
+
 /// A command line. It is displayed with the quotes that a shell needs.
 #[derive(Clone, Debug, Default)]
 pub struct TypedCommand {
@@ -19,6 +22,16 @@ impl TypedCommand {
     /// Gives a flag this value, in place of any other.
     pub fn set(&mut self, flag: &str, value: impl fmt::Display) {
         self.flags.insert(flag.to_owned(), vec![value.to_string()]);
+    }
+
+    /// Completes another command line, so that it reaches the same coordinator as this one.
+    pub fn with_same_coordinator(&self, other: &str) -> String {
+        let mut flags = self.flags.clone();
+        flags.retain(|name, _| CONNECTION_FLAGS.contains(&name.as_str()));
+
+        let mut words = vec![other.to_owned()];
+        words.extend(arguments_of(&flags).map(|argument| shell_word(&argument)));
+        words.join(" ")
     }
 }
 

@@ -26,6 +26,7 @@ use crate::model::measurement::Difference;
 use crate::model::retry::RetryPoint;
 use crate::model::run_data::{RunData, SampleTableRow};
 use crate::model::terms::ComparisonTerms;
+use crate::model::unequal_workers::UnequalWorkers;
 use crate::statistics::paired::{LEVEL, draws};
 use crate::statistics::pass_at::PassAt;
 use crate::statistics::retry::{CostPosition, EqualCostTest, SignFlips};
@@ -77,6 +78,9 @@ pub(crate) struct SamplingComparison {
     /// The method's files that changed during its run.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) changed_files: BTreeSet<String>,
+    /// The differences between the workers of either side that do not change the outcome.
+    #[serde(skip_serializing_if = "roundhouse_proto::is_default")]
+    pub(crate) unequal_workers: UnequalWorkers,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) system_fingerprints: Option<FingerprintChange>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -110,6 +114,9 @@ impl SamplingComparison {
             test,
         } = Decision::reach(&sides, differences, flips);
         let [baseline_samples, method_samples] = sides.samples(MissingAs::LeftOut);
+        let summaries = sides.baseline.summaries().chain(sides.method.summaries());
+        let unequal_workers =
+            UnequalWorkers::for_comparison(summaries.map(|summary| &summary.unequal_workers));
 
         Some(Self {
             outcome,
@@ -130,6 +137,7 @@ impl SamplingComparison {
             only_public_tests: baseline.summary.as_ref()?.has_only_public_tests(),
             by_points: baseline.has_points(),
             changed_files: method.summary.as_ref()?.method_faults.changed_files.clone(),
+            unequal_workers,
             system_fingerprints: FingerprintChange::find(&sides),
             answer_days: DifferentDays::find(&sides),
             differing: other_explanations(differences),

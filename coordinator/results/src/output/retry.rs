@@ -44,7 +44,8 @@ impl RunPair {
         all: &[Self],
         command: &dyn Fn(&Remedy) -> Option<String>,
     ) -> Vec<String> {
-        let words = &Texts::for_language(lang).retry;
+        let texts = Texts::for_language(lang);
+        let words = &texts.retry;
         let retried = self.measured[0]
             .method
             .as_deref()
@@ -53,7 +54,8 @@ impl RunPair {
         match &self.against_sampling {
             Some(comparison) => {
                 let mut lines = words.conclusion(&self.method_name(all), retried, comparison);
-                lines.extend(Texts::for_language(lang).copies.pair_line(self.shared_samples));
+                lines.extend(texts.unequal_workers.warnings(&comparison.unequal_workers));
+                lines.extend(texts.copies.pair_line(self.shared_samples));
                 lines.extend(words.next_step(comparison, command));
                 lines
             }

@@ -16,6 +16,8 @@ use crate::statistics::retry::EqualCostTest;
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(tag = "reason", rename_all = "snake_case")]
 pub(crate) enum Reason {
+    /// The method only crashes on these workers, and works on another. The names are untrusted text.
+    CrashingWorkers { workers: Vec<String> },
     /// Different models answered under one name. The values are untrusted text.
     DifferentModels { method: String, baseline: String },
     /// Nearly all problems got identical samples at a high temperature.
@@ -43,6 +45,7 @@ impl Reason {
     pub(super) fn before_testing(sides: &Sides<'_>, differences: &[Difference]) -> Vec<Self> {
         let both = [&sides.method, &sides.baseline];
         let mut reasons = Vec::new();
+        reasons.extend(crashing_workers(both));
         reasons.extend(different_models(sides).or_else(|| different_checkpoints(differences)));
 
         let mut summaries = both.into_iter().flat_map(Side::summaries);
@@ -83,6 +86,16 @@ impl Reason {
             Outcome::Better | Outcome::Worse | Outcome::NoDifferenceFound => None,
         }
     }
+}
+
+fn crashing_workers(sides: [&Side<'_>; 2]) -> Option<Reason> {
+    let summaries = sides.into_iter().flat_map(Side::summaries);
+    let names: BTreeSet<&String> = summaries
+        .flat_map(|summary| summary.unequal_workers.crashing.keys())
+        .collect();
+
+    let workers: Vec<String> = names.into_iter().cloned().collect();
+    (!workers.is_empty()).then_some(Reason::CrashingWorkers { workers })
 }
 
 /// Unlike a difference between two runs, this also finds a model that changed within a run or between stages.

@@ -199,6 +199,24 @@ fn conclusion_names_files_that_changed_meanwhile() {
 }
 
 #[test]
+fn differing_copies_and_modules_only_warn() {
+    let mut method = run(&["P"], 100);
+    let groups = ["one", "two"].map(|worker| [worker.to_owned()].into());
+    summary_of(&mut method).unequal_workers.differing_files = [(".env".to_owned(), groups.into())].into();
+
+    let mut baseline = run(&["hh"], 100);
+    let judges = [("bare".to_owned(), 1)];
+    summary_of(&mut baseline).unequal_workers.missing_modules = [("numpy".to_owned(), judges.into())].into();
+
+    let pair = RunPair::compare(("a", &baseline), ("b", &method)).unwrap();
+    for lang in [En, Zh] {
+        let text = pair.conclusion(lang, &[]).concat();
+        assert!(text.contains(".env (one") && text.contains("bare (1"), "{text}");
+    }
+    assert_eq!(pair.against_sampling.unwrap().outcome, Outcome::Better);
+}
+
+#[test]
 fn unfinished_run_tells_only_what_holds_either_way() {
     let unfinished = [Reason::Unfinished { samples: 10 }];
     assert_eq!(compare(&["Ph", "Ph"], &["f", "O"], 100).reasons, unfinished);

@@ -6,8 +6,9 @@ use roundhouse_text::number::thousands;
 
 use crate::analysis::against_sampling::{Outcome, Reason, SamplingComparison};
 use crate::model::stages::FIRST_STAGE;
-use crate::output::sentences::fill;
 use crate::output::sentences::retry::RetryTexts;
+use crate::output::sentences::workers::drain_command;
+use crate::output::sentences::{fill, report_line};
 
 /// How many characters of a run's id make the name of a fresh experiment unique.
 const ID_CHARS: usize = 8;
@@ -17,6 +18,8 @@ const ID_CHARS: usize = 8;
 pub enum Remedy {
     /// It stays the same.
     Repeat,
+    /// This other command comes first. It lacks the flags that reach the coordinator.
+    Preparation(String),
     /// It draws both sides again, in an experiment with this name.
     FreshSamples(String),
     /// It gets these values of `--price`, whose numbers the user has to fill in.
@@ -69,6 +72,10 @@ impl RetryTexts {
     fn clause(&self, reason: &Reason) -> String {
         let shown = |text: &str| one_line(text, NAME_CHARS_MAX);
         match reason {
+            Reason::CrashingWorkers { workers } => fill(
+                self.crashing_workers,
+                &[&report_line(&workers.join(", "), NAME_CHARS_MAX)],
+            ),
             Reason::DifferentModels { method, baseline } => {
                 fill(self.different_models, &[&shown(method), &shown(baseline)])
             }
@@ -100,6 +107,7 @@ impl RetryTexts {
         let (template, remedy) = match comparison.reasons.first() {
             None if comparison.is_exploratory() => (self.confirm, fresh),
             None => return None,
+            Some(Reason::CrashingWorkers { workers }) => return Some(self.drain_step(workers, command)),
             Some(Reason::DifferentModels { .. }) => (self.fix_model, fresh),
             Some(Reason::TemperatureIgnored) => (self.fix_temperature, fresh),
             Some(Reason::UncountedAnswers) => (self.fix_calls, fresh),
@@ -117,16 +125,34 @@ impl RetryTexts {
             Some(Reason::TriesExhausted { .. }) => (self.fix_cost, Remedy::Repeat),
         };
 
-        let action = match command(&remedy) {
+        Some(fill(template, &[&self.action(&remedy, command)]))
+    }
+
+    /// Says how to drain the workers and to retry their samples, which a repeated command does.
+    fn drain_step(&self, workers: &[String], command: &dyn Fn(&Remedy) -> Option<String>) -> String {
+        let drains: Vec<String> = workers
+            .iter()
+            .map(|worker| drain_command(worker))
+            .map(|drain| command(&Remedy::Preparation(drain.clone())).unwrap_or(drain))
+            .collect();
+
+        fill(
+            self.fix_workers,
+            &[&drains.join("; "), &self.action(&Remedy::Repeat, command)],
+        )
+    }
+
+    fn action(&self, remedy: &Remedy, command: &dyn Fn(&Remedy) -> Option<String>) -> String {
+        match command(remedy) {
             Some(command) => fill(self.run_command, &[&command]),
-            None => self.changed_flags(&remedy),
-        };
-        Some(fill(template, &[&action]))
+            None => self.changed_flags(remedy),
+        }
     }
 
     fn changed_flags(&self, remedy: &Remedy) -> String {
         match remedy {
             Remedy::Repeat => self.repeat.to_owned(),
+            Remedy::Preparation(command) => fill(self.run_command, &[command]),
             Remedy::FreshSamples(name) => fill(self.repeat_fresh, &[&format!("--name {name}")]),
             Remedy::Prices(prices) => {
                 let flags: Vec<String> = prices

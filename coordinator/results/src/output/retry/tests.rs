@@ -198,6 +198,13 @@ fn each_reason_comes_first_and_its_remedy_last() {
 
     for (reason, first, last) in [
         (
+            Reason::CrashingWorkers {
+                workers: vec!["a".to_owned(), "b c".to_owned()],
+            },
+            "only crashes on a, b c",
+            "`coordinator drain a; coordinator drain 'b c'`, and then repeat",
+        ),
+        (
             Reason::TemperatureIgnored,
             "ignore the temperature",
             "--name fresh",
