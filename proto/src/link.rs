@@ -67,6 +67,9 @@ pub struct Hello {
     pub methods: Vec<MethodId>,
     /// Whether runs may pass arguments to those methods.
     pub allows_method_arguments: bool,
+    /// The installed Python modules that programs can import, sorted, one on each line. `None` if the worker judges nothing,
+    /// belongs to a local run, or is of an older release.
+    pub libraries: Option<String>,
     /// The time until the worker exits, in milliseconds. The worker is not assigned jobs that would run past that time.
     pub time_limit_ms: Option<u64>,
     /// The test sets in the worker's cache, most recently used first. The scheduler prefers this worker for jobs that

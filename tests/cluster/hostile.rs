@@ -69,6 +69,7 @@ fn hello(protocol_min: u32, protocol_max: u32) -> v1::WorkerMsg {
         runs_interactors: false,
         runs_checked_interactors: false,
         allows_method_arguments: false,
+        libraries: None,
         features: Vec::new(),
         name: "stranger".to_owned(),
         slots: BTreeMap::from([(Role::Gen, 64)]),

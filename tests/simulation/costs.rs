@@ -48,6 +48,7 @@ pub(super) fn hello(n: usize) -> Hello {
         runs_interactors: false,
         runs_checked_interactors: false,
         allows_method_arguments: false,
+        libraries: None,
         features: Vec::new(),
         methods: Vec::new(),
     }

@@ -234,6 +234,7 @@ impl Worker {
             runs_interactors: false,
             runs_checked_interactors: false,
             allows_method_arguments: false,
+            libraries: None,
             features: Vec::new(),
             languages: if is_evaluating {
                 let interpreters = self.member.interpreters.iter();

@@ -75,6 +75,7 @@ impl Fixture {
         let run = RunSummary {
             is_unjudged: false,
             rooms: Vec::new(),
+            library_lists: Vec::new(),
             cost_may_be_incomplete: false,
             spec: Arc::new(spec),
             status: RunState::Complete,

@@ -223,6 +223,7 @@ fn hello(slots: BTreeMap<Role, u32>) -> Hello {
         runs_interactors: false,
         runs_checked_interactors: false,
         allows_method_arguments: false,
+        libraries: None,
         features: Vec::new(),
         name: format!("bench {worker}"),
         cores: slots.values().copied().max().unwrap_or(1),

@@ -87,6 +87,9 @@ pub struct RunRecord {
     /// Says why the run has asked again for samples that its sources have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub asked_again: Option<String>,
+    /// The blobs that list the Python modules of the run's judges. Judges with the same modules share one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub library_lists: Vec<Digest>,
     /// Who submitted the run. None for `coordinator run`, for a run of an older release, and for a client that has
     /// neither a credential nor a user name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -208,6 +211,9 @@ pub enum JobOutcome {
 
 /// The maximum length of [`JobRecord::last_failure`] in characters. This bounds the size of a record.
 pub const LAST_FAILURE_CHARS_MAX: usize = 200;
+
+/// The most entries of [`RunRecord::library_lists`].
+pub const LIBRARY_LISTS_MAX: usize = 8;
 
 /// The maximum length of a worker's name in a record, in bytes. A host's name and a process id fit.
 pub const WORKER_NAME_BYTES_MAX: usize = 100;

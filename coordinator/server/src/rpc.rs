@@ -269,6 +269,7 @@ impl LinkService {
         caller: Option<AuthenticatedCaller>,
     ) {
         let incoming = incoming.take_until(AuthenticatedCaller::revoked(caller));
+        self.store_libraries(&hello).await;
         let hello = Box::new(hello);
         let has_joined = self.events.send(Event::Joined { link, hello }).await;
 
@@ -283,6 +284,18 @@ impl LinkService {
         if has_joined && !sent_goodbye {
             tracing::info!(target: LOG_TARGET, "a worker's connection ended without a goodbye");
             self.events.send(Event::LinkLost { link }).await;
+        }
+    }
+
+    /// Stores a judge's list of libraries, to which its runs refer. If that fails, they only lack a warning.
+    async fn store_libraries(&self, hello: &Hello) {
+        let Some(list) = hello.libraries.clone() else {
+            return;
+        };
+
+        let blobs = self.blobs.clone();
+        if let Ok(Err(error)) = tokio::task::spawn_blocking(move || blobs.put(list.as_bytes())).await {
+            tracing::warn!(target: LOG_TARGET, %error, "cannot store a worker's list of libraries");
         }
     }
 

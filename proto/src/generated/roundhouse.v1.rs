@@ -1638,6 +1638,10 @@ pub struct Hello {
     /// Whether runs may pass arguments to the worker's external methods.
     #[prost(bool, tag = "28")]
     pub allows_method_arguments: bool,
+    /// The installed Python modules that programs can import, sorted, one on each line. Unset if the worker judges nothing, belongs
+    /// to a local run, or is of an older release.
+    #[prost(string, optional, tag = "29")]
+    pub libraries: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// A limit on the combined CPU time of all processes in a control group.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -374,6 +374,7 @@ fn initial_hello(
         worker: data_dir.worker,
         name,
         languages: Vec::new(),
+        libraries: None,
         isolation: None,
         slots,
         cores,
@@ -512,11 +513,11 @@ async fn flush_outbox(outbox: &Outbox, data_dir: &DataDir, console: StderrSharin
 #[cfg(feature = "judge")]
 fn start_judging(args: &JoinArgs, slots: u32) -> anyhow::Result<Result<JudgingResources, ExitCode>> {
     use roundhouse_judge::isolation::EXIT_REFUSED;
-    use roundhouse_judge::language::{Interpreter, Toolchain};
+    use roundhouse_judge::language::{PythonInstallation, Toolchain};
     use roundhouse_judge::{SandboxPool, sandboxes_for};
 
-    let interpreter =
-        Interpreter::resolve(args.python.as_deref())?.with_network(args.isolation.flags().network());
+    let python = PythonInstallation::find(args.python.as_deref())?;
+    let interpreter = python.examine()?.with_network(args.isolation.flags().network());
     let slots = NonZeroUsize::new(slots as usize).unwrap_or(NonZeroUsize::MIN);
     let entry = std::env::current_exe().context("find this program's own file")?;
     let toolchains = Toolchain::find_all(args.languages.as_deref().unwrap_or(Language::all()));
@@ -526,7 +527,11 @@ fn start_judging(args: &JoinArgs, slots: u32) -> anyhow::Result<Result<JudgingRe
     if !super::is_admitted(&pool, args.isolation.flags(), &private_paths(args)) {
         return Ok(Err(EXIT_REFUSED.into()));
     }
-    Ok(Ok(JudgingResources::new(pool, args.blobs.as_deref())))
+
+    // A local run has no other judge to compare them with.
+    let libraries =
+        (!args.with_parent).then(|| python.libraries().into_keys().map(|name| name + "\n").collect());
+    Ok(Ok(JudgingResources::new(pool, libraries, args.blobs.as_deref())))
 }
 
 /// Returns the files and directories that programs must not be able to read.

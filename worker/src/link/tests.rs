@@ -207,6 +207,7 @@ fn hello() -> Hello {
         runs_interactors: false,
         runs_checked_interactors: false,
         allows_method_arguments: false,
+        libraries: None,
         features: Vec::new(),
         methods: Vec::new(),
     }

@@ -34,6 +34,8 @@ const LOADED_AHEAD: usize = 2;
 /// The resources shared by a worker's evaluation jobs.
 pub(crate) struct JudgingResources {
     pool: SandboxPool,
+    /// See [`Hello::libraries`].
+    libraries: Option<String>,
     /// Permits that limit how many programs may have their test set in memory. Each priority level of benchmark runs
     /// has its own semaphore.
     test_set_permits: Mutex<BTreeMap<i8, Arc<Semaphore>>>,
@@ -61,10 +63,11 @@ impl JobPriority {
 
 impl JudgingResources {
     /// Creates the judging state. `blobs` is the coordinator's blob directory, if it is on this host.
-    pub(crate) fn new(pool: SandboxPool, blobs: Option<&Path>) -> Self {
+    pub(crate) fn new(pool: SandboxPool, libraries: Option<String>, blobs: Option<&Path>) -> Self {
         Self {
             results: ResultBatch::new(pool.sandboxes() + LOADED_AHEAD),
             pool,
+            libraries,
             test_set_permits: Mutex::default(),
             test_sets: TestSets::new(blobs),
             judged: JudgingMetrics::default(),
@@ -74,6 +77,7 @@ impl JudgingResources {
     /// Tells the coordinator what this worker can judge, on which CPUs, and which test sets it has in memory.
     pub(crate) fn offer(&self, hello: &mut Hello) {
         hello.languages = self.pool.languages();
+        hello.libraries.clone_from(&self.libraries);
         hello.isolation = Some(self.pool.isolation());
         hello.cpu_limits = roundhouse_judge::cpu_limits();
         hello.test_sets = self.test_sets.most_recently_used(DIGESTS_MAX);

@@ -12,7 +12,7 @@ use crate::effects::{Effects, ProgressEvent};
 use crate::event::LinkId;
 use crate::job::Job;
 use crate::leases::take_back::AttemptEnd;
-use crate::record::{JobOutcome, PendingFile, StoreWrite, WORKER_NAME_BYTES_MAX};
+use crate::record::{JobOutcome, LIBRARY_LISTS_MAX, PendingFile, StoreWrite, WORKER_NAME_BYTES_MAX};
 use crate::runs::pipeline::RunMode;
 
 impl Coordinator {
@@ -87,6 +87,7 @@ impl Coordinator {
     pub(crate) fn settle(&mut self, now: EventTime, id: JobId, outcome: JobOutcome, effects: &mut Effects) {
         if let Some((_, worker)) = self.job(&id).and_then(Job::holder) {
             self.note_last_worker(&id, worker);
+            self.note_libraries(&id, worker, effects);
         }
 
         let Some(run) = self.runs.get_mut(&id.run) else {
@@ -126,6 +127,19 @@ impl Coordinator {
         let name = self.recorded_name(worker);
         if let Some(job) = self.job_mut(id) {
             job.worker_name = name.map(String::into_boxed_str);
+        }
+    }
+
+    /// Adds the libraries of the worker that has judged a program to those of the program's run.
+    fn note_libraries(&mut self, id: &JobId, worker: WorkerId, effects: &mut Effects) {
+        if id.kind != JobKind::Generate
+            && let Some(list) = self.fleet.library_list_of(worker)
+            && let Some(run) = self.runs.get_mut(&id.run)
+            && !run.record.library_lists.contains(&list)
+            && run.record.library_lists.len() < LIBRARY_LISTS_MAX
+        {
+            run.record.library_lists.push(list);
+            effects.write(StoreWrite::Run(run.record.clone()));
         }
     }
 

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use roundhouse_proto::{Audit, Failure, GenerationOutcome, Payload, SessionEvent, StopReason};
+use roundhouse_proto::{Audit, Digest, Failure, GenerationOutcome, Payload, SessionEvent, StopReason};
 use serde::{Deserialize, Serialize};
 
 use crate::clock::WallTimestamp;
@@ -151,6 +151,8 @@ pub struct RunSummary {
     pub pause: Option<UserPause>,
     /// The recorded decreases in the endpoint's concurrency limit.
     pub rooms: Vec<WindowDecrease>,
+    /// See [`crate::record::RunRecord::library_lists`].
+    pub library_lists: Vec<Digest>,
     /// Whether a restored backup or a failover of the database may have lost some of the run's calls and their cost.
     pub cost_may_be_incomplete: bool,
     pub times: RunTimes,

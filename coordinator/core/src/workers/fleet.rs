@@ -29,6 +29,7 @@ const LOST_IDLE_MAX: usize = 1_024;
 struct ConnectedWorker {
     link: LinkId,
     hello: Hello,
+    library_list: Option<Digest>,
     joined_ms: u64,
     last_seen_ms: u64,
     credits: BTreeMap<Role, i64>,
@@ -227,6 +228,10 @@ impl Fleet {
         let host = hello.boot_id.clone();
         let worker = ConnectedWorker {
             link,
+            library_list: hello
+                .libraries
+                .as_ref()
+                .map(|list| Digest::compute(list.as_bytes())),
             hello,
             joined_ms: now_ms,
             last_seen_ms: now_ms,
@@ -571,6 +576,11 @@ impl Fleet {
     fn known(&self, worker: WorkerId) -> Option<&ConnectedWorker> {
         let lost = || self.lost.get(&worker).and_then(|lost| lost.worker.as_ref());
         self.workers.get(&worker).or_else(lost)
+    }
+
+    /// Returns the digest of a connected judge's list of libraries, if it has sent one.
+    pub(crate) fn library_list_of(&self, worker: WorkerId) -> Option<Digest> {
+        self.workers.get(&worker)?.library_list
     }
 
     /// Name of a worker that is connected or lost.

@@ -315,6 +315,7 @@ pub(crate) fn hello(n: u8, generation: u32, evaluation: u32) -> Box<Hello> {
         runs_interactors: false,
         runs_checked_interactors: false,
         allows_method_arguments: false,
+        libraries: None,
         features: Vec::new(),
         methods: Vec::new(),
     })

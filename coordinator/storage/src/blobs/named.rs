@@ -39,6 +39,9 @@ pub fn named(
     for record in &stored.sessions {
         collect_digests(&serde_json::to_value(record)?, &mut named);
     }
+    for record in &stored.runs {
+        named.extend(&record.library_lists);
+    }
 
     let recorded_specs = stored.runs.iter().map(|record| record.spec);
     for spec in recorded_specs.chain(specs) {
@@ -127,6 +130,7 @@ mod tests {
                 defers_judging: false,
                 awaits_source: false,
                 asked_again: None,
+                library_lists: Vec::new(),
                 continued_group: None,
                 totals: None,
                 owner: None,

@@ -99,6 +99,7 @@ impl From<Hello> for v1::Hello {
             runs_interactors: hello.runs_interactors,
             runs_checked_interactors: hello.runs_checked_interactors,
             allows_method_arguments: hello.allows_method_arguments,
+            libraries: hello.libraries,
             runs_harnesses: hello.features.contains(&WorkerFeature::Harness),
             separates_tests: hello.features.contains(&WorkerFeature::Separation),
             features: named_features,
@@ -145,6 +146,10 @@ impl TryFrom<v1::Hello> for Hello {
             runs_checked_interactors: hello.runs_checked_interactors,
             allows_method_arguments: hello.allows_method_arguments,
             features,
+            libraries: hello
+                .libraries
+                .map(|list| fields.text("libraries", list))
+                .transpose()?,
             isolation: hello
                 .isolation
                 .map(|number| fields.choice::<v1::Isolation, _>("isolation", number))

@@ -461,6 +461,7 @@ pub(super) fn hello() -> Hello {
         runs_interactors: true,
         runs_checked_interactors: true,
         allows_method_arguments: true,
+        libraries: Some("numpy".to_owned()),
         features: crate::WorkerFeature::VARIANTS.to_vec(),
         methods: vec![method()],
     }
@@ -505,6 +506,7 @@ pub(super) fn worker_msgs() -> Vec<WorkerMsg> {
         runs_interactors: false,
         runs_checked_interactors: false,
         allows_method_arguments: true,
+        libraries: Some("numpy".to_owned()),
         features: Vec::new(),
         ..hello()
     };

@@ -396,6 +396,7 @@ impl Run {
             is_unjudged: self.record.defers_judging && self.state_as_counted() != RunState::Complete,
             pause: self.record.pause.clone(),
             rooms: self.record.rooms.clone(),
+            library_lists: self.record.library_lists.clone(),
             cost_may_be_incomplete: self.cost_may_be_incomplete(),
             times: self.times(),
             generation_slots: self.record.generation_slots,

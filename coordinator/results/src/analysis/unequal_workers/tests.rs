@@ -55,34 +55,22 @@ fn module_is_named_if_another_judge_has_it() {
     let named = json!({"missing_modules": {"numpy": {"a": 1}}});
     let nothing = json!({});
 
-    for (judge, program, expected) in [
-        ("b", "import sys, numpy as np", &named),
-        ("b", "from numpy.linalg import det", &named),
-        ("a", "import numpy", &nothing),
-        ("?", "import numpy", &nothing),
-        ("b", "import numpy_financial", &nothing),
-        ("b", "from other import x, numpy", &nothing),
-        (
-            "b",
-            "try:\n    import numpy\nexcept ImportError:\n    pass",
-            &nothing,
-        ),
-        ("b", "\"\"\"\nimport numpy\n\"\"\"", &nothing),
+    for (lists, expected) in [
+        (["", "numpy\nsix\n"], &named),
+        (["", "numpy_financial\n"], &nothing),
+        (["numpy\n", "numpy\nsix\n"], &nothing),
     ] {
         let mut fixture = Fixture::empty();
         add_judged(&mut fixture, "a", "import numpy", Verdict::RuntimeError);
-        add_judged(&mut fixture, judge, program, Verdict::Accepted);
-        assert_eq!(&findings(&fixture), expected, "{judge}: {program}");
-    }
-}
+        add_judged(&mut fixture, "b", "import sys", Verdict::Accepted);
+        for list in lists {
+            let digest = Digest::compute(list.as_bytes());
+            fixture.blobs.insert(digest, list.into());
+            fixture.run.library_lists.push(digest);
+        }
 
-#[test]
-fn module_that_all_judges_lack_names_none() {
-    let mut fixture = Fixture::empty();
-    for judge in ["a", "b"] {
-        add_judged(&mut fixture, judge, "import numpy", Verdict::RuntimeError);
+        assert_eq!(&findings(&fixture), expected, "{lists:?}");
     }
-    assert_eq!(findings(&fixture), json!({}));
 }
 
 #[test]

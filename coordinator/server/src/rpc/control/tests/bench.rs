@@ -148,6 +148,7 @@ pub(super) async fn join_idle_worker(channel: &Channel) {
         runs_interactors: false,
         runs_checked_interactors: false,
         allows_method_arguments: false,
+        libraries: None,
         features: Vec::new(),
         methods: Vec::new(),
     };

@@ -122,6 +122,7 @@ impl ResultRecord {
             is_unjudged: false,
             pause: None,
             rooms: Vec::new(),
+            library_lists: Vec::new(),
             cost_may_be_incomplete: false,
             times: RunTimes::default(),
             generation_slots: 0,
