@@ -161,17 +161,18 @@ fn edits_are_measured_and_the_result_needs_no_worker() {
     lab.expect(&format!("{small} --dry-run"), "`wording.py` changed", "");
     lab.expect(&small, "mine (2) scores 100.0 %", "cw");
 
-    lab.install("one", "quickly");
-    lab.expect(&small, "mine scores 0.0 %", "");
-
     lab.write("one/mine.py", &METHOD.replace("{HOW}", "carefully"));
     lab.expect(&small, "mine (3) scores 100.0 %", "c");
 
     lab.install("one", "carefully");
     lab.expect(COMPARISON, "reuses 1 of 2 samples", "bbcpw");
 
+    // The version that was last submitted is now neither the newest, nor that of the newest run.
+    lab.install("one", "quickly");
+    lab.expect(&small, "mine scores 0.0 %", "");
+
     lab.leave(worker);
-    let output = lab.expect(&format!("{small} --quiet"), "mine (2) scores 100.0 %", "");
+    let output = lab.expect(&format!("{small} --quiet"), "mine scores 0.0 %", "");
     assert_has(&output, "warning: the files of `mine` were not checked");
 }
 

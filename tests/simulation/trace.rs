@@ -127,6 +127,7 @@ pub(crate) fn event(event: &Event) -> String {
         | Event::BudgetRequested { .. }
         | Event::LimitsRequested { .. }
         | Event::CheckRequested { .. }
+        | Event::Repeated { .. }
         | Event::CopiesStored
         | Event::SamplesLoaded { .. }
         | Event::ReleaseRequested { .. }

@@ -165,6 +165,7 @@ fn run_record(spec: Digest) -> RunRecord {
         defers_judging: false,
         awaits_source: false,
         asked_again: None,
+        repeated_unix_us: None,
         library_lists: Vec::new(),
         continued_group: None,
         totals: None,

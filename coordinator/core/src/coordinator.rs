@@ -268,6 +268,7 @@ impl Coordinator {
                 spec_blob,
                 owner,
             } => self.submitted(now, spec, spec_blob, owner, effects),
+            Event::Repeated { run, unix_us } => self.repeated(run, unix_us, effects),
             Event::RetryRequested { run } => self.retry_requested(now, run, effects),
             Event::CancelRequested { run, reason } => self.cancel_requested(now, run, &reason, effects),
             Event::PauseRequested { run, pause } => self.pause_requested(run, pause, effects),

@@ -37,6 +37,8 @@ pub enum Event {
         spec_blob: Digest,
         owner: Option<Owner>,
     },
+    /// A repeated command has chosen this run, at the given time of its client.
+    Repeated { run: RunId, unix_us: i64 },
     /// The user retries a run: problems that ended with an infrastructure error are attempted again. A run that was
     /// stopping continues, and a cancelled run is reopened.
     RetryRequested { run: RunId },

@@ -87,6 +87,9 @@ pub struct RunRecord {
     /// Says why the run has asked again for samples that its sources have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub asked_again: Option<String>,
+    /// When a repeated command last chose this run of an external method.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repeated_unix_us: Option<i64>,
     /// The blobs that list the Python modules of the run's judges. Judges with the same modules share one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub library_lists: Vec<Digest>,

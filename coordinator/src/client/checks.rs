@@ -36,6 +36,8 @@ pub struct RunInspection {
     pub is_partial: bool,
     /// The models that have answered.
     pub answerers: Answerers,
+    /// When a command last submitted the run, or chose it again.
+    pub submitted_unix_us: i64,
 }
 
 /// A question to the workers. It stays open for as long as it is polled.
@@ -70,6 +72,7 @@ impl CoordinatorConnection {
             files,
             is_partial: reply.is_partial,
             answerers: Answerers::from_models(&models),
+            submitted_unix_us: reply.submitted_unix_us,
         })
     }
 

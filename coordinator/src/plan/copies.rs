@@ -46,7 +46,7 @@ impl MethodCopies {
         let latest = versions
             .iter()
             .filter(|run| run.has_main_file_of(wanted))
-            .max_by_key(|run| run.started.unix_us)
+            .max_by_key(|run| self.runs[&run.id].inspection.submitted_unix_us)
             .map(|run| run.id);
 
         for run in &mut versions {

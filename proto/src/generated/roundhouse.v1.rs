@@ -2365,7 +2365,7 @@ pub struct ResolveRunReply {
     /// What counts against the run's shared budget, in millionths of a dollar; 0 from an older coordinator.
     #[prost(uint64, tag = "6")]
     pub budget_spent_micros: u64,
-    /// Whether the coordinator implements CheckWorkers and InspectRun, and accepts the version of a method.
+    /// Whether the coordinator implements CheckWorkers, InspectRun and NoteRepeat, and accepts the version of a method.
     #[prost(bool, tag = "7")]
     pub checks_workers: bool,
 }
@@ -3215,6 +3215,19 @@ pub struct InspectRunReply {
     /// The models that have answered.
     #[prost(message, repeated, tag = "3")]
     pub models: ::prost::alloc::vec::Vec<AnsweringModel>,
+    /// When a command last submitted the run or chose it again, in microseconds since the Unix epoch.
+    #[prost(int64, tag = "4")]
+    pub submitted_unix_us: i64,
+}
+/// Notes that a repeated command has chosen an existing run, as it does after an edit is undone.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NoteRepeatRequest {
+    /// The run id, 16 bytes.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub run: ::prost::bytes::Bytes,
+    /// When the command began, in microseconds since the Unix epoch. Like the start of a run, this is the client's time.
+    #[prost(int64, tag = "2")]
+    pub unix_us: i64,
 }
 /// The state of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

@@ -62,6 +62,7 @@ impl World {
             | Event::BudgetRequested { .. }
             | Event::LimitsRequested { .. }
             | Event::CheckRequested { .. }
+            | Event::Repeated { .. }
             | Event::CopiesStored
             | Event::SamplesLoaded { .. }
             | Event::ReleaseRequested { .. }

@@ -8,7 +8,9 @@ use std::collections::BTreeSet;
 use roundhouse_proto::{Digest, RunId};
 
 use crate::coordinator::Coordinator;
+use crate::effects::Effects;
 use crate::owner::{Owner, OwnerKind};
+use crate::record::StoreWrite;
 
 impl Coordinator {
     /// Returns the id that `asked` stands for when `caller` submits it: that of a run which the caller continues, or
@@ -37,6 +39,20 @@ impl Coordinator {
             id_for_caller
         } else {
             asked
+        }
+    }
+
+    /// Returns when a command last submitted a run or chose it again. While no worker offers a method, its name stands for
+    /// the version of the latest such run.
+    pub fn submitted_unix_us(&self, id: RunId) -> Option<i64> {
+        let run = self.runs.get(&id)?;
+        Some(run.record.repeated_unix_us.unwrap_or(run.spec.started.unix_us))
+    }
+
+    pub(crate) fn repeated(&mut self, id: RunId, unix_us: i64, effects: &mut Effects) {
+        if let Some(run) = self.runs.get_mut(&id) {
+            run.record.repeated_unix_us = Some(unix_us);
+            effects.write(StoreWrite::Run(run.record.clone()));
         }
     }
 }

@@ -34,6 +34,7 @@ impl Coordinator {
             defers_judging: false,
             awaits_source: spec.source.is_some(),
             asked_again: None,
+            repeated_unix_us: None,
             library_lists: Vec::new(),
             continued_group: self.continued_group(&spec, owner.as_ref()),
             owner,

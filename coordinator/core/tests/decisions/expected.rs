@@ -241,6 +241,7 @@ pub(crate) fn run_record(spec: &RunSpec) -> RunRecord {
         defers_judging: false,
         awaits_source: false,
         asked_again: None,
+        repeated_unix_us: None,
         library_lists: Vec::new(),
         continued_group: None,
         totals: None,

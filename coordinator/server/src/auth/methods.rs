@@ -39,7 +39,7 @@ impl AllowedCallers {
 }
 
 /// All gRPC methods, keyed by request path.
-const METHODS: [(&str, AllowedCallers); 26] = [
+const METHODS: [(&str, AllowedCallers); 27] = [
     ("/roundhouse.v1.Link/Link", AllowedCallers::Workers),
     ("/roundhouse.v1.Blobs/Stat", AllowedCallers::Everybody),
     ("/roundhouse.v1.Blobs/Read", AllowedCallers::Everybody),
@@ -55,6 +55,7 @@ const METHODS: [(&str, AllowedCallers); 26] = [
     ("/roundhouse.v1.Control/ListWorkers", AllowedCallers::Clients),
     ("/roundhouse.v1.Control/CheckWorkers", AllowedCallers::Clients),
     ("/roundhouse.v1.Control/InspectRun", AllowedCallers::Clients),
+    ("/roundhouse.v1.Control/NoteRepeat", AllowedCallers::Clients),
     ("/roundhouse.v1.Control/Health", AllowedCallers::Clients),
     ("/roundhouse.v1.Control/Fetch", AllowedCallers::Clients),
     ("/roundhouse.v1.Control/ListProblems", AllowedCallers::Clients),

@@ -207,6 +207,7 @@ fn backlog() -> (Arc<RunSpec>, Vec<StoreWrite>) {
         defers_judging: false,
         awaits_source: false,
         asked_again: None,
+        repeated_unix_us: None,
         library_lists: Vec::new(),
         continued_group: None,
         totals: None,

@@ -586,6 +586,18 @@ impl control_server::Control for ControlService {
         checks::inspect_run(self, run).await.map(Response::new)
     }
 
+    async fn note_repeat(
+        &self,
+        request: Request<v1::NoteRepeatRequest>,
+    ) -> Result<Response<v1::RunStatus>, Status> {
+        let _busy = self.activity.begin();
+        let run = parse_run_id(FieldReader::new("NoteRepeatRequest"), &request.get_ref().run)?;
+        self.authorize(&request, run, RunAction::Retry)?;
+
+        let unix_us = request.into_inner().unix_us;
+        self.change(run, Event::Repeated { run, unix_us }).await
+    }
+
     async fn health(&self, _: Request<v1::HealthRequest>) -> Result<Response<v1::HealthReply>, Status> {
         // This request does not count as activity: monitoring must not delay the exit of a finished coordinator.
         let trouble = self.metrics.trouble().await;

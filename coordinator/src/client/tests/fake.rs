@@ -550,6 +550,13 @@ impl Control for Service {
         Err(Status::unimplemented(""))
     }
 
+    async fn note_repeat(
+        &self,
+        _: Request<v1::NoteRepeatRequest>,
+    ) -> Result<Response<v1::RunStatus>, Status> {
+        Err(Status::unimplemented(""))
+    }
+
     async fn health(&self, _: Request<v1::HealthRequest>) -> Result<Response<v1::HealthReply>, Status> {
         Err(Status::unimplemented(""))
     }

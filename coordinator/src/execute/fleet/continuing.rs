@@ -67,6 +67,13 @@ impl<'a> Submitter<'a> {
 
         let parts = std::mem::take(&mut built.parts);
         let output = upload_and_submit(self.client, spec, &self.request.subdirectory, parts).await?;
+        if output.repeated && spec.method_version.is_some() {
+            let request = v1::NoteRepeatRequest {
+                run: spec.run.into(),
+                unix_us: spec.started.unix_us,
+            };
+            self.client.call(ControlClient::note_repeat, request).await?;
+        }
         if output.repeated && self.request.is_experiment {
             reopen_if_outdated(self.client, spec.run).await?;
             continue_run(self.client, spec.run, spec.calls.budget).await?;

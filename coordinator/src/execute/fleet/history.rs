@@ -9,8 +9,9 @@ use roundhouse_results::files::ledger::LEDGER_FILE;
 use roundhouse_results::model::run_data::RunData;
 
 use super::planning::{fetch_spec, list_runs};
-use crate::client::CoordinatorConnection;
 use crate::client::run_files::{fetch_file, fetch_summary};
+use crate::client::seen::SeenRun;
+use crate::client::{ClientError, CoordinatorConnection};
 
 /// How many of the latest runs are searched for a method's name, outside an experiment.
 const SEARCHED_RUNS_MAX: usize = 100;
@@ -26,10 +27,24 @@ pub(super) struct ExperimentHistory {
 
 impl ExperimentHistory {
     pub(super) async fn read(client: &CoordinatorConnection, subdirectory: &str) -> anyhow::Result<Self> {
-        let list = list_runs(client, subdirectory).await?;
+        let mut runs = list_runs(client, subdirectory).await?.runs;
+        runs.retain(|run| run.run.is_from_digest());
+        Self::from_runs(client, &runs).await
+    }
 
+    /// Reads only the latest runs, since those outside an experiment can be very many.
+    pub(super) async fn read_latest(
+        client: &CoordinatorConnection,
+        subdirectory: &str,
+    ) -> anyhow::Result<Self> {
+        let mut runs = list_runs(client, subdirectory).await?.runs;
+        runs.truncate(SEARCHED_RUNS_MAX);
+        Self::from_runs(client, &runs).await
+    }
+
+    async fn from_runs(client: &CoordinatorConnection, runs: &[SeenRun]) -> anyhow::Result<Self> {
         let mut history = Self::default();
-        for run in list.runs.iter().filter(|run| run.run.is_from_digest()) {
+        for run in runs {
             let spec = fetch_spec(client, run).await?;
             history.superseded.extend(spec.superseded);
             history
@@ -39,28 +54,28 @@ impl ExperimentHistory {
         Ok(history)
     }
 
+    /// Finds the method that was last submitted under `name`.
+    pub(super) async fn last_method(
+        &self,
+        client: &CoordinatorConnection,
+        name: &str,
+    ) -> anyhow::Result<Option<MethodId>> {
+        let mut latest = None;
+        for (run, method) in self.versions_of(name) {
+            match client.inspect(*run).await {
+                Ok(inspection) => latest = latest.max(Some((inspection.submitted_unix_us, method))),
+                // An older coordinator knows only which run is the newest.
+                Err(ClientError::Unknown { .. }) => return Ok(Some(method.clone())),
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(latest.map(|(_, method)| method.clone()))
+    }
+
     /// Returns the runs that have any version of the method `name`, the newest first.
     pub(super) fn versions_of(&self, name: &str) -> impl Iterator<Item = &(RunId, MethodId)> {
         self.methods.iter().filter(move |(_, method)| method.name == name)
     }
-}
-
-/// Finds the method that the caller has last submitted under `name`, outside an experiment.
-pub(super) async fn last_method(
-    client: &CoordinatorConnection,
-    subdirectory: &str,
-    name: &str,
-) -> anyhow::Result<Option<MethodId>> {
-    let list = list_runs(client, subdirectory).await?;
-
-    for run in list.runs.iter().take(SEARCHED_RUNS_MAX) {
-        if let Some(method) = fetch_spec(client, run).await?.session.external
-            && method.id.name == name
-        {
-            return Ok(Some(method.id));
-        }
-    }
-    Ok(None)
 }
 
 /// Returns the methods that were tried in `subdirectory`.

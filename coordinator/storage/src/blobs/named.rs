@@ -130,6 +130,7 @@ mod tests {
                 defers_judging: false,
                 awaits_source: false,
                 asked_again: None,
+                repeated_unix_us: None,
                 library_lists: Vec::new(),
                 continued_group: None,
                 totals: None,

@@ -1420,6 +1420,31 @@ pub mod control_client {
                 .insert(GrpcMethod::new("roundhouse.v1.Control", "InspectRun"));
             self.inner.unary(req, path, codec).await
         }
+        /// Notes that a repeated command has chosen an existing run. An older coordinator does not implement this request.
+        pub async fn note_repeat(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::wire::v1::NoteRepeatRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::wire::v1::RunStatus>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/roundhouse.v1.Control/NoteRepeat",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("roundhouse.v1.Control", "NoteRepeat"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Reports whether the coordinator is healthy.
         pub async fn health(
             &mut self,
@@ -1642,6 +1667,14 @@ pub mod control_server {
             request: tonic::Request<crate::wire::v1::InspectRunRequest>,
         ) -> std::result::Result<
             tonic::Response<crate::wire::v1::InspectRunReply>,
+            tonic::Status,
+        >;
+        /// Notes that a repeated command has chosen an existing run. An older coordinator does not implement this request.
+        async fn note_repeat(
+            &self,
+            request: tonic::Request<crate::wire::v1::NoteRepeatRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::wire::v1::RunStatus>,
             tonic::Status,
         >;
         /// Reports whether the coordinator is healthy.
@@ -2585,6 +2618,51 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = InspectRunSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/roundhouse.v1.Control/NoteRepeat" => {
+                    #[allow(non_camel_case_types)]
+                    struct NoteRepeatSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<crate::wire::v1::NoteRepeatRequest>
+                    for NoteRepeatSvc<T> {
+                        type Response = crate::wire::v1::RunStatus;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<crate::wire::v1::NoteRepeatRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::note_repeat(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = NoteRepeatSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

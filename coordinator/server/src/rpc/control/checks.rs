@@ -63,8 +63,10 @@ pub(super) async fn check_workers(
 /// Returns the files that a run's samples have read, and the models that have answered them.
 pub(super) async fn inspect_run(control: &ControlService, run: RunId) -> Result<v1::InspectRunReply, Status> {
     let _samples = control.events.load(run).await?;
-    let answerers = query(&control.events, move |core, _| core.answerers_of(run)).await?;
-    let models = answerers.ok_or_else(|| unknown(run))?.models();
+    let found = query(&control.events, move |core, _| {
+        core.answerers_of(run).zip(core.submitted_unix_us(run))
+    });
+    let (answerers, submitted_unix_us) = found.await?.ok_or_else(|| unknown(run))?;
 
     let files = files_of(control, run).await?;
     let contents: BTreeSet<_> = files
@@ -79,7 +81,8 @@ pub(super) async fn inspect_run(control: &ControlService, run: RunId) -> Result<
             .take(CHECKED_FILES_MAX)
             .map(Into::into)
             .collect(),
-        models: models.into_iter().map(Into::into).collect(),
+        models: answerers.models().into_iter().map(Into::into).collect(),
+        submitted_unix_us,
     })
 }
 

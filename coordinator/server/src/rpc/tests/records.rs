@@ -286,6 +286,7 @@ fn largest_run_record_fits() {
             defers_judging: false,
             awaits_source: false,
             asked_again: None,
+            repeated_unix_us: None,
             library_lists: vec![Digest::compute(b"numpy"); roundhouse_core::record::LIBRARY_LISTS_MAX],
             continued_group: None,
             totals: cancelled.is_some().then(Box::default),

@@ -7,8 +7,9 @@ use roundhouse_worker::external::InstalledMethod;
 
 use super::{FleetSetup, RunPreparer};
 use crate::client::ClientError;
+use crate::execute::fleet::copies;
+use crate::execute::fleet::history::ExperimentHistory;
 use crate::execute::fleet::method::{self, MethodOffers};
-use crate::execute::fleet::{copies, history};
 use crate::message_list::MessageList;
 use crate::plan::copies::MethodCopies;
 use crate::plan::{KnownMethod, KnownRun, Step, WantedRun, reasons};
@@ -43,12 +44,11 @@ impl RunPreparer<'_> {
 
         let found = match self.offers().await?.find(name)? {
             Some(offered) => Some(offered),
-            None if self.request.is_experiment => self
-                .history
-                .versions_of(name)
-                .next()
-                .map(|(_, method)| method.clone()),
-            None => history::last_method(self.client, &self.request.subdirectory, name).await?,
+            None if self.request.is_experiment => self.history.last_method(self.client, name).await?,
+            None => {
+                let history = ExperimentHistory::read_latest(self.client, &self.request.subdirectory).await?;
+                history.last_method(self.client, name).await?
+            }
         };
 
         let found = found.ok_or_else(|| method::unknown(options, name))?;

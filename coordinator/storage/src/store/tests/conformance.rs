@@ -74,6 +74,7 @@ pub(in crate::store) fn run_record(n: u128, slots: u32) -> RunRecord {
         defers_judging: false,
         awaits_source: false,
         asked_again: None,
+        repeated_unix_us: None,
         library_lists: Vec::new(),
         continued_group: None,
         totals: None,
