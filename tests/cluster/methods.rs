@@ -273,6 +273,25 @@ fn second_variant_gets_the_replies_of_the_first() {
 }
 
 #[test]
+fn each_variant_keeps_its_version_without_a_worker() {
+    let mut lab = Lab::start();
+    let worker = lab.join("one", "unused", &[]);
+    let method =
+        "def solve(problem, file):\n    return problem.ask(open('one/' + file).read() + problem.statement)\n";
+    let variants = "method = [{ name = 'mine', method-arg = { file = 'b' } }, { name = 'mine', method-arg = { file = 'a' } }]";
+    lab.write("one/mine.py", method);
+    lab.write("e.toml", variants);
+    lab.write("one/a", "Work slowly: ");
+    lab.write("one/b", "Work quickly: ");
+    lab.expect("--config e.toml --limit 1", "file=b", "cww");
+
+    lab.write("one/b", "Work carefully: ");
+    lab.expect("--config e.toml --limit 1", "100.0 [", "cw");
+    lab.leave(worker);
+    lab.expect("--config e.toml --limit 1", "100.0 [", "");
+}
+
+#[test]
 fn edit_cancels_the_earlier_version_until_it_is_undone() {
     let mut lab = Lab::start();
     lab.join("one", "carefully", &[]);

@@ -25,6 +25,10 @@ pub struct MethodCopies {
 pub struct RecordedRun {
     /// The number of its version.
     pub version: u32,
+    /// Whether it has today's main file.
+    pub has_main_file: bool,
+    /// Identifies its settings and problems, but not its version.
+    pub settings: RunId,
     /// What its samples have read.
     pub inspection: RunInspection,
 }
@@ -42,16 +46,11 @@ pub struct DifferingFile<'a> {
 
 impl MethodCopies {
     /// Gives each of the stored `versions` the state of its files.
-    pub fn mark(&self, mut versions: Vec<&mut KnownRun>, wanted: &KnownRun) {
-        let latest = versions
-            .iter()
-            .filter(|run| run.has_main_file_of(wanted))
-            .max_by_key(|run| self.runs[&run.id].inspection.submitted_unix_us)
-            .map(|run| run.id);
-
-        for run in &mut versions {
+    pub fn mark(&self, versions: Vec<&mut KnownRun>) {
+        let witnesses = self.witnesses();
+        for run in versions {
             if let Some(method) = &mut run.method {
-                method.files = self.state_of(run.id, latest);
+                method.files = self.state_of(run.id, &witnesses);
             }
         }
     }
@@ -65,7 +64,9 @@ impl MethodCopies {
     pub fn edited_files(&self, run: RunId) -> BTreeSet<String> {
         let is_edited = |name: &str, read: &BTreeSet<FileContent>| {
             let current = self.holders_of(name);
-            !current.is_empty() && read.iter().any(|content| !current.contains_key(content))
+            // If each host has its own content, one of them may merely be away.
+            let is_per_host = current.len() > 1 && current.keys().all(|content| read.contains(content));
+            !is_per_host && !current.is_empty() && read.iter().any(|content| !current.contains_key(content))
         };
 
         let edited = self.files_of(run).filter(|(name, read)| is_edited(name, read));
@@ -131,8 +132,20 @@ impl MethodCopies {
         differing
     }
 
-    /// Compares the files of `run`. Those that cannot be checked are taken to be the ones of the `latest` run.
-    fn state_of(&self, run: RunId, latest: Option<RunId>) -> FileState {
+    /// Returns the runs that show what unchecked files were last known to contain, in the order of their submission.
+    fn witnesses(&self) -> Vec<&RecordedRun> {
+        let mut witnesses: Vec<&RecordedRun> = self
+            .runs
+            .iter()
+            .filter(|(id, run)| run.has_main_file && self.edited_files(**id).is_empty())
+            .map(|(_, run)| run)
+            .collect();
+        witnesses.sort_by_key(|run| run.inspection.submitted_unix_us);
+        witnesses
+    }
+
+    /// Compares the files of `run`. For those that cannot be checked, the latest of the `witnesses` decides.
+    fn state_of(&self, run: RunId, witnesses: &[&RecordedRun]) -> FileState {
         let edited = self.edited_files(run);
         if !edited.is_empty() {
             return FileState::Edited(edited);
@@ -140,11 +153,10 @@ impl MethodCopies {
 
         let recorded = &self.runs[&run];
         let unchecked = self.unchecked_files(run);
-        let is_overtaken = |latest: RunId| {
-            self.runs[&latest].version != recorded.version && self.edited_files(latest).is_empty()
-        };
-        if !unchecked.is_empty() && latest.is_some_and(is_overtaken) {
-            return FileState::Edited(unchecked);
+        let mut overtaken = unchecked.clone();
+        overtaken.retain(|name| recorded.is_overtaken_in(name, witnesses));
+        if !overtaken.is_empty() {
+            return FileState::Edited(overtaken);
         }
 
         if self.is_checked() && unchecked.is_empty() && !recorded.inspection.is_partial {
@@ -186,6 +198,28 @@ impl MethodCopies {
             .filter(|run| run.version == version)
             .filter_map(|run| run.inspection.files.get(name))
             .any(|read| read.contains(content))
+    }
+}
+
+impl RecordedRun {
+    /// Whether the last of the `witnesses` that knows the file `name` has found something else in it.
+    fn is_overtaken_in(&self, name: &str, witnesses: &[&Self]) -> bool {
+        // A run that has read nothing yet knows that its predecessor's files were edited.
+        let knows_file = |run: &&&Self| {
+            let files = &run.inspection.files;
+            files.contains_key(name) || (files.is_empty() && run.settings == self.settings)
+        };
+        let Some(latest) = witnesses.iter().rfind(knows_file) else {
+            return false;
+        };
+
+        let read = &self.inspection.files[name];
+        let has_other_content = latest
+            .inspection
+            .files
+            .get(name)
+            .is_none_or(|later| !read.is_subset(later));
+        latest.version != self.version && has_other_content
     }
 }
 

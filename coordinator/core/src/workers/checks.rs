@@ -18,7 +18,9 @@ use crate::limits::health::ReplicaId;
 use crate::owner::Owner;
 use crate::run::CallLimits;
 
-/// The most checks at a time.
+/// How long the workers may take to return after a restart, in milliseconds. They try at least every five seconds.
+const RETURN_MS: u64 = 6_000;
+/// The most checks of one owner at a time.
 const CHECKS_MAX: usize = 256;
 /// How long a check is kept after its client's last request, in milliseconds.
 const KEPT_MS: u64 = 15_000;
@@ -78,10 +80,7 @@ impl Coordinator {
     pub fn check_progress(&self, now: EventTime, id: &CheckId) -> Option<CheckProgress> {
         let check = self.checks.get(id)?;
 
-        // After a restart, the workers take a moment to return.
-        let may_return = self.epoch > 1
-            && self.fleet.generators().next().is_none()
-            && now.monotonic_ms < self.started_ms + self.timing.silence_ms;
+        let may_return = self.epoch > 1 && now.monotonic_ms < self.started_ms + RETURN_MS;
         let is_awaited = |asked: &AskedWorker| asked.lease.is_some() && asked.part.answer.is_none();
 
         let refusal = match &check.question {
@@ -116,7 +115,9 @@ impl Coordinator {
     ) {
         let mut check = match self.checks.remove(&id) {
             Some(check) => check,
-            None if self.checks.len() >= CHECKS_MAX => return,
+            None if self.checks.keys().filter(|other| other.owner == id.owner).count() >= CHECKS_MAX => {
+                return;
+            }
             None => WorkerCheck {
                 question,
                 limits,

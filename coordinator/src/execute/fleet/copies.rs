@@ -28,6 +28,11 @@ pub(super) async fn gather(
     for run in versions {
         let recorded = RecordedRun {
             version: run.method.as_ref().map_or(1, |method| method.number),
+            has_main_file: run
+                .method
+                .as_ref()
+                .is_some_and(|stored| stored.id.is_same_code(method)),
+            settings: run.fingerprints.run_id(""),
             inspection: client.inspect(run.id).await?,
         };
         runs.insert(run.id, recorded);

@@ -30,7 +30,12 @@ fn copies(workers: &str, versions: &[&str]) -> MethodCopies {
         };
         copies.runs.insert(
             RunId(Uuid::from_u128(version.into())),
-            RecordedRun { version, inspection },
+            RecordedRun {
+                version,
+                has_main_file: true,
+                settings: RunId(Uuid::nil()),
+                inspection,
+            },
         );
     }
     copies
@@ -42,14 +47,17 @@ fn version_is_current_if_workers_have_all_it_read() {
         ("aa", ["a", "b"], ["unchanged", "edited"]),
         ("bb", ["a", "ab"], ["edited", "edited"]),
         ("ab", ["ab", "ac"], ["unchanged", "edited"]),
+        ("ab", ["abc", "c"], ["unchanged", "edited"]),
         ("a?", ["a", "b"], ["unknown", "edited"]),
         ("??", ["a", "b"], ["edited", "unknown"]),
         ("", ["a", "b"], ["edited", "unknown"]),
+        ("", ["ab", "b"], ["edited", "unknown"]),
+        ("", ["a", "a"], ["unknown", "unknown"]),
     ] {
         let copies = copies(workers, &versions);
-        let latest = copies.runs.keys().next_back().copied();
+        let witnesses = copies.witnesses();
 
-        let state_of = |run: &RunId| match copies.state_of(*run, latest) {
+        let state_of = |run: &RunId| match copies.state_of(*run, &witnesses) {
             FileState::Unchanged => "unchanged",
             FileState::Unknown => "unknown",
             FileState::Edited(_) => "edited",

@@ -70,7 +70,7 @@ impl RunPreparer<'_> {
         let fleet = &mut self.planner;
         let versions = fleet.stored.versions_of(&wanted.run);
         let copies = copies::gather(self.client, &method.id, &versions).await?;
-        copies.mark(versions, &wanted.run);
+        copies.mark(versions);
 
         let mut reply_sources =
             fleet
