@@ -22,6 +22,8 @@ pub enum CheckQuestion {
     Files {
         /// The method.
         method: MethodId,
+        /// Whether only the workers that offer it under that name are asked.
+        is_named: bool,
         /// The paths from the directory of its main file.
         names: Vec<String>,
     },

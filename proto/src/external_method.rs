@@ -28,6 +28,23 @@ impl MethodId {
     }
 }
 
+/// Selects the workers' methods that a run may use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MethodSelector<'a> {
+    /// The run's method.
+    pub id: &'a MethodId,
+    /// Whether the name has to match, as well as the code.
+    pub is_named: bool,
+}
+
+impl MethodSelector<'_> {
+    /// Whether any of the `offered` methods will do.
+    pub fn is_among<'m>(self, offered: impl IntoIterator<Item = &'m MethodId>) -> bool {
+        let mut same_code = offered.into_iter().filter(|method| method.is_same_code(self.id));
+        same_code.any(|method| !self.is_named || method.name == self.id.name)
+    }
+}
+
 /// The external method of a run, with its limits for each sample.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExternalMethod {

@@ -45,7 +45,7 @@ pub use comparator::Comparator;
 pub use completion::{Completion, CompletionPrompt, Prefill};
 pub use digest::{Digest, Payload};
 pub use evaluation::{Audit, CaseResult, CheckerFeedback, Clip, EvaluationReport, FailedCall, Isolation};
-pub use external_method::{ExternalMethod, MethodCrash, MethodEnding, MethodId};
+pub use external_method::{ExternalMethod, MethodCrash, MethodEnding, MethodId, MethodSelector};
 pub use extraction::{AssemblyRules, ExtractionRule, ExtractionVersion};
 pub use feature::WorkerFeature;
 pub use gap::{CodeGap, GAP_MARK};

@@ -109,7 +109,11 @@ impl Lab {
 
     /// Starts a generation worker with one slot, which is named after the directory of its method.
     fn join(&mut self, name: &str, how: &str, environment: &[(&str, &str)]) -> usize {
-        let flags = format!("--role gen --slots 1 --name {name} {}", self.install(name, how));
+        self.start_worker(&format!("--name {name} {}", self.install(name, how)), environment)
+    }
+
+    fn start_worker(&mut self, flags: &str, environment: &[(&str, &str)]) -> usize {
+        let flags = format!("--role gen --slots 1 {flags}");
         let worker = self.fleet.join(&Vec::from_iter(flags.split(' ')), environment);
 
         wait_until("the worker has joined", || {
@@ -330,6 +334,17 @@ fn plain_submission_follows_the_workers_copy() {
 
     lab.write("own/mine.py", &format!("{METHOD}# edited\n"));
     assert_has(&lab.submit(own, 0), "no worker has your copy");
+}
+
+#[test]
+fn name_excludes_another_method_with_the_same_main_file() {
+    let mut lab = Lab::start();
+    let theirs = lab.install("other", "quickly").replace("mine=", "theirs=");
+    lab.start_worker(&theirs, &[]);
+    lab.join("one", "carefully", &[]);
+
+    lab.expect(&format!("{EXPERIMENT} --samples 2"), "Pass@1: 100", "ppppwwww");
+    lab.expect(&format!("{EXPERIMENT} --samples 3"), "Pass@1: 100", "ppww");
 }
 
 #[test]

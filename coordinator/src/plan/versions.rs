@@ -17,6 +17,8 @@ const REPLY_SOURCES_MAX: usize = SOURCES_MAX;
 pub struct KnownMethod {
     /// Its name and its main file.
     pub id: MethodId,
+    /// Whether a fleet's run needs a worker that has the method under this name.
+    pub is_named: bool,
     /// The number of its version, from 1.
     pub number: u32,
     /// When `--new` asked for the run, if it did.
@@ -73,6 +75,7 @@ impl KnownMethod {
         let version = spec.method_version.as_ref();
         Some(Self {
             id: spec.session.external.as_ref()?.id.clone(),
+            is_named: version.is_some_and(|version| version.is_named),
             number: version.map_or(1, |version| version.number),
             renewed_unix_us: version.and_then(|version| version.renewed_unix_us),
             files: FileState::Unknown,

@@ -1183,6 +1183,9 @@ pub struct FilesQuestion {
     /// At most 20,000 paths from the directory of the method's main file. The coordinator ignores those of a client.
     #[prost(string, repeated, tag = "2")]
     pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether only the workers that offer the method under its name are asked.
+    #[prost(bool, tag = "3")]
+    pub is_named: bool,
 }
 /// Has a worker make a short call.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

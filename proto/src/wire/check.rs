@@ -12,7 +12,7 @@ message!(CheckQuestion { kind: oneof } as CheckQuestion => { kind });
 oneof! {
     CheckQuestion as check_question::Kind, wrapping Model;
     Methods(MethodsQuestion {}),
-    Files(FilesQuestion { method: required, names: texts(CHECKED_FILES_MAX, REASON_MAX_BYTES) }),
+    Files(FilesQuestion { method: required, is_named, names: texts(CHECKED_FILES_MAX, REASON_MAX_BYTES) }),
 }
 
 message! {

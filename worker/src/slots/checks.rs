@@ -43,7 +43,7 @@ impl JobResources {
                     self.link.offer_methods(self.methods.ids()).await;
                 }
             }
-            CheckQuestion::Files { method, names } => {
+            CheckQuestion::Files { method, names, .. } => {
                 let hashing = spawn_blocking(move || methods.hash_files(&method, names));
                 answer.files = hashing.await.unwrap_or_default();
             }

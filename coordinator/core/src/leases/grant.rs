@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use roundhouse_proto::link::{CoordMsg, JobGrant};
 use roundhouse_proto::work::Priority;
-use roundhouse_proto::{JobId, JobKind, Language, LeaseId, Role, RunId, WorkerId};
+use roundhouse_proto::{JobId, JobKind, Language, LeaseId, MethodSelector, Role, RunId, WorkerId};
 
 use crate::clock::EventTime;
 use crate::coordinator::Coordinator;
@@ -350,7 +350,16 @@ impl Coordinator {
     pub(crate) fn needs_of_sessions<'a>(&'a self, run: &'a Run) -> Option<JobRequirements<'a>> {
         let language = run.spec.session.newest_language();
         let external = run.spec.session.external.as_ref();
-        let method = external.map(|method| &method.id);
+        let is_named = run
+            .spec
+            .method_version
+            .as_ref()
+            .is_some_and(|version| version.is_named);
+        let method = external.map(|method| MethodSelector {
+            id: &method.id,
+            is_named,
+        });
+
         let needs = |endpoint| match (language, endpoint, run.session_feature, method) {
             (Language::Python3, None, None, None) => JobRequirements::Nothing,
             (language, endpoint, feature, method) => JobRequirements::Session {

@@ -10,6 +10,10 @@ use serde::{Deserialize, Serialize};
 pub struct MethodVersion {
     /// Its number within the experiment, from 1.
     pub number: u32,
+    /// Whether the user chose the method by its name. Only the workers that offer it under that name then run it, since
+    /// another method may have the same main file beside other prompts.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_named: bool,
     /// When `--new` asked for this run, if it did. The runs from before then give no replies any more.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub renewed_unix_us: Option<i64>,
@@ -25,6 +29,7 @@ impl Default for MethodVersion {
     fn default() -> Self {
         Self {
             number: 1,
+            is_named: false,
             renewed_unix_us: None,
             reply_sources: Vec::new(),
             earlier_replies: BTreeMap::new(),

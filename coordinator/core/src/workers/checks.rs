@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use roundhouse_proto::check::{CheckAnswer, CheckProgress, CheckQuestion, ModelQuestion, WorkerAnswer};
 use roundhouse_proto::link::{CoordMsg, Hello};
-use roundhouse_proto::{LeaseId, WorkerFeature, WorkerId};
+use roundhouse_proto::{LeaseId, MethodSelector, WorkerFeature, WorkerId};
 
 use crate::clock::EventTime;
 use crate::coordinator::Coordinator;
@@ -194,8 +194,12 @@ impl Coordinator {
 
             match question {
                 CheckQuestion::Methods => candidates.push(itself()),
-                CheckQuestion::Files { method, .. } => {
-                    if hello.methods.iter().any(|offered| offered.is_same_code(method)) {
+                CheckQuestion::Files { method, is_named, .. } => {
+                    let wanted = MethodSelector {
+                        id: method,
+                        is_named: *is_named,
+                    };
+                    if wanted.is_among(&hello.methods) {
                         candidates.push(itself());
                     }
                 }

@@ -64,11 +64,10 @@ impl ConnectedWorker {
             } => {
                 let knows_language =
                     language == Language::Python3 || self.hello.session_languages.contains(&language);
-                let is_installed = |wanted| self.hello.methods.iter().any(|id| id.is_same_code(wanted));
 
                 knows_language
                     && self.has(feature)
-                    && method.is_none_or(is_installed)
+                    && method.is_none_or(|method| method.is_among(&self.hello.methods))
                     && (self.hello.allows_method_arguments || !has_arguments)
                     && endpoint.is_none_or(|name| self.replicas(name).next().is_some())
             }

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use roundhouse_proto::feature::RunWorkload;
-use roundhouse_proto::{Comparator, Language, MethodId, Role, WorkerFeature};
+use roundhouse_proto::{Comparator, Language, MethodSelector, Role, WorkerFeature};
 
 use crate::run::RunSpec;
 
@@ -18,7 +18,7 @@ pub(crate) enum JobRequirements<'a> {
         /// The most recently introduced worker feature that the session needs.
         feature: Option<WorkerFeature>,
         /// The external method that must be installed on the worker.
-        method: Option<&'a MethodId>,
+        method: Option<MethodSelector<'a>>,
         /// Whether the worker must allow arguments for that method.
         has_arguments: bool,
     },

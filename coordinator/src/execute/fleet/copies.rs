@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roundhouse_proto::MethodId;
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::check::CheckQuestion;
 use roundhouse_proto::method_files::FileContent;
+use roundhouse_proto::{MethodId, MethodSelector};
 use roundhouse_text::quote::quoted;
 use roundhouse_worker::external::{InstalledMethod, MethodPlace};
 
@@ -21,7 +21,7 @@ const LISTED_MAX: usize = 4;
 /// Finds out what the stored `versions` have read, and what those files contain on the workers that offer `method`.
 pub(super) async fn gather(
     client: &CoordinatorConnection,
-    method: &MethodId,
+    method: MethodSelector<'_>,
     versions: &[&mut KnownRun],
 ) -> anyhow::Result<MethodCopies> {
     let mut runs = BTreeMap::new();
@@ -31,7 +31,7 @@ pub(super) async fn gather(
             has_main_file: run
                 .method
                 .as_ref()
-                .is_some_and(|stored| stored.id.is_same_code(method)),
+                .is_some_and(|stored| stored.id.is_same_code(method.id)),
             settings: run.fingerprints.run_id(""),
             inspection: client.inspect(run.id).await?,
         };
@@ -39,7 +39,8 @@ pub(super) async fn gather(
     }
 
     let question = CheckQuestion::Files {
-        method: method.clone(),
+        method: method.id.clone(),
+        is_named: method.is_named,
         names: Vec::new(),
     };
     let ids: Vec<_> = runs.keys().copied().collect();

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use roundhouse_proto::MethodId;
+use roundhouse_proto::{MethodId, MethodSelector};
 use roundhouse_text::quote::quoted;
 
 use super::copies::{listed, listed_groups};
@@ -50,8 +50,8 @@ impl MethodOffers {
     }
 
     /// Whether some worker would take the jobs of `wanted`.
-    pub(super) fn contains(&self, wanted: &MethodId) -> bool {
-        self.0.keys().any(|method| method.is_same_code(wanted))
+    pub(super) fn contains(&self, wanted: MethodSelector<'_>) -> bool {
+        wanted.is_among(self.0.keys())
     }
 
     /// Warns if workers seem to have the client's method `own`, but none has the same main file.
@@ -61,7 +61,11 @@ impl MethodOffers {
             .iter()
             .filter(|(method, _)| method.function == own.function);
 
-        if !self.contains(own)
+        let wanted = MethodSelector {
+            id: own,
+            is_named: false,
+        };
+        if !self.contains(wanted)
             && let Some((method, workers)) = similar.min_by_key(|(method, _)| method.name != own.name)
         {
             messages.warning(format!(

@@ -68,6 +68,7 @@ fn checks_survive_a_round_trip() {
 
     let files = CheckQuestion::Files {
         method: method.clone(),
+        is_named: true,
         names: names.to_vec(),
     };
     for question in [CheckQuestion::Methods, files, CheckQuestion::Model(model)] {

@@ -1,8 +1,8 @@
 //! Finds out which version of an external method the workers have, and writes that into its run.
 
 use roundhouse_core::run::method_version::MethodVersion;
-use roundhouse_proto::RunId;
 use roundhouse_proto::check::CheckQuestion;
+use roundhouse_proto::{MethodSelector, RunId};
 use roundhouse_worker::external::InstalledMethod;
 
 use super::{FleetSetup, RunPreparer};
@@ -69,7 +69,11 @@ impl RunPreparer<'_> {
 
         let fleet = &mut self.planner;
         let versions = fleet.stored.versions_of(&wanted.run);
-        let copies = copies::gather(self.client, &method.id, &versions).await?;
+        let selector = MethodSelector {
+            id: &method.id,
+            is_named: options.file().is_none(),
+        };
+        let copies = copies::gather(self.client, selector, &versions).await?;
         copies.mark(versions);
 
         let mut reply_sources =
@@ -119,6 +123,7 @@ impl RunPreparer<'_> {
 
         setup.built.spec.method_version = Some(MethodVersion {
             number: method.number,
+            is_named: own.is_none(),
             renewed_unix_us: method.renewed_unix_us,
             reply_sources: self.planner.ids_of(&reply_sources),
             ..MethodVersion::default()
@@ -178,8 +183,10 @@ impl RunPreparer<'_> {
 
         let is_outdated = |run: &KnownRun| match &run.method {
             Some(_) if run.has_main_file_of(wanted) => !version.copies.edited_files(run.id).is_empty(),
-            // A path may choose one of several versions, whose workers come and go.
-            Some(method) => version.own.is_none() && !offers.contains(&method.id),
+            Some(method) => !offers.contains(MethodSelector {
+                id: &method.id,
+                is_named: method.is_named,
+            }),
             None => false,
         };
 

@@ -408,6 +408,7 @@ impl<'a> NewRun<'a> {
             spec.method_version = Some(MethodVersion {
                 number: planned.map_or(1, |method| method.number),
                 renewed_unix_us: planned.and_then(|method| method.renewed_unix_us),
+                is_named: false,
                 reply_sources: Vec::new(),
                 earlier_replies: earlier_replies::collect(&self.replies, &spec, &mut parts)?,
             });
