@@ -92,6 +92,11 @@ impl MessageList {
         self.entries.push(Entry::Message(message));
     }
 
+    /// Adds the entries of another list.
+    pub fn append(&mut self, other: Self) {
+        self.entries.extend(other.entries);
+    }
+
     /// Removes all entries, and returns them.
     pub fn take(&mut self) -> Vec<Entry> {
         std::mem::take(&mut self.entries)

@@ -63,7 +63,7 @@ pub fn next_step(client: &CoordinatorConnection, run: &SeenRun) -> Option<String
             Some("to follow the new run, repeat the experiment's command without `--new`".to_owned())
         }
         RunState::Cancelled { reason } if reason.contains(OUTDATED) => {
-            Some("to continue this run, undo the edit and repeat its command".to_owned())
+            Some("to measure this version after all, undo the edit and repeat its command".to_owned())
         }
         state => retry_hint(state, &command("retry")),
     }

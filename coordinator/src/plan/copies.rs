@@ -60,6 +60,12 @@ impl MethodCopies {
         self.workers.iter().any(|worker| worker.answer.is_some())
     }
 
+    /// Whether a sample of `run` has started its method.
+    pub fn has_begun(&self, run: RunId) -> bool {
+        let inspection = self.runs.get(&run).map(|run| &run.inspection);
+        inspection.is_some_and(|found| found.is_partial || !found.files.is_empty())
+    }
+
     /// Names the files in which some sample of `run` has found a content that no worker has.
     pub fn edited_files(&self, run: RunId) -> BTreeSet<String> {
         let is_edited = |name: &str, read: &BTreeSet<FileContent>| {

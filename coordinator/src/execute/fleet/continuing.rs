@@ -73,9 +73,9 @@ impl<'a> Submitter<'a> {
                 unix_us: spec.started.unix_us,
             };
             self.client.call(ControlClient::note_repeat, request).await?;
+            reopen_if_outdated(self.client, spec.run).await?;
         }
         if output.repeated && self.request.is_experiment {
-            reopen_if_outdated(self.client, spec.run).await?;
             continue_run(self.client, spec.run, spec.calls.budget).await?;
         }
 

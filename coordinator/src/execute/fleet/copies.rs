@@ -64,7 +64,7 @@ pub(super) fn review(copies: &MethodCopies, method: &MethodId, step: &Step) -> a
     if !new.is_empty() && step.unpaid_count() > 0 {
         return Err(usage(describe(&name, &new)).hint(
             "copy the same files to all of these workers, or drain those that lack the edit; if a file must differ \
-             between hosts, use an environment variable instead, or start again with another `--name`",
+             between hosts, use an environment variable instead, or draw all samples again under another `--name`",
         ));
     }
 
@@ -145,7 +145,7 @@ fn warn_of_unchecked(copies: &MethodCopies, method: &str, step: &Step, caveats: 
         ));
     } else if !silent.is_empty() {
         caveats.warning(format!(
-            "the files of {method} were not checked on {}; a worker must be newer than 0.6, and answer within a minute",
+            "the files of {method} were not checked on {}, which runs 0.6 or older, or did not answer within a minute",
             listed(&silent)
         ));
     } else if !outside.is_empty() {

@@ -25,7 +25,7 @@ pub(super) struct TraceReader {
     wal_stamps: BTreeMap<String, String>,
     listed_dirs: BTreeSet<PathBuf>,
     written: BTreeSet<String>,
-    /// The stamp that the main file had when it was compared with the run's hash.
+    /// The stamp that the main file had before the method started.
     main_stamp: String,
     has_read_main_file: bool,
     /// Whether a Python child was not traced, or an entry could not be read.

@@ -193,7 +193,7 @@ fn hint(stuck: &StallReason, url: &CoordinatorUrl) -> String {
             let function = if method.function.is_some() { ":FUNCTION" } else { "" };
             format!(
                 "copy that file to a host, and start a worker there with `worker join --role gen --method \
-                 PATH{function} {flags}`; if a running worker has that file now, repeat `submit`"
+                 PATH{function} {flags}`; if the file was edited, cancel this run, or undo the edit and repeat `submit`"
             )
         }
         StallReason::NoArguments => "start such a worker with `--allow-method-args`".to_owned(),

@@ -104,6 +104,10 @@ impl RunPreparer<'_> {
             method, copies, own, ..
         } = version;
         setup.caveats = copies::review(copies, &method.id, step)?;
+        // Before money is spent, the user must not have to wait for the score to see these.
+        if self.request.output == FleetOutput::Follow && step.unpaid_count() > 0 {
+            messages.append(setup.caveats.clone());
+        }
         setup.outdated = self.outdated_runs(version, &step.run);
 
         if !copies.workers.is_empty() {
@@ -172,17 +176,19 @@ impl RunPreparer<'_> {
         names
     }
 
-    /// Returns the runs of the experiment that would go on with other files than they began with, or could not go on.
+    /// Returns the stored runs that would go on with other files than they began with, or could not go on.
     fn outdated_runs(&self, version: &FoundVersion, wanted: &KnownRun) -> Vec<RunId> {
         let Some(offers) = &self.offers else {
             return Vec::new();
         };
-        if !self.request.is_experiment || !version.copies.is_checked() {
+        if !version.copies.is_checked() {
             return Vec::new();
         }
 
         let is_outdated = |run: &KnownRun| match &run.method {
             Some(_) if run.has_main_file_of(wanted) => !version.copies.edited_files(run.id).is_empty(),
+            // A path may choose one of several versions, whose worker has yet to join.
+            Some(method) if !method.is_named && !version.copies.has_begun(run.id) => false,
             Some(method) => !offers.contains(MethodSelector {
                 id: &method.id,
                 is_named: method.is_named,

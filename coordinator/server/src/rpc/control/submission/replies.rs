@@ -40,7 +40,7 @@ impl RunSubmitter {
         if version.earlier_replies.is_empty() && version.reply_sources.is_empty() {
             return Ok(None);
         }
-        // An older client copies the replies into a retry of failed problems. Those are dropped below.
+        // An older client copies the replies into a retry of failed problems. `store` replaces them.
         if !version.earlier_replies.is_empty() && spec.parent.is_none() {
             let fields = FieldReader::new("RunSpec");
             return Err(invalid(fields.refuse(
@@ -63,9 +63,12 @@ impl RunSubmitter {
         let checked = Arc::clone(spec);
         let model_change = match query(&self.events, move |core, _| core.checked_answerers(&checked)).await? {
             Some(current) => sources.select_for(&current),
+            None if version.reply_sources.is_empty() => None,
+            // Storing the run without its replies would make it pay for them again. The client repeats its request.
             None => {
-                sources = ReplySources::default();
-                Some("no connected worker has checked the model".to_owned())
+                return Err(Status::unavailable(
+                    "the method's earlier replies need a connected worker that has checked the model",
+                ));
             }
         };
 

@@ -40,7 +40,8 @@ async fn replies_come_only_from_the_owners_experiment() {
     for (person, name, code) in [
         ("ben", "e", Code::PermissionDenied),
         ("anna", "other", Code::PermissionDenied),
-        ("anna", "e", Code::Ok),
+        // These replies may be reused, once a worker has checked the model.
+        ("anna", "e", Code::Unavailable),
     ] {
         assert_eq!(
             submit_as(&mut bench, person, &edited, name).await,
