@@ -553,6 +553,11 @@ pub enum SessionEvent {
 }
 
 impl SessionEvent {
+    /// Whether the event can differ between workers because their hosts do, so that its worker is worth recording.
+    pub fn depends_on_host(&self) -> bool {
+        matches!(self, Self::FilesRead { .. } | Self::MethodEnded(_))
+    }
+
     /// Returns the payloads that may be large, so that the caller can move them to blobs.
     pub fn payloads_mut(&mut self) -> Vec<&mut Payload> {
         match self {

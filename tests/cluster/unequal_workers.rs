@@ -44,7 +44,7 @@ fn comparison_cannot_tell_until_worker_is_drained() {
         scores.contains("On the worker forgotten, the method crashed"),
         "{scores}"
     );
-    assert!(conclusion.contains("only crashes on forgotten"), "{conclusion}");
+    assert!(conclusion.contains("always crashes on forgotten"), "{conclusion}");
 
     assert_code(
         &fleet
@@ -137,7 +137,7 @@ fn judge_without_a_module_is_named() {
         json!({"missing_modules": {"sortedcontainers": {"bare": samples}}})
     );
 
-    let warning = "the module sortedcontainers on some workers, although another judge has it: bare (";
+    let warning = "the module sortedcontainers on bare (";
     for text in [ran.stdout, fs::read_to_string(dir.join("REPORT.txt")).unwrap()] {
         assert_eq!(text.matches(warning).count(), 1, "{text}");
     }

@@ -245,7 +245,7 @@ impl Fixture {
             outcome,
             events,
             callers: Vec::new(),
-            readers: Vec::new(),
+            senders: Vec::new(),
             workers: Default::default(),
             generation,
             attempts: 1,

@@ -151,7 +151,7 @@ fn event(problem: u32, seq: u64) -> SessionRecord {
         job: job(problem, JobKind::Generate),
         seq,
         at_ms: 123_456,
-        reader: None,
+        sender: None,
         caller: None,
         event,
     }

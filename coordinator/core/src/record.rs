@@ -303,9 +303,9 @@ pub struct SessionRecord {
     /// The worker and attempt that delivered the event, if the event is a model's answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub caller: Option<AnswerOrigin>,
-    /// The name of the worker whose files a [`SessionEvent::FilesRead`] lists. The session may end on another one.
+    /// The name of the worker, if the event [depends on its host](SessionEvent::depends_on_host). The session may end elsewhere.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub reader: Option<String>,
+    pub sender: Option<String>,
     /// The event.
     pub event: SessionEvent,
 }

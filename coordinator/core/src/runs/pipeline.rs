@@ -242,7 +242,7 @@ impl Run {
 
     pub(crate) fn restore_session(&mut self, record: SessionRecord) {
         self.clock.advance_to(record.at_ms);
-        self.add_event(record.job.problem, record.caller, record.reader, record.event);
+        self.add_event(record.job.problem, record.caller, record.sender, record.event);
     }
 
     /// Appends an event to a problem's session. Returns any notes that the worker attached to the call and that are new
@@ -251,7 +251,7 @@ impl Run {
         &mut self,
         position: u32,
         caller: Option<AnswerOrigin>,
-        reader: Option<String>,
+        sender: Option<String>,
         event: SessionEvent,
     ) -> Vec<String> {
         let Some(problem) = self.index(position).and_then(|i| self.problems.get_mut(i)) else {
@@ -261,8 +261,8 @@ impl Run {
         let new_remarks = self.calls.add(&self.spec, caller, &event);
         if matches!(event, SessionEvent::Said { .. }) {
             problem.callers.push(caller);
-        } else if matches!(event, SessionEvent::FilesRead { .. }) {
-            problem.readers.push(reader);
+        } else if event.depends_on_host() {
+            problem.senders.push(sender);
         }
         problem.events.push(event);
 

@@ -38,8 +38,8 @@ impl Coordinator {
             return;
         }
 
-        let reader = match (&event, self.fleet.worker_on(link)) {
-            (SessionEvent::FilesRead { .. }, Some(worker)) => self.recorded_name(worker),
+        let sender = match self.fleet.worker_on(link) {
+            Some(worker) if event.depends_on_host() => self.recorded_name(worker),
             _ => None,
         };
 
@@ -117,13 +117,13 @@ impl Coordinator {
             | SessionEvent::RoundEnd { .. } => None,
         };
 
-        let new_remarks = run.add_event(id.problem, caller, reader.clone(), event.clone());
+        let new_remarks = run.add_event(id.problem, caller, sender.clone(), event.clone());
         effects.write(StoreWrite::Session(SessionRecord {
             job: id,
             seq,
             at_ms,
             caller,
-            reader,
+            sender,
             event: event.clone(),
         }));
         effects.send(link, CoordMsg::Ack { lease, seq });

@@ -55,8 +55,8 @@ pub struct ProblemSummary {
     pub events: Vec<SessionEvent>,
     /// The worker that delivered each model answer in `events`, if known.
     pub callers: Vec<Option<AnswerOrigin>>,
-    /// The name of the worker that sent each [`SessionEvent::FilesRead`] in `events`, if known.
-    pub readers: Vec<Option<String>>,
+    /// The name of the worker that sent each of the `events` that [depends on its host](SessionEvent::depends_on_host), if known.
+    pub senders: Vec<Option<String>>,
     pub workers: SampleWorkers,
     /// The session's outcome, once it has ended.
     pub generation: Option<GenerationOutcome>,
@@ -81,6 +81,15 @@ pub struct SampleWorkers {
     /// The worker that judged the final program.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub evaluation: Option<String>,
+}
+
+impl ProblemSummary {
+    /// Returns the events that depend on their host, each with the name of its worker if that is known.
+    pub fn host_events(&self) -> impl Iterator<Item = (&SessionEvent, Option<&str>)> {
+        let names = self.senders.iter().map(Option::as_deref);
+        let events = self.events.iter().filter(|event| event.depends_on_host());
+        events.zip(names.chain(std::iter::repeat(None)))
+    }
 }
 
 /// The result of a round whose program is judged like a final program.

@@ -441,7 +441,7 @@ pub(crate) fn stored_event(problem: u32, seq: u64, event: SessionEvent) -> Store
         job: generate(problem),
         seq,
         at_ms: 0,
-        reader: None,
+        sender: None,
         caller: is_answer.then(|| AnswerOrigin {
             worker: worker(1),
             attempt: 1,

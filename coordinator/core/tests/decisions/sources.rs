@@ -82,7 +82,7 @@ fn copies_keep_the_names_of_their_workers() {
         for run in [run(), copy()] {
             let sample = &core.summary(run).expect("the run exists").problems[1];
             assert_eq!(sample.workers.generation.as_deref(), Some("host 1"));
-            assert_eq!(sample.readers, [Some("host 1".to_owned())]);
+            assert_eq!(sample.senders, [Some("host 1".to_owned())]);
         }
     }
 }

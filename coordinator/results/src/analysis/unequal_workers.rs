@@ -10,7 +10,8 @@ mod tests;
 
 use std::collections::BTreeSet;
 
-use roundhouse_core::views::summary::{ProblemOutcome, RunSummary};
+use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary, RunSummary};
+use roundhouse_proto::SessionEvent;
 
 pub(super) use self::files::FileDifferences;
 pub(super) use self::imports::FailedImports;
@@ -21,18 +22,18 @@ use crate::model::unequal_workers::{SamplesByWorker, UnequalWorkers};
 const CRASHES_MIN: usize = 3;
 
 impl UnequalWorkers {
-    /// Finds the workers on which the run's method only crashes. The other differences need the run's blobs.
+    /// Finds the workers on which the run's method always crashes. The other differences need the run's blobs.
     pub(super) fn from_crashes(run: &RunSummary) -> Self {
-        let mut crashes = SamplesByWorker::new();
-        let mut working = BTreeSet::new();
-        for sample in &run.problems {
-            let Some(worker) = &sample.workers.generation else {
-                continue;
-            };
+        let finished = run.problems.iter().filter(|sample| sample.generation.is_some());
+        let working: BTreeSet<&str> = finished
+            .filter_map(|sample| sample.workers.generation.as_deref())
+            .collect();
 
-            if sample.generation.is_some() {
-                working.insert(worker);
-            } else if let ProblemOutcome::Error(failure) = &sample.outcome
+        let mut crashes = SamplesByWorker::new();
+        for sample in &run.problems {
+            if let Some(worker) = &sample.workers.generation
+                && let ProblemOutcome::Error(failure) = &sample.outcome
+                && !has_crashed_on(sample, &working)
                 && ErrorCause::from_failure(failure) == ErrorCause::Crash
             {
                 *crashes.entry(worker.clone()).or_default() += 1;
@@ -44,7 +45,7 @@ impl UnequalWorkers {
 
         let mut found = Self::default();
         if !working.is_empty() {
-            crashes.retain(|worker, samples| *samples >= CRASHES_MIN && !working.contains(worker));
+            crashes.retain(|worker, samples| *samples >= CRASHES_MIN && !working.contains(worker.as_str()));
             found.crashing = crashes;
         } else if !has_finished && crash_count >= CRASHES_MIN {
             // A crash is quicker than a call, so one worker can stop a run before any other gets a sample.
@@ -52,4 +53,13 @@ impl UnequalWorkers {
         }
         found
     }
+}
+
+/// Whether any attempt at a sample has crashed on one of these workers. A retry gives a new worker only the samples that
+/// have crashed before, so a bug in the method would otherwise be blamed on that worker.
+fn has_crashed_on(sample: &ProblemSummary, workers: &BTreeSet<&str>) -> bool {
+    sample.host_events().any(|(event, worker)| {
+        let is_crash = matches!(event, SessionEvent::MethodEnded(ending) if ending.crash.is_some());
+        is_crash && worker.is_some_and(|worker| workers.contains(worker))
+    })
 }

@@ -212,7 +212,7 @@ async fn worker_messages_fit_in_records() {
         job,
         seq: 1,
         at_ms: u64::MAX,
-        reader: None,
+        sender: None,
         caller: None,
         event,
     };

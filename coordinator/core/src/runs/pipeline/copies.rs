@@ -121,7 +121,7 @@ fn copy_jobs(problem: &ProblemState, session: JobId, writes: &mut Vec<StoreWrite
 /// Adds the records that copy a problem's session events to another run's `session`.
 fn copy_events(source: &RunSpec, problem: &ProblemState, session: JobId, writes: &mut Vec<StoreWrite>) {
     let mut callers = problem.callers.iter().copied();
-    let mut readers = problem.readers.iter().cloned();
+    let mut senders = problem.senders.iter().cloned();
     for (seq, event) in (1..).zip(&problem.events) {
         let is_answer = matches!(event, SessionEvent::Said { .. });
         let caller = if is_answer { callers.next().flatten() } else { None };
@@ -131,9 +131,8 @@ fn copy_events(source: &RunSpec, problem: &ProblemState, session: JobId, writes:
             ..caller
         });
 
-        let lists_files = matches!(event, SessionEvent::FilesRead { .. });
-        let reader = if lists_files {
-            readers.next().flatten()
+        let sender = if event.depends_on_host() {
+            senders.next().flatten()
         } else {
             None
         };
@@ -143,7 +142,7 @@ fn copy_events(source: &RunSpec, problem: &ProblemState, session: JobId, writes:
             seq,
             at_ms: problem.generate.at_ms,
             caller,
-            reader,
+            sender,
             event: event.clone(),
         }));
     }

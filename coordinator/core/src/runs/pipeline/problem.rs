@@ -13,8 +13,8 @@ pub(crate) struct ProblemState {
     pub(crate) events: Vec<SessionEvent>,
     /// The worker that delivered each model answer in `events`.
     pub(crate) callers: Vec<Option<AnswerOrigin>>,
-    /// The name of the worker that sent each [`SessionEvent::FilesRead`] in `events`, if known.
-    pub(crate) readers: Vec<Option<String>>,
+    /// The name of the worker that sent each of the `events` that [depends on its host](SessionEvent::depends_on_host), if known.
+    pub(crate) senders: Vec<Option<String>>,
     /// The round tests, the final evaluation, and the evaluations of each round's program, sorted by [`JobKind`]. This
     /// is not a map, because a map would reserve space for eleven jobs and most problems have only one.
     pub(super) evaluations: Vec<Job>,
@@ -34,7 +34,7 @@ impl ProblemState {
             generate,
             events: Vec::new(),
             callers: Vec::new(),
-            readers: Vec::new(),
+            senders: Vec::new(),
             evaluations: Vec::new(),
             counted: false,
         }

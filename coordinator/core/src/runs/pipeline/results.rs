@@ -369,7 +369,7 @@ impl Run {
             outcome: problem.outcome(spec),
             events: problem.events.clone(),
             callers: problem.callers.clone(),
-            readers: problem.readers.clone(),
+            senders: problem.senders.clone(),
             workers: problem.workers(),
             generation: problem.generation().and_then(Result::ok).cloned(),
             attempts: problem.generate.attempts,

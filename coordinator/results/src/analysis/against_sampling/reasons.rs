@@ -16,7 +16,7 @@ use crate::statistics::retry::EqualCostTest;
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(tag = "reason", rename_all = "snake_case")]
 pub(crate) enum Reason {
-    /// The method only crashes on these workers, and works on another. The names are untrusted text.
+    /// The method always crashes on these workers, and works on another. The names are untrusted text.
     CrashingWorkers { workers: Vec<String> },
     /// Different models answered under one name. The values are untrusted text.
     DifferentModels { method: String, baseline: String },

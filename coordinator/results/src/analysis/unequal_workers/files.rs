@@ -62,12 +62,10 @@ fn lists_by_worker(run: &RunSummary) -> BTreeMap<Option<&str>, Vec<SessionEvent>
     for sample in &run.problems {
         let last_worker = sample.workers.generation.as_deref();
         let lists = sample
-            .events
-            .iter()
-            .filter(|event| matches!(event, SessionEvent::FilesRead { .. }));
+            .host_events()
+            .filter(|(event, _)| matches!(event, SessionEvent::FilesRead { .. }));
 
-        for (index, list) in lists.enumerate() {
-            let reader = sample.readers.get(index).and_then(Option::as_deref);
+        for (list, reader) in lists {
             let has_moved = reader
                 .zip(last_worker)
                 .is_some_and(|(reader, last)| reader != last);

@@ -5,7 +5,8 @@
 use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary};
 use roundhouse_proto::method_files::{FileContent, FileRead, MethodFiles};
 use roundhouse_proto::{
-    Digest, Failure, FailureClass, GenerationOutcome, Payload, SessionEvent, StopReason, Verdict,
+    Digest, Failure, FailureClass, GenerationOutcome, MethodCrash, MethodEnding, Payload, SessionEvent,
+    StopReason, Verdict,
 };
 use roundhouse_tests::run_fixture::Fixture;
 use serde_json::{Value, json};
@@ -48,6 +49,25 @@ fn hostile_name_never_becomes_a_command() {
         assert!(text.contains(&format!("`coordinator drain {word}`")), "{text}");
         assert!(!text.contains("Pass@1") && !text.contains('\u{1b}'), "{text}");
     }
+}
+
+#[test]
+fn retry_of_a_bug_blames_no_new_worker() {
+    let mut fixture = crashing("new,new,new", "old");
+    let crash = MethodCrash {
+        log: Payload::text(""),
+        tests: Payload::text(""),
+    };
+    let ending = MethodEnding {
+        crash: Some(crash),
+        ..MethodEnding::default()
+    };
+    for sample in &mut fixture.run.problems[1..] {
+        sample.events.push(SessionEvent::MethodEnded(ending.clone()));
+        sample.senders.push(recorded("old"));
+    }
+
+    assert_eq!(findings(&fixture), json!({}));
 }
 
 #[test]
@@ -203,7 +223,7 @@ fn reading(reads: &str) -> Fixture {
 
         let sample = add_finished(&mut fixture, worker);
         sample.events.push(SessionEvent::FilesRead { files });
-        sample.readers.push(recorded(worker));
+        sample.senders.push(recorded(worker));
     }
     fixture
 }

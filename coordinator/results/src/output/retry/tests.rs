@@ -201,7 +201,7 @@ fn each_reason_comes_first_and_its_remedy_last() {
             Reason::CrashingWorkers {
                 workers: vec!["a".to_owned(), "b c".to_owned()],
             },
-            "only crashes on a, b c",
+            "always crashes on a, b c",
             "`coordinator drain a; coordinator drain 'b c'`, and then repeat",
         ),
         (

@@ -16,9 +16,9 @@ const ANY_WORKER: &str = "WORKER";
 words! {
     /// The warnings about unequal workers for one language. `{}` is a placeholder for a value.
     WorkerTexts {
-        crashing "该方法在 worker {} 上有 {} 个样本崩溃, 且没有完成任何样本, 但它在其他 worker 上可以运行。请修复该主机或运行 `{}`, 然后重试本次运行" "On the worker {}, the method crashed in {} sample{s} and finished none, although it works on another worker. Mend that host or run `{}`, and then retry the run",
-        all_crashing "该方法没有完成任何样本, 崩溃发生在这些 worker 上: {}。如果它在其他主机上可以运行, 请运行 `{}`, 然后重试本次运行" "The method has finished no sample, and crashed on these workers: {}. If it works on other hosts, run `{}`, and then retry the run",
-        missing_module "另一个评测 worker 有模块 {}, 但程序在这些 worker 上无法导入它, 得分可能偏低: {}" "The score may be too low, because programs could not import the module {} on some workers, although another judge has it: {}",
+        crashing "该方法在 worker {} 上有 {} 个样本崩溃, 且没有完成任何样本, 但它在其他 worker 上可以运行。请修复该主机, 或请管理员运行 `{}`, 然后重试本次运行" "On the worker {}, the method crashed in {} sample{s} and finished none, although it works on another worker. Mend that host, or have an admin run `{}`, and then retry the run",
+        all_crashing "该方法没有完成任何样本, 崩溃发生在这些 worker 上: {}。如果它在其他主机上可以运行, 请管理员运行 `{}`, 然后重试本次运行" "The method has finished no sample, and crashed on these workers: {}. If it works on other hosts, have an admin run `{}`, and then retry the run",
+        missing_module "另一个评测 worker 有模块 {}, 但程序在这些 worker 上无法导入它, 得分可能偏低: {}" "The score may be too low, because programs could not import the module {} on {}, although another judge has it",
         differing_files "各 worker 上该方法的文件内容不同, 得分可能混合了多个版本: {} ({})" "The workers have different copies of the method's files, so the score may mix several versions: {} ({})",
         samples "{} ({} 个样本)" "{} ({} sample{s})",
         against " 不同于 " " against ",

@@ -217,7 +217,7 @@ fn any_worker_message_can_be_stored() {
                 job,
                 seq: u64::MAX,
                 at_ms: u64::MAX,
-                reader: None,
+                sender: None,
                 caller: None,
                 event: event.clone(),
             })];

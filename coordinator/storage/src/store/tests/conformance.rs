@@ -116,7 +116,7 @@ pub(in crate::store) fn session(problem: u32, seq: u64) -> SessionRecord {
         },
         seq,
         at_ms: seq * 10,
-        reader: None,
+        sender: None,
         caller: None,
         event,
     }
