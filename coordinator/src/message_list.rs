@@ -92,8 +92,9 @@ impl MessageList {
         self.entries.push(Entry::Message(message));
     }
 
-    /// Adds the entries of another list.
-    pub fn append(&mut self, other: Self) {
+    /// Adds the entries of another list that this one lacks.
+    pub fn append(&mut self, mut other: Self) {
+        other.entries.retain(|entry| !self.entries.contains(entry));
         self.entries.extend(other.entries);
     }
 

@@ -1,6 +1,7 @@
 //! Tests an external method whose files are edited while its workers run, or differ between them.
 
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -17,6 +18,13 @@ from wording import HOW
 def solve(problem, unused=0):
     problem.ask('Plan: ' + problem.statement)
     return problem.ask(f'Work {HOW}: {problem.statement}')
+";
+/// A method that takes its prompt from the first of two files that exists.
+const READING_METHOD: &str = "\
+from pathlib import Path
+def solve(problem):
+    paths = [Path(__file__).parent / name for name in ('own.txt', '../prompt.txt')]
+    return problem.ask(next(filter(Path.exists, paths)).read_text() + problem.statement)
 ";
 const EXPERIMENT: &str = "--config e.toml --method mine";
 const COMPARISON: &str = "--config e.toml --method mine --against-sampling --baseline-samples 2";
@@ -334,6 +342,35 @@ fn plain_submission_follows_the_workers_copy() {
 
     lab.write("own/mine.py", &format!("{METHOD}# edited\n"));
     assert_has(&lab.submit(own, 0), "no worker has your copy");
+}
+
+#[test]
+fn restarted_worker_still_checks_a_file_above_the_method() {
+    let mut lab = Lab::start();
+    let worker = lab.join("one", "unused", &[]);
+    lab.write("one/mine.py", READING_METHOD);
+    lab.write("prompt.txt", "Work carefully: ");
+    lab.expect("--method mine --name e", "Pass@1: 100", "ww");
+
+    lab.leave(worker);
+    lab.join("one", "unused", &[]);
+    lab.write("one/mine.py", READING_METHOD);
+    lab.write("prompt.txt", "Work quickly: ");
+    lab.expect("--method mine --name e", "`../prompt.txt` changed", "cww");
+}
+
+#[test]
+fn first_run_names_a_file_that_only_one_host_has() {
+    let mut lab = Lab::start();
+    lab.write("releases/1/own.txt", "Work carefully: ");
+    lab.write("prompt.txt", "Work quickly: ");
+    symlink("releases/1", lab.fleet.place.path().join("linked")).unwrap();
+    for name in ["linked", "plain"] {
+        lab.join(name, "unused", &[]);
+        lab.write(&format!("{name}/mine.py"), READING_METHOD);
+    }
+
+    lab.expect(EXPERIMENT, "`own.txt` differs between `linked` and `plain`", "ww");
 }
 
 #[test]

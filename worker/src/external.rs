@@ -28,6 +28,7 @@ mod server;
 mod session;
 mod stored;
 mod testing;
+mod traced;
 
 pub(crate) use attempt::MethodAttempt;
 pub(crate) use earlier::ReusingModel;

@@ -69,7 +69,7 @@ pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> 
         let output = submitter.submit(&mut plan.runs[0]).await?;
         let code = report_run(client, request, &plan.runs[0].setup.built.spec, &output).await?;
         if code != INTERRUPTED.into() {
-            compare_own_copies(client, &mut plan.runs).await;
+            review_files(client, &mut plan.runs).await;
         }
         print_caveats(&mut plan.runs);
         return Ok(code);
@@ -97,7 +97,7 @@ pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> 
     };
     let tally = drive(&mut back_end, &mut plan, &request.command)?;
     if !tally.is_interrupted() {
-        compare_own_copies(client, &mut plan.runs).await;
+        review_files(client, &mut plan.runs).await;
     }
     print_caveats(&mut plan.runs);
 
@@ -110,17 +110,13 @@ pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> 
     ending.print(&back_end, &plan, &tally)
 }
 
-/// Adds a caveat to each run whose samples have read other files than those beside the client's `--method PATH`.
-async fn compare_own_copies(client: &CoordinatorConnection, runs: &mut [PlannedFleetRun]) {
+/// Adds the caveats that show only once the runs have read their files.
+async fn review_files(client: &CoordinatorConnection, runs: &mut [PlannedFleetRun]) {
     for run in runs {
-        // An older coordinator knows no files, and neither does a run that has not started.
-        if let Some(own) = run.request.options.method.file()
-            && let Ok(inspection) = client.inspect(run.setup.built.spec.run).await
-            && let Some(files) = copies::own_differences(own, &inspection.files)
-        {
-            run.setup.caveats.warning(format!(
-                "the score is not that of your copy of the method, which differs in {files}"
-            ));
+        // A run that has not started has no score to qualify.
+        let own = run.request.options.method.file();
+        if let Ok(caveats) = copies::review_afterwards(client, &run.setup.built.spec, &run.step, own).await {
+            run.setup.caveats.append(caveats);
         }
     }
 }

@@ -256,8 +256,8 @@ async fn join(
         None => None,
     };
     let models = generation::models(args, served.as_ref(), console)?;
-    let methods = generation::methods(args);
     let data_dir = data_dir(args, &access, known).await?;
+    let methods = generation::methods(args, &data_dir);
 
     // Check the host first, because the server may take minutes to load its model.
     let judging = match slots.get(&Role::Eval) {

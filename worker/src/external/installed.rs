@@ -35,6 +35,7 @@ pub enum MethodFileError {
     NotExecutable(PathBuf),
     NoInterpreter(PathBuf),
     MissingInterpreter(PathBuf),
+    LeftWorkingDir(PathBuf),
     Encoding { path: PathBuf, fault: &'static str },
     Name(String),
 }
@@ -65,6 +66,10 @@ impl Diagnose for MethodFileError {
             Self::MissingInterpreter(program) => {
                 Diagnostic::new(format!("its interpreter `{}` is not installed", program.display()))
                     .hint("install it, or name another one in a first line such as `#!/opt/venv/bin/python`")
+            }
+            Self::LeftWorkingDir(path) => {
+                Diagnostic::new(format!("`{}` is no longer in the worker's working directory", path.display()))
+                    .hint("restart the worker in the method's new directory")
             }
             Self::Encoding { path, fault } => Diagnostic::new(format!(
                 "the method `{}` has {fault}, so Linux cannot start it",

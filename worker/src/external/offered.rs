@@ -1,17 +1,17 @@
 //! The external methods that a worker offers. Their files may be edited while it runs.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
 use roundhouse_proto::MethodId;
-use roundhouse_proto::check::CHECKED_FILES_MAX;
 use roundhouse_proto::method_files::{FileContent, MethodFiles};
 use roundhouse_runtime::log::Message;
 
 use super::function::missing_interpreter;
 use super::installed::{InstalledMethod, MethodFileError};
 use super::reads::MethodPlace;
+use super::traced::TracedFiles;
 use crate::log::print_message;
 
 /// The methods that the operator has installed on this worker.
@@ -19,17 +19,33 @@ pub(crate) struct OfferedMethods {
     installed: Vec<InstalledMethod>,
     /// Those that could be started when they were last opened, with the hashes that they had then.
     current: Mutex<Vec<InstalledMethod>>,
-    /// The names of the files that each method has read on this worker, by the path of its main file.
-    traced: Mutex<BTreeMap<PathBuf, BTreeSet<String>>>,
+    /// The main files that were below the working directory when the worker started.
+    began_in_working_dir: BTreeSet<PathBuf>,
+    traced: Mutex<TracedFiles>,
 }
 
 impl OfferedMethods {
-    pub(crate) fn new(installed: &[InstalledMethod]) -> Self {
+    /// Offers the methods of a local run as they are. It has no other worker, so its samples must fail instead of waiting.
+    pub(crate) fn for_local_run(installed: &[InstalledMethod]) -> Self {
         Self {
             installed: installed.to_vec(),
             current: Mutex::new(installed.to_vec()),
+            began_in_working_dir: BTreeSet::new(),
             traced: Mutex::default(),
         }
+    }
+
+    /// Offers those methods that can be started, and warns of the others.
+    pub(crate) fn for_fleet(installed: &[InstalledMethod], data_dir: &Path) -> Self {
+        let paths = installed.iter().map(|method| method.path.clone());
+        let methods = Self {
+            began_in_working_dir: paths.filter(|path| is_in_working_dir(path)).collect(),
+            traced: Mutex::new(TracedFiles::load(data_dir)),
+            ..Self::for_local_run(installed)
+        };
+
+        methods.reopen();
+        methods
     }
 
     pub(crate) fn ids(&self) -> Vec<MethodId> {
@@ -48,7 +64,7 @@ impl OfferedMethods {
         let mut current = Vec::new();
         for method in &self.installed {
             let name = &method.id.name;
-            match open_startable(method) {
+            match self.open_startable(method) {
                 Ok(method) => current.push(method),
                 Err(error) if offered_before.iter().any(|id| id.name == *name) => {
                     print_message(Message::warning(format!(
@@ -81,9 +97,9 @@ impl OfferedMethods {
             return contents;
         };
 
-        let traced = self.traced.lock().get(&method.path).cloned().unwrap_or_default();
+        let traced = self.traced.lock().names_of(&method.path);
         for name in names {
-            if traced.contains(&name) || place.contains(&name) {
+            if traced.contains(&name) || (place.contains(&name) && !place.is_shadowed(&name)) {
                 let content = place.content(&name);
                 contents.insert(name, content);
             }
@@ -92,21 +108,27 @@ impl OfferedMethods {
     }
 
     /// Notes the files that a sample has read.
-    pub(super) fn add_traced(&self, main_file: PathBuf, files: &MethodFiles) {
-        let mut traced = self.traced.lock();
-        let names = traced.entry(main_file).or_default();
+    pub(super) fn add_traced(&self, main_file: &Path, files: &MethodFiles) {
+        let names = files.read.iter().map(|file| file.name.clone());
+        self.traced.lock().add(main_file, names);
+    }
 
-        let room = CHECKED_FILES_MAX.saturating_sub(names.len());
-        names.extend(files.read.iter().take(room).map(|file| file.name.clone()));
+    fn open_startable(&self, method: &InstalledMethod) -> Result<InstalledMethod, MethodFileError> {
+        let current = InstalledMethod::reopen(&method.id, &method.path)?;
+        if let Some(interpreter) = missing_interpreter(&current) {
+            return Err(MethodFileError::MissingInterpreter(interpreter));
+        }
+
+        // A link such as `current` now leads to another release, but relative paths still lead to the old one.
+        if self.began_in_working_dir.contains(&method.path) && !is_in_working_dir(&method.path) {
+            return Err(MethodFileError::LeftWorkingDir(current.path));
+        }
+        Ok(current)
     }
 }
 
-fn open_startable(method: &InstalledMethod) -> Result<InstalledMethod, MethodFileError> {
-    let current = InstalledMethod::reopen(&method.id, &method.path)?;
-    match missing_interpreter(&current) {
-        Some(interpreter) => Err(MethodFileError::MissingInterpreter(interpreter)),
-        None => Ok(current),
-    }
+fn is_in_working_dir(main_file: &Path) -> bool {
+    MethodPlace::new(main_file).is_ok_and(|place| place.is_in_working_dir())
 }
 
 #[cfg(test)]
@@ -115,7 +137,6 @@ mod tests {
 
     use std::fs;
     use std::os::unix::fs::symlink;
-    use std::path::Path;
 
     use roundhouse_proto::method_files::FileRead;
 
@@ -136,7 +157,7 @@ mod tests {
         fs::write(&key, "secret").unwrap();
         symlink(root.path(), root.path().join("lab/link")).unwrap();
 
-        let methods = OfferedMethods::new(std::slice::from_ref(&method));
+        let methods = OfferedMethods::for_local_run(std::slice::from_ref(&method));
         let names = [
             "*.py",
             "../*.py",
@@ -159,7 +180,7 @@ mod tests {
             from_working_dir: String::new(),
             content: FileContent::Absent,
         });
-        methods.add_traced(method.path.clone(), &files);
+        methods.add_traced(&method.path, &files);
         assert_eq!(checked(), ["*.py", "../key", "absent/a.txt"]);
     }
 
@@ -167,7 +188,7 @@ mod tests {
     fn name_decides_between_equal_main_files() {
         let root = tempfile::tempdir().unwrap();
         let installed = ["a", "b"].map(|name| install(root.path(), name, ""));
-        let methods = OfferedMethods::new(&installed);
+        let methods = OfferedMethods::for_local_run(&installed);
 
         for method in installed {
             assert_eq!(methods.find(&method.id), Some(method));
@@ -177,7 +198,7 @@ mod tests {
     #[test]
     fn method_is_offered_only_with_its_interpreter() {
         let root = tempfile::tempdir().unwrap();
-        let methods = OfferedMethods::new(&[install(root.path(), "lab", "")]);
+        let methods = OfferedMethods::for_local_run(&[install(root.path(), "lab", "")]);
 
         for (first_line, is_offered) in [
             ("#!/no/such/python", false),

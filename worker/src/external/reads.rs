@@ -133,11 +133,17 @@ impl FileRecorder {
 
     async fn read(&self, then: fn(&mut TraceReader)) -> Result<MethodFiles, SessionInterruption> {
         let reader = Arc::clone(&self.reader);
+        let methods = Arc::clone(&self.methods);
+        let main_file = self.main_file.clone();
+
         let reading = tokio::task::spawn_blocking(move || {
             let mut reader = reader.lock();
             reader.advance()?;
             then(&mut reader);
-            Ok(reader.take_news())
+
+            let news = reader.take_news();
+            methods.add_traced(&main_file, &news);
+            Ok(news)
         });
 
         let news: io::Result<MethodFiles> = reading.await.unwrap_or_else(|error| Err(error.into()));
@@ -153,7 +159,6 @@ impl FileRecorder {
             return Ok(());
         }
 
-        self.methods.add_traced(self.main_file.clone(), news);
         self.event_count += 1;
         self.is_partial = news.is_partial;
         let blob = serde_json::to_vec(news).expect("its keys are texts");

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use roundhouse_core::run::RunSpec;
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::check::CheckQuestion;
 use roundhouse_proto::method_files::FileContent;
@@ -78,6 +79,44 @@ pub(super) fn review(copies: &MethodCopies, method: &MethodId, step: &Step) -> a
     Ok(caveats)
 }
 
+/// Returns the warnings about the files that the run `spec` has read, which may have been unknown when it was planned.
+pub(super) async fn review_afterwards(
+    client: &CoordinatorConnection,
+    spec: &RunSpec,
+    step: &Step,
+    own: Option<&InstalledMethod>,
+) -> anyhow::Result<MessageList> {
+    let mut caveats = MessageList::default();
+    let (Some(method), Some(version)) = (&spec.session.external, &spec.method_version) else {
+        return Ok(caveats);
+    };
+
+    // The coordinator may have given the run an id of its owner's.
+    let mut run = step.run.clone();
+    run.id = spec.run;
+    let selector = MethodSelector {
+        id: &method.id,
+        is_named: version.is_named,
+    };
+    let copies = gather(client, selector, &[&mut run]).await?;
+
+    // The run's own report names a file that its samples have read in several forms, but not one that only some hosts have.
+    let mut differing = copies.differing_files();
+    differing.retain(|file| !file.is_established);
+    if !differing.is_empty() && step.unpaid_count() > 0 {
+        caveats.warning(describe(&quoted(&method.id.name), &differing));
+    }
+
+    if let Some(own) = own
+        && let Some(files) = own_differences(own, &copies.runs[&spec.run].inspection.files)
+    {
+        caveats.warning(format!(
+            "the score is not that of your copy of the method, which differs in {files}"
+        ));
+    }
+    Ok(caveats)
+}
+
 /// Lists the files below the directory of the client's method `own` that have none of the `known` contents.
 pub(super) fn own_differences(
     own: &InstalledMethod,
@@ -150,8 +189,8 @@ fn warn_of_unchecked(copies: &MethodCopies, method: &str, step: &Step, caveats: 
         ));
     } else if !outside.is_empty() {
         caveats.warning(format!(
-            "some files of {method} were not checked, because they are outside its directory and a worker has not read \
-             them since it started: {}",
+            "some files of {method} were not checked, because a worker has never read them, and may find them outside the \
+             method's directory: {}",
             listed(&outside)
         ));
     } else {

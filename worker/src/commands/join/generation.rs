@@ -17,15 +17,15 @@ use crate::llm::models::ModelClients;
 use crate::llm::remote::{CallOptions, DeliveryMode};
 use crate::llm::served::ServedModel;
 use crate::log::print_message;
+use crate::outbox::data_dir::DataDir;
 
 /// Returns the external methods, and warns of those that cannot be started.
-pub(super) fn methods(args: &JoinArgs) -> OfferedMethods {
-    let methods = OfferedMethods::new(&args.methods);
-    // A local run has no other worker, so its samples must fail instead of waiting for one.
-    if !args.with_parent {
-        methods.reopen();
+pub(super) fn methods(args: &JoinArgs, data_dir: &DataDir) -> OfferedMethods {
+    if args.with_parent {
+        OfferedMethods::for_local_run(&args.methods)
+    } else {
+        OfferedMethods::for_fleet(&args.methods, &data_dir.path)
     }
-    methods
 }
 
 /// Sets up the models for generation jobs. The result is empty if this is not a generation worker.

@@ -27,7 +27,7 @@ static LARGE_FILES: Mutex<BTreeMap<(u64, u64, i64, i64), Digest>> = Mutex::new(B
 pub struct MethodPlace {
     pub(super) main_file: PathBuf,
     working_dir: PathBuf,
-    /// The directory in which the user names the main file. It differs from that of `main_file` for a symbolic link.
+    /// The directory in which the user names the main file. Its symbolic links are not resolved.
     named_dir: PathBuf,
 }
 
@@ -40,7 +40,7 @@ impl MethodPlace {
         Ok(Self {
             main_file: main_file.canonicalize()?,
             working_dir: std::env::current_dir()?,
-            named_dir: main_file.with_file_name(".").canonicalize()?,
+            named_dir: std::path::absolute(main_file)?.with_file_name(""),
         })
     }
 
@@ -93,8 +93,25 @@ impl MethodPlace {
     /// Whether this path from the method's directory stays below it, also through symbolic links.
     pub fn contains(&self, name: &str) -> bool {
         let path = self.dir().join(name);
+        let named_dir = self.named_dir.canonicalize();
         let existing_part = path.ancestors().find_map(|part| part.canonicalize().ok());
-        existing_part.is_some_and(|real| real.starts_with(self.dir()) || real.starts_with(&self.named_dir))
+        existing_part.is_some_and(|real| {
+            real.starts_with(self.dir()) || named_dir.is_ok_and(|dir| real.starts_with(dir))
+        })
+    }
+
+    /// Whether the working directory has another data file of this name, which the method might open instead.
+    pub(crate) fn is_shadowed(&self, name: &str) -> bool {
+        let is_module = Path::new(name)
+            .extension()
+            .is_some_and(|extension| extension == "py");
+        let other = self.working_dir.join(name);
+        !is_module && other.is_file() && content_of(&other) != self.content(name)
+    }
+
+    /// Whether the main file is below the working directory.
+    pub(crate) fn is_in_working_dir(&self) -> bool {
+        self.main_file.starts_with(&self.working_dir)
     }
 
     pub(super) fn dir(&self) -> &Path {
@@ -102,8 +119,17 @@ impl MethodPlace {
     }
 
     pub(super) fn describe(&self, path: &str, content: FileContent) -> FileRead {
+        // A file has the same name on all hosts, even if one reaches the method's directory through a link.
+        let is_through_link = Path::new(path).starts_with(&self.named_dir)
+            && self.named_dir.canonicalize().is_ok_and(|real| real == self.dir());
+        let dir = if is_through_link {
+            &self.named_dir
+        } else {
+            self.dir()
+        };
+
         FileRead {
-            name: relative(Path::new(path), self.dir()),
+            name: relative(Path::new(path), dir),
             path: path.to_owned(),
             from_working_dir: relative(Path::new(path), &self.working_dir),
             content,

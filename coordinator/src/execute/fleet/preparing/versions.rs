@@ -80,7 +80,8 @@ impl RunPreparer<'_> {
             fleet
                 .planner
                 .place_among_versions(wanted, &fleet.stored, self.started_unix_us);
-        if !self.request.is_experiment || !copies.is_checked() {
+        // As with `run`, a single run gets replies only if it has a `--name`.
+        if self.request.subdirectory.is_empty() || !copies.is_checked() {
             reply_sources.clear();
         }
 
