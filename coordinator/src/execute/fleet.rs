@@ -68,7 +68,7 @@ pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> 
     if !request.is_experiment {
         let output = submitter.submit(&mut plan.runs[0]).await?;
         let code = report_run(client, request, &plan.runs[0].setup.built.spec, &output).await?;
-        if code != INTERRUPTED.into() {
+        if request.output == FleetOutput::Follow && code != INTERRUPTED.into() {
             review_files(client, &mut plan.runs).await;
         }
         print_caveats(&mut plan.runs);
@@ -113,7 +113,7 @@ pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> 
 /// Adds the caveats that show only once the runs have read their files.
 async fn review_files(client: &CoordinatorConnection, runs: &mut [PlannedFleetRun]) {
     for run in runs {
-        // A run that has not started has no score to qualify.
+        // This fails for a run that has not started, and on an older coordinator. Neither knows any file.
         let own = run.request.options.method.file();
         if let Ok(caveats) = copies::review_afterwards(client, &run.setup.built.spec, &run.step, own).await {
             run.setup.caveats.append(caveats);

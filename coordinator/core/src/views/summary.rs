@@ -55,7 +55,7 @@ pub struct ProblemSummary {
     pub events: Vec<SessionEvent>,
     /// The worker that delivered each model answer in `events`, if known.
     pub callers: Vec<Option<AnswerOrigin>>,
-    /// The name of the worker that sent each of the `events` that [depends on its host](SessionEvent::depends_on_host), if known.
+    /// For each event that [depends on its host](SessionEvent::depends_on_host), the name of its worker, if known.
     pub senders: Vec<Option<String>>,
     pub workers: SampleWorkers,
     /// The session's outcome, once it has ended.

@@ -176,7 +176,8 @@ async fn cancel_outdated(client: &CoordinatorConnection, outdated: &[RunId]) -> 
         match cancel(client, run, OUTDATED).await {
             Ok(()) => notice!("run {name} is cancelled, because {OUTDATED}"),
             Err(error) => warning!(
-                "run {name} has an earlier version of the method, but may still call the model, since it cannot be cancelled: {error}"
+                "run {name} has an earlier version of the method, but may still call the model, since it cannot be \
+                 cancelled: {error}"
             ),
         }
     }

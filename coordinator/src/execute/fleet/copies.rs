@@ -87,7 +87,7 @@ pub(super) async fn review_afterwards(
     own: Option<&InstalledMethod>,
 ) -> anyhow::Result<MessageList> {
     let mut caveats = MessageList::default();
-    let (Some(method), Some(version)) = (&spec.session.external, &spec.method_version) else {
+    let Some(method) = &spec.session.external else {
         return Ok(caveats);
     };
 
@@ -96,7 +96,7 @@ pub(super) async fn review_afterwards(
     run.id = spec.run;
     let selector = MethodSelector {
         id: &method.id,
-        is_named: version.is_named,
+        is_named: own.is_none(),
     };
     let copies = gather(client, selector, &[&mut run]).await?;
 

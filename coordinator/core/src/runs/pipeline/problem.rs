@@ -13,7 +13,7 @@ pub(crate) struct ProblemState {
     pub(crate) events: Vec<SessionEvent>,
     /// The worker that delivered each model answer in `events`.
     pub(crate) callers: Vec<Option<AnswerOrigin>>,
-    /// The name of the worker that sent each of the `events` that [depends on its host](SessionEvent::depends_on_host), if known.
+    /// For each event that [depends on its host](SessionEvent::depends_on_host), the name of its worker, if known.
     pub(crate) senders: Vec<Option<String>>,
     /// The round tests, the final evaluation, and the evaluations of each round's program, sorted by [`JobKind`]. This
     /// is not a map, because a map would reserve space for eleven jobs and most problems have only one.

@@ -63,7 +63,10 @@ impl RunPreparer<'_> {
         wanted: &mut WantedRun,
         options: &MethodOptions,
     ) -> anyhow::Result<Option<FoundVersion>> {
-        let Some(method) = wanted.run.method.as_ref().filter(|_| self.checks_workers) else {
+        if !self.checks_workers {
+            return Ok(None);
+        }
+        let Some(method) = &wanted.run.method else {
             return Ok(None);
         };
 
