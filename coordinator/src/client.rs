@@ -5,7 +5,9 @@
 pub mod follow;
 
 pub mod checks;
+pub mod comparisons;
 pub mod download;
+pub mod experiments;
 pub mod find;
 pub mod listing;
 pub(crate) mod live;
@@ -148,6 +150,18 @@ impl CoordinatorConnection {
         }
     }
 
+    /// Creates a client for a task of the coordinator itself, which reaches its services through `channel`.
+    pub fn from_channel(channel: AuthenticatedChannel) -> Self {
+        let (access, _) =
+            CoordinatorAccess::from_options(&AccessOptions::default()).expect("no file is read");
+        Self {
+            access,
+            control: channel.clone(),
+            blobs: channel,
+            reached: AtomicBool::new(true),
+        }
+    }
+
     /// Returns the command line that runs `subcommand` against the same coordinator, for use in hints.
     pub fn command(&self, subcommand: &str) -> String {
         match self.access.flags() {
@@ -158,7 +172,7 @@ impl CoordinatorConnection {
 
     /// Completes the commands that a coordinator's message suggests. The coordinator does not know how this client
     /// reaches it.
-    fn with_own_flags(&self, message: &str) -> String {
+    pub fn with_own_flags(&self, message: &str) -> String {
         let is_hinted = |words: &str| HINTED_COMMANDS.iter().any(|name| words.starts_with(name));
         let parts: Vec<String> = message
             .split('`')

@@ -1,5 +1,6 @@
 //! Prints how stored runs compare, for `compare` and at the end of an experiment.
 
+pub(crate) mod baseline;
 mod conclusions;
 
 use std::path::{Path, PathBuf};

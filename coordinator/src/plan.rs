@@ -24,13 +24,14 @@ mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use roundhouse_core::run::KeptSettings;
 use roundhouse_core::run::fingerprint::RunRelation;
 use roundhouse_results::model::measurement::{Aspect, Difference};
 
 pub use self::baselines::ModelCheck;
 pub(crate) use self::current_models::CurrentModels;
 use self::known::Candidate;
-pub use self::known::{KeptSettings, KnownRun, RunProgress, StoredRun, WantedRun};
+pub use self::known::{KnownRun, RunProgress, StoredRun, WantedRun};
 pub use self::samples::ReusedSamples;
 pub use self::stored::{StoredRuns, UnreadableRun};
 pub use self::versions::{FileState, KnownMethod};

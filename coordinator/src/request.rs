@@ -174,6 +174,13 @@ pub enum RunPurpose {
     Baseline,
 }
 
+impl FleetRequest {
+    /// Whether any of its runs is compared with plain sampling.
+    pub fn is_comparison(&self) -> bool {
+        self.runs.iter().any(|run| run.baseline.is_some())
+    }
+}
+
 impl<Place: Clone> RunRequest<Place> {
     /// Creates the request for a run that asks a model and judges its answers.
     pub fn new(options: RunOptions, place: Place) -> Self {

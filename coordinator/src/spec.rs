@@ -26,6 +26,7 @@ pub mod presets;
 pub mod protocol;
 mod replies;
 pub mod size;
+pub mod stage;
 pub mod survey;
 pub mod templates;
 #[cfg(feature = "local")]

@@ -128,6 +128,9 @@ pub(crate) fn event(event: &Event) -> String {
         | Event::LimitsRequested { .. }
         | Event::CheckRequested { .. }
         | Event::Repeated { .. }
+        | Event::HoldEnded { .. }
+        | Event::HoldsReviewed { .. }
+        | Event::ComparisonsChanged { .. }
         | Event::CopiesStored
         | Event::SamplesLoaded { .. }
         | Event::ReleaseRequested { .. }

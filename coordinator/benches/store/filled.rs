@@ -166,6 +166,7 @@ fn run_record(spec: Digest) -> RunRecord {
         awaits_source: false,
         asked_again: None,
         repeated_unix_us: None,
+        comparisons: None,
         library_lists: Vec::new(),
         continued_group: None,
         totals: None,

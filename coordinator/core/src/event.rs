@@ -39,6 +39,12 @@ pub enum Event {
     },
     /// A repeated command has chosen this run, at the given time of its client.
     Repeated { run: RunId, unix_us: i64 },
+    /// A held run may start. `spec` is not held, and has whatever could only be known now. Ignored for any other run.
+    HoldEnded { spec: Arc<RunSpec>, spec_blob: Digest },
+    /// No driver is working towards the release of these held runs, but one is for each of the others.
+    HoldsReviewed { unattended: Vec<RunId> },
+    /// There is a new value for [`crate::record::RunRecord::comparisons`].
+    ComparisonsChanged { run: RunId, blob: Option<Digest> },
     /// The user retries a run: problems that ended with an infrastructure error are attempted again. A run that was
     /// stopping continues, and a cancelled run is reopened.
     RetryRequested { run: RunId },

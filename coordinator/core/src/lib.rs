@@ -11,6 +11,7 @@
 extern crate self as roundhouse_core;
 
 pub mod clock;
+pub mod comparison;
 mod coordinator;
 mod effects;
 mod event;

@@ -1,7 +1,8 @@
-//! The specification of a run: fixed at submission, stored once, never changed.
+//! The specification of a run: fixed before its first job, and never changed afterwards.
 
 mod benchmark;
 pub mod fingerprint;
+mod kept;
 pub mod method_version;
 pub mod observed;
 pub mod questions;
@@ -22,6 +23,7 @@ use roundhouse_proto::{
 use serde::{Deserialize, Serialize};
 use strum::{Display, EnumString, VariantArray};
 
+pub use self::kept::KeptSettings;
 use self::method_version::MethodVersion;
 use self::observed::ObservedFacts;
 use crate::clock::WallTimestamp;
@@ -195,6 +197,16 @@ pub struct CallLimits {
 }
 
 impl CallLimits {
+    /// Takes each limit that is not set from `other`.
+    #[must_use]
+    pub fn or(self, other: Self) -> Self {
+        Self {
+            requests_per_minute: self.requests_per_minute.or(other.requests_per_minute),
+            tokens_per_minute: self.tokens_per_minute.or(other.tokens_per_minute),
+            connections: self.connections.or(other.connections),
+        }
+    }
+
     /// Combines two sets of limits, using the stricter value for each field.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
@@ -307,6 +319,9 @@ pub struct RunSpec {
     /// The initial priority, in `-100..=100`. Higher priorities are scheduled first.
     #[serde(default, skip_serializing_if = "is_default")]
     pub priority: i8,
+    /// Whether the run waits until its comparison releases it. Older coordinators refuse this field.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_held: bool,
     /// The limits, budget and prices for model calls.
     #[serde(default, skip_serializing_if = "is_default")]
     pub calls: CallSettings,
@@ -371,6 +386,7 @@ impl RunSpec {
             data_set,
             quarantine: None,
             priority: 0,
+            is_held: false,
             calls: CallSettings::default(),
             parent: None,
             stage: None,

@@ -3,6 +3,7 @@
 
 pub(crate) mod cancel;
 pub(crate) mod delete;
+pub(crate) mod hold;
 mod identity;
 pub(crate) mod pause;
 pub mod pending_files;

@@ -11,6 +11,8 @@
 #![cfg_attr(not(test), warn(clippy::from_iter_instead_of_collect, clippy::match_bool))]
 
 pub mod auth;
+pub mod comparisons;
+pub mod delegate;
 pub mod driver;
 pub mod earlier_replies;
 pub mod failure_watch;
@@ -59,6 +61,8 @@ use self::recovery::StoredRuns;
 use self::samples::SampleLoader;
 pub use self::state::{PersistentState, ServerStore, is_store_outage};
 use crate::auth::ServerSecurity;
+use crate::comparisons::ComparisonStore;
+use crate::delegate::DelegateConnector;
 use crate::driver::{
     CommandExecutor, CoreClock, CoreDriver, DeferredAction, DriverChannels, DriverHandle, WorkerLinks,
 };
@@ -211,6 +215,13 @@ pub struct CoordinatorServer {
     pub activity: RequestTracker,
     /// Accepts new runs. `None` for `coordinator run`.
     pub submissions: Option<RunSubmitter>,
+    /// The comparisons that clients have handed over.
+    pub comparisons: Arc<ComparisonStore>,
+    /// Connects their drivers to this server.
+    pub delegates: DelegateConnector,
+    /// The task that takes up what the previous coordinator left unfinished. Until it ends, reports may be missing although
+    /// they count as written.
+    pub recovery: Option<JoinHandle<()>>,
     socket: Option<SocketFile>,
     links: WorkerLinks,
     watchers: RunWatchers,
@@ -294,16 +305,16 @@ impl CoordinatorServer {
             copy: None,
             output_dir: Some(settings.output_dir),
         };
-        let server = Self::launch(state, runs.specs, options).await?;
+        let mut server = Self::launch(state, runs.specs, options).await?;
 
         // Spawn a task, because the driver might not accept events until the caller reads `progress`.
-        tokio::spawn(finish_recovery(
+        server.recovery = Some(tokio::spawn(finish_recovery(
             server.events.clone(),
             Arc::clone(&server.registry),
             runs.unstored,
             without_files,
             runs.deleting,
-        ));
+        )));
         tokio::spawn(pace_copies(server.events.clone()));
         Ok(server)
     }
@@ -315,6 +326,7 @@ impl CoordinatorServer {
     ) -> anyhow::Result<Self> {
         let id = identity_of(&state.data_dir)?;
         let blobs = state.blobs;
+        let comparisons = comparisons::read(&state.stored, &blobs)?;
         state.store.announce(&options.url.to_string());
         let registry = Arc::new(options.registry);
 
@@ -406,6 +418,8 @@ impl CoordinatorServer {
         let watching = failure_watch::watch(events.clone(), blobs.clone(), warnings_in);
         tokio::spawn(stop.clone().run_until_cancelled_owned(watching));
 
+        let authenticator = options.security.authenticator.clone();
+        let comparisons = ComparisonStore::new(comparisons, events.clone(), blobs.clone(), authenticator);
         let mut server = Self {
             events,
             progress,
@@ -416,6 +430,9 @@ impl CoordinatorServer {
             registry,
             activity: RequestTracker::default(),
             submissions,
+            comparisons: Arc::new(comparisons),
+            delegates: DelegateConnector::default(),
+            recovery: None,
             socket: options.socket,
             links,
             watchers,
@@ -429,6 +446,7 @@ impl CoordinatorServer {
         let routes = Routes::new(LinkServer::new(link))
             .add_service(BlobsServer::new(blob_service).max_decoding_message_size(REQUEST_BYTES_MAX))
             .add_service(ControlServer::new(control).max_decoding_message_size(REQUEST_BYTES_MAX));
+        server.delegates = DelegateConnector(routes.clone());
         let serving = listener::serve(options.listener, options.security, routes, stop);
         server.serving.spawn(serving);
         Ok(server)
@@ -453,7 +471,13 @@ impl CoordinatorServer {
         let ending = async {
             let _ = tokio::time::timeout(SHUTDOWN_TIMEOUT, self.serving.join_next()).await;
             self.serving.shutdown().await;
-            drop((self.events, self.submissions, self.stop_driver));
+            drop((
+                self.events,
+                self.submissions,
+                self.comparisons,
+                self.delegates,
+                self.stop_driver,
+            ));
             let ended = tokio::time::timeout(DRIVER_END_TIMEOUT, self.driving).await;
             matches!(ended, Ok(Ok(true)))
         };

@@ -35,13 +35,14 @@ use crate::driver::{DriverHandle, WorkerLinks};
 use crate::samples::SampleHold;
 use crate::state_health::BlobErrors;
 
+pub(crate) use self::blobs::blocking;
 pub use self::blobs::{BlobService, BlobTraffic};
-pub(crate) use self::control::query;
 pub use self::control::{
     ControlService, RUN_DIR_PREFIX, RequestTracker, RunSubmitter, SPEC_BYTES_MAX, blobs_of,
     damaged_run_to_wire, deleted_runs, finish_deletion, keep_usage, only_rounds_left, remove_results,
     run_to_wire, warning,
 };
+pub(crate) use self::control::{query, send};
 
 const LOG_TARGET: &str = "roundhouse_coordinator::server::rpc";
 

@@ -208,6 +208,7 @@ fn progress(run: &SeenRun) -> LiveProgress {
     LiveProgress {
         state: run.as_str().to_owned(),
         is_over: run.state.is_over(),
+        is_later_stage: run.later_stage().is_some(),
         reason: run.state.reason().to_owned(),
         problems: run.problems_n,
         generated: run.generated_n,

@@ -25,6 +25,8 @@ pub struct ResolvedRun {
     pub combines_samples: bool,
     /// Whether the coordinator passes checks on to its workers, and accepts the version of a method.
     pub checks_workers: bool,
+    /// Whether the coordinator finishes a comparison by itself.
+    pub drives_comparisons: bool,
     /// What counts against the run's shared budget. An older coordinator reports nothing.
     pub budget_spent: Money,
 }
@@ -55,6 +57,7 @@ impl CoordinatorConnection {
                 memory_bytes: reply.memory_bytes,
                 combines_samples: reply.combines_samples,
                 checks_workers: reply.checks_workers,
+                drives_comparisons: reply.drives_comparisons,
                 budget_spent: Money::from_micros(reply.budget_spent_micros),
             }),
             Err(ClientError::Unknown { .. }) => Ok(ResolvedRun {
@@ -64,6 +67,7 @@ impl CoordinatorConnection {
                 memory_bytes: None,
                 combines_samples: false,
                 checks_workers: false,
+                drives_comparisons: false,
                 budget_spent: Money::default(),
             }),
             Err(error) => Err(error),

@@ -33,8 +33,15 @@ pub fn next_step(client: &CoordinatorConnection, run: &SeenRun) -> Option<String
     if run.pause.is_some() && !run.state.is_over() {
         return Some(format!("resume the run with `{}`", command("resume")));
     }
+    if run.pauses_comparison() {
+        return Some(format!("resume its comparison with `{}`", command("resume")));
+    }
 
     match &run.state {
+        RunState::Paused { .. } if run.is_held() => Some(format!(
+            "repeat the command of its comparison, or start this run alone with `{}`",
+            command("retry")
+        )),
         RunState::Paused {
             cause: PauseCause::Budget(unit),
             ..
@@ -125,9 +132,10 @@ pub fn runs_table(runs: &[SeenRun]) -> String {
     table(headings, &rows)
 }
 
-/// Formats Pass@1 for the problems that have finished so far.
+/// Formats Pass@1 for the problems that have finished so far. A later stage has none.
 pub fn pass_at_1(run: &SeenRun) -> String {
     match run.settled_count() {
+        _ if run.later_stage().is_some() => "-".to_owned(),
         0 => "-".to_owned(),
         settled => format!("{:.2}%", percent(run.passed_n as f64, settled as f64)),
     }

@@ -15,6 +15,7 @@ use roundhouse_proto::{Digest, Isolation, Language, MethodId, Role, RunId, Usage
 use roundhouse_runtime::rpc::RUNS_MAX;
 use serde::{Serialize, Serializer};
 
+use super::experiments::ExperimentPart;
 use roundhouse_text::line::{NAME_CHARS_MAX, hinted_lines, one_line};
 
 /// The maximum number of warnings per run.
@@ -101,6 +102,9 @@ pub struct SeenRun {
     /// The `--name` of the run, or `None` if the coordinator is too old to report it.
     #[serde(skip)]
     pub subdirectory: Option<String>,
+    /// The run's place in its experiment, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub experiment: Option<ExperimentPart>,
 }
 
 fn state_and_reason<S: Serializer>(state: &RunState, serializer: S) -> Result<S::Ok, S::Error> {
@@ -240,6 +244,10 @@ impl TryFrom<v1::RunStatus> for SeenRun {
             spec: fields.digest("spec", &status.spec)?,
             started_unix_s: status.started_unix_s,
             unwritten: reason(&status.unwritten),
+            experiment: status
+                .experiment
+                .map(|part| ExperimentPart::new(part, status.subdirectory.as_deref()))
+                .transpose()?,
             subdirectory: status.subdirectory,
             failure_warning: hinted_lines(&status.failure_warning, REASON_CHARS_MAX),
         })

@@ -15,7 +15,7 @@ use crate::client::seen::SeenRun;
 use crate::client::table::print;
 use crate::client::{ControlClient, CoordinatorConnection};
 use crate::console::exit_code::nothing_to_do;
-use crate::console::messages::note;
+use crate::console::messages::{note, notice};
 
 /// Arguments of `coordinator cancel`.
 #[derive(Debug, Args)]
@@ -30,7 +30,7 @@ pub struct CancelArgs {
     at: CoordinatorArgs,
 }
 
-/// Cancels the run, unless it has already ended.
+/// Cancels the run, unless it has already ended, and stops its comparison.
 pub async fn run(args: &CancelArgs) -> anyhow::Result<ExitCode> {
     let client = CoordinatorConnection::new(&args.at.options())?;
     let before = find(&client, &args.run).await?;
@@ -56,9 +56,16 @@ pub async fn run(args: &CancelArgs) -> anyhow::Result<ExitCode> {
             let status = client.command(&format!("status {}", brief(after.run)));
             note!("the run is being cancelled; see its progress with `{status}`");
         }
+        RunState::Complete | RunState::Incomplete { .. } if before.is_in_open_comparison() => {}
         RunState::Complete | RunState::Incomplete { .. } => {
             return Ok(nothing_to_do("the run has already finished"));
         }
+    }
+
+    if before.is_in_open_comparison() {
+        notice!(
+            "its comparison gets no further stages or repeats; any other run that has started still finishes"
+        );
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -1,40 +1,42 @@
-//! `coordinator fetch RUN`: downloads a run directory.
+//! `coordinator fetch RUN`: downloads a run directory, or all those of an experiment.
 //!
 //! Files are staged in a hidden directory until the download is complete. [`place`] then renames that directory, or
 //! merges the files into an earlier download of the same run.
 
+mod experiment;
 pub mod place;
 
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
-use bytes::Bytes;
 use clap::Args;
 use roundhouse_runtime::access::CoordinatorArgs;
 use roundhouse_text::run_id::brief;
 
 use crate::client::CoordinatorConnection;
-use crate::client::find::find;
+use crate::client::find::{FindError, find};
+use crate::client::listing::RunScope;
 use crate::client::run_files::fetch_all;
 use crate::client::seen::SeenRun;
 use crate::client::table::print;
-use crate::console::messages::{note, warning};
+use crate::console::messages::{hint, note, warning};
 use crate::saved_runs::terms::{self, TERMS_FILE};
 use place::PlacementOutcome;
 use roundhouse_proto::amounts::counted;
+use roundhouse_proto::shell::shell_word;
 use roundhouse_results::files::recording;
 use roundhouse_results::files::results_copy::ResultsCopy;
 use roundhouse_results::files::run_dir::name;
+use roundhouse_results::files::stage;
 use roundhouse_results::files::summary::SUMMARY_FILE;
-use roundhouse_storage::disk::if_found;
 
 /// Arguments of `coordinator fetch`.
 #[derive(Debug, Args)]
 pub struct FetchArgs {
-    /// The run: an id, an id prefix, a run directory, or `last`
+    /// The run (an id, an id prefix, a run directory, or `last`), or the name of an experiment
     #[arg(value_name = "RUN")]
     pub run: String,
-    /// Directory to download the run directory into; the run keeps its name
+    /// Directory to download into; the run or the experiment keeps its name
     #[arg(
         long,
         value_name = "DIR",
@@ -45,7 +47,7 @@ pub struct FetchArgs {
     /// Also save all model answers to this file, for replay with `--model recorded:FILE`
     #[arg(long, value_name = "FILE")]
     pub record: Option<PathBuf>,
-    /// Abort if the run directory is larger than this
+    /// Abort if a run directory is larger than this
     #[arg(long, value_name = "BYTES", default_value_t = 64 << 30)]
     pub bytes_max: u64,
     #[command(flatten)]
@@ -59,8 +61,18 @@ pub async fn run(args: &FetchArgs) -> anyhow::Result<()> {
     }
 
     let client = CoordinatorConnection::new(&args.at.options())?;
-    let run = find(&client, &args.run).await?;
     let working_dir = std::env::current_dir().context("find the working directory")?;
+    let run = match find(&client, &args.run).await {
+        Err(error) if error.is::<FindError>() => {
+            let runs = client.runs(RunScope::All).await?.named(&args.run);
+            if runs.is_empty() {
+                return Err(error);
+            }
+            return experiment::fetch(&client, args, &runs, &working_dir).await;
+        }
+        found => found?,
+    };
+
     let run_dir = fetch_into(&client, &run, &args.output_dir, args.bytes_max, &working_dir).await?;
 
     if let Some(file) = &args.record {
@@ -81,9 +93,7 @@ async fn fetch_into(
         bail!("run {} has no files yet", brief(run.run));
     }
 
-    let summary = if_found(std::fs::read(incoming.path().join(SUMMARY_FILE)))
-        .context("read the summary that was fetched")?
-        .map(Bytes::from);
+    let has_summary = incoming.path().join(SUMMARY_FILE).exists();
     let (path, placed) = place::place(&incoming, output_dir, &dir_name(run), run.run)?;
 
     print(&format!("{}\n", path.display()))?;
@@ -95,27 +105,38 @@ async fn fetch_into(
         PlacementOutcome::Own => note!("this is the coordinator's own run directory; nothing to download"),
     }
 
-    if let Some(saved) = terms::read(&working_dir.join(format!("{}.{TERMS_FILE}", brief(run.run))))
-        && let Err(error) = terms::write(&path.join(TERMS_FILE), &saved)
-    {
-        warning!("the run lacks the prices and the number of methods of its conclusion: {error:#}");
-    }
+    keep_terms(run, &path, working_dir);
 
-    match summary {
-        Some(summary) => {
-            let copy = ResultsCopy::new(working_dir.to_owned());
-            copy.write(&*summary);
-            if let Some(copy) = crate::console::messages::name_of_copy(&copy) {
-                note!("summary saved to `{copy}`");
-            }
+    if stage::read(&path).is_some() {
+        note!("a later stage has no score, so its summary is not saved in the working directory");
+    } else if has_summary {
+        let copy = ResultsCopy::new(working_dir.to_owned());
+        copy.write_from(&path);
+        if let Some(copy) = crate::console::messages::name_of_copy(&copy) {
+            note!("summary saved to `{copy}`");
         }
-        None => note!("the run has no summary yet"),
+    } else {
+        note!("the run has no summary yet");
     }
 
+    if let Some(part) = &run.experiment {
+        let command = client.command(&format!("fetch {}", shell_word(&part.name)));
+        hint!("download its whole experiment with `{command}`");
+    }
     if !run.state.is_at_rest() {
         note!("the run is still in progress; fetch it again when it has finished");
     }
     Ok(path)
+}
+
+/// Gives the run in `run_dir` the terms that a waiting command has saved, unless the coordinator has concluded it.
+fn keep_terms(run: &SeenRun, run_dir: &Path, working_dir: &Path) {
+    if run.comparison().is_none()
+        && let Some(saved) = terms::read(&working_dir.join(format!("{}.{TERMS_FILE}", brief(run.run))))
+        && let Err(error) = terms::write(&run_dir.join(TERMS_FILE), &saved)
+    {
+        warning!("the run lacks the prices and the number of methods of its conclusion: {error:#}");
+    }
 }
 
 /// Returns the name of the run directory. If that name is invalid, derives one from the run id instead.

@@ -13,7 +13,7 @@ use crate::client::owner::user_name;
 use crate::client::run_status::{already_over, hint_next_step, state};
 use crate::client::seen::SeenRun;
 use crate::console::exit_code::nothing_to_do;
-use crate::console::messages::note;
+use crate::console::messages::{note, notice};
 use crate::flags::run_at::RunAt;
 
 /// Arguments of `coordinator pause`.
@@ -39,7 +39,11 @@ pub async fn run(args: &PauseArgs) -> anyhow::Result<ExitCode> {
     let after = SeenRun::try_from(client.call(ControlClient::pause, request).await?)?;
 
     args.of.print(&after)?;
-    if after.state.is_over() {
+    if after.pauses_comparison() {
+        notice!(
+            "its comparison gets no further stages or repeats for now; any other run that has started still finishes"
+        );
+    } else if after.state.is_over() {
         return Ok(already_over(&after));
     }
 

@@ -35,7 +35,7 @@ pub async fn run(args: &PriorityArgs) -> anyhow::Result<ExitCode> {
 
     let text = format!("{} {}\n", after.run, after.priority);
     print_json_or(args.of.json, &after, &text)?;
-    if after.state.is_over() {
+    if after.state.is_over() && !after.is_in_open_comparison() {
         return Ok(already_over(&after));
     }
     Ok(ExitCode::SUCCESS)

@@ -67,7 +67,8 @@ pub async fn run(args: &ResumeArgs) -> anyhow::Result<ExitCode> {
     args.of.print(&after)?;
 
     let is_changed = args.budget.is_some() || args.budget_tokens.is_some() || has_new_limits;
-    if before.pause.is_some() || (is_changed && after.state == RunState::Active) {
+    let goes_on = after.state == RunState::Active || (after.state.is_over() && after.is_in_open_comparison());
+    if before.pause.is_some() || before.pauses_comparison() || (is_changed && goes_on) {
         hint_status(&client, after.run);
         return Ok(ExitCode::SUCCESS);
     }

@@ -43,6 +43,7 @@ use self::security::SecurityArgs;
 use self::standby::{Standby, WaitContext};
 use crate::console::exit_code::{self, WithHint as _};
 use crate::console::signals::ShutdownSignals;
+use crate::execute::fleet::supervisor;
 use crate::execute::unused::ServerFacts;
 use crate::flags::config::FlagValues;
 use crate::flags::spec::SpecArgs;
@@ -147,7 +148,7 @@ pub struct StartArgs {
         help_heading = "Server"
     )]
     pub grace_eval: u32,
-    /// Exit when all runs have finished, once at least one has been submitted
+    /// Exit when all runs and comparisons have finished, once at least one has been submitted
     #[arg(long, help_heading = "Server")]
     pub exit_when_done: bool,
     /// The run to submit at once, if the command line describes one.
@@ -305,6 +306,7 @@ async fn serve(args: &StartArgs, typed: &FlagValues) -> anyhow::Result<ExitCode>
         (Some(_), None) | (None, _) => None,
     };
 
+    supervisor::spawn(&mut server);
     let mut monitor = CoordinatorMonitor::new(&server, url, output_dir, args.exit_when_done, own_run_id);
     let end = follow(&mut server, &mut monitor, &mut interrupts, &mut submitting).await;
     if let Some(term) = &mut term {
@@ -410,9 +412,16 @@ async fn finish(
     server: CoordinatorServer,
     interrupts: &mut ShutdownSignals,
 ) -> anyhow::Result<ExitCode> {
-    let final_query = server.events.query(ClusterOverview::capture);
+    let final_query = ClusterOverview::read(server.events.clone(), Arc::clone(&server.comparisons));
     let last = tokio::time::timeout(FINAL_QUERY_TIMEOUT, final_query).await;
-    let open_count = last.ok().flatten().map(|overview| overview.open_count());
+    let open_count = last
+        .ok()
+        .flatten()
+        .and_then(|overview| match overview.open_count() {
+            // The stages that a comparison still needs are not known yet.
+            0 if overview.has_working_comparison => None,
+            count => Some(count),
+        });
 
     let is_stored = tokio::select! {
         is_stored = server.stop() => is_stored,
@@ -443,7 +452,7 @@ async fn finish(
     }
 }
 
-/// Says how the unfinished runs resume. `open_count` is `None` if the coordinator did not count them in time.
+/// Says how the unfinished runs resume. `open_count` is `None` if the coordinator could not count them.
 fn resume_message(open_count: Option<usize>) -> String {
     let open = match open_count {
         Some(1) => "the unfinished run resumes".to_owned(),

@@ -1,8 +1,10 @@
 //! `coordinator status`: shows the runs of a coordinator in a table, or one run in detail.
 
+mod experiments;
 mod waits;
 
 use std::io::IsTerminal;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -15,6 +17,7 @@ use roundhouse_runtime::rpc::RUNS_MAX;
 use roundhouse_text::run_id::short;
 use serde::Serialize;
 
+use crate::client::experiments::SeenComparison;
 use crate::client::find::{find, pick, short_chars};
 use crate::client::follow::unwritten_text;
 use crate::client::listing::RunScope;
@@ -37,7 +40,7 @@ const NAME_WIDTH: usize = "directory".len();
 /// Arguments of `coordinator status`.
 #[derive(Debug, Args)]
 pub struct StatusArgs {
-    /// The run: an id, an id prefix, a run directory, or `last` [default: a list, newest first]
+    /// The run (an id, an id prefix, a run directory, or `last`), or the name of an experiment [default: a list, newest first]
     #[arg(value_name = "RUN")]
     pub run: Option<String>,
     /// List only your own runs
@@ -63,7 +66,7 @@ struct StatusOverview<'a> {
 
 /// Prints the state of the runs.
 pub async fn run(args: &StatusArgs) -> anyhow::Result<()> {
-    let seen = if args.mine {
+    let mut seen = if args.mine {
         // A `coordinator run` records no owner, so there is no need to look for one.
         let mut seen = fetch_status(CoordinatorConnection::new(&args.at.options())?).await?;
         seen.list.keep_mine()?;
@@ -76,8 +79,19 @@ pub async fn run(args: &StatusArgs) -> anyhow::Result<()> {
         return print_list(args, seen);
     };
 
-    let (client, run) = find_newest(&seen, asked).await?;
-    print_json_or(args.json, &run, &details(&run))?;
+    let (client, run) = match find_newest(&seen, asked).await {
+        Ok(found) => found,
+        Err(error) => {
+            seen.truncate(1);
+            seen[0].list.runs = seen[0].list.named(asked);
+            if seen[0].list.runs.is_empty() {
+                return Err(error);
+            }
+            return print_list(args, seen);
+        }
+    };
+    let experiment = client.with_own_flags(&experiments::grouped(std::slice::from_ref(&run)));
+    print_json_or(args.json, &run, &(details(&run) + &experiment))?;
     if !args.json {
         hint_next_step(client, &run);
     }
@@ -86,9 +100,8 @@ pub async fn run(args: &StatusArgs) -> anyhow::Result<()> {
 
 /// Prints the runs and workers of one or more coordinators as one list.
 fn print_list(args: &StatusArgs, snapshots: Vec<CoordinatorSnapshot>) -> anyhow::Result<()> {
-    let submit = snapshots[0]
-        .client
-        .command("submit --problems FILE --model MODEL");
+    let client = Arc::clone(&snapshots[0].client);
+    let submit = client.command("submit --problems FILE --model MODEL");
 
     let mut list = RunList::default();
     let mut workers = Vec::new();
@@ -108,10 +121,11 @@ fn print_list(args: &StatusArgs, snapshots: Vec<CoordinatorSnapshot>) -> anyhow:
     }
 
     let total = list.runs.len();
-    if !args.all && std::io::stdout().is_terminal() {
+    if !args.all && args.run.is_none() && std::io::stdout().is_terminal() {
         keep_open_and_recent(&mut list.runs);
     }
     print(&overview(&list.runs, &list.damaged, &workers))?;
+    print(&client.with_own_flags(&experiments::grouped(&list.runs)))?;
 
     let omitted = total - list.runs.len();
     if omitted > 0 {
@@ -137,7 +151,11 @@ fn print_list(args: &StatusArgs, snapshots: Vec<CoordinatorSnapshot>) -> anyhow:
 /// Drops the old runs that have ended from a list that is sorted newest first.
 fn keep_open_and_recent(runs: &mut Vec<SeenRun>) {
     let older = runs.split_off(runs.len().min(RECENT_RUNS));
-    runs.extend(older.into_iter().filter(|run| !run.state.is_over()));
+    runs.extend(
+        older
+            .into_iter()
+            .filter(|run| !run.state.is_over() || run.comparison().is_some_and(SeenComparison::is_working)),
+    );
 }
 
 async fn fetch_status(client: CoordinatorConnection) -> anyhow::Result<CoordinatorSnapshot> {
@@ -278,10 +296,12 @@ fn details(run: &SeenRun) -> String {
     row("started", run.started.clone());
     row("active", format!("{:.2} s", run.active_ms as f64 / 1_000.0));
     row("problems", problem_counts(run));
-    row(
-        "Pass@1",
-        format!("{} of {} finished", pass_at_1(run), run.settled_count()),
-    );
+    if run.later_stage().is_none() {
+        row(
+            "Pass@1",
+            format!("{} of {} finished", pass_at_1(run), run.settled_count()),
+        );
+    }
     row(
         "generated",
         format!("{} of {} samples", run.generated_n, run.problems_n),

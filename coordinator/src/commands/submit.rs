@@ -24,6 +24,9 @@ Repeating the same command does not start a second run: it finds the existing ru
 if `--wait` is given. If only the judging has changed, a new run judges the same answers. To ask the model \
 again, use `--new`.
 
+The coordinator finishes a comparison by itself, with all stages of its baseline. To stop that, pause or cancel any of \
+its runs.
+
 
 Exit codes: 0 done · 1 error · 2 usage · 3 finished, but some problems have no verdict (with --wait) · 100 \
 below --fail-under · 130 interrupted (the run continues on the coordinator)")]

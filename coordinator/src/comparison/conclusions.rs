@@ -7,28 +7,21 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use roundhouse_core::limits::pricing::{PriceTable, RunBudget, Spending};
 use roundhouse_core::run::ReportLanguage;
-use roundhouse_results::analysis::run_pair::RunPair;
-use roundhouse_results::analysis::tried_methods::{TriedMethod, count_other_tries};
-use roundhouse_results::files::summary::SUMMARY_FILE;
-use roundhouse_results::model::run_data::RunData;
-use roundhouse_results::model::terms::ComparisonTerms;
-use roundhouse_results::output::pages::sampling_figure;
+use roundhouse_results::analysis::tried_methods::TriedMethod;
 use roundhouse_results::output::retry::Remedy;
-use roundhouse_server::driver::stamp;
+use roundhouse_storage::disk::if_found;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
+use super::baseline::{BaselineComparison, CONCLUSION_FILE, FIGURE_FILE};
 use super::shown;
 use crate::client::table::print;
 use crate::console::messages::{note, warning};
 use crate::request::command::TypedCommand;
-use crate::saved_runs::{read_results, terms};
 
 /// A suggested budget allows this multiple of the estimate, since the last stage may go beyond the method's cost.
 pub(crate) const BUDGET_MARGIN: f64 = 2.0;
 /// How far a fresh seed is from the old one. This exceeds every sample number, which is added to the seed too.
 const FRESH_SEED_STEP: i64 = 50_000;
-/// The name of a method's conclusion. Its figure has the extension `svg`, and its terms have `json`.
-const CONCLUSION_FILE: &str = "conclusion.txt";
 
 /// What the conclusions need to know of an experiment.
 pub(crate) struct ConcludedExperiment<'a> {
@@ -57,64 +50,53 @@ impl ConcludedExperiment<'_> {
     ) -> anyhow::Result<()> {
         let mut text = String::new();
         for (&baseline, methods) in baselines {
-            let Some(first) = read_named(&dir_of(baseline))? else {
-                continue;
-            };
-            let mut runs = vec![first];
-            for &method in methods {
-                // A method without results still counts in the correction of the test.
-                runs.push(read_named(&dir_of(method))?.unwrap_or_default());
-            }
+            let method_dirs: Vec<_> = methods.iter().map(|&method| Some(dir_of(method))).collect();
+            let reached =
+                BaselineComparison::read(&dir_of(baseline), &method_dirs, &prices_of(baseline), &self.tried)?;
+            let Some(comparison) = reached else { continue };
 
-            let named: Vec<(&str, &RunData)> = runs.iter().map(|(name, run)| (name.as_str(), run)).collect();
-            let terms = ComparisonTerms {
-                concluded_unix_us: stamp().unix_us,
-                ..ComparisonTerms::new(&named, &prices_of(baseline))
-            };
-            let mut pairs = RunPair::on_terms(&named, &terms);
-            count_other_tries(&mut pairs, &self.tried);
-
-            let (baseline_name, baseline_run) = named[0];
-            if let Err(error) = self.save(baseline_name, &pairs, &terms) {
+            if let Err(error) = self.save(&comparison) {
                 warning!("the conclusion is not saved: {error:#}");
             }
 
             if baselines.len() > 1 {
-                let subject = baseline_run.subject().heading().unwrap_or_default();
-                text += &format!("\n{}\n", one_line(&subject, MESSAGE_CHARS_MAX));
+                text += &format!("\n{}\n", one_line(&comparison.subject, MESSAGE_CHARS_MAX));
             }
-            for pair in &pairs {
-                let lines = pair.conclusion_with(self.lang, &pairs, &|remedy| Some(self.command_for(remedy)));
+            for pair in &comparison.pairs {
+                let lines = pair.conclusion_with(self.lang, &comparison.pairs, &|remedy| {
+                    Some(self.command_for(remedy))
+                });
                 text += &format!("\n{}\n", lines.join("\n  "));
             }
         }
         print(&text)
     }
 
-    /// Writes one figure of all methods, and each method's own files. Those may be published, so they lack the command.
-    fn save(&self, baseline_name: &str, pairs: &[RunPair], terms: &ComparisonTerms) -> anyhow::Result<()> {
-        if let Some(figure) = sampling_figure(self.lang, pairs) {
+    /// Writes one figure of all methods, and each method's own files.
+    fn save(&self, comparison: &BaselineComparison) -> anyhow::Result<()> {
+        if let Some(figure) = comparison.figure(self.lang) {
             let dir = self.dir.unwrap_or(Path::new(""));
-            write_figure(&dir.join(format!("{baseline_name}.svg")), &figure.svg)?;
+            write_figure(&dir.join(format!("{}.svg", comparison.baseline_name)), &figure)?;
         }
 
-        for pair in pairs {
-            let path = match self.dir {
-                Some(dir) => dir.join(&pair.b).join(CONCLUSION_FILE),
-                None => PathBuf::from(format!("{}.{CONCLUSION_FILE}", pair.b)),
+        for pair in &comparison.pairs {
+            let path_of = |name: &str| match self.dir {
+                Some(dir) => dir.join(&pair.b).join(name),
+                None => PathBuf::from(format!("{}.{name}", pair.b)),
             };
-            let text = pair.conclusion(self.lang, pairs).join("\n  ") + "\n";
-            fs::write(&path, text).with_context(|| format!("write `{}`", shown(&path)))?;
-            terms::write(&path.with_extension("json"), terms)?;
 
-            let figure_path = path.with_extension("svg");
-            let replaced = match sampling_figure(self.lang, std::slice::from_ref(pair)) {
-                Some(figure) => fs::write(&figure_path, figure.svg),
-                None if figure_path.exists() => fs::remove_file(&figure_path),
-                None => Ok(()),
-            };
-            replaced.with_context(|| format!("replace `{}`", shown(&figure_path)))?;
-            note!("the conclusion is saved in `{}`", shown(&path));
+            // The new conclusion may have no figure.
+            let figure = path_of(FIGURE_FILE);
+            if_found(fs::remove_file(&figure)).with_context(|| format!("replace `{}`", shown(&figure)))?;
+
+            for (name, content) in comparison.files_of(pair, self.lang)? {
+                let path = path_of(&name);
+                fs::write(&path, content).with_context(|| format!("write `{}`", shown(&path)))?;
+            }
+            note!(
+                "the conclusion is saved in `{}`",
+                shown(&path_of(CONCLUSION_FILE))
+            );
         }
         Ok(())
     }
@@ -184,16 +166,6 @@ impl ConcludedExperiment<'_> {
             command.set("budget-tokens", (total / 1000.0).ceil().max(1.0) * 1000.0);
         }
     }
-}
-
-/// Reads a run with the name of its directory, if it has results.
-fn read_named(dir: &Path) -> anyhow::Result<Option<(String, RunData)>> {
-    if !dir.join(SUMMARY_FILE).exists() {
-        return Ok(None);
-    }
-
-    let name = dir.file_name().unwrap_or_default().display().to_string();
-    Ok(Some((name, read_results(dir)?)))
 }
 
 pub(crate) fn write_figure(path: &Path, figure: &str) -> anyhow::Result<()> {

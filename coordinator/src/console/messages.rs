@@ -5,6 +5,7 @@
 use std::cell::RefCell;
 use std::io::Write;
 use std::path::Path;
+use std::rc::Rc;
 
 use roundhouse_core::views::status::{RunState, StallReason, WorkerView};
 use roundhouse_dataset::quarantine::QuarantineError;
@@ -28,9 +29,12 @@ use crate::message_list::{Entry, MessageList};
 pub const BASE_MODEL_HINT: &str = "measure a base model with `--api completions`; OpenAI's `-pro` and `-codex` models \
     need `--api responses`";
 
+/// Takes the messages of one thread in place of standard error.
+type MessageSink = Rc<dyn Fn(Message)>;
+
 thread_local! {
-    /// The messages that [`captured`] has collected so far.
-    static CAPTURED: RefCell<Option<String>> = const { RefCell::new(None) };
+    /// Set during [`redirected`].
+    static SINK: RefCell<Option<MessageSink>> = const { RefCell::new(None) };
 }
 
 /// Prints an informational note. Accepts the same arguments as [`format!`].
@@ -115,17 +119,39 @@ pub fn print_hint(text: std::fmt::Arguments<'_>) {
 
 /// Returns the messages that `work` would print.
 pub fn captured(work: impl FnOnce()) -> String {
-    CAPTURED.set(Some(String::new()));
-    work();
-    CAPTURED.take().unwrap_or_default()
+    let text = Rc::new(RefCell::new(String::new()));
+    let lines = Rc::clone(&text);
+
+    redirected(
+        move |message| lines.borrow_mut().push_str(&line_of(message)),
+        work,
+    );
+    text.take()
+}
+
+/// Does `work`, and gives `sink` the messages that it would print on this thread.
+pub fn redirected<T>(sink: impl Fn(Message) + 'static, work: impl FnOnce() -> T) -> T {
+    let outer = SINK.replace(Some(Rc::new(sink)));
+    let result = work();
+
+    SINK.set(outer);
+    result
+}
+
+/// Whether this thread must leave standard error alone.
+pub fn is_redirected() -> bool {
+    SINK.with_borrow(Option::is_some)
 }
 
 fn write(message: Message) {
-    let line = format!("{}\n", log::message(message));
-    CAPTURED.with_borrow_mut(|captured| match captured {
-        Some(text) => text.push_str(&line),
-        None => drop(MessageOutput.write_all(line.as_bytes())),
-    });
+    match SINK.with_borrow(Clone::clone) {
+        Some(sink) => sink(message),
+        None => drop(MessageOutput.write_all(line_of(message).as_bytes())),
+    }
+}
+
+fn line_of(message: Message) -> String {
+    format!("{}\n", log::message(message))
 }
 
 /// Standard error or, in a unit test, the output that the runner captures.

@@ -6,6 +6,7 @@
 
 pub(super) mod facts;
 pub(super) mod next_stage;
+mod obstacle;
 #[cfg(test)]
 mod tests;
 
@@ -13,6 +14,7 @@ use std::collections::VecDeque;
 
 use self::facts::{MethodHealth, RunOutline, StageOutline, StoredFacts};
 use self::next_stage::WantedStage;
+pub(super) use self::obstacle::Obstacle;
 use crate::plan::ModelCheck;
 
 /// How often one command repeats the samples that the server or the judge has lost.
@@ -59,23 +61,6 @@ pub(super) enum Command {
     CheckModel { baseline: usize },
     /// Leave it out, and say why.
     Skip(Obstacle),
-}
-
-/// Why a run does not start.
-#[derive(Debug, PartialEq)]
-pub(super) enum Obstacle {
-    /// It is a baseline, and none of its methods works.
-    BrokenMethods,
-    /// This source has stopped before it had drawn the samples that both runs need.
-    UnfinishedSource(usize),
-    /// The stage needs a budget.
-    NoBudget(WantedStage),
-    /// The stage would have another checkpoint or protocol than the first one.
-    OtherSettings { baseline: usize },
-    /// The stage would get another model.
-    OtherModel { baseline: usize, change: String },
-    /// The server has not said which model the stage would get.
-    UnknownModel { baseline: usize, reason: String },
 }
 
 /// How a run has stopped.
@@ -161,6 +146,18 @@ impl Driver {
         self.grow_baseline(facts).unwrap_or(Decision::Conclude)
     }
 
+    /// Says for each run whether its start depends on the results of another one.
+    pub(super) fn dependent_runs(&self) -> Vec<bool> {
+        let mut dependent: Vec<bool> = Vec::new();
+        for DrivenRun { outline, .. } in &self.runs {
+            let has_dependent_source = outline.sources.iter().any(|&source| dependent[source]);
+            dependent.push(
+                has_dependent_source || !outline.after.is_empty() || self.are_all_external(&outline.methods),
+            );
+        }
+        dependent
+    }
+
     /// Notes that a run has stopped.
     pub(super) fn record_end(&mut self, run: usize, end: RunEnd) {
         self.set_phase(run, Phase::Stopped(end));
@@ -207,7 +204,7 @@ impl Driver {
             .runs
             .iter()
             .position(|run| run.phase == Phase::Stopped(RunEnd::Incomplete))?;
-        let count = self.runs[run].repeat_count + 1;
+        let count = self.runs[run].repeat_count.max(facts.repeat_count(run)) + 1;
 
         let has_losses = || matches!(facts.results(run), Ok(Some(results)) if results.has_lost_samples());
         if !self.runs[run].outline.is_compared || count > REPEATS_MAX || !has_losses() {
@@ -293,12 +290,7 @@ impl Driver {
 
     /// Holds the baseline of `methods` until one of them works. Returns `None` once it is released.
     fn hold_for(&self, methods: &[usize], facts: &impl StoredFacts) -> anyhow::Result<Option<Readiness>> {
-        // A built-in method needs its baseline in any case, and may take samples from it.
-        if methods.is_empty()
-            || methods
-                .iter()
-                .any(|&method| !self.runs[method].outline.is_external)
-        {
+        if !self.are_all_external(methods) {
             return Ok(None);
         }
         if methods
@@ -321,6 +313,14 @@ impl Driver {
             Some(method) => Readiness::Held(method),
             None => Readiness::Due(Command::Skip(Obstacle::BrokenMethods)),
         }))
+    }
+
+    /// A built-in method needs its baseline in any case, and may take samples from it.
+    fn are_all_external(&self, methods: &[usize]) -> bool {
+        !methods.is_empty()
+            && methods
+                .iter()
+                .all(|&method| self.runs[method].outline.is_external)
     }
 
     fn grow_baseline(&mut self, facts: &impl StoredFacts) -> Option<Decision> {

@@ -1,27 +1,25 @@
 //! Carries out an experiment: has a back end perform each of the driver's decisions, and tells the user about it.
 
+pub(super) mod announcing;
 pub(super) mod back_end;
 pub(super) mod ending;
 
 use std::process::ExitCode;
 
 use anyhow::Context as _;
-use roundhouse_proto::amounts::counted;
 use roundhouse_results::files::summary::SUMMARY_FILE;
 use roundhouse_results::model::run_data::RunData;
-use roundhouse_text::number::thousands;
 
+use self::announcing::Turns;
 use self::back_end::{BackEnd, PlanOn, PlannedStage};
 use super::driver::facts::{RunStatus, StageOutline, StoredFacts};
 use super::driver::next_stage::WantedStage;
-use super::driver::{Command, Decision, Driver, Obstacle, REPEATS_MAX, RunEnd};
+use super::driver::{Command, Decision, Driver, Obstacle, RunEnd};
 use super::tally::Tally;
-use crate::comparison::BUDGET_MARGIN;
 use crate::console::exit_code::INCOMPLETE;
-use crate::console::messages::{self, hint, note, notice, warning};
+use crate::console::messages;
 use crate::console::signals::exit_on_unawaited_signal;
 use crate::console::verbosity;
-use crate::plan::Action;
 use crate::request::command::TypedCommand;
 use crate::saved_runs::read_alone;
 
@@ -32,8 +30,7 @@ struct Experiment<'a, B: BackEnd> {
     command: &'a TypedCommand,
     /// The number of runs that are not later stages.
     planned_count: usize,
-    /// How many of those have had their turn on the console.
-    turn_count: usize,
+    turns: Turns,
     tally: Tally,
 }
 
@@ -46,14 +43,13 @@ pub(super) fn drive<B: BackEnd>(
     exit_on_unawaited_signal().context("listen for Ctrl-C")?;
 
     let planned_count = plan.runs.len();
-    let outlines = (0..planned_count).map(|run| plan.outline(run)).collect();
-    let mut driver = Driver::new(outlines, B::RUNNING_MAX);
+    let mut driver = Driver::new(plan.outlines(), B::RUNNING_MAX);
     let mut experiment = Experiment {
         back_end,
         plan,
         command,
         planned_count,
-        turn_count: 0,
+        turns: Turns::new(planned_count),
         tally: Tally::default(),
     };
 
@@ -66,7 +62,7 @@ pub(super) fn drive<B: BackEnd>(
                 }
             }
             Decision::GiveUp(run, error) => {
-                experiment.turn_to(run);
+                experiment.turns.turn_to(run);
                 experiment.give_up(run, error)?;
             }
             Decision::Conclude => break,
@@ -96,18 +92,16 @@ impl<B: BackEnd> Experiment<'_, B> {
         match command {
             Command::Start => self.back_end.start(&mut self.plan.runs[run])?,
             Command::DrawStage(wanted) => {
-                self.announce_stage(run, &wanted);
+                announcing::stage(wanted.stage.number, &wanted.describe(&self.plan.runs[run].step));
                 self.back_end.start(&mut self.plan.runs[run])?;
             }
             Command::Follow => {
-                self.announce_run(run);
+                self.turns.announce(run, &self.plan.runs[run].step.run.name);
                 let code = self.back_end.follow(&self.plan.runs[run])?;
                 self.record_end(driver, run, code);
             }
             Command::RepeatLosses(count) => {
-                notice!(
-                    "repeating the samples that the server or the judge has lost ({count} of at most {REPEATS_MAX} times)"
-                );
+                announcing::repeat(count);
                 let code = self.back_end.repeat_losses(&self.plan.runs[run])?;
                 self.record_end(driver, run, code);
             }
@@ -150,116 +144,21 @@ impl<B: BackEnd> Experiment<'_, B> {
 
     fn plan_stage(&mut self, wanted: &WantedStage) -> anyhow::Result<StageOutline> {
         let baseline = &self.plan.runs[wanted.baseline];
-        let request = wanted.request(&baseline.request);
-        let PlannedStage { run, first } = self.back_end.plan_stage(baseline, request)?;
+        let PlannedStage { run, first } = self.back_end.plan_stage(baseline, wanted)?;
 
-        let outline = StageOutline {
-            sources: self.plan.sources_among(self.planned_count, &run.step),
-            is_paid: run.step.unpaid_count() > 0,
-            fits_first_stage: run.step.may_extend(&first),
-            is_complete: matches!(run.step.action, Action::Finished),
-        };
+        let sources = self.plan.sources_among(self.planned_count, &run.step);
+        let outline = StageOutline::new(&run.step, &first, sources);
         self.plan.runs.push(run);
         Ok(outline)
     }
 
     fn skip(&mut self, run: usize, obstacle: Obstacle) -> anyhow::Result<()> {
-        self.turn_to(run);
-        let warn_of_end = |baseline: usize, reason: &str| {
-            warning!(
-                "the baseline `{}` gets no more samples, because {reason}",
-                self.name(baseline)
-            );
-        };
+        let name = |run: usize| self.plan.runs[run].step.run.name.clone();
+        let omission = obstacle.explain(run, name, || self.back_end.spent())?;
 
-        match obstacle {
-            // The command has done all that it was allowed to do, so it succeeds.
-            Obstacle::NoBudget(wanted) => return self.ask_for_budget(&wanted),
-            Obstacle::BrokenMethods => {
-                notice!("the baseline is left out, because the method has no result to compare it with");
-            }
-            Obstacle::UnfinishedSource(source) => notice!(
-                "`{}` has not started, because it takes samples from `{}`, which is unfinished",
-                self.name(run),
-                self.name(source)
-            ),
-            Obstacle::OtherSettings { baseline } => {
-                warn_of_end(baseline, "its checkpoint or its protocol has changed");
-                hint!("to draw both sides again, add `--name NAME`");
-            }
-            Obstacle::OtherModel { baseline, change } => {
-                warn_of_end(baseline, &change);
-                hint!("bring the earlier model back, or draw both sides again with `--name NAME`");
-            }
-            Obstacle::UnknownModel { baseline, reason } => {
-                warn_of_end(baseline, &reason);
-                hint!("repeat the command once the server answers");
-            }
-        }
-
-        self.tally.add(run, INCOMPLETE.into());
+        self.turns.turn_to(run);
+        announcing::omission(&omission, self.command);
+        self.tally.add_omission(run, &omission);
         Ok(())
-    }
-
-    /// Prints the estimate for the remaining stages, and the command that allows them.
-    fn ask_for_budget(&self, wanted: &WantedStage) -> anyhow::Result<()> {
-        let tokens = wanted.plan.remaining_tokens.unwrap_or(0.0);
-        let calls = &self.plan.runs[wanted.baseline].request.options.calls;
-        let has_prices = !calls.price.is_empty() || calls.prices.is_some();
-        let estimate = match wanted.plan.remaining_usd {
-            Some(usd) if has_prices && usd > 0.0 => format!("${:.2}", usd.max(0.01)),
-            Some(_) | None => format!("{} tokens", thousands(tokens as u64)),
-        };
-
-        // A run that was started without prices would refuse a budget in dollars.
-        let budget = self.back_end.spent()?.tokens + (tokens * BUDGET_MARGIN) as u64;
-
-        notice!(
-            "the method costs as much as {:.1} samples, and the baseline needs a budget to go beyond ten; equal \
-             cost would take about {estimate} more",
-            wanted.plan.method_samples
-        );
-        hint!("continue with `{} --budget-tokens {budget}`", self.command);
-        Ok(())
-    }
-
-    fn announce_run(&mut self, run: usize) {
-        self.turn_to(run);
-        if verbosity::prints_whole_runs() {
-            note!(
-                "run {} of {}: `{}`",
-                self.turn_count,
-                self.planned_count,
-                self.name(run)
-            );
-        }
-    }
-
-    fn announce_stage(&self, run: usize, wanted: &WantedStage) {
-        let WantedStage { stage, plan, .. } = wanted;
-        let step = &self.plan.runs[run].step;
-
-        verbosity::turn_to_stage(stage.number);
-        note!(
-            "stage {} of the baseline has tries {} to {} for {}; it reuses {}, and asks for {}",
-            stage.number,
-            plan.samples.start + 1,
-            plan.samples.end,
-            counted(plan.problems.len(), "problem"),
-            counted(step.reused.count, "sample"),
-            step.unpaid_count()
-        );
-    }
-
-    /// Gives the console to a run. A later stage has a number of its own.
-    fn turn_to(&mut self, run: usize) {
-        if run < self.planned_count && self.turn_count < self.planned_count {
-            self.turn_count += 1;
-            verbosity::turn_to_run(Some((self.turn_count, self.planned_count)));
-        }
-    }
-
-    fn name(&self, run: usize) -> &str {
-        &self.plan.runs[run].step.run.name
     }
 }

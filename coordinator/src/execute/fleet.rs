@@ -3,11 +3,15 @@
 //! The client reads the problems, uploads the blobs and the specification, and then submits each run. A repeated
 //! command finds its runs by their fingerprints, even if a response was lost. The runs of an experiment take place at
 //! the same time, and the coordinator keeps them within one budget.
+//!
+//! A comparison is handed over to the coordinator, whose `supervisor` runs its driver. A waiting client only watches.
 
 mod back_end;
 mod continuing;
 mod copies;
+mod facts;
 mod following;
+mod handover;
 mod history;
 mod method;
 mod model_check;
@@ -15,7 +19,10 @@ pub mod planning;
 mod preparing;
 mod progress;
 pub mod resolving;
+mod stages;
 pub mod submission;
+pub mod supervisor;
+mod watching;
 
 use std::process::ExitCode;
 
@@ -47,7 +54,7 @@ use crate::request::{FleetOutput, FleetRequest, Reuse, RunRequest};
 /// # Errors
 /// Fails if a run is invalid, or if the coordinator rejects it or cannot be reached.
 pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> anyhow::Result<ExitCode> {
-    check_stages(client, request).await?;
+    let drives_comparisons = check_coordinator(client, request).await?;
 
     let history = if request.is_experiment {
         ExperimentHistory::read(client, &request.subdirectory).await?
@@ -75,14 +82,19 @@ pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> 
         return Ok(code);
     }
 
-    // A command that does not wait cannot drive the experiment, so it starts all runs at once.
-    if request.output != FleetOutput::Follow {
-        let mut outputs = Vec::new();
+    let is_handed_over = drives_comparisons && !plan.baselines.is_empty();
+    if is_handed_over {
+        handover::submit(client, request, &mut submitter, &mut plan).await?;
+    } else if request.output != FleetOutput::Follow {
+        // Without a driver, all runs start at once.
         for run in &mut plan.runs {
-            outputs.push(submitter.submit(run).await?);
+            submitter.submit(run).await?;
         }
+    }
+
+    if request.output != FleetOutput::Follow {
         submitter.note_joined_budget().await?;
-        print_experiment(request, &outputs)?;
+        print_experiment(request, &plan.runs)?;
         return Ok(ExitCode::SUCCESS);
     }
 
@@ -90,12 +102,15 @@ pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> 
     let mut back_end = FleetBackEnd {
         client,
         request,
-        cache,
         submitter,
         superseded: plan.runs[0].setup.built.spec.superseded.clone(),
         downloads: downloads.path(),
     };
-    let tally = drive(&mut back_end, &mut plan, &request.command)?;
+    let tally = if is_handed_over {
+        watching::watch(&mut back_end, &plan).await?
+    } else {
+        drive(&mut back_end, &mut plan, &request.command)?
+    };
     if !tally.is_interrupted() {
         review_files(client, &mut plan.runs).await;
     }
@@ -127,20 +142,26 @@ fn print_caveats(runs: &mut [PlannedFleetRun]) {
     }
 }
 
-/// Checks, before anything is paid for, that the command can draw later stages if it may need them.
-async fn check_stages(client: &CoordinatorConnection, request: &FleetRequest) -> anyhow::Result<()> {
-    if !request.runs.iter().any(RunRequest::has_auto_baseline) {
-        return Ok(());
+/// Checks, before anything is paid for, that a comparison can get later stages if it may need them. Returns whether the
+/// coordinator drives it.
+async fn check_coordinator(client: &CoordinatorConnection, request: &FleetRequest) -> anyhow::Result<bool> {
+    if !request.is_comparison() {
+        return Ok(false);
     }
 
-    if !client.resolve(RunId(Uuid::new_v4())).await?.combines_samples {
-        return Err(usage("`--baseline-samples auto` needs a newer coordinator")
-            .hint("upgrade the coordinator, or give a number of samples"));
+    let coordinator = client.resolve(RunId(Uuid::new_v4())).await?;
+    if !coordinator.drives_comparisons && request.runs.iter().any(RunRequest::has_auto_baseline) {
+        if !coordinator.combines_samples {
+            return Err(usage("`--baseline-samples auto` needs a newer coordinator")
+                .hint("upgrade the coordinator, or give a number of samples"));
+        }
+        if matches!(request.output, FleetOutput::Text | FleetOutput::Json) {
+            notice!(
+                "this coordinator is of an older release, so without `--wait` the baseline gets only its first stage"
+            );
+        }
     }
-    if matches!(request.output, FleetOutput::Text | FleetOutput::Json) {
-        notice!("without `--wait`, the baseline gets only its first stage");
-    }
-    Ok(())
+    Ok(coordinator.drives_comparisons)
 }
 
 /// Prints what the command would do without `--dry-run`.
@@ -178,7 +199,7 @@ async fn report_run(
         submission::explain_repeated(client, &request.runs[0], known);
     }
     if request.output == FleetOutput::Follow {
-        return Ok(following::follow(client, request, spec, &output.dir).await?.code);
+        return Ok(following::follow(client, request, spec).await?.code);
     }
 
     let text = format!("{}\n{}\n", output.run, output.dir);
@@ -198,7 +219,8 @@ async fn report_run(
     Ok(ExitCode::SUCCESS)
 }
 
-fn print_experiment(request: &FleetRequest, outputs: &[SubmitOutput]) -> anyhow::Result<()> {
+fn print_experiment(request: &FleetRequest, runs: &[PlannedFleetRun]) -> anyhow::Result<()> {
+    let outputs: Vec<&SubmitOutput> = runs.iter().flat_map(|run| &run.setup.submitted).collect();
     let text: String = outputs
         .iter()
         .map(|output| format!("{} {}\n", output.run, output.dir))

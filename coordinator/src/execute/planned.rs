@@ -40,8 +40,12 @@ pub(super) struct PlannedRun<Place, Setup> {
 }
 
 impl<Place: Clone, Setup> CommandPlan<Place, Setup> {
-    /// Describes a run to the driver.
-    pub(super) fn outline(&self, index: usize) -> RunOutline {
+    /// Describes the runs to the driver.
+    pub(super) fn outlines(&self) -> Vec<RunOutline> {
+        (0..self.runs.len()).map(|index| self.outline(index)).collect()
+    }
+
+    fn outline(&self, index: usize) -> RunOutline {
         let PlannedRun {
             request,
             step,

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
+use roundhouse_core::comparison::{Omission, OmissionRemedy};
+
 use crate::console::exit_code::{FAIL_UNDER, INCOMPLETE, INTERRUPTED, NOTHING_TO_DO};
 
 /// How the runs have ended.
@@ -22,6 +24,13 @@ impl Tally {
             code
         };
         self.codes.insert(run, code);
+    }
+
+    /// Counts a run that is left out. A command that only lacks a budget has done all that it was allowed to do.
+    pub(super) fn add_omission(&mut self, run: usize, omission: &Omission) {
+        if !matches!(omission.remedy, OmissionRemedy::Budget(_)) {
+            self.add(run, INCOMPLETE.into());
+        }
     }
 
     pub(super) fn add_failure(&mut self, run: usize) {

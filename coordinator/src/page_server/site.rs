@@ -102,7 +102,9 @@ impl SiteData {
         let mut listed = Vec::new();
 
         let is_elsewhere = |run: &&LiveRun| !here.iter().any(|here| run.is_in(&here.real));
-        for run in live.iter().filter(is_elsewhere) {
+        // A later stage that has ended is part of its baseline.
+        let is_listed = |run: &&LiveRun| !(run.progress.is_later_stage && run.progress.is_over);
+        for run in live.iter().filter(is_elsewhere).filter(is_listed) {
             listed.push(ListedRun {
                 key: run.key(),
                 owner: run.owner.clone(),

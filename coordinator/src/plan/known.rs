@@ -3,7 +3,7 @@
 use roundhouse_core::WallTimestamp;
 use roundhouse_core::run::fingerprint::{RunFingerprints, RunRelation};
 use roundhouse_core::run::questions::RunQuestions;
-use roundhouse_core::run::{CallSettings, ModelAt, ReportLanguage, RunFileSet, RunSource, RunSpec};
+use roundhouse_core::run::{KeptSettings, ModelAt, RunSource, RunSpec};
 use roundhouse_core::runs::sources::{Answerers, SessionProgress};
 use roundhouse_proto::{GenerationMethod, RunId};
 use roundhouse_results::model::measurement::{Aspect, Difference, Measurement};
@@ -36,7 +36,8 @@ pub struct KnownRun {
     /// Whether its method runs tests between rounds.
     pub runs_tests: bool,
     pub(super) is_plain_sampling: bool,
-    pub(super) is_later_stage: bool,
+    /// Whether it is a later stage of a baseline.
+    pub is_later_stage: bool,
     pub(super) samples_per_problem: u32,
     /// Its method, unless that is built in.
     pub method: Option<KnownMethod>,
@@ -48,18 +49,6 @@ pub struct KnownRun {
     /// The benchmark, or else the file of problems.
     pub(super) data_set: String,
     pub(super) title: String,
-}
-
-/// The settings of a run that are stored with it, but that do not identify it.
-#[derive(Clone, Debug)]
-pub struct KeptSettings {
-    pub(crate) calls: CallSettings,
-    pub(crate) priority: i8,
-    pub(crate) lang: ReportLanguage,
-    pub(crate) files: RunFileSet,
-    pub(crate) parallel: bool,
-    pub(crate) staged: bool,
-    pub(crate) attempts_max: u32,
 }
 
 /// A run that an earlier command has made.
@@ -134,20 +123,6 @@ pub(super) struct EarlierRun {
     pub(super) run: KnownRun,
     /// How the protocol has changed since.
     pub(super) changes: String,
-}
-
-impl KeptSettings {
-    pub(crate) fn new(spec: &RunSpec) -> Self {
-        Self {
-            calls: spec.calls.clone(),
-            priority: spec.priority,
-            lang: spec.lang,
-            files: spec.files,
-            parallel: spec.parallel,
-            staged: spec.staged,
-            attempts_max: spec.attempts_max,
-        }
-    }
 }
 
 impl KnownRun {

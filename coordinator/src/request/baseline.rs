@@ -1,8 +1,10 @@
 //! The run of plain samples with which `--against-sampling` compares a method.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Arc;
 
-use roundhouse_core::run::LaterStage;
+use roundhouse_core::run::{LaterStage, RunSpec};
 use roundhouse_proto::GenerationMethod;
 use roundhouse_results::model::stages::FIRST_STAGE;
 use roundhouse_text::or_none::OrNone;
@@ -28,13 +30,15 @@ pub enum BaselineSize {
     Auto,
 }
 
-/// The samples of a later stage. `RunOptions::samples` is their number for each problem.
+/// The samples of a later stage.
 #[derive(Clone, Debug)]
 pub struct StageOptions {
     /// The stage.
     pub stage: LaterStage,
-    /// The number of its first sample.
-    pub first_sample: u32,
+    /// The stored specification of the first stage.
+    pub first: Arc<RunSpec>,
+    /// The numbers of its samples.
+    pub samples: Range<u32>,
     /// The ids of its problems.
     pub problems: BTreeSet<String>,
 }

@@ -9,7 +9,7 @@ use std::path::Path;
 
 use anyhow::Context;
 use roundhouse_core::WallTimestamp;
-use roundhouse_core::run::{CallSettings, DataSet, ModelAt, RunSpec};
+use roundhouse_core::run::{CallSettings, DataSet, KeptSettings, ModelAt, RunSpec};
 use roundhouse_dataset::benchmark::environment::PythonEnvironment;
 use roundhouse_dataset::judging::JudgingChoices;
 use roundhouse_dataset::quarantine::QuarantineFile;
@@ -19,12 +19,10 @@ use roundhouse_proto::run::benchmark::{BenchmarkRules, LocalEnvironment, PartOfP
 use roundhouse_proto::run::category::ProblemCategory;
 use roundhouse_proto::{
     AssemblyRules, CaseRules, CompletionPrompt, Digest, EvaluationSettings, GivenProgram, KnownFault,
-    Language, Limits, ProblemSpec, PromptSet, Quarantine, QuarantinedProblem, RunId, SessionSettings,
-    TimeRule,
+    Language, Limits, ProblemSpec, PromptSet, Quarantine, RunId, SessionSettings, TimeRule,
 };
 use roundhouse_results::files::recording::playback::LoadedRecording;
 use roundhouse_results::model::provenance::REFERENCE_MODEL;
-use roundhouse_results::model::run_data::SAMPLE_PREFIX;
 use roundhouse_storage::blobs::BlobStore;
 use roundhouse_storage::single_run;
 use uuid::Uuid;
@@ -39,7 +37,7 @@ use crate::spec::checker::{ComparatorRules, read_quarantine};
 use crate::spec::inputs::{ProblemOrigin, RunInputs, RunProblems};
 use crate::spec::presets;
 use crate::spec::survey::ProblemSurvey;
-use crate::spec::{announcement, estimate, packages, protocol, size};
+use crate::spec::{announcement, estimate, packages, protocol, size, stage};
 
 /// The error context for a failed blob write.
 const STORE: &str = "store the problems";
@@ -305,17 +303,26 @@ impl<'a> RunDraft<'a> {
             presets::check_stop(&completion.stop)?;
         }
 
-        let first = self.options.stage.as_ref().map_or(0, |stage| stage.first_sample);
-        for sample in first..first + self.samples() {
-            self.add_sample(&mut spec, sample).context(STORE)?;
-        }
-
         if !self.templates.templates.is_empty() {
             spec.prompt_set = Some(self.blobs.put(&self.templates.to_bytes()).context(STORE)?);
         }
         if let Some(text) = &self.rules.text {
             self.blobs.put(text).context(STORE)?;
         }
+
+        if let Some(options) = &self.options.stage {
+            spec = stage::derive(options, KeptSettings::new(&spec), started);
+            spec.workers = self.workers;
+            spec.eval_workers = self.eval_workers;
+            if let Some(rules) = &mut spec.data_set.benchmark {
+                rules.environment = self.environment.take();
+            }
+        } else {
+            for sample in 0..self.samples() {
+                self.add_sample(&mut spec, sample).context(STORE)?;
+            }
+        }
+
         Ok((spec, self.blobs))
     }
 
@@ -402,27 +409,16 @@ impl<'a> RunDraft<'a> {
                 }
                 None => None,
             };
-            let name = if sample == 0 {
-                problem.name.clone()
-            } else {
-                format!("{}/{SAMPLE_PREFIX}{sample}", problem.name)
-            };
             spec.problems.push(ProblemSpec {
-                position: spec.data_set.position_of(problem.position, sample),
-                sample,
-                name,
                 recording,
                 given,
-                ..problem.clone()
+                ..stage::sample_of(problem, sample, &spec.data_set)
             });
         }
 
         if let Some(quarantine) = &self.quarantine {
             let selected = quarantine.for_run(&self.problems);
-            let samples = selected.problems.iter().map(|problem| QuarantinedProblem {
-                position: spec.data_set.position_of(problem.position, sample),
-                ..*problem
-            });
+            let samples = stage::quarantined_samples(&selected.problems, sample, &spec.data_set);
             let run_quarantine = spec.quarantine.get_or_insert_with(|| Quarantine {
                 sha256: selected.sha256,
                 problems: Vec::new(),

@@ -470,7 +470,7 @@ enum CredentialSource {
 }
 
 /// An interceptor that adds the credential, if any, to every request. Clones share the credential.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct BearerInterceptor {
     value: Arc<RwLock<Option<MetadataValue<Ascii>>>>,
     source: Option<CredentialSource>,

@@ -1242,6 +1242,84 @@ pub struct AnsweringModel {
     #[prost(message, optional, tag = "2")]
     pub reported: ::core::option::Option<ReportedModel>,
 }
+/// Hands a comparison over to the coordinator.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SubmitComparisonRequest {
+    /// The planned runs, as a JSON list. All of them must be the caller's, and in one experiment.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub runs: ::prost::bytes::Bytes,
+    /// The client's user name, as in `SubmitRequest`.
+    #[prost(string, tag = "2")]
+    pub user: ::prost::alloc::string::String,
+}
+/// Confirms that a comparison is stored.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SubmitComparisonReply {
+    /// Whether the coordinator was already working on the same one.
+    #[prost(bool, tag = "1")]
+    pub repeated: bool,
+}
+/// Asks for the caller's newest comparison that has all of these runs.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetComparisonRequest {
+    /// The run ids, 16 bytes each.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub runs: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// The client's user name, as in `SubmitRequest`.
+    #[prost(string, tag = "2")]
+    pub user: ::prost::alloc::string::String,
+}
+/// What the coordinator has done for a comparison.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetComparisonReply {
+    /// Its progress, as JSON.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub progress: ::prost::bytes::Bytes,
+}
+/// The place of a run in its experiment.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExperimentPart {
+    /// The run's method, with its version and its arguments.
+    #[prost(string, tag = "1")]
+    pub method: ::prost::alloc::string::String,
+    /// The number of a later stage, from 2; 0 for any other run.
+    #[prost(uint64, tag = "2")]
+    pub stage: u64,
+    /// The baseline that a stage extends, or with which a method is compared; 16 bytes, or empty.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub baseline: ::prost::bytes::Bytes,
+    /// Whether the run waits until its comparison releases it.
+    #[prost(bool, tag = "4")]
+    pub held: bool,
+    /// Whether pausing or cancelling the run would stop a comparison, even if the run itself has ended.
+    #[prost(bool, tag = "5")]
+    pub in_open_comparison: bool,
+    /// Whether a comparison waits until this run is resumed.
+    #[prost(bool, tag = "6")]
+    pub pauses_comparison: bool,
+    /// The newest comparison in which the run is a method.
+    #[prost(message, optional, tag = "7")]
+    pub comparison: ::core::option::Option<ComparisonStatus>,
+}
+/// How far the comparison of one method has come.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ComparisonStatus {
+    /// Identifies the comparison. A later one has a higher number.
+    #[prost(int64, tag = "1")]
+    pub number: i64,
+    /// One of `working`, `waiting`, `stopped` and `concluded`.
+    #[prost(string, tag = "2")]
+    pub state: ::prost::alloc::string::String,
+    /// What it waits for, or why it has stopped. Each may have a second line of the form `hint: …`; at most 4 KiB.
+    #[prost(string, repeated, tag = "3")]
+    pub reasons: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The outcome, such as `better`; unset while it is working, or if the runs could not be compared.
+    #[prost(string, optional, tag = "4")]
+    pub outcome: ::core::option::Option<::prost::alloc::string::String>,
+    /// The first sentence of the conclusion, if there is one; at most 4 KiB.
+    #[prost(string, optional, tag = "5")]
+    pub sentence: ::core::option::Option<::prost::alloc::string::String>,
+}
 /// The work of one job.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Work {
@@ -2371,6 +2449,9 @@ pub struct ResolveRunReply {
     /// Whether the coordinator implements CheckWorkers, InspectRun and NoteRepeat, and accepts the version of a method.
     #[prost(bool, tag = "7")]
     pub checks_workers: bool,
+    /// Whether the coordinator implements SubmitComparison and GetComparison, and accepts held runs.
+    #[prost(bool, tag = "8")]
+    pub drives_comparisons: bool,
 }
 /// Submits a run.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2592,6 +2673,9 @@ pub struct RunStatus {
     /// Whether the `Resume` that this status answers has set rate limits. An older coordinator ignores them.
     #[prost(bool, tag = "80")]
     pub limits_changed: bool,
+    /// The run's place in its experiment; unset for any other run, and from an older coordinator.
+    #[prost(message, optional, tag = "90")]
+    pub experiment: ::core::option::Option<ExperimentPart>,
 }
 /// Asks for the details of a run.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

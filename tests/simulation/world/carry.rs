@@ -63,6 +63,9 @@ impl World {
             | Event::LimitsRequested { .. }
             | Event::CheckRequested { .. }
             | Event::Repeated { .. }
+            | Event::HoldEnded { .. }
+            | Event::HoldsReviewed { .. }
+            | Event::ComparisonsChanged { .. }
             | Event::CopiesStored
             | Event::SamplesLoaded { .. }
             | Event::ReleaseRequested { .. }

@@ -57,12 +57,7 @@ impl Coordinator {
     ) {
         let Some(run) = self.runs.get_mut(&id) else { return };
 
-        let old = run.call_limits();
-        run.record.limits = Some(CallLimits {
-            requests_per_minute: new.requests_per_minute.or(old.requests_per_minute),
-            tokens_per_minute: new.tokens_per_minute.or(old.tokens_per_minute),
-            connections: new.connections.or(old.connections),
-        });
+        run.record.limits = Some(new.or(run.call_limits()));
         effects.write(StoreWrite::Run(run.record.clone()));
 
         // The limiter is moved out for the update, because `limits_of` borrows the whole coordinator.

@@ -67,6 +67,8 @@ pub(crate) enum IdleReason {
     Unjudged,
     /// The run waits for a source that a user or its budget has stopped.
     Source,
+    /// The run is held, and no driver is working towards its release.
+    Held,
 }
 
 /// A resource that a run is pinned to once its first job has used it.

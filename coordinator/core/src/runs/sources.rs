@@ -122,7 +122,7 @@ impl Coordinator {
         let Some(run) = self.runs.get_mut(&id) else { return };
         // A run that is over forgets its stage, since its sources may be replaced before it is retried.
         let stage = std::mem::take(&mut run.copy_stage);
-        if run.is_over() {
+        if run.is_over() || run.spec.is_held {
             return;
         }
 
@@ -341,7 +341,13 @@ fn is_worth_waiting(run: &Run, session: SourceSession, matches: &Matches, source
 fn is_stopped(source: &Run) -> bool {
     matches!(
         source.idle,
-        Some(IdleReason::Paused | IdleReason::Budget | IdleReason::Crashes | IdleReason::Source)
+        Some(
+            IdleReason::Paused
+                | IdleReason::Budget
+                | IdleReason::Crashes
+                | IdleReason::Source
+                | IdleReason::Held
+        )
     )
 }
 

@@ -246,8 +246,10 @@ impl Coordinator {
                 | IdleReason::Budget
                 | IdleReason::Crashes
                 | IdleReason::Unjudged
-                | IdleReason::Source,
+                | IdleReason::Source
+                | IdleReason::Held,
             ) => {}
+            None if run.spec.is_held => {}
             None => {
                 let may_call = !run.record.awaits_source || run.copy_stage.probes().is_some();
                 let needs_calls = may_call && !run.generation_is_over();

@@ -35,6 +35,7 @@ impl Coordinator {
             awaits_source: spec.source.is_some(),
             asked_again: None,
             repeated_unix_us: None,
+            comparisons: None,
             library_lists: Vec::new(),
             continued_group: self.continued_group(&spec, owner.as_ref()),
             owner,

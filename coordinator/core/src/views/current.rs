@@ -52,6 +52,13 @@ impl Coordinator {
             .is_none_or(|run| run.is_over() && run.reports_written)
     }
 
+    /// Whether a run is over or suspended, and its reports show that; also true for an unknown run.
+    pub fn has_current_reports(&self, run: RunId) -> bool {
+        self.runs
+            .get(&run)
+            .is_none_or(|run| run.has_reports() && run.reports_written)
+    }
+
     /// The state of each of a run's problems, in data set order. Empty for an unknown run.
     pub fn problem_views(&self, run: RunId) -> Vec<ProblemView> {
         self.runs.get(&run).map(Run::problem_views).unwrap_or_default()

@@ -11,6 +11,7 @@ use crate::job::{Job, JobState};
 use crate::limits::limiter::CallBacklog;
 use crate::queue::role_of;
 use crate::record::JobOutcome;
+use crate::runs::hold::HELD;
 use crate::runs::pipeline::{Run, RunMode};
 use crate::views::explanation::{JobDiagnosis, JobStatus, LeaseHolder};
 use crate::views::waits::SlotWait;
@@ -134,6 +135,10 @@ impl Coordinator {
         }
 
         let mut waits = Vec::new();
+        if run.spec.is_held && run.idle.is_none() {
+            waits.push(HELD.to_owned());
+        }
+
         let is_in_run = |session: &JobId| session.run == run.spec.run;
         if let Some(call_wait) = self.limiter.wait_of(now.monotonic_ms, is_in_run) {
             waits.push(call_wait.to_string());
@@ -174,6 +179,7 @@ fn held_status(run: &Run, id: &JobId) -> JobStatus {
 
     match &run.record.pause {
         Some(pause) => JobStatus::Paused(pause.clone()),
+        None if run.spec.is_held => JobStatus::Held,
         None if run.awaits_copy(id.problem) => JobStatus::AwaitsSource,
         None => JobStatus::AwaitsSessions {
             open_count: run.generation_open,

@@ -8,6 +8,7 @@ use roundhouse_proto::{Failure, JobId, LeaseId, WorkerId};
 
 use crate::queue::role_of;
 use crate::record::UserPause;
+use crate::runs::hold::HELD;
 use crate::views::status::StallReason;
 use crate::views::waits::{CallWait, ReplicaWait, SlotWait};
 
@@ -43,6 +44,8 @@ pub enum JobStatus {
     AwaitsSessions { open_count: usize },
     /// The run will copy this session from its source.
     AwaitsSource,
+    /// The run's comparison has not released it yet.
+    Held,
     /// The run allows only one session at a time, and another session is in progress.
     OneAtATime,
     /// The budget is used up.
@@ -102,6 +105,7 @@ impl JobStatus {
             Self::NothingToJudge => "nothing-to-judge",
             Self::AwaitsSessions { .. } => "awaits-all-sessions",
             Self::AwaitsSource => "awaits-source",
+            Self::Held => "run-held",
             Self::OneAtATime => "one-at-a-time",
             Self::Abandoned => "for-nobody",
             Self::Stuck(StallReason::NoTime { .. }) => "no-time",
@@ -153,6 +157,7 @@ impl fmt::Display for JobDiagnosis {
             | JobStatus::AwaitsSession
             | JobStatus::AwaitsSessions { .. }
             | JobStatus::AwaitsSource
+            | JobStatus::Held
             | JobStatus::OneAtATime
             | JobStatus::OverBudget { .. }
             | JobStatus::Stuck(_)
@@ -184,6 +189,7 @@ impl JobDiagnosis {
                 "evaluation starts after all generation has finished, and {open_count} {} not",
                 plural(open_count, "has", "have")
             ),
+            JobStatus::Held => HELD.to_owned(),
             JobStatus::AwaitsSource => {
                 "the answer comes from another run, which is still generating".to_owned()
             }

@@ -242,6 +242,7 @@ pub(crate) fn run_record(spec: &RunSpec) -> RunRecord {
         awaits_source: false,
         asked_again: None,
         repeated_unix_us: None,
+        comparisons: None,
         library_lists: Vec::new(),
         continued_group: None,
         totals: None,

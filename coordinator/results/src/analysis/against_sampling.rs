@@ -62,6 +62,9 @@ pub(crate) struct SamplingComparison {
     /// may be those of the very result that was to be confirmed. A method alone may just have repeated its own requests.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) from_cache: bool,
+    /// The number of the first stage that the saved conclusion had, and that is not at hand.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) missing_stage: Option<usize>,
     /// The id of the method's run.
     #[serde(skip)]
     pub(crate) run_id: String,
@@ -115,6 +118,7 @@ impl SamplingComparison {
         } = Decision::reach(&sides, differences, flips);
         let [baseline_samples, method_samples] = sides.samples(MissingAs::LeftOut);
         let summaries = sides.baseline.summaries().chain(sides.method.summaries());
+        let stage_count = baseline.later_stages.len();
         let unequal_workers =
             UnequalWorkers::for_comparison(summaries.map(|summary| &summary.unequal_workers));
 
@@ -129,6 +133,7 @@ impl SamplingComparison {
             methods: terms.methods,
             method_runs: terms.method_runs.clone(),
             other_tries: 0,
+            missing_stage: (stage_count < terms.later_stages).then_some(stage_count + 2),
             from_cache: is_mostly_cached(method) && is_mostly_cached(baseline),
             run_id: method.summary.as_ref()?.run_id.clone(),
             never_passed_public: percent_never_passing_public(&baseline_samples),

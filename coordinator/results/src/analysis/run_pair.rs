@@ -116,6 +116,11 @@ impl RunPair {
         self.against_sampling.is_some()
     }
 
+    /// Returns the name that the outcome has in JSON, if there is one.
+    pub fn outcome_name(&self) -> Option<&'static str> {
+        Some(self.against_sampling.as_ref()?.outcome.into())
+    }
+
     /// Adds the conclusion about `b`, or about `a` if `b` is the baseline. `concluding` has the baseline's comparisons.
     pub fn with_conclusion<'p>(&'p self, concluding: &'p [Self]) -> ConcludedPair<'p> {
         let about = |method: &str| concluding.iter().find(|pair| pair.b == method);

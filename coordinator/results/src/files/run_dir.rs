@@ -136,7 +136,11 @@ impl RunDir {
         FileBatch::new(Arc::clone(&self.directory))
     }
 
-    pub(crate) fn write(&self, files: Vec<(String, Bytes)>) -> Result<(), RunDirError> {
+    /// Replaces these files, each atomically.
+    ///
+    /// # Errors
+    /// Fails if a file cannot be written.
+    pub fn write(&self, files: Vec<(String, Bytes)>) -> Result<(), RunDirError> {
         let mut batch = self.begin();
         batch.add(&[], files)?;
         batch.finish()

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use roundhouse_core::run::DataSet;
+use roundhouse_core::run::{DataSet, RunSpec};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -86,15 +86,32 @@ pub(crate) fn arguments_label(arguments: &BTreeMap<String, Value>) -> String {
     pairs.join(", ")
 }
 
-fn method_label(run: &Provenance) -> Option<String> {
-    let arguments = &run.external_method.as_ref()?.arguments;
-    let mut label = run.method.clone();
+/// Names the method of a run, with its version and its arguments.
+pub fn method_name(spec: &RunSpec) -> String {
+    let name = spec.session.method_name();
+    let version = spec.method_version.as_ref().map(|version| version.number);
+    match &spec.session.external {
+        Some(method) => full_name(name, version, &method.arguments),
+        None => name.to_owned(),
+    }
+}
 
-    if let Some(number @ 2..) = run.method_version {
+fn method_label(run: &Provenance) -> Option<String> {
+    let label = full_name(
+        &run.method,
+        run.method_version,
+        &run.external_method.as_ref()?.arguments,
+    );
+    (label != run.method).then_some(label)
+}
+
+fn full_name(method: &str, version: Option<u32>, arguments: &BTreeMap<String, Value>) -> String {
+    let mut label = method.to_owned();
+    if let Some(number @ 2..) = version {
         label = format!("{label} ({number})");
     }
     if !arguments.is_empty() {
         label = format!("{label}, {}", arguments_label(arguments));
     }
-    (label != run.method).then_some(label)
+    label
 }

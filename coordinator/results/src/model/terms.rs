@@ -14,6 +14,9 @@ pub struct ComparisonTerms {
     pub methods: usize,
     /// The ids of those of their runs that had results.
     pub method_runs: BTreeSet<String>,
+    /// The number of later stages that the baseline had. Releases up to 0.6 did not record it.
+    #[serde(default)]
+    pub later_stages: usize,
     /// The price of each model.
     pub prices: PriceTable,
     /// When the command compared them.

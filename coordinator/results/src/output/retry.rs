@@ -139,6 +139,11 @@ impl RetryTexts {
         };
 
         let mut lines = self.outcome_lines(name, comparison);
+        lines.extend(
+            comparison
+                .missing_stage
+                .map(|stage| fill(self.missing_stage, &[&stage])),
+        );
         lines.extend(self.drift_lines(comparison));
         lines.extend(self.sample_lines(comparison));
 

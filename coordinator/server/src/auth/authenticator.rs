@@ -35,7 +35,7 @@ pub struct Authenticator(watch::Receiver<Arc<CredentialList>>);
 pub struct AuthenticatedCaller {
     /// The credential as an owner of runs.
     pub owner: Owner,
-    digest: Digest,
+    pub(crate) digest: Digest,
     credentials: watch::Receiver<Arc<CredentialList>>,
 }
 
@@ -104,6 +104,11 @@ impl Authenticator {
             digest: entry.digest,
             credentials: self.0.clone(),
         })
+    }
+
+    /// Whether the credential with this hash is neither revoked nor expired.
+    pub(crate) fn still_accepts(&self, digest: Digest) -> bool {
+        self.0.borrow().still_accepts(digest, Timestamp::now())
     }
 
     /// Whether a browser may view the web pages. The password that it sends through Basic authentication (RFC 7617)

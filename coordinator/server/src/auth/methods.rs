@@ -39,7 +39,7 @@ impl AllowedCallers {
 }
 
 /// All gRPC methods, keyed by request path.
-const METHODS: [(&str, AllowedCallers); 27] = [
+const METHODS: [(&str, AllowedCallers); 29] = [
     ("/roundhouse.v1.Link/Link", AllowedCallers::Workers),
     ("/roundhouse.v1.Blobs/Stat", AllowedCallers::Everybody),
     ("/roundhouse.v1.Blobs/Read", AllowedCallers::Everybody),
@@ -56,6 +56,8 @@ const METHODS: [(&str, AllowedCallers); 27] = [
     ("/roundhouse.v1.Control/CheckWorkers", AllowedCallers::Clients),
     ("/roundhouse.v1.Control/InspectRun", AllowedCallers::Clients),
     ("/roundhouse.v1.Control/NoteRepeat", AllowedCallers::Clients),
+    ("/roundhouse.v1.Control/SubmitComparison", AllowedCallers::Clients),
+    ("/roundhouse.v1.Control/GetComparison", AllowedCallers::Clients),
     ("/roundhouse.v1.Control/Health", AllowedCallers::Clients),
     ("/roundhouse.v1.Control/Fetch", AllowedCallers::Clients),
     ("/roundhouse.v1.Control/ListProblems", AllowedCallers::Clients),

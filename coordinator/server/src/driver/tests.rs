@@ -208,6 +208,7 @@ fn backlog() -> (Arc<RunSpec>, Vec<StoreWrite>) {
         awaits_source: false,
         asked_again: None,
         repeated_unix_us: None,
+        comparisons: None,
         library_lists: Vec::new(),
         continued_group: None,
         totals: None,

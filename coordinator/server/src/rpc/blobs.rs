@@ -328,7 +328,7 @@ pub(super) fn refuse(error: &BlobError) -> Status {
 }
 
 /// Runs disk I/O on the blocking thread pool.
-pub(super) async fn blocking<T: Send + 'static>(
+pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Status> + Send + 'static,
 ) -> Result<T, Status> {
     tokio::task::spawn_blocking(work)

@@ -7,8 +7,10 @@
 
 mod activity;
 mod checks;
+mod comparisons;
 mod deletion;
 mod details;
+mod experiment_part;
 mod explain;
 mod fetch;
 mod listing;
@@ -23,6 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
+use roundhouse_core::comparison::{RunChange, StopReason};
 use roundhouse_core::limits::pricing::RunBudget;
 use roundhouse_core::record::UserPause;
 use roundhouse_core::run::{CallLimits, PRIORITY_MAX};
@@ -44,6 +47,8 @@ use tonic::{Request, Response, Status};
 use self::spec::in_range;
 use super::{OutgoingStream, REASON_CHARS_MAX};
 use crate::auth::AuthenticatedCaller;
+use crate::comparisons::ComparisonStore;
+use crate::delegate::OnBehalfOf;
 use crate::driver::DriverHandle;
 use crate::failure_watch::FailureWarnings;
 use crate::metrics::ServerMetrics;
@@ -79,6 +84,7 @@ pub struct ControlService {
     failure_warnings: watch_channel::Receiver<FailureWarnings>,
     url: CoordinatorUrl,
     submissions: Option<RunSubmitter>,
+    comparisons: Arc<ComparisonStore>,
     streams: Arc<Semaphore>,
     activity: RequestTracker,
     metrics: Arc<ServerMetrics>,
@@ -98,6 +104,7 @@ impl ControlService {
             failure_warnings: server.failure_warnings.clone(),
             url,
             submissions: server.submissions.clone(),
+            comparisons: Arc::clone(&server.comparisons),
             streams: Arc::new(Semaphore::new(STREAMS_MAX)),
             activity: server.activity.clone(),
             metrics: Arc::clone(&server.metrics),
@@ -120,7 +127,9 @@ impl ControlService {
     async fn status(&self, run: RunId) -> Result<v1::RunStatus, Status> {
         let view = self.read(move |core, now| core.run_view(now, run)).await?;
         let view = view.ok_or_else(|| unknown(run))?;
-        Ok(self.status_of(&view))
+
+        let mut statuses = self.with_comparisons(vec![view]).await?;
+        statuses.pop().ok_or_else(|| unknown(run))
     }
 
     /// Sends an event about a known run to the core, and returns the run's resulting status.
@@ -219,7 +228,7 @@ pub(crate) async fn query<T: Send + 'static>(
 }
 
 /// Sends an event to the core. Later queries see its effect.
-async fn send(events: &DriverHandle, event: Event) -> Result<(), Status> {
+pub(crate) async fn send(events: &DriverHandle, event: Event) -> Result<(), Status> {
     in_time(async { events.send(event).await.then_some(()) }).await
 }
 
@@ -289,7 +298,10 @@ impl control_server::Control for ControlService {
 
         let fields = FieldReader::new("SubmitRequest");
         let owner = owners::caller(&request, fields, &request.get_ref().user)?;
+        let run = parse_run_id(fields, &request.get_ref().run)?;
         let reply = submissions.submit(request.into_inner(), owner).await?;
+
+        self.stop_outdated_comparisons(run).await?;
         Ok(Response::new(reply))
     }
 
@@ -349,6 +361,8 @@ impl control_server::Control for ControlService {
             .bounded("reason", reason.len(), REASON_MAX_BYTES, "bytes")
             .map_err(invalid)?;
         let reason = one_line(&reason, REASON_CHARS_MAX);
+        self.change_comparisons(run, RunChange::Stopped(StopReason::Cancelled(run)))
+            .await?;
         self.change(run, Event::CancelRequested { run, reason }).await
     }
 
@@ -358,7 +372,13 @@ impl control_server::Control for ControlService {
         self.authorize(&request, run, RunAction::Retry)?;
         let _samples = self.events.load(run).await?;
 
-        let before = self.settled(run).await?;
+        let mut before = self.settled(run).await?;
+        if let Some(submissions) = &self.submissions
+            && self.view(run).await?.spec.is_held
+        {
+            submissions.release(run, None, Vec::new()).await?;
+            before.fill(true);
+        }
         send(&self.events, Event::RetryRequested { run }).await?;
         let after = self.settled(run).await?;
 
@@ -401,6 +421,7 @@ impl control_server::Control for ControlService {
             by,
             reason: one_line(&reason, REASON_CHARS_MAX),
         };
+        self.change_comparisons(run, RunChange::Paused).await?;
         self.change(run, Event::PauseRequested { run, pause }).await
     }
 
@@ -409,6 +430,7 @@ impl control_server::Control for ControlService {
         let _busy = self.activity.begin();
         let run = parse_run_id(FieldReader::new("ResumeRequest"), &request.get_ref().run)?;
         self.authorize(&request, run, RunAction::Control)?;
+        let is_from_driver = request.extensions().get::<OnBehalfOf>().is_some();
         let request = request.into_inner();
         self.status(run).await?;
 
@@ -430,9 +452,16 @@ impl control_server::Control for ControlService {
             send(&self.events, Event::LimitsRequested { run, limits }).await?;
         }
 
-        let mut status = self.change(run, Event::ResumeRequested { run }).await?;
-        status.get_mut().limits_changed = has_limits;
-        Ok(status)
+        // A driver only passes its command's budget on, and never ends a user's pause.
+        if !is_from_driver {
+            send(&self.events, Event::ResumeRequested { run }).await?;
+            self.change_comparisons(run, RunChange::Resumed(budget, limits))
+                .await?;
+        }
+
+        let mut status = self.status(run).await?;
+        status.limits_changed = has_limits;
+        Ok(Response::new(status))
     }
 
     /// Changes the priority of a run.
@@ -448,6 +477,8 @@ impl control_server::Control for ControlService {
         let allowed = (-PRIORITY_MAX).into()..=PRIORITY_MAX.into();
         in_range(fields, "priority", request.priority, allowed).map_err(invalid)?;
         let priority = i8::try_from(request.priority).expect("the range is one of `i8`");
+        self.change_comparisons(run, RunChange::Prioritised(priority))
+            .await?;
         self.change(run, Event::PriorityRequested { run, priority }).await
     }
 
@@ -550,7 +581,14 @@ impl control_server::Control for ControlService {
         // Use a separate task, so that the deletion completes even if the client disconnects.
         let deleted = tokio::spawn(async move {
             let _busy = busy;
-            deletion::delete(&control, &submissions, run, request.force, results).await
+            let reply = deletion::delete(&control, &submissions, run, request.force, results).await?;
+
+            let comparisons = control.comparisons.lock().await;
+            comparisons.forget(run);
+            comparisons
+                .apply(run, RunChange::Stopped(StopReason::Deleted(run)))
+                .await?;
+            Ok(reply)
         });
         joined(deleted).await?.map(Response::new)
     }
@@ -595,7 +633,24 @@ impl control_server::Control for ControlService {
         self.authorize(&request, run, RunAction::Retry)?;
 
         let unix_us = request.into_inner().unix_us;
+        self.stop_outdated_comparisons(run).await?;
         self.change(run, Event::Repeated { run, unix_us }).await
+    }
+
+    async fn submit_comparison(
+        &self,
+        request: Request<v1::SubmitComparisonRequest>,
+    ) -> Result<Response<v1::SubmitComparisonReply>, Status> {
+        let _busy = self.activity.begin();
+        comparisons::submit(self, request).await.map(Response::new)
+    }
+
+    async fn get_comparison(
+        &self,
+        request: Request<v1::GetComparisonRequest>,
+    ) -> Result<Response<v1::GetComparisonReply>, Status> {
+        let _busy = self.activity.begin();
+        comparisons::find(self, request).await.map(Response::new)
     }
 
     async fn health(&self, _: Request<v1::HealthRequest>) -> Result<Response<v1::HealthReply>, Status> {

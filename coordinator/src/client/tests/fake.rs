@@ -50,6 +50,7 @@ pub(crate) fn status(id: u128) -> v1::RunStatus {
         cost_may_be_incomplete: false,
         cost_micros: None,
         limits_changed: false,
+        experiment: None,
         active_ms: 61_500,
         started: "2026-02-09 15:30:45".to_owned(),
         model: "deepseek-chat".to_owned(),
@@ -554,6 +555,20 @@ impl Control for Service {
         &self,
         _: Request<v1::NoteRepeatRequest>,
     ) -> Result<Response<v1::RunStatus>, Status> {
+        Err(Status::unimplemented(""))
+    }
+
+    async fn submit_comparison(
+        &self,
+        _: Request<v1::SubmitComparisonRequest>,
+    ) -> Result<Response<v1::SubmitComparisonReply>, Status> {
+        Err(Status::unimplemented(""))
+    }
+
+    async fn get_comparison(
+        &self,
+        _: Request<v1::GetComparisonRequest>,
+    ) -> Result<Response<v1::GetComparisonReply>, Status> {
         Err(Status::unimplemented(""))
     }
 

@@ -75,6 +75,12 @@ pub fn place(
     Err(RunDirError::Taken { path: first })
 }
 
+/// Whether `path` is the coordinator's own directory `original`, and not a download under the same path on another host.
+pub fn is_original(path: &Path, original: &Path) -> bool {
+    let paths = path.canonicalize().ok().zip(original.canonicalize().ok());
+    paths.is_some_and(|(path, original)| path == original) && !path.join(MARKER).exists()
+}
+
 /// Predicts the outcome of moving a download of `run` to `path`. Returns `None` if something else is there.
 fn placement(path: &Path, run: RunId) -> Option<PlacementOutcome> {
     match fs::symlink_metadata(path) {

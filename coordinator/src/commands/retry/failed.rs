@@ -8,7 +8,6 @@ use std::process::ExitCode;
 
 use roundhouse_core::WallTimestamp;
 use roundhouse_core::run::RunSpec;
-use roundhouse_dataset::BlobSpool;
 use roundhouse_proto::RunId;
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::run::benchmark::ProtocolDeparture;
@@ -68,12 +67,7 @@ pub(super) async fn retry(
 
     let mut planner = FleetPlanner::new("", Vec::new());
     planner.fetch(client, &spec, &[]).await?;
-    let mut built = BuiltRun {
-        spec,
-        parts: BlobSpool::default(),
-        earlier: None,
-        statements: Vec::new(),
-    };
+    let mut built = BuiltRun::derived(spec);
     printing(|messages| planner.add(&mut built, RunPurpose::Measured, "", messages))?;
     let BuiltRun { mut spec, parts, .. } = built;
     let submitted = upload_and_submit(client, &mut spec, "", parts).await?;
@@ -130,6 +124,7 @@ fn retry_spec(parent: RunSpec, positions: &BTreeSet<u32>, started: WallTimestamp
         version: roundhouse_proto::release::name().to_owned(),
         parent: Some(parent.run),
         stage: None,
+        is_held: false,
         continues: None,
         superseded: BTreeSet::new(),
         source: None,

@@ -12,6 +12,7 @@ use roundhouse_proto::RunId;
 use roundhouse_proto::diagnostic::{Diagnostic, Hint};
 use roundhouse_runtime::access::CredentialRole;
 use roundhouse_runtime::log::Message;
+use roundhouse_server::comparisons::ComparisonStore;
 use roundhouse_server::driver::DriverHandle;
 use roundhouse_server::rpc::{RequestTracker, only_rounds_left, warning};
 use roundhouse_server::{CoordinatorServer, CoordinatorUrl};
@@ -57,6 +58,7 @@ pub(super) enum RunEnd {
 pub(super) struct CoordinatorMonitor {
     url: CoordinatorUrl,
     registry: Arc<RunRegistry>,
+    comparisons: Arc<ComparisonStore>,
     activity: RequestTracker,
     output_dir: PathBuf,
     exit_when_done: bool,
@@ -101,7 +103,7 @@ impl ServerObserver for CoordinatorMonitor {
     }
 
     fn poll(&mut self, events: DriverHandle) -> JoinHandle<Option<ClusterOverview>> {
-        tokio::spawn(async move { events.query(ClusterOverview::capture).await })
+        tokio::spawn(ClusterOverview::read(events, Arc::clone(&self.comparisons)))
     }
 
     fn on_poll(&mut self, overview: ClusterOverview) -> Option<RunEnd> {
@@ -185,6 +187,7 @@ impl CoordinatorMonitor {
     ) -> Self {
         Self {
             registry: Arc::clone(&server.registry),
+            comparisons: Arc::clone(&server.comparisons),
             activity: server.activity.clone(),
             output_dir,
             url,
@@ -233,18 +236,24 @@ impl CoordinatorMonitor {
     fn done(&self, run: RunId, name: &str, summary: &RunSummary) {
         let figures = RunStatistics::compute(summary);
         let dir = self.registry.dir_of(run).unwrap_or_default();
+        let score = match summary.spec.stage {
+            Some(stage) => format!("stage {} of a baseline", stage.number),
+            None => format!(
+                "Pass@1 {:.2}% ({}/{})",
+                figures.pass_at_1(),
+                figures.passed,
+                figures.total
+            ),
+        };
         let outcome = format!(
-            "Pass@1 {:.2}% ({}/{}), in {}",
-            figures.pass_at_1(),
-            figures.passed,
-            figures.total,
+            "{score}, in {}",
             one_line(&dir.display().to_string(), NAME_CHARS_MAX)
         );
         let range = match figures.score_range() {
-            Some(ScoreRange { low, high, .. }) => {
+            Some(ScoreRange { low, high, .. }) if !figures.is_later_stage => {
                 format!("; the final score will lie between {low:.2}% and {high:.2}%")
             }
-            None => String::new(),
+            Some(_) | None => String::new(),
         };
 
         match why(&summary.status) {

@@ -1,9 +1,13 @@
 //! A snapshot of the worker and run state that `coordinator start` prints.
 
+use std::sync::Arc;
+
 use roundhouse_core::views::status::{RunState, RunView, WorkerView};
 use roundhouse_core::{Coordinator, EventTime};
 use roundhouse_proto::RunId;
 use roundhouse_proto::amounts::counted;
+use roundhouse_server::comparisons::ComparisonStore;
+use roundhouse_server::driver::DriverHandle;
 
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
@@ -17,11 +21,25 @@ pub(super) struct ClusterOverview {
     pub(super) is_complete: bool,
     /// All runs, newest first.
     pub(super) known: Vec<RunId>,
+    /// Whether the driver of a comparison has something to do, such as drawing the next stage.
+    pub(super) has_working_comparison: bool,
 }
 
 impl ClusterOverview {
-    /// Takes a snapshot. Finished runs are omitted, so that snapshots do not get slower as runs accumulate.
-    pub(super) fn capture(core: &Coordinator, now: EventTime) -> Self {
+    /// Takes a snapshot, or returns `None` if the coordinator has stopped.
+    pub(super) async fn read(events: DriverHandle, comparisons: Arc<ComparisonStore>) -> Option<Self> {
+        let reading = events.query(move |core, now| Self {
+            has_working_comparison: comparisons
+                .all()
+                .iter()
+                .any(|comparison| comparison.current_rest(core).is_none()),
+            ..Self::capture(core, now)
+        });
+        reading.await
+    }
+
+    /// Describes the runs and workers. Finished runs are omitted, so that snapshots do not get slower as runs accumulate.
+    fn capture(core: &Coordinator, now: EventTime) -> Self {
         let known = core.runs();
         let open = known.iter().rev().filter(|run| !core.is_finished(**run));
         Self {
@@ -29,6 +47,7 @@ impl ClusterOverview {
             runs: open.filter_map(|run| core.run_view(now, *run)).collect(),
             is_complete: core.figures().runs.complete == known.len() as u64,
             known,
+            has_working_comparison: false,
         }
     }
 
@@ -37,10 +56,10 @@ impl ClusterOverview {
         self.runs.iter().filter(|run| !run.state.is_over()).count()
     }
 
-    /// Whether there is at least one run, every run is finished or paused, and all their reports are written.
+    /// Whether there is at least one run, every run is finished or paused, and all reports and conclusions are written.
     pub(super) fn is_done(&self) -> bool {
         let is_done = |run: &RunView| run.state != RunState::Active && run.reports_written;
-        !self.known.is_empty() && self.runs.iter().all(is_done)
+        !self.known.is_empty() && self.runs.iter().all(is_done) && !self.has_working_comparison
     }
 }
 

@@ -163,6 +163,9 @@ fn runs(words: &PageTexts, runs: &[SeenRun]) -> DisplayTable {
 }
 
 fn pass_at(run: &SeenRun) -> Option<PassAt> {
+    if run.later_stage().is_some() {
+        return None;
+    }
     so_far(run.passed_n, run.passed_n.saturating_add(run.failed_n))
 }
 

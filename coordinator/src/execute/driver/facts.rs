@@ -1,7 +1,9 @@
 //! What the driver knows: the outline of an experiment, and what its runs have stored. A run is an index into the outline.
 
-use roundhouse_core::limits::pricing::PriceTable;
+pub(crate) use roundhouse_core::comparison::{GrowthTerms, RunOutline};
 use roundhouse_results::model::run_data::RunData;
+
+use crate::plan::{Action, KnownRun, Step};
 
 /// Reads what the runs have stored.
 pub(crate) trait StoredFacts {
@@ -10,6 +12,11 @@ pub(crate) trait StoredFacts {
 
     /// Returns the results of a run that has ended, with or without errors. A run that has stopped early has none.
     fn results(&self, run: usize) -> anyhow::Result<Option<RunData>>;
+
+    /// Returns how often earlier drivers of the same command have repeated a run's losses.
+    fn repeat_count(&self, _run: usize) -> u32 {
+        0
+    }
 }
 
 /// How far a run has come.
@@ -42,31 +49,6 @@ pub(crate) enum MethodHealth {
     Broken,
 }
 
-/// One planned run.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct RunOutline {
-    /// Whether its method is the user's own.
-    pub(crate) is_external: bool,
-    /// Whether it is one side of a comparison.
-    pub(crate) is_compared: bool,
-    /// The earlier runs of the command from which it takes samples.
-    pub(crate) sources: Vec<usize>,
-    /// The earlier runs that have to stop before it starts, such as those whose replies it gets.
-    pub(crate) after: Vec<usize>,
-    /// The methods whose baseline it is.
-    pub(crate) methods: Vec<usize>,
-    /// Set for a baseline that gets later stages.
-    pub(crate) growth: Option<GrowthTerms>,
-}
-
-/// What limits the later stages of a baseline.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct GrowthTerms {
-    /// The prices at which its cost is compared with that of its methods.
-    pub(crate) prices: PriceTable,
-    pub(crate) has_budget: bool,
-}
-
 /// What the planner has found for a later stage.
 #[derive(Clone, Debug)]
 pub(crate) struct StageOutline {
@@ -78,4 +60,16 @@ pub(crate) struct StageOutline {
     pub(crate) fits_first_stage: bool,
     /// Whether an earlier command has completed it.
     pub(crate) is_complete: bool,
+}
+
+impl StageOutline {
+    /// Describes the `step` of a stage that extends `first`.
+    pub(crate) fn new(step: &Step, first: &KnownRun, sources: Vec<usize>) -> Self {
+        Self {
+            sources,
+            is_paid: step.unpaid_count() > 0,
+            fits_first_stage: step.may_extend(first),
+            is_complete: matches!(step.action, Action::Finished),
+        }
+    }
 }

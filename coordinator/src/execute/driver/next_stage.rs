@@ -1,16 +1,19 @@
 //! `--baseline-samples auto`: derives the next stage of a baseline from the results so far.
 //!
 //! The first stage is an ordinary run. Each later stage is a run of its own with only its new samples, so no score can
-//! include them. Every command derives the stages from the first one on, and the planner finds those that exist. So
+//! include them. Every driver derives the stages from the first one on, and the planner finds those that exist. So
 //! nothing else has to be stored for a crash.
 
+use std::sync::Arc;
+
 use anyhow::Context as _;
-use roundhouse_core::run::LaterStage;
+use roundhouse_core::run::{LaterStage, RunSpec};
 use roundhouse_proto::RunId;
+use roundhouse_proto::amounts::counted;
 use roundhouse_results::analysis::against_sampling::NextStage;
 
 use super::facts::{RunOutline, StoredFacts};
-use crate::request::RunRequest;
+use crate::plan::Step;
 use crate::request::baseline::StageOptions;
 
 /// The stage that a baseline needs next.
@@ -22,6 +25,8 @@ pub(crate) struct WantedStage {
     pub(crate) plan: NextStage,
     /// Whether it goes beyond the cost that needs no budget, although the command has none.
     pub(super) lacks_budget: bool,
+    /// Whether the command gives any price.
+    pub(super) has_prices: bool,
 }
 
 impl WantedStage {
@@ -72,20 +77,30 @@ impl WantedStage {
             stage,
             plan,
             lacks_budget: needs_budget && !terms.has_budget,
+            has_prices: !terms.prices.is_empty(),
         }))
     }
 
-    /// Returns the request for this stage. `first` is the request for the first one.
-    pub(crate) fn request<Place: Clone>(&self, first: &RunRequest<Place>) -> RunRequest<Place> {
-        let samples = &self.plan.samples;
-
-        let mut request = first.clone();
-        request.options.samples = Some(samples.end - samples.start);
-        request.options.stage = Some(StageOptions {
+    /// Describes its samples. `first` is the stored specification of the first stage.
+    pub(crate) fn options(&self, first: RunSpec) -> StageOptions {
+        StageOptions {
             stage: self.stage,
-            first_sample: samples.start,
+            first: Arc::new(first),
+            samples: self.plan.samples.clone(),
             problems: self.plan.problems.iter().cloned().collect(),
-        });
-        request
+        }
+    }
+
+    /// Says what the stage's `step` will do.
+    pub(crate) fn describe(&self, step: &Step) -> String {
+        format!(
+            "stage {} of the baseline has tries {} to {} for {}; it reuses {}, and asks for {}",
+            self.stage.number,
+            self.plan.samples.start + 1,
+            self.plan.samples.end,
+            counted(self.plan.problems.len(), "problem"),
+            counted(step.reused.count, "sample"),
+            step.unpaid_count()
+        )
     }
 }

@@ -7,9 +7,9 @@ use roundhouse_core::limits::pricing::Spending;
 use roundhouse_results::analysis::tried_methods::TriedMethod;
 
 use crate::execute::driver::facts::RunStatus;
+use crate::execute::driver::next_stage::WantedStage;
 use crate::execute::planned::{CommandPlan, PlannedRun};
 use crate::plan::{KnownRun, ModelCheck};
-use crate::request::RunRequest;
 
 /// A planned run of the back end `B`.
 pub(in crate::execute) type RunOn<B> = PlannedRun<<B as BackEnd>::Place, <B as BackEnd>::Setup>;
@@ -42,11 +42,8 @@ pub(in crate::execute) trait BackEnd: Sized {
     fn affects_all_runs(&self, error: &anyhow::Error) -> bool;
 
     /// Plans a later stage of the baseline `first`. It prints nothing, since the messages would repeat those of `first`.
-    fn plan_stage(
-        &mut self,
-        first: &RunOn<Self>,
-        request: RunRequest<Self::Place>,
-    ) -> anyhow::Result<PlannedStage<Self>>;
+    fn plan_stage(&mut self, first: &RunOn<Self>, wanted: &WantedStage)
+    -> anyhow::Result<PlannedStage<Self>>;
 
     /// Finds out whether `stage` would get the model that has answered `first`.
     fn check_model(&mut self, first: &RunOn<Self>, stage: &RunOn<Self>) -> anyhow::Result<ModelCheck>;

@@ -83,9 +83,8 @@ impl Ending<'_> {
             );
         }
         let is_stopped_by_user = |&run: &usize| {
-            back_end
-                .status(&plan.runs[run])
-                .is_ok_and(|status| status.is_stopped_by_user)
+            let status = plan.runs.get(run).and_then(|run| back_end.status(run).ok());
+            status.is_some_and(|status| status.is_stopped_by_user)
         };
         if !unfinished.iter().all(is_stopped_by_user) {
             print_next_step(&experiment, given_budget);
@@ -104,7 +103,7 @@ impl Ending<'_> {
 fn scored_dirs<B: BackEnd>(back_end: &B, plan: &PlanOn<B>) -> Vec<PathBuf> {
     plan.runs
         .iter()
-        .filter(|run| run.request.stages != Stages::Generate && run.request.options.stage.is_none())
+        .filter(|run| run.request.stages != Stages::Generate && !run.step.run.is_later_stage)
         .map(|run| back_end.results_dir(run))
         .filter(|dir| dir.join(SUMMARY_FILE).exists())
         .collect()

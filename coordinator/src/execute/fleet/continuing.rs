@@ -8,7 +8,7 @@ use roundhouse_proto::amounts::counted;
 use roundhouse_proto::wire::v1;
 use roundhouse_text::run_id::brief;
 
-use super::model_check;
+use super::model_check::{self, SampleMix, WithoutWorker};
 use super::planning::list_runs;
 use super::preparing::PlannedFleetRun;
 use super::submission::{SubmitOutput, upload_and_submit};
@@ -55,14 +55,34 @@ impl<'a> Submitter<'a> {
 
     /// Submits a run, or finds it again. In an experiment, a run that is found is also continued.
     pub(super) async fn submit(&mut self, run: &mut PlannedFleetRun) -> anyhow::Result<SubmitOutput> {
+        let output = self.store(run).await?;
+
+        let spec = &run.setup.built.spec;
+        if output.repeated {
+            continue_source(self.client, spec).await?;
+        }
+        if output.repeated && self.request.is_experiment {
+            continue_run(self.client, spec.run, spec.calls.budget).await?;
+        }
+        Ok(output)
+    }
+
+    /// Like [`Self::submit`], but leaves it to the coordinator's driver to continue a run that is found.
+    pub(super) async fn store(&mut self, run: &mut PlannedFleetRun) -> anyhow::Result<SubmitOutput> {
         cancel_outdated(self.client, &run.setup.outdated).await?;
 
         let built = &mut run.setup.built;
         let spec = &mut built.spec;
-        spec.continues = spec.stage.map(|stage| stage.baseline).or(self.budget_owner);
-        continue_source(self.client, spec).await?;
-        if self.checks_workers && run.step.is_new() {
-            model_check::confirm(self.client, spec, &run.step, self.request.output).await?;
+        spec.continues = spec.continues.or(self.budget_owner);
+        resolve_sources(self.client, spec).await?;
+
+        if run.step.is_new() && !spec.is_held {
+            continue_source(self.client, spec).await?;
+            if self.checks_workers {
+                let without_worker = WithoutWorker::for_command(self.request.output);
+                model_check::confirm(self.client, spec, SampleMix::from_step(&run.step), without_worker)
+                    .await?;
+            }
         }
 
         let parts = std::mem::take(&mut built.parts);
@@ -75,20 +95,20 @@ impl<'a> Submitter<'a> {
             self.client.call(ControlClient::note_repeat, request).await?;
             reopen_if_outdated(self.client, spec.run).await?;
         }
-        if output.repeated && self.request.is_experiment {
-            continue_run(self.client, spec.run, spec.calls.budget).await?;
-        }
 
         // The runs count as replaced only now that a new one names them.
         if std::mem::take(&mut self.must_cancel_replaced) {
             cancel_replaced(self.client, &self.request.subdirectory, spec).await?;
         }
 
+        // The coordinator may have given the run an id of its owner's.
+        run.step.run.name = brief(output.run);
+        run.setup.submitted = Some(output.clone());
         self.submitted.push(output.clone());
         Ok(output)
     }
 
-    /// Tells the user if the budget also counts earlier runs, unless the command only repeats exactly those.
+    /// Tells the user if the budget also counts earlier runs, unless the command only repeats those.
     pub(super) async fn note_joined_budget(&mut self) -> anyhow::Result<()> {
         let runs = std::mem::take(&mut self.submitted);
         let Some(first) = runs.first() else { return Ok(()) };
@@ -97,7 +117,7 @@ impl<'a> Submitter<'a> {
         let resolved = self.client.resolve(first.run).await?;
         let total = resolved.budget_run_count.unwrap_or(0);
 
-        let only_repeats = new_count == 0 && total <= runs.len() as u64;
+        let only_repeats = new_count == 0 && (total <= runs.len() as u64 || self.request.is_comparison());
         if total > new_count && !only_repeats {
             note!(
                 "this file joins the budget of the experiment `{}`, which already has {}",
@@ -204,33 +224,30 @@ async fn cancel(client: &CoordinatorConnection, run: RunId, reason: &str) -> Res
     client.call(ControlClient::cancel, request).await.map(drop)
 }
 
-/// Gives `spec` the ids that its sources have on the coordinator. If the only one has the same questions, continues it.
-async fn continue_source(client: &CoordinatorConnection, spec: &mut RunSpec) -> anyhow::Result<()> {
-    if spec.source.is_none() {
-        return Ok(());
-    }
-    let known = client.run(spec.run).await?;
-    if known.is_some_and(|run| run.generated_n > 0) {
-        return Ok(());
-    }
-
-    // A source that this command has just submitted may have got an id of its owner's.
+/// Gives `spec` the ids that its sources have on the coordinator. One that was just submitted may have an id of its owner's.
+async fn resolve_sources(client: &CoordinatorConnection, spec: &mut RunSpec) -> anyhow::Result<()> {
     let mut sources: Vec<RunSource> = spec.sources().cloned().collect();
     for source in &mut sources {
         source.run = client.resolve(source.run).await?.run;
         source.name = brief(source.run);
     }
 
-    // The run takes what any other source has, and asks for the rest itself.
-    if let [source] = &sources[..]
+    spec.set_sources(sources);
+    Ok(())
+}
+
+/// Continues the only source of `spec`, if that has the same questions and `spec` has no answer yet. From any other source,
+/// a run takes what is there, and asks for the rest itself.
+pub(super) async fn continue_source(client: &CoordinatorConnection, spec: &RunSpec) -> anyhow::Result<()> {
+    if let Some(source) = &spec.source
+        && spec.further_sources.is_empty()
         && source.samples.is_none()
+        && client.run(spec.run).await?.is_none_or(|run| run.generated_n == 0)
         && let Some(known) = client.run(source.run).await?
         && known.problems_n == spec.problems.len() as u64
     {
         continue_run(client, source.run, spec.calls.budget).await?;
     }
-
-    spec.set_sources(sources);
     Ok(())
 }
 
@@ -248,10 +265,15 @@ pub(super) async fn continue_run(
         return Ok(());
     }
 
+    set_budget(client, run, budget).await;
     client
         .call(ControlClient::retry, v1::RetryRequest { run: run.into() })
         .await?;
+    Ok(())
+}
 
+/// Gives a run that no user has paused the current budget, if there is one.
+pub(super) async fn set_budget(client: &CoordinatorConnection, run: RunId, budget: RunBudget) {
     let request = v1::ResumeRequest {
         run: run.into(),
         budget_micros: budget.micros,
@@ -264,5 +286,4 @@ pub(super) async fn continue_run(
     {
         warning!("run {} keeps the budget that it had: {error}", brief(run));
     }
-    Ok(())
 }

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use bytes::Bytes;
 use roundhouse_core::run::{ReportLanguage, RunSpec};
 use roundhouse_core::views::status::{PauseCause, RunState};
@@ -13,6 +13,7 @@ use roundhouse_results::files::results_copy::ResultsCopy;
 use roundhouse_results::output::sentences::Texts;
 use roundhouse_text::run_id::brief;
 
+use super::facts::seen;
 use crate::client::CoordinatorConnection;
 use crate::client::follow::{RunFollower, to_the_end};
 use crate::client::run_status::{next_step, state};
@@ -27,8 +28,15 @@ use crate::request::{FleetRequest, Reuse};
 /// How following a run has ended.
 pub(super) struct FollowedRun {
     pub(super) code: ExitCode,
-    /// The run's summary.json, or `None` if the user has interrupted the command.
-    pub(super) summary: Option<Bytes>,
+    /// `None` if the user has interrupted the command.
+    pub(super) end: Option<FollowedEnd>,
+}
+
+/// A run that has come to rest.
+pub(super) struct FollowedEnd {
+    pub(super) status: SeenRun,
+    /// Its summary.json.
+    pub(super) summary: Bytes,
 }
 
 /// Prints the lines with which a run's output begins. `session` is `None` if the run judges given programs.
@@ -36,22 +44,21 @@ pub(super) fn print_header(lang: ReportLanguage, data_set: &str, session: Option
     RunConsole::new(std::io::stdout(), Texts::for_language(lang)).header(data_set, session);
 }
 
-/// Follows the run until it ends or the user interrupts. `dir` is its directory on the coordinator's host.
+/// Follows the run until it ends or the user interrupts.
 pub(super) async fn follow(
     client: &CoordinatorConnection,
     request: &FleetRequest,
     spec: &RunSpec,
-    dir: &str,
 ) -> anyhow::Result<FollowedRun> {
     let mut interrupts = ShutdownSignals::listen().context("listen for Ctrl-C")?;
     let id = brief(spec.run);
 
     let abandoned = tokio::select! {
-        ended = print_until_end(client, spec.clone(), dir, request) => match ended {
+        ended = print_until_end(client, spec.clone(), request) => match ended {
             Ok(ended) => return Ok(ended),
             Err(error) => Err(error),
         },
-        () = interrupts.next() => Ok(FollowedRun { code: INTERRUPTED.into(), summary: None }),
+        () = interrupts.next() => Ok(FollowedRun { code: INTERRUPTED.into(), end: None }),
     };
 
     let command = |name: &str| client.command(&format!("{name} {id}"));
@@ -69,17 +76,14 @@ pub(super) async fn follow(
 async fn print_until_end(
     client: &CoordinatorConnection,
     spec: RunSpec,
-    dir: &str,
     request: &FleetRequest,
 ) -> anyhow::Result<FollowedRun> {
     let id = spec.run;
     let copy = ResultsCopy::new(std::env::current_dir().context("find the working directory")?);
 
     let mut console = RunConsole::new(std::io::stdout(), Texts::for_language(spec.lang));
-    console.loaded(spec.problem_count(), dir);
-    let Some(run) = client.run(id).await? else {
-        bail!("the coordinator no longer has run {id}")
-    };
+    let run = seen(client, id).await?;
+    console.loaded(spec.problem_count(), &run.dir);
 
     let bars = ProgressDisplay::new(spec.problems.len(), ProgressCounts::from(&run));
     let printer = RunPrinter::new(console, bars, Arc::new(spec), ProgressCounts::default());
@@ -114,7 +118,10 @@ async fn print_until_end(
             results.figures.pass_at_1(),
             request.runs[0].fail_under,
         ),
-        summary: Some(summary),
+        end: Some(FollowedEnd {
+            status: run.clone(),
+            summary,
+        }),
     })
 }
 

@@ -36,6 +36,33 @@ impl WithoutWorker {
     }
 }
 
+/// Whether a new run has stored samples beside new ones.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum SampleMix {
+    StoredAndNew,
+    OneKind,
+}
+
+impl SampleMix {
+    pub(super) fn from_step(step: &Step) -> Self {
+        if step.combines_samples() {
+            Self::StoredAndNew
+        } else {
+            Self::OneKind
+        }
+    }
+
+    /// Goes by the sources of a stored run, whose step is no longer known.
+    pub(super) fn from_spec(spec: &RunSpec) -> Self {
+        let shared: Option<usize> = spec.sources().map(|source| source.samples).sum();
+        if shared.is_some_and(|count| count > 0) {
+            Self::StoredAndNew
+        } else {
+            Self::OneKind
+        }
+    }
+}
+
 /// Asks each server which models would answer `spec`. Returns `None` if no connected worker can ask.
 pub(super) async fn current_models(
     client: &CoordinatorConnection,
@@ -78,15 +105,14 @@ pub(super) async fn current_models(
 pub(super) async fn confirm(
     client: &CoordinatorConnection,
     spec: &mut RunSpec,
-    step: &Step,
-    output: FleetOutput,
+    samples: SampleMix,
+    without_worker: WithoutWorker,
 ) -> anyhow::Result<()> {
     let mut reply_sources = Vec::new();
     if let Some(version) = &mut spec.method_version {
         reply_sources = answered_runs(client, std::mem::take(&mut version.reply_sources)).await?;
     }
-    let may_be_stopped =
-        step.combines_samples() && spec.calls.budget != RunBudget::default() && output == FleetOutput::Follow;
+    let may_be_stopped = samples == SampleMix::StoredAndNew && spec.calls.budget != RunBudget::default();
     if reply_sources.is_empty() && !may_be_stopped {
         return Ok(());
     }
@@ -108,7 +134,7 @@ pub(super) async fn confirm(
         return Ok(());
     }
 
-    let Some(current) = current_models(client, spec, WithoutWorker::for_command(output)).await? else {
+    let Some(current) = current_models(client, spec, without_worker).await? else {
         notice!(
             "the method's earlier replies are not reused, because no connected worker can check the model"
         );

@@ -41,6 +41,17 @@ pub(super) struct FleetSetup {
     pub(super) submitted: Option<SubmitOutput>,
 }
 
+impl FleetSetup {
+    pub(super) fn new(built: BuiltRun) -> Self {
+        Self {
+            built,
+            outdated: Vec::new(),
+            caveats: MessageList::default(),
+            submitted: None,
+        }
+    }
+}
+
 /// Prepares the runs of one request, in order.
 pub(super) struct RunPreparer<'a> {
     client: &'a CoordinatorConnection,
@@ -50,11 +61,11 @@ pub(super) struct RunPreparer<'a> {
     history: ExperimentHistory,
     /// `None` until a run has an external method.
     offers: Option<MethodOffers>,
-    /// The baseline's first stage, if a later one is planned.
-    pub(super) first_stage: Option<RunId>,
     started_unix_us: i64,
     /// Whether the coordinator passes checks on to its workers.
     checks_workers: bool,
+    /// Whether a driver starts each run at its time, in this process or in the coordinator.
+    has_driver: bool,
     /// Whether the coordinator is too old for the runs of an experiment to share single samples.
     is_coordinator_old: bool,
     /// How many sessions an estimate expects to be active at a time.
@@ -77,10 +88,12 @@ impl<'a> RunPreparer<'a> {
 
         let mut is_coordinator_old = false;
         let mut checks_workers = false;
+        let mut has_driver = matches!(request.output, FleetOutput::Follow | FleetOutput::Estimate);
         if request.is_experiment {
             planner.continue_experiment(history.superseded.clone(), request.reuse);
             let coordinator = client.resolve(RunId(Uuid::new_v4())).await?;
             checks_workers = coordinator.checks_workers;
+            has_driver |= coordinator.drives_comparisons && request.is_comparison();
             is_coordinator_old = !coordinator.combines_samples;
             if !is_coordinator_old {
                 planner.combine_samples();
@@ -99,9 +112,9 @@ impl<'a> RunPreparer<'a> {
             planner,
             history,
             offers: None,
-            first_stage: None,
             started_unix_us: stamp().unix_us,
             checks_workers,
+            has_driver,
             is_coordinator_old,
             generation_slots,
             unused: UnusedFlags::default(),
@@ -132,7 +145,7 @@ impl<'a> RunPreparer<'a> {
     }
 
     /// Plans the next run.
-    pub(super) fn add(
+    fn add(
         &mut self,
         mut run: RunRequest<Fleet>,
         purpose: RunPurpose,
@@ -152,19 +165,11 @@ impl<'a> RunPreparer<'a> {
         let mut wanted = self.planner.describe(&mut built, purpose, again, messages);
         let version = wait_for(self.find_version(&mut wanted, &run.options.method))?;
         if self.checks_workers {
-            match self.first_stage {
-                Some(first) => wait_for(self.keep_model_of(first, &wanted))?,
-                None => wait_for(self.renew_other_models(&wanted, &built.spec, messages))?,
-            }
+            wait_for(self.renew_other_models(&wanted, &built.spec, messages))?;
         }
 
         let step = self.planner.choose(&mut built.spec, wanted, again, messages)?;
-        let mut setup = FleetSetup {
-            built,
-            outdated: Vec::new(),
-            caveats: MessageList::default(),
-            submitted: None,
-        };
+        let mut setup = FleetSetup::new(built);
         let mut reply_sources = Vec::new();
         match version {
             Some(version) => reply_sources = self.apply_version(&version, &step, &mut setup, messages)?,
@@ -224,24 +229,6 @@ impl<'a> RunPreparer<'a> {
         fleet
             .planner
             .renew_other_models(wanted, &current, &mut fleet.stored, messages);
-        Ok(())
-    }
-
-    /// Keeps a later stage from taking the samples of another model than that of the `first` one.
-    async fn keep_model_of(&mut self, first: RunId, wanted: &WantedRun) -> anyhow::Result<()> {
-        let fleet = &mut self.planner;
-        fleet
-            .read_answerers(self.client, |run| run.id == first || wanted.may_use(run))
-            .await?;
-
-        if let Some(first) = fleet
-            .stored()
-            .iter()
-            .find(|stored| stored.run.id == first)
-            .cloned()
-        {
-            fleet.stored.keep_model_of(&first, &wanted.run);
-        }
         Ok(())
     }
 

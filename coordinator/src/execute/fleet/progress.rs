@@ -9,7 +9,7 @@ use roundhouse_text::number::bytes;
 use crate::client::CoordinatorConnection;
 use crate::client::upload::{UploadProgress, upload};
 use crate::console::TerminalProperties;
-use crate::console::messages::note;
+use crate::console::messages::{is_redirected, note};
 
 /// The size from which an upload is announced without a terminal, in bytes.
 const LARGE_UPLOAD_BYTES: u64 = 8 << 20;
@@ -20,7 +20,8 @@ const REDRAW_EVERY: Duration = Duration::from_millis(250);
 
 /// Uploads the blobs that the coordinator lacks, and shows the progress on stderr.
 pub(super) async fn upload_visibly(client: &CoordinatorConnection, blobs: &BlobSpool) -> anyhow::Result<()> {
-    let bar = TerminalProperties::detect().bars.then(upload_bar);
+    let has_bar = TerminalProperties::detect().bars && !is_redirected();
+    let bar = has_bar.then(upload_bar);
     let mut last_line = Instant::now();
     let show = |sent: UploadProgress| match &bar {
         Some(bar) => {

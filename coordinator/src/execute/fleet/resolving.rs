@@ -39,6 +39,16 @@ impl BuiltRun {
         })
     }
 
+    /// Wraps a specification that is derived from a stored one, so that the coordinator has all of its blobs.
+    pub fn derived(spec: RunSpec) -> Self {
+        Self {
+            spec,
+            parts: BlobSpool::default(),
+            earlier: None,
+            statements: Vec::new(),
+        }
+    }
+
     /// Builds the run, and adds any warnings about it. Its id is random.
     pub(super) fn new(
         request: &RunRequest<Fleet>,

@@ -53,6 +53,8 @@ pub(crate) struct ExperimentPart<'a> {
     pub(crate) sources: Vec<PathBuf>,
     /// The directories of the runs whose replies its external method may get.
     pub(crate) reply_sources: Vec<PathBuf>,
+    /// The directory of the baseline that it extends, if it is a later stage.
+    pub(crate) first_stage: Option<PathBuf>,
     /// The model's servers. They replace any that are stored, because the directory may come from another user.
     pub(crate) servers: ModelServers,
     /// The command that continues the experiment, and with it the run.

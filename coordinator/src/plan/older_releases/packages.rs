@@ -39,6 +39,11 @@ pub enum WordingScope {
 impl OlderRuns<'_> {
     /// Makes `spec` ask of its contest packages what the stored runs have asked. `again` tells the user how to start anew.
     pub fn fit_packages(&self, spec: &mut RunSpec, again: &str, messages: &mut MessageList) {
+        // A later stage asks what its first stage has asked.
+        if spec.stage.is_some() {
+            return;
+        }
+
         // A retry has the wording of the run that it retries.
         if spec.parent.is_none() && keep_earlier_wording(spec, self.stored, self.scope) {
             wording::warn(again, messages);

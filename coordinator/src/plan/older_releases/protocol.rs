@@ -25,10 +25,10 @@ pub struct EarlierSettings {
 }
 
 impl EarlierSettings {
-    /// Returns `None` if the run has no protocol, or costs nothing.
+    /// Returns `None` if the run has no protocol, costs nothing, or has the protocol of its first stage.
     pub fn for_draft(draft: &RunDraft<'_>) -> Option<Self> {
         let protocol = draft.source.protocol?;
-        if draft.model_at == ModelAt::Offline {
+        if draft.model_at == ModelAt::Offline || draft.options.stage.is_some() {
             return None;
         }
 

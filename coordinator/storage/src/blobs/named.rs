@@ -41,6 +41,7 @@ pub fn named(
     }
     for record in &stored.runs {
         named.extend(&record.library_lists);
+        named.extend(record.comparisons);
     }
 
     let recorded_specs = stored.runs.iter().map(|record| record.spec);
@@ -131,6 +132,7 @@ mod tests {
                 awaits_source: false,
                 asked_again: None,
                 repeated_unix_us: None,
+                comparisons: None,
                 library_lists: Vec::new(),
                 continued_group: None,
                 totals: None,

@@ -1118,7 +1118,7 @@ pub mod control_client {
                 .insert(GrpcMethod::new("roundhouse.v1.Control", "Cancel"));
             self.inner.unary(req, path, codec).await
         }
-        /// Requeues the problems of a run that ended with an infrastructure error or were cancelled.
+        /// Requeues the problems of a run that ended with an infrastructure error or were cancelled. It also starts a held run.
         pub async fn retry(
             &mut self,
             request: impl tonic::IntoRequest<crate::wire::v1::RetryRequest>,
@@ -1445,6 +1445,57 @@ pub mod control_client {
                 .insert(GrpcMethod::new("roundhouse.v1.Control", "NoteRepeat"));
             self.inner.unary(req, path, codec).await
         }
+        /// Has the coordinator finish a comparison whose runs are submitted. While it is working on the same one, a repeat
+        /// changes nothing. An older coordinator does not implement this request.
+        pub async fn submit_comparison(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::wire::v1::SubmitComparisonRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::wire::v1::SubmitComparisonReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/roundhouse.v1.Control/SubmitComparison",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("roundhouse.v1.Control", "SubmitComparison"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Reports the progress of a comparison. An older coordinator does not implement this request.
+        pub async fn get_comparison(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::wire::v1::GetComparisonRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::wire::v1::GetComparisonReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/roundhouse.v1.Control/GetComparison",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("roundhouse.v1.Control", "GetComparison"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Reports whether the coordinator is healthy.
         pub async fn health(
             &mut self,
@@ -1571,7 +1622,7 @@ pub mod control_server {
             tonic::Response<crate::wire::v1::RunStatus>,
             tonic::Status,
         >;
-        /// Requeues the problems of a run that ended with an infrastructure error or were cancelled.
+        /// Requeues the problems of a run that ended with an infrastructure error or were cancelled. It also starts a held run.
         async fn retry(
             &self,
             request: tonic::Request<crate::wire::v1::RetryRequest>,
@@ -1675,6 +1726,23 @@ pub mod control_server {
             request: tonic::Request<crate::wire::v1::NoteRepeatRequest>,
         ) -> std::result::Result<
             tonic::Response<crate::wire::v1::RunStatus>,
+            tonic::Status,
+        >;
+        /// Has the coordinator finish a comparison whose runs are submitted. While it is working on the same one, a repeat
+        /// changes nothing. An older coordinator does not implement this request.
+        async fn submit_comparison(
+            &self,
+            request: tonic::Request<crate::wire::v1::SubmitComparisonRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::wire::v1::SubmitComparisonReply>,
+            tonic::Status,
+        >;
+        /// Reports the progress of a comparison. An older coordinator does not implement this request.
+        async fn get_comparison(
+            &self,
+            request: tonic::Request<crate::wire::v1::GetComparisonRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::wire::v1::GetComparisonReply>,
             tonic::Status,
         >;
         /// Reports whether the coordinator is healthy.
@@ -2663,6 +2731,101 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = NoteRepeatSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/roundhouse.v1.Control/SubmitComparison" => {
+                    #[allow(non_camel_case_types)]
+                    struct SubmitComparisonSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<
+                        crate::wire::v1::SubmitComparisonRequest,
+                    > for SubmitComparisonSvc<T> {
+                        type Response = crate::wire::v1::SubmitComparisonReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                crate::wire::v1::SubmitComparisonRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::submit_comparison(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SubmitComparisonSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/roundhouse.v1.Control/GetComparison" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetComparisonSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<crate::wire::v1::GetComparisonRequest>
+                    for GetComparisonSvc<T> {
+                        type Response = crate::wire::v1::GetComparisonReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                crate::wire::v1::GetComparisonRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::get_comparison(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetComparisonSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -62,6 +62,7 @@ impl RunFingerprints {
             workers: _,
             eval_workers: _,
             priority: _,
+            is_held: _,
             calls: _,
             continues: _,
             source: _,

@@ -62,11 +62,11 @@ impl Run {
         (self.record.pause.is_some() && !is_awaited()) || self.is_blocked(id) || self.awaits_copy(id.problem)
     }
 
-    /// Whether a job is blocked regardless of any pause. This applies if the run is cancelled, if the job runs tests
+    /// Whether a job is blocked regardless of any pause. This applies if the run is cancelled or held, if the job runs tests
     /// for a session that has ended, if judging is deferred, or if
     /// a staged run is still generating. Crashes of an external method can block sessions.
     pub(crate) fn is_blocked(&self, id: &JobId) -> bool {
-        if self.record.cancelled.is_some() {
+        if self.record.cancelled.is_some() || self.spec.is_held {
             return true;
         }
 

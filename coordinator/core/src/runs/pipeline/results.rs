@@ -225,6 +225,10 @@ impl Run {
                 );
                 (PauseCause::Source, reason)
             }
+            IdleReason::Held => {
+                let reason = "not started, because its comparison has stopped".to_owned();
+                (PauseCause::Source, reason)
+            }
             IdleReason::Crashes => (PauseCause::Crashes, self.describe_crashes()),
             IdleReason::NoModel(reason) => (PauseCause::NoModel, reason.clone()),
             IdleReason::Paused => {

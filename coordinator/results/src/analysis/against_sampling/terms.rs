@@ -13,6 +13,9 @@ impl ComparisonTerms {
             baseline: ids.next().flatten().unwrap_or_default(),
             methods: ids.len(),
             method_runs: ids.flatten().collect(),
+            later_stages: runs
+                .first()
+                .map_or(0, |(_, baseline)| baseline.later_stages.len()),
             prices: common_prices(runs.iter().map(|(_, run)| *run), given),
             concluded_unix_us: 0,
         }
@@ -26,6 +29,7 @@ impl ComparisonTerms {
         saved.sort_by_key(|saved| saved.concluded_unix_us);
 
         for saved in saved {
+            terms.later_stages = terms.later_stages.max(saved.later_stages);
             terms.prices.extend(saved.prices.clone());
             terms.method_runs.extend(saved.method_runs.iter().cloned());
             terms.methods = terms.methods.max(saved.methods).max(terms.method_runs.len());

@@ -14,6 +14,8 @@ pub struct LiveProgress {
     pub state: String,
     /// Whether the run has ended.
     pub is_over: bool,
+    /// Whether it is a later stage of a baseline, and so has no score.
+    pub is_later_stage: bool,
     /// Why the run is paused.
     pub reason: String,
     /// The total number of problems.
@@ -70,6 +72,9 @@ impl LiveProgress {
 
     /// Returns Pass@1 over the problems that have a verdict.
     pub(super) fn pass_at(&self) -> Option<PassAt> {
+        if self.is_later_stage {
+            return None;
+        }
         so_far(self.passed, self.passed + self.failed)
     }
 }

@@ -121,6 +121,8 @@ impl RetryTexts {
             }
             Some(Reason::Unfinished { .. }) => (self.finish_run, Remedy::Repeat),
             Some(Reason::MissingSamples { .. }) => (self.settle, Remedy::Repeat),
+            // Those tries are paid for already.
+            Some(Reason::TooFewTries) if comparison.missing_stage.is_some() => return None,
             Some(Reason::TooFewTries) => (self.settle, more_tries(comparison)),
             Some(Reason::TriesExhausted { .. }) => (self.fix_cost, Remedy::Repeat),
         };

@@ -14,6 +14,7 @@ words! {
         by_points "重试的得分是平均得分占满分的比例，而不是通过率。" "Retrying is measured by the mean share of the maximum points, and not by passes.",
         only_public "公开测试就是全部测试，因此重试等于 pass@k。请改用有隐藏测试的基准，例如用 MBPP+（`mbpp+:hub`）代替 MBPP。" "The public tests are all the tests, so retrying is pass@k. Prefer a benchmark with hidden tests, such as MBPP+ (`mbpp+:hub`) instead of MBPP.",
         unrecorded "没有重试曲线：旧版本未记录公开测试的结果。如果运行目录里有全部 evaluation.json，`compare` 和 `view` 会从中读取。" "There is no curve of retrying, because an older release did not record the public verdicts. `compare` and `view` read them from a run directory that has every evaluation.json.",
+        missing_stage "缺少基线的第 {} 阶段，因此结果可能与已保存的结论不同。请把各阶段的目录放在基线目录旁边；集群上的实验可用 `coordinator fetch NAME` 完整下载。" "Stage {} of the baseline is missing, so this may differ from the saved conclusion. Put the directories of all stages beside that of the baseline. From a cluster, `coordinator fetch NAME` downloads them all.",
         no_curve "无法与重试比较：基线需要公开测试，且每题至少有两个已评测的样本。" "There is no comparison with retrying: the baseline needs public tests, and two judged samples of every problem.",
         no_verdict "无法与重试比较：{} 没有任何已评测的样本。" "There is no comparison with retrying, because {} has no judged sample.",
         heading "{} 与普通采样的比较（{} 题）：" "{} against plain sampling, on {} problem{s}:",

@@ -75,7 +75,7 @@ pub(super) async fn page(
 
     Ok(v1::ListRunsReply {
         deleted,
-        runs: views.iter().map(|view| control.status_of(view)).collect(),
+        runs: control.with_comparisons(views).await?,
         more: next.is_some(),
         next,
         caller: caller.as_ref().map(owners::owner_to_wire),

@@ -11,12 +11,17 @@ use tonic::{Request, Status};
 
 use super::{ControlService, parse_run_id, unknown};
 use crate::auth::AuthenticatedCaller;
+use crate::delegate::OnBehalfOf;
 
 /// The maximum length of a user name, in characters. A longer one is shortened.
 const USER_CHARS_MAX: usize = 64;
 
 /// Returns the owner that a request's credential stands for, or `None` if the coordinator requires no credentials.
 pub(super) fn authenticated<T>(request: &Request<T>) -> Option<Owner> {
+    if let Some(OnBehalfOf(owner)) = request.extensions().get() {
+        return owner.clone().filter(|owner| owner.kind != OwnerKind::Unverified);
+    }
+
     let caller = request.extensions().get::<AuthenticatedCaller>();
     caller.map(|caller| caller.owner.clone())
 }
@@ -27,6 +32,10 @@ pub(super) fn caller<T>(
     fields: FieldReader,
     user: &str,
 ) -> Result<Option<Owner>, Status> {
+    if let Some(OnBehalfOf(owner)) = request.extensions().get() {
+        return Ok(owner.clone());
+    }
+
     fields
         .bounded("user", user.len(), NAME_MAX_BYTES, "bytes")
         .map_err(invalid)?;
@@ -92,6 +101,7 @@ pub(super) async fn resolve(
             budget_spent_micros: core.group_spent(run).unwrap_or_default().cost.micros(),
             combines_samples: true,
             checks_workers: true,
+            drives_comparisons: true,
             ..Default::default()
         };
         (reply, view, core.loaded_sample_count())

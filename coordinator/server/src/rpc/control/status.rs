@@ -10,6 +10,7 @@ use roundhouse_runtime::access::CredentialRole;
 use roundhouse_storage::registry::UnreadableRun;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
+use super::experiment_part;
 use super::owners::owner_to_wire;
 use crate::CoordinatorUrl;
 
@@ -65,6 +66,7 @@ pub fn run_to_wire(view: &RunView, dir: &str, url: Option<&CoordinatorUrl>) -> v
         failure_warning: String::new(),
         subdirectory: None,
         limits_changed: false,
+        experiment: experiment_part::from_spec(&view.spec),
         cost_micros: view.cost.map(Money::micros),
         evaluation_jobs_ready_n: Some(view.ready_evaluation_count.into()),
     }

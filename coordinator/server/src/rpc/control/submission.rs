@@ -5,6 +5,7 @@
 //! added to the core on the next startup. An unknown run is submitted again by the client. At worst, an empty directory
 //! is left behind.
 
+mod release;
 mod replies;
 
 use std::io::Write as _;

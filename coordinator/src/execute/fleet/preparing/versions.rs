@@ -170,9 +170,7 @@ impl RunPreparer<'_> {
                 .iter()
                 .any(|stored| stored.run.name == *name)
         };
-        if matches!(self.request.output, FleetOutput::Text | FleetOutput::Json)
-            && !names.iter().all(is_stored)
-        {
+        if !self.has_driver && !names.iter().all(is_stored) {
             messages
                 .notice("without `--wait`, the variants of a method start together, and so share no replies");
             names.retain(is_stored);

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use roundhouse_core::limits::pricing::Spending;
 use roundhouse_results::analysis::tried_methods::TriedMethod;
 use roundhouse_storage::data_dir::STATE_DIR;
+use roundhouse_storage::single_run;
 
 use super::budget::ExperimentBudget;
 use super::planning::{DirectoryPlanner, LocalSetup, PlannedLocalRun};
@@ -13,6 +14,7 @@ use crate::client::block_on;
 use crate::console::exit_code::INCOMPLETE;
 use crate::console::messages::{hint, warning};
 use crate::execute::driver::facts::{MethodHealth, RunStatus};
+use crate::execute::driver::next_stage::WantedStage;
 use crate::execute::experiment::back_end::{BackEnd, PlannedStage};
 use crate::execute::local::model::model_check;
 use crate::execute::local::model::served::CurrentServer;
@@ -79,8 +81,13 @@ impl BackEnd for LocalBackEnd<'_> {
     fn plan_stage(
         &mut self,
         first: &PlannedLocalRun,
-        request: RunRequest<Machine>,
+        wanted: &WantedStage,
     ) -> anyhow::Result<PlannedStage<Self>> {
+        let (stored, _) = single_run::submitted(&self.results_dir(first).join(STATE_DIR))?;
+        let mut request = first.request.clone();
+        request.options.samples = Some(wanted.plan.samples.end - wanted.plan.samples.start);
+        request.options.stage = Some(wanted.options(stored));
+
         let mut planner = DirectoryPlanner::read(&self.experiment.dir, Approval::Given, Reuse::StoredRuns)?;
         let first = planner.read_first_stage(&first.step.run.name)?;
         let run = planner.add(request, RunPurpose::Baseline, &mut MessageList::default())?;
@@ -138,6 +145,7 @@ impl BackEnd for LocalBackEnd<'_> {
                 .map(|source| dir.join(&source.name))
                 .collect(),
             reply_sources: run.reply_sources.iter().map(|name| dir.join(name)).collect(),
+            first_stage: setup.first_stage.clone(),
             servers: setup.servers_with(server),
             command: &self.experiment.command.to_string(),
             approval: self.approval,

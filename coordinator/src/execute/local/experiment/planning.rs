@@ -1,7 +1,7 @@
 //! Describes the runs of a local experiment, and those in its directory, to the planner.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use roundhouse_core::run::RunSpec;
@@ -40,6 +40,8 @@ pub(super) type PlannedLocalRun = PlannedRun<Machine, LocalSetup>;
 pub(super) struct LocalSetup {
     pub(super) servers: ModelServers,
     pub(super) session: SessionSettings,
+    /// The directory of the baseline that it extends, if it is a later stage.
+    pub(super) first_stage: Option<PathBuf>,
 }
 
 /// Gathers the facts that the planner needs. It never changes the directory.
@@ -217,6 +219,10 @@ impl<'a> DirectoryPlanner<'a> {
             setup: LocalSetup {
                 servers,
                 session: spec.session,
+                first_stage: self
+                    .first_stage
+                    .as_ref()
+                    .map(|first| self.dir.join(&first.run.name)),
             },
         })
     }

@@ -204,6 +204,7 @@ mod tests {
             awaits_source: false,
             asked_again: None,
             repeated_unix_us: None,
+            comparisons: None,
             library_lists: Vec::new(),
             continued_group: None,
             totals: None,

@@ -20,6 +20,7 @@ use roundhouse_server::PersistentState;
 use roundhouse_server::driver::stamp;
 use roundhouse_server::earlier_replies::ReplySources;
 use roundhouse_server::memory;
+use roundhouse_server::rpc::blobs_of;
 use roundhouse_storage::blobs::BlobStore;
 use roundhouse_storage::data_dir::{STATE_DIR, write_state_link};
 use roundhouse_storage::single_run;
@@ -34,7 +35,7 @@ use crate::execute::local::host::{deferred, interpreter, observed, proof, refere
 use crate::execute::local::model::model_check;
 use crate::execute::local::preview;
 use crate::execute::local::run::{LocalRun, variable};
-use crate::execute::local::stored::method_file;
+use crate::execute::local::stored::{directory, method_file};
 use crate::plan::older_releases::wording;
 use crate::plan::reasons;
 use crate::request::{AnswerSource, Stages};
@@ -396,7 +397,17 @@ impl<'a> NewRun<'a> {
 
         let (mut spec, mut parts) = draft.build_spec(started)?;
         spec.observed = observed::current(self.run, self.run.request.stages, &spec, &self.servers)?;
-        if let Some(planned) = self.run.part.and_then(|part| part.run.packages.as_ref()) {
+        if let Some(first) = self.run.part.and_then(|part| part.first_stage.as_ref()) {
+            // An older release may have stored other prompts or harnesses than the data set gives today.
+            for digest in blobs_of(&spec) {
+                if parts.length_of(&digest).is_none() && blobs.len(&digest).is_err() {
+                    let content = directory::read_blob(first, digest);
+                    parts.put(
+                        &content.with_context(|| format!("read blob {digest} of `{}`", first.display()))?,
+                    )?;
+                }
+            }
+        } else if let Some(planned) = self.run.part.and_then(|part| part.run.packages.as_ref()) {
             if planned.has_earlier_wording_of(&spec) {
                 wording::restore_all(&mut spec);
             }

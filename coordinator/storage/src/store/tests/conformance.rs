@@ -75,6 +75,7 @@ pub(in crate::store) fn run_record(n: u128, slots: u32) -> RunRecord {
         awaits_source: false,
         asked_again: None,
         repeated_unix_us: None,
+        comparisons: None,
         library_lists: Vec::new(),
         continued_group: None,
         totals: None,

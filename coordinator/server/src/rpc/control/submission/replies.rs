@@ -37,7 +37,8 @@ impl RunSubmitter {
         let Some(version) = &spec.method_version else {
             return Ok(None);
         };
-        if version.earlier_replies.is_empty() && version.reply_sources.is_empty() {
+        // A held run gets its replies when it is released.
+        if version.earlier_replies.is_empty() && (version.reply_sources.is_empty() || spec.is_held) {
             return Ok(None);
         }
         // An older client copies the replies into a retry of failed problems. `store` replaces them.

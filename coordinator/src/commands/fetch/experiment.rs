@@ -1,0 +1,120 @@
+//! `coordinator fetch NAME`: downloads all runs of an experiment, and prints the conclusions of its latest command.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use roundhouse_proto::amounts::counted;
+use roundhouse_proto::shell::shell_path;
+use roundhouse_text::quote::plain;
+use roundhouse_text::run_id::brief;
+
+use super::{FetchArgs, dir_name, keep_terms, place};
+use crate::client::CoordinatorConnection;
+use crate::client::experiments::SeenComparison;
+use crate::client::run_files::fetch_all;
+use crate::client::seen::SeenRun;
+use crate::client::table::print;
+use crate::comparison::baseline::CONCLUSION_FILE;
+use crate::console::exit_code::{WithHint as _, usage};
+use crate::console::messages::{hint, note, notice};
+
+/// Downloads `runs`, which have the newest first, into one directory.
+pub(super) async fn fetch(
+    client: &CoordinatorConnection,
+    args: &FetchArgs,
+    runs: &[SeenRun],
+    working_dir: &Path,
+) -> anyhow::Result<()> {
+    if args.record.is_some() {
+        return Err(usage(format!(
+            "`--record` takes one run, but `{}` is an experiment",
+            args.run
+        ))
+        .hint(format!("name one of its runs, such as `{}`", brief(runs[0].run))));
+    }
+
+    let dir = args.output_dir.join(&args.run);
+    let mut fetched = Vec::new();
+    for run in runs.iter().rev().filter(|run| !run.is_held()) {
+        let fetching = fetch_run(client, run, &dir, args.bytes_max);
+        let path = fetching
+            .await
+            .with_context(|| format!("fetch run {}", brief(run.run)))?;
+
+        keep_terms(run, &path, working_dir);
+        fetched.push((run, path));
+    }
+
+    print(&format!("{}\n", dir.display()))?;
+    note!(
+        "fetched {}; `coordinator view {}` shows them in a browser",
+        counted(fetched.len(), "run"),
+        shell_path(&dir)
+    );
+
+    let is_working =
+        |run: &SeenRun| !run.state.is_at_rest() || run.comparison().is_some_and(SeenComparison::is_working);
+    if runs.iter().any(is_working) {
+        notice!("the experiment is still in progress; fetch it again when it has finished");
+    }
+    print_conclusions(client, &fetched)
+}
+
+async fn fetch_run(
+    client: &CoordinatorConnection,
+    run: &SeenRun,
+    dir: &Path,
+    bytes_max: u64,
+) -> anyhow::Result<PathBuf> {
+    let name = dir_name(run);
+    let usual = dir.join(&name);
+    if place::is_original(&usual, Path::new(&run.dir)) {
+        return Ok(usual);
+    }
+
+    let incoming = fetch_all(client, run.run, dir, bytes_max).await?;
+    let (path, _) = place::place(&incoming, dir, &name, run.run)?;
+    Ok(path)
+}
+
+fn print_conclusions(client: &CoordinatorConnection, fetched: &[(&SeenRun, PathBuf)]) -> anyhow::Result<()> {
+    let mut methods: Vec<_> = fetched
+        .iter()
+        .filter_map(|(run, path)| Some((*run, run.comparison()?, path)))
+        .collect();
+    let method_count = methods.len();
+    let latest = methods.iter().map(|(_, comparison, _)| comparison.number).max();
+    methods.retain(|(_, comparison, _)| Some(comparison.number) == latest);
+
+    let Some((_, comparison, _)) = methods.first() else {
+        notice!("the coordinator has no conclusion for this experiment");
+        hint!("if it is a comparison that an older release began, repeat its command with `--wait`");
+        return Ok(());
+    };
+    for reason in &comparison.reasons {
+        notice!("{}", client.with_own_flags(reason));
+    }
+    if method_count > methods.len() {
+        note!("earlier commands have their `{CONCLUSION_FILE}` in the directories of their methods");
+    }
+
+    let mut text = String::new();
+    for (run, _, path) in methods
+        .iter()
+        .filter(|(_, comparison, _)| comparison.sentence.is_some())
+    {
+        let file = path.join(CONCLUSION_FILE);
+        let conclusion = fs::read_to_string(&file).with_context(|| format!("read `{}`", file.display()))?;
+        note!("the conclusion is saved in `{}`", file.display());
+
+        if methods.len() > 1 {
+            text += &format!("\n{} · {}\n", run.model, run.data_set);
+        }
+        text.push('\n');
+        for line in conclusion.lines() {
+            text += &format!("{}\n", plain(line, usize::MAX));
+        }
+    }
+    print(&text)
+}

@@ -1,0 +1,83 @@
+//! Groups runs by their experiments, with the outcome of each comparison or with what it waits for.
+
+use roundhouse_text::run_id::short;
+
+use crate::client::experiments::{ExperimentPart, SeenComparison};
+use crate::client::find::short_chars;
+use crate::client::seen::SeenRun;
+
+/// A run with its place in its experiment.
+type Member<'a> = (&'a SeenRun, &'a ExperimentPart);
+
+/// Formats a paragraph for each experiment. `runs` has the newest first, and each paragraph has the oldest first.
+pub(super) fn grouped(runs: &[SeenRun]) -> String {
+    let chars = short_chars(runs);
+    let mut rest: Vec<Member<'_>> = runs
+        .iter()
+        .filter_map(|run| Some((run, run.experiment.as_ref()?)))
+        .collect();
+    rest.retain(|(_, part)| !part.name.is_empty());
+
+    let mut text = String::new();
+    while let Some(&(newest, ExperimentPart { name, .. })) = rest.first() {
+        let is_member = |(run, part): &mut Member<'_>| {
+            part.name == *name
+                && newest
+                    .owner
+                    .as_ref()
+                    .is_none_or(|owner| owner.continues(run.owner.as_ref()))
+        };
+        let members: Vec<Member<'_>> = rest.extract_if(.., is_member).collect();
+
+        let owner = newest.owner.as_ref().map(|owner| format!(" of {}", owner.name));
+        text += &format!("\nexperiment `{name}`{}\n", owner.unwrap_or_default());
+        for &(run, part) in members.iter().rev() {
+            text += &format!(
+                "  {}  {}\n",
+                short(run.run, chars),
+                role((run, part), &members, chars)
+            );
+            for line in part.comparison.iter().flat_map(comparison_lines) {
+                text += &format!("  {:chars$}    {line}\n", "");
+            }
+        }
+    }
+    text
+}
+
+fn role((run, part): Member<'_>, members: &[Member<'_>], chars: usize) -> String {
+    let baseline = part.baseline.map(|baseline| short(baseline, chars));
+    let is_baseline = members.iter().any(|(_, other)| other.baseline == Some(run.run));
+
+    match (part.stage, baseline) {
+        (Some(number), Some(baseline)) => format!("stage {number} of the baseline {baseline}"),
+        (None, Some(baseline)) => format!("{} against the baseline {baseline}", part.method),
+        (_, None) if is_baseline => "baseline".to_owned(),
+        (_, None) => part.method.clone(),
+    }
+}
+
+fn comparison_lines(comparison: &SeenComparison) -> Vec<String> {
+    let SeenComparison {
+        state,
+        reasons,
+        sentence,
+        ..
+    } = comparison;
+
+    let mut entries: Vec<String> = reasons
+        .iter()
+        .map(|reason| format!("{state}: {reason}"))
+        .collect();
+    match sentence {
+        Some(sentence) if comparison.is_concluded() => entries.push(format!("{state}: {sentence}")),
+        Some(sentence) => entries.push(format!("so far: {sentence}")),
+        None if entries.is_empty() => entries.push(state.clone()),
+        None => {}
+    }
+    entries
+        .iter()
+        .flat_map(|entry| entry.lines())
+        .map(str::to_owned)
+        .collect()
+}

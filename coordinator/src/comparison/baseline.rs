@@ -1,0 +1,102 @@
+//! Compares the methods of one command with their baseline, and makes the files of their conclusions.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use roundhouse_core::limits::pricing::PriceTable;
+use roundhouse_core::run::ReportLanguage;
+use roundhouse_results::analysis::run_pair::RunPair;
+use roundhouse_results::analysis::tried_methods::{TriedMethod, count_other_tries};
+use roundhouse_results::files::summary::SUMMARY_FILE;
+use roundhouse_results::model::run_data::RunData;
+use roundhouse_results::model::terms::ComparisonTerms;
+use roundhouse_results::output::pages::sampling_figure;
+use roundhouse_server::driver::stamp;
+
+use crate::saved_runs::read_results;
+use crate::saved_runs::terms::TERMS_FILE;
+
+/// The text of a method's conclusion.
+pub(crate) const CONCLUSION_FILE: &str = "conclusion.txt";
+/// Its figure.
+pub(crate) const FIGURE_FILE: &str = "conclusion.svg";
+
+/// One baseline against its methods. Each run is named after its directory.
+pub(crate) struct BaselineComparison {
+    pub(crate) baseline_name: String,
+    /// The model and the benchmark.
+    pub(crate) subject: String,
+    /// One pair for each method that has results.
+    pub(crate) pairs: Vec<RunPair>,
+    terms: ComparisonTerms,
+}
+
+impl BaselineComparison {
+    /// Reads the runs, and compares them at the command's `prices`. A method that has not started needs no directory.
+    /// Returns `None` if the baseline has no results.
+    pub(crate) fn read(
+        baseline: &Path,
+        methods: &[Option<PathBuf>],
+        prices: &PriceTable,
+        tried: &[TriedMethod],
+    ) -> anyhow::Result<Option<Self>> {
+        let Some(first) = read_named(baseline)? else {
+            return Ok(None);
+        };
+        let mut runs = vec![first];
+        for dir in methods {
+            // A method without results still counts in the correction of the test.
+            let run = dir.as_deref().map(read_named).transpose()?;
+            runs.push(run.flatten().unwrap_or_default());
+        }
+
+        let named: Vec<(&str, &RunData)> = runs.iter().map(|(name, run)| (name.as_str(), run)).collect();
+        let terms = ComparisonTerms {
+            concluded_unix_us: stamp().unix_us,
+            ..ComparisonTerms::new(&named, prices)
+        };
+        let mut pairs = RunPair::on_terms(&named, &terms);
+        count_other_tries(&mut pairs, tried);
+
+        let (baseline_name, baseline_run) = named[0];
+        Ok(Some(Self {
+            baseline_name: baseline_name.to_owned(),
+            subject: baseline_run.subject().heading().unwrap_or_default(),
+            pairs,
+            terms,
+        }))
+    }
+
+    /// Returns the figure of all methods, as SVG.
+    pub(crate) fn figure(&self, lang: ReportLanguage) -> Option<String> {
+        Some(sampling_figure(lang, &self.pairs)?.svg)
+    }
+
+    /// Returns the files of one method, by their names. They may be published, so they lack the user's command.
+    pub(crate) fn files_of(
+        &self,
+        pair: &RunPair,
+        lang: ReportLanguage,
+    ) -> anyhow::Result<BTreeMap<String, String>> {
+        let text = pair.conclusion(lang, &self.pairs).join("\n  ") + "\n";
+        let mut files = BTreeMap::from([
+            (CONCLUSION_FILE.to_owned(), text),
+            (TERMS_FILE.to_owned(), serde_json::to_string_pretty(&self.terms)?),
+        ]);
+
+        if let Some(figure) = sampling_figure(lang, std::slice::from_ref(pair)) {
+            files.insert(FIGURE_FILE.to_owned(), figure.svg);
+        }
+        Ok(files)
+    }
+}
+
+/// Reads a run with the name of its directory, if it has results.
+fn read_named(dir: &Path) -> anyhow::Result<Option<(String, RunData)>> {
+    if !dir.join(SUMMARY_FILE).exists() {
+        return Ok(None);
+    }
+
+    let name = dir.file_name().unwrap_or_default().display().to_string();
+    Ok(Some((name, read_results(dir)?)))
+}

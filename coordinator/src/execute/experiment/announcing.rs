@@ -1,0 +1,65 @@
+//! Tells the user what a driver does, whether that runs in this process or in a coordinator.
+
+use roundhouse_core::comparison::{Omission, OmissionRemedy};
+
+use crate::console::messages::{hint, note, notice, warning};
+use crate::console::verbosity;
+use crate::execute::driver::REPEATS_MAX;
+use crate::request::command::TypedCommand;
+
+/// Numbers the planned runs in the order in which they get the console.
+pub(crate) struct Turns {
+    planned_count: usize,
+    turn_count: usize,
+}
+
+impl Turns {
+    pub(crate) fn new(planned_count: usize) -> Self {
+        Self {
+            planned_count,
+            turn_count: 0,
+        }
+    }
+
+    /// Gives the console to a run, and names it.
+    pub(crate) fn announce(&mut self, run: usize, name: &str) {
+        self.turn_to(run);
+        if verbosity::prints_whole_runs() {
+            note!("run {} of {}: `{name}`", self.turn_count, self.planned_count);
+        }
+    }
+
+    /// Gives the console to a run. A later stage has a number of its own.
+    pub(crate) fn turn_to(&mut self, run: usize) {
+        if run < self.planned_count && self.turn_count < self.planned_count {
+            self.turn_count += 1;
+            verbosity::turn_to_run(Some((self.turn_count, self.planned_count)));
+        }
+    }
+}
+
+pub(crate) fn stage(number: usize, description: &str) {
+    verbosity::turn_to_stage(number);
+    note!("{description}");
+}
+
+pub(crate) fn repeat(count: u32) {
+    notice!(
+        "repeating the samples that the server or the judge has lost ({count} of at most {REPEATS_MAX} times)"
+    );
+}
+
+/// Says what is left out. `command` continues the experiment.
+pub(crate) fn omission(Omission { reason, remedy }: &Omission, command: &TypedCommand) {
+    match remedy {
+        OmissionRemedy::OtherRun => notice!("{reason}"),
+        OmissionRemedy::Budget(tokens) => {
+            notice!("{reason}");
+            hint!("continue with `{command} --budget-tokens {tokens}`");
+        }
+        OmissionRemedy::Hint(text) => {
+            warning!("{reason}");
+            hint!("{text}");
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! Reads the driver's facts from a coordinator.
+
+use anyhow::Context as _;
+use roundhouse_core::limits::pricing::Spending;
+use roundhouse_core::views::status::{PauseCause, RunState};
+use roundhouse_proto::RunId;
+
+use super::planning::list_runs;
+use crate::client::CoordinatorConnection;
+use crate::client::seen::SeenRun;
+use crate::execute::driver::facts::{MethodHealth, RunStatus};
+
+/// Returns the status of a run that must exist.
+pub(super) async fn seen(client: &CoordinatorConnection, id: RunId) -> anyhow::Result<SeenRun> {
+    client
+        .run(id)
+        .await?
+        .with_context(|| format!("the coordinator no longer has run {id}"))
+}
+
+/// Returns how far a run has come.
+pub(super) async fn status(client: &CoordinatorConnection, id: RunId) -> anyhow::Result<RunStatus> {
+    let seen = seen(client, id).await?;
+    let is_stopped_by_user = seen.pause.is_some() || matches!(seen.state, RunState::Cancelled { .. });
+
+    let finished = seen.generated_n.saturating_sub(seen.errors_n);
+    let lacks_model = matches!(
+        seen.state,
+        RunState::Paused {
+            cause: PauseCause::NoModel,
+            ..
+        }
+    );
+    let has_stopped_untried = finished == 0 && (is_stopped_by_user || lacks_model || seen.is_held());
+
+    let method = if has_stopped_untried || seen.state.has_broken_method(finished) {
+        MethodHealth::Broken
+    } else if seen.state.is_at_rest() || (finished > 0 && seen.calls_n > 0) {
+        MethodHealth::Working
+    } else {
+        MethodHealth::Untried
+    };
+    Ok(RunStatus {
+        method,
+        has_open_sessions: seen.generated_n < seen.problems_n,
+        is_stopped_by_user,
+    })
+}
+
+/// Adds up what counts against the budget of the experiment in `subdirectory`.
+pub(super) async fn spent(client: &CoordinatorConnection, subdirectory: &str) -> anyhow::Result<Spending> {
+    let mut total = Spending::default();
+    let runs = list_runs(client, subdirectory).await?.runs;
+    for run in &runs {
+        total = total.plus(Spending {
+            tokens: run.usage.total(),
+            cost: run.cost_usd.unwrap_or_default(),
+        });
+    }
+
+    // The budget also counts the calls that had no price.
+    if let Some(newest) = runs.first() {
+        total.cost = total.cost.max(client.resolve(newest.run).await?.budget_spent);
+    }
+    Ok(total)
+}

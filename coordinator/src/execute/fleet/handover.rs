@@ -1,0 +1,139 @@
+//! Stores all runs of a comparison, and leaves the rest to the coordinator.
+
+use std::time::Duration;
+
+use roundhouse_core::OwnerKind;
+use roundhouse_core::comparison::{ComparedRun, ComparisonEvent};
+use roundhouse_proto::RunId;
+use roundhouse_proto::shell::shell_word;
+use roundhouse_text::run_id::brief;
+
+use super::continuing::Submitter;
+use super::facts::seen;
+use super::preparing::FleetSetup;
+use crate::client::CoordinatorConnection;
+use crate::client::listing::RunScope;
+use crate::console::messages::{self, hint, kept, note, notice};
+use crate::execute::driver::Driver;
+use crate::execute::planned::CommandPlan;
+use crate::request::{Fleet, FleetOutput, FleetRequest, RunRequest};
+
+/// The pause between two requests for the progress of a comparison.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a command that does not wait gives the coordinator to continue its stored runs.
+const CONTINUING_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Submits the runs and their comparison. All of it is durable when this returns.
+pub(super) async fn submit(
+    client: &CoordinatorConnection,
+    request: &FleetRequest,
+    submitter: &mut Submitter<'_>,
+    plan: &mut CommandPlan<Fleet, FleetSetup>,
+) -> anyhow::Result<()> {
+    let outlines = plan.outlines();
+    let dependent = Driver::new(outlines.clone(), usize::MAX).dependent_runs();
+
+    let mut compared = Vec::new();
+    let mut continued = Vec::new();
+    for ((run, outline), is_dependent) in plan.runs.iter_mut().zip(outlines).zip(dependent) {
+        run.setup.built.spec.is_held = is_dependent;
+        let output = submitter.store(run).await?;
+
+        if output.repeated && !is_dependent && !seen(client, output.run).await?.is_held() {
+            continued.push(output.run);
+        }
+        compared.push(ComparedRun {
+            run: output.run,
+            is_started: !output.repeated && !is_dependent,
+            outline,
+            settings: run.step.run.kept.clone(),
+        });
+    }
+
+    if client.submit_comparison(&compared).await? {
+        note!("the coordinator is already working on this comparison");
+    } else if request.output != FleetOutput::Follow && !continued.is_empty() {
+        // A script may poll these runs next, and must not take their old state for their end.
+        let continuing = await_start(client, &continued);
+        tokio::time::timeout(CONTINUING_TIMEOUT, continuing)
+            .await
+            .unwrap_or(Ok(()))?;
+    }
+
+    if request.output != FleetOutput::Follow {
+        Handover::new(client, request, compared[0].run).await?.explain();
+    }
+    Ok(())
+}
+
+/// Waits until the driver has continued these runs, and prints what it has to say about them.
+async fn await_start(client: &CoordinatorConnection, runs: &[RunId]) -> anyhow::Result<()> {
+    loop {
+        let progress = client.comparison(runs).await?;
+        let has_started = |&run: &RunId| progress.events.contains(&ComparisonEvent::Started { run });
+
+        if progress.omissions.is_some() || runs.iter().all(has_started) {
+            for event in progress.events {
+                if let ComparisonEvent::Reported { text } = event {
+                    messages::print(kept(text));
+                }
+            }
+            return Ok(());
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// What a user needs to know before leaving a comparison alone.
+pub(super) struct Handover<'a> {
+    client: &'a CoordinatorConnection,
+    request: &'a FleetRequest,
+    first_run: RunId,
+    caller: Option<OwnerKind>,
+}
+
+impl<'a> Handover<'a> {
+    pub(super) async fn new(
+        client: &'a CoordinatorConnection,
+        request: &'a FleetRequest,
+        first_run: RunId,
+    ) -> anyhow::Result<Self> {
+        let caller = client
+            .runs(RunScope::Current)
+            .await?
+            .caller
+            .map(|caller| caller.kind);
+        Ok(Self {
+            client,
+            request,
+            first_run,
+            caller,
+        })
+    }
+
+    /// Says that the comparison goes on, who can stop it, and where its conclusion will be.
+    pub(super) fn explain(&self) {
+        if self.request.runs.iter().any(RunRequest::has_auto_baseline) {
+            notice!(
+                "the coordinator finishes the comparison by itself, and pays for further stages of the baseline"
+            );
+        } else {
+            notice!("the coordinator finishes the comparison by itself");
+        }
+
+        let cancel = format!("cancel {}", brief(self.first_run));
+        let (who, command) = match self.caller {
+            Some(OwnerKind::Shared) => ("only an admin", format!("coordinator {cancel}")),
+            Some(OwnerKind::Personal | OwnerKind::Admin) => ("you or an admin", self.client.command(&cancel)),
+            Some(OwnerKind::Unverified) | None => ("anyone", self.client.command(&cancel)),
+        };
+        hint!("{who} can stop that by pausing or cancelling any of its runs, as in `{command}`");
+
+        let name = shell_word(&self.request.subdirectory);
+        hint!(
+            "see its progress with `{}`, and get its conclusion with `{}`",
+            self.client.command(&format!("status {name}")),
+            self.client.command(&format!("fetch {name}"))
+        );
+    }
+}

@@ -1,0 +1,86 @@
+//! Plans the later stages of a fleet's baseline, from what the coordinator has stored.
+
+use std::collections::BTreeSet;
+
+use roundhouse_core::run::{KeptSettings, RunSpec};
+use roundhouse_proto::RunId;
+use roundhouse_server::driver::stamp;
+use roundhouse_text::run_id::brief;
+
+use super::facts::seen;
+use super::model_check::{WithoutWorker, current_models};
+use super::planning::{FleetPlanner, fetch_spec};
+use crate::client::CoordinatorConnection;
+use crate::execute::driver::next_stage::WantedStage;
+use crate::message_list::MessageList;
+use crate::plan::{KnownRun, ModelCheck, Step, WantedRun};
+use crate::request::{Reuse, RunPurpose};
+use crate::spec::stage;
+
+/// Plans the stages of one experiment.
+pub(super) struct StagePlanner<'a> {
+    pub(super) client: &'a CoordinatorConnection,
+    pub(super) subdirectory: &'a str,
+    /// The runs that `--new` has replaced.
+    pub(super) superseded: &'a BTreeSet<RunId>,
+    /// Whether the coordinator can say which models answer. If not, the conclusion still compares those that have answered.
+    pub(super) checks_workers: bool,
+}
+
+/// A stage that is ready to be submitted.
+pub(super) struct DerivedStage {
+    pub(super) spec: RunSpec,
+    pub(super) step: Step,
+    /// The first stage, as it is stored.
+    pub(super) first: KnownRun,
+}
+
+impl StagePlanner<'_> {
+    /// Derives a stage with the command's `settings` for its baseline, and finds what it can reuse.
+    pub(super) async fn plan(
+        &self,
+        wanted: &WantedStage,
+        settings: &KeptSettings,
+    ) -> anyhow::Result<DerivedStage> {
+        let first_id = wanted.stage.baseline;
+        let stored = fetch_spec(self.client, &seen(self.client, first_id).await?).await?;
+        let first = KnownRun::new(&brief(first_id), &stored);
+
+        let mut spec = stage::derive(&wanted.options(stored), settings.clone(), stamp());
+        spec.continues = Some(first_id);
+        let wanted = WantedRun::new(&spec, None, RunPurpose::Baseline);
+
+        let mut planner = FleetPlanner::new(self.subdirectory, Vec::new());
+        planner.continue_experiment(self.superseded.clone(), Reuse::StoredRuns);
+        planner.combine_samples();
+        planner.fetch(self.client, &spec, &[]).await?;
+
+        if self.checks_workers {
+            planner
+                .read_answerers(self.client, |run| run.id == first_id || wanted.may_use(run))
+                .await?;
+            if let Some(first) = first.find_in(planner.stored()).cloned() {
+                planner.stored.keep_model_of(&first, &wanted.run);
+            }
+        }
+
+        let step = planner.choose(&mut spec, wanted, "", &mut MessageList::default())?;
+        Ok(DerivedStage { spec, step, first })
+    }
+
+    /// Finds out whether `stage` would get the model that has answered the run `first`.
+    pub(super) async fn check_model(&self, first: RunId, stage: &RunSpec) -> anyhow::Result<ModelCheck> {
+        if !self.checks_workers {
+            return Ok(ModelCheck::Passed);
+        }
+
+        let model = &stage.session.model;
+        let earlier = self.client.inspect(first).await?.answerers;
+        if !earlier.knows(model) {
+            return Ok(ModelCheck::Passed);
+        }
+
+        let current = current_models(self.client, stage, WithoutWorker::Wait).await?;
+        Ok(current.map_or(ModelCheck::Passed, |current| current.check_stage(&earlier, model)))
+    }
+}

@@ -1,0 +1,144 @@
+//! The steps of a coordinator's driver that cost money: starting a run, drawing a stage, and repeating losses.
+
+use anyhow::anyhow;
+use roundhouse_core::comparison::{ComparedRun, ComparisonEvent};
+use roundhouse_core::limits::pricing::RunBudget;
+use roundhouse_core::run::RunSpec;
+use roundhouse_dataset::BlobSpool;
+use roundhouse_proto::RunId;
+use roundhouse_storage::failpoint;
+
+use super::mandate::{Mandate, Turn};
+use crate::client::wait_for;
+use crate::console::messages::notice;
+use crate::execute::driver::next_stage::WantedStage;
+use crate::execute::fleet::continuing::{continue_run, continue_source, set_budget};
+use crate::execute::fleet::model_check::{SampleMix, WithoutWorker, confirm};
+use crate::execute::fleet::stages::DerivedStage;
+use crate::execute::fleet::submission::upload_and_submit;
+use crate::plan::reasons;
+
+impl Mandate<'_> {
+    /// Releases or continues a planned run, unless that has been done for this command.
+    pub(super) fn start(&self, compared: &ComparedRun) -> anyhow::Result<()> {
+        let run = compared.run;
+        let budget = compared.settings.calls.budget;
+        let view = wait_for(self.view(run))?;
+
+        let mut spec = RunSpec::clone(&view.spec);
+        spec.calls.budget = budget;
+        if spec.is_held && !view.state.is_over() {
+            failpoint::reach("comparison.release");
+            let samples = SampleMix::from_spec(&spec);
+            self.checking(confirm(&self.client, &mut spec, samples, WithoutWorker::Wait))?;
+            return wait_for(self.release(spec, view.spec.calls.budget));
+        }
+
+        wait_for(async {
+            let turn = self.turn().await?;
+            // A comparison that has stopped still follows the runs that are under way.
+            if compared.is_started || self.has_started(run) || self.check_spending().is_err() {
+                return turn
+                    .store(|comparison| comparison.add_event(ComparisonEvent::Started { run }))
+                    .await;
+            }
+
+            continue_source(&self.client, &spec).await?;
+            continue_run(&self.client, run, budget).await?;
+            note_start(&turn, run, ComparisonEvent::Started { run }).await
+        })
+    }
+
+    /// Submits or continues a stage, unless that has been done for this command.
+    pub(super) fn draw(&self, wanted: &WantedStage, stage: &mut DerivedStage) -> anyhow::Result<()> {
+        let DerivedStage { spec, step, .. } = stage;
+        if self.has_started(spec.run) {
+            return Ok(());
+        }
+
+        failpoint::reach("comparison.stage");
+        if step.is_new() {
+            self.checking(confirm(
+                &self.client,
+                spec,
+                SampleMix::from_step(step),
+                WithoutWorker::Wait,
+            ))?;
+        }
+
+        wait_for(async {
+            let turn = self.paid_turn().await?;
+            continue_source(&self.client, spec).await?;
+            let output = upload_and_submit(
+                &self.client,
+                spec,
+                &self.comparison.experiment,
+                BlobSpool::default(),
+            )
+            .await?;
+            if output.repeated {
+                continue_run(&self.client, output.run, spec.calls.budget).await?;
+            }
+
+            failpoint::reach("comparison.drawn");
+            let event = ComparisonEvent::StageDrawn {
+                run: output.run,
+                number: wanted.stage.number,
+                description: wanted.describe(step),
+            };
+            note_start(&turn, output.run, event).await
+        })
+    }
+
+    /// Asks again for a run's lost samples. The count is stored first, so that a crash never adds a repeat.
+    pub(super) async fn repeat_losses(&self, run: RunId, count: u32) -> anyhow::Result<()> {
+        let turn = self.paid_turn().await?;
+        turn.store(|comparison| {
+            comparison.repeats.insert(run, count);
+        })
+        .await?;
+
+        continue_run(&self.client, run, RunBudget::default()).await?;
+        turn.store(|comparison| comparison.add_event(ComparisonEvent::LossesRepeated { run, count }))
+            .await
+    }
+
+    /// Whether an earlier driver of this command has started a run.
+    pub(super) fn has_started(&self, run: RunId) -> bool {
+        self.comparison.started.contains(&run)
+    }
+
+    /// Releases the held run `spec`, which was submitted with `stored_budget`.
+    async fn release(&self, spec: RunSpec, stored_budget: RunBudget) -> anyhow::Result<()> {
+        let run = spec.run;
+        let turn = self.paid_turn().await?;
+        continue_source(&self.client, &spec).await?;
+        if spec.calls.budget != stored_budget {
+            set_budget(&self.client, run, spec.calls.budget).await;
+        }
+
+        let reply_sources = spec.method_version.unwrap_or_default().reply_sources;
+        let releasing = self
+            .services
+            .submissions
+            .release(run, spec.checked_models, reply_sources);
+        if let Some(change) = releasing
+            .await
+            .map_err(|status| anyhow!("{}", status.message()))?
+        {
+            notice!("{}", reasons::unused_replies(&change));
+        }
+        note_start(&turn, run, ComparisonEvent::Started { run }).await
+    }
+}
+
+async fn note_start(turn: &Turn<'_>, run: RunId, event: ComparisonEvent) -> anyhow::Result<()> {
+    let storing = turn.store(|comparison| {
+        if !comparison.has_run(run) {
+            comparison.stages.insert(run);
+        }
+        comparison.started.insert(run);
+        comparison.add_event(event);
+    });
+    storing.await
+}
