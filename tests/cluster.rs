@@ -4,6 +4,7 @@
 mod alloc;
 mod answered_by;
 mod browsing;
+mod comparisons;
 mod equal;
 mod faulty_servers;
 mod fleet;

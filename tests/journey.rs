@@ -17,7 +17,7 @@ mod steps;
 use roundhouse_tests::model_server::vendors;
 
 use built_in_steps::BUILT_IN_JOURNEY;
-use setting::Setting;
+use setting::{Setting, Way};
 use steps::{JOURNEY, short_form};
 
 const NO_TEMPERATURE: &str = "note: `temperature` is left out";
@@ -32,6 +32,15 @@ fn whole_journey_on_plain_server() {
 #[test]
 fn whole_journey_on_a_fleet() {
     Setting::FLEET.check(JOURNEY);
+}
+
+#[test]
+fn whole_journey_without_waiting() {
+    let setting = Setting {
+        way: Way::SubmitAndFetch,
+        ..Setting::PLAIN
+    };
+    setting.check(JOURNEY);
 }
 
 #[test]
@@ -62,7 +71,7 @@ fn short_form_on_openai_chat() {
     setting.check(short_form());
 
     // The checks by workers must adapt to this server too. Only a local run prints what its calls leave out.
-    setting.is_on_fleet = true;
+    setting.way = Way::SubmitAndWait;
     setting.says = &[];
     setting.check(short_form());
 }

@@ -158,7 +158,7 @@ impl Lab {
 }
 
 #[track_caller]
-fn assert_has(text: &str, part: &str) {
+pub(super) fn assert_has(text: &str, part: &str) {
     assert!(text.contains(part), "no `{part}` in:\n{text}");
 }
 
@@ -282,6 +282,24 @@ fn second_variant_gets_the_replies_of_the_first() {
     );
 
     lab.expect("--config e.toml", "gets the stored reply", "cppww");
+}
+
+#[test]
+fn variants_of_a_comparison_share_replies_without_a_client() {
+    let mut lab = Lab::start();
+    lab.join("one", "carefully", &[]);
+    lab.write(
+        "e.toml",
+        "method = [{ name = 'mine' }, { name = 'mine', method-arg = { unused = 1 } }]\n",
+    );
+
+    lab.submit(
+        "--config e.toml --against-sampling --baseline-samples 2 --limit 1",
+        0,
+    );
+    lab.fleet.wait_for_rest();
+    assert_eq!(lab.take_calls(), "bbcpw");
+    assert_eq!(lab.command("fetch e", 0).matches("scores 100.0 %").count(), 2);
 }
 
 #[test]

@@ -19,13 +19,13 @@ use roundhouse_tests::{ProcessOutput, TestDir, coordinator, entries, json, print
 use super::losses::{SUBMIT, bundled, join, undisturbed};
 use super::{assert_code, run_dir, text_of, write_sums};
 
-const ACTIVE: &str = "listens on";
-const STANDBY: &str = "waiting as a standby";
+pub(super) const ACTIVE: &str = "listens on";
+pub(super) const STANDBY: &str = "waiting as a standby";
 /// Ends the lease of a coordinator that was killed.
-const EXPIRE: &str = "UPDATE roundhouse_lease SET until = '-infinity'";
+pub(super) const EXPIRE: &str = "UPDATE roundhouse_lease SET until = '-infinity'";
 
 /// Starts a coordinator in `place` on the store at `url`.
-fn spawn(place: TestDir, (postgres, url): (&PostgresServer, &str), flags: &[&str]) -> Fleet {
+pub(super) fn spawn(place: TestDir, (postgres, url): (&PostgresServer, &str), flags: &[&str]) -> Fleet {
     let password = postgres.password_file();
     let store = [
         "--store",

@@ -72,6 +72,15 @@ impl Cluster {
         self.wait_for_workers();
     }
 
+    pub(super) fn restart_coordinator(&mut self) {
+        self.fleet.kill_coordinator();
+        self.fleet.restart_coordinator();
+    }
+
+    pub(super) fn wait_for_rest(&self) {
+        self.fleet.wait_for_rest();
+    }
+
     pub(super) fn recorded_bill(&self) -> Bill {
         Bill::from_ledgers(&self.fleet.place)
     }

@@ -83,13 +83,13 @@ impl Researcher {
 
     /// Runs the command to its end.
     pub(super) fn run(&mut self) -> Console {
-        let output = self.start().wait_with_output().unwrap();
+        let output = self.start(&self.line).wait_with_output().unwrap();
         self.read(output)
     }
 
     /// Runs the command, and kills it once `is_due` holds.
     pub(super) fn run_and_kill(&mut self, is_due: impl Fn() -> bool) -> Console {
-        let child = self.start();
+        let child = self.start(&self.line);
         let pid = child.id();
         let reading = std::thread::spawn(|| child.wait_with_output().unwrap());
 
@@ -101,6 +101,36 @@ impl Researcher {
         self.read(reading.join().unwrap())
     }
 
+    /// Runs the command without `--wait`, and also returns the name of its experiment.
+    pub(super) fn submit(&mut self) -> (Console, String) {
+        let console = self.succeed(&self.line.replace(" --wait", ""));
+        let experiment = console.text.rsplit('/').nth(1).unwrap().to_owned();
+        (console, experiment)
+    }
+
+    /// Follows what the command has submitted.
+    pub(super) fn watch(&mut self) -> Console {
+        self.line = self.line.replace(" --new", "");
+        self.run()
+    }
+
+    /// Runs another subcommand.
+    pub(super) fn ask(&mut self, words: &str) -> Console {
+        self.succeed(&format!("coordinator {words}"))
+    }
+
+    /// Notes that the coordinator was killed. The output of a subcommand stands in for that of the step.
+    pub(super) fn note_kill(&mut self, words: &str) -> Console {
+        let status = self.ask(words).text;
+        let (_, experiments) = status.rsplit_once("\n\n").unwrap();
+
+        self.console = Console {
+            code: None,
+            text: experiments.to_owned(),
+        };
+        self.console.clone()
+    }
+
     /// Whether the latest command was killed.
     pub(super) fn was_killed(&self) -> bool {
         self.console.code.is_none() && !self.console.text.is_empty()
@@ -109,6 +139,12 @@ impl Researcher {
     /// Returns what all runs so far have paid for, according to their ledgers.
     pub(super) fn recorded_bill(&self) -> Bill {
         Bill::from_ledgers(&self.place)
+    }
+
+    fn succeed(&mut self, line: &str) -> Console {
+        let console = self.read(self.start(line).wait_with_output().unwrap());
+        assert_eq!(console.code, Some(0), "{}", console.text);
+        console
     }
 
     fn set(&mut self, flag: &str) {
@@ -141,8 +177,8 @@ impl Researcher {
         };
     }
 
-    fn start(&self) -> Child {
-        let mut shell = self.place.shell_command(&format!("exec {}", self.line));
+    fn start(&self, line: &str) -> Child {
+        let mut shell = self.place.shell_command(&format!("exec {line}"));
         shell.env("OPENAI_API_KEY", &self.key);
         shell.stdout(Stdio::piped()).stderr(Stdio::piped());
         shell.spawn().unwrap()

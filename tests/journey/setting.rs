@@ -3,17 +3,18 @@
 use std::collections::BTreeSet;
 
 use roundhouse_tests::model_server::{Imitation, vendors};
+use roundhouse_tests::wait_until;
 
 use super::bill::Bill;
 use super::cluster::Cluster;
+use super::console::Console;
 use super::model::MockModel;
 use super::researcher::Researcher;
 use super::step::{Conclusion, End, Step};
 
 /// Where the journey takes place. No setting changes an exit code, a conclusion, a warning or a bill.
 pub(super) struct Setting {
-    /// Whether the researcher uses `submit --wait` in place of `run`.
-    pub(super) is_on_fleet: bool,
+    pub(super) way: Way,
     pub(super) vendor: &'static Imitation,
     /// The value of `--api`.
     pub(super) api: &'static str,
@@ -23,6 +24,15 @@ pub(super) struct Setting {
     pub(super) says: &'static [&'static str],
     /// The checks that each step may make besides its own.
     pub(super) extra_checks: usize,
+}
+
+/// The commands with which the researcher gets a conclusion.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Way {
+    Run,
+    SubmitAndWait,
+    /// `submit` without `--wait`, and later one `fetch`.
+    SubmitAndFetch,
 }
 
 /// What a step states exactly.
@@ -36,7 +46,7 @@ struct StepResult<'a> {
 
 impl Setting {
     pub(super) const PLAIN: Self = Self {
-        is_on_fleet: false,
+        way: Way::Run,
         vendor: &vendors::PLAIN,
         api: "chat",
         refusals: &[],
@@ -45,13 +55,13 @@ impl Setting {
     };
 
     pub(super) const FLEET: Self = Self {
-        is_on_fleet: true,
+        way: Way::SubmitAndWait,
         ..Self::PLAIN
     };
 
     pub(super) fn check(&self, steps: impl IntoIterator<Item = &'static Step>) {
         let model = MockModel::start(self.vendor);
-        let mut fleet = self.is_on_fleet.then(Cluster::start);
+        let mut fleet = (self.way != Way::Run).then(Cluster::start);
         let start = match &fleet {
             Some(fleet) => format!("submit --wait {}", fleet.access_flag()),
             None => format!("run --base-url {} --api {}", model.url(), self.api),
@@ -83,23 +93,32 @@ impl Setting {
         step: &Step,
         researcher: &mut Researcher,
         model: &MockModel,
-        fleet: Option<&mut Cluster>,
+        mut fleet: Option<&mut Cluster>,
     ) {
         let before = model.account();
         researcher.apply(step.changes);
-        if let Some(fleet) = fleet {
+        if let Some(fleet) = &mut fleet {
             fleet.copy_method(researcher.project());
             if researcher.was_killed() {
                 fleet.restart_generators();
             }
         }
 
-        let console = match step.end {
-            End::Exit(_) => researcher.run(),
-            End::Killed => {
-                model.hold_after(step.bill.total());
-                researcher.run_and_kill(|| model.account().held > before.held)
+        if matches!(step.end, End::Killed) {
+            model.hold_after(step.bill.total());
+        }
+        let is_held = || model.account().held > before.held;
+
+        let console = match (step.end, self.way, fleet) {
+            (End::Exit(_), Way::SubmitAndFetch, Some(fleet)) => submit_and_fetch(researcher, fleet, model),
+            (End::Exit(_), ..) => researcher.run(),
+            (End::Killed, Way::SubmitAndFetch, Some(fleet)) => {
+                researcher.submit();
+                wait_until("the kill is due", is_held);
+                fleet.restart_coordinator();
+                researcher.note_kill(&format!("status {}", fleet.access_flag()))
             }
+            (End::Killed, ..) => researcher.run_and_kill(is_held),
         };
         let after = model.account();
 
@@ -121,6 +140,26 @@ impl Setting {
         for part in step.says.iter().chain(self.says) {
             assert!(console.text.contains(part), "no `{part}` {context}");
         }
+    }
+}
+
+/// Submits without waiting, and fetches the conclusion once the fleet is at rest. Only a waiting command has an exit code and
+/// whole commands in its hints, so one follows, which must not get any answer.
+fn submit_and_fetch(researcher: &mut Researcher, fleet: &Cluster, model: &MockModel) -> Console {
+    let (submitted, experiment) = researcher.submit();
+    fleet.wait_for_rest();
+    let status = researcher.ask(&format!("status {experiment} {}", fleet.access_flag()));
+    let fetched = researcher.ask(&format!("fetch {experiment} {}", fleet.access_flag()));
+
+    let before = model.account();
+    let watched = researcher.watch();
+    let after = model.account();
+    assert_eq!((after.bill, after.checks), (before.bill, before.checks));
+    assert_eq!(fetched.conclusion(), watched.conclusion(), "{}", fetched.text);
+
+    Console {
+        code: watched.code,
+        text: [submitted.text, watched.text, status.text, fetched.text].concat(),
     }
 }
 

@@ -37,7 +37,8 @@ pub(super) enum Change {
 #[derive(Clone, Copy)]
 pub(super) enum End {
     Exit(i32),
-    /// It gets `kill -9` during the first call that goes beyond the step's bill, and so does a fleet's worker.
+    /// It gets `kill -9` during the first call that goes beyond the step's bill, and so does a fleet's worker. If no
+    /// command waits, the coordinator gets it instead.
     Killed,
 }
 

@@ -6,9 +6,15 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus};
 
 use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
 
 use crate::processes::kill_9;
 use crate::{ProcessOutput, TestDir, coordinator, wait_until, worker};
+
+/// The pause between two polls of `status`, each of which starts a process.
+const STATUS_INTERVAL: Duration = Duration::from_millis(400);
 
 /// A coordinator with its workers. Dropping it kills them all.
 pub struct Fleet {
@@ -357,6 +363,34 @@ impl Fleet {
             status.is_some()
         });
         status.expect("the process has exited")
+    }
+
+    /// Returns the runs of `status --json`, the oldest first.
+    pub fn runs(&self) -> Vec<Value> {
+        let status = self.client(&["status", "--json"]);
+        let status: Value = serde_json::from_str(&status.stdout).expect(&status.stderr);
+        status["runs"]
+            .as_array()
+            .expect("a list")
+            .iter()
+            .rev()
+            .cloned()
+            .collect()
+    }
+
+    /// Waits until no run is active and no comparison is working.
+    pub fn wait_for_rest(&self) {
+        let is_working =
+            |run: &Value| run["state"] == "active" || run["experiment"]["comparison"]["state"] == "working";
+        let mut due = Instant::now();
+
+        wait_until("the fleet is at rest", || {
+            if Instant::now() < due {
+                return false;
+            }
+            due = Instant::now() + STATUS_INTERVAL;
+            !self.runs().iter().any(is_working)
+        });
     }
 
     /// Runs a client command against this coordinator and waits for it to exit.

@@ -98,10 +98,13 @@ fn finish_fleet(archive: &UnpackedArchive) {
 
     let saved = fs::read_to_string(archive.path("fleet/client/30634c5f.conclusion.txt")).unwrap();
     assert_tie(&saved);
+    let staged = || runs_below(&archive.path("fleet/out/staged"));
+    let stored_runs = staged();
     for (name, calls) in [("staged", 0), ("halfway", 6)] {
         let command = format!("{submit} --method mine {COMPARISON} --name {name}");
         assert_tie(&assert_calls(archive, &command, calls));
     }
+    assert_eq!(staged(), stored_runs, "the derived stages are the stored ones");
 
     let usage = archive.coordinator(&format!("runs usage --json --coordinator {}", fleet.url));
     let owners: Vec<Value> = serde_json::from_str(&usage).unwrap();
