@@ -114,20 +114,20 @@ impl Researcher {
         self.run()
     }
 
-    /// Runs another subcommand.
-    pub(super) fn ask(&mut self, words: &str) -> Console {
-        self.succeed(&format!("coordinator {words}"))
+    /// Runs `fetch` with these arguments.
+    pub(super) fn fetch(&mut self, arguments: &str) -> Console {
+        self.succeed(&format!("coordinator fetch {arguments}"))
     }
 
-    /// Notes that the coordinator was killed. The output of a subcommand stands in for that of the step.
-    pub(super) fn note_kill(&mut self, words: &str) -> Console {
-        let status = self.ask(words).text;
-        let (_, experiments) = status.rsplit_once("\n\n").unwrap();
+    /// Runs `status` with these arguments, and returns its paragraph about the experiment.
+    pub(super) fn status(&mut self, arguments: &str) -> String {
+        let text = self.succeed(&format!("coordinator status {arguments}")).text;
+        text.rsplit("\n\n").next().unwrap().to_owned()
+    }
 
-        self.console = Console {
-            code: None,
-            text: experiments.to_owned(),
-        };
+    /// Notes that the coordinator was killed, and that the researcher has then seen `text`.
+    pub(super) fn note_kill(&mut self, text: String) -> Console {
+        self.console = Console { code: None, text };
         self.console.clone()
     }
 

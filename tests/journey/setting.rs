@@ -116,7 +116,8 @@ impl Setting {
                 researcher.submit();
                 wait_until("the kill is due", is_held);
                 fleet.restart_coordinator();
-                researcher.note_kill(&format!("status {}", fleet.access_flag()))
+                let status = researcher.status(&fleet.access_flag());
+                researcher.note_kill(status)
             }
             (End::Killed, ..) => researcher.run_and_kill(is_held),
         };
@@ -148,8 +149,9 @@ impl Setting {
 fn submit_and_fetch(researcher: &mut Researcher, fleet: &Cluster, model: &MockModel) -> Console {
     let (submitted, experiment) = researcher.submit();
     fleet.wait_for_rest();
-    let status = researcher.ask(&format!("status {experiment} {}", fleet.access_flag()));
-    let fetched = researcher.ask(&format!("fetch {experiment} {}", fleet.access_flag()));
+    let arguments = format!("{experiment} {}", fleet.access_flag());
+    let status = researcher.status(&arguments);
+    let fetched = researcher.fetch(&arguments);
 
     let before = model.account();
     let watched = researcher.watch();
@@ -159,7 +161,7 @@ fn submit_and_fetch(researcher: &mut Researcher, fleet: &Cluster, model: &MockMo
 
     Console {
         code: watched.code,
-        text: [submitted.text, watched.text, status.text, fetched.text].concat(),
+        text: [submitted.text, watched.text, status, fetched.text].concat(),
     }
 }
 
