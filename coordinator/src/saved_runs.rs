@@ -169,7 +169,7 @@ pub(crate) fn read_results(run_dir: &Path) -> anyhow::Result<RunData> {
 /// Gives a method the terms of its conclusion, and a baseline its later stages.
 pub(crate) fn with_comparison_files(mut run: RunData, run_dir: &Path) -> anyhow::Result<RunData> {
     run.terms = terms::read(&run_dir.join(terms::TERMS_FILE));
-    stages::with_later_stages(run, run_dir)
+    stages::with_later_stages(run, run_dir, |_| true)
 }
 
 /// Reads a run and its problems from summary.json and the cost ledger.

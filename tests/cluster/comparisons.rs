@@ -9,6 +9,7 @@ use std::fs;
 
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::monitoring::page;
+use roundhouse_tests::postgres::own_address;
 use roundhouse_tests::processes::terminate;
 use roundhouse_tests::{json, wait_until};
 
@@ -18,7 +19,7 @@ use super::text_of;
 
 #[test]
 fn one_fetch_brings_all_stages_and_the_conclusion() {
-    let view = roundhouse_tests::postgres::own_address().to_string();
+    let view = own_address().to_string();
     let study = Study::on(Fleet::start_with(&["--view", &view]));
     study.allow(0);
     let submitted = study.submit("--priority=-5", 0);
@@ -68,7 +69,7 @@ fn one_fetch_brings_all_stages_and_the_conclusion() {
 
 #[test]
 fn watching_and_repeating_cause_no_call() {
-    let mut study = Study::on(Fleet::start_with(&["--exit-when-done"]));
+    let study = Study::on(Fleet::start());
     study.submit_until(BEFORE_STAGES);
     assert_has(&study.submit("", 0), "already working on this comparison");
 
@@ -92,7 +93,6 @@ fn watching_and_repeating_cause_no_call() {
     study.allow(usize::MAX);
     assert!(patient.wait().unwrap().success());
     assert_has(&text_of(&study.fleet, &saved), "at that cost");
-    assert!(study.fleet.wait_for_coordinator().success());
     assert_eq!((study.calls(), study.checks()), (ALL_CALLS, 2));
 }
 
@@ -127,7 +127,7 @@ fn status_names_the_budget_that_a_comparison_waits_for() {
         "repeat the command with a higher `--budget-tokens`",
     );
 
-    study.command("resume last --budget-tokens 999999", 0);
+    study.command(&format!("resume {} --budget-tokens 999999", study.id(0)), 0);
     assert_eq!(study.finish(), 16 + 18);
     assert_has(&study.fetch(), "at that cost");
 }
@@ -141,4 +141,60 @@ fn broken_method_leaves_its_baseline_held() {
 
     study.command("retry last", 0);
     assert_eq!(study.finish(), 3);
+}
+
+#[test]
+fn held_baseline_gets_the_settings_of_the_command_that_releases_it() {
+    let study = Study::on(Fleet::start());
+    study.command(
+        &Study::submit_line("--budget-tokens 10 --wait").replace("calls=7", "calls=0"),
+        3,
+    );
+
+    study.submit("--priority=-3", 0);
+    assert_eq!(study.finish(), ALL_CALLS);
+    assert_eq!(study.fleet.runs()[1]["priority"], -3);
+}
+
+#[test]
+fn deleted_runs_are_no_part_of_a_later_conclusion() {
+    let study = Study::on(Fleet::start());
+    study.submit("--wait", 0);
+    study.command("runs delete last", 0);
+    assert_has(
+        &study.command("fetch paper", 0),
+        "stage 3 of its baseline was deleted",
+    );
+
+    for _ in 0..3 {
+        study.command("runs delete last", 0);
+    }
+    let output = study.command(&Study::submit_line("--wait").replace("auto", "3"), 0);
+    assert_has(&output, "even at k = 3");
+    assert_has(&output, &study.fetch());
+}
+
+#[test]
+fn unanswered_check_is_repeated() {
+    let study = Study::on(Fleet::start());
+    study.set_checks_fail(true);
+    assert_has(&study.submit("--wait", 3), "keeps asking the server");
+
+    study.set_checks_fail(false);
+    study.wait_for_call(ALL_CALLS);
+    assert_eq!(study.finish(), ALL_CALLS);
+}
+
+#[test]
+fn viewer_shows_the_baseline_of_the_saved_conclusion() {
+    let view = own_address().to_string();
+    let study = Study::on(Fleet::start_with(&["--view", &view]));
+
+    // The last command has the older baseline.
+    for tries in ["2", "3", "2"] {
+        study.command(&Study::submit_line("--wait").replace("auto", tries), 0);
+        let baseline = study.fetched(if tries == "2" { 1 } else { 2 });
+        let name = baseline.rsplit('/').next().unwrap();
+        assert_has(&page(&view, "/?lang=en").1, &format!("{name}&amp;run="));
+    }
 }

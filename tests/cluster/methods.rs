@@ -300,6 +300,18 @@ fn variants_of_a_comparison_share_replies_without_a_client() {
     lab.fleet.wait_for_rest();
     assert_eq!(lab.take_calls(), "bbcpw");
     assert_eq!(lab.command("fetch e", 0).matches("scores 100.0 %").count(), 2);
+
+    // The comparison was stored with the first run.
+    lab.command(
+        &format!("runs delete {}", lab.fleet.runs()[0]["run"].as_str().unwrap()),
+        0,
+    );
+    lab.fleet.kill_coordinator();
+    lab.fleet.restart_coordinator();
+    assert_has(
+        &lab.command("status e", 0),
+        "concluded: No significant difference",
+    );
 }
 
 #[test]

@@ -25,6 +25,13 @@ use crate::owner::Owner;
 use crate::record::StoreWrite;
 use crate::run::{CallLimits, RunSpec};
 
+/// The pause before an unanswered check is first repeated, in microseconds. It doubles each time.
+const RECHECK_PAUSE_US: i64 = 5_000_000;
+/// How often that pause doubles. It then lasts about ten minutes.
+const RECHECK_DOUBLINGS_MAX: u32 = 7;
+/// How often one command repeats unanswered checks. That takes about a day.
+const RECHECKS_MAX: u32 = 140;
+
 /// The methods and baselines of one command.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Comparison {
@@ -36,23 +43,27 @@ pub struct Comparison {
     pub owner: Option<Owner>,
     /// The hash of their credential, if the coordinator required one.
     pub credential: Option<Digest>,
-    /// Its planned runs. There is at least one, and the record of the first one refers to the comparison.
+    /// Its planned runs. There is at least one.
     pub runs: Vec<ComparedRun>,
+    /// The index of the run whose record refers to the comparison. That is the first one, unless it was deleted.
+    pub holder: usize,
     /// The later stages that it uses.
     pub stages: BTreeSet<RunId>,
     /// The runs that the driver has started or continued. It does that once, because continuing a run retries its errors.
     pub started: BTreeSet<RunId>,
     /// How often the driver has repeated the losses of each run.
     pub repeats: BTreeMap<RunId, u32>,
+    /// How often it was woken to repeat a check that the model's server had not answered.
+    pub recheck_count: u32,
     /// What the driver has done.
     pub events: Vec<ComparisonEvent>,
     /// Why it may spend no more. Only a repeated command ends that.
     pub stop: Option<StopReason>,
     /// The runs that a user has paused, even if they had ended. It spends nothing until they are resumed.
     pub paused: BTreeSet<RunId>,
-    /// Counts the changes by users. A driver begins again after each.
+    /// Counts the changes from outside. A driver begins again after each.
     pub revision: u64,
-    /// Where the driver last came to rest.
+    /// The state in which the last driver ended.
     pub rest: Option<ComparisonRest>,
 }
 
@@ -65,6 +76,8 @@ pub struct ComparisonRest {
     pub marks: BTreeMap<RunId, RunMark>,
     /// What it has left out.
     pub omissions: Vec<Omission>,
+    /// When the model's server failed to answer the check before a stage, if it did.
+    pub unanswered_unix_us: Option<i64>,
     /// Whether nothing can change the conclusions any more.
     pub is_final: bool,
     /// The outcome for each method that has one.
@@ -129,7 +142,12 @@ impl Comparison {
         planned.chain(self.stages.iter().copied())
     }
 
-    /// Whether `run` is one of them.
+    /// Returns the run whose record refers to it.
+    pub fn holding_run(&self) -> RunId {
+        self.runs[self.holder].run
+    }
+
+    /// Whether `run` is one of its planned runs or stages.
     pub fn has_run(&self, run: RunId) -> bool {
         self.all_runs().any(|own| own == run)
     }
@@ -148,6 +166,61 @@ impl Comparison {
     /// Whether it takes the place of an `earlier` comparison, because it concludes all methods of that one.
     pub fn replaces(&self, earlier: &Self) -> bool {
         earlier.belongs_to(self.owner.as_ref()) && self.methods().is_superset(&earlier.methods())
+    }
+
+    /// Keeps the pauses of an `earlier` comparison that it replaces, since only `resume` may end those.
+    pub fn inherit_pauses(&mut self, earlier: &Self) {
+        if earlier.is_open() {
+            self.stages.extend(earlier.stages.intersection(&earlier.paused));
+            let paused: Vec<RunId> = self
+                .all_runs()
+                .filter(|run| earlier.paused.contains(run))
+                .collect();
+            self.paused.extend(paused);
+        }
+    }
+
+    /// Keeps its further runs within the budget of a `later` command for the same experiment.
+    pub fn obey_budget_of(&mut self, later: &Self) {
+        if !self.is_open() || self.experiment != later.experiment || !self.belongs_to(later.owner.as_ref()) {
+            return;
+        }
+
+        // A run of an offline model has no budget.
+        let limit = later
+            .runs
+            .iter()
+            .map(|run| run.settings.calls.budget)
+            .fold(RunBudget::default(), RunBudget::or);
+        let least = |own: Option<u64>, other: Option<u64>| own.into_iter().chain(other).min();
+
+        for ComparedRun { settings, .. } in &mut self.runs {
+            let own = settings.calls.budget;
+            settings.calls.budget = RunBudget {
+                micros: least(own.micros, limit.micros),
+                tokens: least(own.tokens, limit.tokens),
+            };
+            if settings.calls.budget != own {
+                self.revision += 1;
+            }
+        }
+    }
+
+    /// Whether it is time to ask a server again that has not answered the check before a stage.
+    pub fn is_recheck_due(&self, now_unix_us: i64) -> bool {
+        let rest = self.rest.as_ref().filter(|rest| rest.revision == self.revision);
+        let Some(since_unix_us) = rest.and_then(|rest| rest.unanswered_unix_us) else {
+            return false;
+        };
+
+        let pause_us = RECHECK_PAUSE_US << self.recheck_count.min(RECHECK_DOUBLINGS_MAX);
+        self.recheck_count < RECHECKS_MAX && now_unix_us >= since_unix_us + pause_us
+    }
+
+    /// Wakes its driver for that check.
+    pub fn recheck(&mut self) {
+        self.recheck_count += 1;
+        self.revision += 1;
     }
 
     /// Whether it only repeats the command of an `earlier` comparison that nothing has stopped.

@@ -90,7 +90,7 @@ pub struct RunRecord {
     /// When a repeated command last chose this run of an external method.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repeated_unix_us: Option<i64>,
-    /// The blob that lists, as JSON, each [`crate::comparison::Comparison`] whose first run this is.
+    /// The blob that lists, as JSON, each [`crate::comparison::Comparison`] that is stored with this run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub comparisons: Option<Digest>,
     /// The blobs that list the Python modules of the run's judges. Judges with the same modules share one.

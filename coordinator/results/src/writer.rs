@@ -205,12 +205,13 @@ impl ResultsWriter {
 
     /// Opens a run's directory, creating it if it is missing.
     fn open(&mut self, run: RunId) -> Result<(), RunDirError> {
-        if self.dirs.contains_key(&run) {
+        let unknown = || RunDirError::open(Path::new(&run.to_string()), io::ErrorKind::NotFound);
+        let path = self.registry.dir_of(run).ok_or_else(unknown)?;
+        // A run that is deleted and submitted again has the same id, but another directory.
+        if self.dirs.get(&run).is_some_and(|dir| dir.path() == path) {
             return Ok(());
         }
 
-        let unknown = || RunDirError::open(Path::new(&run.to_string()), io::ErrorKind::NotFound);
-        let path = self.registry.dir_of(run).ok_or_else(unknown)?;
         let dir = match RunDir::open(&path) {
             Err(RunDirError::Open { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
                 std::fs::create_dir_all(&path).map_err(|source| RunDirError::make(&path, source))?;

@@ -8,10 +8,11 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use roundhouse_core::Event;
-use roundhouse_core::comparison::{Comparison, RunChange};
+use roundhouse_core::comparison::{Comparison, RunChange, StopReason};
 use roundhouse_core::record::StoredRecords;
 use roundhouse_proto::{Digest, RunId};
 use roundhouse_storage::blobs::BlobStore;
+use roundhouse_storage::registry::RunRegistry;
 use roundhouse_storage::store::StoreError;
 use tokio::sync::{MutexGuard, Notify};
 use tonic::Status;
@@ -161,6 +162,11 @@ impl LockedComparisons<'_> {
         let earlier = self.store.all();
         let next = earlier.last().map_or(0, |newest| newest.number + 1);
         new.number = next.max(stamp().unix_us);
+        for old in &earlier {
+            if new.replaces(old) {
+                new.inherit_pauses(old);
+            }
+        }
         let new = Arc::new(new);
 
         // In this order, a watching client always finds one of the two.
@@ -168,26 +174,46 @@ impl LockedComparisons<'_> {
         for old in earlier {
             if new.replaces(&old) {
                 self.replace(&old, None).await?;
+            } else if old.is_open() {
+                self.update(old.number, |old| old.obey_budget_of(&new)).await?;
             }
         }
         Ok(())
     }
 
-    /// Forgets the comparisons that were stored with a deleted run.
-    pub(crate) fn forget(&self, deleted: RunId) {
-        self.store
-            .by_number
-            .lock()
-            .retain(|_, comparison| comparison.runs[0].run != deleted);
+    /// Stops the comparisons of a deleted run. Those that were stored with it move to another method's run, if there is one.
+    pub(crate) async fn note_deletion(&self, deleted: RunId, registry: &RunRegistry) -> Result<(), Status> {
+        self.apply(deleted, RunChange::Stopped(StopReason::Deleted(deleted)))
+            .await?;
+
+        for comparison in self
+            .store
+            .all()
+            .iter()
+            .filter(|comparison| comparison.holding_run() == deleted)
+        {
+            let mut methods = comparison
+                .runs
+                .iter()
+                .flat_map(|compared| &compared.outline.methods);
+            match methods.find(|&&index| registry.find(comparison.runs[index].run).is_some()) {
+                Some(&index) => {
+                    self.update(comparison.number, |comparison| comparison.holder = index)
+                        .await?;
+                }
+                None => self.replace(comparison, None).await?,
+            }
+        }
+        Ok(())
     }
 
     /// Stores `new` under the number of `old`, or removes `old`.
     async fn replace(&self, old: &Comparison, new: Option<Arc<Comparison>>) -> Result<(), Status> {
         let store = self.store;
-        let run = old.runs[0].run;
+        let run = new.as_deref().unwrap_or(old).holding_run();
 
         let mut list = store.all();
-        list.retain(|other| other.runs[0].run == run && other.number != old.number);
+        list.retain(|other| other.holding_run() == run && other.number != old.number);
         list.extend(new.clone());
 
         let blobs = store.blobs.clone();

@@ -8,11 +8,12 @@ use roundhouse_text::number::percent;
 use roundhouse_text::run_id::{brief, short};
 
 use super::CoordinatorConnection;
+use super::experiments::SeenComparison;
 use super::find::short_chars;
 use super::seen::{SeenDamaged, SeenRun};
 use super::table::table;
 use crate::console::exit_code::nothing_to_do;
-use crate::console::messages::{crash_hint, hint, retry_hint, state_text};
+use crate::console::messages::{crash_hint, hint, notice, retry_hint, state_text};
 
 /// The reason with which `submit --new` cancels a run.
 pub const REPLACED: &str = "replaced by --new";
@@ -80,6 +81,26 @@ pub fn next_step(client: &CoordinatorConnection, run: &SeenRun) -> Option<String
 pub fn hint_next_step(client: &CoordinatorConnection, run: &SeenRun) {
     if let Some(next) = next_step(client, run) {
         hint!("{next}");
+    }
+}
+
+/// Names the methods among an experiment's `runs`, apart from the `known` ones, whose comparisons go on spending.
+pub fn note_other_comparisons(client: &CoordinatorConnection, runs: &[SeenRun], known: &[RunId]) {
+    let goes_on = |run: &&SeenRun| {
+        run.is_in_open_comparison() && run.comparison().is_some_and(SeenComparison::is_working)
+    };
+
+    for run in runs
+        .iter()
+        .filter(goes_on)
+        .filter(|run| !known.contains(&run.run))
+    {
+        let name = brief(run.run);
+        notice!("another comparison of this experiment, that of run {name}, still goes on");
+        hint!(
+            "if you no longer need it, stop it with `{}`",
+            client.command(&format!("cancel {name}"))
+        );
     }
 }
 

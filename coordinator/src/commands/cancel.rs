@@ -10,7 +10,8 @@ use roundhouse_runtime::access::CoordinatorArgs;
 use roundhouse_text::run_id::brief;
 
 use crate::client::find::find;
-use crate::client::run_status::hint_next_step;
+use crate::client::listing::RunScope;
+use crate::client::run_status::{hint_next_step, note_other_comparisons};
 use crate::client::seen::SeenRun;
 use crate::client::table::print;
 use crate::client::{ControlClient, CoordinatorConnection};
@@ -66,6 +67,9 @@ pub async fn run(args: &CancelArgs) -> anyhow::Result<ExitCode> {
         notice!(
             "its comparison gets no further stages or repeats; any other run that has started still finishes"
         );
+        let mut runs = client.runs(RunScope::Current).await?.runs;
+        runs.retain(|run| run.subdirectory == after.subdirectory && run.owner == after.owner);
+        note_other_comparisons(&client, &runs, &[]);
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -26,7 +26,7 @@ use crate::client::seen::{RunList, SeenDamaged, SeenRun, SeenWorker, SeenWorkerS
 use crate::client::snapshot::CoordinatorSnapshot;
 use crate::client::table::{print, print_json, print_json_or};
 use crate::client::{AccessOptions, CoordinatorConnection, local_runs};
-use crate::console::messages::{hint, note};
+use crate::console::messages::{hint, note, suggestion};
 use roundhouse_text::number::thousands;
 
 /// How long to wait for a response from each `coordinator run` process on this host. If any of them responds, the same
@@ -126,6 +126,18 @@ fn print_list(args: &StatusArgs, snapshots: Vec<CoordinatorSnapshot>) -> anyhow:
     }
     print(&overview(&list.runs, &list.damaged, &workers))?;
     print(&client.with_own_flags(&experiments::grouped(&list.runs)))?;
+
+    if list
+        .runs
+        .iter()
+        .filter_map(SeenRun::comparison)
+        .any(|comparison| comparison.sentence.is_some())
+    {
+        suggestion!(
+            "`{}` prints the whole conclusion of an experiment, with its warnings",
+            client.command("fetch NAME")
+        );
+    }
 
     let omitted = total - list.runs.len();
     if omitted > 0 {

@@ -13,7 +13,8 @@ use roundhouse_results::model::terms::ComparisonTerms;
 use roundhouse_results::output::pages::sampling_figure;
 use roundhouse_server::driver::stamp;
 
-use crate::saved_runs::read_results;
+use crate::saved_runs::read_alone;
+use crate::saved_runs::stages::with_later_stages;
 use crate::saved_runs::terms::TERMS_FILE;
 
 /// The text of a method's conclusion.
@@ -39,11 +40,12 @@ impl BaselineComparison {
         methods: &[Option<PathBuf>],
         prices: &PriceTable,
         tried: &[TriedMethod],
+        is_stage_usable: impl Fn(&Path) -> bool,
     ) -> anyhow::Result<Option<Self>> {
-        let Some(first) = read_named(baseline)? else {
+        let Some((name, first)) = read_named(baseline)? else {
             return Ok(None);
         };
-        let mut runs = vec![first];
+        let mut runs = vec![(name, with_later_stages(first, baseline, is_stage_usable)?)];
         for dir in methods {
             // A method without results still counts in the correction of the test.
             let run = dir.as_deref().map(read_named).transpose()?;
@@ -98,5 +100,5 @@ fn read_named(dir: &Path) -> anyhow::Result<Option<(String, RunData)>> {
     }
 
     let name = dir.file_name().unwrap_or_default().display().to_string();
-    Ok(Some((name, read_results(dir)?)))
+    Ok(Some((name, read_alone(dir)?)))
 }

@@ -51,8 +51,13 @@ impl ConcludedExperiment<'_> {
         let mut text = String::new();
         for (&baseline, methods) in baselines {
             let method_dirs: Vec<_> = methods.iter().map(|&method| Some(dir_of(method))).collect();
-            let reached =
-                BaselineComparison::read(&dir_of(baseline), &method_dirs, &prices_of(baseline), &self.tried)?;
+            let reached = BaselineComparison::read(
+                &dir_of(baseline),
+                &method_dirs,
+                &prices_of(baseline),
+                &self.tried,
+                |_| true,
+            )?;
             let Some(comparison) = reached else { continue };
 
             if let Err(error) = self.save(&comparison) {

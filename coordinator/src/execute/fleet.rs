@@ -82,9 +82,9 @@ pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> 
         return Ok(code);
     }
 
-    let is_handed_over = drives_comparisons && !plan.baselines.is_empty();
-    if is_handed_over {
-        handover::submit(client, request, &mut submitter, &mut plan).await?;
+    let mut handover = None;
+    if drives_comparisons && !plan.baselines.is_empty() {
+        handover = Some(handover::submit(client, request, &mut submitter, &mut plan).await?);
     } else if request.output != FleetOutput::Follow {
         // Without a driver, all runs start at once.
         for run in &mut plan.runs {
@@ -94,6 +94,9 @@ pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> 
 
     if request.output != FleetOutput::Follow {
         submitter.note_joined_budget().await?;
+        if let Some(handover) = handover {
+            handover.explain();
+        }
         print_experiment(request, &plan.runs)?;
         return Ok(ExitCode::SUCCESS);
     }
@@ -106,8 +109,8 @@ pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> 
         superseded: plan.runs[0].setup.built.spec.superseded.clone(),
         downloads: downloads.path(),
     };
-    let tally = if is_handed_over {
-        watching::watch(&mut back_end, &plan).await?
+    let tally = if let Some(handover) = &handover {
+        watching::watch(&mut back_end, &plan, handover).await?
     } else {
         drive(&mut back_end, &mut plan, &request.command)?
     };

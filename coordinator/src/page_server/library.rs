@@ -44,6 +44,12 @@ impl FileVersion {
         Self::from_file(&run.join(SUMMARY_FILE))
     }
 
+    /// Makes this version change with `other` too.
+    fn include(&mut self, other: Self) {
+        self.bytes += other.bytes;
+        self.changed = self.changed.max(other.changed);
+    }
+
     fn from_file(path: &Path) -> Option<Self> {
         let data = fs::metadata(path).ok()?;
         Some(Self {
@@ -171,8 +177,7 @@ impl RunLibrary {
             let dirs = saved_runs::stages::find(&summary, &path).into_values().flatten();
             let terms = FileVersion::from_file(&path.join(TERMS_FILE));
             for file in dirs.filter_map(|dir| FileVersion::read(&dir)).chain(terms) {
-                version.bytes += file.bytes;
-                version.changed = version.changed.max(file.changed);
+                version.include(file);
             }
         }
         (path, version)
@@ -182,7 +187,13 @@ impl RunLibrary {
     pub(super) fn scores(&self, runs: &[RunPath]) -> Arc<ScoreTable> {
         // A run can be superseded while its summary stays the same.
         let score_key = |run: &RunPath| {
-            let (name, version) = cache_key(run);
+            let (name, mut version) = cache_key(run);
+            // A conclusion names the method's baseline.
+            if let Some(version) = &mut version
+                && let Some(terms) = FileVersion::from_file(&name.join(TERMS_FILE))
+            {
+                version.include(terms);
+            }
             (name, if run.is_superseded { None } else { version })
         };
         let scored = |run: &RunPath| {

@@ -38,6 +38,8 @@ pub struct KnownRun {
     pub(super) is_plain_sampling: bool,
     /// Whether it is a later stage of a baseline.
     pub is_later_stage: bool,
+    /// Whether it waits until its comparison releases it.
+    pub is_held: bool,
     pub(super) samples_per_problem: u32,
     /// Its method, unless that is built in.
     pub method: Option<KnownMethod>,
@@ -144,6 +146,7 @@ impl KnownRun {
             is_plain_sampling: spec.session.external.is_none()
                 && spec.session.method == GenerationMethod::Direct,
             is_later_stage: spec.stage.is_some(),
+            is_held: spec.is_held,
             samples_per_problem: spec
                 .problems
                 .iter()

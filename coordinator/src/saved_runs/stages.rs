@@ -4,22 +4,31 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::bail;
+use anyhow::anyhow;
 use roundhouse_results::files::stage;
 use roundhouse_results::model::run_data::RunData;
 use roundhouse_results::model::summary::SummaryDocument;
 
 use super::{SUMMARY_FILE, read_alone};
 
-/// Gives `run`, which is in `run_dir`, its later stages up to the first one that is missing or unfinished.
-pub(crate) fn with_later_stages(mut run: RunData, run_dir: &Path) -> anyhow::Result<RunData> {
+/// Gives `run`, which is in `run_dir`, its later stages up to the first one that is missing or unfinished. Only the
+/// directories that match `is_usable` count.
+pub(crate) fn with_later_stages(
+    mut run: RunData,
+    run_dir: &Path,
+    is_usable: impl Fn(&Path) -> bool,
+) -> anyhow::Result<RunData> {
     let Some(summary) = &run.summary else {
         return Ok(run);
     };
 
     let mut dirs_by_number = find(summary, run_dir);
     while let Some(dirs) = dirs_by_number.remove(&(run.later_stages.len() + 2)) {
-        let versions: Vec<RunData> = dirs.iter().map(|dir| read_alone(dir)).collect::<Result<_, _>>()?;
+        let versions: Vec<RunData> = dirs
+            .iter()
+            .filter(|dir| is_usable(dir))
+            .map(|dir| read_alone(dir))
+            .collect::<Result<_, _>>()?;
 
         // A stage is derived again if a lost sample before it gets its verdict.
         let newest = versions
@@ -60,7 +69,7 @@ pub(crate) fn refuse_later_stage(path: &Path) -> anyhow::Result<()> {
     };
 
     if stage::read(run_dir).is_some() {
-        bail!(stage::refusal());
+        return Err(anyhow!(stage::refusal()).context(format!("use `{}`", run_dir.display())));
     }
     Ok(())
 }

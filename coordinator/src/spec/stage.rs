@@ -22,27 +22,11 @@ pub fn derive(options: &StageOptions, settings: KeptSettings, started: WallTimes
         .collect();
     let rows: BTreeSet<u32> = chosen.iter().map(|problem| problem.position).collect();
 
-    let KeptSettings {
-        calls,
-        priority,
-        lang,
-        files,
-        parallel,
-        staged,
-        attempts_max,
-    } = settings;
     let mut spec = RunSpec {
         run: RunId(Uuid::new_v4()),
         started,
         version: roundhouse_proto::release::name().to_owned(),
         stage: Some(options.stage),
-        calls,
-        priority,
-        lang,
-        files,
-        parallel,
-        staged,
-        attempts_max,
         continues: None,
         source: None,
         further_sources: Vec::new(),
@@ -50,6 +34,7 @@ pub fn derive(options: &StageOptions, settings: KeptSettings, started: WallTimes
         problems: Vec::new(),
         ..first.clone()
     };
+    settings.apply_to(&mut spec);
 
     for sample in options.samples.clone() {
         spec.problems.extend(
@@ -100,4 +85,50 @@ pub(super) fn quarantined_samples(
         position: data_set.position_of(problem.position, sample),
         ..*problem
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use roundhouse_core::run::LaterStage;
+    use roundhouse_proto::{Quarantine, QuarantineReason};
+    use roundhouse_tests::run_fixture::Fixture;
+
+    use super::*;
+
+    #[test]
+    fn quarantine_follows_the_samples_of_the_stage() {
+        let mut first = RunSpec::clone(&Fixture::mixed().run.spec);
+        let quarantined = |position| QuarantinedProblem {
+            position,
+            reason: QuarantineReason::Interactive,
+        };
+        first.quarantine = Some(Quarantine {
+            sha256: first.data_set.sha256,
+            problems: first
+                .problems
+                .iter()
+                .map(|problem| quarantined(problem.position))
+                .collect(),
+        });
+
+        let chosen = &first.problems[1];
+        let options = StageOptions {
+            stage: LaterStage {
+                baseline: first.run,
+                number: 2,
+            },
+            first: first.clone().into(),
+            samples: 3..5,
+            problems: [chosen.source_id.clone()].into(),
+        };
+        let stage = derive(&options, KeptSettings::new(&first), first.started);
+
+        let expected = [3, 4].map(|sample| chosen.position + sample * first.data_set.rows);
+        let positions: Vec<u32> = stage.problems.iter().map(|problem| problem.position).collect();
+        assert_eq!(positions, expected);
+        assert_eq!(
+            stage.quarantine.expect("a quarantine").problems,
+            expected.map(quarantined)
+        );
+    }
 }

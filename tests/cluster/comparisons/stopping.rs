@@ -19,6 +19,7 @@ fn pausing_or_cancelling_a_finished_run_stops_the_stages() {
     });
 
     study.command(&format!("pause {method}"), 0);
+    assert_has(&study.submit("", 0), "is paused");
     assert_eq!((study.finish(), study.checks()), (BEFORE_STAGES, 0));
 
     study.allow(BEFORE_STAGES);
@@ -105,5 +106,16 @@ fn cancelling_stops_the_repeats() {
     study.submit_until(BEFORE_STAGES - 1);
 
     study.command(&format!("cancel {}", study.id(0)), 0);
+    assert_eq!(study.finish(), BEFORE_STAGES);
+}
+
+#[test]
+fn lower_budget_of_a_later_command_limits_the_earlier_comparison() {
+    let study = Study::on(Fleet::start());
+    study.submit_until(BEFORE_STAGES - 1);
+
+    let later =
+        "submit --problems sums.jsonl --model other --against-sampling --name paper --budget-tokens 1";
+    assert_has(&study.command(later, 0), "still goes on");
     assert_eq!(study.finish(), BEFORE_STAGES);
 }

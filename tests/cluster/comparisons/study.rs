@@ -37,6 +37,7 @@ struct Model {
     allowed: AtomicUsize,
     /// Whether it fails every call of the baseline.
     is_failing: AtomicBool,
+    fails_checks: AtomicBool,
 }
 
 impl Study {
@@ -92,6 +93,10 @@ impl Study {
 
     pub(super) fn fail_the_baseline(&self) {
         self.model.is_failing.store(true, Ordering::SeqCst);
+    }
+
+    pub(super) fn set_checks_fail(&self, fail: bool) {
+        self.model.fails_checks.store(fail, Ordering::SeqCst);
     }
 
     pub(super) fn wait_for_call(&self, number: usize) {
@@ -156,6 +161,9 @@ impl Study {
 impl Model {
     /// The replies are so long that all calls cost about the same.
     fn answer(&self, prompt: &str) -> ScriptedResponse {
+        if prompt == "Hi" && self.fails_checks.load(Ordering::SeqCst) {
+            return ScriptedResponse::refusal(400, "odd", "something went wrong");
+        }
         if prompt == "Hi" {
             return ScriptedResponse::text("Hello!");
         }

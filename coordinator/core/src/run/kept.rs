@@ -30,4 +30,17 @@ impl KeptSettings {
             attempts_max: spec.attempts_max,
         }
     }
+
+    /// Gives them to a specification.
+    pub fn apply_to(self, spec: &mut RunSpec) {
+        Self {
+            calls: spec.calls,
+            priority: spec.priority,
+            lang: spec.lang,
+            files: spec.files,
+            parallel: spec.parallel,
+            staged: spec.staged,
+            attempts_max: spec.attempts_max,
+        } = self;
+    }
 }

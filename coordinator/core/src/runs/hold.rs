@@ -40,6 +40,16 @@ impl Coordinator {
             return;
         }
 
+        // Settings that have changed are those of a later command, which replace a user's earlier changes too.
+        if spec.priority != run.spec.priority {
+            run.record.priority = spec.priority;
+            self.queue.set_priority(run.order, spec.priority);
+        }
+        if spec.calls != run.spec.calls {
+            run.record.budget = None;
+            run.record.limits = None;
+        }
+
         run.record.spec = spec_blob;
         if run.is_over() {
             run.spec = spec;

@@ -373,10 +373,7 @@ impl control_server::Control for ControlService {
         let _samples = self.events.load(run).await?;
 
         let mut before = self.settled(run).await?;
-        if let Some(submissions) = &self.submissions
-            && self.view(run).await?.spec.is_held
-        {
-            submissions.release(run, None, Vec::new()).await?;
+        if self.release_if_unattended(run).await? {
             before.fill(true);
         }
         send(&self.events, Event::RetryRequested { run }).await?;
@@ -439,7 +436,14 @@ impl control_server::Control for ControlService {
             tokens: request.budget_tokens,
         };
         if budget != RunBudget::default() {
-            send(&self.events, Event::BudgetRequested { run, budget }).await?;
+            let runs = if is_from_driver {
+                [run].into()
+            } else {
+                self.runs_compared_with(run)
+            };
+            for run in runs {
+                send(&self.events, Event::BudgetRequested { run, budget }).await?;
+            }
         }
 
         let limits = call_limits(
@@ -584,10 +588,7 @@ impl control_server::Control for ControlService {
             let reply = deletion::delete(&control, &submissions, run, request.force, results).await?;
 
             let comparisons = control.comparisons.lock().await;
-            comparisons.forget(run);
-            comparisons
-                .apply(run, RunChange::Stopped(StopReason::Deleted(run)))
-                .await?;
+            comparisons.note_deletion(run, &control.registry).await?;
             Ok(reply)
         });
         joined(deleted).await?.map(Response::new)

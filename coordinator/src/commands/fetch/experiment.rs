@@ -1,5 +1,6 @@
 //! `coordinator fetch NAME`: downloads all runs of an experiment, and prints the conclusions of its latest command.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -17,7 +18,8 @@ use crate::client::seen::SeenRun;
 use crate::client::table::print;
 use crate::comparison::baseline::CONCLUSION_FILE;
 use crate::console::exit_code::{WithHint as _, usage};
-use crate::console::messages::{hint, note, notice};
+use crate::console::messages::{hint, note, notice, warning};
+use crate::saved_runs::terms::{self, TERMS_FILE};
 
 /// Downloads `runs`, which have the newest first, into one directory.
 pub(super) async fn fetch(
@@ -78,38 +80,53 @@ async fn fetch_run(
     Ok(path)
 }
 
+/// Prints the conclusions of each owner's latest command.
 fn print_conclusions(client: &CoordinatorConnection, fetched: &[(&SeenRun, PathBuf)]) -> anyhow::Result<()> {
-    let mut methods: Vec<_> = fetched
+    let methods: Vec<_> = fetched
         .iter()
         .filter_map(|(run, path)| Some((*run, run.comparison()?, path)))
         .collect();
-    let method_count = methods.len();
-    let latest = methods.iter().map(|(_, comparison, _)| comparison.number).max();
-    methods.retain(|(_, comparison, _)| Some(comparison.number) == latest);
-
-    let Some((_, comparison, _)) = methods.first() else {
+    if methods.is_empty() {
         notice!("the coordinator has no conclusion for this experiment");
         hint!("if it is a comparison that an older release began, repeat its command with `--wait`");
-        return Ok(());
-    };
-    for reason in &comparison.reasons {
-        notice!("{}", client.with_own_flags(reason));
     }
-    if method_count > methods.len() {
+
+    let mut latest = methods.clone();
+    latest.retain(|(run, own, _)| {
+        methods
+            .iter()
+            .all(|(other, theirs, _)| other.owner != run.owner || theirs.number <= own.number)
+    });
+    if latest.len() < methods.len() {
         note!("earlier commands have their `{CONCLUSION_FILE}` in the directories of their methods");
     }
 
+    let reasons: BTreeSet<&String> = latest
+        .iter()
+        .flat_map(|(_, comparison, _)| &comparison.reasons)
+        .collect();
+    for reason in reasons {
+        notice!("{}", client.with_own_flags(reason));
+    }
+
     let mut text = String::new();
-    for (run, _, path) in methods
+    for (run, _, path) in latest
         .iter()
         .filter(|(_, comparison, _)| comparison.sentence.is_some())
     {
         let file = path.join(CONCLUSION_FILE);
         let conclusion = fs::read_to_string(&file).with_context(|| format!("read `{}`", file.display()))?;
         note!("the conclusion is saved in `{}`", file.display());
+        warn_of_deleted_stages(path, fetched);
 
-        if methods.len() > 1 {
-            text += &format!("\n{} · {}\n", run.model, run.data_set);
+        if latest.len() > 1 {
+            let owner = run.owner.as_ref().map(|owner| format!(" · {}", owner.name));
+            text += &format!(
+                "\n{} · {}{}\n",
+                run.model,
+                run.data_set,
+                owner.unwrap_or_default()
+            );
         }
         text.push('\n');
         for line in conclusion.lines() {
@@ -117,4 +134,25 @@ fn print_conclusions(client: &CoordinatorConnection, fetched: &[(&SeenRun, PathB
         }
     }
     print(&text)
+}
+
+fn warn_of_deleted_stages(method_dir: &Path, fetched: &[(&SeenRun, PathBuf)]) {
+    let Some(terms) = terms::read(&method_dir.join(TERMS_FILE)) else {
+        return;
+    };
+    let stages = fetched.iter().map(|(run, _)| {
+        run.later_stage()
+            .map_or((run.run, 1), |stage| (stage.baseline, stage.number))
+    });
+    let numbers: BTreeSet<usize> = stages
+        .filter(|(baseline, _)| baseline.to_string() == terms.baseline)
+        .map(|(_, number)| number)
+        .collect();
+
+    if let Some(missing) = (1..=terms.later_stages.saturating_add(1)).find(|number| !numbers.contains(number))
+    {
+        warning!(
+            "stage {missing} of its baseline was deleted, so `compare` and `view` may not reach that conclusion"
+        );
+    }
 }

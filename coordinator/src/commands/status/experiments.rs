@@ -29,6 +29,10 @@ pub(super) fn grouped(runs: &[SeenRun]) -> String {
         };
         let members: Vec<Member<'_>> = rest.extract_if(.., is_member).collect();
 
+        let latest = members
+            .iter()
+            .filter_map(|(run, _)| Some(run.comparison()?.number))
+            .max();
         let owner = newest.owner.as_ref().map(|owner| format!(" of {}", owner.name));
         text += &format!("\nexperiment `{name}`{}\n", owner.unwrap_or_default());
         for &(run, part) in members.iter().rev() {
@@ -37,7 +41,11 @@ pub(super) fn grouped(runs: &[SeenRun]) -> String {
                 short(run.run, chars),
                 role((run, part), &members, chars)
             );
-            for line in part.comparison.iter().flat_map(comparison_lines) {
+            for line in part
+                .comparison
+                .iter()
+                .flat_map(|comparison| comparison_lines(comparison, latest))
+            {
                 text += &format!("  {:chars$}    {line}\n", "");
             }
         }
@@ -57,7 +65,8 @@ fn role((run, part): Member<'_>, members: &[Member<'_>], chars: usize) -> String
     }
 }
 
-fn comparison_lines(comparison: &SeenComparison) -> Vec<String> {
+/// `latest` is the number of the experiment's newest comparison.
+fn comparison_lines(comparison: &SeenComparison, latest: Option<i64>) -> Vec<String> {
     let SeenComparison {
         state,
         reasons,
@@ -75,6 +84,12 @@ fn comparison_lines(comparison: &SeenComparison) -> Vec<String> {
         None if entries.is_empty() => entries.push(state.clone()),
         None => {}
     }
+    if comparison.outcome.as_deref() == Some("better") && Some(comparison.number) != latest {
+        entries.push(
+            "if later commands have tried other methods or versions, this win is exploratory".to_owned(),
+        );
+    }
+
     entries
         .iter()
         .flat_map(|entry| entry.lines())

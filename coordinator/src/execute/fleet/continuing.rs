@@ -120,7 +120,7 @@ impl<'a> Submitter<'a> {
         let only_repeats = new_count == 0 && (total <= runs.len() as u64 || self.request.is_comparison());
         if total > new_count && !only_repeats {
             note!(
-                "this file joins the budget of the experiment `{}`, which already has {}",
+                "this command joins the budget of the experiment `{}`, which already has {}",
                 self.request.subdirectory,
                 counted(total - new_count, "run")
             );
@@ -273,7 +273,7 @@ pub(super) async fn continue_run(
 }
 
 /// Gives a run that no user has paused the current budget, if there is one.
-pub(super) async fn set_budget(client: &CoordinatorConnection, run: RunId, budget: RunBudget) {
+async fn set_budget(client: &CoordinatorConnection, run: RunId, budget: RunBudget) {
     let request = v1::ResumeRequest {
         run: run.into(),
         budget_micros: budget.micros,

@@ -13,6 +13,8 @@ use super::facts::seen;
 use super::preparing::FleetSetup;
 use crate::client::CoordinatorConnection;
 use crate::client::listing::RunScope;
+use crate::client::run_status::{hint_next_step, note_other_comparisons};
+use crate::client::seen::SeenRun;
 use crate::console::messages::{self, hint, kept, note, notice};
 use crate::execute::driver::Driver;
 use crate::execute::planned::CommandPlan;
@@ -21,26 +23,33 @@ use crate::request::{Fleet, FleetOutput, FleetRequest, RunRequest};
 /// The pause between two requests for the progress of a comparison.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a command that does not wait gives the coordinator to continue its stored runs.
-const CONTINUING_TIMEOUT: Duration = Duration::from_secs(30);
+const CONTINUING_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Submits the runs and their comparison. All of it is durable when this returns.
-pub(super) async fn submit(
-    client: &CoordinatorConnection,
-    request: &FleetRequest,
+pub(super) async fn submit<'a>(
+    client: &'a CoordinatorConnection,
+    request: &'a FleetRequest,
     submitter: &mut Submitter<'_>,
     plan: &mut CommandPlan<Fleet, FleetSetup>,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<Handover<'a>> {
     let outlines = plan.outlines();
     let dependent = Driver::new(outlines.clone(), usize::MAX).dependent_runs();
 
     let mut compared = Vec::new();
     let mut continued = Vec::new();
+    let mut has_new_run = false;
     for ((run, outline), is_dependent) in plan.runs.iter_mut().zip(outlines).zip(dependent) {
         run.setup.built.spec.is_held = is_dependent;
         let output = submitter.store(run).await?;
 
-        if output.repeated && !is_dependent && !seen(client, output.run).await?.is_held() {
-            continued.push(output.run);
+        has_new_run |= !output.repeated;
+        if output.repeated {
+            let stored = seen(client, output.run).await?;
+            let waits_for_others =
+                is_dependent && (has_new_run || !outline.after.is_empty() || !stored.state.is_at_rest());
+            if !waits_for_others && !stored.is_held() {
+                continued.push(output.run);
+            }
         }
         compared.push(ComparedRun {
             run: output.run,
@@ -60,10 +69,26 @@ pub(super) async fn submit(
             .unwrap_or(Ok(()))?;
     }
 
-    if request.output != FleetOutput::Follow {
-        Handover::new(client, request, compared[0].run).await?.explain();
+    let list = client.runs(RunScope::Current).await?;
+    let own: Vec<RunId> = compared.iter().map(|compared| compared.run).collect();
+    let runs = list.named(&request.subdirectory);
+    note_other_comparisons(client, &runs, &own);
+
+    let is_own = |run: &SeenRun| own.contains(&run.later_stage().map_or(run.run, |stage| stage.baseline));
+    if let Some(paused) = runs.iter().find(|run| run.pauses_comparison() && is_own(run)) {
+        notice!(
+            "the comparison gets no further stages or repeats while run {} is paused",
+            brief(paused.run)
+        );
+        hint_next_step(client, paused);
     }
-    Ok(())
+
+    Ok(Handover {
+        client,
+        request,
+        first_run: own[0],
+        caller: list.caller.map(|caller| caller.kind),
+    })
 }
 
 /// Waits until the driver has continued these runs, and prints what it has to say about them.
@@ -92,25 +117,7 @@ pub(super) struct Handover<'a> {
     caller: Option<OwnerKind>,
 }
 
-impl<'a> Handover<'a> {
-    pub(super) async fn new(
-        client: &'a CoordinatorConnection,
-        request: &'a FleetRequest,
-        first_run: RunId,
-    ) -> anyhow::Result<Self> {
-        let caller = client
-            .runs(RunScope::Current)
-            .await?
-            .caller
-            .map(|caller| caller.kind);
-        Ok(Self {
-            client,
-            request,
-            first_run,
-            caller,
-        })
-    }
-
+impl Handover<'_> {
     /// Says that the comparison goes on, who can stop it, and where its conclusion will be.
     pub(super) fn explain(&self) {
         if self.request.runs.iter().any(RunRequest::has_auto_baseline) {

@@ -180,6 +180,7 @@ impl<'a> RunPreparer<'a> {
         let way = match self.request.output {
             FleetOutput::Estimate => Way::FleetDryRun,
             FleetOutput::Follow => Way::Followed,
+            FleetOutput::Text | FleetOutput::Json if self.has_driver => Way::Followed,
             FleetOutput::Text | FleetOutput::Json => Way::Submitted,
         };
         let mut facts = RunFacts::new(&run, &built.spec, way).with_step(&step, self.planner.stored());

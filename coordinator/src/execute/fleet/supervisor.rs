@@ -18,7 +18,7 @@ use roundhouse_proto::RunId;
 use roundhouse_server::CoordinatorServer;
 use roundhouse_server::comparisons::ComparisonStore;
 use roundhouse_server::delegate::DelegateConnector;
-use roundhouse_server::driver::DriverHandle;
+use roundhouse_server::driver::{DriverHandle, stamp};
 use roundhouse_server::rpc::RunSubmitter;
 use roundhouse_storage::registry::RunRegistry;
 use tokio::task::JoinHandle;
@@ -87,7 +87,7 @@ impl Supervisor {
 
         let mut working = self.services.comparisons.all();
         working.retain(|comparison| !comparison.is_final());
-        self.stop_revoked(&working).await;
+        self.revise(&working).await;
 
         let reading = self.services.events.look(move |core, _| {
             working.retain(|comparison| comparison.current_rest(core).is_none());
@@ -110,18 +110,20 @@ impl Supervisor {
         Some(())
     }
 
-    async fn stop_revoked(&self, comparisons: &[Arc<Comparison>]) {
+    /// Stops the comparisons of revoked credentials, and wakes those whose check is due again.
+    async fn revise(&self, comparisons: &[Arc<Comparison>]) {
         let store = &self.services.comparisons;
         for comparison in comparisons.iter().filter(|comparison| comparison.is_open()) {
-            if !store.accepts_submitter(comparison) {
-                // After a failure, the next review tries again. A driver checks the credential itself.
-                let locked = store.lock().await;
-                let _ = locked
-                    .update(comparison.number, |comparison| {
-                        comparison.stop_for(StopReason::Revoked);
-                    })
-                    .await;
-            }
+            let change: fn(&mut Comparison) = if !store.accepts_submitter(comparison) {
+                |comparison| comparison.stop_for(StopReason::Revoked)
+            } else if comparison.is_recheck_due(stamp().unix_us) {
+                Comparison::recheck
+            } else {
+                continue;
+            };
+
+            // After a failure, the next review tries again. A driver checks the credential itself.
+            let _ = store.lock().await.update(comparison.number, change).await;
         }
     }
 

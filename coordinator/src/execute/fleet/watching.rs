@@ -33,16 +33,16 @@ struct Watcher<'a, 'b> {
     tally: Tally,
 }
 
-/// Follows the comparison until its driver comes to rest, or until the user interrupts, and downloads its results.
+/// Follows the comparison until its driver has ended, or until the user interrupts, and downloads its results.
 pub(super) async fn watch(
     back_end: &mut FleetBackEnd<'_>,
     plan: &CommandPlan<Fleet, FleetSetup>,
+    handover: &Handover<'_>,
 ) -> anyhow::Result<Tally> {
     let mut interrupts = ShutdownSignals::listen().context("listen for Ctrl-C")?;
     exit_on_unawaited_signal().context("listen for Ctrl-C")?;
 
     let runs: Vec<RunId> = plan.runs.iter().map(|run| run.setup.built.spec.run).collect();
-    let handover = Handover::new(back_end.client, back_end.request, runs[0]).await?;
     note!("the coordinator finishes the comparison, with any further stages, even if you stop this command");
 
     let mut watcher = Watcher {

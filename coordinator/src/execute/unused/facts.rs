@@ -42,7 +42,7 @@ pub(crate) enum Way {
     FleetDryRun,
     /// It leaves the run to a fleet.
     Submitted,
-    /// It submits the run, and prints its progress.
+    /// It submits the run, and either prints its progress or has the coordinator conclude it.
     Followed,
 }
 
@@ -73,7 +73,9 @@ impl<'a> RunFacts<'a> {
     /// Adds the run that `step` continues, or whose answers it judges.
     pub(crate) fn with_step(mut self, step: &'a Step, stored: &'a [StoredRun]) -> Self {
         self.wanted = step.run.kept.clone();
-        self.stored = step.run.find_in(stored).map(|stored| &stored.run.kept);
+        // A held run gets the settings of the command that releases it.
+        let begun = step.run.find_in(stored).filter(|stored| !stored.run.is_held);
+        self.stored = begun.map(|stored| &stored.run.kept);
         self.source = step.judged_source().map(|source| &source.kept);
         self
     }

@@ -1118,7 +1118,8 @@ pub mod control_client {
                 .insert(GrpcMethod::new("roundhouse.v1.Control", "Cancel"));
             self.inner.unary(req, path, codec).await
         }
-        /// Requeues the problems of a run that ended with an infrastructure error or were cancelled. It also starts a held run.
+        /// Requeues the problems of a run that ended with an infrastructure error or were cancelled. It also starts a held run
+        /// whose comparison has stopped.
         pub async fn retry(
             &mut self,
             request: impl tonic::IntoRequest<crate::wire::v1::RetryRequest>,
@@ -1622,7 +1623,8 @@ pub mod control_server {
             tonic::Response<crate::wire::v1::RunStatus>,
             tonic::Status,
         >;
-        /// Requeues the problems of a run that ended with an infrastructure error or were cancelled. It also starts a held run.
+        /// Requeues the problems of a run that ended with an infrastructure error or were cancelled. It also starts a held run
+        /// whose comparison has stopped.
         async fn retry(
             &self,
             request: tonic::Request<crate::wire::v1::RetryRequest>,

@@ -50,8 +50,8 @@ impl ScoreTable {
     }
 }
 
-/// Pairs each method with plain samples of its model and its column. Those of its own experiment come first, then those
-/// with the most similar settings, and then the newest.
+/// Pairs each method with plain samples of its model and its column. Those of its saved conclusion come first, then those
+/// of its own experiment, then those with the most similar settings, and then the newest.
 pub(super) fn find(runs: &[&ScoredRun], cells: &[ScoreCell]) -> Vec<MethodAndBaseline> {
     let experiment = |run: usize| Path::new(&cells[run].run).parent();
     let mut methods: Vec<usize> = (0..runs.len())
@@ -79,6 +79,7 @@ pub(super) fn find(runs: &[&ScoredRun], cells: &[ScoreCell]) -> Vec<MethodAndBas
                 .filter(|setting| setting.name != "samples" && cells[method].settings.contains(setting))
                 .count();
             (
+                runs[method].concluded_baseline.as_ref() == Some(&runs[run].run_id),
                 experiment(run) == experiment(method),
                 shared_settings,
                 &runs[run].started,

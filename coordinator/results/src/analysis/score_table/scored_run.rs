@@ -38,6 +38,9 @@ pub struct ScoredRun {
     pub(super) origins: SampleOrigins,
     pub(super) prices: Option<Prices>,
     pub(super) is_plain_baseline: bool,
+    pub(super) run_id: String,
+    /// The id of the baseline in its saved conclusion.
+    pub(super) concluded_baseline: Option<String>,
 }
 
 impl ScoredRun {
@@ -89,6 +92,8 @@ impl ScoredRun {
             origins: SampleOrigins::from_run(run),
             prices: summary.cost.as_ref().map(|cost| cost.prices.clone()),
             is_plain_baseline: run.is_plain_baseline(),
+            run_id: summary.run_id.clone(),
+            concluded_baseline: run.terms.as_ref().map(|terms| terms.baseline.clone()),
             cell,
             subject,
             rules,

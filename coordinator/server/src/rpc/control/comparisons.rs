@@ -1,9 +1,11 @@
 //! Takes over a client's comparison, reports its progress, and stops it when a later command makes it pointless.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use roundhouse_core::Owner;
 use roundhouse_core::comparison::{ComparedRun, Comparison, ComparisonProgress, RunChange};
+use roundhouse_core::run::RunSpec;
 use roundhouse_proto::RunId;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::wire::{FieldReader, v1};
@@ -11,6 +13,7 @@ use roundhouse_runtime::rpc::invalid;
 use roundhouse_text::run_id::brief;
 use tonic::{Request, Status};
 
+use super::submission::priority_max;
 use super::{ControlService, owners, parse_run_id, query, unknown};
 use crate::auth::AuthenticatedCaller;
 
@@ -23,7 +26,10 @@ pub(super) async fn submit(
 ) -> Result<v1::SubmitComparisonReply, Status> {
     let owner = owners::caller(&request, SUBMIT, &request.get_ref().user)?;
     let caller = request.extensions().get::<AuthenticatedCaller>();
-    let runs = read_runs(&request.get_ref().runs)?;
+    let mut runs = read_runs(&request.get_ref().runs)?;
+    for ComparedRun { settings, .. } in &mut runs {
+        settings.priority = settings.priority.min(priority_max(owner.as_ref()));
+    }
 
     let locked = control.comparisons.lock().await;
     let new = Comparison {
@@ -87,6 +93,49 @@ impl ControlService {
     /// Applies what a user does to `run` to the comparisons that have it.
     pub(super) async fn change_comparisons(&self, run: RunId, change: RunChange) -> Result<(), Status> {
         self.comparisons.lock().await.apply(run, change).await
+    }
+
+    /// Returns `run` and the other runs of its newest open comparison.
+    pub(super) fn runs_compared_with(&self, run: RunId) -> BTreeSet<RunId> {
+        let all = self.comparisons.all();
+        let newest = all
+            .iter()
+            .rfind(|comparison| comparison.is_open() && comparison.has_run(run));
+        newest
+            .into_iter()
+            .flat_map(|comparison| comparison.all_runs())
+            .chain([run])
+            .collect()
+    }
+
+    /// Starts a held run that no driver is going to start. Returns whether it did.
+    pub(super) async fn release_if_unattended(&self, run: RunId) -> Result<bool, Status> {
+        let view = self.view(run).await?;
+        let Some(submissions) = &self.submissions else {
+            return Ok(false);
+        };
+        if !view.spec.is_held || view.state.is_over() {
+            return Ok(false);
+        }
+
+        let mut own = self.comparisons.all();
+        own.retain(|comparison| comparison.has_run(run) && comparison.stop_reason().is_none());
+        if query(&self.events, move |core, _| {
+            own.iter()
+                .any(|comparison| comparison.current_rest(core).is_none())
+        })
+        .await?
+        {
+            return Ok(false);
+        }
+
+        // Earlier replies would need a check of the model.
+        let mut spec = RunSpec::clone(&view.spec);
+        if let Some(version) = &mut spec.method_version {
+            version.reply_sources.clear();
+        }
+        submissions.release(spec).await?;
+        Ok(true)
     }
 
     /// Stops the comparisons that are outdated now that a command has chosen `run`.

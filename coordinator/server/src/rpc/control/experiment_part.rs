@@ -5,7 +5,7 @@ use std::sync::Arc;
 use roundhouse_core::comparison::{Comparison, Omission, OmissionRemedy};
 use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::status::{PauseCause, RunState, RunView};
-use roundhouse_core::{Coordinator, EventTime};
+use roundhouse_core::{Coordinator, EventTime, OwnerKind};
 use roundhouse_proto::RunId;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::wire::v1;
@@ -117,6 +117,10 @@ fn status_of(
     let Some(rest) = rest else {
         "working".clone_into(&mut status.state);
         status.reasons.extend(stop.or(store.wait_of(comparison.number)));
+        for view in &views {
+            let blocked = |reason| cut(format!("run {} is blocked: {reason}", brief(view.run())));
+            status.reasons.extend(view.stuck.iter().map(blocked));
+        }
         return status;
     };
 
@@ -125,7 +129,9 @@ fn status_of(
         status.sentence = Some(cut(outcome.sentence.clone()));
     }
 
-    status.reasons.extend(views.iter().filter_map(unfinished_run));
+    status
+        .reasons
+        .extend(views.iter().filter_map(|view| unfinished_run(view, comparison)));
     status.reasons.extend(rest.omissions.iter().map(describe));
     let state = match stop {
         _ if status.reasons.is_empty() => "concluded",
@@ -140,11 +146,22 @@ fn status_of(
 }
 
 /// Says why a run has stopped before its end. A held run is described by an omission instead.
-fn unfinished_run(view: &RunView) -> Option<String> {
+fn unfinished_run(view: &RunView, comparison: &Comparison) -> Option<String> {
     let run = brief(view.run());
+    let is_shared = comparison
+        .owner
+        .as_ref()
+        .is_some_and(|owner| owner.kind == OwnerKind::Shared);
     let hint = match view.state {
         _ if view.spec.is_held && !view.state.is_over() && view.pause.is_none() => return None,
         RunState::Active | RunState::Complete | RunState::Incomplete { .. } => return None,
+        RunState::Paused {
+            cause: PauseCause::Budget(unit),
+            ..
+        } if is_shared => format!(
+            "a shared credential cannot raise it, so ask an admin for `coordinator resume {run} {} MORE`",
+            unit.flag()
+        ),
         RunState::Paused {
             cause: PauseCause::Budget(unit),
             ..

@@ -98,10 +98,7 @@ impl RunSubmitter {
             return Err(invalid(fields.refuse("name", expected, got)));
         }
 
-        let priority_max = match owner.as_ref().map(|owner| owner.kind) {
-            Some(OwnerKind::Shared | OwnerKind::Personal) => 0,
-            Some(OwnerKind::Admin | OwnerKind::Unverified) | None => PRIORITY_MAX,
-        };
+        let priority_max = priority_max(owner.as_ref());
 
         // Use a separate task, so that the submission completes even if the client disconnects.
         let submissions = self.clone();
@@ -300,6 +297,14 @@ impl RunSubmitter {
         let owner = entry.owner.as_ref().map(|owner| &*owner.name);
         tracing::info!(target: LOG_TARGET, %run, owner, "run submitted");
         Ok(Arc::new(entry))
+    }
+}
+
+/// Returns the highest priority with which a run of `owner` may begin.
+pub(super) fn priority_max(owner: Option<&Owner>) -> i8 {
+    match owner.map(|owner| owner.kind) {
+        Some(OwnerKind::Shared | OwnerKind::Personal) => 0,
+        Some(OwnerKind::Admin | OwnerKind::Unverified) | None => PRIORITY_MAX,
     }
 }
 

@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, bail};
 use roundhouse_core::comparison::{ComparedRun, ComparisonRest, MethodOutcome, Omission};
 use roundhouse_core::limits::pricing::PriceTable;
 use roundhouse_core::views::status::RunState;
 use roundhouse_proto::RunId;
 use roundhouse_results::analysis::tried_methods::TriedMethod;
 use roundhouse_results::files::run_dir::RunDir;
+use roundhouse_results::files::summary::SUMMARY_FILE;
 use roundhouse_storage::disk::if_found;
 use roundhouse_storage::failpoint;
 
@@ -81,6 +82,7 @@ impl Mandate<'_> {
             let rest = comparison.rest.get_or_insert_default();
             rest.revision = comparison.revision;
             rest.omissions = vec![omission];
+            rest.unanswered_unix_us = None;
             rest.marks.clear();
             rest.outcomes.clear();
         });
@@ -118,7 +120,18 @@ impl Mandate<'_> {
         let prices: PriceTable = sides
             .flat_map(|side| side.settings.calls.prices.clone())
             .collect();
-        let Some(compared) = BaselineComparison::read(&baseline_dir, &method_dirs, &prices, tried)? else {
+
+        // A deleted stage may have left its directory behind.
+        let mut entries = self.services.registry.entries();
+        entries.retain(|entry| entry.name == self.comparison.experiment);
+        let is_stored = |dir: &Path| {
+            entries
+                .iter()
+                .any(|entry| entry.dir.file_name() == dir.file_name())
+        };
+        let Some(compared) =
+            BaselineComparison::read(&baseline_dir, &method_dirs, &prices, tried, is_stored)?
+        else {
             return Ok(());
         };
 
@@ -153,10 +166,16 @@ impl Mandate<'_> {
 
     /// Returns the directory of a run, unless the run has never started.
     async fn results_dir(&self, run: RunId) -> anyhow::Result<Option<PathBuf>> {
-        if self.view(run).await?.spec.is_held {
+        let view = self.view(run).await?;
+        if view.spec.is_held {
             return Ok(None);
         }
-        self.dir_of(run).map(Some)
+
+        let dir = self.dir_of(run)?;
+        if view.state.is_over() && !dir.join(SUMMARY_FILE).exists() {
+            bail!("`{}` has no {SUMMARY_FILE}", dir.display());
+        }
+        Ok(Some(dir))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Performs the driver's decisions for one submitted comparison, until it comes to rest.
+//! Performs the driver's decisions for one submitted comparison, until nothing is left to do.
 
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -9,6 +9,7 @@ use roundhouse_core::comparison::{ComparisonRest, Omission, OmissionRemedy, RunO
 use roundhouse_core::views::status::RunState;
 use roundhouse_proto::RunId;
 use roundhouse_results::model::run_data::RunData;
+use roundhouse_server::driver::stamp;
 use roundhouse_text::run_id::brief;
 
 use super::Services;
@@ -16,7 +17,7 @@ use super::mandate::{Mandate, MandateEnded};
 use crate::client::wait_for;
 use crate::execute::driver::facts::{RunStatus, StageOutline, StoredFacts};
 use crate::execute::driver::next_stage::WantedStage;
-use crate::execute::driver::{Command, Decision, Driver, RunEnd};
+use crate::execute::driver::{Command, Decision, Driver, Obstacle, RunEnd};
 use crate::execute::fleet::facts;
 use crate::execute::fleet::history::ExperimentHistory;
 use crate::execute::fleet::stages::{DerivedStage, StagePlanner};
@@ -29,6 +30,8 @@ const ATTEMPTS_MAX: u32 = 3;
 const RETRY_PAUSE: Duration = Duration::from_secs(3);
 /// The pause between two looks at a method that has yet to finish a sample.
 const SAMPLE_POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+const RECHECKS: &str = "the coordinator keeps asking the server for a day; after that, repeat the command";
 
 /// One attempt at a comparison.
 struct Attempt<'a> {
@@ -180,7 +183,13 @@ impl<'a> Attempt<'a> {
             }
             Command::Skip(obstacle) => {
                 let spent = || wait_for(facts::spent(&mandate.client, &mandate.comparison.experiment));
-                let omission = obstacle.explain(run, |run| brief(self.id(run)), spent)?;
+                let is_unanswered = matches!(obstacle, Obstacle::UnknownModel { .. });
+                let mut omission = obstacle.explain(run, |run| brief(self.id(run)), spent)?;
+
+                if is_unanswered {
+                    self.rest.unanswered_unix_us = Some(stamp().unix_us);
+                    omission.remedy = OmissionRemedy::Hint(RECHECKS.to_owned());
+                }
                 self.omit(omission);
             }
         }

@@ -3,7 +3,7 @@
 use anyhow::anyhow;
 use roundhouse_core::comparison::{ComparedRun, ComparisonEvent};
 use roundhouse_core::limits::pricing::RunBudget;
-use roundhouse_core::run::RunSpec;
+use roundhouse_core::run::{KeptSettings, RunSpec};
 use roundhouse_dataset::BlobSpool;
 use roundhouse_proto::RunId;
 use roundhouse_storage::failpoint;
@@ -12,7 +12,7 @@ use super::mandate::{Mandate, Turn};
 use crate::client::wait_for;
 use crate::console::messages::notice;
 use crate::execute::driver::next_stage::WantedStage;
-use crate::execute::fleet::continuing::{continue_run, continue_source, set_budget};
+use crate::execute::fleet::continuing::{continue_run, continue_source};
 use crate::execute::fleet::model_check::{SampleMix, WithoutWorker, confirm};
 use crate::execute::fleet::stages::DerivedStage;
 use crate::execute::fleet::submission::upload_and_submit;
@@ -29,9 +29,11 @@ impl Mandate<'_> {
         spec.calls.budget = budget;
         if spec.is_held && !view.state.is_over() {
             failpoint::reach("comparison.release");
+            adopt_settings(&mut spec, compared.settings.clone());
+
             let samples = SampleMix::from_spec(&spec);
             self.checking(confirm(&self.client, &mut spec, samples, WithoutWorker::Wait))?;
-            return wait_for(self.release(spec, view.spec.calls.budget));
+            return wait_for(self.release(spec));
         }
 
         wait_for(async {
@@ -108,20 +110,12 @@ impl Mandate<'_> {
         self.comparison.started.contains(&run)
     }
 
-    /// Releases the held run `spec`, which was submitted with `stored_budget`.
-    async fn release(&self, spec: RunSpec, stored_budget: RunBudget) -> anyhow::Result<()> {
+    async fn release(&self, spec: RunSpec) -> anyhow::Result<()> {
         let run = spec.run;
         let turn = self.paid_turn().await?;
         continue_source(&self.client, &spec).await?;
-        if spec.calls.budget != stored_budget {
-            set_budget(&self.client, run, spec.calls.budget).await;
-        }
 
-        let reply_sources = spec.method_version.unwrap_or_default().reply_sources;
-        let releasing = self
-            .services
-            .submissions
-            .release(run, spec.checked_models, reply_sources);
+        let releasing = self.services.submissions.release(spec);
         if let Some(change) = releasing
             .await
             .map_err(|status| anyhow!("{}", status.message()))?
@@ -130,6 +124,18 @@ impl Mandate<'_> {
         }
         note_start(&turn, run, ComparisonEvent::Started { run }).await
     }
+}
+
+/// Gives a held run the `settings` of the latest command, as if that had submitted it.
+fn adopt_settings(spec: &mut RunSpec, mut settings: KeptSettings) {
+    // A run also has the prices of its sources. Those count if it only judges their answers.
+    let only_judges = spec.sources().any(|source| source.samples.is_none());
+    for (model, price) in std::mem::take(&mut spec.calls.prices) {
+        if only_judges || !settings.calls.prices.contains_key(&model) {
+            settings.calls.prices.insert(model, price);
+        }
+    }
+    settings.apply_to(spec);
 }
 
 async fn note_start(turn: &Turn<'_>, run: RunId, event: ComparisonEvent) -> anyhow::Result<()> {

@@ -4,41 +4,30 @@ use std::sync::Arc;
 
 use roundhouse_core::Event;
 use roundhouse_core::run::RunSpec;
-use roundhouse_proto::RunId;
-use roundhouse_proto::check::AnsweringModel;
+use roundhouse_runtime::rpc::invalid;
 use roundhouse_storage::registry::RegistryEntry;
 use tonic::Status;
 
 use super::{RunSubmitter, registry_error_status};
+use crate::rpc::control::{spec, unknown};
 use crate::rpc::{blocking, query, send};
 
 impl RunSubmitter {
-    /// Releases `run`, if it is held. It gets the replies of `reply_sources`, as far as they come from the
-    /// `checked_models`. Returns how the model has changed, if some replies are left out.
+    /// Releases a run, if it is held. `spec` replaces its specification, and must have the same fingerprints. Returns how
+    /// the model has changed, if some earlier replies are left out.
     ///
     /// # Errors
-    /// Fails if the store or the disk fails, or if the replies are not the owner's.
-    pub async fn release(
-        &self,
-        run: RunId,
-        checked_models: Option<Vec<AnsweringModel>>,
-        reply_sources: Vec<RunId>,
-    ) -> Result<Option<String>, Status> {
-        let _lock = self.lock().await;
-        let _samples = self.events.load(run).await?;
-        let view = query(&self.events, move |core, now| core.run_view(now, run)).await?;
-        let Some((held, entry)) = view.filter(|view| view.spec.is_held).zip(self.registry.find(run)) else {
-            return Ok(None);
-        };
+    /// Fails if `spec` is invalid, if the store or the disk fails, or if the replies are not the owner's.
+    pub async fn release(&self, mut spec: RunSpec) -> Result<Option<String>, Status> {
+        let run = spec.run;
+        spec.is_held = false;
+        spec::check(&spec, run).map_err(invalid)?;
 
-        let mut spec = RunSpec {
-            is_held: false,
-            checked_models,
-            ..RunSpec::clone(&held.spec)
-        };
-        if let Some(version) = &mut spec.method_version {
-            version.reply_sources = reply_sources;
+        let _lock = self.lock().await;
+        if !query(&self.events, move |core, _| core.held_runs().contains(&run)).await? {
+            return Ok(None);
         }
+        let entry = self.registry.find(run).ok_or_else(|| unknown(run))?;
 
         let mut source_holds = Vec::new();
         for source in spec.sources() {
