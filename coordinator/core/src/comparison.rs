@@ -259,6 +259,11 @@ impl Comparison {
         is_current.then_some(rest)
     }
 
+    /// Whether its driver has something to do.
+    pub fn is_working(&self, core: &Coordinator) -> bool {
+        self.current_rest(core).is_none()
+    }
+
     /// Adds an event, unless an earlier driver has added it.
     pub fn add_event(&mut self, event: ComparisonEvent) {
         if !self.events.contains(&event) {

@@ -234,6 +234,17 @@ pub struct CallSettings {
     pub budget_group: Option<String>,
 }
 
+impl CallSettings {
+    /// Adds the prices of a run's source. They replace its own only if it makes no call, and so shows what was paid.
+    pub fn inherit_prices(&mut self, prices: &PriceTable, only_judges: bool) {
+        for (model, price) in prices {
+            if only_judges || !self.prices.contains_key(model) {
+                self.prices.insert(model.clone(), price.clone());
+            }
+        }
+    }
+}
+
 /// The maximum number of sources of one run.
 pub const SOURCES_MAX: usize = 16;
 

@@ -162,13 +162,9 @@ impl KnownRun {
         }
     }
 
-    /// Gives `spec` this source's prices. They replace its own only if it makes no call, and so shows what was paid.
+    /// Gives `spec` this source's prices.
     pub fn pass_prices_to(&self, spec: &mut RunSpec, only_judges: bool) {
-        for (model, price) in &self.kept.calls.prices {
-            if only_judges || !spec.calls.prices.contains_key(model) {
-                spec.calls.prices.insert(model.clone(), price.clone());
-            }
-        }
+        spec.calls.inherit_prices(&self.kept.calls.prices, only_judges);
     }
 
     /// Lists what `now` measures differently.

@@ -374,6 +374,7 @@ impl control_server::Control for ControlService {
 
         let mut before = self.settled(run).await?;
         if self.release_if_unattended(run).await? {
+            // Nothing was queued while the run was held, so every open problem counts as reopened.
             before.fill(true);
         }
         send(&self.events, Event::RetryRequested { run }).await?;

@@ -32,7 +32,7 @@ impl ClusterOverview {
             has_working_comparison: comparisons
                 .all()
                 .iter()
-                .any(|comparison| comparison.current_rest(core).is_none()),
+                .any(|comparison| comparison.is_working(core)),
             ..Self::capture(core, now)
         });
         reading.await

@@ -90,7 +90,7 @@ impl Supervisor {
         self.revise(&working).await;
 
         let reading = self.services.events.look(move |core, _| {
-            working.retain(|comparison| comparison.current_rest(core).is_none());
+            working.retain(|comparison| comparison.is_working(core));
             (working, core.held_runs())
         });
         let (working, held) = reading.await?;

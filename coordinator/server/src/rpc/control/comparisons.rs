@@ -46,7 +46,7 @@ pub(super) async fn submit(
         .into_iter()
         .rfind(|earlier| new.repeats(earlier));
     let is_working = query(&control.events, |core, _| {
-        same.is_some_and(|same| same.current_rest(core).is_none())
+        same.is_some_and(|same| same.is_working(core))
     });
     let repeated = is_working.await?;
 
@@ -120,12 +120,10 @@ impl ControlService {
 
         let mut own = self.comparisons.all();
         own.retain(|comparison| comparison.has_run(run) && comparison.stop_reason().is_none());
-        if query(&self.events, move |core, _| {
-            own.iter()
-                .any(|comparison| comparison.current_rest(core).is_none())
-        })
-        .await?
-        {
+        let is_attended = query(&self.events, move |core, _| {
+            own.iter().any(|comparison| comparison.is_working(core))
+        });
+        if is_attended.await? {
             return Ok(false);
         }
 

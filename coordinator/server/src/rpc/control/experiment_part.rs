@@ -1,5 +1,6 @@
 //! Describes a run's place in its experiment, and how far its comparison has come.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use roundhouse_core::comparison::{Comparison, Omission, OmissionRemedy};
@@ -51,9 +52,13 @@ impl ControlService {
 
         let store = Arc::clone(&self.comparisons);
         let reading = self.read(move |core, now| {
+            let mut views_by_number = BTreeMap::new();
             for (index, method, comparison) in methods {
+                let views = views_by_number
+                    .entry(comparison.number)
+                    .or_insert_with(|| run_views(&comparison, core, now));
                 let part = statuses[index].experiment.get_or_insert_default();
-                part.comparison = Some(status_of(&comparison, method, &store, core, now));
+                part.comparison = Some(status_of(&comparison, method, views, &store, core));
             }
             statuses
         });
@@ -87,12 +92,23 @@ fn add_comparisons(
     newest.cloned()
 }
 
+/// Returns the runs on which a comparison's status depends. Once it is final, there are none.
+fn run_views(comparison: &Comparison, core: &Coordinator, now: EventTime) -> Vec<RunView> {
+    if comparison.is_final() {
+        return Vec::new();
+    }
+    comparison
+        .all_runs()
+        .filter_map(|run| core.run_view(now, run))
+        .collect()
+}
+
 fn status_of(
     comparison: &Comparison,
     method: RunId,
+    views: &[RunView],
     store: &ComparisonStore,
     core: &Coordinator,
-    now: EventTime,
 ) -> v1::ComparisonStatus {
     let mut status = v1::ComparisonStatus {
         number: comparison.number,
@@ -100,10 +116,6 @@ fn status_of(
     };
     let stop = comparison.stop_reason().map(|reason| describe(&reason.into()));
 
-    let mut views = Vec::new();
-    if !comparison.is_final() {
-        views.extend(comparison.all_runs().filter_map(|run| core.run_view(now, run)));
-    }
     // A run that was just resumed wakes the driver only with its next answer.
     let has_active_run = views
         .iter()
@@ -117,7 +129,7 @@ fn status_of(
     let Some(rest) = rest else {
         "working".clone_into(&mut status.state);
         status.reasons.extend(stop.or(store.wait_of(comparison.number)));
-        for view in &views {
+        for view in views {
             let blocked = |reason| cut(format!("run {} is blocked: {reason}", brief(view.run())));
             status.reasons.extend(view.stuck.iter().map(blocked));
         }

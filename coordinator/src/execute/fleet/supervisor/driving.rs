@@ -51,7 +51,7 @@ pub(super) fn drive(services: &Services, number: i64) {
         };
         let mandate = Mandate::new(services, comparison);
 
-        // Otherwise, the supervisor would start the same driver again forever.
+        // A panic counts as a failed attempt, or the supervisor would restart the driver forever.
         let driving = AssertUnwindSafe(|| Attempt::run(&mandate));
         let error = match mandate.reporting(|| catch_unwind(driving)) {
             Ok(Ok(())) => return,

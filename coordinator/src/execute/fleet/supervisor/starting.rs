@@ -130,11 +130,7 @@ impl Mandate<'_> {
 fn adopt_settings(spec: &mut RunSpec, mut settings: KeptSettings) {
     // A run also has the prices of its sources. Those count if it only judges their answers.
     let only_judges = spec.sources().any(|source| source.samples.is_none());
-    for (model, price) in std::mem::take(&mut spec.calls.prices) {
-        if only_judges || !settings.calls.prices.contains_key(&model) {
-            settings.calls.prices.insert(model, price);
-        }
-    }
+    settings.calls.inherit_prices(&spec.calls.prices, only_judges);
     settings.apply_to(spec);
 }
 
