@@ -2,6 +2,7 @@
 
 pub(crate) mod baseline;
 mod conclusions;
+pub(crate) mod labels;
 
 use std::path::{Path, PathBuf};
 

@@ -7,6 +7,7 @@ pub mod data_dir;
 pub mod endpoints;
 pub mod experiment;
 pub mod judging;
+pub(crate) mod labels;
 pub mod method;
 pub mod priority;
 pub mod run;

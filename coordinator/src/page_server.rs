@@ -1,7 +1,6 @@
 //! Serves the pages of runs, for `coordinator view` and `coordinator start --view`. It never modifies anything.
 
 mod guard;
-mod library;
 mod site;
 
 #[cfg(test)]
@@ -20,11 +19,11 @@ use roundhouse_server::auth::ServerSecurity;
 use roundhouse_server::serve_pages;
 use tokio::net::TcpListener;
 
-use self::library::RunLibrary;
 use self::site::SiteData;
 use crate::client::live::LivePoller;
 use crate::console::exit_code::{self, WithHint as _};
 use crate::console::messages::warning;
+use crate::saved_runs::library::RunLibrary;
 
 /// The web server that serves the pages, bound to an address on this host.
 pub(crate) struct PageServer {

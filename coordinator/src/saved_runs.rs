@@ -1,5 +1,6 @@
 //! Finds the run directories below other directories, and reads their results.
 
+pub(crate) mod library;
 pub(crate) mod problem_files;
 pub(crate) mod stages;
 pub(crate) mod superseded;

@@ -75,6 +75,8 @@ pub struct CheckProgress {
     pub is_pending: bool,
     /// Set if no worker can call the model, because its endpoint has refused their keys.
     pub refusal: Option<String>,
+    /// In the first reply to a question about files: those that stored runs show the method to both read and write.
+    pub own_files: Vec<String>,
 }
 
 /// A model that answers to a name.

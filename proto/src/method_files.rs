@@ -1,11 +1,18 @@
 //! The files that an external method has read, which decide whether it is still the same method.
 
+mod history;
+mod memory;
+#[cfg(test)]
+mod tests;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+pub use self::history::{FileHistory, FileUse};
+use self::memory::without_hashes;
 use crate::{Digest, SessionEvent};
 
 /// What is known of a method's files, apart from its main file. It is the JSON blob of a
@@ -22,6 +29,18 @@ pub struct MethodFiles {
     pub written: BTreeSet<String>,
     /// The absolute paths of the files that changed between a sample's read and its end.
     pub edited: BTreeSet<String>,
+    /// The files whose content was older than a sample that read them, with their earliest modification times in Unix
+    /// seconds. These times are compared only with those of `created`.
+    pub found: BTreeMap<String, i64>,
+    /// The files that a sample has created, with the time at which the first such sample began.
+    pub created: BTreeMap<String, i64>,
+    /// The written files that were gone when their sample ended.
+    pub removed: BTreeSet<String>,
+    /// Where the samples that wrote files were started.
+    pub working_dirs: BTreeSet<String>,
+    /// The files that this run and others have left behind, as [`without_hashes`] names them.
+    #[serde(skip)]
+    outputs: BTreeSet<String>,
 }
 
 /// A file as a method has found it. A name such as `prompts/*.txt` stands for the list of those files.
@@ -35,6 +54,13 @@ pub struct FileRead {
     pub from_working_dir: String,
     /// What the file held.
     pub content: FileContent,
+}
+
+impl FileRead {
+    /// Whether this stands for a list of files.
+    pub fn is_listing(&self) -> bool {
+        Path::new(&self.path).file_stem().is_some_and(|stem| stem == "*")
+    }
 }
 
 /// What a file holds.
@@ -74,6 +100,12 @@ impl FileRecords {
         records
     }
 
+    /// Adds the `current` records of a run in progress. Returns the new ones, if there are any.
+    pub fn update(&mut self, mut current: Self) -> Option<Self> {
+        current.blobs.retain(|blob| self.blobs.insert(*blob));
+        (!current.blobs.is_empty()).then_some(current)
+    }
+
     /// Unites the records. `load` reads a blob of their run.
     pub fn load(&self, load: impl Fn(&Digest) -> Option<Bytes>) -> MethodFiles {
         let mut all = MethodFiles {
@@ -88,6 +120,9 @@ impl FileRecords {
                 Err(_) => all.is_partial = true,
             }
         }
+
+        let left_behind: Vec<String> = all.left_behind().map(without_hashes).collect();
+        all.outputs.extend(left_behind);
         all
     }
 }
@@ -101,9 +136,26 @@ impl MethodFiles {
         FileRecords::find(sessions).load(load)
     }
 
+    /// Adds the files that other runs have written, from [`FileHistory::outputs_for`].
+    pub fn add_outputs<'a>(&mut self, paths: impl IntoIterator<Item = &'a String>) {
+        self.outputs.extend(paths.into_iter().cloned());
+    }
+
+    /// Takes over all that `other` knows of written files.
+    pub fn add_writes_of(&mut self, other: &Self) {
+        self.written.extend(other.written.iter().cloned());
+        self.add_outputs(&other.outputs);
+    }
+
+    /// Whether it names no file.
+    pub fn is_empty(&self) -> bool {
+        let changes = [&self.written, &self.edited, &self.removed];
+        self.read.is_empty() && self.created.is_empty() && changes.iter().all(|paths| paths.is_empty())
+    }
+
     /// Returns the reads of the files that the method does not write itself.
     pub fn inputs(&self) -> impl Iterator<Item = &FileRead> {
-        self.read.iter().filter(|file| !self.is_output(&file.path))
+        self.read.iter().filter(|file| !self.is_output(file))
     }
 
     /// Returns the hash of each input that exists, by its name. One with several contents gets a hash of their hashes.
@@ -135,15 +187,23 @@ impl MethodFiles {
         changed
     }
 
-    fn merge(&mut self, other: Self) {
+    /// Adds further records of the same run.
+    pub fn merge(&mut self, other: Self) {
         self.is_partial |= other.is_partial;
         self.read.extend(other.read);
         self.written.extend(other.written);
         self.edited.extend(other.edited);
+        self.removed.extend(other.removed);
+        self.working_dirs.extend(other.working_dirs);
+        self.outputs.extend(other.outputs);
+        keep_earliest(&mut self.found, other.found);
+        keep_earliest(&mut self.created, other.created);
     }
+}
 
-    fn is_output(&self, path: &str) -> bool {
-        let mut ancestors = Path::new(path).ancestors().filter_map(Path::to_str);
-        ancestors.any(|ancestor| self.written.contains(ancestor))
+fn keep_earliest(times: &mut BTreeMap<String, i64>, others: BTreeMap<String, i64>) {
+    for (path, time) in others {
+        let earliest = times.entry(path).or_insert(time);
+        *earliest = time.min(*earliest);
     }
 }

@@ -1,5 +1,8 @@
 //! Where the conclusion of `--against-sampling` appears, and whether the commands that it suggests work.
 
+mod caches;
+mod paper;
+
 use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::process::Stdio;

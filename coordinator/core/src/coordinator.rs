@@ -257,6 +257,11 @@ impl Coordinator {
         ))
     }
 
+    /// Returns a run's specification. It lacks the samples if the run has finished and is not loaded.
+    pub fn spec_of(&self, run: RunId) -> Option<Arc<RunSpec>> {
+        Some(Arc::clone(&self.runs.get(&run)?.spec))
+    }
+
     /// Handles one event and updates the state immediately. The writes in `effects` form one batch, and the commands
     /// may be executed once that batch is durable. The caller may handle the next event before the batch is durable.
     pub fn handle(&mut self, now: EventTime, event: Event, effects: &mut Effects) {

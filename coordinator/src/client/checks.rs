@@ -32,6 +32,8 @@ const HASHING_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct RunInspection {
     /// The contents that its method has found in each file. The names are untrusted.
     pub files: BTreeMap<String, BTreeSet<FileContent>>,
+    /// The files that it has read but also writes.
+    pub own_files: BTreeSet<String>,
     /// Whether the method may have read further files.
     pub is_partial: bool,
     /// The models that have answered.
@@ -70,6 +72,7 @@ impl CoordinatorConnection {
 
         Ok(RunInspection {
             files,
+            own_files: reply.own_files.into_iter().collect(),
             is_partial: reply.is_partial,
             answerers: Answerers::from_models(&models),
             submitted_unix_us: reply.submitted_unix_us,
@@ -91,7 +94,10 @@ impl CoordinatorConnection {
         let mut progress = check.poll().await?;
         let deadline = Instant::now() + HASHING_TIMEOUT;
         while progress.is_pending && Instant::now() < deadline {
-            progress = check.poll().await?;
+            progress = CheckProgress {
+                own_files: progress.own_files,
+                ..check.poll().await?
+            };
         }
         Ok(progress)
     }

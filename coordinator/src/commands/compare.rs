@@ -12,9 +12,10 @@ use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::shell::shell_word;
 
 use crate::client::table::{print, print_json};
-use crate::comparison::{shown, write_figure};
+use crate::comparison::{labels, shown, write_figure};
 use crate::console::exit_code::{WithHint as _, usage};
 use crate::console::messages::{note, warning};
+use crate::flags::labels::LabelArgs;
 use crate::saved_runs::stages;
 use crate::saved_runs::{tried_beside, with_comparison_files};
 use roundhouse_results::analysis::run_pair::RunPair;
@@ -24,7 +25,7 @@ use roundhouse_results::files::ledger::LEDGER_FILE;
 use roundhouse_results::files::summary::SUMMARY_FILE;
 use roundhouse_results::model::run_data::RunData;
 use roundhouse_results::model::summary::SummaryDocument;
-use roundhouse_results::output::pages::sampling_figure;
+use roundhouse_results::output::pages::{distinguish_legends, sampling_figure};
 use roundhouse_results::output::run_pair;
 use roundhouse_results::output::sentences::Texts;
 use roundhouse_results::output::speedup::speedup_line;
@@ -36,7 +37,7 @@ pub struct CompareArgs {
     /// Run directories or summary.json files; each is compared with the first
     #[arg(value_name = "RUN", required = true)]
     runs: Vec<PathBuf>,
-    /// Print one table of all runs below the given directories: models by benchmarks
+    /// Print one table of all runs below the given directories: models by benchmarks, then methods against retrying
     #[arg(long)]
     table: bool,
     /// What the cells of the table show: `pass@K`, `points`, `cost`, or a named score such as `base` [default: pass@1]
@@ -54,6 +55,8 @@ pub struct CompareArgs {
     /// Also write an SVG of score against cost: retrying the baseline's samples, and the other runs
     #[arg(long, value_name = "FILE", conflicts_with = "table")]
     figure: Option<PathBuf>,
+    #[command(flatten)]
+    labels: LabelArgs,
 }
 
 impl CompareArgs {
@@ -79,12 +82,7 @@ enum ComparisonFormat {
 /// Prints the comparison.
 pub fn run(args: &CompareArgs) -> anyhow::Result<()> {
     if args.table {
-        return scores::run(
-            &args.runs,
-            args.lang,
-            args.format(),
-            args.cells.clone().unwrap_or_default(),
-        );
+        return scores::run(args);
     }
     if let [only] = &*args.runs {
         return Err(usage("a comparison needs two runs").hint(format!(
@@ -93,11 +91,15 @@ pub fn run(args: &CompareArgs) -> anyhow::Result<()> {
         )));
     }
 
-    let runs: Vec<RunData> = args
+    let mut runs: Vec<RunData> = args
         .runs
         .iter()
         .map(|path| read(path))
         .collect::<anyhow::Result<_>>()?;
+    for (run, label) in labels::resolve(&args.labels.label, &args.runs)? {
+        runs[run].label = Some(label);
+    }
+
     let names: Vec<String> = args.runs.iter().map(|path| shown(path)).collect();
     let named: Vec<(&str, &RunData)> = names.iter().map(String::as_str).zip(&runs).collect();
     let summaries: Vec<&SummaryDocument> = runs.iter().filter_map(|run| run.summary.as_deref()).collect();
@@ -176,6 +178,7 @@ fn compare_with(baseline: usize, runs: &[(&str, &RunData)], paths: &[PathBuf]) -
             path.set_file_name(".");
         }
         count_other_tries(&mut pairs, &tried_beside(&dirs));
+        distinguish_legends(&mut pairs, &ordered);
     }
     pairs
 }

@@ -9,11 +9,12 @@ use clap::Args;
 use roundhouse_core::run::ReportLanguage;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_results::analysis::run_pair::RunPair;
-use roundhouse_results::output::pages::{figure_files, sampling_figure};
+use roundhouse_results::output::pages::{figure_files, name_legends, sampling_figure};
 
 use crate::client::table::print;
-use crate::comparison::table_of;
+use crate::comparison::{labels, table_of};
 use crate::console::messages::warning;
+use crate::flags::labels::LabelArgs;
 use crate::saved_runs::RunPath;
 
 /// Arguments of `coordinator figures`.
@@ -28,11 +29,18 @@ pub struct FiguresArgs {
     /// Language of the labels
     #[arg(long, value_name = "zh|en", env = "ROUNDHOUSE_LANG", default_value = "en")]
     lang: ReportLanguage,
+    #[command(flatten)]
+    labels: LabelArgs,
 }
 
 /// Writes the files, and prints their paths.
 pub fn run(args: &FiguresArgs) -> anyhow::Result<()> {
-    let (runs, table) = table_of(&args.dirs)?;
+    let (runs, mut table) = table_of(&args.dirs)?;
+    let labels = labels::apply(&args.labels.label, &mut table, &runs)?;
+    if runs.len() == 1 && !labels.is_empty() {
+        warning!("`--label` has no effect, because the figures of a single run do not name it");
+    }
+
     let mut figures = match &*runs {
         [only] => figure_files::for_run(args.lang, &only.read()?),
         _ => figure_files::for_table(args.lang, &table),
@@ -40,12 +48,19 @@ pub fn run(args: &FiguresArgs) -> anyhow::Result<()> {
     warn_of_unfinished(&runs);
 
     for keys in table.baselines().into_iter().filter(|keys| keys.len() > 1) {
-        let members = keys
+        let mut data = Vec::new();
+        for index in keys
             .iter()
-            .filter_map(|key| runs.iter().find(|run| run.key == *key));
-        let data = members.map(RunPath::read).collect::<anyhow::Result<Vec<_>>>()?;
+            .filter_map(|key| runs.iter().position(|run| run.key == *key))
+        {
+            let mut run = runs[index].read()?;
+            run.label = labels.get(&index).cloned();
+            data.push(run);
+        }
+
         let named: Vec<_> = keys.into_iter().zip(&data).collect();
-        let pairs = RunPair::with_first(&named);
+        let mut pairs = RunPair::with_first(&named);
+        name_legends(&mut pairs, &table);
         figures.extend(sampling_figure(args.lang, &pairs));
     }
     if figures.is_empty() {

@@ -1,6 +1,7 @@
 //! `coordinator reproduce RUN_DIR`: prints or runs the command that reproduces a run's score.
 
 mod check;
+mod comparison;
 
 use std::fmt::Display;
 use std::os::unix::process::CommandExt;
@@ -15,6 +16,7 @@ use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::shell::shell_word;
 use roundhouse_proto::{Digest, MethodId};
 use roundhouse_results::analysis::recipe::{ProgramSource, RunRecipe};
+use roundhouse_results::files::run_dir::name::SOURCE_DIR;
 use roundhouse_results::model::provenance::REFERENCE_MODEL;
 use roundhouse_text::quote::quoted;
 use roundhouse_worker::external::InstalledMethod;
@@ -88,15 +90,21 @@ pub fn run(args: &ReproduceArgs, parse: CommandParser) -> anyhow::Result<()> {
     let command_args = command_args(args, &recipe)?;
     if !args.run {
         // The command comes first, since the check has to unpack all of the run's problems.
-        let shown: Vec<String> = command_args.iter().map(|word| shell_word(word)).collect();
-        print(&format!("coordinator {}\n", shown.join(" ")))?;
+        print(&format!("{}\n", command_line(&command_args)))?;
+        comparison::explain(&args.run_dir, &command_args);
         check::warn_of_differences(&recipe, &command_args, parse);
         return Ok(());
     }
 
+    comparison::explain(&args.run_dir, &command_args);
     check::warn_of_differences(&recipe, &command_args, parse);
     let program = std::env::current_exe().context("find this program")?;
     Err(Command::new(program).args(command_args).exec()).context("start the run")
+}
+
+fn command_line(args: &[String]) -> String {
+    let words: Vec<String> = args.iter().map(|word| shell_word(word)).collect();
+    format!("coordinator {}", words.join(" "))
 }
 
 /// The flags of the command, as separate words.
@@ -282,7 +290,15 @@ fn check_usual_prompts(recipe: &RunRecipe, choice: Option<&BenchmarkChoice>) -> 
 /// Opens the file of `--method`, and checks that it is the run's external method.
 fn find_method(args: &ReproduceArgs, id: &MethodId) -> anyhow::Result<InstalledMethod> {
     let MethodId { name, sha256, .. } = id;
-    let hint = format!("name the file with the SHA-256 {sha256} with `--method PATH`");
+    let mut hint = format!("name the file with the SHA-256 {sha256} with `--method PATH`");
+    let copy = args.run_dir.join(SOURCE_DIR);
+    if copy.is_dir() {
+        hint += &format!(
+            "; if you trust the run, you can restore its files from `{}`",
+            copy.display()
+        );
+    }
+
     let Some(path) = &args.method else {
         return Err(usage(format!("the run used the method {}", quoted(name))).hint(hint));
     };

@@ -9,8 +9,8 @@ use roundhouse_results::analysis::run_pair::RunPair;
 use roundhouse_results::analysis::tried_methods::{TriedMethod, count_other_tries};
 use roundhouse_results::files::summary::SUMMARY_FILE;
 use roundhouse_results::model::run_data::RunData;
-use roundhouse_results::model::terms::ComparisonTerms;
-use roundhouse_results::output::pages::sampling_figure;
+use roundhouse_results::model::terms::{BaselineSampling, ComparisonTerms};
+use roundhouse_results::output::pages::{distinguish_legends, sampling_figure};
 use roundhouse_server::driver::stamp;
 
 use crate::saved_runs::read_alone;
@@ -32,13 +32,22 @@ pub(crate) struct BaselineComparison {
     terms: ComparisonTerms,
 }
 
+/// What a command adds to the runs of one comparison.
+pub(crate) struct CommandTerms {
+    pub(crate) prices: PriceTable,
+    /// Whether it has `--baseline-samples auto`.
+    pub(crate) draws_stages: bool,
+    /// Who submitted it, in a cluster.
+    pub(crate) owner: Option<String>,
+}
+
 impl BaselineComparison {
-    /// Reads the runs, and compares them at the command's `prices`. A method that has not started needs no directory.
+    /// Reads the runs, and compares them on the `command`'s terms. A method that has not started needs no directory.
     /// Returns `None` if the baseline has no results.
     pub(crate) fn read(
         baseline: &Path,
         methods: &[Option<PathBuf>],
-        prices: &PriceTable,
+        command: CommandTerms,
         tried: &[TriedMethod],
         is_stage_usable: impl Fn(&Path) -> bool,
     ) -> anyhow::Result<Option<Self>> {
@@ -53,14 +62,24 @@ impl BaselineComparison {
         }
 
         let named: Vec<(&str, &RunData)> = runs.iter().map(|(name, run)| (name.as_str(), run)).collect();
+        let (baseline_name, baseline_run) = named[0];
+        let mut sampling = BaselineSampling::from_run(baseline_run);
+        if let Some(sampling) = &mut sampling
+            && command.draws_stages
+        {
+            sampling.samples = None;
+        }
+
         let terms = ComparisonTerms {
+            sampling,
+            owner: command.owner,
             concluded_unix_us: stamp().unix_us,
-            ..ComparisonTerms::new(&named, prices)
+            ..ComparisonTerms::new(&named, &command.prices)
         };
         let mut pairs = RunPair::on_terms(&named, &terms);
         count_other_tries(&mut pairs, tried);
+        distinguish_legends(&mut pairs, &named);
 
-        let (baseline_name, baseline_run) = named[0];
         Ok(Some(Self {
             baseline_name: baseline_name.to_owned(),
             subject: baseline_run.subject().heading().unwrap_or_default(),
@@ -81,9 +100,13 @@ impl BaselineComparison {
         lang: ReportLanguage,
     ) -> anyhow::Result<BTreeMap<String, String>> {
         let text = pair.conclusion(lang, &self.pairs).join("\n  ") + "\n";
+        let terms = ComparisonTerms {
+            result: pair.saved_result(),
+            ..self.terms.clone()
+        };
         let mut files = BTreeMap::from([
             (CONCLUSION_FILE.to_owned(), text),
-            (TERMS_FILE.to_owned(), serde_json::to_string_pretty(&self.terms)?),
+            (TERMS_FILE.to_owned(), serde_json::to_string_pretty(&terms)?),
         ]);
 
         if let Some(figure) = sampling_figure(lang, std::slice::from_ref(pair)) {

@@ -5,14 +5,14 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use roundhouse_core::limits::pricing::{PriceTable, RunBudget, Spending};
+use roundhouse_core::limits::pricing::{RunBudget, Spending};
 use roundhouse_core::run::ReportLanguage;
 use roundhouse_results::analysis::tried_methods::TriedMethod;
 use roundhouse_results::output::retry::Remedy;
 use roundhouse_storage::disk::if_found;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
-use super::baseline::{BaselineComparison, CONCLUSION_FILE, FIGURE_FILE};
+use super::baseline::{BaselineComparison, CONCLUSION_FILE, CommandTerms, FIGURE_FILE};
 use super::shown;
 use crate::client::table::print;
 use crate::console::messages::{note, warning};
@@ -41,12 +41,12 @@ pub(crate) struct ConcludedExperiment<'a> {
 
 impl ConcludedExperiment<'_> {
     /// Saves the conclusions about the runs that have results, and then prints them. `baselines` has the methods of each
-    /// baseline, as indices for `dir_of`. `prices_of` returns the command's prices for a baseline.
+    /// baseline, as indices for `dir_of`. `terms_of` returns the command's terms for a baseline.
     pub(crate) fn print(
         &self,
         baselines: &BTreeMap<usize, BTreeSet<usize>>,
         dir_of: impl Fn(usize) -> PathBuf,
-        prices_of: impl Fn(usize) -> PriceTable,
+        terms_of: impl Fn(usize) -> CommandTerms,
     ) -> anyhow::Result<()> {
         let mut text = String::new();
         for (&baseline, methods) in baselines {
@@ -54,7 +54,7 @@ impl ConcludedExperiment<'_> {
             let reached = BaselineComparison::read(
                 &dir_of(baseline),
                 &method_dirs,
-                &prices_of(baseline),
+                terms_of(baseline),
                 &self.tried,
                 |_| true,
             )?;

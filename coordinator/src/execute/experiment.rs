@@ -2,6 +2,7 @@
 
 pub(super) mod announcing;
 pub(super) mod back_end;
+pub(super) mod bill;
 pub(super) mod ending;
 
 use std::process::ExitCode;

@@ -82,6 +82,12 @@ pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> 
         return Ok(code);
     }
 
+    let earlier_bill = if request.is_comparison() && request.output == FleetOutput::Follow {
+        Some(facts::bill(client, &request.subdirectory).await?)
+    } else {
+        None
+    };
+
     let mut handover = None;
     if drives_comparisons && !plan.baselines.is_empty() {
         handover = Some(handover::submit(client, request, &mut submitter, &mut plan).await?);
@@ -124,6 +130,7 @@ pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> 
         dir: None,
         answers: None,
         stopping_budget: RunBudget::default(),
+        earlier_bill,
     };
     ending.print(&back_end, &plan, &tally)
 }

@@ -141,6 +141,12 @@ pub struct SpecArgs {
     /// The server must be vLLM, SGLang or llama.cpp. Do not use this with a reasoning model, which would not reason.
     #[arg(long, help_heading = "Generation")]
     pub prefill: bool,
+    /// Turn off a local server's own sampling defaults, such as top-k, as protocols and comparisons do
+    ///
+    /// Outside a comparison, a method of your own otherwise gets the server's defaults. `reproduce` adds this flag to
+    /// repeat a run that was part of one.
+    #[arg(long, help_heading = "Generation")]
+    pub neutral_sampling: bool,
     /// Extra field to send in each model request; VALUE is JSON, a Python literal or text; repeatable
     #[arg(long, value_name = "KEY=VALUE", value_parser = values::model_option, help_heading = "Generation")]
     pub model_option: Vec<(String, Value)>,
@@ -301,6 +307,7 @@ impl From<SpecArgs> for RunOptions {
             patch: args.patch,
             infill: args.infill,
             prefill: args.prefill,
+            neutral_sampling: args.neutral_sampling,
             model_option: args.model_option,
             language: args.language,
             selection: args.selection.into(),

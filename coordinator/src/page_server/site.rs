@@ -13,9 +13,9 @@ use roundhouse_core::run::ReportLanguage;
 use tokio::sync::Semaphore;
 use url::form_urlencoded;
 
-use super::library::RunLibrary;
 use crate::client::live::{LivePoller, LiveRun, LiveStatus};
 use crate::client::live_tables;
+use crate::saved_runs::library::RunLibrary;
 use crate::saved_runs::{RunPath, problem_files};
 use roundhouse_results::files::run_dir::ProblemReader;
 use roundhouse_results::files::summary::SUMMARY_FILE;
@@ -128,9 +128,13 @@ impl SiteData {
         }
 
         let scores = self.library.scores(&here);
-        let compared = self.library.newest_comparisons(&scores, &here);
-        let pairs: Vec<_> = compared.iter().filter_map(|pair| Option::as_ref(pair)).collect();
-        Ok(pages::runs::page(frame, &listed, &scores, &pairs)?)
+        let newest = self.library.newest_comparison(&scores, &here).unwrap_or_default();
+        Ok(pages::runs::page(
+            frame,
+            &listed,
+            &scores,
+            Option::as_ref(&newest),
+        )?)
     }
 
     /// Looks up the run whose key is in a query parameter. Only listed runs match, so a URL cannot reach any other

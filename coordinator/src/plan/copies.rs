@@ -19,6 +19,8 @@ pub struct MethodCopies {
     pub workers: Vec<WorkerAnswer>,
     /// The stored runs of all versions of the method.
     pub runs: BTreeMap<RunId, RecordedRun>,
+    /// The files that the coordinator's runs show the method to both read and write.
+    pub own_files: BTreeSet<String>,
 }
 
 /// A stored run of the method.

@@ -1,8 +1,11 @@
 //! Says why the planner has chosen a step, and in what its stored samples differ from new ones.
 
+use std::collections::BTreeSet;
+
 use roundhouse_proto::amounts::counted;
 use roundhouse_results::model::measurement::{Aspect, Difference, describe};
 use roundhouse_results::model::moment::to_the_second;
+use roundhouse_results::output::sentences::file_list;
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 
 use super::{Action, FileState, KnownRun, Reason, Step, WantedRun};
@@ -98,6 +101,32 @@ pub fn explain_method(step: &Step, file_count: usize, files: &FileState, message
         "the method `{name}` counts as unchanged, after comparing its main file{unchanged}, but not {unknown}"
     ));
     messages.hint("if one of those has changed, add `--new`");
+}
+
+/// Names the files that the stored samples of a step have read, but whose changes make no new version.
+pub fn note_uncompared_files(step: &Step, own_files: &BTreeSet<String>, messages: &mut MessageList) {
+    if own_files.is_empty() || matches!(step.action, Action::Ask | Action::Shared) {
+        return;
+    }
+
+    messages.notice(format!(
+        "the method also reads {}, but a change there is not measured, because a run has written there too",
+        file_list(own_files)
+    ));
+    messages.hint("to measure the method with what is there now, add `--new`");
+}
+
+/// Names the files from which a method may get replies, before its first call.
+pub fn note_possible_caches(own_files: &BTreeSet<String>, messages: &mut MessageList) {
+    if own_files.is_empty() {
+        return;
+    }
+
+    messages.notice(format!(
+        "in earlier runs, the method both read and wrote {}; any model replies that it finds there are not counted",
+        file_list(own_files)
+    ));
+    messages.hint("if that is a cache, turn it off or move it aside before you measure the method");
 }
 
 /// Says that the step's new run gets replies from the runs `reply_sources`, if it has anything to ask.

@@ -41,6 +41,7 @@ pub struct RunOptions {
     pub patch: bool,
     pub infill: Option<String>,
     pub prefill: bool,
+    pub neutral_sampling: bool,
     pub model_option: Vec<(String, Value)>,
     pub language: Option<Language>,
     pub selection: SelectionOptions,

@@ -113,6 +113,7 @@ pub fn session(
     if let Some(protocol) = protocol {
         apply_protocol(&mut settings, options, protocol);
     }
+    settings.call_rules.neutral_sampling |= options.neutral_sampling;
 
     if let Some(OrNone(top_p)) = options.top_p {
         settings.sampling.top_p = top_p;

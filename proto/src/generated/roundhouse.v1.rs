@@ -3272,6 +3272,9 @@ pub struct CheckWorkersReply {
     /// Set if no worker can call the model, because its endpoint has refused their keys.
     #[prost(string, optional, tag = "3")]
     pub refusal: ::core::option::Option<::prost::alloc::string::String>,
+    /// In the first reply to a question about files: those that stored runs show the method to both read and write.
+    #[prost(string, repeated, tag = "4")]
+    pub own_files: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// One worker's part in a check.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3305,6 +3308,9 @@ pub struct InspectRunReply {
     /// When a command last submitted the run or chose it again, in microseconds since the Unix epoch.
     #[prost(int64, tag = "4")]
     pub submitted_unix_us: i64,
+    /// The files that the method has read but also writes, which `files` leaves out.
+    #[prost(string, repeated, tag = "5")]
+    pub own_files: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Notes that a repeated command has chosen an existing run, as it does after an edit is undone.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

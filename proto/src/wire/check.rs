@@ -28,8 +28,8 @@ message! {
 }
 
 message! {
-    CheckWorkersReply { answers: each(LEASES_MAX), is_pending, refusal: optional(reason) }
-    as CheckProgress => { CheckProgress { answers, is_pending, refusal } }
+    CheckWorkersReply { answers: each(LEASES_MAX), is_pending, refusal: optional(reason), own_files: texts(CHECKED_FILES_MAX, REASON_MAX_BYTES) }
+    as CheckProgress => { CheckProgress { answers, is_pending, refusal, own_files } }
 }
 
 message! {

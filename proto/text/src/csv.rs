@@ -6,6 +6,11 @@ const FORMULA_STARTS: [char; 6] = ['=', '+', '-', '@', '\t', '\r'];
 /// Formats a row, including its line terminator.
 pub fn row<'a>(cells: impl Iterator<Item = &'a str>) -> String {
     let cells: Vec<String> = cells.map(cell).collect();
+    escaped_row(&cells)
+}
+
+/// Formats a row whose texts have been through [`cell`]. A negative number must not, since it would become text.
+pub fn escaped_row(cells: &[String]) -> String {
     format!("{}\r\n", cells.join(","))
 }
 
@@ -18,7 +23,7 @@ pub fn without_formula_guard(text: &str) -> &str {
 }
 
 /// Escapes a cell. Text that a spreadsheet would treat as a formula is prefixed with an apostrophe.
-fn cell(text: &str) -> String {
+pub fn cell(text: &str) -> String {
     let is_formula = text.starts_with(FORMULA_STARTS);
     let prefix = if is_formula { "'" } else { "" };
     let text = format!("{prefix}{text}");

@@ -1,5 +1,8 @@
 //! Tests of repeating an experiment after an edit to its external method.
 
+mod own_files;
+mod source;
+
 use std::fs;
 use std::path::PathBuf;
 
@@ -13,6 +16,7 @@ use super::{RIGHT, WRONG, lines, observed, resume, run, write_executable, write_
 struct Project {
     place: TestDir,
     server: ModelServer,
+    variables: Vec<(&'static str, PathBuf)>,
 }
 
 /// What one command has printed, and the prompts of the method for which it has paid.
@@ -44,7 +48,11 @@ impl Project {
             };
             ScriptedResponse::text(format!("Reply {}.\n{program}", request.number))
         });
-        let project = Self { place, server };
+        let project = Self {
+            place,
+            server,
+            variables: Vec::new(),
+        };
         project.serve("step-1");
         project.write("trial.toml", "model = \"m\"\n");
         project.write("wording.py", "HINT = 'my hurried'");
@@ -79,6 +87,7 @@ impl Project {
         }
         command
             .env("PYTHONPATH", self.place.path().join("extra"))
+            .envs(self.variables.clone())
             .env_remove("PYTHONDONTWRITEBYTECODE");
 
         let before = self.server.requests().len();
@@ -231,7 +240,7 @@ fn only_inputs_are_recorded() {
     let names: Vec<&str> = files.keys().map(String::as_str).collect();
     assert_eq!(
         names.join(" "),
-        "cache.db child.py extra/editable.py extra/sitecustomize.py shots/*.txt shots/a.txt shots/b.txt wording.py"
+        "child.py extra/editable.py extra/sitecustomize.py shots/*.txt shots/a.txt shots/b.txt wording.py"
     );
 }
 
@@ -410,6 +419,21 @@ fn edit_behind_own_link_is_measured() {
          os.chdir(tempfile.mkdtemp(dir='.'))\n\
          os.symlink(prompts, 'prompts')",
     );
+}
+
+#[test]
+fn bytecode_in_the_cache_leads_to_its_source() {
+    let mut project = Project::new(TWO_STEPS);
+    let home = TestDir::new();
+    project.variables = vec![
+        ("HOME", home.path().to_owned()),
+        ("PYTHONPYCACHEPREFIX", home.path().join(".cache/python")),
+    ];
+    project.repeat("--name compiling");
+    project.repeat("");
+
+    project.write("wording.py", "HINT = 'my careful'");
+    project.repeat("").pays(&["my careful"]);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! The process of an external method: its environment, its output and its end.
 
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsString;
 use std::io;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{ExitStatus, Stdio};
@@ -15,6 +15,7 @@ use super::function::FunctionRunner;
 use super::installed::InstalledMethod;
 use super::log::MethodLog;
 use super::reads::FileRecorder;
+use super::secrets::is_withheld;
 use super::server::MethodServer;
 
 /// The variable in which a local run names the variables that it has kept from its worker, separated by spaces.
@@ -26,8 +27,6 @@ const WATCHDOG: &str = r#"trap '' HUP INT TERM; read -r line; [ -z "$1" ] || rm 
 /// How long the pipes may stay open after the method has ended. Only a process that left the method's process group can
 /// still hold them.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
-/// A variable is withheld from the method if its name has one of these words.
-const SECRET_WORDS: [&str; 6] = ["KEY", "APIKEY", "TOKEN", "SECRET", "PASSWORD", "CREDENTIALS"];
 
 /// A running method. Dropping it kills the method and the processes that it started.
 pub(super) struct MethodProcess {
@@ -281,15 +280,6 @@ fn proxy_exclusions(variables: &[(OsString, OsString)]) -> String {
 
     excluded.dedup();
     excluded.join(",")
-}
-
-/// Whether a variable may hold a secret, or lead a client to a model server or to the coordinator.
-fn is_withheld(name: &OsStr) -> bool {
-    let name = name.to_string_lossy().to_ascii_uppercase();
-    name.split('_').any(|word| SECRET_WORDS.contains(&word))
-        || name.ends_with("_BASE_URL")
-        || name.ends_with("_API_BASE")
-        || roundhouse_runtime::access::VARIABLES.contains(&name.as_str())
 }
 
 #[cfg(test)]

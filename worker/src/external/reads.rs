@@ -154,8 +154,7 @@ impl FileRecorder {
     }
 
     async fn store<P: SessionPort>(&mut self, news: &MethodFiles, port: &mut P) -> Result<(), P::Error> {
-        let has_files = !news.read.is_empty() || !news.written.is_empty() || !news.edited.is_empty();
-        if !has_files && news.is_partial == self.is_partial {
+        if news.is_empty() && news.is_partial == self.is_partial {
             return Ok(());
         }
 

@@ -94,6 +94,11 @@ impl ApiKey {
         Self::header(&self.0)
     }
 
+    /// Returns the key itself, so that files can be searched for it.
+    pub(crate) fn into_text(self) -> String {
+        self.0
+    }
+
     fn header(text: &str) -> HeaderValue {
         let mut value = HeaderValue::from_str(text).expect("printable ASCII is a header's value");
         value.set_sensitive(true);

@@ -1,9 +1,11 @@
 //! The place of a run among the versions of its external method.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use roundhouse_proto::{Digest, RunId};
 use serde::{Deserialize, Serialize};
+
+use super::RunSpec;
 
 /// One version of an external method. The workers of a run that has this record the files that the method reads.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,6 +25,18 @@ pub struct MethodVersion {
     /// The blob with the replies of earlier versions, by the position of each sample that has any.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub earlier_replies: BTreeMap<u32, Digest>,
+    /// The files that the other runs of the output directory had written when this run began.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub earlier_outputs: BTreeSet<String>,
+}
+
+impl RunSpec {
+    /// Returns the files that other runs had written when this run of an external method began.
+    pub fn earlier_outputs(&self) -> impl Iterator<Item = &String> {
+        self.method_version
+            .iter()
+            .flat_map(|version| &version.earlier_outputs)
+    }
 }
 
 impl Default for MethodVersion {
@@ -33,6 +47,7 @@ impl Default for MethodVersion {
             renewed_unix_us: None,
             reply_sources: Vec::new(),
             earlier_replies: BTreeMap::new(),
+            earlier_outputs: BTreeSet::new(),
         }
     }
 }

@@ -94,6 +94,7 @@ impl Coordinator {
             answers: check.asked.values().map(|asked| asked.part.clone()).collect(),
             is_pending: may_return || check.asked.values().any(is_awaited),
             refusal: refusal.map(|reason| reason.to_string()),
+            own_files: Vec::new(),
         })
     }
 

@@ -4,6 +4,7 @@
 
 mod costs;
 mod drift;
+mod figures;
 mod next_stage;
 mod reasons;
 mod sides;
@@ -15,15 +16,15 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roundhouse_proto::GenerationMethod;
+use roundhouse_proto::{Digest, GenerationMethod};
 use roundhouse_text::number::percent;
 use serde::Serialize;
 
 use self::sides::{MissingAs, Sides};
-use super::retry::{CostUnit, JudgedSamples};
+use super::retry::JudgedSamples;
 use super::run_pair::problem_id;
 use crate::model::measurement::Difference;
-use crate::model::retry::RetryPoint;
+use crate::model::retry::{CostUnit, RetryPoint};
 use crate::model::run_data::{RunData, SampleTableRow};
 use crate::model::terms::ComparisonTerms;
 use crate::model::unequal_workers::UnequalWorkers;
@@ -33,8 +34,8 @@ use crate::statistics::retry::{CostPosition, EqualCostTest, SignFlips};
 
 pub(crate) use self::drift::{DifferentDays, FingerprintChange, FingerprintCounts};
 pub use self::next_stage::NextStage;
-pub(crate) use self::reasons::Reason;
 pub(crate) use self::sides::SideFacts;
+pub(crate) use crate::model::comparison::Reason;
 pub(crate) use crate::statistics::retry::Outcome;
 pub use roundhouse_core::limits::pricing::PriceTable as Prices;
 
@@ -68,6 +69,10 @@ pub(crate) struct SamplingComparison {
     /// The id of the method's run.
     #[serde(skip)]
     pub(crate) run_id: String,
+    #[serde(skip)]
+    method_verdicts: Digest,
+    #[serde(skip)]
+    baseline_verdicts: Digest,
     /// The percentage of problems on which no sample passed the public tests.
     pub(crate) never_passed_public: f64,
     /// The percentage of the baseline's further samples that repeat an earlier program.
@@ -81,6 +86,21 @@ pub(crate) struct SamplingComparison {
     /// The method's files that changed during its run.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) changed_files: BTreeSet<String>,
+    /// The files that one of its samples has read and another has written.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) shared_files: BTreeSet<String>,
+    /// The files from which it may have got replies that its cost leaves out. Any makes `better` exploratory.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) possible_caches: BTreeSet<String>,
+    /// Whether those include files through which the samples of one problem may share their replies.
+    #[serde(skip)]
+    pub(crate) may_share_replies: bool,
+    /// The baseline's model, if the method has called another one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) retried_model: Option<String>,
+    /// The models that only the method has called.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) other_models: Vec<String>,
     /// The differences between the workers of either side that do not change the outcome.
     #[serde(skip_serializing_if = "roundhouse_proto::is_default")]
     pub(crate) unequal_workers: UnequalWorkers,
@@ -122,6 +142,14 @@ impl SamplingComparison {
         let unequal_workers =
             UnequalWorkers::for_comparison(summaries.map(|summary| &summary.unequal_workers));
 
+        let faults = &method.summary.as_ref()?.method_faults;
+        let may_share_replies = method.has_samples() && !faults.shared_files.is_empty();
+        let mut possible_caches = faults.earlier_files.clone();
+        if may_share_replies {
+            possible_caches.extend(faults.shared_files.iter().cloned());
+        }
+        let other_models = sides.models_of_method_only();
+
         Some(Self {
             outcome,
             reasons,
@@ -136,12 +164,19 @@ impl SamplingComparison {
             missing_stage: (stage_count < terms.later_stages).then_some(stage_count + 2),
             from_cache: is_mostly_cached(method) && is_mostly_cached(baseline),
             run_id: method.summary.as_ref()?.run_id.clone(),
+            method_verdicts: method.verdicts_hash(),
+            baseline_verdicts: baseline.verdicts_hash(),
             never_passed_public: percent_never_passing_public(&baseline_samples),
             identical_samples: percent_identical(baseline, problem_id(&[baseline, method])),
             without_verdict: sides.missing(),
             only_public_tests: baseline.summary.as_ref()?.has_only_public_tests(),
             by_points: baseline.has_points(),
-            changed_files: method.summary.as_ref()?.method_faults.changed_files.clone(),
+            changed_files: faults.changed_files.clone(),
+            shared_files: faults.shared_files.clone(),
+            possible_caches,
+            may_share_replies,
+            retried_model: (!other_models.is_empty()).then(|| baseline.subject().model),
+            other_models,
             unequal_workers,
             system_fingerprints: FingerprintChange::find(&sides),
             answer_days: DifferentDays::find(&sides),
@@ -161,8 +196,9 @@ impl SamplingComparison {
 
     /// Whether the method has won, but fresh samples must confirm that.
     pub(crate) fn is_exploratory(&self) -> bool {
+        let may_be_cached = self.from_cache || !self.possible_caches.is_empty();
         self.outcome == Outcome::Better
-            && (self.other_tries > 0 || self.from_cache || self.shares_no_fingerprint())
+            && (self.other_tries > 0 || may_be_cached || self.shares_no_fingerprint())
     }
 }
 

@@ -1,8 +1,10 @@
 //! Counts what an external method did that its score does not show.
 
 use roundhouse_core::views::summary::{ProblemSummary, RunSummary};
+use roundhouse_proto::method_files::MethodFiles;
 use roundhouse_proto::{ExternalMethod, MethodEnding, SessionEvent};
 
+use crate::files::blobs::BlobReader;
 use crate::model::method_faults::MethodFaults;
 
 impl MethodFaults {
@@ -14,6 +16,16 @@ impl MethodFaults {
             }
         }
         faults
+    }
+
+    /// Names the files through which a sample may have got replies without a call. `all` has the files of all samples.
+    pub(super) fn add_own_files(&mut self, run: &RunSummary, all: &MethodFiles, blobs: &dyn BlobReader) {
+        let files_of = |sample: &ProblemSummary| {
+            MethodFiles::from_sessions([sample.events.as_slice()], |blob| blobs.read_blob(blob).ok())
+        };
+
+        self.earlier_files = all.earlier_files();
+        self.shared_files = all.shared_files(run.problems.iter().map(files_of));
     }
 
     fn add(&mut self, sample: &ProblemSummary) {

@@ -201,6 +201,13 @@ fn setting_flags(run: &Provenance, origin: ProgramOrigin, has_other_defaults: bo
             continue;
         }
 
+        // The protocol already gives this to a built-in method.
+        let follows_protocol =
+            has_other_defaults && run.external_method.is_none() && run.sampling.temperature.is_some();
+        if setting.name == "neutral-sampling" && follows_protocol {
+            continue;
+        }
+
         let is_changed = setting.default.as_ref() != Some(&value);
         match setting.reproduce {
             FlagForm::Value => flags.extend([setting.flag(), value]),

@@ -8,7 +8,6 @@ use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary};
 use roundhouse_proto::package::scoring::Scoring;
 use roundhouse_proto::{CaseResult, EvaluationReport, ProblemSpec, Tier, Verdict};
-use serde::Serialize;
 
 use super::points::share_of;
 use crate::files::blobs::BlobReader;
@@ -16,32 +15,11 @@ use crate::files::evaluation::{EVALUATION_FILE, EvaluationView};
 use crate::files::judged::package_rules;
 use crate::files::ledger::sample_cost;
 use crate::files::run_dir::ProblemReader;
-use crate::model::retry::{ErrorCause, RetryPoint, SampleCost};
+use crate::model::retry::{CostUnit, ErrorCause, RetryPoint, SampleCost};
 use crate::model::run_data::{RunData, SampleTableRow};
 use crate::model::summary::SummaryDocument;
 use crate::statistics::pass_at::PassAt;
 use crate::statistics::retry::{RetrySample, best_of, curve};
-
-/// How costs are measured.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum CostUnit {
-    Usd,
-    Tokens,
-}
-
-impl CostUnit {
-    /// The units, with the preferred one first.
-    pub(crate) const ALL: [Self; 2] = [Self::Usd, Self::Tokens];
-
-    /// Returns the amount of `cost` in this unit, if it is known.
-    pub(crate) fn measure(self, cost: SampleCost) -> Option<f64> {
-        match self {
-            Self::Usd => cost.cost_usd,
-            Self::Tokens => cost.tokens,
-        }
-    }
-}
 
 /// The samples that have a verdict, by problem. So an infrastructure error is never a failed try.
 #[derive(Debug, Default)]

@@ -55,6 +55,9 @@ pub struct RunPair {
     pub(crate) prices_differ: bool,
     /// Each run's model, method and benchmark.
     pub(crate) measured: [RunSubject; 2],
+    /// Each run's name in a legend, if it has a label or its method's name would not tell it from the others.
+    #[serde(skip)]
+    pub(crate) legends: [Option<String>; 2],
     /// Each run's mean cost of one sample.
     pub(crate) sample_cost: [SampleCost; 2],
     /// `b` against retrying the samples of `a`, if `a` has several samples and public verdicts.
@@ -194,7 +197,8 @@ impl RunPair {
                     .iter()
                     .filter_map(|summary| Some(&summary.cost.as_ref()?.prices)),
             ),
-            measured: runs.map(RunData::subject),
+            measured: runs.map(labelled_subject),
+            legends: runs.map(|run| run.label.clone()),
             sample_cost: runs.map(RunData::cost_of_one_sample),
             against_sampling: SamplingComparison::compute(run_a, run_b, &differences, terms),
             has_samples: runs.map(RunData::has_samples),
@@ -202,6 +206,12 @@ impl RunPair {
             has_no_verdict: !run_b.rows.iter().any(|row| row.result.has_verdict()),
         })
     }
+}
+
+fn labelled_subject(run: &RunData) -> RunSubject {
+    let mut subject = run.subject();
+    subject.method_label = run.label.clone().or(subject.method_label);
+    subject
 }
 
 /// Returns the headings of the settings in which two runs differ, each once.

@@ -4,8 +4,10 @@
 //! get rows of their own, runs on other problems get columns of their own, and a run that has no place is listed with
 //! the reason. This module reads no file.
 
-pub mod baselines;
+mod baselines;
 pub(crate) mod cell;
+pub(crate) mod changes;
+pub mod comparisons;
 mod measure;
 pub(crate) mod names;
 mod ranking;
@@ -19,8 +21,8 @@ use roundhouse_proto::GenerationMethod;
 use roundhouse_proto::run::benchmark::DateWindow;
 use serde::Serialize;
 
-use self::baselines::MethodAndBaseline;
 use self::cell::{CellValue, ScoreCell, SharedSamples};
+use self::comparisons::{ComparedMethod, ComparisonRow};
 use self::scored_run::{LeftOutRun, ScoredRun};
 use self::settings::{RunSetting, distinguishing, grouped};
 use super::run_pair::prices_differ;
@@ -42,7 +44,9 @@ pub struct ScoreTable {
     #[serde(skip)]
     pub(crate) measure: CellMeasure,
     #[serde(skip)]
-    comparisons: Vec<MethodAndBaseline>,
+    compared: Vec<ComparedMethod>,
+    /// The oldest first. Empty until [`Self::add_comparisons`] is called.
+    pub(crate) comparisons: Vec<ComparisonRow>,
 }
 
 #[derive(Debug, Serialize)]
@@ -52,6 +56,20 @@ pub(crate) struct ScoreRow {
     pub(crate) method: Option<String>,
     /// What tells this row from others with the same model and method, such as `temperature=0.8`.
     pub(crate) settings: Vec<String>,
+    /// The user's name for the row, which replaces its method and its settings.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) label: Option<String>,
+}
+
+/// Why a run cannot get its label.
+#[derive(Debug, thiserror::Error)]
+pub enum LabelError {
+    /// The run has no cell.
+    #[error("the table leaves that run out")]
+    LeftOut,
+    /// Another run of its row has this label.
+    #[error("its row already has the label `{0}`")]
+    Taken(String),
 }
 
 #[derive(Debug, Serialize)]
@@ -94,7 +112,6 @@ impl ScoreTable {
 
         let mut cells: Vec<ScoreCell> = runs.iter().map(|run| run.cell.clone()).collect();
         let columns = assign_columns(&runs, &mut cells);
-        let comparisons = baselines::find(&runs, &cells);
         complete_cell_settings(&mut cells);
         find_shared_samples(&runs, &mut cells);
 
@@ -103,6 +120,7 @@ impl ScoreTable {
             RunSetting::set_version(&mut cell.settings, *version);
         }
         let rows = assign_rows(&runs, &versions, &mut cells);
+        let compared = ComparedMethod::find_all(&runs, &cells, &versions);
         cells.sort_by_key(|cell| (cell.row, cell.column));
 
         let mut table = Self {
@@ -111,7 +129,8 @@ impl ScoreTable {
             cells,
             left_out,
             measure: CellMeasure::default(),
-            comparisons,
+            compared,
+            comparisons: Vec::new(),
         };
         table.unrank_methods();
         table
@@ -141,6 +160,26 @@ impl ScoreTable {
             groups.push(group);
         }
         groups
+    }
+
+    /// Names the row of the run in the directory `run`.
+    ///
+    /// # Errors
+    /// Fails if the run has no row, or if that has another label.
+    pub fn set_label(&mut self, run: &str, label: &str) -> Result<(), LabelError> {
+        let row = self.row_of(run).ok_or(LabelError::LeftOut)?;
+        let current = self.rows[row].label.get_or_insert_with(|| label.to_owned());
+        if current != label {
+            return Err(LabelError::Taken(current.clone()));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn row_of(&self, run: &str) -> Option<usize> {
+        self.cells
+            .iter()
+            .find(|cell| cell.run == run)
+            .map(|cell| cell.row)
     }
 
     /// Whether no run has a cell.
@@ -259,6 +298,7 @@ fn assign_rows(runs: &[&ScoredRun], versions: &[Option<u32>], cells: &mut [Score
             model: subject.model.clone(),
             method: subject.method.clone(),
             settings: labels,
+            label: None,
         });
     }
     rows

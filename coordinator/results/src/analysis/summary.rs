@@ -67,6 +67,7 @@ pub(crate) fn document(
     let files = method_files(run, blobs);
     let differences = FileDifferences::find(run, &files, blobs);
     document.method_faults.changed_files = differences.changed;
+    document.method_faults.add_own_files(run, &files, blobs);
     document.unequal_workers.differing_files = differences.differing;
     if let Some(provenance) = &mut document.provenance {
         provenance.method_files = files.hashes();
@@ -102,7 +103,9 @@ impl RunStatistics {
             ..Self::compute(run)
         };
 
-        let differences = FileDifferences::find(run, &method_files(run, blobs), blobs);
+        let files = method_files(run, blobs);
+        let differences = FileDifferences::find(run, &files, blobs);
+        statistics.method_faults.add_own_files(run, &files, blobs);
         statistics.method_faults.changed_files = differences.changed;
         statistics.unequal_workers.differing_files = differences.differing;
         statistics.unequal_workers.missing_modules = judging.imports.available_elsewhere(run, blobs);
@@ -297,7 +300,9 @@ pub(crate) fn result(
 
 fn method_files(run: &RunSummary, blobs: &dyn BlobReader) -> MethodFiles {
     let sessions = run.problems.iter().map(|problem| problem.events.as_slice());
-    MethodFiles::from_sessions(sessions, |blob| blobs.read_blob(blob).ok())
+    let mut files = MethodFiles::from_sessions(sessions, |blob| blobs.read_blob(blob).ok());
+    files.add_outputs(run.spec.earlier_outputs());
+    files
 }
 
 fn test_limits(settings: &EvaluationSettings, spec: &ProblemSpec) -> Option<TestLimits> {

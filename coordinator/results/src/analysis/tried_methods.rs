@@ -17,6 +17,8 @@ use crate::model::settings::SettingScope;
 pub struct TriedMethod {
     run_id: String,
     model: String,
+    /// Who submitted its comparison to a cluster, if its directory says so.
+    owner: Option<String>,
     problems: BTreeSet<String>,
     measurement: Measurement,
     /// The version of its external method, if `measurement` lacks the method's files.
@@ -40,6 +42,7 @@ impl TriedMethod {
         Some(Self {
             run_id: summary.run_id.clone(),
             model: summary.model.clone(),
+            owner: run.terms.as_ref().and_then(|terms| terms.owner.clone()),
             problems: run.rows.iter().map(|row| row.problem_id().to_owned()).collect(),
             measurement: Measurement::from_run(run),
             version: None,
@@ -59,6 +62,7 @@ impl TriedMethod {
         Some(Self {
             run_id: spec.run.to_string(),
             model: spec.session.model.clone(),
+            owner: None,
             problems: spec
                 .problems
                 .iter()
@@ -129,28 +133,30 @@ impl RunData {
 /// the test is corrected do not count.
 pub fn count_other_tries<'t>(pairs: &mut [RunPair], tried: impl IntoIterator<Item = &'t TriedMethod>) {
     let tried: Vec<&TriedMethod> = tried.into_iter().collect();
-    let find = |pair: &RunPair| {
-        let run_id = &pair.against_sampling.as_ref()?.run_id;
-        tried.iter().copied().find(|run| run.run_id == *run_id)
+    for comparison in pairs.iter_mut().flat_map(|pair| &mut pair.against_sampling) {
+        comparison.other_tries = other_tries(&comparison.run_id, &comparison.method_runs, &tried);
+    }
+}
+
+/// Counts the other tries of the run `run_id`, apart from the `corrected` runs.
+pub(crate) fn other_tries(run_id: &str, corrected: &BTreeSet<String>, tried: &[&TriedMethod]) -> usize {
+    let Some(own) = tried.iter().find(|run| run.run_id == run_id) else {
+        return 0;
     };
 
-    for pair in pairs {
-        let Some((own, comparison)) = find(pair).zip(pair.against_sampling.as_mut()) else {
-            continue;
-        };
+    let mut distinct = tried.to_vec();
+    distinct.retain(|run| run.run_id == run_id || corrected.contains(&run.run_id));
+    let corrected_count = distinct.len();
 
-        let mut corrected = tried.clone();
-        corrected.retain(|run| comparison.method_runs.contains(&run.run_id));
-
-        let mut distinct = corrected.clone();
-        for &other in &tried {
-            let is_related = other.model == own.model && !other.problems.is_disjoint(&own.problems);
-            if is_related && !distinct.iter().any(|known| known.repeats(other)) {
-                distinct.push(other);
-            }
+    for &other in tried {
+        let has_other_owner = own.owner.is_some() && other.owner.is_some() && own.owner != other.owner;
+        let is_related =
+            !has_other_owner && other.model == own.model && !other.problems.is_disjoint(&own.problems);
+        if is_related && !distinct.iter().any(|known| known.repeats(other)) {
+            distinct.push(other);
         }
-        comparison.other_tries = distinct.len() - corrected.len();
     }
+    distinct.len() - corrected_count
 }
 
 fn has_known_calls(run: &RunData) -> bool {

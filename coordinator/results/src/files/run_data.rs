@@ -142,12 +142,18 @@ impl LedgerLine {
 
 impl SpeakerSpending {
     fn add(&mut self, line: &LedgerLine) {
-        self.calls += line.calls;
-        self.tokens += line.usage.map_or(0, Usage::total);
-        self.seconds += line.duration_ms.unwrap_or(0) as f64 / 1_000.0;
-        if let Some(usd) = line.usd {
-            *self.usd.get_or_insert(0.0) += usd;
+        // The sum stays unknown once any tokens have had no price.
+        let has_unpriced_tokens = self.usd.is_none() && self.tokens > 0;
+        let tokens = line.usage.map_or(0, Usage::total);
+        match line.usd {
+            Some(usd) if !has_unpriced_tokens => *self.usd.get_or_insert(0.0) += usd,
+            None if tokens > 0 => self.usd = None,
+            Some(_) | None => {}
         }
+
+        self.calls += line.calls;
+        self.tokens += tokens;
+        self.seconds += line.duration_ms.unwrap_or(0) as f64 / 1_000.0;
     }
 }
 

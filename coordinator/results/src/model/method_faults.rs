@@ -21,4 +21,10 @@ pub struct MethodFaults {
     /// The method's files that changed during the run.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) changed_files: BTreeSet<String>,
+    /// The files that one sample has read and another has written.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) shared_files: BTreeSet<String>,
+    /// The files that the method writes, and in which it has found content from before the run.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) earlier_files: BTreeSet<String>,
 }

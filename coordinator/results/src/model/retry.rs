@@ -19,6 +19,27 @@ pub struct SampleCost {
     pub(crate) cost_usd: Option<f64>,
 }
 
+/// How costs are measured.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum CostUnit {
+    Usd,
+    Tokens,
+}
+
+impl CostUnit {
+    /// The units, with the preferred one first.
+    pub(crate) const ALL: [Self; 2] = [Self::Usd, Self::Tokens];
+
+    /// Returns the amount of `cost` in this unit, if it is known.
+    pub(crate) fn measure(self, cost: SampleCost) -> Option<f64> {
+        match self {
+            Self::Usd => cost.cost_usd,
+            Self::Tokens => cost.tokens,
+        }
+    }
+}
+
 /// One sample's calls to one model, without late answers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ModelCalls {

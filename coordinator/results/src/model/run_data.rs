@@ -47,6 +47,9 @@ pub struct RunData {
     /// The terms of a method's latest conclusion.
     #[serde(skip)]
     pub terms: Option<ComparisonTerms>,
+    /// The name that the run's method has in comparisons and legends, if not its own.
+    #[serde(skip)]
+    pub label: Option<String>,
 }
 
 /// One sample (attempt at solving a problem).
@@ -175,7 +178,7 @@ pub struct SpeakerSpending {
     pub calls: u64,
     /// Total tokens used.
     pub tokens: u64,
-    /// Total known cost in dollars.
+    /// Total cost in dollars, if all of these tokens have a price.
     pub usd: Option<f64>,
     /// Total duration in seconds.
     pub seconds: f64,

@@ -143,7 +143,7 @@ pub(super) fn words_for(name: &str) -> String {
 }
 
 /// Whether a message that names `cause` need not name `name` too.
-pub(super) fn is_implied_by(name: &str, cause: &str) -> bool {
+pub(crate) fn is_implied_by(name: &str, cause: &str) -> bool {
     let mut causes = TABLE.implied_by.get(name).into_iter().flatten();
     causes.any(|known| known == cause)
 }

@@ -26,7 +26,7 @@ pub mod workers;
 mod tests;
 
 pub use self::plots::FigureFile;
-pub use self::plots::retry::sampling_figure;
+pub use self::plots::retry::{distinguish_legends, name_legends, sampling_figure};
 
 use std::sync::LazyLock;
 
@@ -62,7 +62,7 @@ macro_rules! templates {
 templates! {
     "layout.html" "runs.html" "run.html" "figures.html" "problems.html" "problem.html" "failure.html" "comparison.html" "message.html"
     "report.html" "plots.html" "plot.html" "table.html" "workers.html" "problem_rows.html" "samples.html" "program.html"
-    "message_text.html" "conclusion.html" "groups.html"
+    "message_text.html" "conclusion.html" "comparisons.html" "groups.html"
 }
 
 static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(environment);

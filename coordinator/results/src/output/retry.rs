@@ -9,12 +9,11 @@ use roundhouse_text::line::{MESSAGE_CHARS_MAX, NAME_CHARS_MAX, one_line};
 use roundhouse_text::number::thousands;
 
 use super::sentences::retry::RetryTexts;
-use super::sentences::{Texts, fill};
+use super::sentences::{Texts, file_list, fill};
 use crate::analysis::against_sampling::{Outcome, SamplingComparison};
-use crate::analysis::retry::CostUnit;
 use crate::analysis::run_pair::RunPair;
 use crate::analysis::tried_methods::is_direct;
-use crate::model::retry::RetryPoint;
+use crate::model::retry::{CostUnit, RetryPoint};
 use crate::model::summary::SummaryDocument;
 use crate::statistics::pass_at::shown;
 use crate::statistics::retry::{CostPosition, EqualCostTest};
@@ -145,6 +144,7 @@ impl RetryTexts {
                 .map(|stage| fill(self.missing_stage, &[&stage])),
         );
         lines.extend(self.drift_lines(comparison));
+        lines.extend(self.own_file_lines(comparison));
         lines.extend(self.sample_lines(comparison));
 
         lines.push(heading);
@@ -163,6 +163,21 @@ impl RetryTexts {
         lines.extend(self.significance_lines(&comparison.test, comparison.methods));
         lines.extend(self.caveats(comparison));
         lines
+    }
+
+    /// Names the files that the method both reads and writes.
+    fn own_file_lines(&self, comparison: &SamplingComparison) -> Vec<String> {
+        let caches = &comparison.possible_caches;
+        let lists = [
+            (self.possible_caches, caches),
+            (self.shared_files, &(&comparison.shared_files - caches)),
+        ];
+
+        lists
+            .iter()
+            .filter(|(_, files)| !files.is_empty())
+            .map(|(template, files)| fill(template, &[&file_list(files)]))
+            .collect()
     }
 
     /// Says what happened to the samples, and how they were drawn.
@@ -327,8 +342,13 @@ impl RetryTexts {
         if !settings.is_empty() {
             lines.push(fill(self.differing, &[&settings.join(", ")]));
         }
-        let outcome_names_tries =
-            comparison.outcome == Outcome::Better && !comparison.shares_no_fingerprint();
+        if !comparison.other_models.is_empty() {
+            let models = one_line(&comparison.other_models.join(", "), NAME_CHARS_MAX);
+            lines.push(fill(self.other_models, &[&models]));
+        }
+        let outcome_names_tries = comparison.outcome == Outcome::Better
+            && comparison.possible_caches.is_empty()
+            && !comparison.shares_no_fingerprint();
         if comparison.other_tries > 0 && !outcome_names_tries {
             lines.push(fill(self.other_tries, &[&comparison.other_tries]));
         }
@@ -356,7 +376,7 @@ impl RetryTexts {
         one_line(&text, MESSAGE_CHARS_MAX)
     }
 
-    fn amount(&self, unit: CostUnit, cost: Option<f64>) -> Option<String> {
+    pub(super) fn amount(&self, unit: CostUnit, cost: Option<f64>) -> Option<String> {
         cost.map(|cost| match unit {
             CostUnit::Usd => small_usd(cost),
             CostUnit::Tokens => fill(self.tokens, &[&thousands(cost.round() as u64)]),
@@ -365,16 +385,16 @@ impl RetryTexts {
 }
 
 /// Formats dollars with at least three significant digits, since a sample often costs less than a tenth of a cent.
-pub(super) fn small_usd(dollars: f64) -> String {
+pub fn small_usd(dollars: f64) -> String {
     let decimals = (2..=12).find(|n| dollars * 10_f64.powi(*n) >= 100.0);
     format!("${dollars:.*}", decimals.unwrap_or(2) as usize)
 }
 
-fn signed(points: f64) -> String {
+pub(super) fn signed(points: f64) -> String {
     format!("{points:+.1}")
 }
 
-fn tenths(number: f64) -> String {
+pub(super) fn tenths(number: f64) -> String {
     format!("{number:.1}")
 }
 

@@ -25,6 +25,7 @@ macro_rules! words {
 }
 
 pub mod answered_by;
+pub mod comparisons;
 pub mod copies;
 pub mod failures;
 pub mod packages;
@@ -35,7 +36,7 @@ pub mod scores;
 pub mod warnings;
 pub mod workers;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
 use roundhouse_core::run::{DataSet, ReportLanguage};
@@ -45,6 +46,7 @@ use roundhouse_proto::run::benchmark::{BenchmarkRules, DateWindow, PartOfProblem
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
 use self::answered_by::AnsweredByTexts;
+use self::comparisons::ComparisonTexts;
 use self::copies::CopyTexts;
 use self::failures::FailureTexts;
 use self::packages::PackageTexts;
@@ -61,6 +63,8 @@ use crate::statistics::score_range::ScoreRange;
 
 /// The width of a separator line, in characters.
 const RULE_CHARS: usize = 80;
+/// The most files of one subdirectory that a message names.
+const LISTED_FILES_MAX: usize = 3;
 
 /// Returns the separator line between blocks.
 pub fn rule() -> String {
@@ -85,6 +89,24 @@ pub fn fill(template: &str, values: &[&dyn Display]) -> String {
         text.push_str(&part.replace("{s}", plural(&value, "", "s")));
     }
     text
+}
+
+/// Lists untrusted file names in one line. It names only the first few files of each directory.
+pub fn file_list(names: &BTreeSet<String>) -> String {
+    let mut counts = BTreeMap::new();
+    let mut shown = Vec::new();
+    for name in names {
+        let dir = name.trim_end_matches(|c| c != '/');
+        let count = counts.entry(dir).or_insert(0);
+        *count += 1;
+
+        if *count <= LISTED_FILES_MAX || dir.is_empty() {
+            shown.push(format!("`{}`", name.replace('`', "'")));
+        } else if *count == LISTED_FILES_MAX + 1 {
+            shown.push(format!("`{}...`", dir.replace('`', "'")));
+        }
+    }
+    report_line(&shown.join(", "), MESSAGE_CHARS_MAX)
 }
 
 /// The strings that other programs search for in REPORT.txt to find the score and the total time, in every language.
@@ -199,6 +221,7 @@ words! {
         pages: PageTexts,
         rounds: RoundTexts,
         scores: ScoreTexts,
+        comparisons: ComparisonTexts,
         answered_by: AnsweredByTexts,
         copies: CopyTexts,
         warnings: WarningTexts,

@@ -4,7 +4,7 @@
 //! public score, and of several such the last. The expectations are exact, over all orders of a problem's samples
 //! within each stage. A later stage exists only after failures, so moving its samples forward would bias the curve.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::detectable::smallest_points;
 use super::paired::{ROUNDING, mean, widened};
@@ -262,7 +262,7 @@ fn total_samples(problems: &[Vec<RetrySample>]) -> usize {
 }
 
 /// Where a method's cost lies on the curve of retrying.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum CostPosition {
     /// The method is cheaper than one sample, and is compared with one try.
@@ -307,7 +307,16 @@ pub(crate) struct CostBound {
 }
 
 /// How a method compares with retrying at the same cost.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, strum::IntoStaticStr)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    Serialize,
+    Deserialize,
+    strum::IntoStaticStr
+)]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub(crate) enum Outcome {

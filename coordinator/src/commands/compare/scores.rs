@@ -1,31 +1,28 @@
 //! `coordinator compare --table DIR...`: prints one table of the scores of all runs below some directories.
 
-use std::path::PathBuf;
-
 use roundhouse_core::run::ReportLanguage;
 
-use super::ComparisonFormat;
+use super::{CompareArgs, ComparisonFormat};
 use crate::client::table::{print, print_json};
-use crate::comparison::table_of;
+use crate::comparison::{labels, table_of};
 use crate::console::messages::note;
 use crate::saved_runs::RunPath;
-use roundhouse_results::analysis::score_table::CellMeasure;
+use crate::saved_runs::library::RunLibrary;
 
-/// Prints the table. Without `lang`, it is in the language of a run's report.
-pub(super) fn run(
-    dirs: &[PathBuf],
-    lang: Option<ReportLanguage>,
-    format: ComparisonFormat,
-    measure: CellMeasure,
-) -> anyhow::Result<()> {
-    let (runs, table) = table_of(dirs)?;
-    let table = table.showing(measure)?;
+/// Prints the scores and the comparisons. Without `--lang`, they are in the language of a run's report.
+pub(super) fn run(args: &CompareArgs) -> anyhow::Result<()> {
+    let (runs, table) = table_of(&args.runs)?;
+    let mut table = table.showing(args.cells.clone().unwrap_or_default())?;
+    labels::apply(&args.labels.label, &mut table, &runs)?;
+    RunLibrary::new(args.runs.clone()).add_comparisons(&mut table, &runs);
+
     let report_language = |run: &RunPath| Some(run.figures().ok()?.lang);
-    let lang = lang
+    let lang = args
+        .lang
         .or_else(|| runs.iter().find_map(report_language))
         .unwrap_or_default();
 
-    match format {
+    match args.format() {
         ComparisonFormat::Text => print(&table.text(lang)),
         ComparisonFormat::Md => print(&table.markdown(lang)),
         ComparisonFormat::Latex => print(&table.latex()),

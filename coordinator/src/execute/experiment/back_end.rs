@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use roundhouse_core::limits::pricing::Spending;
 use roundhouse_results::analysis::tried_methods::TriedMethod;
 
+use super::bill::ExperimentBill;
 use crate::execute::driver::facts::RunStatus;
 use crate::execute::driver::next_stage::WantedStage;
 use crate::execute::planned::{CommandPlan, PlannedRun};
@@ -34,6 +35,9 @@ pub(in crate::execute) trait BackEnd: Sized {
 
     /// Adds up what counts against the experiment's budget.
     fn spent(&self) -> anyhow::Result<Spending>;
+
+    /// Returns what each run of the experiment has paid.
+    fn bill(&self) -> anyhow::Result<ExperimentBill>;
 
     /// Returns the methods of this command and of earlier ones.
     fn tried_methods(&self) -> anyhow::Result<Vec<TriedMethod>>;

@@ -9,6 +9,8 @@ use roundhouse_proto::shell::shell_path;
 use roundhouse_results::files::summary::SUMMARY_FILE;
 
 use super::back_end::{BackEnd, PlanOn};
+use super::bill::{self, ExperimentBill};
+use crate::comparison::baseline::CommandTerms;
 use crate::comparison::{ConcludedExperiment, print_table};
 use crate::console::messages::{hint, note, notice, printing};
 use crate::execute::tally::Tally;
@@ -25,6 +27,8 @@ pub(crate) struct Ending<'a> {
     pub(crate) answers: Option<&'a Path>,
     /// The stored limits at which runs have stopped. They stay in force where the command gives none.
     pub(crate) stopping_budget: RunBudget,
+    /// What the runs had paid when the command began, if it is a comparison.
+    pub(crate) earlier_bill: Option<ExperimentBill>,
 }
 
 impl Ending<'_> {
@@ -90,10 +94,21 @@ impl Ending<'_> {
             print_next_step(&experiment, given_budget);
         }
 
+        if let Some(before) = &self.earlier_bill
+            && let Some(text) = bill::describe(before, &back_end.bill()?)
+        {
+            note!("{text}");
+        }
+
         if has_conclusions {
             experiment.tried = back_end.tried_methods()?;
             let dir_of = |run: usize| back_end.results_dir(&plan.runs[run]);
-            experiment.print(&plan.baselines, dir_of, |baseline| plan.given_prices(baseline))?;
+            let terms_of = |baseline: usize| CommandTerms {
+                prices: plan.given_prices(baseline),
+                draws_stages: plan.runs[baseline].request.has_auto_baseline(),
+                owner: None,
+            };
+            experiment.print(&plan.baselines, dir_of, terms_of)?;
         }
         Ok(tally.exit_code())
     }

@@ -30,6 +30,7 @@ use crate::console::messages::{note, warning};
 use crate::execute::driver::facts::RunStatus;
 use crate::execute::driver::next_stage::WantedStage;
 use crate::execute::experiment::back_end::{BackEnd, PlannedStage};
+use crate::execute::experiment::bill::ExperimentBill;
 use crate::plan::{Action, ModelCheck};
 use crate::request::{Fleet, FleetRequest};
 
@@ -66,6 +67,10 @@ impl BackEnd for FleetBackEnd<'_> {
 
     fn spent(&self) -> anyhow::Result<Spending> {
         wait_for(facts::spent(self.client, &self.request.subdirectory))
+    }
+
+    fn bill(&self) -> anyhow::Result<ExperimentBill> {
+        wait_for(facts::bill(self.client, &self.request.subdirectory))
     }
 
     fn tried_methods(&self) -> anyhow::Result<Vec<TriedMethod>> {

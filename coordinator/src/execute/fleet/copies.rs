@@ -45,10 +45,15 @@ pub(super) async fn gather(
         names: Vec::new(),
     };
     let ids: Vec<_> = runs.keys().copied().collect();
-    let mut workers = client.hash_on_workers(question, &ids).await?.answers;
+    let checked = client.hash_on_workers(question, &ids).await?;
+    let mut workers = checked.answers;
     workers.sort_by(|a, b| a.worker.cmp(&b.worker));
 
-    Ok(MethodCopies { workers, runs })
+    Ok(MethodCopies {
+        workers,
+        runs,
+        own_files: checked.own_files.into_iter().collect(),
+    })
 }
 
 /// Returns the warnings that belong beside the score of `step`.

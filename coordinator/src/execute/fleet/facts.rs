@@ -9,6 +9,7 @@ use super::planning::list_runs;
 use crate::client::CoordinatorConnection;
 use crate::client::seen::SeenRun;
 use crate::execute::driver::facts::{MethodHealth, RunStatus};
+use crate::execute::experiment::bill::{ExperimentBill, RunBill};
 
 /// Returns the status of a run that must exist.
 pub(super) async fn seen(client: &CoordinatorConnection, id: RunId) -> anyhow::Result<SeenRun> {
@@ -63,4 +64,22 @@ pub(super) async fn spent(client: &CoordinatorConnection, subdirectory: &str) ->
         total.cost = total.cost.max(client.resolve(newest.run).await?.budget_spent);
     }
     Ok(total)
+}
+
+/// Returns what each run of the experiment in `subdirectory` has paid.
+pub(super) async fn bill(
+    client: &CoordinatorConnection,
+    subdirectory: &str,
+) -> anyhow::Result<ExperimentBill> {
+    let bill_of = |run: &SeenRun| RunBill {
+        tokens: run.usage.total(),
+        cost: run.cost_usd,
+        uncounted_calls: run.calls_unaccounted_n,
+    };
+
+    let runs = list_runs(client, subdirectory).await?.runs;
+    Ok(runs
+        .iter()
+        .map(|run| (run.run.to_string(), bill_of(run)))
+        .collect())
 }

@@ -16,6 +16,7 @@ use self::planning::DirectoryPlanner;
 use super::model::served::CurrentServer;
 use super::preview;
 use crate::console::messages::printing;
+use crate::execute::experiment::back_end::BackEnd as _;
 use crate::execute::experiment::drive;
 use crate::execute::experiment::ending::Ending;
 use crate::execute::planned::describe_steps;
@@ -60,6 +61,12 @@ pub(super) fn execute(
         budget,
         server: CurrentServer::default(),
     };
+    // A store that cannot be opened fails when its turn comes.
+    let earlier_bill = if plan.baselines.is_empty() {
+        None
+    } else {
+        back_end.bill().ok()
+    };
     let tally = drive(&mut back_end, &mut plan, command)?;
     back_end.stop_server();
 
@@ -68,6 +75,7 @@ pub(super) fn execute(
         dir: Some(dir),
         answers: plan.runs[0].request.place.endpoints.answers.as_deref(),
         stopping_budget: back_end.budget.stopping,
+        earlier_bill,
     };
     ending.print(&back_end, &plan, &tally)
 }

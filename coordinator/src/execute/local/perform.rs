@@ -5,6 +5,7 @@ mod hosted;
 mod local_workers;
 mod new_run;
 mod resumed;
+mod trace_follower;
 
 use std::process::ExitCode;
 

@@ -120,6 +120,7 @@ pub(super) const RUN_RULES: &[RunRule] = &[
             "seed",
             "model-option",
             "prefill",
+            "neutral-sampling",
         ],
         applies: |run| run.is_offline(),
         reason: NO_CALLS,

@@ -25,7 +25,7 @@ static LARGE_FILES: Mutex<BTreeMap<(u64, u64, i64, i64), Digest>> = Mutex::new(B
 /// The directories from which a method finds its files.
 #[derive(Clone, Debug)]
 pub struct MethodPlace {
-    pub(super) main_file: PathBuf,
+    main_file: PathBuf,
     working_dir: PathBuf,
     /// The directory in which the user names the main file. Its symbolic links are not resolved.
     named_dir: PathBuf,
@@ -114,7 +114,18 @@ impl MethodPlace {
         self.main_file.starts_with(&self.working_dir)
     }
 
-    pub(super) fn dir(&self) -> &Path {
+    /// Returns the real path of the main file.
+    pub fn main_file(&self) -> &Path {
+        &self.main_file
+    }
+
+    /// Returns the directory in which the method starts.
+    pub fn working_dir(&self) -> &Path {
+        &self.working_dir
+    }
+
+    /// Returns the real directory of the main file.
+    pub fn dir(&self) -> &Path {
         self.main_file.parent().unwrap_or(&self.main_file)
     }
 

@@ -20,7 +20,9 @@ IMPORTER = sys.modules["_frozen_importlib_external"]
 TRACE_BYTES_MAX = 16 << 20
 # The number of commands that are remembered, each with the time of its start.
 CHILDREN_MAX = 64
-LIBRARY_PARTS = ("/site-packages/", "/dist-packages/", ".egg-info/", ".dist-info/")
+# Where NLTK and the Hugging Face Hub keep their downloads. One sample fetches those, and the others read them.
+DOWNLOAD_PARTS = ("/nltk_data/", "/models--")
+LIBRARY_PARTS = ("/site-packages/", "/dist-packages/", ".egg-info/", ".dist-info/", *DOWNLOAD_PARTS)
 MODULE_FINDERS = ("_frozen_importlib", "importlib.", "importlib_metadata", "pkg_resources")
 START_EVENTS = ("subprocess.Popen", "os.system", "os.posix_spawn", "os.exec")
 SHELL_PUNCTUATION = str.maketrans(dict.fromkeys("'\";&|()<>", " "))
@@ -40,11 +42,16 @@ class Tracer:
         self.foreign = (*SYSTEM_DIRS, sys.base_prefix + "/lib/", os.path.expanduser("~/.cache/"))
         self.real_dirs: dict[str, str] = {}
         self.own_links: set[str] = set()
+        self.appended: set[str] = set()
         self.entries: set[str] = set()
         self.is_full = False
         self.children: list[tuple[str, int]] = []
 
     def on_event(self, event: str, args: tuple) -> None:
+        # tiktoken keeps its downloads in a directory of the user's choice.
+        if calling_module() == "tiktoken.load":
+            return
+
         if event == "open":
             self.on_open(args[0], args[1], args[2])
         elif event == "import":
@@ -63,6 +70,12 @@ class Tracer:
             self.on_change(event, args)
 
     def on_open(self, name: str, mode: str | None, flags: int) -> None:
+        # Bytecode can be in any directory, also in one whose files do not count.
+        if is_importing() and ".pyc" in os.path.basename(name):
+            if name.endswith(".pyc"):
+                self.on_bytecode(name)
+            return
+
         path = self.resolve(name)
         if path is None:
             return
@@ -71,21 +84,28 @@ class Tracer:
         if flags & os.O_EXCL and os.path.exists(path):
             return
 
-        # The link may be in a temporary directory, whose files do not count.
-        if (path + "/").startswith(tuple(self.own_links)):
-            path = self.resolve(os.path.realpath(path)) or path
-
-        if is_importing() and ".pyc" in os.path.basename(path):
-            if path.endswith(".pyc"):
-                self.on_bytecode(path)
-        elif flags & (os.O_WRONLY | os.O_TRUNC | os.O_EXCL) or "w" in (mode or ""):
+        path = self.follow_own_links(path)
+        if flags & (os.O_TRUNC | os.O_EXCL) or "w" in (mode or ""):
             # An unnamed temporary file is opened by the path of its directory.
             if not os.path.isdir(path):
-                self.note("write", path)
-        else:
+                self.note_write(path)
+        elif not flags & os.O_WRONLY:
             self.note_read("update" if flags & os.O_RDWR else "read", path)
+        elif not os.path.exists(path):
+            self.note_write(path)
+        elif path not in self.appended and os.path.isfile(path):
+            self.appended.add(path)
+            self.note("append", path, stamp_of(os.stat(path)))
+
+    def follow_own_links(self, path: str) -> str:
+        """The method may have made a link in a temporary directory, whose files do not count."""
+        if (path + "/").startswith(tuple(self.own_links)):
+            return self.resolve(os.path.realpath(path)) or path
+        return path
 
     def on_database(self, name: str) -> None:
+        if name in ("", ":memory:"):
+            return
         self.note_read("update", name)
 
         # In WAL mode, a write may change only this file.
@@ -125,10 +145,10 @@ class Tracer:
         try:
             source = IMPORTER.source_from_cache(path)
         except ValueError:
-            self.note_read("read", path)
+            self.note_read("read", self.follow_own_links(path))
             return
 
-        self.note_read("read", source)
+        self.note_read("read", self.follow_own_links(source))
         # Python would overlook an edit that keeps the size and the second of the one before.
         if self.resolve(source) and os.stat(source).st_ctime_ns >= os.stat(path).st_mtime_ns:
             raise StaleBytecode
@@ -149,9 +169,13 @@ class Tracer:
             return
 
         if event == "os.rename":
-            self.note("write", self.resolve(args[1]))
+            self.note_write(self.resolve(args[1]))
         if event != "os.mkdir" or not os.path.exists(args[0]):
             self.note("write", self.resolve(args[0]))
+
+    def note_write(self, path: str | None) -> None:
+        if path is not None:
+            self.note("write" if os.path.exists(path) else "create", path)
 
     def note_read(self, kind: str, name: str) -> None:
         path = self.resolve(name)

@@ -1,7 +1,7 @@
 //! Turns the entries that `sitecustomize.py` writes into the record of a method's files.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::io::{self, Read as _, Take};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -12,6 +12,9 @@ use super::content::{MethodPlace, content_of, files_like};
 
 /// How much of a trace is read. That is enough for tens of thousands of files.
 const TRACE_BYTES_MAX: u64 = 4 << 20;
+/// The stamp of a file that does not exist.
+const NO_FILE: &str = "-";
+const NS_PER_SECOND: i128 = 1_000_000_000;
 
 /// Reads the trace of one attempt, while it grows.
 pub(super) struct TraceReader {
@@ -24,7 +27,14 @@ pub(super) struct TraceReader {
     /// The first stamp of each database's write-ahead log, by the path of the database.
     wal_stamps: BTreeMap<String, String>,
     listed_dirs: BTreeSet<PathBuf>,
-    written: BTreeSet<String>,
+    /// The files and directories whose whole content the attempt has made.
+    replaced: BTreeSet<String>,
+    /// The stamp that each file had before the attempt first appended to it.
+    appended: BTreeMap<String, String>,
+    created: BTreeSet<String>,
+    ignored_dirs: Vec<PathBuf>,
+    /// When the attempt began, by the clock that stamps files.
+    began_ns: i128,
     /// The stamp that the main file had before the method started.
     main_stamp: String,
     has_read_main_file: bool,
@@ -44,14 +54,18 @@ struct OpenedFile {
 impl TraceReader {
     pub(super) fn new(place: MethodPlace, file: File) -> Self {
         Self {
-            main_stamp: stamp_of(&place.main_file.to_string_lossy()),
+            began_ns: file.metadata().map_or(i128::MAX, |status| modified_ns(&status)),
+            main_stamp: stamp_of(&place.main_file().to_string_lossy()),
             place,
             file: file.take(TRACE_BYTES_MAX),
             unparsed: Vec::new(),
             opened: BTreeMap::new(),
             wal_stamps: BTreeMap::new(),
             listed_dirs: BTreeSet::new(),
-            written: BTreeSet::new(),
+            replaced: BTreeSet::new(),
+            appended: BTreeMap::new(),
+            created: BTreeSet::new(),
+            ignored_dirs: Vec::new(),
             has_read_main_file: false,
             has_gap: false,
             news: MethodFiles::default(),
@@ -60,7 +74,8 @@ impl TraceReader {
 
     /// Leaves out whatever is read from `dir`.
     pub(super) fn ignore(&mut self, dir: &Path) {
-        self.written.insert(dir.to_string_lossy().into_owned());
+        self.replaced.insert(dir.to_string_lossy().into_owned());
+        self.ignored_dirs.push(dir.to_owned());
     }
 
     /// Reads the new entries, and hashes their files.
@@ -77,6 +92,11 @@ impl TraceReader {
                 ["read", stamp, path] => self.add_read(path, stamp),
                 ["update", stamp, path] => self.add_update(path, stamp),
                 ["write", _, path] => self.add_write(path),
+                ["create", _, path] => {
+                    self.add_creation(path);
+                    self.add_write(path);
+                }
+                ["append", stamp, path] => self.add_append(path, stamp),
                 ["list", _, path] => drop(self.listed_dirs.insert(path.into())),
                 ["wal", stamp, path] => self.add_database(path, stamp),
                 // This includes the kind `untraced`.
@@ -104,26 +124,38 @@ impl TraceReader {
             self.check_wal(&path, &wal_stamp);
         }
 
+        let own_files = self.replaced.union(&self.created);
+        self.news.removed = own_files
+            .filter(|path| !Path::new(path).exists() && !self.is_ignored(path))
+            .cloned()
+            .collect();
+
         self.add_patterns();
     }
 
     /// Returns what was added since the last call.
     pub(super) fn take_news(&mut self) -> MethodFiles {
-        MethodFiles {
-            is_partial: !self.has_read_main_file || self.has_gap || self.file.limit() == 0,
-            ..std::mem::take(&mut self.news)
+        let mut news = std::mem::take(&mut self.news);
+        news.is_partial = !self.has_read_main_file || self.has_gap || self.file.limit() == 0;
+        if !news.written.is_empty() {
+            let working_dir = self.place.working_dir().to_string_lossy();
+            news.working_dirs.insert(working_dir.into_owned());
         }
+        news
     }
 
     fn add_read(&mut self, path: &str, stamp: &str) {
-        let is_known = self.opened.get(path).is_some_and(|file| file.stamp == stamp);
-        if is_known || self.is_output(path) {
+        let is_known = self
+            .opened
+            .get(path)
+            .is_some_and(|file| file.stamp == stamp || self.appended.contains_key(path));
+        if is_known || self.is_replaced(path) {
             return;
         }
         // The run's settings have the hash of the main file.
         if Path::new(path)
             .canonicalize()
-            .is_ok_and(|real| real == self.place.main_file)
+            .is_ok_and(|real| real == self.place.main_file())
         {
             // It may have been saved while the interpreter was starting.
             if !self.has_read_main_file && stamp != self.main_stamp {
@@ -141,6 +173,13 @@ impl TraceReader {
         }
         self.news.read.insert(self.place.describe(path, content));
 
+        let first_stamp = self.appended.get(path).map_or(stamp, String::as_str);
+        if let Some(modified_ns) = content_time_ns(first_stamp)
+            && modified_ns < self.began_ns
+        {
+            self.news.found.insert(path.to_owned(), seconds(modified_ns));
+        }
+
         self.opened.entry(path.to_owned()).or_insert(OpenedFile {
             stamp: stamp.to_owned(),
             content,
@@ -149,6 +188,10 @@ impl TraceReader {
     }
 
     fn add_update(&mut self, path: &str, stamp: &str) {
+        if stamp == NO_FILE {
+            self.add_creation(path);
+        }
+
         self.add_read(path, stamp);
         if let Some(file) = self.opened.get_mut(path) {
             file.is_writable = true;
@@ -179,9 +222,25 @@ impl TraceReader {
         }
     }
 
-    fn add_write(&mut self, path: &str) {
+    fn add_creation(&mut self, path: &str) {
+        // The attempt may have read the file, and then removed it in order to write it again.
+        let has_existed = self.replaced.contains(path) && self.opened.contains_key(path);
+        if !has_existed && !self.is_ignored(path) && self.created.insert(path.to_owned()) {
+            self.news.created.insert(path.to_owned(), seconds(self.began_ns));
+        }
+    }
+
+    /// The file keeps its content, so a later read still counts.
+    fn add_append(&mut self, path: &str, stamp: &str) {
         if !self.is_output(path) {
-            self.written.insert(path.to_owned());
+            self.appended.insert(path.to_owned(), stamp.to_owned());
+            self.news.written.insert(path.to_owned());
+        }
+    }
+
+    fn add_write(&mut self, path: &str) {
+        if !self.is_replaced(path) {
+            self.replaced.insert(path.to_owned());
             self.news.written.insert(path.to_owned());
         }
     }
@@ -215,19 +274,41 @@ impl TraceReader {
     }
 
     fn is_output(&self, path: &str) -> bool {
+        self.appended.contains_key(path) || self.is_replaced(path)
+    }
+
+    fn is_ignored(&self, path: &str) -> bool {
+        self.ignored_dirs
+            .iter()
+            .any(|dir| Path::new(path).starts_with(dir))
+    }
+
+    fn is_replaced(&self, path: &str) -> bool {
         let mut ancestors = Path::new(path).ancestors().filter_map(Path::to_str);
-        ancestors.any(|ancestor| self.written.contains(ancestor))
+        ancestors.any(|ancestor| self.replaced.contains(ancestor))
     }
 }
 
 /// Returns a file's size and time in the form of the trace.
 fn stamp_of(path: &str) -> String {
     let Ok(status) = Path::new(path).metadata() else {
-        return "-".to_owned();
+        return NO_FILE.to_owned();
     };
+    format!("{}:{}", status.len(), modified_ns(&status))
+}
 
-    let modified_ns = i128::from(status.mtime()) * 1_000_000_000 + i128::from(status.mtime_nsec());
-    format!("{}:{modified_ns}", status.len())
+/// Returns the time in a stamp, unless the file is missing or empty.
+fn content_time_ns(stamp: &str) -> Option<i128> {
+    let (_, time) = stamp.split_once(':').filter(|(size, _)| *size != "0")?;
+    time.parse().ok()
+}
+
+fn modified_ns(status: &Metadata) -> i128 {
+    i128::from(status.mtime()) * NS_PER_SECOND + i128::from(status.mtime_nsec())
+}
+
+fn seconds(time_ns: i128) -> i64 {
+    i64::try_from(time_ns / NS_PER_SECOND).unwrap_or_default()
 }
 
 #[cfg(test)]

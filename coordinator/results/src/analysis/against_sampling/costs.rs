@@ -9,8 +9,7 @@ use roundhouse_proto::Usage;
 
 use super::Prices;
 use super::sides::{Fate, Side, Try};
-use crate::analysis::retry::CostUnit;
-use crate::model::retry::{ModelCalls, SampleCost};
+use crate::model::retry::{CostUnit, ModelCalls, SampleCost};
 use crate::model::run_data::RunData;
 use crate::model::summary::SummaryDocument;
 
@@ -206,7 +205,7 @@ impl<'r> Side<'r> {
     fn count_calls(&mut self, by_sample: &[Vec<PricedCalls<'_>>]) {
         let mut facts = self.facts;
         let mut uncounted = 0;
-        let mut billed = None;
+        let mut billed = Some(0.0);
         for (one, of_sample) in self.tries().zip(by_sample) {
             if one.fate == Fate::Missing {
                 continue;
@@ -217,8 +216,8 @@ impl<'r> Side<'r> {
                 facts.calls += calls.counted + calls.uncounted;
                 uncounted += calls.uncounted;
             }
-            if let Some(usd) = one.row.usd {
-                *billed.get_or_insert(0.0) += usd;
+            if !of_sample.is_empty() {
+                billed = billed.zip(one.row.usd).map(|(sum, usd)| sum + usd);
             }
         }
 
@@ -229,7 +228,9 @@ impl<'r> Side<'r> {
         let sample_count = (facts.samples - facts.missing) as f64;
         let knows_calls = facts.calls == 0 || !self.runs[0].spending.is_empty();
         facts.calls_per_sample = knows_calls.then(|| facts.calls as f64 / sample_count);
-        facts.billed_usd = billed.map(|usd| usd / sample_count);
+        facts.billed_usd = billed
+            .filter(|_| facts.calls > 0 && uncounted == 0)
+            .map(|usd| usd / sample_count);
         self.facts = facts;
     }
 

@@ -2,43 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use serde::Serialize;
-
 use super::Outcome;
 use super::sides::{Side, Sides};
-use crate::analysis::retry::CostUnit;
 use crate::model::answered_by::AnsweringModel;
+use crate::model::comparison::Reason;
 use crate::model::measurement::{Aspect, Difference};
+use crate::model::retry::CostUnit;
 use crate::model::stages::TRIES_MAX;
 use crate::statistics::retry::EqualCostTest;
-
-/// Why a comparison cannot tell.
-#[derive(Clone, Debug, PartialEq, Serialize)]
-#[serde(tag = "reason", rename_all = "snake_case")]
-pub(crate) enum Reason {
-    /// The method always crashes on these workers, and works on another. The names are untrusted text.
-    CrashingWorkers { workers: Vec<String> },
-    /// Different models answered under one name. The values are untrusted text.
-    DifferentModels { method: String, baseline: String },
-    /// Nearly all problems got identical samples at a high temperature.
-    TemperatureIgnored,
-    /// Most of a side's answers came without a counted call.
-    UncountedAnswers,
-    /// Too many of a side's calls have no token count.
-    MissingTokenCounts,
-    /// Several models were called, and the tokens of these could not be priced.
-    MissingPrices { models: Vec<String> },
-    /// These samples are still open, and neither `better` nor `worse` holds however they end.
-    Unfinished { samples: usize },
-    /// The outcome depends on how the missing samples would have ended.
-    MissingSamples { samples: usize },
-    /// The method leads, but an older release did not record the public scores by which retrying chooses.
-    UnrecordedPublicScores,
-    /// The method leads at a higher cost, and further tries could remove its lead.
-    TooFewTries,
-    /// The same after the most tries that a baseline makes, which cost this percentage of the method's cost.
-    TriesExhausted { tries: u32, cost_percent: f64 },
-}
 
 impl Reason {
     /// Lists the reasons that depend on no score, and that no further sample would remove.

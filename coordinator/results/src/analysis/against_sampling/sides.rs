@@ -6,9 +6,9 @@ use roundhouse_proto::StopReason;
 use serde::Serialize;
 
 use super::{Prices, costs};
-use crate::analysis::retry::{CostUnit, JudgedSample, JudgedSamples};
+use crate::analysis::retry::{JudgedSample, JudgedSamples};
 use crate::analysis::run_pair::problem_id;
-use crate::model::retry::ErrorCause;
+use crate::model::retry::{CostUnit, ErrorCause};
 use crate::model::run_data::{RunData, SampleTableRow};
 use crate::model::summary::{SampleOutcome, SummaryDocument};
 use crate::statistics::retry::RetrySample;
@@ -73,7 +73,7 @@ pub(crate) struct SideFacts {
     pub(crate) estimated_calls: u64,
     /// `None` without a ledger.
     pub(crate) calls_per_sample: Option<f64>,
-    /// The mean bill for a sample, at its run's prices and with all discounts.
+    /// The mean bill for a sample, at its run's prices and with all discounts. `None` unless every call's is known.
     pub(crate) billed_usd: Option<f64>,
 }
 
@@ -114,6 +114,16 @@ impl<'r> Sides<'r> {
             method,
             unit,
         })
+    }
+
+    /// Names the models that the method has called and the baseline has not, if the baseline has called any.
+    pub(super) fn models_of_method_only(&self) -> Vec<String> {
+        let retried = &self.baseline.models;
+        let called = self.method.models.keys().copied();
+        called
+            .filter(|model| !retried.is_empty() && !retried.contains_key(model))
+            .map(str::to_owned)
+            .collect()
     }
 
     pub(super) fn missing(&self) -> usize {

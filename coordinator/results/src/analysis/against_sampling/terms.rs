@@ -2,8 +2,8 @@
 
 use super::Prices;
 use super::costs::common_prices;
-use crate::model::run_data::{KeyedRun, RunData};
-use crate::model::terms::ComparisonTerms;
+use crate::model::run_data::{KeyedRun, RunData, SampleTableRow};
+use crate::model::terms::{BaselineSampling, ComparisonTerms};
 
 impl ComparisonTerms {
     /// Returns new terms, in which the `given` prices replace those of the runs.
@@ -17,7 +17,7 @@ impl ComparisonTerms {
                 .first()
                 .map_or(0, |(_, baseline)| baseline.later_stages.len()),
             prices: common_prices(runs.iter().map(|(_, run)| *run), given),
-            concluded_unix_us: 0,
+            ..Self::default()
         }
     }
 
@@ -35,6 +35,17 @@ impl ComparisonTerms {
             terms.methods = terms.methods.max(saved.methods).max(terms.method_runs.len());
         }
         terms
+    }
+}
+
+impl BaselineSampling {
+    /// Reads the settings of a baseline's first stage, as if it had been asked for no further one.
+    pub fn from_run(baseline: &RunData) -> Option<Self> {
+        let problems = baseline.solved(SampleTableRow::problem_id).len();
+        Some(Self {
+            samples: Some(baseline.rows.len().checked_div(problems)?),
+            temperature: baseline.provenance()?.sampling.temperature,
+        })
     }
 }
 

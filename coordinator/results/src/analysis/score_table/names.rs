@@ -1,5 +1,7 @@
 //! Orders names by the numbers in them, and shortens them to one line.
 
+use std::path::Path;
+
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 
 /// The maximum length of a number in a model's name. Longer ones are text.
@@ -39,6 +41,21 @@ pub(crate) fn parts(name: &str) -> Vec<NamePart<'_>> {
         }
     }
     parts
+}
+
+/// Shortens a model's name that is a path to the fewest last parts that tell it from `all` others.
+pub(crate) fn without_directories(name: &str, all: &[&str]) -> String {
+    let starts = name
+        .trim_end_matches('/')
+        .rmatch_indices('/')
+        .map(|(slash, _)| slash + 1);
+    let is_distinct = |end: &&str| {
+        all.iter()
+            .all(|other| *other == name || !Path::new(other).ends_with(end))
+    };
+
+    let mut ends = starts.map(|start| &name[start..]);
+    ends.find(is_distinct).unwrap_or(name).to_owned()
 }
 
 pub(crate) fn line(text: &str) -> String {

@@ -1,8 +1,10 @@
 //! The little that the table of scores needs of one run.
 
+use std::collections::BTreeMap;
+
 use roundhouse_core::run::DataSet;
-use roundhouse_proto::Comparator;
 use roundhouse_proto::run::benchmark::BenchmarkRules;
+use roundhouse_proto::{Comparator, Digest};
 use serde::Serialize;
 
 use super::cell::ScoreCell;
@@ -15,6 +17,7 @@ use crate::model::run_data::{RunData, SampleTableRow};
 use crate::model::settings::{self, Setting, SettingScope};
 use crate::model::subject::RunSubject;
 use crate::model::summary::{SampleOutcome, SummaryDocument};
+use crate::model::terms::ComparisonTerms;
 use crate::statistics::paired::SolveCounts;
 use crate::statistics::pass_at::estimate_pass_at_1;
 use crate::statistics::score_range::ScoreRange;
@@ -39,8 +42,11 @@ pub struct ScoredRun {
     pub(super) prices: Option<Prices>,
     pub(super) is_plain_baseline: bool,
     pub(super) run_id: String,
-    /// The id of the baseline in its saved conclusion.
-    pub(super) concluded_baseline: Option<String>,
+    /// Its saved conclusion.
+    pub(super) terms: Option<ComparisonTerms>,
+    pub(super) verdicts: Digest,
+    /// The other files that its external method has read.
+    pub(super) method_files: BTreeMap<String, Digest>,
 }
 
 impl ScoredRun {
@@ -93,7 +99,11 @@ impl ScoredRun {
             prices: summary.cost.as_ref().map(|cost| cost.prices.clone()),
             is_plain_baseline: run.is_plain_baseline(),
             run_id: summary.run_id.clone(),
-            concluded_baseline: run.terms.as_ref().map(|terms| terms.baseline.clone()),
+            terms: run.terms.clone(),
+            verdicts: run.verdicts_hash(),
+            method_files: external
+                .map(|provenance| provenance.method_files.clone())
+                .unwrap_or_default(),
             cell,
             subject,
             rules,
@@ -106,6 +116,11 @@ impl ScoredRun {
         scored.cell.settings = shared;
 
         Ok(scored)
+    }
+
+    /// Returns who submitted the run's comparison to a cluster.
+    pub(super) fn owner(&self) -> Option<&str> {
+        self.terms.as_ref()?.owner.as_deref()
     }
 
     /// Returns the model and the method.

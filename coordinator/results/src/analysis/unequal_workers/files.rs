@@ -32,7 +32,7 @@ impl FileDifferences {
             let mut files =
                 MethodFiles::from_sessions([events.as_slice()], |blob| blobs.read_blob(blob).ok());
             // On a shared disk, one worker may read what the method has written on another.
-            files.written.clone_from(&all.written);
+            files.add_writes_of(all);
             found.changed.extend(files.changed_meanwhile());
 
             for file in files

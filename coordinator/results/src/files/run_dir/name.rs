@@ -11,6 +11,10 @@ const CHARS_MAX: usize = 80;
 pub const ARCHIVE_FILE: &str = "problem_files.tar.zst";
 /// The file name of the HTML report.
 pub const HTML_REPORT_FILE: &str = "REPORT.html";
+/// The directory with the copy of an external method's source.
+pub const SOURCE_DIR: &str = "method_source";
+/// The list of the files that this copy lacks.
+pub const OMITTED_SOURCE_FILE: &str = "method_source_omitted.txt";
 
 /// The maximum name length that file systems allow, in bytes.
 const BYTES_MAX: usize = 255;
@@ -98,7 +102,9 @@ pub fn safe_names(problems: &[(u32, &str)]) -> Vec<String> {
 }
 
 /// The names of the run's own files, in lower case.
-pub const RESERVED_NAMES: [&str; 8] = [
+pub const RESERVED_NAMES: [&str; 10] = [
+    SOURCE_DIR,
+    OMITTED_SOURCE_FILE,
     "summary.json",
     "report.txt",
     "report.html",

@@ -55,7 +55,8 @@ impl ProblemReader {
     /// Whether the run has files for `problem`.
     pub fn has(&self, problem: &str) -> bool {
         let is_valid_name = problem.split('/').all(|part| name::check(part).is_ok());
-        if !is_valid_name {
+        // A method may have read a file with the name of a statement.
+        if !is_valid_name || Path::new(problem).starts_with(name::SOURCE_DIR) {
             return false;
         }
 

@@ -34,7 +34,7 @@ pub struct ListedRun {
     pub is_here: bool,
 }
 
-/// Renders the page with the conclusions of `pairs`, the table of scores and the list of all runs.
+/// Renders the page with the `newest` conclusion, the tables of comparisons and of scores, and the list of all runs.
 ///
 /// # Errors
 /// Fails if a template cannot be rendered.
@@ -42,7 +42,7 @@ pub fn page(
     frame: &PageContext,
     runs: &[ListedRun],
     scores: &ScoreTable,
-    pairs: &[&RunPair],
+    newest: Option<&RunPair>,
 ) -> Result<String, PageError> {
     let words = &Texts::for_language(frame.lang).pages;
     let is_live = runs.iter().any(|run| {
@@ -68,13 +68,10 @@ pub fn page(
         benchmarks.push(context! { heading, plots });
     }
 
-    let conclusions: Vec<Value> = pairs
-        .iter()
-        .map(|pair| comparison::conclusion(frame, pair))
-        .collect();
     let values = context! {
-        conclusions,
-        more_comparisons => scores.comparisons().len().saturating_sub(pairs.len()),
+        conclusion => newest.map(|pair| comparison::conclusion(frame, pair)),
+        concluded_method => newest.and_then(|pair| scores.method_of(&pair.b, frame.lang)),
+        comparisons => to_value(&scores.worded_comparisons(frame.lang)),
         runs => to_value(&runs),
         subjects,
         ranges,

@@ -283,7 +283,7 @@ fn every_page_escapes_hostile_text() {
         let frame = frame(lang);
         let named = (HOSTILE, &run);
         for page in [
-            super::runs::page(&frame, &runs, &scores, &[]).unwrap(),
+            super::runs::page(&frame, &runs, &scores, None).unwrap(),
             super::run::page(
                 &frame,
                 HOSTILE,
@@ -369,7 +369,7 @@ fn first_page_names_runs_and_folds_only_notes_on_protocols() {
         is_here: true,
     };
 
-    let page = super::runs::page(&frame(ReportLanguage::En), &[listed], &scores, &[]).unwrap();
+    let page = super::runs::page(&frame(ReportLanguage::En), &[listed], &scores, None).unwrap();
 
     let (visible, rest) = page.split_once("<details id=\"protocols\">").unwrap();
     let note = &scores.protocol_notes(ReportLanguage::En)[0];
@@ -397,7 +397,7 @@ fn malformed_summary_does_not_hide_other_runs() {
         run("odd", None, Some(error.to_string())),
         run("good", hostile_run().summary, None),
     ];
-    let page = super::runs::page(&frame(ReportLanguage::En), &runs, &ScoreTable::default(), &[]).unwrap();
+    let page = super::runs::page(&frame(ReportLanguage::En), &runs, &ScoreTable::default(), None).unwrap();
     for part in ["odd", "read summary.json", "50.0%"] {
         assert!(page.contains(part), "{part} in {page}");
     }

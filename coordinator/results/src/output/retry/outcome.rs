@@ -8,7 +8,7 @@ use crate::analysis::against_sampling::{Outcome, Reason, SamplingComparison};
 use crate::model::stages::FIRST_STAGE;
 use crate::output::sentences::retry::RetryTexts;
 use crate::output::sentences::workers::drain_command;
-use crate::output::sentences::{fill, report_line};
+use crate::output::sentences::{file_list, fill, report_line};
 
 /// How many characters of a run's id make the name of a fresh experiment unique.
 const ID_CHARS: usize = 8;
@@ -37,7 +37,12 @@ impl RetryTexts {
     /// Returns the outcome as one sentence, followed by any further reasons to doubt.
     pub(super) fn outcome_lines(&self, name: &str, comparison: &SamplingComparison) -> Vec<String> {
         let others = comparison.other_tries;
+        let rival = self.rival(comparison);
         let template = match comparison.outcome {
+            Outcome::Better if !comparison.possible_caches.is_empty() => {
+                let files = file_list(&comparison.possible_caches);
+                return vec![fill(self.may_be_cached, &[&name, &rival, &files])];
+            }
             Outcome::Better if comparison.shares_no_fingerprint() => self.may_be_other_model,
             Outcome::Better if others > 0 => self.is_exploratory,
             Outcome::Better if comparison.from_cache => self.is_from_cache,
@@ -45,31 +50,42 @@ impl RetryTexts {
             Outcome::Worse => self.is_worse,
             Outcome::NoDifferenceFound if comparison.test.too_few_problems => self.no_difference_on_few,
             Outcome::NoDifferenceFound => self.no_difference,
-            Outcome::CannotTell => return self.reason_lines(name, &comparison.reasons),
+            Outcome::CannotTell => return self.reason_lines(name, comparison),
         };
-        vec![fill(template, &[&name, &others])]
+        vec![fill(template, &[&name, &rival, &others])]
     }
 
-    fn reason_lines(&self, name: &str, reasons: &[Reason]) -> Vec<String> {
+    /// Says what the method is compared with.
+    fn rival(&self, comparison: &SamplingComparison) -> String {
+        with_retried_model(self.retrying_model, comparison).unwrap_or_else(|| self.plain_retrying.to_owned())
+    }
+
+    fn reason_lines(&self, name: &str, comparison: &SamplingComparison) -> Vec<String> {
+        let reasons = comparison.reasons.as_slice();
         if let [Reason::TriesExhausted { tries, cost_percent }] = reasons {
             let tries = thousands(u64::from(*tries));
             let percent = format!(
                 "{cost_percent:.*}",
                 usize::from(!(1.0..99.0).contains(cost_percent))
             );
-            return vec![fill(self.beats_all_tries, &[&name, &tries, &percent])];
+            let model = with_retried_model(self.of_model, comparison).unwrap_or_default();
+            return vec![fill(self.beats_all_tries, &[&name, &tries, &model, &percent])];
         }
 
         let mut clauses = reasons.iter().map(|reason| self.clause(reason));
         let mut lines = vec![fill(
             self.cannot_tell,
-            &[&name, &clauses.next().unwrap_or_default()],
+            &[
+                &name,
+                &self.rival(comparison),
+                &clauses.next().unwrap_or_default(),
+            ],
         )];
         lines.extend(clauses.map(|clause| fill(self.further_reason, &[&clause])));
         lines
     }
 
-    fn clause(&self, reason: &Reason) -> String {
+    pub(crate) fn clause(&self, reason: &Reason) -> String {
         let shown = |text: &str| one_line(text, NAME_CHARS_MAX);
         match reason {
             Reason::CrashingWorkers { workers } => fill(
@@ -104,6 +120,17 @@ impl RetryTexts {
             .collect();
         let fresh = Remedy::FreshSamples(format!("fresh-{id}"));
 
+        // What the samples have shared would be left over for the next run.
+        let own_files = &comparison.possible_caches | &comparison.shared_files;
+        if !own_files.is_empty()
+            && let Some(template) = self.step_without_files(comparison)
+        {
+            return Some(fill(
+                template,
+                &[&file_list(&own_files), &self.action(&fresh, command)],
+            ));
+        }
+
         let (template, remedy) = match comparison.reasons.first() {
             None if comparison.is_exploratory() => (self.confirm, fresh),
             None => return None,
@@ -128,6 +155,19 @@ impl RetryTexts {
         };
 
         Some(fill(template, &[&self.action(&remedy, command)]))
+    }
+
+    /// Returns the next step for a method that reads its own files, if those stand in the way.
+    fn step_without_files(&self, comparison: &SamplingComparison) -> Option<&'static str> {
+        if comparison.reasons.first() == Some(&Reason::UncountedAnswers) && !comparison.may_share_replies {
+            Some(self.settle_without_files)
+        } else if !comparison.is_exploratory() {
+            None
+        } else if comparison.may_share_replies {
+            Some(self.confirm_without_sharing)
+        } else {
+            Some(self.confirm_without_files)
+        }
     }
 
     /// Says how to drain the workers and to retry their samples, which a repeated command does.
@@ -173,6 +213,12 @@ impl RetryTexts {
             }
         }
     }
+}
+
+/// Fills in the baseline's model, if the method has called another one.
+fn with_retried_model(template: &str, comparison: &SamplingComparison) -> Option<String> {
+    let model = comparison.retried_model.as_ref()?;
+    Some(fill(template, &[&one_line(model, NAME_CHARS_MAX)]))
 }
 
 /// A baseline in stages costs about as much as the method, plus its first stage.

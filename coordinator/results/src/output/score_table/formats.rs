@@ -5,12 +5,30 @@ use roundhouse_text::csv;
 use serde::Serialize;
 use unicode_width::UnicodeWidthStr as _;
 
+use super::comparisons::{WordedComparison, WordedComparisons};
 use super::wording::{WordedCell, WordedRow, WordedTable};
 use crate::analysis::score_table::cell::{ScoreCell, ScoreRank};
 use crate::analysis::score_table::{ScoreTable, names};
+use crate::output::sentences::EN;
 
 /// The content of a cell without a run.
 const NO_RUN: &str = "–";
+/// The last columns of CSV, each with the key that a comparison has for it in JSON.
+const COMPARISON_COLUMNS: [(&str, &str); 13] = [
+    ("change", "change"),
+    ("baseline", "baseline"),
+    ("compared_problems", "problems"),
+    ("method_rate", "method_rate"),
+    ("method_cost", "method_cost"),
+    ("retry_rate", "retry_rate"),
+    ("retry_cost", "retry_cost"),
+    ("cost_unit", "unit"),
+    ("difference", "difference"),
+    ("difference_low", "low"),
+    ("difference_high", "high"),
+    ("outcome", "outcome"),
+    ("exploratory", "exploratory"),
+];
 
 impl ScoreTable {
     /// Formats the table for a terminal.
@@ -31,6 +49,8 @@ impl ScoreTable {
         for note in &table.notes {
             text += &format!("- {note}\n");
         }
+
+        text.extend(self.worded_comparisons(lang).map(|table| table.text()));
         text
     }
 
@@ -46,7 +66,7 @@ impl ScoreTable {
             let score = format!("{bold}{}{bold}", cell.score);
             words(&[&score, &cell.interval, &markdown(&cell.marks)])
         };
-        let line = |cells: Vec<String>| format!("| {} |\n", cells.join(" | "));
+        let line = |cells: Vec<String>| markdown_row(&cells);
         let heading = |[name, details]: &[String; 2]| {
             if details.is_empty() {
                 markdown(name)
@@ -61,6 +81,8 @@ impl ScoreTable {
 
         text += &format!("\n{}\n\n", self.caption(lang, markdown));
         text.extend(table.remarks().map(|remark| format!("- {}\n", markdown(&remark))));
+
+        text.extend(self.worded_comparisons(lang).map(|table| table.markdown()));
         text
     }
 
@@ -70,9 +92,13 @@ impl ScoreTable {
         for (index, cell) in self.cells.iter().enumerate() {
             let fields = self.csv_fields(cell);
             if index == 0 {
-                text += &csv::row(fields.iter().map(|(name, _)| *name));
+                let names = fields.iter().map(|(name, _)| *name);
+                text += &csv::row(names.chain(COMPARISON_COLUMNS.map(|(name, _)| name)));
             }
-            text += &csv::row(fields.iter().map(|(_, value)| value.as_str()));
+
+            let mut values: Vec<String> = fields.iter().map(|(_, value)| csv::cell(value)).collect();
+            values.extend(self.comparison_values(cell));
+            text += &csv::escaped_row(&values);
         }
         text
     }
@@ -122,7 +148,61 @@ impl ScoreTable {
             ("measure", self.measure.to_string()),
             ("answered_by", names::line(&models.join(";"))),
             ("shares_samples", sharing.join(";")),
+            ("label", plain(&row.label)),
         ]
+    }
+
+    /// Returns the escaped values of the last columns. They are empty unless the cell's run was compared with retrying.
+    fn comparison_values(&self, cell: &ScoreCell) -> [String; COMPARISON_COLUMNS.len()] {
+        let row = self.comparisons.iter().find(|row| row.method.run == cell.run);
+        let mut values = serde_json::to_value(row).unwrap_or_default();
+        values["change"] = row.map(|row| self.changes_of(&row.method, &EN).join(", ")).into();
+
+        COMPARISON_COLUMNS.map(|(_, key)| match &values[key] {
+            serde_json::Value::String(text) => csv::cell(text),
+            other => plain(other),
+        })
+    }
+}
+
+impl WordedComparisons<'_> {
+    fn text(&self) -> String {
+        let mut text = String::new();
+        for group in &self.groups {
+            let mut lines = vec![self.headings.map(str::to_owned).to_vec()];
+            lines.extend(group.rows.iter().map(WordedComparison::plain_cells));
+            text += &format!(
+                "\n{}\n{}",
+                group.heading,
+                align_columns(&lines, self.headings.len())
+            );
+        }
+
+        text += &format!("\n{}\n", self.caption);
+        for (number, note) in (1..).zip(&self.notes) {
+            text += &format!("({number}) {note}\n");
+        }
+        text
+    }
+
+    fn markdown(&self) -> String {
+        let mut text = String::new();
+        for group in &self.groups {
+            text += &format!("\n**{}**\n\n", markdown(&group.heading));
+            text += &markdown_row(&self.headings.map(str::to_owned));
+            text += &format!("|{}\n", "---|".repeat(self.headings.len()));
+
+            for row in &group.rows {
+                let cells: Vec<String> = row.plain_cells().iter().map(|cell| markdown(cell)).collect();
+                text += &markdown_row(&cells);
+            }
+        }
+
+        text += &format!("\n{}\n\n", self.caption);
+        for (number, note) in (1..).zip(&self.notes) {
+            text += &format!("{number}. {}\n", markdown(note));
+        }
+        text
     }
 }
 
@@ -171,6 +251,10 @@ fn align_columns(lines: &[Vec<String>], column_count: usize) -> String {
         text.push('\n');
     }
     text
+}
+
+fn markdown_row(cells: &[String]) -> String {
+    format!("| {} |\n", cells.join(" | "))
 }
 
 /// Joins the texts that are not empty with spaces.

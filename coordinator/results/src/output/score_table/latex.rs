@@ -1,5 +1,7 @@
 //! Writes the table of scores for a paper. It prints a few short notes, and keeps the full ones as comments.
 
+mod comparisons;
+
 use std::collections::BTreeSet;
 
 use roundhouse_core::run::ReportLanguage::En;
@@ -11,9 +13,15 @@ use crate::analysis::score_table::{ScoreColumn, ScoreTable};
 use crate::output::sentences::{EN, fill};
 
 impl ScoreTable {
-    /// Formats the table as a LaTeX float that needs no package. It is in English and ASCII, because pdfLaTeX cannot
-    /// typeset Chinese without one.
+    /// Formats the scores and the comparisons as LaTeX floats that need no package. They are in English and ASCII, because
+    /// pdfLaTeX cannot typeset Chinese without one.
     pub fn latex(&self) -> String {
+        let mut text = self.latex_scores();
+        text.extend(self.worded_comparisons(En).map(|table| table.latex()));
+        text
+    }
+
+    fn latex_scores(&self) -> String {
         let mut table = self.worded(En);
 
         let mut names: Vec<String> = table.headings.iter().map(|[name, _]| latex(name)).collect();

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use super::wording::listed;
 use crate::analysis::score_table::ScoreTable;
 use crate::analysis::score_table::cell::ScoreCell;
-use crate::analysis::score_table::names::{NamePart, parts};
+use crate::analysis::score_table::names::{NamePart, parts, without_directories};
 use crate::analysis::score_table::settings::{distinguishing, grouped};
 use crate::output::sentences::Texts;
 use crate::statistics::pass_at::PassAt;
@@ -69,6 +69,7 @@ impl ScoreTable {
             .collect();
         let by_step = self.by_step(&finished, texts);
 
+        let models: Vec<&str> = self.rows.iter().map(|row| row.model.as_str()).collect();
         finished.sort_by(|a, b| b.score.rate.total_cmp(&a.score.rate));
         let each = |points: fn(&ScoreCell, PassAt) -> Vec<(f64, PassAt)>| -> Vec<ScoreSeries> {
             let series = finished.iter().map(|run| {
@@ -84,7 +85,7 @@ impl ScoreTable {
                 }
 
                 ScoreSeries {
-                    name: listed(&row.model, &labels),
+                    name: listed(&without_directories(&row.model, &models), &labels),
                     method: Some(run.cell.method.clone()),
                     points,
                 }
@@ -134,8 +135,10 @@ impl ScoreTable {
                     .filter_map(|&run| Some((names[run][step].number?, runs[run].score)))
                     .collect();
                 points.sort_by(|(a, _), (b, _)| a.total_cmp(b));
+
+                let label = members.iter().find_map(|&run| row(run).label.clone());
                 series.push(ScoreSeries {
-                    name: listed(name, &labels),
+                    name: label.unwrap_or_else(|| listed(name, &labels)),
                     method: Some(runs[members[0]].cell.method.clone()),
                     points,
                 });

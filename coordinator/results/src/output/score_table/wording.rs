@@ -85,6 +85,11 @@ impl ScoreTable {
         }
     }
 
+    /// Returns the name that the method of the run in the directory `run` has in this table.
+    pub fn method_of(&self, run: &str, lang: ReportLanguage) -> Option<String> {
+        Some(self.rows[self.row_of(run)?].method(Texts::for_language(lang)))
+    }
+
     /// Returns the marks that apply to a cell, each with its meaning.
     fn marks_of(&self, cell: &ScoreCell, texts: &Texts) -> Vec<(char, &'static str)> {
         let words = &texts.scores;
@@ -343,8 +348,12 @@ impl ScoreTable {
 }
 
 impl ScoreRow {
-    /// Returns the method, followed by the settings.
+    /// Returns the user's label, or else the method, followed by the settings.
     pub(super) fn method(&self, texts: &Texts) -> String {
+        if let Some(label) = &self.label {
+            return line(label);
+        }
+
         let method = self.method.as_deref().unwrap_or(texts.existing_programs);
         listed(method, &self.settings)
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_text::line::MESSAGE_CHARS_MAX;
 
-use super::{fill, report_line};
+use super::{file_list, fill, report_line};
 use crate::model::failures::{FailureCause, FailureRemedy, FailureSummary, FailureWarning};
 use crate::model::method_faults::MethodFaults;
 
@@ -22,6 +22,8 @@ words! {
         other "题目没有测试" "the problem has no tests",
         warning "{} 个样本 (共 {} 个) 在测试能判断其逻辑之前就已失败, 比例异常, 得分可能偏低。最常见的信息 ({} 个样本, 例如 {}): {}" "{} of {} samples failed before a test could judge their logic. That is unusually many, so the score may be too low. The commonest message ({} sample{s}, such as {}): {}",
         refused "端点拒绝了该方法的 {} 个请求（涉及 {} 个样本）。第一个的原因: {}" "The endpoint refused {} request{s} of the method, in {} sample{s}. The first reason: {}",
+        earlier_files "该方法读取了自己会写入的文件, 其内容早于本次运行; 其中的模型回答不计入成本: {}" "The method read files that it also writes, with content from before this run, so any model replies in them are not counted: {}",
+        shared_files "有样本读取了其他样本写入的文件, 因此样本之间可能不独立: {}" "Some samples read files that other samples wrote, so they may not be independent: {}",
         changed_files "方法的文件在运行期间被修改, 得分可能混合了多个版本: {}" "The method's files changed during the run, so the score may mix several versions: {}",
         without_call "{} 个样本没有调用模型" "{} sample{s} made no call to the model",
         several_programs "有 {} 个样本的标准输出里有多个程序, 被评测的可能是草稿" "In {} sample{s}, the method's standard output held several programs, so a draft may have been judged",
@@ -56,6 +58,12 @@ impl FailureTexts {
             let names: Vec<&str> = faults.changed_files.iter().map(String::as_str).collect();
             let names = report_line(&names.join(", "), MESSAGE_CHARS_MAX);
             lines.push(fill(self.changed_files, &[&names]));
+        }
+        if !faults.earlier_files.is_empty() {
+            lines.push(fill(self.earlier_files, &[&file_list(&faults.earlier_files)]));
+        }
+        if !faults.shared_files.is_subset(&faults.earlier_files) {
+            lines.push(fill(self.shared_files, &[&file_list(&faults.shared_files)]));
         }
         if faults.samples_without_call > 0 {
             lines.push(fill(self.without_call, &[&faults.samples_without_call]));

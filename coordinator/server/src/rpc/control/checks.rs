@@ -7,12 +7,14 @@ use roundhouse_core::Event;
 use roundhouse_core::workers::checks::CheckId;
 use roundhouse_proto::RunId;
 use roundhouse_proto::check::{CHECKED_FILES_MAX, CheckQuestion};
-use roundhouse_proto::method_files::MethodFiles;
+use roundhouse_proto::method_files::{FileHistory, MethodFiles};
 use roundhouse_proto::wire::{FieldReader, REASON_MAX_BYTES, v1};
 use roundhouse_runtime::rpc::invalid;
+use roundhouse_storage::blobs::BlobStore;
 use tonic::{Request, Status};
 
 use super::{ControlService, call_limits, owners, parse_run_id, query, send, unknown};
+use crate::driver::DriverHandle;
 use crate::rpc::blobs::blocking;
 
 /// The most bytes that the names in one check may have together, so that a worker's answer fits into one message.
@@ -34,10 +36,13 @@ pub(super) async fn check_workers(
 
     // A client must not learn of files that no method has read.
     let mut question: CheckQuestion = REQUEST.required("question", request.question).map_err(invalid)?;
-    if let CheckQuestion::Files { names, .. } = &mut question {
+    let mut own_files = BTreeSet::new();
+    if let CheckQuestion::Files { names, method, .. } = &mut question {
         names.clear();
         if progress(id.clone()).await?.is_none() {
-            *names = names_read_by(control, &request.runs).await?;
+            let history = file_history(control).await?;
+            *names = names_read_by(control, &request.runs, &history).await?;
+            own_files = history.own_files_of(&method.name);
         }
     }
 
@@ -53,7 +58,10 @@ pub(super) async fn check_workers(
     send(&control.events, event).await?;
 
     match progress(id).await? {
-        Some(progress) => Ok(progress.into()),
+        Some(progress) => Ok(v1::CheckWorkersReply {
+            own_files: own_files.into_iter().collect(),
+            ..progress.into()
+        }),
         None => Err(Status::resource_exhausted(
             "the workers have too many checks in progress",
         )),
@@ -68,7 +76,8 @@ pub(super) async fn inspect_run(control: &ControlService, run: RunId) -> Result<
     });
     let (answerers, submitted_unix_us) = found.await?.ok_or_else(|| unknown(run))?;
 
-    let files = files_of(control, run).await?;
+    let history = file_history(control).await?;
+    let files = files_of(&control.events, &control.blobs, run, &history).await?;
     let contents: BTreeSet<_> = files
         .inputs()
         .map(|file| (file.name.clone(), file.content))
@@ -83,14 +92,25 @@ pub(super) async fn inspect_run(control: &ControlService, run: RunId) -> Result<
             .collect(),
         models: answerers.models().into_iter().map(Into::into).collect(),
         submitted_unix_us,
+        own_files: files.own_files().into_iter().collect(),
     })
 }
 
 /// Names the files that these runs have read. Those that do not fit into one check stay unchecked.
-async fn names_read_by(control: &ControlService, runs: &[Bytes]) -> Result<Vec<String>, Status> {
+async fn names_read_by(
+    control: &ControlService,
+    runs: &[Bytes],
+    history: &FileHistory,
+) -> Result<Vec<String>, Status> {
     let mut names = BTreeSet::new();
     for run in runs.iter().collect::<BTreeSet<_>>() {
-        let files = files_of(control, parse_run_id(REQUEST, run)?).await?;
+        let files = files_of(
+            &control.events,
+            &control.blobs,
+            parse_run_id(REQUEST, run)?,
+            history,
+        )
+        .await?;
         names.extend(files.inputs().map(|file| file.name.clone()));
     }
 
@@ -102,11 +122,30 @@ async fn names_read_by(control: &ControlService, runs: &[Bytes]) -> Result<Vec<S
     Ok(names.into_iter().take(CHECKED_FILES_MAX).collect())
 }
 
-async fn files_of(control: &ControlService, run: RunId) -> Result<MethodFiles, Status> {
-    let _samples = control.events.load(run).await?;
-    let records = query(&control.events, move |core, _| core.file_records(run)).await?;
-    let records = records.ok_or_else(|| unknown(run))?;
+async fn file_history(control: &ControlService) -> Result<FileHistory, Status> {
+    match &control.submissions {
+        Some(submissions) => submissions.file_history().await,
+        None => Ok(FileHistory::default()),
+    }
+}
 
-    let blobs = control.blobs.clone();
-    blocking(move || Ok(records.load(|blob| blobs.read(blob).ok()))).await
+/// Returns the files of a run. Those that the runs of `history` have written count as its outputs too.
+pub(super) async fn files_of(
+    events: &DriverHandle,
+    blobs: &BlobStore,
+    run: RunId,
+    history: &FileHistory,
+) -> Result<MethodFiles, Status> {
+    let _samples = events.load(run).await?;
+    let found = query(events, move |core, _| {
+        core.spec_of(run).zip(core.file_records(run))
+    })
+    .await?;
+    let (spec, records) = found.ok_or_else(|| unknown(run))?;
+
+    let blobs = blobs.clone();
+    let mut files = blocking(move || Ok(records.load(|blob| blobs.read(blob).ok()))).await?;
+    files.add_outputs(spec.earlier_outputs());
+    files.add_outputs(&history.outputs_for(spec.session.method_name()));
+    Ok(files)
 }

@@ -5,6 +5,7 @@
 //! added to the core on the next startup. An unknown run is submitted again by the client. At worst, an empty directory
 //! is left behind.
 
+mod outputs;
 mod release;
 mod replies;
 
@@ -49,6 +50,7 @@ pub struct RunSubmitter {
     registry: Arc<RunRegistry>,
     /// Serializes submissions, so that concurrent requests for the same run create it once.
     lock: Arc<Mutex<()>>,
+    ended_runs: Arc<Mutex<outputs::EndedRuns>>,
 }
 
 /// The result of reading a specification and checking for its blobs.
@@ -72,6 +74,7 @@ impl RunSubmitter {
             blobs,
             registry,
             lock: Arc::default(),
+            ended_runs: Arc::default(),
         }
     }
 

@@ -118,6 +118,12 @@ impl RunPreparer<'_> {
             self.planner
                 .explain_method(step, copies.checked_count(step.answering_run().id), messages);
         }
+        if let Some(stored) = copies.runs.get(&step.answering_run().id) {
+            reasons::note_uncompared_files(step, &stored.inspection.own_files, messages);
+        }
+        if step.unpaid_count() > 0 {
+            reasons::note_possible_caches(&copies.own_files, messages);
+        }
         if let Some(own) = own
             && let Some(files) = copies::own_differences(own, &copies.current_files())
         {

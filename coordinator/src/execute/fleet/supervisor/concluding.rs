@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use roundhouse_core::comparison::{ComparedRun, ComparisonRest, MethodOutcome, Omission};
-use roundhouse_core::limits::pricing::PriceTable;
 use roundhouse_core::views::status::RunState;
 use roundhouse_proto::RunId;
 use roundhouse_results::analysis::tried_methods::TriedMethod;
@@ -17,7 +16,7 @@ use roundhouse_storage::failpoint;
 
 use super::Services;
 use super::mandate::Mandate;
-use crate::comparison::baseline::{BaselineComparison, CONCLUSION_FILE, FIGURE_FILE};
+use crate::comparison::baseline::{BaselineComparison, CONCLUSION_FILE, CommandTerms, FIGURE_FILE};
 use crate::execute::fleet::history::tried_methods;
 use crate::execute::fleet::planning::list_runs;
 
@@ -117,9 +116,13 @@ impl Mandate<'_> {
         }
 
         let sides = methods.iter().chain([&baseline]);
-        let prices: PriceTable = sides
-            .flat_map(|side| side.settings.calls.prices.clone())
-            .collect();
+        let terms = CommandTerms {
+            prices: sides
+                .flat_map(|side| side.settings.calls.prices.clone())
+                .collect(),
+            draws_stages: baseline.outline.growth.is_some(),
+            owner: self.comparison.owner.as_ref().map(|owner| owner.name.to_string()),
+        };
 
         // A deleted stage may have left its directory behind.
         let mut entries = self.services.registry.entries();
@@ -129,8 +132,7 @@ impl Mandate<'_> {
                 .iter()
                 .any(|entry| entry.dir.file_name() == dir.file_name())
         };
-        let Some(compared) =
-            BaselineComparison::read(&baseline_dir, &method_dirs, &prices, tried, is_stored)?
+        let Some(compared) = BaselineComparison::read(&baseline_dir, &method_dirs, terms, tried, is_stored)?
         else {
             return Ok(());
         };

@@ -16,11 +16,12 @@ use crate::console::messages::{hint, warning};
 use crate::execute::driver::facts::{MethodHealth, RunStatus};
 use crate::execute::driver::next_stage::WantedStage;
 use crate::execute::experiment::back_end::{BackEnd, PlannedStage};
+use crate::execute::experiment::bill::ExperimentBill;
 use crate::execute::local::model::model_check;
 use crate::execute::local::model::served::CurrentServer;
 use crate::execute::local::perform::perform;
 use crate::execute::local::run::{ExperimentPart, LocalRun, variable};
-use crate::execute::local::stored::directory::read_status;
+use crate::execute::local::stored::directory::{names_in, read_status};
 use crate::host_check::refusal_in;
 use crate::message_list::MessageList;
 use crate::plan::{KnownRun, ModelCheck};
@@ -67,6 +68,17 @@ impl BackEnd for LocalBackEnd<'_> {
 
     fn spent(&self) -> anyhow::Result<Spending> {
         self.budget.spent(None)
+    }
+
+    fn bill(&self) -> anyhow::Result<ExperimentBill> {
+        let dir = &self.experiment.dir;
+        let mut bill = ExperimentBill::new();
+        for name in names_in(dir)? {
+            if let Some(status) = read_status(&dir.join(&name))? {
+                bill.insert(name, status.bill);
+            }
+        }
+        Ok(bill)
     }
 
     fn tried_methods(&self) -> anyhow::Result<Vec<TriedMethod>> {

@@ -1,5 +1,7 @@
 //! Drives a run in the foreground: starts a server and local workers, prints progress, and returns the exit code.
 
+mod ending;
+
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -8,18 +10,18 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use roundhouse_core::record::JobOutcome;
-use roundhouse_core::run::{ModelAt, RunFileSet, RunSpec};
-use roundhouse_core::views::status::{PauseCause, RunState, RunView, StallReason, WorkerView, activity};
+use roundhouse_core::run::RunSpec;
+use roundhouse_core::views::status::{RunState, RunView, StallReason, WorkerView, activity};
 use roundhouse_core::views::summary::{ProblemOutcome, RunSummary};
 use roundhouse_core::{Event, ProgressEvent};
 use roundhouse_dataset::bundled::BUNDLED;
 use roundhouse_judge::isolation::IsolationFlags;
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::diagnostic::{Diagnostic, Hint};
+use roundhouse_proto::method_files::FileRecords;
 use roundhouse_proto::shell::{shell_path, shell_word};
 use roundhouse_proto::{JobKind, Language, RunId};
 use roundhouse_results::analysis::figures::RunStatistics;
-use roundhouse_results::files::recording::{self, RecordingError};
 use roundhouse_results::files::results_copy::ResultsCopy;
 use roundhouse_results::files::run_dir::RunDir;
 use roundhouse_results::model::provenance::REFERENCE_MODEL;
@@ -35,13 +37,11 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::local_workers::LocalWorkers;
-use crate::console::messages::{
-    hint, kept, key_hint, name_of_copy, notice, recorded, retry_hint, state_text, stuck_hint, suggestion,
-    warning,
-};
+use super::trace_follower::TraceFollower;
+use crate::console::messages::{kept, name_of_copy, retry_hint, state_text, stuck_hint};
 use crate::console::run_printer::{RunCapacity, RunPrinter};
 use crate::console::signals::ShutdownSignals;
-use crate::console::{self, ProgressCounts, RunConsole, exit_code, messages, verbosity};
+use crate::console::{self, ProgressCounts, RunConsole, messages, verbosity};
 use crate::execute::local::host::{deferred, observed};
 use crate::execute::local::run::LocalRun;
 use crate::observer::{ServerObserver, follow};
@@ -72,6 +72,8 @@ pub(super) struct ForegroundRun<'a, W: Write> {
     /// Whether the line about the interpreter and the sandbox is still to be printed.
     owes_setup: bool,
     stopping: InterruptState,
+    /// Set if the run has an external method.
+    trace: Option<TraceFollower>,
 }
 
 /// What the checks before a run have settled about its workers.
@@ -108,6 +110,8 @@ pub(super) struct RunSnapshot {
     /// The number of outstanding model responses, while the run is stopping.
     awaited: Option<usize>,
     workers: Vec<WorkerView>,
+    /// The files that an external method has used so far.
+    files: Option<FileRecords>,
 }
 
 /// Returns the command that resumes a run, with the flags that the run does not keep, apart from `--python`.
@@ -173,8 +177,14 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
             resume += &format!(" --python {}", shell_path(python));
         }
 
+        let trace = setup
+            .method
+            .as_ref()
+            .and_then(|method| TraceFollower::start(method, &spec, run_dir.path(), state, &setup.servers));
+
         Self {
             run,
+            trace,
             owes_setup: setup.stages != Stages::Generate,
             setup,
             resume,
@@ -228,11 +238,13 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
         self.printer.remove_bars();
 
         // A short run may end between two polls. The server answers only while it can report progress, hence the timeout.
-        if self.owes_setup
+        if (self.owes_setup || self.trace.is_some())
             && let Ok(Ok(Some(snapshot))) = timeout(COUNT_EVERY, self.poll(server.events.clone())).await
         {
             self.print_setup(&snapshot.workers);
+            self.update_trace(snapshot.files);
         }
+        self.finish_trace(end.as_ref().ok());
 
         let _ = stop.send(true);
         let wind_down = async {
@@ -268,6 +280,23 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
         }
     }
 
+    fn update_trace(&mut self, files: Option<FileRecords>) {
+        if let Some((trace, files)) = self.trace.as_mut().zip(files) {
+            trace.update(files);
+        }
+    }
+
+    fn finish_trace(&mut self, end: Option<&RunEnd>) {
+        let Some(mut trace) = self.trace.take() else {
+            return;
+        };
+        if let Some(RunEnd::Done(summary) | RunEnd::Paused(summary)) = end {
+            let sessions = summary.problems.iter().map(|sample| sample.events.as_slice());
+            trace.update(FileRecords::find(sessions));
+        }
+        trace.finish();
+    }
+
     fn local_workers(&mut self, socket: PathBuf, data_dir: PathBuf, blobs: PathBuf) -> LocalWorkers {
         let capacity = self.printer.capacity;
         let generates = self.setup.stages != Stages::Judge;
@@ -298,21 +327,6 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
             method: self.setup.method.clone(),
             stderr: self.printer.pipe_for_children(),
         }
-    }
-
-    /// Records an interrupted run, and prints how to resume it. Returns the exit code.
-    fn interrupted(&self, is_stored: bool) -> ExitCode {
-        if let Err(error) = self.record(None) {
-            warning!("{:#}", anyhow::Error::from(error));
-        }
-
-        if is_stored {
-            notice!("interrupted: everything finished so far is saved");
-        } else {
-            notice!("interrupted: results that could not be saved in time will be computed again");
-        }
-        hint!("resume the run with `{}`", self.resume);
-        exit_code::INTERRUPTED.into()
     }
 
     /// Prints the line about the interpreter and the sandbox, once the evaluation worker has joined.
@@ -355,120 +369,6 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
                 .print_line(Message::warning(format!("the run is blocked: {why}")).hint(hint));
         }
     }
-
-    /// Writes the recording requested by `--record`.
-    fn record(&self, summary: Option<&RunSummary>) -> Result<(), RecordingError> {
-        // Until a run has reports, its archive holds no transcripts.
-        let has_transcripts = summary.is_some() || self.spec.files == RunFileSet::All;
-        match &self.run.machine().record {
-            Some(file) if has_transcripts => {
-                let plan = recording::RecordingPlan::for_run(&self.spec, summary);
-                recorded(plan.write(self.run_dir.path(), file)?, file);
-            }
-            Some(file) => notice!(
-                "`{}` was not written, because a run with `--files summary` has no transcripts until it ends",
-                file.display()
-            ),
-            None => {}
-        }
-        Ok(())
-    }
-
-    /// Prints why a run is paused, and how to resume it. Returns the exit code.
-    fn explain_pause(&self, summary: &RunSummary, error_count: usize) -> ExitCode {
-        let (cause, reason) = match &summary.status {
-            RunState::Paused { cause, reason } => (*cause, one_line(reason, MESSAGE_CHARS_MAX)),
-            // The run is no longer paused, although it was when the reports were requested.
-            _ => (PauseCause::NoModel, "no key works".to_owned()),
-        };
-
-        let resume = &self.resume;
-        match cause {
-            PauseCause::User | PauseCause::Source => {
-                notice!("the run is paused {reason}");
-                hint!("resume the run with `{resume}`");
-            }
-            PauseCause::Budget(unit) => {
-                notice!("the run has stopped: {reason}{}", self.run.budget_origin(unit));
-                hint!(
-                    "to continue, raise the budget: `{resume} {} MORE`; answers that are already paid for \
-                     are kept",
-                    unit.flag()
-                );
-            }
-            PauseCause::Crashes => {
-                notice!("the run has stopped: {reason}");
-                hint!("{}", messages::crash_hint(resume));
-            }
-            PauseCause::NoModel => {
-                notice!("the run is paused: {reason}");
-                let endpoint = summary.endpoint.as_deref().or(match &self.spec.model_at {
-                    ModelAt::Endpoint { name } => name.as_deref(),
-                    ModelAt::Offline => None,
-                });
-                let next = match &self.no_model {
-                    Some(reason) => stuck_hint(reason, resume),
-                    None => key_hint(endpoint, resume),
-                };
-                hint!("{next}");
-            }
-            PauseCause::Unjudged => {
-                let evaluate = deferred::evaluate_command(self.run, self.run_dir.path());
-                suggestion!(
-                    "copy the whole run directory to a machine that can judge, and there run `{evaluate}`"
-                );
-                if error_count == 0 {
-                    return ExitCode::SUCCESS;
-                }
-
-                let retry = format!(
-                    "before that, retry {} with `{resume}`",
-                    counted(error_count, "error")
-                );
-                messages::print(kept(Hint(retry).to_string()));
-            }
-        }
-        exit_code::INCOMPLETE.into()
-    }
-
-    /// Prints the results and where they are saved. Returns the run's statistics.
-    fn print_end(&mut self, summary: &RunSummary, copy: Option<&str>) -> RunStatistics {
-        let figures = RunStatistics::with_reports(summary, &self.blobs);
-        let copy = if figures.is_later_stage { None } else { copy };
-        self.printer.end(
-            &summary.times,
-            &figures,
-            &self.run_dir.shown(),
-            copy,
-            &summary.status,
-        );
-        figures
-    }
-
-    fn done(&mut self, summary: &RunSummary, copy: Option<&str>) -> anyhow::Result<ExitCode> {
-        let figures = self.print_end(summary, copy);
-        self.run_dir.touch()?;
-
-        if self.run.part.is_none()
-            && let Some(name) = first_failed(summary)
-        {
-            suggestion!(
-                "`coordinator show {} {name}` shows why the first failed problem failed",
-                shell_word(&self.run_dir.shown())
-            );
-        }
-
-        // A retry may need the model, which `evaluate` never calls.
-        let retry = self
-            .resume
-            .replacen("coordinator evaluate --run", "coordinator run --resume", 1);
-        let unfinished = unfinished(&summary.status, &retry);
-        Ok(exit_code::for_run(
-            unfinished,
-            figures.pass_at_1(),
-            self.run.request.fail_under,
-        ))
-    }
 }
 
 impl<W: Write> ServerObserver for ForegroundRun<'_, W> {
@@ -489,6 +389,7 @@ impl<W: Write> ServerObserver for ForegroundRun<'_, W> {
     fn poll(&mut self, events: DriverHandle) -> JoinHandle<Option<Self::Polled>> {
         let run = self.spec.run;
         let stopping = self.stopping;
+        let is_traced = self.trace.is_some();
 
         tokio::spawn(async move {
             if stopping == InterruptState::Requested {
@@ -501,6 +402,7 @@ impl<W: Write> ServerObserver for ForegroundRun<'_, W> {
                     view: core.run_view(now, run),
                     awaited,
                     workers: core.worker_views(now),
+                    files: if is_traced { core.file_records(run) } else { None },
                 }
             });
             polled.await
@@ -509,6 +411,7 @@ impl<W: Write> ServerObserver for ForegroundRun<'_, W> {
 
     fn on_poll(&mut self, snapshot: RunSnapshot) -> Option<RunEnd> {
         self.print_setup(&snapshot.workers);
+        self.update_trace(snapshot.files);
         if let Some(view) = snapshot.view {
             self.printer.reported = ProgressCounts::from(&view);
             self.printer.update_bars();

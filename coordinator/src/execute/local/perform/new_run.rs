@@ -12,6 +12,7 @@ use roundhouse_core::run::{ModelAt, RunSpec};
 use roundhouse_core::{Event, WallTimestamp};
 use roundhouse_dataset::benchmark::environment::PythonEnvironment;
 use roundhouse_judge::language::PythonInstallation;
+use roundhouse_proto::method_files::{FileHistory, FileUse};
 use roundhouse_proto::run::benchmark::LocalEnvironment;
 use roundhouse_proto::{Digest, Language, SessionSettings};
 use roundhouse_results::files::run_dir::RunDir;
@@ -35,7 +36,7 @@ use crate::execute::local::host::{deferred, interpreter, observed, proof, refere
 use crate::execute::local::model::model_check;
 use crate::execute::local::preview;
 use crate::execute::local::run::{LocalRun, variable};
-use crate::execute::local::stored::{directory, method_file};
+use crate::execute::local::stored::{directory, file_history, method_file};
 use crate::plan::older_releases::wording;
 use crate::plan::reasons;
 use crate::request::{AnswerSource, Stages};
@@ -61,6 +62,8 @@ struct NewRun<'a> {
     sources: Option<RunSources>,
     /// Those whose replies its external method gets.
     replies: ReplySources,
+    /// The files that the methods of its output directory have used.
+    history: FileHistory,
 }
 
 /// A run whose directory and specification are stored.
@@ -125,6 +128,11 @@ pub(super) async fn start(run: LocalRun<'_>) -> anyhow::Result<RunExit> {
     run.announcing(|messages| draft.announce(started, messages));
     if run.source().is_none() {
         printing(|messages| draft.announce_calls(messages));
+    }
+    if let Some(method) = options.method.file()
+        && run.part.is_none()
+    {
+        printing(|messages| file_history::note_possible_caches(&new.history, &method.id.name, messages));
     }
     if !preview::is_run_approved(run.approval, &draft)? {
         return Ok(RunExit {
@@ -214,12 +222,20 @@ impl<'a> NewRun<'a> {
             Some(_) | None => None,
         };
 
+        let dir = &run.machine().output_dir;
+        let history = match (options.method.file(), run.part) {
+            (None, _) => FileHistory::default(),
+            (Some(_), None) => file_history::read(dir),
+            (Some(_), Some(_)) => file_history::around_experiment(dir),
+        };
+
         let new = Self {
             run,
             inputs,
             servers,
             sources,
             replies: ReplySources::default(),
+            history,
         };
         if printing(|messages| new.inputs.check_before_download(options, messages))? && !run.is_dry() {
             proof::before_download(run, &new.inputs, &new.servers).await?;
@@ -393,6 +409,9 @@ impl<'a> NewRun<'a> {
         }
         if let Some(method) = draft.options.method.file() {
             method_file::store(method, data_dir)?;
+            // Without this file, another command would open the run's store.
+            file_history::save(&FileUse::default(), data_dir)
+                .context("create the list of the method's files")?;
         }
 
         let (mut spec, mut parts) = draft.build_spec(started)?;
@@ -422,6 +441,7 @@ impl<'a> NewRun<'a> {
                 is_named: false,
                 reply_sources: Vec::new(),
                 earlier_replies: earlier_replies::collect(&self.replies, &spec, &mut parts)?,
+                earlier_outputs: self.history.outputs_for(spec.session.method_name()),
             });
         }
 

@@ -434,7 +434,7 @@ impl ResumedRun<'_> {
 
         let moved = self.run.request.options.method.file();
         let method = method_file::resumed(&external.id, moved, &self.data_dir)?;
-        method_edits::check_resumed(&self.state, &method)?;
+        method_edits::check_resumed(self.path, &self.state, &method)?;
         method_file::store(&method, &self.data_dir)?;
         note!("running the method `{}`", method.path.display());
         Ok(Some(method))

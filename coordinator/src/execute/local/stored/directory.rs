@@ -17,6 +17,7 @@ use roundhouse_storage::disk::if_found;
 use roundhouse_storage::single_run;
 
 use super::observations;
+use crate::execute::experiment::bill::RunBill;
 use crate::plan::directory::ends_with_id;
 use crate::plan::{KnownRun, RunProgress, StoredRun, StoredRuns, UnreadableRun};
 use crate::saved_runs::superseded;
@@ -32,6 +33,7 @@ pub(crate) struct StoredStatus {
     pub(crate) has_open_sessions: bool,
     pub(crate) exhausted_budget: Option<RunBudget>,
     pub(crate) spent: Spending,
+    pub(crate) bill: RunBill,
     /// The usage of the models whose cost `spent` leaves out.
     pub(crate) unpriced: BTreeMap<String, Usage>,
 }
@@ -106,6 +108,11 @@ pub(crate) fn read_status(run_dir: &Path) -> anyhow::Result<Option<StoredStatus>
             has_open_sessions: run.has_open_sessions(),
             exhausted_budget,
             spent,
+            bill: RunBill {
+                tokens: view.usage.total(),
+                cost: view.cost,
+                uncounted_calls: view.unaccounted_call_count.into(),
+            },
             unpriced,
         })
     }))

@@ -5,19 +5,25 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use roundhouse_proto::SessionEvent;
-use roundhouse_proto::method_files::MethodFiles;
+use roundhouse_proto::method_files::{FileHistory, MethodFiles};
 use roundhouse_results::model::measurement::Difference;
 use roundhouse_server::PersistentState;
 use roundhouse_storage::data_dir::STATE_DIR;
 use roundhouse_worker::external::{InstalledMethod, MethodPlace};
 
+use super::file_history;
+use super::traced_files::{all_files, files_of, sessions};
 use crate::console::exit_code::{WithHint as _, usage};
 use crate::message_list::MessageList;
 use crate::plan::{FileState, KnownRun, Step, StoredRuns, reasons};
 
-/// The files of the stored runs of an experiment, by the names of the runs. Each store is opened only once.
+/// The files of the stored runs of an experiment. Each store is opened only once.
 #[derive(Default)]
-pub(crate) struct StoredFiles(BTreeMap<String, MethodFiles>);
+pub(crate) struct StoredFiles {
+    by_run: BTreeMap<String, MethodFiles>,
+    /// What the whole output directory shows. It is read for the first external method.
+    history: Option<FileHistory>,
+}
 
 impl StoredFiles {
     /// Marks each run in `dir` that has a version of the `wanted` method with the state of its files.
@@ -29,11 +35,17 @@ impl StoredFiles {
         method: &InstalledMethod,
     ) -> anyhow::Result<()> {
         let place = place_of(method)?;
+        let history = self
+            .history
+            .get_or_insert_with(|| file_history::around_experiment(dir));
+        let outputs = history.outputs_for(&method.id.name);
+
         for run in stored.versions_of(wanted) {
             let files = self
-                .0
+                .by_run
                 .entry(run.name.clone())
                 .or_insert_with(|| read(&dir.join(&run.name)));
+            files.add_outputs(&outputs);
             if let Some(known) = &mut run.method {
                 known.files = state_of(files, &place);
             }
@@ -41,9 +53,15 @@ impl StoredFiles {
         Ok(())
     }
 
-    /// Says on what grounds a step takes stored samples for those of today's method.
+    /// Says on what grounds a step takes stored samples for those of today's method, and names the method's own files.
     pub(crate) fn explain(&self, step: &Step, messages: &mut MessageList) {
-        let Some(files) = self.0.get(&step.answering_run().name) else {
+        if let Some((history, method)) = self.history.as_ref().zip(step.run.method.as_ref())
+            && step.unpaid_count() > 0
+        {
+            file_history::note_possible_caches(history, &method.id.name, messages);
+        }
+
+        let Some(files) = self.by_run.get(&step.answering_run().name) else {
             return;
         };
 
@@ -53,11 +71,16 @@ impl StoredFiles {
             FileState::Unchanged
         };
         reasons::explain_method(step, files.hashes().len(), &state, messages);
+        reasons::note_uncompared_files(step, &files.own_files(), messages);
     }
 }
 
 /// Checks that the remaining samples of a resumed run would read what its finished samples have read.
-pub(crate) fn check_resumed(state: &PersistentState, method: &InstalledMethod) -> anyhow::Result<()> {
+pub(crate) fn check_resumed(
+    run_dir: &Path,
+    state: &PersistentState,
+    method: &InstalledMethod,
+) -> anyhow::Result<()> {
     let mut finished = sessions(state);
     finished.retain(|events| {
         events
@@ -65,7 +88,10 @@ pub(crate) fn check_resumed(state: &PersistentState, method: &InstalledMethod) -
             .any(|event| matches!(event, SessionEvent::Finished(_)))
     });
 
-    let edited = place_of(method)?.unseen_files(&files_of(&finished, state));
+    let mut files = files_of(&finished, state);
+    files.add_outputs(&file_history::around_run(run_dir).outputs_for(&method.id.name));
+
+    let edited = place_of(method)?.unseen_files(&files);
     if edited.is_empty() {
         return Ok(());
     }
@@ -93,27 +119,11 @@ fn state_of(files: &MethodFiles, place: &MethodPlace) -> FileState {
 /// Reads a run's files. A store that cannot be opened fails when its turn comes.
 fn read(run_dir: &Path) -> MethodFiles {
     match PersistentState::open(&run_dir.join(STATE_DIR)) {
-        Ok(state) => files_of(&sessions(&state), &state),
-        Err(_) => MethodFiles {
-            is_partial: true,
-            ..MethodFiles::default()
-        },
+        Ok(state) => all_files(&state),
+        Err(_) => {
+            let mut unknown = MethodFiles::default();
+            unknown.is_partial = true;
+            unknown
+        }
     }
-}
-
-fn files_of(sessions: &[Vec<SessionEvent>], state: &PersistentState) -> MethodFiles {
-    MethodFiles::from_sessions(sessions.iter().map(Vec::as_slice), |blob| {
-        state.blobs.read(blob).ok()
-    })
-}
-
-fn sessions(state: &PersistentState) -> Vec<Vec<SessionEvent>> {
-    let mut by_position: BTreeMap<u32, Vec<SessionEvent>> = BTreeMap::new();
-    for record in &state.stored.sessions {
-        by_position
-            .entry(record.job.problem)
-            .or_default()
-            .push(record.event.clone());
-    }
-    by_position.into_values().collect()
 }

@@ -20,6 +20,11 @@ pub(crate) fn store(method: &InstalledMethod, data_dir: &Path) -> anyhow::Result
         .with_context(|| format!("write `{}`", path.display()))
 }
 
+/// Whether `data_dir` belongs to a local run of an external method.
+pub(super) fn is_stored(data_dir: &Path) -> bool {
+    data_dir.join(FILE).is_file()
+}
+
 /// Returns the method of a resumed run: `moved` if it is given, or else the file at the saved path.
 ///
 /// # Errors

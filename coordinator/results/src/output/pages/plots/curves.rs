@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::{LINE, Plot, WIDTH, colours, width_of};
-use crate::analysis::retry::CostUnit;
+use crate::model::retry::CostUnit;
 use crate::output::score_table::series::ScoreSeries;
 use crate::output::sentences::fill;
 use crate::output::sentences::pages::PageTexts;

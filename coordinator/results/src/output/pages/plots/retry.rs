@@ -1,12 +1,18 @@
 //! Draws score against cost: the curve of retrying with its band, pass@k as its ceiling, and each method as a point.
 
+use std::collections::BTreeSet;
+
 use roundhouse_core::run::ReportLanguage;
 
 use super::curves::{CurveAxis, curves};
 use super::{FigureFile, Plot};
 use crate::analysis::against_sampling::common_unit;
 use crate::analysis::run_pair::RunPair;
+use crate::analysis::score_table::ScoreTable;
+use crate::analysis::score_table::names::{line, without_directories};
+use crate::analysis::score_table::scored_run::ScoredRun;
 use crate::model::retry::RetryPoint;
+use crate::model::run_data::KeyedRun;
 use crate::model::subject::RunSubject;
 use crate::model::summary::SummaryDocument;
 use crate::output::score_table::series::ScoreSeries;
@@ -31,7 +37,7 @@ pub(crate) fn plot_comparisons(texts: &Texts, pairs: &[RunPair]) -> Option<Plot>
 
     let mut methods = Vec::new();
     for (pair, comparison) in comparisons {
-        let mut name = pair.method_name(pairs);
+        let mut name = legend_of(pair, pairs);
         if pair.shared_samples > 0 {
             name = format!("{name}, {}", texts.copies.series);
         }
@@ -52,7 +58,15 @@ pub(crate) fn plot_comparisons(texts: &Texts, pairs: &[RunPair]) -> Option<Plot>
         name: ceiling_name(texts, widest.by_points),
         scores: &widest.ceiling,
     });
-    plot(texts, &widest_pair.measured[0], &widest.curve, ceiling, &methods)
+    let label = widest_pair.legends[0].as_deref();
+    plot(
+        texts,
+        &widest_pair.measured[0],
+        label,
+        &widest.curve,
+        ceiling,
+        &methods,
+    )
 }
 
 pub(crate) fn plot_run(texts: &Texts, run: &SummaryDocument) -> Option<Plot> {
@@ -64,7 +78,59 @@ pub(crate) fn plot_run(texts: &Texts, run: &SummaryDocument) -> Option<Plot> {
         name: ceiling_name(texts, by_points),
         scores: if by_points { &run.best_of_k } else { &run.pass_at_k },
     });
-    plot(texts, &RunSubject::from_summary(Some(run)), curve, ceiling, &[])
+    plot(
+        texts,
+        &RunSubject::from_summary(Some(run)),
+        None,
+        curve,
+        ceiling,
+        &[],
+    )
+}
+
+/// Gives the methods of `pairs` that share a name, and have no label, the names of their rows in a table of `runs`.
+pub fn distinguish_legends(pairs: &mut [RunPair], runs: &[KeyedRun<'_>]) {
+    let names: BTreeSet<_> = pairs.iter().map(|pair| pair.measured[1].shown_method()).collect();
+    if names.len() == pairs.len() {
+        return;
+    }
+
+    let scored: Vec<_> = runs
+        .iter()
+        .map(|(key, run)| ScoredRun::from_run(key, run))
+        .collect();
+    name_legends(pairs, &ScoreTable::from_runs(&scored));
+}
+
+/// Gives the methods of `pairs` that have no label the names of their rows in `table`.
+pub fn name_legends(pairs: &mut [RunPair], table: &ScoreTable) {
+    for pair in pairs {
+        if pair.legends[1].is_none() && pair.measured[1].method.is_some() {
+            pair.legends[1] = table.method_of(&pair.b, ReportLanguage::En);
+        }
+    }
+}
+
+/// Names a method among `all`. Its model, or else a number, tells it from those with the same name.
+fn legend_of(pair: &RunPair, all: &[RunPair]) -> String {
+    let models: Vec<&str> = all.iter().map(|pair| pair.measured[1].model.as_str()).collect();
+    let has_one_model = models.iter().all(|model| *model == models[0]);
+    let name_of = |pair: &RunPair| {
+        let subject = &pair.measured[1];
+        let model = without_directories(&subject.model, &models);
+        match pair.legends[1].as_deref().or(subject.shown_method()) {
+            None | Some("") => model,
+            Some(method) if has_one_model => method.to_owned(),
+            Some(method) => format!("{model}, {method}"),
+        }
+    };
+
+    let name = name_of(pair);
+    let namesakes: Vec<&RunPair> = all.iter().filter(|other| name_of(other) == name).collect();
+    match namesakes.iter().position(|other| other.b == pair.b) {
+        Some(index) if namesakes.len() > 1 => line(&format!("{name} #{}", index + 1)),
+        Some(_) | None => line(&name),
+    }
 }
 
 struct MethodPoint<'a> {
@@ -88,10 +154,11 @@ fn ceiling_name(texts: &Texts, by_points: bool) -> &str {
     }
 }
 
-/// Without a `ceiling`, the curve itself is pass@k.
+/// Without a `ceiling`, the curve itself is pass@k. A `label` replaces its name.
 fn plot(
     texts: &Texts,
     retried: &RunSubject,
+    label: Option<&str>,
     curve: &[RetryPoint],
     ceiling: Option<Ceiling<'_>>,
     methods: &[MethodPoint<'_>],
@@ -113,7 +180,9 @@ fn plot(
             .collect(),
     };
 
-    let curve_name = if ceiling.is_some() {
+    let curve_name = if let Some(label) = label {
+        label.to_owned()
+    } else if ceiling.is_some() {
         fill(texts.retry.curve, &[&curve.len()])
     } else {
         "pass@k".to_owned()

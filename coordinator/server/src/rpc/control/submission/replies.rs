@@ -1,4 +1,4 @@
-//! Gives a submitted run the replies that earlier versions of its method got.
+//! Gives a submitted run the replies that earlier versions of its method got, and the files that earlier runs wrote.
 //!
 //! A client only names the runs. If it could send replies, it could pass off any text as the model's.
 
@@ -27,7 +27,7 @@ pub(super) struct SuppliedSpec {
 }
 
 impl RunSubmitter {
-    /// Stores a new run's earlier replies. Returns `None` if its specification stays as it is.
+    /// Stores a new run's earlier replies and outputs. Returns `None` if its specification stays as it is.
     pub(super) async fn supply_replies(
         &self,
         spec: &Arc<RunSpec>,
@@ -38,7 +38,12 @@ impl RunSubmitter {
             return Ok(None);
         };
         // A held run gets its replies when it is released.
-        if version.earlier_replies.is_empty() && (version.reply_sources.is_empty() || spec.is_held) {
+        if version.earlier_replies.is_empty() && spec.is_held {
+            return Ok(None);
+        }
+
+        let outputs = self.file_history().await?.outputs_for(spec.session.method_name());
+        if version.earlier_replies.is_empty() && version.reply_sources.is_empty() && outputs.is_empty() {
             return Ok(None);
         }
         // An older client copies the replies into a retry of failed problems. `store` replaces them.
@@ -75,6 +80,7 @@ impl RunSubmitter {
 
         let blobs = self.blobs.clone();
         let mut spec = RunSpec::clone(spec);
+        spec.method_version.get_or_insert_default().earlier_outputs = outputs;
         blocking(move || {
             let digest = store(&mut spec, &sources, &blobs).map_err(|error| {
                 Status::unavailable(format!("failed to store the method's earlier replies: {error}"))

@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
+use roundhouse_core::views::status::PauseCause;
 use roundhouse_results::files::run_dir::error::RunDirError;
 use roundhouse_results::output::sentences::Texts;
 use roundhouse_tests::run_fixture::{Fixture, STARTED};

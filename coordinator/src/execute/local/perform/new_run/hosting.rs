@@ -9,6 +9,7 @@ use roundhouse_dataset::benchmark::environment::PythonEnvironment;
 use roundhouse_judge::SandboxPool;
 use roundhouse_judge::isolation::IsolationDecision;
 use roundhouse_judge::language::{PythonInstallation, Toolchain};
+use roundhouse_proto::method_files::FileHistory;
 use roundhouse_server::driver::stamp;
 use roundhouse_server::earlier_replies::ReplySources;
 use roundhouse_worker::commands::judge::listen::{parent_ended, serve_benchmark};
@@ -70,6 +71,7 @@ async fn prepare(run: LocalRun<'_>, parent: &ParentProcess) -> anyhow::Result<(H
         servers: ModelServers::default(),
         sources: None,
         replies: ReplySources::default(),
+        history: FileHistory::default(),
     };
 
     if printing(|messages| new.inputs.check_before_download(options, messages))? {

@@ -11,10 +11,12 @@ use parking_lot::Mutex;
 
 use roundhouse_results::analysis::run_pair::RunPair;
 use roundhouse_results::analysis::score_table::ScoreTable;
+use roundhouse_results::analysis::score_table::comparisons::ComparisonSource;
 use roundhouse_results::analysis::score_table::scored_run::LeftOutRun;
 use roundhouse_results::analysis::score_table::scored_run::ScoredRun;
 use roundhouse_results::analysis::tried_methods::{TriedMethod, count_other_tries};
 use roundhouse_results::files::summary::SUMMARY_FILE;
+use roundhouse_results::model::comparison::ComparisonFigures;
 use roundhouse_results::model::run_data::RunData;
 use roundhouse_results::model::summary::SummaryDocument;
 use roundhouse_storage::data_dir::STATE_DIR;
@@ -28,8 +30,6 @@ const RUNS_MAX: usize = 1_000;
 const CACHED_RUNS_MAX: usize = 16;
 /// The maximum number of cached comparisons.
 const CACHED_PAIRS_MAX: usize = 16;
-/// The maximum number of conclusions on the first page. They must fit into that cache.
-const CONCLUSIONS_MAX: usize = 8;
 
 /// Identifies the version of a file that was read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,44 +113,46 @@ fn cache_key(run: &RunPath) -> RunCacheKey {
 }
 
 /// The runs found under a set of directories.
-pub(super) struct RunLibrary {
+pub(crate) struct RunLibrary {
     dirs: Vec<PathBuf>,
     figures: BoundedCache<RunCacheKey, Arc<SummaryDocument>>,
     runs: BoundedCache<RunCacheKey, Arc<RunData>>,
     tried: BoundedCache<(RunCacheKey, bool), Option<Arc<TriedMethod>>>,
     pairs: BoundedCache<Vec<RunCacheKey>, Arc<Option<RunPair>>>,
+    compared: BoundedCache<[RunCacheKey; 2], Option<ComparisonFigures>>,
     scored: BoundedCache<RunCacheKey, Arc<Result<ScoredRun, LeftOutRun>>>,
     table: BoundedCache<Vec<RunCacheKey>, Arc<ScoreTable>>,
 }
 
 impl RunLibrary {
-    pub(super) fn new(dirs: Vec<PathBuf>) -> Self {
+    pub(crate) fn new(dirs: Vec<PathBuf>) -> Self {
         Self {
             dirs,
             figures: BoundedCache::new(RUNS_MAX),
             runs: BoundedCache::new(CACHED_RUNS_MAX),
             tried: BoundedCache::new(RUNS_MAX),
             pairs: BoundedCache::new(CACHED_PAIRS_MAX),
+            compared: BoundedCache::new(RUNS_MAX),
             scored: BoundedCache::new(RUNS_MAX),
             table: BoundedCache::new(1),
         }
     }
 
     /// Lists the runs, newest first.
-    pub(super) fn list(&self) -> Vec<RunPath> {
+    pub(crate) fn list(&self) -> Vec<RunPath> {
         let mut found = saved_runs::find(&self.dirs);
         found.truncate(RUNS_MAX);
         found
     }
 
     /// Returns the absolute paths of the runs that have stored state. A coordinator might be working on these runs.
-    pub(super) fn with_state(&self) -> Vec<PathBuf> {
+    pub(crate) fn with_state(&self) -> Vec<PathBuf> {
         let runs = self.list().into_iter().map(|run| run.real);
         runs.filter(|real| real.join(STATE_DIR).exists()).collect()
     }
 
     /// Returns a run's statistics, or `None` if it has no summary.json yet.
-    pub(super) fn figures(&self, run: &RunPath) -> anyhow::Result<Option<Arc<SummaryDocument>>> {
+    pub(crate) fn figures(&self, run: &RunPath) -> anyhow::Result<Option<Arc<SummaryDocument>>> {
         let Some(version) = FileVersion::read(&run.path) else {
             return Ok(None);
         };
@@ -160,7 +162,7 @@ impl RunLibrary {
     }
 
     /// Loads a run and its problems. Without a summary.json, only the problem names are available.
-    pub(super) fn run(&self, run: &RunPath) -> anyhow::Result<Arc<RunData>> {
+    pub(crate) fn run(&self, run: &RunPath) -> anyhow::Result<Arc<RunData>> {
         let read = || run.read().map(Arc::new);
         match self.key_with_stages(run) {
             (_, None) => read(),
@@ -184,16 +186,10 @@ impl RunLibrary {
     }
 
     /// Returns the table that `coordinator compare --table` prints for `runs`.
-    pub(super) fn scores(&self, runs: &[RunPath]) -> Arc<ScoreTable> {
+    pub(crate) fn scores(&self, runs: &[RunPath]) -> Arc<ScoreTable> {
         // A run can be superseded while its summary stays the same.
         let score_key = |run: &RunPath| {
-            let (name, mut version) = cache_key(run);
-            // A conclusion names the method's baseline.
-            if let Some(version) = &mut version
-                && let Some(terms) = FileVersion::from_file(&name.join(TERMS_FILE))
-            {
-                version.include(terms);
-            }
+            let (name, version) = self.key_with_stages(run);
             (name, if run.is_superseded { None } else { version })
         };
         let scored = |run: &RunPath| {
@@ -204,12 +200,14 @@ impl RunLibrary {
         let keys = runs.iter().map(score_key).collect();
         self.table.infallible_value(keys, || {
             let scored_runs: Vec<_> = runs.iter().map(scored).collect();
-            Arc::new(ScoreTable::from_runs(scored_runs.iter().map(Arc::as_ref)))
+            let mut table = ScoreTable::from_runs(scored_runs.iter().map(Arc::as_ref));
+            self.add_comparisons(&mut table, runs);
+            Arc::new(table)
         })
     }
 
     /// Compares two runs as `coordinator compare` does. Returns `None` if either run has no results.
-    pub(super) fn pair(&self, a: &RunPath, b: &RunPath) -> anyhow::Result<Arc<Option<RunPair>>> {
+    pub(crate) fn pair(&self, a: &RunPath, b: &RunPath) -> anyhow::Result<Arc<Option<RunPair>>> {
         let mut key = vec![self.key_with_stages(a), self.key_with_stages(b)];
         if key.iter().any(|(_, version)| version.is_none()) {
             return Ok(Arc::new(None));
@@ -237,22 +235,57 @@ impl RunLibrary {
         })
     }
 
-    /// Compares the newest methods with their baselines. The list of runs reports those that cannot be read.
-    pub(super) fn newest_comparisons(
+    /// Appends the comparisons to the table of `runs`.
+    pub(crate) fn add_comparisons(&self, table: &mut ScoreTable, runs: &[RunPath]) {
+        table.add_comparisons(&ListedRuns { library: self, runs });
+    }
+
+    /// Returns the comparison with the newest conclusion. The list of runs reports those that cannot be read.
+    pub(crate) fn newest_comparison(
         &self,
         scores: &ScoreTable,
         runs: &[RunPath],
-    ) -> Vec<Arc<Option<RunPair>>> {
-        let named = |key: &str| runs.iter().find(|run| run.key == key);
-        let newest = scores.comparisons().iter().take(CONCLUSIONS_MAX);
-        newest
-            .filter_map(|keys| self.pair(named(&keys.baseline)?, named(&keys.method)?).ok())
-            .collect()
+    ) -> Option<Arc<Option<RunPair>>> {
+        let listed = ListedRuns { library: self, runs };
+        let newest = scores.newest_comparison()?;
+        self.pair(listed.find(newest.baseline.as_ref()?)?, listed.find(&newest.run)?)
+            .ok()
     }
 
     fn tried_method(&self, run: &RunPath) -> Option<Arc<TriedMethod>> {
-        let key = (cache_key(run), run.is_superseded);
+        let key = (self.key_with_stages(run), run.is_superseded);
         self.tried
             .infallible_value(key, || run.tried_method().map(Arc::new))
+    }
+}
+
+/// The runs of one table.
+struct ListedRuns<'a> {
+    library: &'a RunLibrary,
+    runs: &'a [RunPath],
+}
+
+impl ListedRuns<'_> {
+    fn find(&self, key: &str) -> Option<&RunPath> {
+        self.runs.iter().find(|run| run.key == key)
+    }
+}
+
+impl ComparisonSource for ListedRuns<'_> {
+    fn compare(&self, baseline: &str, method: &str) -> Option<ComparisonFigures> {
+        let library = self.library;
+        let runs = [self.find(baseline)?, self.find(method)?];
+        let key = runs.map(|run| library.key_with_stages(run));
+
+        library.compared.infallible_value(key, || {
+            let [baseline_data, method_data] = runs.map(|run| library.run(run).ok());
+            RunPair::compare((baseline, &*baseline_data?), (method, &*method_data?))?.figures()
+        })
+    }
+
+    fn tried_beside(&self, method: &str) -> Vec<Arc<TriedMethod>> {
+        let neighbours = self.find(method).map(|run| saved_runs::beside(&run.path));
+        let runs = neighbours.iter().flatten();
+        runs.filter_map(|run| self.library.tried_method(run)).collect()
     }
 }

@@ -1,0 +1,146 @@
+//! The table of comparisons, which has a row for each run of a method that was compared with retrying.
+//!
+//! A row has the figures of the saved conclusion. They are computed only if none are saved, or if a run has changed.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use serde::Serialize;
+
+use super::cell::ScoreCell;
+use super::changes::MethodChange;
+use super::scored_run::ScoredRun;
+use super::{ScoreTable, baselines};
+use crate::analysis::against_sampling::Outcome;
+use crate::analysis::tried_methods::{TriedMethod, other_tries};
+use crate::model::comparison::ComparisonFigures;
+
+/// Reads what the table lacks. Runs are named by their directories.
+pub trait ComparisonSource {
+    /// Compares two runs, without counting other tries.
+    fn compare(&self, baseline: &str, method: &str) -> Option<ComparisonFigures>;
+
+    /// Returns the methods in the experiment of the run `method`.
+    fn tried_beside(&self, method: &str) -> Vec<Arc<TriedMethod>>;
+}
+
+/// A method's run that has a saved conclusion, or a baseline in the table.
+#[derive(Clone, Debug, Serialize)]
+pub struct ComparedMethod {
+    /// The run's directory.
+    pub run: String,
+    /// That of the baseline, if it is in the table.
+    pub baseline: Option<String>,
+    /// An index into the rows of the scores.
+    pub(crate) row: usize,
+    /// An index into their columns.
+    pub(crate) column: usize,
+    pub(crate) started: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) owner: Option<String>,
+    /// `None` for the method's first run.
+    pub(crate) change: Option<MethodChange>,
+    #[serde(skip)]
+    run_id: String,
+    /// The runs for which its test is corrected.
+    #[serde(skip)]
+    corrected: BTreeSet<String>,
+    #[serde(skip)]
+    concluded_unix_us: Option<i64>,
+    #[serde(skip)]
+    saved: Option<ComparisonFigures>,
+}
+
+/// A row of the table.
+#[derive(Debug, Serialize)]
+pub(crate) struct ComparisonRow {
+    #[serde(flatten)]
+    pub(crate) method: ComparedMethod,
+    #[serde(flatten)]
+    pub(crate) figures: ComparisonFigures,
+}
+
+impl ScoreTable {
+    /// Appends the table of comparisons.
+    pub fn add_comparisons(&mut self, source: &impl ComparisonSource) {
+        let row_of = |method: &ComparedMethod| {
+            Some(ComparisonRow {
+                figures: method.figures(source)?,
+                method: method.clone(),
+            })
+        };
+        self.comparisons = self.compared.iter().filter_map(row_of).collect();
+    }
+
+    /// Returns the method with the newest conclusion, of those whose baseline is in the table.
+    pub fn newest_comparison(&self) -> Option<&ComparedMethod> {
+        let complete = self.compared.iter().filter(|method| method.baseline.is_some());
+        complete.max_by_key(|method| method.concluded_unix_us)
+    }
+}
+
+impl ComparedMethod {
+    /// Lists the compared methods, the oldest first. `cells` and `versions` have an entry for each of `runs`.
+    pub(super) fn find_all(runs: &[&ScoredRun], cells: &[ScoreCell], versions: &[Option<u32>]) -> Vec<Self> {
+        let mut found: Vec<Self> = (0..runs.len())
+            .filter_map(|index| Self::find(index, runs, cells, versions))
+            .collect();
+        found.sort_by(|a, b| a.started.cmp(&b.started));
+        found
+    }
+
+    fn find(
+        index: usize,
+        runs: &[&ScoredRun],
+        cells: &[ScoreCell],
+        versions: &[Option<u32>],
+    ) -> Option<Self> {
+        let run = runs[index];
+        let terms = run.terms.as_ref();
+        let closest = baselines::find(index, runs, cells).map(|baseline| runs[baseline]);
+        let concluded =
+            closest.filter(|baseline| terms.is_some_and(|terms| terms.baseline == baseline.run_id));
+
+        let saved = terms.and_then(|terms| terms.result.as_ref()).filter(|saved| {
+            saved.method_verdicts == run.verdicts
+                && concluded.is_none_or(|baseline| saved.baseline_verdicts == baseline.verdicts)
+        });
+        let baseline = if saved.is_some() {
+            concluded
+        } else {
+            Some(closest?)
+        };
+
+        Some(Self {
+            run: cells[index].run.clone(),
+            baseline: baseline.map(|baseline| baseline.cell.run.clone()),
+            row: cells[index].row,
+            column: cells[index].column,
+            started: run.started.clone(),
+            owner: run.owner().map(str::to_owned),
+            change: MethodChange::find(index, runs, versions),
+            run_id: run.run_id.clone(),
+            corrected: terms
+                .filter(|_| saved.is_some() || concluded.is_some())
+                .map(|terms| terms.method_runs.clone())
+                .unwrap_or_default(),
+            concluded_unix_us: terms.map(|terms| terms.concluded_unix_us),
+            saved: saved.map(|saved| saved.figures.clone()),
+        })
+    }
+
+    fn figures(&self, source: &impl ComparisonSource) -> Option<ComparisonFigures> {
+        let mut figures = match &self.saved {
+            Some(saved) => saved.clone(),
+            None => source.compare(self.baseline.as_ref()?, &self.run)?,
+        };
+
+        // Whoever picks a row has had all tries to choose from, also those after its conclusion.
+        if figures.outcome == Outcome::Better && !figures.exploratory {
+            let tried = source.tried_beside(&self.run);
+            let tried: Vec<&TriedMethod> = tried.iter().map(Arc::as_ref).collect();
+            figures.exploratory = other_tries(&self.run_id, &self.corrected, &tried) > 0;
+        }
+        Some(figures)
+    }
+}

@@ -1,0 +1,303 @@
+//! Puts the table of comparisons into words. Each text is one line, which every format still has to escape.
+
+use std::path::Path;
+
+use roundhouse_core::run::ReportLanguage;
+use serde::Serialize;
+
+use super::wording::listed;
+use crate::analysis::against_sampling::Outcome;
+use crate::analysis::score_table::ScoreTable;
+use crate::analysis::score_table::changes::MethodChange;
+use crate::analysis::score_table::comparisons::{ComparedMethod, ComparisonRow};
+use crate::analysis::score_table::names::line;
+use crate::analysis::score_table::settings::ARGUMENTS;
+use crate::model::comparison::ComparisonFigures;
+use crate::output::pages::address;
+use crate::output::retry::{signed, tenths};
+use crate::output::sentences::{Texts, file_list, fill};
+use crate::statistics::retry::CostPosition;
+
+/// The content of a cell that has no value.
+const NO_VALUE: &str = "–";
+/// The most changes that a row names.
+const CHANGES_MAX: usize = 4;
+
+/// The table in one language.
+#[derive(Debug, Serialize)]
+pub(crate) struct WordedComparisons<'t> {
+    pub(super) headings: [&'static str; 8],
+    pub(super) groups: Vec<ComparisonGroup<'t>>,
+    pub(super) caption: &'static str,
+    /// The rows refer to these by their numbers, from 1.
+    pub(super) notes: Vec<String>,
+}
+
+/// The rows of one model on one benchmark, the oldest first.
+#[derive(Debug, Serialize)]
+pub(super) struct ComparisonGroup<'t> {
+    pub(super) heading: String,
+    pub(super) rows: Vec<WordedComparison<'t>>,
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct WordedComparison<'t> {
+    source: &'t ComparedMethod,
+    /// The address of its page in the viewer, if the baseline is there.
+    url: Option<String>,
+    pub(super) method: String,
+    pub(super) change: String,
+    pub(super) problems: String,
+    pub(super) score: String,
+    pub(super) cost: String,
+    pub(super) retrying: String,
+    /// Empty if retrying has the method's cost.
+    pub(super) retrying_cost: String,
+    pub(super) difference: String,
+    pub(super) interval: String,
+    pub(super) outcome: &'static str,
+    outcome_name: Outcome,
+    /// The numbers of its notes.
+    pub(super) marks: Vec<usize>,
+    /// Whether it has the largest lead over retrying, of several methods on the same problems.
+    leads: bool,
+}
+
+impl ScoreTable {
+    /// Returns `None` if the table has no comparison.
+    pub(crate) fn worded_comparisons(&self, lang: ReportLanguage) -> Option<WordedComparisons<'_>> {
+        let texts = Texts::for_language(lang);
+        let words = &texts.comparisons;
+        if self.comparisons.is_empty() {
+            return None;
+        }
+
+        let mut notes = Vec::new();
+        let mut groups: Vec<ComparisonGroup<'_>> = Vec::new();
+        for row in &self.comparisons {
+            let marks = number_notes(notes_of(&row.figures, texts), &mut notes);
+            let worded = self.worded_comparison(row, marks, texts);
+
+            let heading = self.group_heading(&row.method, texts);
+            match groups.iter_mut().find(|group| group.heading == heading) {
+                Some(group) => group.rows.push(worded),
+                None => groups.push(ComparisonGroup {
+                    heading,
+                    rows: vec![worded],
+                }),
+            }
+        }
+
+        Some(WordedComparisons {
+            headings: [
+                texts.pages.method,
+                words.change,
+                texts.pages.problems,
+                words.score,
+                texts.pages.cost,
+                texts.retry.retrying,
+                words.difference,
+                words.outcome,
+            ],
+            groups,
+            caption: words.caption,
+            notes,
+        })
+    }
+
+    /// Lists what has changed since the method's previous run.
+    pub(super) fn changes_of(&self, method: &ComparedMethod, texts: &Texts) -> Vec<String> {
+        let Some(MethodChange {
+            main_file,
+            files,
+            settings,
+            fresh_samples,
+            ..
+        }) = &method.change
+        else {
+            return Vec::new();
+        };
+
+        let mut changes = Vec::new();
+        if *main_file {
+            // In a cluster, a method's name need not be that of its file.
+            let name = self.rows[method.row].method.as_deref().unwrap_or_default();
+            let file = name
+                .split(':')
+                .next()
+                .filter(|file| Path::new(file).extension().is_some());
+            changes.push(file.unwrap_or(texts.comparisons.main_file));
+        }
+        changes.extend(files.iter().map(String::as_str));
+        changes.extend(settings.iter().map(|setting| match setting.split_once('=') {
+            Some((ARGUMENTS, arguments)) => arguments,
+            Some(_) | None => setting,
+        }));
+
+        if changes.is_empty() && *fresh_samples {
+            changes.push(texts.comparisons.fresh_samples);
+        }
+        changes.into_iter().map(line).collect()
+    }
+
+    fn group_heading(&self, method: &ComparedMethod, texts: &Texts) -> String {
+        let column = &self.columns[method.column];
+        let mut details = vec![self.title_of(column)];
+        details.extend(column.settings.iter().cloned());
+        details.extend(
+            method
+                .owner
+                .iter()
+                .filter(|_| self.has_several_owners())
+                .map(|owner| fill(texts.pages.owner, &[owner])),
+        );
+        listed(&self.rows[method.row].model, &details)
+    }
+
+    fn has_several_owners(&self) -> bool {
+        let mut neighbours = self.comparisons.windows(2);
+        neighbours.any(|rows| rows[0].method.owner != rows[1].method.owner)
+    }
+
+    fn worded_comparison<'t>(
+        &self,
+        row: &'t ComparisonRow,
+        marks: Vec<usize>,
+        texts: &Texts,
+    ) -> WordedComparison<'t> {
+        let ComparisonRow { method, figures } = row;
+        let words = &texts.comparisons;
+        let amount = |cost| texts.retry.amount(figures.unit?, cost);
+        let other_cost = amount(figures.retry_cost).filter(|_| has_other_cost(figures));
+
+        let mut changes = self.changes_of(method, texts);
+        if changes.len() > CHANGES_MAX {
+            let rest = changes.split_off(CHANGES_MAX - 1);
+            changes.push(fill(words.further_changes, &[&rest.len()]));
+        } else if changes.is_empty() {
+            changes.push(NO_VALUE.to_owned());
+        }
+
+        WordedComparison {
+            source: method,
+            url: method
+                .baseline
+                .as_ref()
+                .map(|baseline| address("/compare", &[("run", baseline), ("run", &method.run)])),
+            method: self.rows[method.row].method(texts),
+            change: changes.join(", "),
+            problems: figures.problems.to_string(),
+            score: tenths(figures.method_rate),
+            cost: amount(figures.method_cost).unwrap_or_else(|| NO_VALUE.to_owned()),
+            retrying: tenths(figures.retry_rate),
+            retrying_cost: other_cost
+                .map(|cost| fill(words.at_cost, &[&cost]))
+                .unwrap_or_default(),
+            difference: signed(figures.difference),
+            interval: format!("[{}, {}]", signed(figures.low), signed(figures.high)),
+            outcome: match figures.outcome {
+                Outcome::Better if figures.exploratory => words.exploratory,
+                Outcome::Better => words.better,
+                Outcome::Worse => words.worse,
+                Outcome::NoDifferenceFound => words.no_difference,
+                Outcome::CannotTell => words.cannot_tell,
+            },
+            outcome_name: figures.outcome,
+            marks,
+            leads: self.has_largest_lead(row),
+        }
+    }
+
+    fn has_largest_lead(&self, row: &ComparisonRow) -> bool {
+        let subject = |row: &ComparisonRow| (&self.rows[row.method.row].model, row.method.column);
+        let is_sound = |row: &ComparisonRow| {
+            row.figures.outcome != Outcome::CannotTell && row.figures.possible_caches.is_empty()
+        };
+
+        let mut rivals: Vec<&ComparisonRow> = self.comparisons.iter().collect();
+        rivals.retain(|other| subject(other) == subject(row) && is_sound(other));
+
+        let lead = row.figures.difference;
+        is_sound(row)
+            && lead > 0.0
+            && rivals.len() > 1
+            && rivals.iter().all(|other| other.figures.difference <= lead)
+    }
+}
+
+impl WordedComparison<'_> {
+    /// Returns the cells for a format that has neither small print nor superscripts.
+    pub(super) fn plain_cells(&self) -> Vec<String> {
+        let marks: String = self.marks.iter().map(|mark| format!(" ({mark})")).collect();
+        vec![
+            self.method.clone(),
+            self.change.clone(),
+            self.problems.clone(),
+            self.score.clone(),
+            self.cost.clone(),
+            format!("{} {}", self.retrying, self.retrying_cost)
+                .trim_end()
+                .to_owned(),
+            format!("{} {}", self.difference, self.interval),
+            format!("{}{marks}", self.outcome),
+        ]
+    }
+}
+
+fn has_other_cost(figures: &ComparisonFigures) -> bool {
+    matches!(figures.position, CostPosition::Below | CostPosition::Beyond)
+}
+
+/// Returns what a reader must know about one row.
+fn notes_of(figures: &ComparisonFigures, texts: &Texts) -> Vec<String> {
+    let words = &texts.comparisons;
+    let clauses = figures.reasons.iter().map(|reason| texts.retry.clause(reason));
+    let mut notes: Vec<String> = clauses.map(|clause| fill(words.because, &[&clause])).collect();
+
+    let fixed = [
+        (words.needs_confirming, figures.exploratory),
+        (words.all_tries, figures.position == CostPosition::Beyond),
+        (words.one_try, figures.position == CostPosition::Below),
+        (words.by_points, figures.by_points),
+        (words.only_public, figures.only_public_tests),
+    ];
+    notes.extend(
+        fixed
+            .into_iter()
+            .filter(|(_, applies)| *applies)
+            .map(|(note, _)| note.to_owned()),
+    );
+
+    if !figures.possible_caches.is_empty() {
+        let files = file_list(&figures.possible_caches).replace('`', "");
+        notes.push(fill(texts.retry.possible_caches, &[&files]));
+    }
+    if let Some(model) = &figures.retried_model {
+        notes.push(fill(words.retried_model, &[model]));
+    }
+    if !figures.differing.is_empty() {
+        notes.push(fill(texts.retry.differing, &[&figures.differing.join(", ")]));
+    }
+    if figures.without_verdict > 0 {
+        notes.push(fill(texts.retry.unfinished, &[&figures.without_verdict]));
+    }
+    if figures.methods > 1 {
+        notes.push(fill(texts.retry.corrected, &[&figures.methods]));
+    }
+    notes.iter().map(|note| line(note)).collect()
+}
+
+/// Adds the new ones of a row's `notes` to `all`, and returns the numbers that its notes have there.
+fn number_notes(notes: Vec<String>, all: &mut Vec<String>) -> Vec<usize> {
+    let mut numbers = Vec::new();
+    for note in notes {
+        let index = all.iter().position(|known| *known == note).unwrap_or(all.len());
+        if index == all.len() {
+            all.push(note);
+        }
+        numbers.push(index + 1);
+    }
+
+    numbers.sort_unstable();
+    numbers
+}

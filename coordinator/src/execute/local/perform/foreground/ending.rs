@@ -1,0 +1,150 @@
+//! Ends a run in the foreground: prints its results and how to go on, and chooses the exit code.
+
+use std::io::Write;
+use std::process::ExitCode;
+
+use roundhouse_core::run::{ModelAt, RunFileSet};
+use roundhouse_core::views::status::{PauseCause, RunState};
+use roundhouse_core::views::summary::RunSummary;
+use roundhouse_proto::amounts::counted;
+use roundhouse_proto::diagnostic::Hint;
+use roundhouse_proto::shell::shell_word;
+use roundhouse_results::analysis::figures::RunStatistics;
+use roundhouse_results::files::recording::{self, RecordingError};
+use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
+
+use super::{ForegroundRun, first_failed, unfinished};
+use crate::console::messages::{hint, kept, key_hint, notice, recorded, stuck_hint, suggestion, warning};
+use crate::console::{exit_code, messages};
+use crate::execute::local::host::deferred;
+
+impl<W: Write> ForegroundRun<'_, W> {
+    /// Records an interrupted run, and prints how to resume it. Returns the exit code.
+    pub(super) fn interrupted(&self, is_stored: bool) -> ExitCode {
+        if let Err(error) = self.record(None) {
+            warning!("{:#}", anyhow::Error::from(error));
+        }
+
+        if is_stored {
+            notice!("interrupted: everything finished so far is saved");
+        } else {
+            notice!("interrupted: results that could not be saved in time will be computed again");
+        }
+        hint!("resume the run with `{}`", self.resume);
+        exit_code::INTERRUPTED.into()
+    }
+
+    /// Writes the recording requested by `--record`.
+    pub(super) fn record(&self, summary: Option<&RunSummary>) -> Result<(), RecordingError> {
+        // Until a run has reports, its archive holds no transcripts.
+        let has_transcripts = summary.is_some() || self.spec.files == RunFileSet::All;
+        match &self.run.machine().record {
+            Some(file) if has_transcripts => {
+                let plan = recording::RecordingPlan::for_run(&self.spec, summary);
+                recorded(plan.write(self.run_dir.path(), file)?, file);
+            }
+            Some(file) => notice!(
+                "`{}` was not written, because a run with `--files summary` has no transcripts until it ends",
+                file.display()
+            ),
+            None => {}
+        }
+        Ok(())
+    }
+
+    /// Prints why a run is paused, and how to resume it. Returns the exit code.
+    pub(super) fn explain_pause(&self, summary: &RunSummary, error_count: usize) -> ExitCode {
+        let (cause, reason) = match &summary.status {
+            RunState::Paused { cause, reason } => (*cause, one_line(reason, MESSAGE_CHARS_MAX)),
+            // The run is no longer paused, although it was when the reports were requested.
+            _ => (PauseCause::NoModel, "no key works".to_owned()),
+        };
+
+        let resume = &self.resume;
+        match cause {
+            PauseCause::User | PauseCause::Source => {
+                notice!("the run is paused {reason}");
+                hint!("resume the run with `{resume}`");
+            }
+            PauseCause::Budget(unit) => {
+                notice!("the run has stopped: {reason}{}", self.run.budget_origin(unit));
+                hint!(
+                    "to continue, raise the budget: `{resume} {} MORE`; answers that are already paid for \
+                     are kept",
+                    unit.flag()
+                );
+            }
+            PauseCause::Crashes => {
+                notice!("the run has stopped: {reason}");
+                hint!("{}", messages::crash_hint(resume));
+            }
+            PauseCause::NoModel => {
+                notice!("the run is paused: {reason}");
+                let endpoint = summary.endpoint.as_deref().or(match &self.spec.model_at {
+                    ModelAt::Endpoint { name } => name.as_deref(),
+                    ModelAt::Offline => None,
+                });
+                let next = match &self.no_model {
+                    Some(reason) => stuck_hint(reason, resume),
+                    None => key_hint(endpoint, resume),
+                };
+                hint!("{next}");
+            }
+            PauseCause::Unjudged => {
+                let evaluate = deferred::evaluate_command(self.run, self.run_dir.path());
+                suggestion!(
+                    "copy the whole run directory to a machine that can judge, and there run `{evaluate}`"
+                );
+                if error_count == 0 {
+                    return ExitCode::SUCCESS;
+                }
+
+                let retry = format!(
+                    "before that, retry {} with `{resume}`",
+                    counted(error_count, "error")
+                );
+                messages::print(kept(Hint(retry).to_string()));
+            }
+        }
+        exit_code::INCOMPLETE.into()
+    }
+
+    /// Prints the results and where they are saved. Returns the run's statistics.
+    pub(super) fn print_end(&mut self, summary: &RunSummary, copy: Option<&str>) -> RunStatistics {
+        let figures = RunStatistics::with_reports(summary, &self.blobs);
+        let copy = if figures.is_later_stage { None } else { copy };
+        self.printer.end(
+            &summary.times,
+            &figures,
+            &self.run_dir.shown(),
+            copy,
+            &summary.status,
+        );
+        figures
+    }
+
+    pub(super) fn done(&mut self, summary: &RunSummary, copy: Option<&str>) -> anyhow::Result<ExitCode> {
+        let figures = self.print_end(summary, copy);
+        self.run_dir.touch()?;
+
+        if self.run.part.is_none()
+            && let Some(name) = first_failed(summary)
+        {
+            suggestion!(
+                "`coordinator show {} {name}` shows why the first failed problem failed",
+                shell_word(&self.run_dir.shown())
+            );
+        }
+
+        // A retry may need the model, which `evaluate` never calls.
+        let retry = self
+            .resume
+            .replacen("coordinator evaluate --run", "coordinator run --resume", 1);
+        let unfinished = unfinished(&summary.status, &retry);
+        Ok(exit_code::for_run(
+            unfinished,
+            figures.pass_at_1(),
+            self.run.request.fail_under,
+        ))
+    }
+}
