@@ -34,6 +34,8 @@ pub struct RunInspection {
     pub files: BTreeMap<String, BTreeSet<FileContent>>,
     /// The files that it has read but also writes.
     pub own_files: BTreeSet<String>,
+    /// Those of them whose content was there before the run.
+    pub earlier_files: BTreeSet<String>,
     /// Whether the method may have read further files.
     pub is_partial: bool,
     /// The models that have answered.
@@ -73,6 +75,7 @@ impl CoordinatorConnection {
         Ok(RunInspection {
             files,
             own_files: reply.own_files.into_iter().collect(),
+            earlier_files: reply.earlier_files.into_iter().collect(),
             is_partial: reply.is_partial,
             answerers: Answerers::from_models(&models),
             submitted_unix_us: reply.submitted_unix_us,

@@ -1,6 +1,6 @@
 //! Compares the methods of one command with their baseline, and makes the files of their conclusions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use roundhouse_core::limits::pricing::PriceTable;
@@ -39,6 +39,8 @@ pub(crate) struct CommandTerms {
     pub(crate) draws_stages: bool,
     /// Who submitted it, in a cluster.
     pub(crate) owner: Option<String>,
+    /// For each method, in order: the files with older content that it has read, and that any run has written.
+    pub(crate) earlier_files: Vec<BTreeSet<String>>,
 }
 
 impl BaselineComparison {
@@ -70,8 +72,18 @@ impl BaselineComparison {
             sampling.samples = None;
         }
 
+        let mut earlier_files = BTreeMap::new();
+        for ((_, method), files) in named[1..].iter().zip(command.earlier_files) {
+            if let Some(summary) = &method.summary
+                && !files.is_empty()
+            {
+                earlier_files.insert(summary.run_id.clone(), files);
+            }
+        }
+
         let terms = ComparisonTerms {
             sampling,
+            earlier_files,
             owner: command.owner,
             concluded_unix_us: stamp().unix_us,
             ..ComparisonTerms::new(&named, &command.prices)

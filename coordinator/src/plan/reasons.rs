@@ -113,7 +113,7 @@ pub fn note_uncompared_files(step: &Step, own_files: &BTreeSet<String>, messages
         "the method also reads {}, but a change there is not measured, because a run has written there too",
         file_list(own_files)
     ));
-    messages.hint("to measure the method with what is there now, add `--new`");
+    messages.hint("to measure the method with what is there now, add `--new`; if such a file is a prompt that you edit, give it a name that no run has written");
 }
 
 /// Names the files from which a method may get replies, before its first call.

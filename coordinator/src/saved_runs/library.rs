@@ -9,6 +9,7 @@ use std::time::SystemTime;
 
 use parking_lot::Mutex;
 
+use roundhouse_core::run::ReportLanguage;
 use roundhouse_results::analysis::run_pair::RunPair;
 use roundhouse_results::analysis::score_table::ScoreTable;
 use roundhouse_results::analysis::score_table::comparisons::ComparisonSource;
@@ -108,6 +109,9 @@ impl<K: PartialEq, T: Clone> BoundedCache<K, T> {
 
 type RunCacheKey = (PathBuf, Option<FileVersion>);
 
+/// The runs that a comparison depends on, and the name of its method.
+type PairCacheKey = (Vec<RunCacheKey>, Option<String>);
+
 fn cache_key(run: &RunPath) -> RunCacheKey {
     (run.path.clone(), FileVersion::read(&run.path))
 }
@@ -118,7 +122,7 @@ pub(crate) struct RunLibrary {
     figures: BoundedCache<RunCacheKey, Arc<SummaryDocument>>,
     runs: BoundedCache<RunCacheKey, Arc<RunData>>,
     tried: BoundedCache<(RunCacheKey, bool), Option<Arc<TriedMethod>>>,
-    pairs: BoundedCache<Vec<RunCacheKey>, Arc<Option<RunPair>>>,
+    pairs: BoundedCache<PairCacheKey, Arc<Option<RunPair>>>,
     compared: BoundedCache<[RunCacheKey; 2], Option<ComparisonFigures>>,
     scored: BoundedCache<RunCacheKey, Arc<Result<ScoredRun, LeftOutRun>>>,
     table: BoundedCache<Vec<RunCacheKey>, Arc<ScoreTable>>,
@@ -208,6 +212,16 @@ impl RunLibrary {
 
     /// Compares two runs as `coordinator compare` does. Returns `None` if either run has no results.
     pub(crate) fn pair(&self, a: &RunPath, b: &RunPath) -> anyhow::Result<Arc<Option<RunPair>>> {
+        self.named_pair(a, b, None)
+    }
+
+    /// Like [`Self::pair`], but the method of `b` may get another `name`.
+    fn named_pair(
+        &self,
+        a: &RunPath,
+        b: &RunPath,
+        name: Option<String>,
+    ) -> anyhow::Result<Arc<Option<RunPair>>> {
         let mut key = vec![self.key_with_stages(a), self.key_with_stages(b)];
         if key.iter().any(|(_, version)| version.is_none()) {
             return Ok(Arc::new(None));
@@ -216,7 +230,7 @@ impl RunLibrary {
         let neighbours = saved_runs::beside(&b.path);
         key.extend(neighbours.iter().map(cache_key));
 
-        self.pairs.value(key, || {
+        self.pairs.value((key, name.clone()), || {
             let (data_a, data_b) = std::thread::scope(|scope| {
                 // Load the second run in parallel. The call below gets it from the cache, or hits the same error.
                 scope.spawn(|| self.run(b));
@@ -230,6 +244,9 @@ impl RunLibrary {
                     .filter_map(|run| self.tried_method(run))
                     .collect();
                 count_other_tries(pair.as_mut_slice(), tried.iter().map(Arc::as_ref));
+            }
+            if let Some((pair, name)) = pair.as_mut().zip(name) {
+                pair.rename_method(name);
             }
             Ok(Arc::new(pair))
         })
@@ -248,8 +265,11 @@ impl RunLibrary {
     ) -> Option<Arc<Option<RunPair>>> {
         let listed = ListedRuns { library: self, runs };
         let newest = scores.newest_comparison()?;
-        self.pair(listed.find(newest.baseline.as_ref()?)?, listed.find(&newest.run)?)
-            .ok()
+        let baseline = listed.find(newest.baseline.as_ref()?)?;
+
+        // The table may number the method's versions differently than its experiment has.
+        let name = scores.method_of(&newest.run, ReportLanguage::En);
+        self.named_pair(baseline, listed.find(&newest.run)?, name).ok()
     }
 
     fn tried_method(&self, run: &RunPath) -> Option<Arc<TriedMethod>> {

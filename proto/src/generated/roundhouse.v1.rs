@@ -3311,6 +3311,9 @@ pub struct InspectRunReply {
     /// The files that the method has read but also writes, which `files` leaves out.
     #[prost(string, repeated, tag = "5")]
     pub own_files: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Those of them whose content was there before the run.
+    #[prost(string, repeated, tag = "6")]
+    pub earlier_files: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Notes that a repeated command has chosen an existing run, as it does after an edit is undone.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

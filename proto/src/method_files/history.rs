@@ -44,7 +44,7 @@ impl FileHistory {
             let applies = |path: &&String| run.method == method || Path::new(path).is_absolute();
             outputs.extend(run.written.iter().filter(applies).cloned());
         }
-        take_evenly(outputs, OUTPUTS_MAX)
+        likeliest_caches(outputs, self.runs.iter().flat_map(|run| &run.read))
     }
 
     /// Names those of these files that a run of `method` has read or looked for, by their paths from the working directory.
@@ -74,13 +74,27 @@ impl FileUse {
             written.insert(without_hashes(&file.path));
         }
 
-        let read = files
+        let read: BTreeMap<String, String> = files
             .data_reads()
-            .map(|file| (without_hashes(&file.path), without_hashes(&file.from_working_dir)));
+            .map(|file| (without_hashes(&file.path), without_hashes(&file.from_working_dir)))
+            .collect();
         Self {
             method: method.to_owned(),
-            read: read.collect(),
-            written: take_evenly(written, OUTPUTS_MAX),
+            written: likeliest_caches(written, read.iter()),
+            read,
         }
     }
+}
+
+/// Keeps at most [`OUTPUTS_MAX`] paths. Logs must not displace a file that was `read`, or that is named by a hash.
+fn likeliest_caches<'a>(
+    written: BTreeSet<String>,
+    read: impl Iterator<Item = (&'a String, &'a String)>,
+) -> BTreeSet<String> {
+    let read: BTreeSet<&str> = read
+        .flat_map(|(path, name)| [path.as_str(), name.as_str()])
+        .collect();
+    take_evenly(written, OUTPUTS_MAX, |path| {
+        read.contains(path) || path.contains('*')
+    })
 }

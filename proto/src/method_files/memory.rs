@@ -16,10 +16,15 @@ const CLOCK_SKEW_MAX_S: i64 = 2;
 impl MethodFiles {
     /// Whether this run or another one writes the file.
     pub fn is_output(&self, file: &FileRead) -> bool {
-        let is_known = |path: &String| {
-            self.outputs.contains(&without_hashes(path)) || (file.is_listing() && self.has_output_like(path))
-        };
+        let is_known =
+            |path: &String| self.has_output(path) || (file.is_listing() && self.has_output_like(path));
         self.is_written(&file.path) || is_known(&file.path) || is_known(&file.from_working_dir)
+    }
+
+    /// Whether the file may be part of the method's source. A default prompt that only another run has written may be.
+    pub fn may_be_source(&self, file: &FileRead) -> bool {
+        let is_cache_entry = self.is_output(file) && without_hashes(&file.name) != file.name;
+        !is_cache_entry && !self.is_written(&file.path)
     }
 
     /// Names the outputs that the method reads, or looks for. A change to them makes no new version.
@@ -34,8 +39,10 @@ impl MethodFiles {
             (Some(found), Some(created)) => found.saturating_add(CLOCK_SKEW_MAX_S) < *created,
             (Some(_), None) => true,
             (None, Some(_)) => false,
-            // Another run has only just written it, or the worker is too old to record times.
-            (None, None) => has_content(file) && !self.is_written(&file.path),
+            // Another run has only just written it, a sample has touched it, or the worker records no times.
+            (None, None) => {
+                has_content(file) && (!self.is_written(&file.path) || self.is_updated(&file.path))
+            }
         };
         names_of(self.own_reads().filter(is_earlier))
     }
@@ -97,6 +104,22 @@ impl MethodFiles {
         ancestors.any(|ancestor| self.written.contains(ancestor))
     }
 
+    /// Whether a sample has written and kept a file that it is known not to have created.
+    fn is_updated(&self, path: &str) -> bool {
+        // Only the workers that record creations also record their directories.
+        !self.working_dirs.is_empty() && self.written.contains(path) && !self.removed.contains(path)
+    }
+
+    /// Whether the path is among the outputs, or is in an output directory that is named by a hash.
+    fn has_output(&self, path: &str) -> bool {
+        let name = without_hashes(path);
+        let dirs = Path::new(&name).ancestors().filter_map(Path::to_str);
+        self.outputs.contains(&name)
+            || dirs
+                .filter(|dir| dir.ends_with('*'))
+                .any(|dir| self.outputs.contains(dir))
+    }
+
     /// Whether an output matches a listing such as `cache/*.json`.
     fn has_output_like(&self, listing: &str) -> bool {
         let listing = Path::new(listing);
@@ -134,13 +157,21 @@ pub(super) fn without_hashes(path: &str) -> String {
     name
 }
 
-/// Keeps at most [`NAMED_FILES_MAX`] names. It takes turns among their directories, so that one cache cannot hide another.
+/// Keeps at most [`NAMED_FILES_MAX`] names.
 pub(super) fn shortlist(names: BTreeSet<String>) -> BTreeSet<String> {
-    take_evenly(names, NAMED_FILES_MAX)
+    take_evenly(names, NAMED_FILES_MAX, |_| false)
 }
 
-/// Takes the first path of each directory, then the second, and so on. Shorter paths come first.
-pub(super) fn take_evenly(paths: BTreeSet<String>, count_max: usize) -> BTreeSet<String> {
+/// Takes the `preferred` paths first, and then those nearest to the root. Directories of the same depth take turns.
+pub(super) fn take_evenly(
+    paths: BTreeSet<String>,
+    count_max: usize,
+    preferred: impl Fn(&str) -> bool,
+) -> BTreeSet<String> {
+    if paths.len() <= count_max {
+        return paths;
+    }
+
     let mut counts = BTreeMap::new();
     let mut ranked = BTreeSet::new();
     for path in paths {
@@ -148,13 +179,11 @@ pub(super) fn take_evenly(paths: BTreeSet<String>, count_max: usize) -> BTreeSet
             .entry(Path::new(&path).with_file_name(""))
             .or_insert(0_usize);
         *turn += 1;
-        ranked.insert((*turn, path.len(), path));
+
+        let rank = (!preferred(&path), path.matches('/').count(), *turn);
+        ranked.insert((rank, path));
     }
-    ranked
-        .into_iter()
-        .take(count_max)
-        .map(|(_, _, path)| path)
-        .collect()
+    ranked.into_iter().take(count_max).map(|(_, path)| path).collect()
 }
 
 /// Names files by their paths from the working directory.

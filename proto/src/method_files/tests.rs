@@ -89,3 +89,26 @@ fn many_logs_do_not_hide_a_cache() {
     let outputs = history_of(json!({"written": written})).outputs_for("mine");
     assert!(outputs.len() < written.len() && outputs.contains("/lab/replies/all.json"));
 }
+
+#[test]
+fn logs_in_many_directories_do_not_hide_a_cache() {
+    let mut written: Vec<String> = (0..6_000)
+        .map(|number| format!("/lab/logs/{number}/call"))
+        .collect();
+    written.extend(["/lab/app.log", "/lab/cache"].map(str::to_owned));
+
+    assert!(
+        history_of(json!({"written": written}))
+            .outputs_for("mine")
+            .contains("/lab/cache")
+    );
+}
+
+#[test]
+fn older_worker_reveals_a_cache_by_its_directories() {
+    let history = history_of(json!({"written": ["/lab/kept/0123456789abcdef"]}));
+
+    let mut files = run(&[reader("/lab", "kept/0123456789abcdef/output.pkl")]);
+    files.add_outputs(&history.outputs_for("mine"));
+    assert_eq!(Vec::from_iter(files.earlier_files()), ["kept/*/output.pkl"]);
+}

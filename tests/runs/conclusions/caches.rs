@@ -5,7 +5,7 @@ use std::fs;
 use roundhouse_tests::TestDir;
 use roundhouse_tests::fleet::Fleet;
 
-use super::{BETTER, FLAGS, follow_advice, prepared, printed};
+use super::{BETTER, FLAGS, follow_advice, prepared, printed, run_dir};
 
 /// It keeps each answer in a file, and ends with a call that changes nothing.
 const CACHING: &str = "import hashlib, pathlib\n\
@@ -47,6 +47,27 @@ fn win_is_exploratory_until_the_cache_is_moved() {
     fs::remove_dir_all(place.path().join("kept")).unwrap();
     let confirmed = follow_advice(&place, &confirming);
     assert!(confirmed.contains(BETTER), "{confirmed}");
+}
+
+#[test]
+fn later_run_reveals_the_cache_of_a_win() {
+    let (place, server) = prepared(4);
+    let flags = format!("--method {} --base-url {}", write_method(&place), server.url());
+    let filling = format!("run --problems p.jsonl --model m {flags}");
+    printed(&place, &format!("{filling} --output-dir elsewhere"));
+    printed(&place, &format!("run {FLAGS} {flags}"));
+
+    fs::remove_dir_all(place.path().join("kept")).unwrap();
+    printed(&place, &format!("{filling} --limit 1"));
+
+    let [method, baseline] = ["mine", "_direct_"].map(|part| run_dir(&place, part));
+    for command in [
+        format!("run {FLAGS} {flags}"),
+        format!("compare {method} {baseline}"),
+    ] {
+        let output = printed(&place, &command);
+        assert!(output.contains(DOUBTED), "{output}");
+    }
 }
 
 #[test]

@@ -48,7 +48,7 @@ fn table_follows_versions_to_their_confirmation() {
         ("md", r"| =A\&B\_\<i\> | fresh samples | 10 | 100.0 |"),
         (
             "latex",
-            r"\textless{}i\textgreater{}} & \wrapped{fresh samples} & 10 & 100.0 &",
+            r"\textless{}i\textgreater{}}{fresh samples} & 10 & 100.0 &",
         ),
         ("csv", ",'=A&B_<i>,fresh samples,"),
     ] {
@@ -81,6 +81,10 @@ fn table_follows_versions_to_their_confirmation() {
     }
 
     let page = viewed(&place, &["/?lang=en".to_owned()]).remove(0);
+    assert!(
+        page.contains("<h2>All comparisons") && page.contains("solve (2), run=2 is better"),
+        "{page}"
+    );
     assert_eq!(page.matches("better, exploratory").count(), 2, "{page}");
 }
 
@@ -118,6 +122,32 @@ fn saved_figures_need_no_baseline_and_are_never_stale() {
         for key in ["method_rate", "retry_rate", "method_cost", "outcome"] {
             assert_eq!(computed[0][key], saved[0][key]);
         }
+    }
+}
+
+#[test]
+fn table_names_crashes_and_different_prices() {
+    let (place, server) = prepared(4);
+    let method = "def solve(problem):\n assert 'Task 0' in problem.statement\n return problem.ask('Please')";
+    fs::write(place.path().join("mine.py"), method).unwrap();
+    for flags in ["chain-of-thought --price 1,2", "mine.py:solve --price 3,4"] {
+        output_of(
+            &place,
+            &format!(
+                "run {FLAGS} --limit 2 --method {flags} --base-url {}",
+                server.url()
+            ),
+        );
+    }
+
+    let table = printed(&place, "compare --table baseline_outputs");
+    for note in [
+        "has m=1,2",
+        "has m=3,4",
+        "timed out in 1 sample.",
+        "mostly identical",
+    ] {
+        assert!(table.contains(note), "{table}");
     }
 }
 

@@ -27,6 +27,8 @@ const KEY_PREFIXES: [&str; 14] = [
     "ghp_",
     "github_pat_",
 ];
+/// The length of the keys of Azure and Mistral, which have no prefix.
+const BARE_KEY_CHARS_MIN: usize = 32;
 /// The end of the first line of a private key in the PEM format.
 const PRIVATE_KEY_MARK: &str = "PRIVATE KEY-----";
 
@@ -48,12 +50,21 @@ impl SecretScreen {
         Self { values }
     }
 
-    /// Whether a path has a word for which a variable would be withheld, or its plural.
+    /// Whether a path has a word for which a variable would be withheld, in the singular or the plural.
     pub fn is_secret_name(path: &str) -> bool {
-        let path = path.to_ascii_uppercase();
-        path.split(|c: char| !c.is_ascii_alphabetic())
-            .flat_map(|word| [word, word.strip_suffix('S').unwrap_or(word)])
-            .any(|word| SECRET_WORDS.contains(&word))
+        let mut spaced = String::new();
+        for letter in path.chars() {
+            if letter.is_ascii_uppercase() && spaced.ends_with(|last: char| last.is_ascii_lowercase()) {
+                spaced.push(' ');
+            }
+            spaced.push(letter);
+        }
+
+        let singular = |word: &str| word.trim_end_matches(['s', 'S']).to_ascii_uppercase();
+        let secret_words = SECRET_WORDS.map(singular);
+        spaced
+            .split(|c: char| !c.is_ascii_alphabetic())
+            .any(|word| secret_words.contains(&singular(word)))
     }
 
     /// Whether a file holds a secret.
@@ -65,6 +76,7 @@ impl SecretScreen {
         self.values.iter().any(|value| text.contains(value))
             || text.contains(PRIVATE_KEY_MARK)
             || words.any(is_vendor_key)
+            || text.lines().any(assigns_key)
     }
 }
 
@@ -84,6 +96,12 @@ fn read_key(source: &KeySource) -> Option<ApiKey> {
         // Reading a pipe would take the key from the worker.
         KeySource::File(_) => None,
     }
+}
+
+/// Whether a line such as `api_key = "..."` has a key without a prefix.
+fn assigns_key(line: &str) -> bool {
+    let is_key = |word: &str| word.len() >= BARE_KEY_CHARS_MIN && word.contains(|c: char| c.is_ascii_digit());
+    line.split(|c: char| !c.is_ascii_alphanumeric()).any(is_key) && SecretScreen::is_secret_name(line)
 }
 
 fn is_vendor_key(word: &str) -> bool {
@@ -108,6 +126,8 @@ mod tests {
         for (text, is_secret) in [
             (format!("client('sk-proj-{random}')"), true),
             (format!("login(token=\"hf_{random}\")"), true),
+            (format!("AZURE_API_KEY = '{random}{random}'"), true),
+            (format!("commit = '{random}{random}'"), false),
             (format!("task-{random}"), false),
             ("hf_model_name_or_path = 'sk-...'".to_owned(), false),
         ] {
@@ -122,7 +142,7 @@ mod tests {
         let names = [
             "api-keys.txt",
             "Secrets/a.py",
-            "key2.txt",
+            "openaiKey2.txt",
             "tokenizer.py",
             "monkey.md",
         ];

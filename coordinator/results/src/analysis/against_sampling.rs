@@ -32,6 +32,7 @@ use crate::statistics::paired::{LEVEL, draws};
 use crate::statistics::pass_at::PassAt;
 use crate::statistics::retry::{CostPosition, EqualCostTest, SignFlips};
 
+pub use self::costs::compared_prices;
 pub(crate) use self::drift::{DifferentDays, FingerprintChange, FingerprintCounts};
 pub use self::next_stage::NextStage;
 pub(crate) use self::sides::SideFacts;
@@ -142,9 +143,18 @@ impl SamplingComparison {
         let unequal_workers =
             UnequalWorkers::for_comparison(summaries.map(|summary| &summary.unequal_workers));
 
-        let faults = &method.summary.as_ref()?.method_faults;
+        let summary = method.summary.as_ref()?;
+        let faults = &summary.method_faults;
         let may_share_replies = method.has_samples() && !faults.shared_files.is_empty();
         let mut possible_caches = faults.earlier_files.clone();
+        possible_caches.extend(
+            terms
+                .earlier_files
+                .get(&summary.run_id)
+                .into_iter()
+                .flatten()
+                .cloned(),
+        );
         if may_share_replies {
             possible_caches.extend(faults.shared_files.iter().cloned());
         }
@@ -163,7 +173,7 @@ impl SamplingComparison {
             other_tries: 0,
             missing_stage: (stage_count < terms.later_stages).then_some(stage_count + 2),
             from_cache: is_mostly_cached(method) && is_mostly_cached(baseline),
-            run_id: method.summary.as_ref()?.run_id.clone(),
+            run_id: summary.run_id.clone(),
             method_verdicts: method.verdicts_hash(),
             baseline_verdicts: baseline.verdicts_hash(),
             never_passed_public: percent_never_passing_public(&baseline_samples),

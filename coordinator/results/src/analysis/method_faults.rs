@@ -1,5 +1,7 @@
 //! Counts what an external method did that its score does not show.
 
+use std::collections::BTreeMap;
+
 use roundhouse_core::views::summary::{ProblemSummary, RunSummary};
 use roundhouse_proto::method_files::MethodFiles;
 use roundhouse_proto::{ExternalMethod, MethodEnding, SessionEvent};
@@ -26,6 +28,21 @@ impl MethodFaults {
 
         self.earlier_files = all.earlier_files();
         self.shared_files = all.shared_files(run.problems.iter().map(files_of));
+
+        // A reused sample may have created a file long before the others read it.
+        if run.spec.source.is_some() && !self.shared_files.is_empty() {
+            let mut by_payer: BTreeMap<_, MethodFiles> = BTreeMap::new();
+            for sample in &run.problems {
+                let last_call = sample.callers.iter().flatten().next_back();
+                let payer = last_call.and_then(|call| call.paid_by);
+                by_payer.entry(payer).or_default().merge(files_of(sample));
+            }
+
+            for mut files in by_payer.into_values() {
+                files.add_writes_of(all);
+                self.earlier_files.extend(files.earlier_files());
+            }
+        }
     }
 
     fn add(&mut self, sample: &ProblemSummary) {

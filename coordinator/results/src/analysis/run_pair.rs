@@ -114,6 +114,11 @@ impl RunPair {
             .collect()
     }
 
+    /// Gives the method of `b` another name.
+    pub fn rename_method(&mut self, name: String) {
+        self.measured[1].method_label = Some(name);
+    }
+
     /// Whether the runs could be compared as a method and retrying.
     pub fn has_outcome(&self) -> bool {
         self.against_sampling.is_some()

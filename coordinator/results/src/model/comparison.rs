@@ -29,6 +29,12 @@ pub struct ComparisonFigures {
     pub(crate) methods: usize,
     /// The number of samples that the figures leave out.
     pub(crate) without_verdict: usize,
+    /// The number of the method's samples that crashed, and count as failed.
+    pub(crate) crashed: usize,
+    /// The percentage of the baseline's further samples that repeat an earlier program.
+    pub(crate) identical_samples: f64,
+    /// The method's files that changed during its run.
+    pub(crate) changed_files: BTreeSet<String>,
     /// Whether the scores are mean shares of the points.
     pub(crate) by_points: bool,
     pub(crate) only_public_tests: bool,

@@ -1,6 +1,6 @@
 //! conclusion.json: what a conclusion depends on besides its two runs, and its figures.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use roundhouse_core::limits::pricing::PriceTable;
 use roundhouse_proto::Digest;
@@ -27,6 +27,10 @@ pub struct ComparisonTerms {
     /// How the command asked for its baseline. Releases up to 0.6 did not record it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sampling: Option<BaselineSampling>,
+    /// By the id of a method's run: the files with older content that it has read, and that any run had written by the time
+    /// of the conclusion. The run's own summary knows only the runs before it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub earlier_files: BTreeMap<String, BTreeSet<String>>,
     /// Who submitted the command, in a cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,

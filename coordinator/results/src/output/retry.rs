@@ -27,7 +27,7 @@ const ALWAYS_SHOWN: [&str; 2] = ["answered-by", "libraries"];
 /// The setting that has a sentence of its own.
 const TEMPERATURE: &str = "temperature";
 /// The percentage of repeated programs above which the samples are mostly identical.
-const IDENTICAL_MAX: f64 = 50.0;
+pub(super) const IDENTICAL_MAX: f64 = 50.0;
 
 impl RunPair {
     /// Returns the outcome and the details of the comparison with retrying, or why a run of several samples has none.

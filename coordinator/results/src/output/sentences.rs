@@ -43,7 +43,7 @@ use roundhouse_core::run::{DataSet, ReportLanguage};
 use roundhouse_proto::KnownFault;
 use roundhouse_proto::amounts::plural;
 use roundhouse_proto::run::benchmark::{BenchmarkRules, DateWindow, PartOfProblems, ProtocolDeparture};
-use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
+use roundhouse_text::line::{MESSAGE_CHARS_MAX, NAME_CHARS_MAX, one_line};
 
 use self::answered_by::AnsweredByTexts;
 use self::comparisons::ComparisonTexts;
@@ -106,7 +106,7 @@ pub fn file_list(names: &BTreeSet<String>) -> String {
             shown.push(format!("`{}...`", dir.replace('`', "'")));
         }
     }
-    report_line(&shown.join(", "), MESSAGE_CHARS_MAX)
+    report_line(&shown.join(", "), NAME_CHARS_MAX)
 }
 
 /// The strings that other programs search for in REPORT.txt to find the score and the total time, in every language.

@@ -4,8 +4,7 @@
 
 use std::path::Path;
 
-use roundhouse_core::limits::pricing::ModelPrice;
-use roundhouse_proto::Usage;
+use roundhouse_results::analysis::against_sampling::compared_prices;
 use roundhouse_results::model::terms::{BaselineSampling, ComparisonTerms};
 use roundhouse_text::quote::plain;
 
@@ -13,9 +12,6 @@ use super::{Flags, command_line};
 use crate::console::messages::{hint, notice};
 use crate::saved_runs;
 use crate::saved_runs::terms::{self, TERMS_FILE};
-
-/// `--price` is for this many tokens.
-const PRICED_TOKENS: u64 = 1_000_000;
 
 /// Prints the command, if the run in `run_dir` has a conclusion. `run_args` repeat that run alone.
 pub(super) fn explain(run_dir: &Path, run_args: &[String]) {
@@ -32,6 +28,9 @@ pub(super) fn explain(run_dir: &Path, run_args: &[String]) {
     notice!(
         "that repeats only the run; to repeat its comparison with retrying, use `{}`",
         plain(&command, usize::MAX)
+    );
+    hint!(
+        "in an output directory that already has this comparison, add a new `--name` to draw fresh samples"
     );
     if sampling.samples.is_none() {
         hint!("if the method costs more than ten tries, add `--budget` or `--budget-tokens`");
@@ -59,23 +58,10 @@ fn comparison_args(run_args: &[String], sampling: BaselineSampling, terms: &Comp
     flags.words.push("--against-sampling".to_owned());
     flags.add("--baseline-samples", samples.as_deref().unwrap_or("auto"));
     flags.add("--baseline-temperature", temperature.as_deref().unwrap_or("none"));
-    for (model, price) in &terms.prices {
-        flags.add("--price", format!("{model}={}", compared_price(price)));
+    for price in compared_prices(&terms.prices) {
+        flags.add("--price", price);
     }
     flags.words
-}
-
-/// Returns the prices of input and output that a comparison uses: the highest ones, without discounts.
-fn compared_price(price: &ModelPrice) -> String {
-    let dollars = |input, output| {
-        let usage = Usage {
-            input,
-            output,
-            ..Usage::NONE
-        };
-        price.cost(usage, None).dollars()
-    };
-    format!("{},{}", dollars(PRICED_TOKENS, 0), dollars(0, PRICED_TOKENS))
 }
 
 /// Reads the settings from the baseline itself, for a conclusion of an older release.

@@ -1,5 +1,6 @@
 //! What an experiment needs of the place where its runs take place.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -38,6 +39,10 @@ pub(in crate::execute) trait BackEnd: Sized {
 
     /// Returns what each run of the experiment has paid.
     fn bill(&self) -> anyhow::Result<ExperimentBill>;
+
+    /// Names the files with older content that a run's external method has read, and that any run has written by now. It
+    /// names none if the run cannot be inspected, which leaves those in its summary.
+    fn earlier_files(&self, run: &RunOn<Self>) -> BTreeSet<String>;
 
     /// Returns the methods of this command and of earlier ones.
     fn tried_methods(&self) -> anyhow::Result<Vec<TriedMethod>>;

@@ -12,7 +12,7 @@ use super::back_end::{BackEnd, PlanOn};
 use super::bill::{self, ExperimentBill};
 use crate::comparison::baseline::CommandTerms;
 use crate::comparison::{ConcludedExperiment, print_table};
-use crate::console::messages::{hint, note, notice, printing};
+use crate::console::messages::{hint, note, notice, printing, warning};
 use crate::execute::tally::Tally;
 use crate::request::Stages;
 use crate::request::command::TypedCommand;
@@ -94,10 +94,8 @@ impl Ending<'_> {
             print_next_step(&experiment, given_budget);
         }
 
-        if let Some(before) = &self.earlier_bill
-            && let Some(text) = bill::describe(before, &back_end.bill()?)
-        {
-            note!("{text}");
+        if let Some(before) = &self.earlier_bill {
+            print_bill(before, back_end);
         }
 
         if has_conclusions {
@@ -107,6 +105,10 @@ impl Ending<'_> {
                 prices: plan.given_prices(baseline),
                 draws_stages: plan.runs[baseline].request.has_auto_baseline(),
                 owner: None,
+                earlier_files: plan.baselines[&baseline]
+                    .iter()
+                    .map(|&method| back_end.earlier_files(&plan.runs[method]))
+                    .collect(),
             };
             experiment.print(&plan.baselines, dir_of, terms_of)?;
         }
@@ -122,6 +124,15 @@ fn scored_dirs<B: BackEnd>(back_end: &B, plan: &PlanOn<B>) -> Vec<PathBuf> {
         .map(|run| back_end.results_dir(run))
         .filter(|dir| dir.join(SUMMARY_FILE).exists())
         .collect()
+}
+
+/// A failure must not keep the conclusion from being printed.
+fn print_bill(before: &ExperimentBill, back_end: &impl BackEnd) {
+    match back_end.bill().map(|now| bill::describe(before, &now)) {
+        Ok(Some(text)) => note!("{text}"),
+        Ok(None) => {}
+        Err(error) => warning!("the experiment's cost is unknown: {error:#}"),
+    }
 }
 
 fn print_next_step(experiment: &ConcludedExperiment<'_>, given_budget: RunBudget) {

@@ -73,6 +73,11 @@ impl BackEnd for FleetBackEnd<'_> {
         wait_for(facts::bill(self.client, &self.request.subdirectory))
     }
 
+    fn earlier_files(&self, run: &PlannedFleetRun) -> BTreeSet<String> {
+        let inspection = wait_for(self.client.inspect(run.setup.built.spec.run));
+        inspection.unwrap_or_default().earlier_files
+    }
+
     fn tried_methods(&self) -> anyhow::Result<Vec<TriedMethod>> {
         wait_for(history::tried_methods(
             self.client,

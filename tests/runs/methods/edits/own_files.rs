@@ -8,7 +8,7 @@ use super::Project;
 
 /// Each line uses one file in a way that could keep replies.
 const MEMORIES: &str = "import sqlite3\n\
-    if os.path.exists('whole.json'): open('whole.json').read()\n\
+    if os.path.exists('whole.json'): os.utime('whole.json'); open('whole.json').read()\n\
     open('next', 'w').write('{}'); os.replace('next', 'whole.json')\n\
     open('lines.jsonl', 'a').write('{}'); open('lines.jsonl').read()\n\
     db = sqlite3.connect('rows.db')\n\
@@ -45,6 +45,24 @@ fn shared_and_earlier_files_are_named() {
 }
 
 #[test]
+fn appended_file_counts_if_the_method_seeks() {
+    let project = Project::new(
+        "file = open('kept', 'a+'); file.seek(0); file.write(file.read() + ask('my plan'))\nfile.close()",
+    );
+    project.repeat("--limit 2").says("may not be independent: `kept`");
+}
+
+#[test]
+fn reused_sample_does_not_make_a_file_new() {
+    let project = Project::new(MEMORIES);
+    project.repeat("");
+    project
+        .repeat("--limit 2")
+        .says("reuses 1 of 2")
+        .says("are not counted: `lines.jsonl`");
+}
+
+#[test]
 fn file_that_a_later_run_writes_makes_no_version() {
     let project = Project::new(
         "if 'second' in problem['statement']: open('kept.txt', 'a').write(' more')\n\
@@ -72,7 +90,7 @@ fn logs_scratch_files_and_downloads_never_count() {
         "mine.py",
         "import os, sqlite3, tempfile, tiktoken.load, wording\n\
          def solve(problem):\n \
-         open('log.txt', 'a').write('line')\n \
+         open('log.txt', 'a').write('line'); open('other.log', 'a+').write('line')\n \
          open('lock', 'a+').close()\n \
          sqlite3.connect(':memory:').execute('create table t (a)')\n \
          for folder in ['.', problem.directory, tempfile.mkdtemp(dir='.')]:\n  \

@@ -43,6 +43,8 @@ class Tracer:
         self.real_dirs: dict[str, str] = {}
         self.own_links: set[str] = set()
         self.appended: set[str] = set()
+        self.own_sources: set[str] = set()
+        self.seeks: dict[str, bool] = {__file__: False}
         self.entries: set[str] = set()
         self.is_full = False
         self.children: list[tuple[str, int]] = []
@@ -89,13 +91,25 @@ class Tracer:
             # An unnamed temporary file is opened by the path of its directory.
             if not os.path.isdir(path):
                 self.note_write(path)
-        elif not flags & os.O_WRONLY:
+        elif self.may_read(mode, flags):
             self.note_read("update" if flags & os.O_RDWR else "read", path)
         elif not os.path.exists(path):
             self.note_write(path)
         elif path not in self.appended and os.path.isfile(path):
             self.appended.add(path)
             self.note("append", path, stamp_of(os.stat(path)))
+
+    def may_read(self, mode: str | None, flags: int) -> bool:
+        """Logs are often opened with `a+`. Reading such a file takes a seek, for which Python has no audit event."""
+        if flags & os.O_WRONLY:
+            return False
+        if "a" not in (mode or ""):
+            return True
+
+        sources = self.own_sources | calling_files()
+        for source in sources - self.seeks.keys():
+            self.seeks[source] = has_seek(source)
+        return any(self.seeks[source] for source in sources)
 
     def follow_own_links(self, path: str) -> str:
         """The method may have made a link in a temporary directory, whose files do not count."""
@@ -189,6 +203,8 @@ class Tracer:
 
         if not stat.S_ISREG(status.st_mode):
             return
+        if path.endswith(".py"):
+            self.own_sources.add(path)
         if self.is_from_child(path, status.st_mtime_ns):
             kind = "write"
         self.note(kind, path, stamp_of(status))
@@ -295,6 +311,23 @@ def calling_module() -> str:
     while frame.f_back and frame.f_globals is globals():
         frame = frame.f_back
     return str(frame.f_globals.get("__name__"))
+
+
+def calling_files() -> set[str]:
+    """Returns the source files of the functions that have led to the current event."""
+    files = set()
+    frame = sys._getframe()
+    while frame.f_back:
+        frame = frame.f_back
+        files.add(frame.f_code.co_filename)
+    return files
+
+
+def has_seek(source: str) -> bool:
+    if not os.path.isfile(source):
+        return not source.startswith("<frozen ")
+    with open(source, "rb") as file:
+        return b".seek(" in file.read()
 
 
 def is_importing() -> bool:

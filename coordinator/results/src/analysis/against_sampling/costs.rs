@@ -16,6 +16,9 @@ use crate::model::summary::SummaryDocument;
 /// The highest percentage of a side's calls whose tokens are estimated.
 const ESTIMATED_PERCENT_MAX: u64 = 5;
 
+/// A price is for this many tokens.
+const PRICED_TOKENS: u64 = 1_000_000;
+
 const FREE: SampleCost = SampleCost {
     tokens: Some(0.0),
     cost_usd: Some(0.0),
@@ -32,6 +35,25 @@ pub(crate) fn common_prices<'r>(runs: impl Iterator<Item = &'r RunData>, given: 
     }
     prices.extend(given.clone());
     prices
+}
+
+/// Returns the prices of input and output that a comparison uses, as values of `--price`.
+pub fn compared_prices(prices: &Prices) -> Vec<String> {
+    let input = Usage {
+        input: PRICED_TOKENS,
+        ..Usage::NONE
+    };
+    let output = Usage {
+        output: PRICED_TOKENS,
+        ..Usage::NONE
+    };
+
+    let mut values = Vec::new();
+    for (model, price) in prices {
+        let [input, output] = [input, output].map(|usage| price.cost(usage, None).dollars());
+        values.push(format!("{model}={input},{output}"));
+    }
+    values
 }
 
 /// Gives every sample its cost, and returns the best unit in which the sides can be compared.

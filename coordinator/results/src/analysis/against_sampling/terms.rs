@@ -25,6 +25,15 @@ impl ComparisonTerms {
     pub(crate) fn from_saved(runs: &[KeyedRun<'_>]) -> Self {
         let mut terms = Self::new(runs, &Prices::new());
         let mut saved: Vec<&Self> = runs.iter().filter_map(|(_, run)| run.terms.as_ref()).collect();
+        // These hold against any baseline.
+        for (run, files) in saved.iter().flat_map(|saved| &saved.earlier_files) {
+            terms
+                .earlier_files
+                .entry(run.clone())
+                .or_default()
+                .extend(files.iter().cloned());
+        }
+
         saved.retain(|saved| saved.baseline == terms.baseline);
         saved.sort_by_key(|saved| saved.concluded_unix_us);
 

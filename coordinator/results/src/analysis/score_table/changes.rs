@@ -1,7 +1,6 @@
 //! Finds what has changed since a method's previous run.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
 use serde::Serialize;
 
@@ -13,7 +12,7 @@ use crate::model::settings::is_implied_by;
 /// How a run differs from an earlier one of the same method, model and benchmark.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct MethodChange {
-    /// The directory of that run. It has the same version, if any earlier run has, and otherwise the previous one.
+    /// The directory of that run. It has the same version, if any earlier run has, and otherwise the one that ran last.
     pub(crate) since: String,
     pub(crate) main_file: bool,
     /// The other files that were edited, or that only one of two versions reads.
@@ -80,17 +79,8 @@ fn previous_run(index: usize, runs: &[&ScoredRun], versions: &[Option<u32>]) -> 
     });
     earlier.sort_by_key(|&other| &runs[other].started);
 
-    let experiment = |run: usize| Path::new(&runs[run].cell.run).parent();
-    let version = earlier
-        .iter()
-        .max_by_key(|&&other| {
-            (
-                versions[other] == versions[index],
-                experiment(other) == experiment(index),
-                versions[other],
-            )
-        })
-        .map(|&other| versions[other])?;
+    let has_run_before = earlier.iter().any(|&other| versions[other] == versions[index]);
+    let version = versions[if has_run_before { index } else { *earlier.last()? }];
 
     let newest_first = earlier
         .into_iter()

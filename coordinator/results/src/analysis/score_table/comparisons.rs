@@ -11,7 +11,7 @@ use super::cell::ScoreCell;
 use super::changes::MethodChange;
 use super::scored_run::ScoredRun;
 use super::{ScoreTable, baselines};
-use crate::analysis::against_sampling::Outcome;
+use crate::analysis::against_sampling::{Outcome, Prices};
 use crate::analysis::tried_methods::{TriedMethod, other_tries};
 use crate::model::comparison::ComparisonFigures;
 
@@ -40,6 +40,9 @@ pub struct ComparedMethod {
     pub(crate) owner: Option<String>,
     /// `None` for the method's first run.
     pub(crate) change: Option<MethodChange>,
+    /// The prices of its conclusion, or else those of its run.
+    #[serde(skip)]
+    pub(crate) prices: Prices,
     #[serde(skip)]
     run_id: String,
     /// The runs for which its test is corrected.
@@ -119,6 +122,11 @@ impl ComparedMethod {
             started: run.started.clone(),
             owner: run.owner().map(str::to_owned),
             change: MethodChange::find(index, runs, versions),
+            prices: terms
+                .map(|terms| &terms.prices)
+                .or(run.prices.as_ref())
+                .cloned()
+                .unwrap_or_default(),
             run_id: run.run_id.clone(),
             corrected: terms
                 .filter(|_| saved.is_some() || concluded.is_some())

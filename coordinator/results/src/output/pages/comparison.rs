@@ -93,6 +93,7 @@ pub(super) fn conclusion(frame: &PageContext, pair: &RunPair) -> Value {
         lines => pair.conclusion(frame.lang, &[]),
         plot => plot.map(|plot| plot.shown(frame.lang, &subject)),
         url => address("/compare", &[("run", &pair.a), ("run", &pair.b)]),
+        method => pair.measured[1].shown_method(),
         subject,
     }
 }

@@ -68,10 +68,15 @@ pub fn page(
         benchmarks.push(context! { heading, plots });
     }
 
+    let comparisons = scores
+        .worded_comparisons(frame.lang)
+        .map(|table| render("comparisons.html", frame.lang, to_value(&table)))
+        .transpose()?
+        .map(Value::from_safe_string);
+
     let values = context! {
         conclusion => newest.map(|pair| comparison::conclusion(frame, pair)),
-        concluded_method => newest.and_then(|pair| scores.method_of(&pair.b, frame.lang)),
-        comparisons => to_value(&scores.worded_comparisons(frame.lang)),
+        comparisons,
         runs => to_value(&runs),
         subjects,
         ranges,

@@ -6,7 +6,8 @@ use roundhouse_core::run::ReportLanguage;
 use serde::Serialize;
 
 use super::wording::listed;
-use crate::analysis::against_sampling::Outcome;
+use crate::analysis::against_sampling::{Outcome, compared_prices};
+use crate::analysis::run_pair::prices_differ;
 use crate::analysis::score_table::ScoreTable;
 use crate::analysis::score_table::changes::MethodChange;
 use crate::analysis::score_table::comparisons::{ComparedMethod, ComparisonRow};
@@ -14,7 +15,7 @@ use crate::analysis::score_table::names::line;
 use crate::analysis::score_table::settings::ARGUMENTS;
 use crate::model::comparison::ComparisonFigures;
 use crate::output::pages::address;
-use crate::output::retry::{signed, tenths};
+use crate::output::retry::{IDENTICAL_MAX, signed, tenths};
 use crate::output::sentences::{Texts, file_list, fill};
 use crate::statistics::retry::CostPosition;
 
@@ -42,7 +43,7 @@ pub(super) struct ComparisonGroup<'t> {
 
 #[derive(Debug, Serialize)]
 pub(super) struct WordedComparison<'t> {
-    source: &'t ComparedMethod,
+    pub(super) source: &'t ComparedMethod,
     /// The address of its page in the viewer, if the baseline is there.
     url: Option<String>,
     pub(super) method: String,
@@ -72,10 +73,17 @@ impl ScoreTable {
             return None;
         }
 
+        let has_mixed_prices = prices_differ(self.comparisons.iter().map(|row| &row.method.prices));
         let mut notes = Vec::new();
         let mut groups: Vec<ComparisonGroup<'_>> = Vec::new();
         for row in &self.comparisons {
-            let marks = number_notes(notes_of(&row.figures, texts), &mut notes);
+            let mut own_notes = notes_of(&row.figures, texts);
+            if has_mixed_prices && !row.method.prices.is_empty() {
+                let prices = compared_prices(&row.method.prices).join("; ");
+                own_notes.push(line(&fill(words.own_prices, &[&prices])));
+            }
+
+            let marks = number_notes(own_notes, &mut notes);
             let worded = self.worded_comparison(row, marks, texts);
 
             let heading = self.group_heading(&row.method, texts);
@@ -259,6 +267,7 @@ fn notes_of(figures: &ComparisonFigures, texts: &Texts) -> Vec<String> {
         (words.all_tries, figures.position == CostPosition::Beyond),
         (words.one_try, figures.position == CostPosition::Below),
         (words.by_points, figures.by_points),
+        (words.identical, figures.identical_samples > IDENTICAL_MAX),
         (words.only_public, figures.only_public_tests),
     ];
     notes.extend(
@@ -271,6 +280,13 @@ fn notes_of(figures: &ComparisonFigures, texts: &Texts) -> Vec<String> {
     if !figures.possible_caches.is_empty() {
         let files = file_list(&figures.possible_caches).replace('`', "");
         notes.push(fill(texts.retry.possible_caches, &[&files]));
+    }
+    if !figures.changed_files.is_empty() {
+        let files = file_list(&figures.changed_files).replace('`', "");
+        notes.push(fill(texts.retry.changed_files, &[&files]));
+    }
+    if figures.crashed > 0 {
+        notes.push(fill(words.crashed, &[&figures.crashed]));
     }
     if let Some(model) = &figures.retried_model {
         notes.push(fill(words.retried_model, &[model]));

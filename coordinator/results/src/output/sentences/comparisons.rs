@@ -22,6 +22,9 @@ words! {
         all_tries "重试用完全部尝试，成本仍然更低。" "Retrying cost less, even with all of its tries.",
         one_try "一次尝试的成本已高于该方法。" "A single try costs more than the method.",
         retried_model "只重试了模型 {}，而该方法调用了其他模型。" "Only the model {} was retried, while the method called another.",
+        identical "基线的样本大多相同，因此重试收效甚微。" "The baseline's samples are mostly identical, so retrying gains little.",
+        crashed "该方法有 {} 个样本崩溃或超时，它们计为失败。" "The method crashed or timed out in {} sample{s}. Those count as failed.",
+        own_prices "各行的价格不同。此行每百万输入和输出 Token 的美元价格：{}。" "The rows have different prices. This one has {}, in dollars for a million input and output tokens.",
         by_points "得分是平均得分占满分的比例。" "The scores are mean shares of the maximum points.",
         only_public "公开测试就是全部测试，因此重试等于 pass@k。" "The public tests are all the tests, so retrying is pass@k.",
     }

@@ -41,7 +41,7 @@ pub(super) async fn check_workers(
         names.clear();
         if progress(id.clone()).await?.is_none() {
             let history = file_history(control).await?;
-            *names = names_read_by(control, &request.runs, &history).await?;
+            *names = names_read_by(control, &request.runs, &history.outputs_for(&method.name)).await?;
             own_files = history.own_files_of(&method.name);
         }
     }
@@ -76,8 +76,14 @@ pub(super) async fn inspect_run(control: &ControlService, run: RunId) -> Result<
     });
     let (answerers, submitted_unix_us) = found.await?.ok_or_else(|| unknown(run))?;
 
-    let history = file_history(control).await?;
-    let files = files_of(&control.events, &control.blobs, run, &history).await?;
+    let mut files = files_of(&control.events, &control.blobs, run).await?;
+    if !files.read.is_empty()
+        && let Some(spec) = query(&control.events, move |core, _| core.spec_of(run)).await?
+    {
+        let history = file_history(control).await?;
+        files.add_outputs(&history.outputs_for(spec.session.method_name()));
+    }
+
     let contents: BTreeSet<_> = files
         .inputs()
         .map(|file| (file.name.clone(), file.content))
@@ -93,6 +99,7 @@ pub(super) async fn inspect_run(control: &ControlService, run: RunId) -> Result<
         models: answerers.models().into_iter().map(Into::into).collect(),
         submitted_unix_us,
         own_files: files.own_files().into_iter().collect(),
+        earlier_files: files.earlier_files().into_iter().collect(),
     })
 }
 
@@ -100,17 +107,12 @@ pub(super) async fn inspect_run(control: &ControlService, run: RunId) -> Result<
 async fn names_read_by(
     control: &ControlService,
     runs: &[Bytes],
-    history: &FileHistory,
+    outputs: &BTreeSet<String>,
 ) -> Result<Vec<String>, Status> {
     let mut names = BTreeSet::new();
     for run in runs.iter().collect::<BTreeSet<_>>() {
-        let files = files_of(
-            &control.events,
-            &control.blobs,
-            parse_run_id(REQUEST, run)?,
-            history,
-        )
-        .await?;
+        let mut files = files_of(&control.events, &control.blobs, parse_run_id(REQUEST, run)?).await?;
+        files.add_outputs(outputs);
         names.extend(files.inputs().map(|file| file.name.clone()));
     }
 
@@ -129,12 +131,11 @@ async fn file_history(control: &ControlService) -> Result<FileHistory, Status> {
     }
 }
 
-/// Returns the files of a run. Those that the runs of `history` have written count as its outputs too.
+/// Returns the files of a run.
 pub(super) async fn files_of(
     events: &DriverHandle,
     blobs: &BlobStore,
     run: RunId,
-    history: &FileHistory,
 ) -> Result<MethodFiles, Status> {
     let _samples = events.load(run).await?;
     let found = query(events, move |core, _| {
@@ -146,6 +147,5 @@ pub(super) async fn files_of(
     let blobs = blobs.clone();
     let mut files = blocking(move || Ok(records.load(|blob| blobs.read(blob).ok()))).await?;
     files.add_outputs(spec.earlier_outputs());
-    files.add_outputs(&history.outputs_for(spec.session.method_name()));
     Ok(files)
 }

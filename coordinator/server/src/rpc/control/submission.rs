@@ -220,7 +220,10 @@ impl RunSubmitter {
                 )
                 .map_err(|error| Status::failed_precondition(error.to_string()))?;
 
-                if let Some(supplied) = self.supply_replies(&spec, &name, owner.as_ref()).await? {
+                if let Some(supplied) = self
+                    .supply_from_earlier_runs(&spec, &name, owner.as_ref())
+                    .await?
+                {
                     spec = Arc::new(supplied.spec);
                     digest = supplied.digest;
                     model_change = supplied.model_change;

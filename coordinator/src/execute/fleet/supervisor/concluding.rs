@@ -111,7 +111,9 @@ impl Mandate<'_> {
             .map(|&index| &self.comparison.runs[index])
             .collect();
         let mut method_dirs = Vec::new();
+        let mut earlier_files = Vec::new();
         for method in &methods {
+            earlier_files.push(self.client.inspect(method.run).await?.earlier_files);
             method_dirs.push(self.results_dir(method.run).await?);
         }
 
@@ -120,6 +122,7 @@ impl Mandate<'_> {
             prices: sides
                 .flat_map(|side| side.settings.calls.prices.clone())
                 .collect(),
+            earlier_files,
             draws_stages: baseline.outline.growth.is_some(),
             owner: self.comparison.owner.as_ref().map(|owner| owner.name.to_string()),
         };

@@ -1,5 +1,6 @@
 //! The driver's back end for this machine, on which the runs take turns.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -22,6 +23,7 @@ use crate::execute::local::model::served::CurrentServer;
 use crate::execute::local::perform::perform;
 use crate::execute::local::run::{ExperimentPart, LocalRun, variable};
 use crate::execute::local::stored::directory::{names_in, read_status};
+use crate::execute::local::stored::method_edits;
 use crate::host_check::refusal_in;
 use crate::message_list::MessageList;
 use crate::plan::{KnownRun, ModelCheck};
@@ -79,6 +81,14 @@ impl BackEnd for LocalBackEnd<'_> {
             }
         }
         Ok(bill)
+    }
+
+    fn earlier_files(&self, run: &PlannedLocalRun) -> BTreeSet<String> {
+        let dir = self.results_dir(run);
+        match &run.step.run.method {
+            Some(method) if dir.exists() => method_edits::earlier_files(&dir, &method.id.name),
+            Some(_) | None => BTreeSet::new(),
+        }
     }
 
     fn tried_methods(&self) -> anyhow::Result<Vec<TriedMethod>> {

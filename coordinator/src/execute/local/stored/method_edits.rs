@@ -1,6 +1,6 @@
 //! Compares the files that the method of a stored run has read with today's, and says what was compared.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::Context as _;
@@ -99,6 +99,13 @@ pub(crate) fn check_resumed(
     let change = Difference::for_method_files(&edited);
     Err(usage(format!("the run would mix two versions of its method, because {change}"))
         .hint("undo the edit to finish this run, or repeat its command without `--resume` to measure the new version"))
+}
+
+/// Names the files with older content that the run of `method` has read, and that any run has written by now.
+pub(crate) fn earlier_files(run_dir: &Path, method: &str) -> BTreeSet<String> {
+    let mut files = read(run_dir);
+    files.add_outputs(&file_history::around_run(run_dir).outputs_for(method));
+    files.earlier_files()
 }
 
 fn place_of(method: &InstalledMethod) -> anyhow::Result<MethodPlace> {

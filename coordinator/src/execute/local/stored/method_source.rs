@@ -89,10 +89,10 @@ impl SourceCopy {
             }
 
             let path = self.locate(file);
-            if files.is_output(file) {
-                self.withdraw(path)?;
-            } else {
+            if files.may_be_source(file) {
                 inputs.entry(path).or_default().push(file.content);
+            } else {
+                self.withdraw(path)?;
             }
         }
 

@@ -1,4 +1,4 @@
-//! Writes the table of comparisons for a paper. Its columns of text wrap, so that it fits the width of a page.
+//! Writes the table of comparisons for a paper. Details stand below their cells, so that it fits the width of a page.
 
 use std::collections::BTreeSet;
 
@@ -6,9 +6,9 @@ use super::{latex, latex_row};
 use crate::output::score_table::comparisons::{WordedComparison, WordedComparisons};
 
 /// A float cannot continue on the next page, so a longer table becomes several.
-const FLOAT_ROWS_MAX: usize = 15;
-/// The three columns of text share what the five columns of numbers leave of the line.
-const TEXT_WIDTH: &str = r"\dimexpr(\linewidth-23.5em)/3\relax";
+const FLOAT_ROWS_MAX: usize = 12;
+/// The first column gets what the others leave of the line.
+const METHOD_WIDTH: &str = r"\dimexpr\linewidth-32.5em\relax";
 
 /// A row, with the heading of its group.
 type HeadedRow<'a> = (&'a str, &'a WordedComparison<'a>);
@@ -23,11 +23,15 @@ impl WordedComparisons<'_> {
     }
 
     fn float(&self, rows: &[HeadedRow<'_>]) -> String {
-        let mut body = latex_row(&self.headings.map(latex));
+        let [method, change, others @ ..] = self.headings;
+        let mut headings = vec![wrapped(method, change)];
+        headings.extend(others.map(latex));
+
+        let mut body = latex_row(&headings);
         for group in rows.chunk_by(|(a, _), (b, _)| a == b) {
             let (heading, _) = group[0];
             body += &format!(
-                "\\hline\n\\multicolumn{{8}}{{@{{}}p{{0.9\\linewidth}}@{{}}}}{{\\raggedright\\itshape {}}} \\\\\n",
+                "\\hline\n\\multicolumn{{7}}{{@{{}}p{{0.9\\linewidth}}@{{}}}}{{\\rule{{0pt}}{{1.2em}}\\raggedright\\bfseries {}}} \\\\\n",
                 breakable(heading)
             );
             body.extend(group.iter().map(|(_, row)| latex_row(&cells(row))));
@@ -41,9 +45,9 @@ impl WordedComparisons<'_> {
 
         format!(
             "\n\\begin{{table*}}\n\\centering\\footnotesize\\setlength{{\\tabcolsep}}{{0.25em}}\n\\caption{{{caption}}}\\smallskip\n\
-             \\def\\wrapped#1{{\\parbox[t]{{{TEXT_WIDTH}}}{{\\raggedright\\hspace{{0pt}}#1\\strut}}}}\n\
+             \\def\\wrapped#1#2{{\\rule{{0pt}}{{1.2em}}\\parbox[t]{{{METHOD_WIDTH}}}{{\\raggedright#1\\par\\scriptsize\\itshape#2\\strut}}}}\n\
              \\def\\stacked#1#2{{\\begin{{tabular}}[t]{{@{{}}c@{{}}}}#1\\\\\\scriptsize #2\\end{{tabular}}}}\n\
-             \\begin{{tabular}}{{@{{}}llcccccl@{{}}}}\n\\hline\n{body}\\hline\n\\end{{tabular}}\n\
+             \\begin{{tabular}}{{@{{}}lcccccl@{{}}}}\n\\hline\n{body}\\hline\n\\end{{tabular}}\n\
              \\par\\smallskip\\raggedright\n{notes}\\end{{table*}}\n",
             caption = latex(self.caption),
         )
@@ -66,19 +70,26 @@ fn cells(row: &WordedComparison<'_>) -> Vec<String> {
     }
 
     vec![
-        wrapped(&breakable(&row.method)),
-        wrapped(&breakable(&row.change)),
+        wrapped(
+            &row.method,
+            if row.source.change.is_some() {
+                &row.change
+            } else {
+                ""
+            },
+        ),
         row.problems.clone(),
         row.score.clone(),
         stacked(&latex(cost), unit),
         stacked(&row.retrying, &latex(retrying_cost)),
         stacked(&format!("${}$", row.difference), &format!("${}$", row.interval)),
-        wrapped(&outcome),
+        format!("\\parbox[t]{{6em}}{{\\raggedright {outcome}\\strut}}"),
     ]
 }
 
-fn wrapped(text: &str) -> String {
-    format!("\\wrapped{{{text}}}")
+/// Puts the change below the method.
+fn wrapped(method: &str, change: &str) -> String {
+    format!("\\wrapped{{{}}}{{{}}}", breakable(method), breakable(change))
 }
 
 /// Puts small print below a number.

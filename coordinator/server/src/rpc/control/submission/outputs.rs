@@ -39,7 +39,7 @@ impl RunSubmitter {
                 continue;
             }
 
-            let files = match files_of(&self.events, &self.blobs, spec.run, &FileHistory::default()).await {
+            let files = match files_of(&self.events, &self.blobs, spec.run).await {
                 Ok(files) => files,
                 Err(status) if status.code() == Code::Unavailable => return Err(status),
                 // A run that is damaged, or has just been deleted, must not stop all others.

@@ -37,7 +37,7 @@ impl RunSubmitter {
         let mut spec = Arc::new(spec);
         let mut model_change = None;
         if let Some(supplied) = self
-            .supply_replies(&spec, &entry.name, entry.owner.as_ref())
+            .supply_from_earlier_runs(&spec, &entry.name, entry.owner.as_ref())
             .await?
         {
             spec = Arc::new(supplied.spec);

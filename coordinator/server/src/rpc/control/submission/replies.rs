@@ -28,7 +28,7 @@ pub(super) struct SuppliedSpec {
 
 impl RunSubmitter {
     /// Stores a new run's earlier replies and outputs. Returns `None` if its specification stays as it is.
-    pub(super) async fn supply_replies(
+    pub(super) async fn supply_from_earlier_runs(
         &self,
         spec: &Arc<RunSpec>,
         subdirectory: &str,
