@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::MethodFiles;
 use super::memory::{shortlist, take_evenly, without_hashes};
 
-/// The most written files that are remembered of one run, and that a new run is told of.
+/// The most written files that are remembered of one run, and that a new run stores.
 const OUTPUTS_MAX: usize = 5_000;
 
 /// The files of the runs in one output directory.

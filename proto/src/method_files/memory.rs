@@ -1,4 +1,4 @@
-//! Finds the files that a method both reads and writes. They may be a cache of replies, whose calls nobody counts.
+//! Finds the files that a method both reads and writes. They may be a cache of replies, whose calls are not counted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

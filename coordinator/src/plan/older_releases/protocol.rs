@@ -21,6 +21,7 @@ pub struct EarlierSettings {
     comparator: Option<Comparator>,
     limits: Limits,
     trim_prompt: bool,
+    neutral_sampling: bool,
     prompts: BTreeMap<u32, CompletionPrompt>,
 }
 
@@ -46,6 +47,7 @@ impl EarlierSettings {
                 .then_some(evaluation.comparator),
             limits: evaluation.limits,
             trim_prompt: options.trim_prompt,
+            neutral_sampling: options.neutral_sampling,
             prompts: draft.earlier_prompts.clone(),
         })
     }
@@ -54,7 +56,7 @@ impl EarlierSettings {
     pub fn run_for(&self, current: &RunSpec) -> RunSpec {
         let mut spec = with_default_round_limits(current);
 
-        spec.session.call_rules.neutral_sampling = false;
+        spec.session.call_rules.neutral_sampling = self.neutral_sampling;
         if let Some(extraction) = self.extraction {
             spec.session.extraction = extraction;
         }

@@ -250,9 +250,9 @@ impl<'r> Side<'r> {
         let sample_count = (facts.samples - facts.missing) as f64;
         let knows_calls = facts.calls == 0 || !self.runs[0].spending.is_empty();
         facts.calls_per_sample = knows_calls.then(|| facts.calls as f64 / sample_count);
-        facts.billed_usd = billed
-            .filter(|_| facts.calls > 0 && uncounted == 0)
-            .map(|usd| usd / sample_count);
+        if facts.calls > 0 && uncounted == 0 {
+            facts.billed_usd = billed.map(|usd| usd / sample_count);
+        }
         self.facts = facts;
     }
 

@@ -114,6 +114,12 @@ impl ComparedMethod {
             Some(closest?)
         };
 
+        let has_own_terms = saved.is_some() || concluded.is_some();
+        let corrected = match terms {
+            Some(terms) if has_own_terms => terms.method_runs.clone(),
+            Some(_) | None => BTreeSet::new(),
+        };
+
         Some(Self {
             run: cells[index].run.clone(),
             baseline: baseline.map(|baseline| baseline.cell.run.clone()),
@@ -128,10 +134,7 @@ impl ComparedMethod {
                 .cloned()
                 .unwrap_or_default(),
             run_id: run.run_id.clone(),
-            corrected: terms
-                .filter(|_| saved.is_some() || concluded.is_some())
-                .map(|terms| terms.method_runs.clone())
-                .unwrap_or_default(),
+            corrected,
             concluded_unix_us: terms.map(|terms| terms.concluded_unix_us),
             saved: saved.map(|saved| saved.figures.clone()),
         })
@@ -143,7 +146,7 @@ impl ComparedMethod {
             None => source.compare(self.baseline.as_ref()?, &self.run)?,
         };
 
-        // Whoever picks a row has had all tries to choose from, also those after its conclusion.
+        // A reader picks the best row from all tries, including those made after this conclusion.
         if figures.outcome == Outcome::Better && !figures.exploratory {
             let tried = source.tried_beside(&self.run);
             let tried: Vec<&TriedMethod> = tried.iter().map(Arc::as_ref).collect();

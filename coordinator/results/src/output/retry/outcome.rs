@@ -57,7 +57,10 @@ impl RetryTexts {
 
     /// Says what the method is compared with.
     fn rival(&self, comparison: &SamplingComparison) -> String {
-        with_retried_model(self.retrying_model, comparison).unwrap_or_else(|| self.plain_retrying.to_owned())
+        match retried_model(comparison) {
+            Some(model) => fill(self.retrying_model, &[&model]),
+            None => self.plain_retrying.to_owned(),
+        }
     }
 
     fn reason_lines(&self, name: &str, comparison: &SamplingComparison) -> Vec<String> {
@@ -68,8 +71,10 @@ impl RetryTexts {
                 "{cost_percent:.*}",
                 usize::from(!(1.0..99.0).contains(cost_percent))
             );
-            let model = with_retried_model(self.of_model, comparison).unwrap_or_default();
-            return vec![fill(self.beats_all_tries, &[&name, &tries, &model, &percent])];
+            return vec![match retried_model(comparison) {
+                Some(model) => fill(self.beats_all_tries_of, &[&name, &tries, &model, &percent]),
+                None => fill(self.beats_all_tries, &[&name, &tries, &percent]),
+            }];
         }
 
         let mut clauses = reasons.iter().map(|reason| self.clause(reason));
@@ -215,10 +220,10 @@ impl RetryTexts {
     }
 }
 
-/// Fills in the baseline's model, if the method has called another one.
-fn with_retried_model(template: &str, comparison: &SamplingComparison) -> Option<String> {
+/// Returns the baseline's model, if the method has called another one.
+fn retried_model(comparison: &SamplingComparison) -> Option<String> {
     let model = comparison.retried_model.as_ref()?;
-    Some(fill(template, &[&one_line(model, NAME_CHARS_MAX)]))
+    Some(one_line(model, NAME_CHARS_MAX))
 }
 
 /// A baseline in stages costs about as much as the method, plus its first stage.

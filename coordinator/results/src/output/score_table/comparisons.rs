@@ -152,13 +152,11 @@ impl ScoreTable {
         let column = &self.columns[method.column];
         let mut details = vec![self.title_of(column)];
         details.extend(column.settings.iter().cloned());
-        details.extend(
-            method
-                .owner
-                .iter()
-                .filter(|_| self.has_several_owners())
-                .map(|owner| fill(texts.pages.owner, &[owner])),
-        );
+        if let Some(owner) = &method.owner
+            && self.has_several_owners()
+        {
+            details.push(fill(texts.pages.owner, &[owner]));
+        }
         listed(&self.rows[method.row].model, &details)
     }
 
@@ -176,7 +174,10 @@ impl ScoreTable {
         let ComparisonRow { method, figures } = row;
         let words = &texts.comparisons;
         let amount = |cost| texts.retry.amount(figures.unit?, cost);
-        let other_cost = amount(figures.retry_cost).filter(|_| has_other_cost(figures));
+        let other_cost = match figures.position {
+            CostPosition::Below | CostPosition::Beyond => amount(figures.retry_cost),
+            CostPosition::Within | CostPosition::Unknown => None,
+        };
 
         let mut changes = self.changes_of(method, texts);
         if changes.len() > CHANGES_MAX {
@@ -250,10 +251,6 @@ impl WordedComparison<'_> {
             format!("{}{marks}", self.outcome),
         ]
     }
-}
-
-fn has_other_cost(figures: &ComparisonFigures) -> bool {
-    matches!(figures.position, CostPosition::Below | CostPosition::Beyond)
 }
 
 /// Returns what a reader must know about one row.

@@ -400,7 +400,7 @@ fn runs_that_share_samples_are_marked_everywhere() {
             .concat()
             .contains("run=1: shares samples with out/0011")
     );
-    assert!(table.csv().contains(",out/0011\r\n"));
+    assert!(table.csv().contains(",out/0011,,,,,,,,,,,,,,\r\n"));
 }
 
 #[test]
@@ -460,7 +460,10 @@ fn cells_show_the_chosen_measure() {
     let cost = showing("cost").unwrap();
     assert!(cost.text(En).contains("bench, c / direct: no value for cost"));
     assert!(cost.latex().contains(r"a & direct & \$1.50 \\"));
-    assert!(cost.csv().contains(",2,2,1.5,,,,,true,,false,out/10,cost,,\r\n"));
+    assert!(
+        cost.csv()
+            .contains(",2,2,1.5,,,,,true,,false,out/10,cost,,,,,,,,,,,,,,,,\r\n")
+    );
     assert_eq!(
         showing("plus").unwrap_err().to_string(),
         "no finished run has `plus`\nhint: these runs have `pass@1`, `pass@2`, `base`, `cost`"

@@ -10,7 +10,7 @@ words! {
         outcome "结论" "Outcome",
         main_file "主文件" "main file",
         fresh_samples "新的样本" "fresh samples",
-        further_changes "另有 {} 项" "{} more",
+        further_changes "另有 {} 项" "and {} more",
         at_cost "成本 {}" "at {}",
         better "更好" "better",
         exploratory "更好（探索性）" "better, exploratory",

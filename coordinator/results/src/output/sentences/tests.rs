@@ -7,13 +7,14 @@ use std::path::{Path, PathBuf};
 use super::*;
 
 /// The files that may contain Chinese text.
-const TABLES: [&str; 11] = [
+const TABLES: [&str; 12] = [
     "results/src/output/sentences/warnings.rs",
     "results/src/output/sentences/workers.rs",
     "results/src/output/sentences/packages.rs",
     "results/src/output/sentences/rounds.rs",
     "results/src/output/sentences/retry.rs",
     "results/src/output/sentences/answered_by.rs",
+    "results/src/output/sentences/comparisons.rs",
     "results/src/output/sentences/copies.rs",
     "results/src/output/sentences.rs",
     "results/src/output/sentences/failures.rs",

@@ -83,7 +83,7 @@ fn cells(row: &WordedComparison<'_>) -> Vec<String> {
         stacked(&latex(cost), unit),
         stacked(&row.retrying, &latex(retrying_cost)),
         stacked(&format!("${}$", row.difference), &format!("${}$", row.interval)),
-        format!("\\parbox[t]{{6em}}{{\\raggedright {outcome}\\strut}}"),
+        format!("\\parbox[t]{{6.6em}}{{\\raggedright {outcome}\\strut}}"),
     ]
 }
 
