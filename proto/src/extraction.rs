@@ -23,8 +23,8 @@ pub struct AssemblyRules<'a> {
     pub has_driver: bool,
 }
 
-/// The version of the code that finds the program in a reply and fits it to its tests. A run or a recording keeps the
-/// version that it began with.
+/// The version of the code that finds the program in a reply and fits it to its tests. A run, a recording or an
+/// experiment keeps the version that it began with.
 ///
 /// Unlike a new [`crate::ProgramRules`] value, a new version is accepted by older workers, which use their own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -41,8 +41,10 @@ impl ExtractionVersion {
     pub const THIRD: Self = Self(3);
     /// The last version that keeps the lines that an infill repeats, and lets `std` hide a function in C++.
     pub const FOURTH: Self = Self(4);
-    /// The version of new runs.
-    pub const CURRENT: Self = Self(5);
+    /// The last version that can drop the first statement of a bare program, and supplies no names from `typing`.
+    pub const FIFTH: Self = Self(5);
+    /// The version of new experiments, and of new runs outside an experiment.
+    pub const CURRENT: Self = Self(6);
 }
 
 impl Default for ExtractionVersion {

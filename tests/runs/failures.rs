@@ -218,7 +218,7 @@ fn recording_keeps_the_extraction_of_its_release() {
             .as_object_mut()
             .unwrap()
             .remove("extraction_version"),
-        Some(json!(5))
+        Some(json!(6))
     );
     write_rows(&place, "old.jsonl", &lines);
     for (model, passed) in [("recorded:new.jsonl", 0), ("recorded:old.jsonl", 1)] {

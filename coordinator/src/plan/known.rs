@@ -5,7 +5,7 @@ use roundhouse_core::run::fingerprint::{RunFingerprints, RunRelation};
 use roundhouse_core::run::questions::RunQuestions;
 use roundhouse_core::run::{KeptSettings, ModelAt, RunSource, RunSpec};
 use roundhouse_core::runs::sources::{Answerers, SessionProgress};
-use roundhouse_proto::{GenerationMethod, RunId};
+use roundhouse_proto::{ExtractionVersion, GenerationMethod, RunId};
 use roundhouse_results::model::measurement::{Aspect, Difference, Measurement};
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 
@@ -27,6 +27,8 @@ pub struct KnownRun {
     pub measurement: Measurement,
     /// What each sample asks.
     pub questions: RunQuestions,
+    /// The version of its extraction, unless its model is offline.
+    pub extraction_version: Option<ExtractionVersion>,
     /// What it asks of its problems, if they are contest packages.
     pub packages: Option<PackageQuestions>,
     /// The runs from which it takes samples.
@@ -139,6 +141,8 @@ impl KnownRun {
             measurement: Measurement::with_fingerprints(spec, fingerprints.clone()),
             fingerprints,
             questions: RunQuestions::compute(spec),
+            extraction_version: (spec.model_at != ModelAt::Offline)
+                .then_some(spec.session.extraction_version),
             packages: PackageQuestions::from_spec(spec),
             sources: spec.sources().cloned().collect(),
             started: spec.started,

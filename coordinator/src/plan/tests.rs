@@ -12,6 +12,8 @@ use roundhouse_proto::{Digest, ExtractionVersion, RepeatRules, TaskType};
 use roundhouse_tests::run_fixture::Fixture;
 use serde_json::json;
 
+use super::older_releases::OlderRuns;
+use super::older_releases::packages::InheritanceScope;
 use super::older_releases::protocol::{self, EarlierSettings};
 use super::*;
 use crate::commands::submit::SubmitArgs;
@@ -234,6 +236,41 @@ fn older_rules_are_kept_but_not_reused() {
             outcome(&stored, &paid_run(|spec| spec.evaluate_rounds ^= true), None),
             "asked"
         );
+    }
+}
+
+#[test]
+fn experiment_keeps_its_extraction() {
+    let of_model = |model: &str, version| {
+        paid_run(|spec| {
+            model.clone_into(&mut spec.session.model);
+            spec.session.extraction_version = version;
+        })
+    };
+    let stored = [("a", 4), ("b", 5)]
+        .map(|(model, version)| stored_run(model, &of_model(model, ExtractionVersion(version)), 1));
+    let replaced = [stored[0].run.clone()];
+    let current = ExtractionVersion::CURRENT;
+
+    for (model, scope, stored, replaced, expected) in [
+        ("a", InheritanceScope::Experiment, &stored[..], &[][..], 4),
+        ("new", InheritanceScope::Experiment, &stored, &[], 5),
+        ("new", InheritanceScope::Experiment, &[], &replaced, 4),
+        ("new", InheritanceScope::Experiment, &[], &[], current.0),
+        ("a", InheritanceScope::SameRun, &stored, &[], 4),
+        ("new", InheritanceScope::SameRun, &stored, &[], current.0),
+    ] {
+        let older = OlderRuns {
+            stored,
+            replaced,
+            read_blob: &|_, _| None,
+            scope,
+            reuse: crate::request::Reuse::StoredRuns,
+            purpose: RunPurpose::Measured,
+        };
+        let mut spec = of_model(model, current);
+        older.fit(&mut spec, "", &mut crate::message_list::MessageList::default());
+        assert_eq!(spec.session.extraction_version.0, expected, "{model}");
     }
 }
 

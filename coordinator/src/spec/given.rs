@@ -4,7 +4,7 @@ use roundhouse_answers::assembly::CodeAssembler;
 use roundhouse_answers::patch::PatchedProgram;
 use roundhouse_dataset::samples::{ProgramSample, SampleOptions, SampleSet};
 use roundhouse_dataset::{LoadedDataset, RowLayout, UnpackedProblem};
-use roundhouse_proto::AssemblyRules;
+use roundhouse_proto::{AssemblyRules, ExtractionVersion};
 use roundhouse_results::output::export::samples::rows_of_summary;
 
 use super::replies::StoredReplies;
@@ -18,6 +18,8 @@ pub struct GivenSamples {
     pub samples: SampleSet,
     /// Whether to skip problems that have no sample, instead of reporting an error.
     pub is_partial: bool,
+    /// Whether the samples are the finished programs of a run.
+    are_assembled: bool,
     /// The replies whose programs replace those of a run.
     replies: Option<StoredReplies>,
 }
@@ -55,6 +57,7 @@ impl GivenSamples {
         Ok(Self {
             samples,
             replies,
+            are_assembled: source.run_content == Some(RunContent::Programs),
             is_partial: source.is_partial,
         })
     }
@@ -64,8 +67,13 @@ impl GivenSamples {
         &self,
         unpacked: &UnpackedProblem,
         layout: &RowLayout,
-        rules: AssemblyRules<'_>,
+        mut rules: AssemblyRules<'_>,
     ) -> anyhow::Result<Vec<PatchedProgram>> {
+        // Later versions would add an import to the programs of an older run. Those of a newer run have it already.
+        if self.are_assembled {
+            rules.version = ExtractionVersion::FIFTH;
+        }
+
         let assembler = CodeAssembler::new(rules, &unpacked.problem.task, &unpacked.problem.statement);
         let assemble = |sample: ProgramSample| {
             if sample.is_final || !sample.added.is_empty() {

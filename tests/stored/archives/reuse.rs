@@ -49,6 +49,7 @@ pub(super) fn finish(archive: &UnpackedArchive, part: &str) -> String {
 
     // The order of the directories depends on the clock and on the new runs' fingerprints.
     let run_dirs = runs_below(&archive.path(part));
+    assert_fifth_extraction(&run_dirs);
     let mut sorted: Vec<String> = run_dirs.iter().map(|run_dir| scores(run_dir)).collect();
     sorted.sort();
     sorted.join(" ")
@@ -110,6 +111,34 @@ fn finish_fleet(archive: &UnpackedArchive) {
     let owners: Vec<Value> = serde_json::from_str(&usage).unwrap();
     let tokens: u64 = owners.iter().map(|owner| owner["tokens"].as_u64().unwrap()).sum();
     assert_eq!(tokens, 2_460, "{usage}");
+
+    let grown = || runs_below(&archive.path("fleet/out/grown"));
+    let earlier_runs = grown();
+    assert_calls(
+        archive,
+        &format!(
+            "{} --config grown.toml --limit 1",
+            submit.replace("mock", "other")
+        ),
+        1,
+    );
+    assert_fifth_extraction(&grown());
+    // The caller compares the scores of the archive's own model.
+    let new_run = grown().into_iter().find(|run| !earlier_runs.contains(run));
+    drop(fleet);
+    fs::remove_dir_all(new_run.unwrap()).unwrap();
+}
+
+fn assert_fifth_extraction(run_dirs: &[PathBuf]) {
+    for run_dir in run_dirs {
+        let summary = json(&run_dir.join("summary.json"));
+        assert_eq!(
+            summary["summary"]["provenance"]["extraction_version"],
+            5,
+            "{}",
+            run_dir.display()
+        );
+    }
 }
 
 /// Gives the stored calls the server id that the release would have computed here.

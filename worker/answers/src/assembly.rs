@@ -10,6 +10,7 @@ use crate::joined::JoinedTask;
 use crate::patch::{self, PatchedProgram};
 use crate::signature::{ProvidedSignature, RequestedFunction};
 use crate::tagged;
+use crate::typing::TypingImport;
 
 /// The rules for extracting code from the answers to one problem, and for completing that code.
 #[derive(Debug)]
@@ -20,6 +21,7 @@ pub struct CodeAssembler<'a> {
     pub joined: Option<JoinedTask<'a>>,
     /// For a function task, the name of the requested function and its signature from the problem statement.
     function: Option<(&'a str, ProvidedSignature)>,
+    typing: Option<TypingImport>,
     /// The code around the answer, if the problem is one of infilling.
     gap: Option<CodeGap<'a>>,
 }
@@ -34,13 +36,19 @@ impl<'a> CodeAssembler<'a> {
             .map(|braces| JoinedTask::new(statement, rules.language, braces, rules.version));
         let function = task
             .entry_point()
-            .map(|name| (name, ProvidedSignature::parse(statement, name)));
+            .map(|name| (name, ProvidedSignature::parse(statement, name, rules.version)));
+        let typing = match (&function, rules.extraction) {
+            // Under these rules, a program gets nothing from the statement.
+            (None, _) | (_, ExtractionRule::Standalone | ExtractionRule::Tagged) => None,
+            (Some((_, signature)), _) => TypingImport::for_signature(signature),
+        };
 
         Self {
             rules,
             statement,
             joined,
             function,
+            typing,
             gap,
         }
     }
@@ -67,15 +75,18 @@ impl<'a> CodeAssembler<'a> {
     }
 
     fn code_in(&self, reply: &str, finish: FinishReason) -> Option<String> {
+        let AssemblyRules {
+            language, version, ..
+        } = self.rules;
         if self.rules.has_driver
-            && let Some(code) = driven::code(reply, self.rules.language, finish)
+            && let Some(code) = driven::code(reply, language, version, finish)
         {
             return Some(code);
         }
 
         match &self.joined {
-            Some(task) => extraction::joined_code(reply, self.rules.language, finish, task),
-            None => extraction::program(reply, self.rules.language, finish, self.function()),
+            Some(task) => extraction::joined_code(reply, language, version, finish, task),
+            None => extraction::program(reply, language, version, finish, self.function()),
         }
     }
 
@@ -154,6 +165,18 @@ impl<'a> CodeAssembler<'a> {
             return self.assemble(tagged::text(text, self.rules.version));
         }
 
+        if let Some(typing) = &self.typing {
+            let without_import = text.replacen(&typing.line(), "", 1);
+            let restored = self.assemble_once(&without_import);
+            if restored.program == text {
+                return restored;
+            }
+        }
+        self.assemble_once(text)
+    }
+
+    /// Like [`Self::assemble`], but does not add the statement's code a second time.
+    fn assemble_once(&self, text: &str) -> PatchedProgram {
         let is_assembled = if let Some(gap) = self.gap {
             gap.answer_in(text).is_some()
         } else if let Some(task) = &self.joined {
@@ -163,7 +186,7 @@ impl<'a> CodeAssembler<'a> {
         };
 
         if is_assembled {
-            PatchedProgram::unchanged(text.to_owned())
+            self.with_typing(PatchedProgram::unchanged(text.to_owned()))
         } else {
             self.assemble(text)
         }
@@ -181,6 +204,18 @@ impl<'a> CodeAssembler<'a> {
     /// gap, prepends the beginning of the problem statement to a function, prepends the benchmark's preamble, patches the
     /// program, or adapts the code to tests that share its source file.
     pub fn assemble(&self, code: &str) -> PatchedProgram {
+        self.with_typing(self.completed(code))
+    }
+
+    /// Adds the import from `typing` that the statement lacks. Like the statement's own imports, it is not a patch.
+    pub fn with_typing(&self, mut assembled: PatchedProgram) -> PatchedProgram {
+        if let Some(typing) = &self.typing {
+            typing.add_to(&mut assembled.program);
+        }
+        assembled
+    }
+
+    fn completed(&self, code: &str) -> PatchedProgram {
         if let Some(gap) = self.gap
             && !gap.is_filled_in(code)
             && !self.redefines_function(code)
@@ -221,8 +256,8 @@ impl<'a> CodeAssembler<'a> {
     /// Whether `program` already contains the text that [`Self::assemble`] would insert (the beginning of the problem
     /// statement, or the preamble), in exactly the same place.
     fn has_beginning(&self, program: &str) -> bool {
-        let beginning = self.assemble("").program;
-        !beginning.is_empty() && self.assemble(&program.replacen(&beginning, "", 1)).program == program
+        let beginning = self.completed("").program;
+        !beginning.is_empty() && self.completed(&program.replacen(&beginning, "", 1)).program == program
     }
 }
 
@@ -270,6 +305,118 @@ mod tests {
             let code = assembly.extract(reply, FinishReason::Stop).unwrap_or_default();
             assert_eq!(assembly.assemble(&code).program, program, "{rule}");
             assert_eq!(assembly.assemble_sample(program).program, program, "{rule}");
+        }
+    }
+
+    const FIFTH: AssemblyRules<'_> = AssemblyRules {
+        version: ExtractionVersion::FIFTH,
+        ..RULES
+    };
+
+    #[test]
+    fn bare_program_keeps_its_first_statement() {
+        let task: TaskType = TaskType::function("f");
+        let extracted =
+            |rules, reply: &str| CodeAssembler::new(rules, &task, "").extract(reply, FinishReason::Stop);
+
+        for (first, is_found_in_prose) in [
+            ("import re  # patterns", true),
+            ("import re; import os", true),
+            ("from math import*", true),
+            ("def g(\n    a,\n):\n    return a", true),
+            ("class A(\n    int,\n):\n    pass", true),
+            (
+                "try:  # optional\n    import re\nexcept ImportError:\n    pass",
+                true,
+            ),
+            ("[a, b] = 1, 2", false),
+            ("*a, = range(3)", false),
+            ("for a in range(3): pass", false),
+            ("r\"\"\"Solves\nx = this task.\"\"\"", false),
+        ] {
+            let program = format!("{first}\ndef f():\n    return 1\n");
+            assert_eq!(extracted(RULES, &program).as_ref(), Some(&program));
+            assert_ne!(extracted(FIFTH, &program).as_ref(), Some(&program));
+
+            let in_prose = extracted(RULES, &format!("Here it is:\n{program}That is all."));
+            assert_eq!(in_prose == Some(program), is_found_in_prose, "{first}");
+        }
+
+        for label in [
+            "python",
+            "[PYTHON]",
+            "solution.py (fixed)",
+            "(Python)",
+            "[code=python]",
+            "try this:",
+            "with recursion:",
+            "Answer =",
+            "f(1) == 3",
+            "assert f(1) == 3",
+            "import this first # please",
+        ] {
+            assert_eq!(
+                extracted(RULES, &format!("{label}\ndef f(): pass")).as_deref(),
+                Some("def f(): pass\n")
+            );
+        }
+    }
+
+    #[test]
+    fn untidy_import_reaches_the_function() {
+        let task: TaskType = TaskType::function("f");
+        for extraction in [ExtractionRule::Usual, ExtractionRule::Definitions] {
+            let assembler = CodeAssembler::new(AssemblyRules { extraction, ..RULES }, &task, "");
+            for import in [
+                "import m  # a module",
+                "from importlib import util as m",
+                "import re; import m",
+            ] {
+                let reply = format!("```python\n{import}\n```\nThen:\n```python\ndef f(): return m\n```");
+                assert_eq!(
+                    assembler.assemble_reply(&reply).program,
+                    format!("{import}\ndef f(): return m\n")
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn signature_gets_its_names_from_typing() {
+        let task: TaskType = TaskType::function("f");
+        let head = "def f(xs: List[int]) -> Optional[int]:\n    \"\"\"Any Set.\"\"\"\n";
+        let import = "from typing import List, Optional\n";
+
+        for (preamble, answer, is_added) in [
+            ("", "HEAD    return 1\n", true),
+            ("", "    return 1\n", true),
+            ("", "HEAD    from typing import List, Optional\n", true),
+            ("import re\n", "HEAD    return 1\n", true),
+            ("import re\n", "    return 1\n", true),
+            (
+                "def g(xs: List): pass\n",
+                "from typing import *\ndef f(xs): return 1\n",
+                true,
+            ),
+            ("", "def f(xs): return 1\n", false),
+            ("", "from typing import *\nHEAD    return 1\n", false),
+            ("from typing import *\n", "HEAD    return 1\n", false),
+            ("class List: pass\nOptional = list\n", "HEAD    return 1\n", false),
+        ] {
+            let statement = format!("{preamble}{head}");
+            let answer = answer.replace("HEAD", head);
+            let [earlier, current] = [FIFTH, RULES].map(|rules| CodeAssembler::new(rules, &task, &statement));
+
+            let before = earlier.assemble(&answer).program;
+            let expected = if is_added {
+                format!("{import}{before}")
+            } else {
+                before.clone()
+            };
+            assert_eq!(current.assemble(&answer).program, expected);
+            for saved in [&answer, &before, &expected] {
+                assert_eq!(current.assemble_sample(saved).program, expected, "{saved}");
+            }
         }
     }
 

@@ -11,7 +11,7 @@
 //!                                             └─► function: select the requested function and its helpers
 //! ```
 
-use roundhouse_proto::{FinishReason, Language};
+use roundhouse_proto::{ExtractionVersion, FinishReason, Language};
 
 use crate::joined::JoinedTask;
 use crate::patch;
@@ -71,10 +71,11 @@ impl SplitReply {
 pub fn program(
     reply: &str,
     language: Language,
+    version: ExtractionVersion,
     finish: FinishReason,
     function: Option<RequestedFunction<'_>>,
 ) -> Option<String> {
-    let syntax = ExtractionSyntax::new(language.definition());
+    let syntax = ExtractionSyntax::new(language.definition(), version);
     program_in(reply, syntax, finish, function)
 }
 
@@ -97,10 +98,11 @@ pub(crate) fn last_block(reply: &str) -> Option<String> {
 pub(crate) fn joined_code(
     reply: &str,
     language: Language,
+    version: ExtractionVersion,
     finish: FinishReason,
     task: &JoinedTask<'_>,
 ) -> Option<String> {
-    let syntax = ExtractionSyntax::for_joined(language.definition());
+    let syntax = ExtractionSyntax::for_joined(language.definition(), version);
     let mut parts = finished_parts(reply, syntax, finish);
 
     // The problem statement dictates the language, so if every block is tagged with another language, assume that the
@@ -190,7 +192,10 @@ fn groups_of(
     }
     text.retain(has_code);
 
-    let mut outside = unfenced::pieces(&parts.outside, syntax);
+    let mut outside = match unfenced::bare_program(&parts.outside, syntax) {
+        Some(program) if parts.blocks.is_empty() => vec![program],
+        Some(_) | None => unfenced::pieces(&parts.outside, syntax),
+    };
     for code in &mut outside {
         *code = with_plain_blanks(code, syntax);
     }
@@ -364,7 +369,7 @@ mod tests {
     use crate::signature::ProvidedSignature;
 
     fn without_thinking(reply: &str) -> SplitReply {
-        super::without_thinking(reply, roundhouse_proto::ExtractionVersion::CURRENT)
+        super::without_thinking(reply, ExtractionVersion::CURRENT)
     }
 
     fn program(
@@ -373,7 +378,13 @@ mod tests {
         finish: FinishReason,
         function: Option<RequestedFunction<'_>>,
     ) -> Option<String> {
-        super::program(&without_thinking(reply).text, language, finish, function)
+        super::program(
+            &without_thinking(reply).text,
+            language,
+            ExtractionVersion::CURRENT,
+            finish,
+            function,
+        )
     }
 
     fn python(reply: &str) -> Option<String> {
@@ -425,7 +436,7 @@ mod tests {
 
     #[test]
     fn function_task_accepts_definition_or_body() {
-        let signature = ProvidedSignature::parse(STATEMENT, "total");
+        let signature = ProvidedSignature::parse(STATEMENT, "total", ExtractionVersion::CURRENT);
         let function = Some(RequestedFunction {
             name: "total",
             signature: &signature,
@@ -620,7 +631,7 @@ mod tests {
             "`",
             ":",
         ];
-        let signature = ProvidedSignature::parse(STATEMENT, "total");
+        let signature = ProvidedSignature::parse(STATEMENT, "total", ExtractionVersion::CURRENT);
         let function = RequestedFunction {
             name: "total",
             signature: &signature,

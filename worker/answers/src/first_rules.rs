@@ -129,7 +129,7 @@ pub fn patch_function(program: &str, entry_point: &str, signature: &ProvidedSign
 
     let masked = joined_imports(&python::without_text(&whole));
     let imports = signature.imports.iter().filter(|import| {
-        let names = python::names_imported(import);
+        let names = python::names_imported(import, signature.version);
         !names.iter().all(|name| is_bound(&masked, "", name))
     });
 
@@ -158,7 +158,8 @@ mod tests {
                              def wanted(xs: List[int]) -> int:\n    \"\"\" Sums.\n    \"\"\"\n";
 
     fn patched_function(program: &str) -> (String, Vec<String>) {
-        let signature = ProvidedSignature::parse(STATEMENT, "wanted");
+        let signature =
+            ProvidedSignature::parse(STATEMENT, "wanted", roundhouse_proto::ExtractionVersion::CURRENT);
         let PatchedProgram { program, added } = patch_function(program, "wanted", &signature);
         (program, added)
     }

@@ -16,3 +16,4 @@ pub mod python;
 pub mod signature;
 pub mod tagged;
 mod top_level;
+mod typing;

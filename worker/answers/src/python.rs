@@ -1,9 +1,12 @@
 //! Lexical analysis of Python: comments, strings, names and the starts of statements. No parser is needed, because a
 //! program that does not compile simply fails when it runs.
 
+mod imports;
 pub(crate) mod line;
 
 use roundhouse_proto::language::{Lexer, is_word, tokens};
+
+pub use self::imports::{is_import_statement, names_imported};
 
 /// Replaces each character of every comment and string with a space.
 ///
@@ -94,30 +97,6 @@ pub fn names_used(code: &str) -> Vec<String> {
     names
 }
 
-/// Whether a line begins an import.
-pub fn is_import_statement(line: &str) -> bool {
-    starts_statement(&[line]) && (line.starts_with("import ") || line.starts_with("from "))
-}
-
-/// The names that an import statement binds.
-pub fn names_imported(statement: &str) -> Vec<&str> {
-    let list = match statement.split_once("import") {
-        Some((_, list)) => list.trim().trim_matches(['(', ')']),
-        None => return Vec::new(),
-    };
-
-    let is_from = statement.trim_start().starts_with("from ");
-    list.split(',')
-        .filter_map(|item| {
-            let mut words = item.split_whitespace();
-            let first = words.next()?;
-            let module = if is_from { first } else { first.split('.').next()? };
-            let alias = words.nth(1);
-            Some(alias.unwrap_or(module))
-        })
-        .collect()
-}
-
 /// Whether the first of `lines` starts a Python statement rather than a prose sentence.
 pub(crate) fn starts_statement(lines: &[&str]) -> bool {
     let Some((line, rest)) = lines.split_first() else {
@@ -150,6 +129,43 @@ pub(crate) fn starts_statement(lines: &[&str]) -> bool {
         _ if line.starts_with("\"\"\"") || line.starts_with("'''") => true,
         _ => is_assignment(line) || is_call(line),
     }
+}
+
+/// Like [`starts_statement`], but ignores a comment and any further statements on the first line. The header of a
+/// definition may continue on the next line.
+pub(crate) fn starts_any_statement(lines: &[&str]) -> bool {
+    let Some((line, rest)) = lines.split_first() else {
+        return false;
+    };
+    let masked = Lexer::python().read(line);
+    let first = masked.split(';').next().unwrap_or("");
+    let next = rest.iter().find(|next| !next.trim().is_empty()).unwrap_or(&"");
+
+    let is_open_header = is_listed("async, class, def", first_word(first))
+        && first.matches('(').count() > first.matches(')').count();
+    let is_text = first.starts_with('"');
+    is_open_header || imports::begins_import(first) || (!is_text && starts_statement(&[first, next]))
+}
+
+/// Whether the first of `lines` can begin a program that has no prose around it. A label such as `(Python)` or
+/// `with recursion:` cannot, and neither can an example.
+pub(crate) fn may_begin_program(lines: &[&str]) -> bool {
+    let mut lexer = Lexer::python();
+    let masked = lexer.read(lines.first().unwrap_or(&""));
+    let word = first_word(&masked);
+    let next = lines.iter().skip(1).find(|next| !next.trim().is_empty());
+
+    let has_body = masked.rsplit_once(':').is_some_and(|(_, body)| {
+        !body.trim().is_empty() || next.is_some_and(|next| next.starts_with([' ', '\t']))
+    });
+    let is_compound = is_listed("for, if, try, while, with", word) && (has_body || lexer.is_open());
+    let opens_string = lexer.is_in_text() && is_listed("r, u", word);
+    let opens_call = lexer.is_open() && masked.split_once('(').is_some_and(|(name, _)| is_dotted(name));
+    let compact = masked.replace(' ', "");
+    let unpacks = compact.contains(",=") || (compact.starts_with('[') && compact.contains("]="));
+    let prints = masked.trim_start_matches('[').starts_with("print");
+
+    is_compound || opens_string || opens_call || unpacks || (prints && masked.contains('('))
 }
 
 fn is_dotted(module: &str) -> bool {
@@ -234,26 +250,6 @@ mod tests {
     fn only_whole_words_are_replaced() {
         assert_eq!(with_name("f(f1, of, ff, 'f')", "f", "g"), "g(f1, of, ff, 'g')");
         assert_eq!(with_name("f", "", "g"), "f");
-    }
-
-    #[test]
-    fn imported_names_respect_aliases() {
-        for (statement, names) in [
-            ("import os.path, sys as system", &["os", "system"][..]),
-            (
-                "from typing import (\n    List,\n    Tuple as T,\n)",
-                &["List", "T"],
-            ),
-            ("from a.b import c", &["c"]),
-        ] {
-            assert!(
-                is_import_statement(statement.lines().next().unwrap_or("")),
-                "{statement}"
-            );
-            assert_eq!(names_imported(statement), names);
-        }
-        assert!(!is_import_statement("import the module first"));
-        assert!(!is_import_statement("x = 1"));
     }
 
     #[test]

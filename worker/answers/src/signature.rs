@@ -5,6 +5,8 @@
 //! runs that program with the model's completion appended. [`ProvidedSignature::complete`] builds the program in the
 //! same way. A problem statement that is not the start of a program yields an empty [`ProvidedSignature`].
 
+use roundhouse_proto::ExtractionVersion;
+
 use crate::patch;
 use crate::python;
 
@@ -19,6 +21,8 @@ pub struct ProvidedSignature {
     pub helpers: Vec<HelperDefinition>,
     /// The text from `def` to the end of the function's docstring. Empty if the problem statement is not a program.
     pub head: String,
+    /// The version of the extraction by which the statement and its answers are read.
+    pub version: ExtractionVersion,
 }
 
 /// The requested function.
@@ -41,12 +45,16 @@ pub struct HelperDefinition {
 
 impl ProvidedSignature {
     /// Parses a problem statement that asks for the function `entry_point`.
-    pub fn parse(statement: &str, entry_point: &str) -> Self {
+    pub fn parse(statement: &str, entry_point: &str, version: ExtractionVersion) -> Self {
         let statement = program_in(statement, entry_point);
         let pieces = top_level(statement);
         let pieces_length: usize = pieces.iter().map(|text| text.len()).sum();
 
-        let mut signature = Self::default();
+        let empty = Self {
+            version,
+            ..Self::default()
+        };
+        let mut signature = empty.clone();
         let mut piece_start = statement.len() - pieces_length;
         for text in pieces {
             let first = text.lines().find(|line| !line.starts_with('@')).unwrap_or("");
@@ -60,7 +68,7 @@ impl ProvidedSignature {
                     name: name.to_owned(),
                     text: format!("{}\n", text.trim_end()),
                 }),
-                None if python::is_import_statement(first) => {
+                None if python::is_import_statement(first, version) => {
                     signature.imports.push(text.trim_end().to_owned());
                 }
                 None => {}
@@ -69,7 +77,7 @@ impl ProvidedSignature {
         }
 
         // If the problem statement does not define the function, lines that look like imports may just be prose.
-        Self::default()
+        empty
     }
 
     /// Builds the program that the benchmark runs: the start of the problem statement followed by the model's code. The
@@ -92,7 +100,7 @@ impl ProvidedSignature {
         let imported = self
             .imports
             .iter()
-            .flat_map(|import| python::names_imported(import));
+            .flat_map(|import| python::names_imported(import, self.version));
         imported.chain(self.helpers.iter().map(|helper| helper.name.as_str()))
     }
 }
@@ -151,6 +159,7 @@ mod tests {
         let signature = ProvidedSignature::parse(
             "Give x's root.\nBegin with:\n```\nimport math\ndef f(x):\n```",
             "f",
+            ExtractionVersion::CURRENT,
         );
         assert_eq!(
             signature.complete("    return 1\n", "f"),
@@ -164,7 +173,7 @@ mod tests {
 
     #[test]
     fn statement_is_split_into_imports_helpers_and_signature() {
-        let signature = ProvidedSignature::parse(STATEMENT, "wanted");
+        let signature = ProvidedSignature::parse(STATEMENT, "wanted", ExtractionVersion::CURRENT);
         let head = &STATEMENT[STATEMENT.find("def wanted").expect("the function exists")..];
         let expected = ProvidedSignature {
             preamble: STATEMENT[..STATEMENT.len() - head.len()].to_owned(),
@@ -177,6 +186,7 @@ mod tests {
                 text: "@cache\ndef helper(x):\n    \"\"\" Helps.\n    \"\"\"\n    return x\n".to_owned(),
             }],
             head: head.to_owned(),
+            version: ExtractionVersion::CURRENT,
         };
         assert_eq!(signature, expected);
         assert_eq!(
@@ -193,8 +203,11 @@ mod tests {
             "    def wanted(x):\n",
         ] {
             assert_eq!(
-                ProvidedSignature::parse(statement, "wanted"),
-                ProvidedSignature::default()
+                ProvidedSignature::parse(statement, "wanted", ExtractionVersion::CURRENT),
+                ProvidedSignature {
+                    version: ExtractionVersion::CURRENT,
+                    ..ProvidedSignature::default()
+                }
             );
         }
     }
@@ -202,6 +215,9 @@ mod tests {
     #[test]
     fn problem_statement_may_start_with_code_block() {
         let statement = "```python\nimport math\ndef f(x):\n    return 1\n```\n\nCorrect it.\n";
-        assert_eq!(ProvidedSignature::parse(statement, "f").preamble, "import math\n");
+        assert_eq!(
+            ProvidedSignature::parse(statement, "f", ExtractionVersion::CURRENT).preamble,
+            "import math\n"
+        );
     }
 }

@@ -283,9 +283,13 @@ fn calls(text: &str, name: &str) -> bool {
 
 /// Whether every name in `text` is either available in all programs, or is imported or bound in `text` itself.
 fn has_only_known_names(text: &str, function: RequestedFunction<'_>) -> bool {
-    let (imports, code): (Vec<&str>, Vec<&str>) =
-        text.lines().partition(|line| python::is_import_statement(line));
-    let imported = imports.into_iter().flat_map(python::names_imported);
+    let version = function.signature.version;
+    let (imports, code): (Vec<&str>, Vec<&str>) = text
+        .lines()
+        .partition(|line| python::is_import_statement(line, version));
+    let imported = imports
+        .into_iter()
+        .flat_map(|import| python::names_imported(import, version));
     let provided: Vec<&str> = imported
         .chain(function.signature.names())
         .chain([CANDIDATE, function.name])

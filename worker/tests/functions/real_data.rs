@@ -34,7 +34,12 @@ async fn passing(rows: &[Value], program: impl Fn(&Value) -> String) -> Vec<usiz
         let text = |field: &str| row[field].as_str().unwrap();
         let code = format!("{}\n\ncheck(candidate)\n", text("test").trim_end());
         // The tests use the helper functions defined in the problem statement.
-        let helpers = ProvidedSignature::parse(text("prompt"), text("entry_point")).preamble;
+        let helpers = ProvidedSignature::parse(
+            text("prompt"),
+            text("entry_point"),
+            roundhouse_proto::ExtractionVersion::CURRENT,
+        )
+        .preamble;
         let evaluation = evaluation(&program(row), text("entry_point"), &[&(helpers + &code)]);
         pool.evaluate(separate::separate(evaluation))
     });
@@ -95,12 +100,18 @@ fn judged(row: &Value, reply: &str) -> String {
         row["prompt"].as_str().unwrap(),
         row["entry_point"].as_str().unwrap(),
     );
-    let signature = ProvidedSignature::parse(prompt, name);
+    let signature = ProvidedSignature::parse(prompt, name, roundhouse_proto::ExtractionVersion::CURRENT);
     let function = RequestedFunction {
         name,
         signature: &signature,
     };
-    let written = program(reply, Language::Python3, FinishReason::Stop, Some(function));
+    let written = program(
+        reply,
+        Language::Python3,
+        roundhouse_proto::ExtractionVersion::CURRENT,
+        FinishReason::Stop,
+        Some(function),
+    );
     signature.complete(&written.unwrap(), name)
 }
 

@@ -17,7 +17,8 @@ use crate::client::download::download;
 use crate::client::listing::RunScope;
 use crate::client::seen::{RunList, SeenRun};
 use crate::message_list::MessageList;
-use crate::plan::older_releases::packages::{OlderRuns, WordingScope};
+use crate::plan::older_releases::OlderRuns;
+use crate::plan::older_releases::packages::InheritanceScope;
 use crate::plan::older_releases::protocol;
 use crate::plan::{
     Action, KnownRun, Planner, Reason, ReuseScope, RunProgress, Step, StoredRun, StoredRuns, WantedRun,
@@ -91,17 +92,35 @@ impl FleetPlanner {
             .extract_if(.., |run| resembles(run, wanted) || versions.contains(&run.run))
             .collect();
         for run in &related {
-            let progress = RunProgress {
-                answers: run.generated_n.saturating_sub(run.errors_n),
-                is_complete: run.state == RunState::Complete,
-                is_active: run.state == RunState::Active,
-                ..RunProgress::default()
-            };
-            let mut spec = fetch_spec(client, run).await?;
-            // `coordinator priority` may have changed it.
-            spec.priority = run.priority;
-            self.add_stored(&spec, progress);
+            self.read_run(client, run).await?;
         }
+
+        // A new model takes the version of the extraction from the experiment's other runs.
+        let is_experiment = wanted.calls.budget_group.is_some();
+        while is_experiment
+            && self
+                .stored()
+                .iter()
+                .all(|stored| stored.run.extraction_version.is_none())
+            && let Some(run) = self.unread.as_mut().and_then(Vec::pop)
+        {
+            self.read_run(client, &run).await?;
+        }
+        Ok(())
+    }
+
+    async fn read_run(&mut self, client: &CoordinatorConnection, run: &SeenRun) -> anyhow::Result<()> {
+        let progress = RunProgress {
+            answers: run.generated_n.saturating_sub(run.errors_n),
+            is_complete: run.state == RunState::Complete,
+            is_active: run.state == RunState::Active,
+            ..RunProgress::default()
+        };
+        let mut spec = fetch_spec(client, run).await?;
+        // `coordinator priority` may have changed it.
+        spec.priority = run.priority;
+
+        self.add_stored(&spec, progress);
         Ok(())
     }
 
@@ -144,7 +163,7 @@ impl FleetPlanner {
         messages: &mut MessageList,
     ) -> WantedRun {
         let spec = &mut built.spec;
-        self.older_runs(spec, purpose).fit_packages(spec, again, messages);
+        self.older_runs(spec, purpose).fit(spec, again, messages);
 
         let mut wanted = WantedRun::new(spec, built.earlier.as_ref(), purpose);
         wanted.is_renewed = self.reuse == Reuse::Nothing;
@@ -233,10 +252,11 @@ impl FleetPlanner {
     pub(super) fn older_runs(&self, wanted: &RunSpec, purpose: RunPurpose) -> OlderRuns<'_> {
         OlderRuns {
             stored: self.stored(),
+            replaced: &self.stored.replaced,
             read_blob: &|_, _| None,
             scope: match wanted.calls.budget_group {
-                Some(_) => WordingScope::Experiment,
-                None => WordingScope::SameRun,
+                Some(_) => InheritanceScope::Experiment,
+                None => InheritanceScope::SameRun,
             },
             reuse: self.reuse,
             purpose,

@@ -3,7 +3,7 @@
 use roundhouse_core::run::RunSpec;
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 
-use super::packages::OlderRuns;
+use super::OlderRuns;
 use super::protocol::EarlierSettings;
 use crate::message_list::MessageList;
 use crate::plan::known::{KnownRun, StoredRun, WantedRun};
@@ -63,7 +63,7 @@ impl DefaultsChoice {
 
         let name = one_line(self.own.session.method_name(), NAME_CHARS_MAX);
         let [own, shared] = [self.own, self.shared].map(|mut spec| {
-            older.fit_packages(&mut spec, "", &mut MessageList::default());
+            older.fit(&mut spec, "", &mut MessageList::default());
             WantedRun::new(&spec, earlier, older.purpose)
         });
 

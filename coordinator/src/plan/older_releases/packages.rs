@@ -6,58 +6,19 @@ use roundhouse_proto::Digest;
 
 use super::questions::PackageQuestions;
 use super::wording;
-use crate::message_list::MessageList;
 use crate::plan::known::{KnownRun, StoredRun};
-use crate::request::{Reuse, RunPurpose};
 
-/// Reads a blob of a stored run, if that is at hand.
-pub type BlobReader<'a> = &'a dyn Fn(&KnownRun, Digest) -> Option<Vec<u8>>;
-
-/// The stored runs, any of which an older release may have made, and how the wanted run uses them.
-pub struct OlderRuns<'a> {
-    /// The runs.
-    pub stored: &'a [StoredRun],
-    /// Their blobs.
-    pub read_blob: BlobReader<'a>,
-    /// Which of them pass their wording on.
-    pub scope: WordingScope,
-    /// Whether the command has `--new`.
-    pub reuse: Reuse,
-    /// What the wanted run is for.
-    pub purpose: RunPurpose,
-}
-
-/// Which stored runs pass their wording on to a wanted one.
+/// Which stored runs pass their wording and their extraction on to a wanted one.
 #[derive(Clone, Copy)]
-pub enum WordingScope {
+pub enum InheritanceScope {
     /// All of them, because the runs of an experiment are compared with each other.
     Experiment,
     /// Only one that asked the same.
     SameRun,
 }
 
-impl OlderRuns<'_> {
-    /// Makes `spec` ask of its contest packages what the stored runs have asked. `again` tells the user how to start anew.
-    pub fn fit_packages(&self, spec: &mut RunSpec, again: &str, messages: &mut MessageList) {
-        // A later stage asks what its first stage has asked.
-        if spec.stage.is_some() {
-            return;
-        }
-
-        // A retry has the wording of the run that it retries.
-        if spec.parent.is_none() && keep_earlier_wording(spec, self.stored, self.scope) {
-            wording::warn(again, messages);
-        }
-        wording::warn_of_earlier_verdicts(spec, messages);
-
-        if self.reuse == Reuse::StoredRuns || self.purpose == RunPurpose::Baseline {
-            keep_earlier_questions(spec, self.stored, self.read_blob);
-        }
-    }
-}
-
 /// Gives `spec` the wording of release 0.5 if the `stored` runs have it. Returns whether that changes a prompt.
-pub fn keep_earlier_wording(spec: &mut RunSpec, stored: &[StoredRun], scope: WordingScope) -> bool {
+pub fn keep_earlier_wording(spec: &mut RunSpec, stored: &[StoredRun], scope: InheritanceScope) -> bool {
     let mut packages = stored.iter().filter_map(|stored| stored.run.packages.as_ref());
     if !packages.any(|packages| packages.has_earlier_wording_of(spec)) {
         return false;
@@ -68,7 +29,7 @@ pub fn keep_earlier_wording(spec: &mut RunSpec, stored: &[StoredRun], scope: Wor
     if has_changed && is_asked(spec, stored) {
         return false;
     }
-    if matches!(scope, WordingScope::SameRun) && !is_asked(&earlier, stored) {
+    if matches!(scope, InheritanceScope::SameRun) && !is_asked(&earlier, stored) {
         return false;
     }
 

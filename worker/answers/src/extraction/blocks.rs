@@ -292,7 +292,10 @@ mod tests {
     use super::*;
 
     fn python() -> ExtractionSyntax {
-        ExtractionSyntax::new(Language::Python3.definition())
+        ExtractionSyntax::new(
+            Language::Python3.definition(),
+            roundhouse_proto::ExtractionVersion::CURRENT,
+        )
     }
 
     fn blocks(answer: &str) -> Vec<(BlockKind, String, bool)> {

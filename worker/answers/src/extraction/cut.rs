@@ -114,9 +114,7 @@ impl DiscardedCode {
         function: Option<RequestedFunction<'_>>,
     ) -> bool {
         let is_whole = match function {
-            Some(function) if function::is_in(program, function) => {
-                !function::is_stub(program, function.name)
-            }
+            Some(function) if function::is_in(program, function) => !function::is_stub(program, function),
             Some(function) => {
                 let is_body = program.trim_start_matches('\n').starts_with([' ', '\t']);
                 is_body && !self.names.iter().any(|name| name == function.name)
@@ -210,7 +208,10 @@ fn without_examples(
         start = statement.range.end;
 
         let is_body = statement.lines[0].indent > 0;
-        if !is_body && !statement.is_definition(syntax) && !python::is_import_statement(statement.head()) {
+        if !is_body
+            && !statement.is_definition(syntax)
+            && !python::is_import_statement(statement.head(), syntax.version)
+        {
             let masked = statement.masked();
             let mut names = function.name.split('.');
             is_in_examples |= syntax.reads(&masked) || names.any(|name| python::mentions(&masked, name) > 0);

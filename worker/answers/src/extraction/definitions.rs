@@ -18,9 +18,9 @@ use crate::signature::{RequestedFunction, defined};
 /// order. If a name is defined twice, the first definition wins. Code that contains neither the function nor its body
 /// is returned unchanged.
 pub(crate) fn needed(code: &str, function: RequestedFunction<'_>) -> String {
-    let syntax = ExtractionSyntax::new(Language::Python3.definition());
+    let syntax = ExtractionSyntax::new(Language::Python3.definition(), function.signature.version);
     let mut statements = statements::split(code, syntax);
-    remove_stubs(&mut statements, code, function.name);
+    remove_stubs(&mut statements, code, function);
     remove_example_variables(&mut statements, function.name);
 
     let mut defined_names = BTreeSet::new();
@@ -41,9 +41,9 @@ pub(crate) fn needed(code: &str, function: RequestedFunction<'_>) -> String {
     }
 
     add_dependencies(&mut kept, first_definitions, code, function);
-    let imports = statements
-        .iter()
-        .filter(|statement| statement.is_closed && python::is_import_statement(statement.head()));
+    let imports = statements.iter().filter(|statement| {
+        statement.is_closed && python::is_import_statement(statement.head(), function.signature.version)
+    });
     kept.extend(imports);
 
     kept.sort_by_key(|statement| statement.range.start);
@@ -54,10 +54,10 @@ pub(crate) fn needed(code: &str, function: RequestedFunction<'_>) -> String {
 
 /// Removes the function's stubs if it also has a real definition. The answer may repeat the stub from the problem
 /// statement first.
-fn remove_stubs(statements: &mut Vec<TopLevelStatement>, code: &str, function: &str) {
+fn remove_stubs(statements: &mut Vec<TopLevelStatement>, code: &str, function: RequestedFunction<'_>) {
     let has_real_definition = statements
         .iter()
-        .filter(|statement| defined(statement.head()) == Some(function))
+        .filter(|statement| defined(statement.head()) == Some(function.name))
         .any(|definition| !is_stub(definition.text(code), function));
     if has_real_definition {
         statements.retain(|statement| !is_stub(statement.text(code), function));
@@ -139,7 +139,11 @@ mod tests {
     use crate::signature::ProvidedSignature;
 
     fn of(code: &str) -> String {
-        let signature = ProvidedSignature::parse("def given(): pass\ndef f(x):\n", "f");
+        let signature = ProvidedSignature::parse(
+            "def given(): pass\ndef f(x):\n",
+            "f",
+            roundhouse_proto::ExtractionVersion::CURRENT,
+        );
         needed(
             code,
             RequestedFunction {

@@ -5,15 +5,20 @@
 
 use std::collections::BTreeMap;
 
-use roundhouse_proto::{FinishReason, Language};
+use roundhouse_proto::{ExtractionVersion, FinishReason, Language};
 
 use super::syntax::ExtractionSyntax;
 use super::{finished_parts, groups_of, script, statements, with_newline};
 
 /// Returns the last snippet that has definitions and no entry point, with its helpers. If the reply was truncated, only
 /// closed blocks are considered.
-pub(crate) fn code(reply: &str, language: Language, finish: FinishReason) -> Option<String> {
-    let syntax = ExtractionSyntax::for_joined(language.definition());
+pub(crate) fn code(
+    reply: &str,
+    language: Language,
+    version: ExtractionVersion,
+    finish: FinishReason,
+) -> Option<String> {
+    let syntax = ExtractionSyntax::for_joined(language.definition(), version);
     let parts = finished_parts(reply, syntax, finish);
 
     let groups = groups_of(&parts, syntax, None);
@@ -62,6 +67,10 @@ fn rewrites(later: &str, earlier: &str, syntax: ExtractionSyntax) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn code(reply: &str, language: Language, finish: FinishReason) -> Option<String> {
+        super::code(reply, language, ExtractionVersion::CURRENT, finish)
+    }
 
     const CPP: &str = "#include \"twice.h\"\nint twice(int n) {\n    return 2 * n;\n}\n";
     const CPP_MAIN: &str = "int main() {\n    return twice(0);\n}\n";

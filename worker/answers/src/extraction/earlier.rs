@@ -24,7 +24,7 @@ pub fn program(
 
     let syntax = ExtractionSyntax {
         prose_beginnings: &[],
-        ..ExtractionSyntax::new(language.definition())
+        ..ExtractionSyntax::new(language.definition(), ExtractionVersion::FIRST)
     };
     let mut parts = blocks::read(&answer, syntax);
     if finish == FinishReason::Length {

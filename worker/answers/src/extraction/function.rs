@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use roundhouse_proto::ExtractionVersion;
 use roundhouse_proto::language::{Lexer, is_word};
 
 use crate::patch::{defines, is_bound, joined_imports};
@@ -21,7 +22,7 @@ pub(super) fn definition<'a>(pieces: &[&'a str], function: RequestedFunction<'_>
         .copied()
         .filter(|piece| defines(piece, function.name))
         .collect();
-    let is_finished = |piece: &&&str| !is_stub(piece, function.name);
+    let is_finished = |piece: &&&str| !is_stub(piece, function);
     defining.iter().rfind(is_finished).or(defining.last()).copied()
 }
 
@@ -33,15 +34,16 @@ pub(super) fn is_in(code: &str, function: RequestedFunction<'_>) -> bool {
 }
 
 /// Whether the function's body has nothing but imports, `...` and `pass`.
-pub(super) fn is_stub(piece: &str, name: &str) -> bool {
+pub(super) fn is_stub(piece: &str, function: RequestedFunction<'_>) -> bool {
     let mut definitions = top_level(piece).into_iter();
-    let Some(last) = definitions.rfind(|text| defined(text) == Some(name)) else {
+    let Some(last) = definitions.rfind(|text| defined(text) == Some(function.name)) else {
         return false;
     };
 
     let is_header = |line: &str| line.ends_with(':');
     let is_idle = |line: &str| {
-        matches!(line, "..." | "pass") || (python::is_import_statement(line) && !line.contains(';'))
+        matches!(line, "..." | "pass")
+            || (python::is_import_statement(line, function.signature.version) && !line.contains(';'))
     };
 
     let masked = python::without_text(last);
@@ -50,13 +52,13 @@ pub(super) fn is_stub(piece: &str, name: &str) -> bool {
 }
 
 /// Prepends the imports, functions, classes and constants that `code` uses but that are defined only in `others`.
-pub(super) fn with_definitions(code: &str, others: &[&str]) -> String {
+pub(super) fn with_definitions(code: &str, others: &[&str], version: ExtractionVersion) -> String {
     let mut definitions: Vec<(&str, Vec<&str>)> = Vec::new();
     for text in others.iter().flat_map(|other| top_level(other)) {
         let first = text.lines().next().unwrap_or("");
         let names = match defined(first) {
             Some(name) => vec![name],
-            None if python::is_import_statement(first) => python::names_imported(text),
+            None if python::is_import_statement(first, version) => python::names_imported(text, version),
             None => constant(first).into_iter().collect(),
         };
         if !names.is_empty() && definitions.len() < DEFINITIONS_MAX {
@@ -179,7 +181,11 @@ mod tests {
     use crate::signature::ProvidedSignature;
 
     fn signature() -> ProvidedSignature {
-        ProvidedSignature::parse("def f(x):\n    \"\"\" Doc.\n    \"\"\"\n", "f")
+        ProvidedSignature::parse(
+            "def f(x):\n    \"\"\" Doc.\n    \"\"\"\n",
+            "f",
+            ExtractionVersion::CURRENT,
+        )
     }
 
     #[test]
@@ -215,12 +221,16 @@ mod tests {
             "f(1)\n",
         ];
         assert_eq!(
-            with_definitions(code, &others),
+            with_definitions(code, &others, ExtractionVersion::CURRENT),
             format!("import math\nMOD = 7\ndef h(x):\n    return x\ndef g(x):\n    return h(x)\n{code}")
         );
         let whole = "import math\ndef f(x):\n    return math.ceil(print(x))\n";
         assert_eq!(
-            with_definitions(whole, &["import math\ndef print(x):\n    pass\n"]),
+            with_definitions(
+                whole,
+                &["import math\ndef print(x):\n    pass\n"],
+                ExtractionVersion::CURRENT
+            ),
             whole
         );
     }

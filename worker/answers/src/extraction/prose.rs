@@ -108,7 +108,10 @@ mod tests {
     use super::*;
 
     fn is_prose_in(language: Language, text: &str) -> bool {
-        let syntax = ExtractionSyntax::new(language.definition());
+        let syntax = ExtractionSyntax::new(
+            language.definition(),
+            roundhouse_proto::ExtractionVersion::CURRENT,
+        );
         let (line, next) = text.split_once('\n').unwrap_or((text, ""));
         is_prose(&syntax.lexer().read(line), next, syntax)
     }

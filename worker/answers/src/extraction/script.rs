@@ -63,7 +63,7 @@ pub(super) fn with_others(code: &str, groups: &SnippetGroups, syntax: Extraction
     }
 
     if syntax.is_python {
-        function::with_definitions(code, &others)
+        function::with_definitions(code, &others, syntax.version)
     } else {
         with_pieces(code, &others, syntax)
     }

@@ -4,6 +4,7 @@
 //! The rules come from the language's definition. Only Python needs a dedicated grammar, because its lines contain
 //! little punctuation.
 
+use roundhouse_proto::ExtractionVersion;
 use roundhouse_proto::language::{LanguageSpec, Lexer};
 
 use super::prose;
@@ -21,6 +22,7 @@ const PROSE_LIKE_PYTHON: [&str; 4] = ["---", "I\"", "It\"", "We\""];
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ExtractionSyntax {
     pub(super) definition: &'static LanguageSpec,
+    pub(super) version: ExtractionVersion,
     /// Whether the language is Python. User-defined languages with the tag `python` also count.
     pub(super) is_python: bool,
     /// Whether the tests, or a package's driver, provide the entry point.
@@ -30,9 +32,10 @@ pub(super) struct ExtractionSyntax {
 }
 
 impl ExtractionSyntax {
-    pub(super) fn new(definition: &'static LanguageSpec) -> Self {
+    pub(super) fn new(definition: &'static LanguageSpec, version: ExtractionVersion) -> Self {
         Self {
             definition,
+            version,
             is_python: definition.tags.iter().any(|tag| tag == "python"),
             is_joined: false,
             prose_beginnings: &PROSE_LIKE_PYTHON,
@@ -40,10 +43,10 @@ impl ExtractionSyntax {
     }
 
     /// Returns the rules for code that needs no entry point of its own.
-    pub(super) fn for_joined(definition: &'static LanguageSpec) -> Self {
+    pub(super) fn for_joined(definition: &'static LanguageSpec, version: ExtractionVersion) -> Self {
         Self {
             is_joined: true,
-            ..Self::new(definition)
+            ..Self::new(definition, version)
         }
     }
 
@@ -125,8 +128,21 @@ impl ExtractionSyntax {
                 || self.definition.block_comments.iter().any(opens_comment)
                 || prose::has_signs_of_code(&masked, next_line(following))
         };
-        let looks_like_code = python::starts_statement(lines) || (!self.is_python && has_signs());
+        let looks_like_code = python::starts_statement(lines)
+            || (self.reads_any_python_statement() && python::starts_any_statement(lines))
+            || (!self.is_python && has_signs());
         looks_like_code && !self.is_prose(&masked, following)
+    }
+
+    /// Whether the first of `lines` can begin a text that has only code, even if it would not start code within prose.
+    pub(super) fn may_begin_program(self, lines: &[&str]) -> bool {
+        self.reads_any_python_statement()
+            && python::may_begin_program(lines)
+            && !self.is_prose(&self.lexer().read(lines[0]), &[])
+    }
+
+    fn reads_any_python_statement(self) -> bool {
+        self.is_python && self.version > ExtractionVersion::FIFTH
     }
 
     /// Whether a line starts a statement, including one that is only valid inside a function.

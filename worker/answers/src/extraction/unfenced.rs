@@ -31,6 +31,20 @@ pub(super) fn pieces(text: &str, syntax: ExtractionSyntax) -> Vec<String> {
     pieces
 }
 
+/// Returns all of `text` if it is a program without any prose, and [`pieces`] would skip its first statement.
+pub(super) fn bare_program(text: &str, syntax: ExtractionSyntax) -> Option<String> {
+    let lines = lines(text, syntax);
+    let visible = visible_texts(&lines);
+    let first = visible
+        .iter()
+        .position(|line| !line.trim().is_empty() && !syntax.is_comment(line))?;
+
+    let code = &visible[first..];
+    let is_bare =
+        !syntax.starts_code(code) && syntax.may_begin_program(code) && length(code, syntax) == code.len();
+    is_bare.then(|| joined(&lines))
+}
+
 /// Returns the part of `code` before the first line of prose.
 pub(super) fn until_prose(code: &str, syntax: ExtractionSyntax) -> String {
     let lines = lines(code, syntax);
@@ -98,7 +112,10 @@ mod tests {
     use super::*;
 
     fn python() -> ExtractionSyntax {
-        ExtractionSyntax::new(Language::Python3.definition())
+        ExtractionSyntax::new(
+            Language::Python3.definition(),
+            roundhouse_proto::ExtractionVersion::CURRENT,
+        )
     }
 
     #[test]

@@ -14,7 +14,8 @@ fn gathered_after(
     finish: FinishReason,
     earlier: &[Case],
 ) -> (Vec<String>, DroppedCounts, Vec<Case>) {
-    let signature = ProvidedSignature::parse(STATEMENT, "wanted");
+    let signature =
+        ProvidedSignature::parse(STATEMENT, "wanted", roundhouse_proto::ExtractionVersion::CURRENT);
     let function = RequestedFunction {
         name: "wanted",
         signature: &signature,

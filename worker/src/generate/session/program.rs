@@ -71,7 +71,7 @@ impl GenerationSession {
             // statement.
             let has_prefix = function.is_some() && !completion.prefix.is_empty();
             if has_prefix || assembly.joined.is_some() || settings.has_gaps {
-                return PatchedProgram::unchanged(program.to_owned());
+                return assembly.with_typing(PatchedProgram::unchanged(program.to_owned()));
             }
         }
 

@@ -22,8 +22,9 @@ use crate::execute::planned::{CommandPlan, PlannedRun, estimate, plan_with_basel
 use crate::execute::unused::UnusedFlags;
 use crate::message_list::MessageList;
 use crate::plan::directory::UsualDirectory;
+use crate::plan::older_releases::OlderRuns;
 use crate::plan::older_releases::defaults::DefaultsChoice;
-use crate::plan::older_releases::packages::{OlderRuns, WordingScope};
+use crate::plan::older_releases::packages::InheritanceScope;
 use crate::plan::older_releases::protocol::EarlierSettings;
 use crate::plan::renewal::{CurrentModel, note_kept_baseline};
 use crate::plan::{KnownRun, Planner, ReuseScope, StoredRun, StoredRuns, WantedRun, reasons};
@@ -237,8 +238,9 @@ impl<'a> DirectoryPlanner<'a> {
     ) -> anyhow::Result<ResolvedRun> {
         let older = OlderRuns {
             stored: &self.stored.runs,
+            replaced: &self.stored.replaced,
             read_blob: &|run, digest| directory::read_blob(&self.dir.join(&run.name), digest),
-            scope: WordingScope::Experiment,
+            scope: InheritanceScope::Experiment,
             reuse: self.reuse,
             purpose,
         };
@@ -250,7 +252,7 @@ impl<'a> DirectoryPlanner<'a> {
             resolved = resolve(LocalRun::new(request, self.approval, server), messages)?;
         }
 
-        older.fit_packages(&mut resolved.spec, "choose another `--output-dir`", messages);
+        older.fit(&mut resolved.spec, "choose another `--output-dir`", messages);
         Ok(resolved)
     }
 

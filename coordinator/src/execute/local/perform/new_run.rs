@@ -432,6 +432,9 @@ impl<'a> NewRun<'a> {
             }
             planned.pass_on(&mut spec, |_| None);
         }
+        if let Some(version) = self.run.part.and_then(|part| part.run.extraction_version) {
+            spec.session.extraction_version = version;
+        }
         self.run.check_planned(&spec)?;
         if spec.session.external.is_some() {
             let planned = self.run.part.and_then(|part| part.run.method.as_ref());

@@ -217,11 +217,21 @@ fn languages() -> Vec<(ExtractionSyntax, SampleProgram)> {
         Language::Go => GO,
         Language::Custom(_) => PERL,
     };
-    let built_in =
-        Language::NUMBERED.map(|language| (ExtractionSyntax::new(language.definition()), sample(language)));
+    let built_in = Language::NUMBERED.map(|language| {
+        (
+            ExtractionSyntax::new(
+                language.definition(),
+                roundhouse_proto::ExtractionVersion::CURRENT,
+            ),
+            sample(language),
+        )
+    });
     built_in
         .into_iter()
-        .chain([(ExtractionSyntax::new(&PERL_DEFINITION), PERL)])
+        .chain([(
+            ExtractionSyntax::new(&PERL_DEFINITION, roundhouse_proto::ExtractionVersion::CURRENT),
+            PERL,
+        )])
         .collect()
 }
 
@@ -409,7 +419,11 @@ fn truncated_script_must_end_with_output() {
 }
 
 fn function_in(reply: &str, name: &str, finish: FinishReason) -> Option<String> {
-    let signature = ProvidedSignature::parse("def twice(n):\n    \"\"\"Doubles.\"\"\"\n", name);
+    let signature = ProvidedSignature::parse(
+        "def twice(n):\n    \"\"\"Doubles.\"\"\"\n",
+        name,
+        roundhouse_proto::ExtractionVersion::CURRENT,
+    );
     let function = RequestedFunction {
         name,
         signature: &signature,
