@@ -49,6 +49,17 @@ pub struct Clip {
 }
 
 impl Clip {
+    /// Keeps only the beginning of the text, and at most `bytes_max` bytes of it.
+    pub fn keep_beginning(&mut self, bytes_max: usize) {
+        let end = self.head.floor_char_boundary(bytes_max);
+        let dropped = self.head[end..].chars().count() + self.tail.chars().count();
+
+        self.left_out += dropped as u64;
+        self.head.truncate(end);
+        self.head.shrink_to_fit();
+        self.tail = String::new();
+    }
+
     /// Clips the text further, to at most `chars` characters.
     #[must_use]
     pub fn within(self, chars: usize) -> Self {

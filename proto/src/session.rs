@@ -526,6 +526,9 @@ pub enum SessionEvent {
         cases: Digest,
         /// Number of cases.
         cases_n: u32,
+        /// Whether an external method wants the whole outputs.
+        #[serde(default, skip_serializing_if = "is_default")]
+        full_output: bool,
     },
     /// A round is complete and its directory can be written.
     RoundEnd {

@@ -172,6 +172,8 @@ pub struct EvaluateWork {
     pub case_rules: CaseRules,
     /// The total number of characters to keep from the beginning and end of the output.
     pub output_chars: u32,
+    /// Whether the report instead keeps whole outputs, in order, until they have [`Self::FULL_OUTPUT_BYTES`] together.
+    pub full_output: bool,
     /// The task type, which determines what the program must do and how the cases are interpreted.
     pub task: TaskType,
     /// How processes are started, and whether an earlier report may be reused.
@@ -179,6 +181,23 @@ pub struct EvaluateWork {
 }
 
 impl EvaluateWork {
+    /// The maximum size of all outputs in a report with [`Self::full_output`].
+    pub const FULL_OUTPUT_BYTES: u32 = 8 << 20;
+
+    /// Returns the maximum size of all outputs in the report, if they share a limit.
+    pub fn output_bytes_max(&self) -> Option<usize> {
+        self.full_output.then_some(Self::FULL_OUTPUT_BYTES as usize)
+    }
+
+    /// Returns how many characters of one output are collected. Half of them come from its beginning.
+    pub fn collected_chars(&self) -> u32 {
+        if self.full_output {
+            2 * Self::FULL_OUTPUT_BYTES
+        } else {
+            self.output_chars
+        }
+    }
+
     /// Whether the program communicates with an interactor.
     pub fn is_interactive(&self) -> bool {
         self.task.is_stdio() && self.comparator.is_interactive()

@@ -159,6 +159,7 @@ impl ScriptStep {
                 program: round_program(problem, *round),
                 cases: round_cases(problem, *round),
                 cases_n: CASES,
+                full_output: false,
             },
             Self::RoundEnd { round } => SessionEvent::RoundEnd {
                 round: *round,

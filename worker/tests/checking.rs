@@ -50,6 +50,7 @@ async fn judged(pool: &SandboxPool, program: &str, checker: &str, cases: &[(&str
             },
             case_rules: CaseRules::default(),
             output_chars: 200,
+            full_output: false,
             task: TaskType::Stdio,
         },
         program: Bytes::copy_from_slice(program.as_bytes()),

@@ -74,6 +74,7 @@ fn evaluation(program: &str, entry_point: &str, cases: &[&str]) -> LoadedEvaluat
                 ..CaseRules::default()
             },
             output_chars: OUTPUT_CHARS,
+            full_output: false,
             task: TaskType::function(entry_point),
         },
         program: Bytes::copy_from_slice(program.as_bytes()),

@@ -733,6 +733,9 @@ pub struct TestRequest {
     /// The number of cases.
     #[prost(uint64, tag = "4")]
     pub cases_n: u64,
+    /// Whether an external method wants the whole outputs. An older coordinator ignores this field.
+    #[prost(bool, tag = "5")]
+    pub full_output: bool,
 }
 /// A round is over; its directory can be written.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1543,6 +1546,9 @@ pub struct EvaluateWork {
     /// worker with the feature `joined-tasks`.
     #[prost(uint32, optional, tag = "15")]
     pub joined_open_braces: ::core::option::Option<u32>,
+    /// Whether to keep the first 8 MiB of all outputs together. An older worker applies `output_chars` instead.
+    #[prost(bool, tag = "16")]
+    pub full_output: bool,
 }
 /// How a program's processes are started, and whether a cached report may be used instead.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -70,6 +70,7 @@ impl EvaluationSettings {
             comparator: self.comparator_of(problem),
             case_rules: self.case_rules,
             output_chars: FINAL_OUTPUT_CHARS,
+            full_output: false,
             task: problem.task.clone(),
             execution: self.execution,
         }

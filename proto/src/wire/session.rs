@@ -295,6 +295,7 @@ oneof! {
         program: required,
         cases: digest,
         cases_n: number,
+        full_output,
     }),
     RoundEnd(RoundEnd {
         round: number,

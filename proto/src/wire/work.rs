@@ -98,6 +98,7 @@ impl From<EvaluateWork> for v1::EvaluateWork {
             timeouts_max: work.case_rules.timeouts_max.into(),
             stop_on_first_failure: work.case_rules.stop_on_first_failure,
             output_chars: work.output_chars.into(),
+            full_output: work.full_output,
             entry_point: work.task.entry_point().map(str::to_owned),
             joined_open_braces: work.task.open_braces().map(Into::into),
             harness: work.task.harness().copied().map(Into::into),
@@ -124,6 +125,7 @@ impl TryFrom<v1::EvaluateWork> for EvaluateWork {
                 stop_on_first_failure: work.stop_on_first_failure,
             },
             output_chars: fields.number("output_chars", work.output_chars)?,
+            full_output: work.full_output,
             task: fields.task(
                 work.entry_point,
                 harness,

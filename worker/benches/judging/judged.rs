@@ -69,6 +69,7 @@ pub(crate) fn evaluation(program: &str, tests: &Arc<TestSet>, start: StartMode) 
                 ..CaseRules::default()
             },
             output_chars: 2_000,
+            full_output: false,
             task: TaskType::Stdio,
             execution: Execution {
                 start,

@@ -58,15 +58,15 @@ impl<'e> OutputReader<'e> {
         case: &'e Case,
     ) -> Self {
         if work.task.is_function() {
-            let report = DriverReport::new(program, &case.input, harness, work.output_chars);
+            let report = DriverReport::new(program, &case.input, harness, work.collected_chars());
             return Self::Function(report);
         }
         if let TaskType::Joined { .. } = work.task {
             let token = function::token(program, &case.input);
-            return Self::Joined(ProofSearch::new(&token, work.output_chars));
+            return Self::Joined(ProofSearch::new(&token, work.collected_chars()));
         }
 
-        let clip = ClipCollector::new(work.output_chars);
+        let clip = ClipCollector::new(work.collected_chars());
         match OutputComparison::new(work.comparator, &case.expected) {
             Some(comparison) => Self::Program { comparison, clip },
             None => Self::Checked {

@@ -63,6 +63,8 @@ pub(crate) struct PlanRules {
     pub(crate) stop_on_first_failure: bool,
     /// The test cases that are rerun in a fresh interpreter to verify their results.
     pub(crate) sample: AuditSample,
+    /// The maximum size of the outputs of all results together.
+    pub(crate) output_bytes_max: Option<usize>,
 }
 
 /// The final results for a program.
@@ -595,7 +597,12 @@ impl TestPlan {
         self.ahead.clear();
     }
 
-    fn settle(&mut self, result: CaseResult) {
+    fn settle(&mut self, mut result: CaseResult) {
+        if let Some(bytes_max) = self.rules.output_bytes_max {
+            let used: usize = self.settled.iter().map(|case| case.stdout.head.len()).sum();
+            result.stdout.keep_beginning(bytes_max - used);
+        }
+
         let verdict = result.verdict;
         self.internal_errors = match verdict {
             Verdict::InternalError => self.internal_errors + 1,

@@ -491,6 +491,7 @@ impl PoolState {
         let rules = PlanRules {
             timeouts_max: work.case_rules.timeouts_max,
             stop_on_first_failure: work.case_rules.stop_on_first_failure,
+            output_bytes_max: work.output_bytes_max(),
             sample: AuditSample {
                 program,
                 tests: work.tests,

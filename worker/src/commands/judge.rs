@@ -277,6 +277,7 @@ fn evaluation(
         comparator,
         case_rules: CaseRules::default(),
         output_chars: OUTPUT_CHARS,
+        full_output: false,
         task: line.task.by_digest(),
     };
 

@@ -78,6 +78,21 @@ class TestReport:
         return self.passed
 
 
+# Methods put the printed form of the classes above into their prompts, so those must get no further field.
+@dataclass
+class FullTestResult(TestResult):
+    """A result for `full_output`. If `truncated` is true, `stdout` has only the beginning of the output."""
+
+    truncated: bool
+
+
+@dataclass
+class FullTestReport(TestReport):
+    """A report for `full_output`. `truncated` says whether any of its outputs is incomplete."""
+
+    truncated: bool
+
+
 class Problem:
     """One sample of a problem. Its helpers block, and any thread or child process may use them."""
 
@@ -133,13 +148,20 @@ class Problem:
         reply = self.post("/chat/completions", messages=messages, n=n, role=role, **parameters)
         return [choice["message"]["content"] for choice in reply["choices"]]
 
-    def run_tests(self, answer: str, tests: Sequence[Mapping[str, str]] | None = None) -> TestReport:
-        """Runs the program in `answer` in the sandbox, on `tests` or else on the public tests."""
-        reply = self.post("/run_tests", answer=answer, tests=tests)
+    def run_tests(
+        self, answer: str, tests: Sequence[Mapping[str, str]] | None = None, *, full_output: bool = False
+    ) -> TestReport:
+        """Runs the program in `answer` in the sandbox, on `tests` or else on the public tests.
 
-        names = [field.name for field in fields(TestResult)]
-        results = [TestResult(*map(test.get, names)) for test in reply["tests"]]
-        return TestReport(reply["passed"], reply["verdict"], reply["passed_tests"], reply["total"], results)
+        A long output loses its middle. With `full_output`, the result is a `FullTestReport` with up to 8 MiB of outputs.
+        """
+        reply = self.post("/run_tests", answer=answer, tests=tests, full_output=full_output)
+        result_type = FullTestResult if full_output else TestResult
+        report_type = FullTestReport if full_output else TestReport
+
+        names = [field.name for field in fields(result_type)]
+        reply["tests"] = [result_type(*map(test.get, names)) for test in reply["tests"]]
+        return report_type(**reply)
 
     def report_round(self, answer: str, passed: bool | None = None) -> None:
         """Ends a round with the program in `answer`. `passed` says whether the method believes it to be right."""

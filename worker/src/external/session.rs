@@ -36,6 +36,8 @@ const ATTEMPTS_PAID_MAX: u32 = 2;
 /// How long a request waits if an identical one is unanswered. A client that resends a request closes the first
 /// connection before it opens the second, but this worker may notice the two in the other order.
 const RESEND_GRACE: Duration = Duration::from_millis(50);
+/// A sample gets no further whole outputs once its reports have this size. They stay in memory and in the store.
+const SAMPLE_OUTPUT_BYTES_MAX: usize = 256 << 20;
 
 type Client = oneshot::Sender<HttpReply>;
 
@@ -473,16 +475,10 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
 
     /// Starts the tests of a request, which then waits for their report at the front of the queue.
     fn start_test_run(&mut self, run: TestRun, program: String, client: Client) {
-        let round = match self.test_runs.get(&run.key) {
-            Some(stored) => stored.round,
-            None => u32::try_from(self.test_runs.len()).unwrap_or(u32::MAX),
+        let round = match self.round_for(run.key) {
+            Ok(round) => round,
+            Err(refusal) => return refuse(client, &refusal),
         };
-        if round >= ExternalMethod::STEPS_MAX {
-            let message = format!("the method may run tests {round} times for a sample");
-            let refusal = RequestRefusal::new(StatusCode::BAD_REQUEST, "too_many_tests", message);
-            refuse(client, &refusal);
-            return;
-        }
 
         // The test run counts as abandoned until its report is delivered.
         let pending = StoredTestRun {
@@ -497,16 +493,62 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
             program,
             cases: run.cases.clone(),
         };
-        self.request_tests(tests, run.key.cases);
+        self.request_tests(tests, run.key);
         self.test_queue.push_front((run, client));
     }
 
+    /// Returns the number of a test run, unless the sample has reached a limit.
+    fn round_for(&self, key: TestRunKey) -> Result<u32, RequestRefusal> {
+        if let Some(stored) = self.test_runs.get(&key) {
+            return Ok(stored.round);
+        }
+
+        // An older coordinator does not store `full_output`, so two of its rounds may have one key.
+        let round = self
+            .test_runs
+            .values()
+            .map(|run| run.round + 1)
+            .max()
+            .unwrap_or(0);
+        if round >= ExternalMethod::STEPS_MAX {
+            let message = format!("the method may run tests {round} times for a sample");
+            return Err(RequestRefusal::new(
+                StatusCode::BAD_REQUEST,
+                "too_many_tests",
+                message,
+            ));
+        }
+
+        if key.full_output && self.output_bytes() >= SAMPLE_OUTPUT_BYTES_MAX {
+            let message = format!(
+                "the method may receive {} MiB of output for a sample",
+                SAMPLE_OUTPUT_BYTES_MAX >> 20
+            );
+            return Err(RequestRefusal::new(
+                StatusCode::BAD_REQUEST,
+                "too_much_output",
+                message,
+            ));
+        }
+        Ok(round)
+    }
+
+    /// Adds up the outputs in the sample's reports.
+    fn output_bytes(&self) -> usize {
+        let reports = self.test_runs.values().filter_map(|run| run.report.as_ref());
+        reports
+            .flat_map(|report| &report.cases)
+            .map(|case| case.stdout.head.len())
+            .sum()
+    }
+
     /// Requests a test run. If an earlier attempt requested it too, the coordinator reuses that job.
-    fn request_tests(&mut self, tests: RoundTests, cases: Digest) {
+    fn request_tests(&mut self, tests: RoundTests, key: TestRunKey) {
         let event = SessionEvent::TestRequest {
             round: tests.round,
             program: Payload::text(&tests.program),
-            cases,
+            cases: key.cases,
+            full_output: key.full_output,
             cases_n: u32::try_from(tests.cases.cases.len()).unwrap_or(u32::MAX),
         };
 

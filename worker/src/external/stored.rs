@@ -88,11 +88,13 @@ impl StoredSteps {
                     round,
                     program,
                     cases,
+                    full_output,
                     ..
                 } => {
                     let key = TestRunKey {
                         program: program.digest(),
                         cases: *cases,
+                        full_output: *full_output,
                     };
                     let report = reports.iter().find(|(tested_round, ..)| tested_round == round);
                     let run = StoredTestRun {

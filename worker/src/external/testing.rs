@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use roundhouse_proto::wire::CASES_MAX;
 use roundhouse_proto::{
-    Case, Digest, EvaluationReport, ExtractionRule, FinishReason, TestSet, Tier, Verdict,
+    Case, CaseResult, Digest, EvaluationReport, ExtractionRule, FinishReason, TestSet, Tier, Verdict,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -19,11 +19,12 @@ const _: () = assert!(OWN_TESTS_MAX <= CASES_MAX);
 /// The last line of a function's test whose output the judge keeps. For older workers it is a comment.
 const OUTPUT_LINE: &str = "\n#: output\n";
 
-/// The digests of a program and of its tests. An identical request gets the same report.
+/// Identifies a request by its program, its tests and the outputs that it wants. An identical request gets the same report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct TestRunKey {
     pub(super) program: Digest,
     pub(super) cases: Digest,
+    pub(super) full_output: bool,
 }
 
 /// A test as a method reads and writes it.
@@ -61,6 +62,7 @@ impl MethodTest {
 struct RequestBody {
     answer: String,
     tests: Option<Vec<Value>>,
+    full_output: Option<bool>,
 }
 
 /// A valid request to run tests.
@@ -79,8 +81,11 @@ impl TestRun {
             return Err(RequestRefusal::invalid(message));
         }
 
-        let RequestBody { answer, tests } =
-            serde_json::from_slice(body).map_err(|error| RequestRefusal::invalid(error.to_string()))?;
+        let RequestBody {
+            answer,
+            tests,
+            full_output,
+        } = serde_json::from_slice(body).map_err(|error| RequestRefusal::invalid(error.to_string()))?;
         let cases = match tests {
             Some(tests) => own_cases(tests, &answer, task)?,
             None => task.public_cases.clone(),
@@ -91,6 +96,7 @@ impl TestRun {
         let key = TestRunKey {
             program: Digest::compute(source.as_bytes()),
             cases: Digest::compute(&cases.to_bytes()),
+            full_output: full_output.unwrap_or(false),
         };
         Ok(Self { program, cases, key })
     }
@@ -103,7 +109,12 @@ impl TestRun {
         for (case, result) in self.cases.cases.iter().zip(results) {
             let mut test = json!(MethodTest::from_case(case, task));
             test["verdict"] = json!(result.verdict);
-            test["stdout"] = with_ellipsis(&result.stdout).into();
+            if self.key.full_output {
+                test["stdout"] = result.stdout.head.as_str().into();
+                test["truncated"] = is_truncated(result).into();
+            } else {
+                test["stdout"] = with_ellipsis(&result.stdout).into();
+            }
             test["stderr"] = result.stderr_tail.as_str().into();
             if let Some(score) = result.score() {
                 test["score"] = score.into();
@@ -120,13 +131,17 @@ impl TestRun {
             failure.map_or(Verdict::Accepted, |case| case.verdict).into()
         };
 
-        json!({
+        let mut reply = json!({
             "passed": self.program.is_some() && failure.is_none(),
             "verdict": verdict,
             "passed_tests": report.map_or(0, EvaluationReport::passed),
             "total": self.cases.cases.len(),
             "tests": tests,
-        })
+        });
+        if self.key.full_output {
+            reply["truncated"] = results.iter().any(is_truncated).into();
+        }
+        reply
     }
 
     /// Describes this run for a reader: its verdict, its program and its first failed test. `reply` is its reply.
@@ -146,6 +161,11 @@ impl TestRun {
         }
         text
     }
+}
+
+/// Whether a part of the output is missing, for whichever reason. An older judge always shortens a long output.
+fn is_truncated(result: &CaseResult) -> bool {
+    result.stdout.left_out > 0 || result.verdict == Verdict::OutputLimit
 }
 
 /// Finds the code in a method's answer, as in a model's reply. Unlike a model, a method may print a bare program even

@@ -489,6 +489,7 @@ impl GenerationSession {
             program: Payload::text(&program),
             cases: Digest::compute(&cases.to_bytes()),
             cases_n: u32::try_from(cases.cases.len()).unwrap_or(u32::MAX),
+            full_output: false,
         });
 
         self.state = SessionPhase::Testing {

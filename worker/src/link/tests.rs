@@ -303,6 +303,7 @@ fn grant(seq: u64) -> JobGrant {
                 ..CaseRules::default()
             },
             output_chars: 100,
+            full_output: false,
             task: TaskType::Stdio,
         }),
     }

@@ -153,6 +153,7 @@ impl SubmittedProgram {
                 ..CaseRules::default()
             },
             output_chars: OUTPUT_BYTES_MAX / u32::try_from(cases.len()).unwrap_or(u32::MAX),
+            full_output: false,
             task: roundhouse_proto::TaskType::Stdio,
             // Do not reuse reports, because a program may use random numbers and the `tests` digest does not cover the
             // expected outputs.

@@ -174,7 +174,8 @@ impl JudgingResources {
         };
 
         let total = u32::try_from(tests.cases.len()).unwrap_or(u32::MAX);
-        let is_function = work.task.is_function();
+        // In both cases a method has asked for the outputs, since a function's passing test has none otherwise.
+        let keeps_outputs = work.full_output || work.task.is_function();
         let evaluation = LoadedEvaluation {
             checker,
             harness,
@@ -191,8 +192,7 @@ impl JudgingResources {
         self.judged.count(&report);
         record_checker_warnings(&mut report);
 
-        // A function's test that passes has an output only if a method has asked for it.
-        if !is_function {
+        if !keeps_outputs {
             truncate_correct_outputs(&mut report);
         }
         Ok(job_result(&report, total))

@@ -78,6 +78,7 @@ pub(crate) fn work(tests: &TestSet, start: StartMode) -> EvaluateWork {
             ..CaseRules::default()
         },
         output_chars: OUTPUT_CHARS,
+        full_output: false,
         task: TaskType::Stdio,
         execution: Execution {
             start,

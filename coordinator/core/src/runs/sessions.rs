@@ -153,6 +153,7 @@ impl Coordinator {
                 program,
                 cases,
                 cases_n,
+                ..
             } => {
                 let subject = EvaluationSubject {
                     program,

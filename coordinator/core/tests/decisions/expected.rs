@@ -530,6 +530,7 @@ pub(crate) fn final_grant(spec: &RunSpec, problem: u32, lease: LeaseId, attempt:
             ..CaseRules::default()
         },
         output_chars: 1_000,
+        full_output: false,
         task: TaskType::Stdio,
     };
     grant(evaluate(problem), lease, attempt, Work::Evaluate(work))
@@ -554,6 +555,7 @@ pub(crate) fn tests_grant(
             ..CaseRules::default()
         },
         output_chars: 1_000,
+        full_output: false,
         task: TaskType::Stdio,
     };
     grant(tests(problem, round), lease, attempt, Work::Evaluate(work))

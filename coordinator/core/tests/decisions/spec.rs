@@ -207,6 +207,7 @@ pub(crate) fn test_request(problem: u32, round: u32) -> SessionEvent {
         program: program(problem, round),
         cases: round_cases(problem, round),
         cases_n: CASES,
+        full_output: false,
     }
 }
 

@@ -284,6 +284,7 @@ async fn storing_large_value_is_retried_until_disk_recovers() {
             program: Payload::Inline(text.clone()),
             cases: Digest::compute(b"cases"),
             cases_n: 1,
+            full_output: false,
         },
     };
     let mut keeping = Box::pin(bench.service.store_large_values_with_retry(LinkId(1), msg));

@@ -224,6 +224,7 @@ pub(super) fn test_request() -> SessionEvent {
         program: blob("program"),
         cases: Digest::compute(b"cases"),
         cases_n: 7,
+        full_output: true,
     }
 }
 
@@ -363,6 +364,7 @@ pub(super) fn evaluate(comparator: Comparator) -> EvaluateWork {
             stop_on_first_failure: true,
         },
         output_chars: 100_000,
+        full_output: true,
         task: crate::TaskType::from_entry_point(Some("f".to_owned()), Some(Digest::compute(b"harness")))
             .with_separation(crate::TestSeparation::Separate),
     }

@@ -165,6 +165,7 @@ impl CaseScript {
 fn rules() -> PlanRules {
     PlanRules {
         timeouts_max: 3,
+        output_bytes_max: None,
         stop_on_first_failure: false,
         sample: AuditSample {
             program: Digest::compute(b"p"),

@@ -68,6 +68,7 @@ fn evaluation(language: Language) -> LoadedEvaluation {
         comparator: Comparator::Tokens,
         case_rules: CaseRules::default(),
         output_chars: 1_000,
+        full_output: false,
         task: TaskType::Stdio,
         execution: Execution::default(),
     };

@@ -86,6 +86,7 @@ impl PoolState {
             comparator: Comparator::Any,
             case_rules: CaseRules::default(),
             output_chars: OUTPUT_CHARS,
+            full_output: false,
             ..judged.work.clone()
         };
         let evaluation = LoadedEvaluation {

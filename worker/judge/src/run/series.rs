@@ -371,7 +371,7 @@ impl JudgeTask<'_> {
             return CaseRunOutcome::Failed(SandboxFailure(format!("the test cannot run: {}", entry.error)));
         }
 
-        let mut returned = ClipCollector::new(self.work.output_chars);
+        let mut returned = ClipCollector::new(self.work.collected_chars());
         returned.push(entry.returned.as_bytes());
         let exit_code = match verdict {
             Verdict::Accepted | Verdict::WrongAnswer => 0,

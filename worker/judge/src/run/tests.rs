@@ -36,6 +36,7 @@ fn test_plan(judge: &JudgeTask<'_>) -> TestPlan {
     let rules = PlanRules {
         timeouts_max: work.case_rules.timeouts_max,
         stop_on_first_failure: work.case_rules.stop_on_first_failure,
+        output_bytes_max: None,
         sample: AuditSample {
             program: judge.program.digest,
             tests: work.tests,

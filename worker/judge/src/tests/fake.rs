@@ -243,6 +243,7 @@ pub(crate) fn work() -> EvaluateWork {
         },
         task: TaskType::Stdio,
         output_chars: 100,
+        full_output: false,
     }
 }
 

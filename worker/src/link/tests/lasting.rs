@@ -22,6 +22,7 @@ fn event(of: LeaseId, seq: u64) -> WorkerMsg {
             program: Payload::text("print(1)"),
             cases: Digest::compute(b"cases"),
             cases_n: 1,
+            full_output: false,
         },
     }
 }

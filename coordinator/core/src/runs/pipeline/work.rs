@@ -1,7 +1,8 @@
 //! Builds the work item that a worker receives with a job.
 
 use roundhouse_proto::{
-    CaseRules, EvaluateWork, GenerateWork, JobId, JobKind, ProblemSpec, TestSeparation, TesterMode, Work,
+    CaseRules, EvaluateWork, GenerateWork, JobId, JobKind, ProblemSpec, SessionEvent, TestSeparation,
+    TesterMode, Work,
 };
 
 use super::Run;
@@ -84,7 +85,7 @@ impl Run {
     }
 
     fn evaluate_work(&self, id: &JobId) -> Option<EvaluateWork> {
-        let (spec, _) = self.problem(id.problem)?;
+        let (spec, problem) = self.problem(id.problem)?;
         let subject = self.job(id)?.subject.as_deref()?;
         let session = &self.spec.session;
         let evaluation = &self.spec.evaluation;
@@ -116,10 +117,25 @@ impl Run {
                 ..work.case_rules
             },
             output_chars,
+            full_output: wants_full_output(id.kind, &problem.events),
             // Run round tests in the program's process. These tests affect no score, and recorded prompts contain the
             // tracebacks that in-process tests produce.
             task: work.task.with_separation(TestSeparation::Joined),
             ..work
         })
     }
+}
+
+/// Whether the session's request for this job has asked for whole outputs.
+fn wants_full_output(job: JobKind, events: &[SessionEvent]) -> bool {
+    let JobKind::RoundTests { round: tested, .. } = job else {
+        return false;
+    };
+
+    events.iter().any(|event| match event {
+        SessionEvent::TestRequest {
+            round, full_output, ..
+        } => *round == tested && *full_output,
+        _ => false,
+    })
 }

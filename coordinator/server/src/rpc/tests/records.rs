@@ -93,6 +93,7 @@ fn event() -> impl Strategy<Value = SessionEvent> {
         program,
         cases: Digest::compute(b"cases"),
         cases_n: u32::MAX,
+        full_output: false,
     });
     let round_end =
         payloads().prop_map(

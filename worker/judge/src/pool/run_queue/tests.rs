@@ -23,6 +23,7 @@ fn rules() -> PlanRules {
     };
     PlanRules {
         timeouts_max: 3,
+        output_bytes_max: None,
         stop_on_first_failure: false,
         sample,
     }
