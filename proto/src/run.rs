@@ -191,6 +191,15 @@ impl ProblemSpec {
         self.tiers.iter().map(|(_, count)| count).sum()
     }
 
+    /// Whether the problem is judged by public tests, and by no others.
+    pub fn has_only_public_tests(&self) -> bool {
+        self.case_count() > 0
+            && self
+                .tiers
+                .iter()
+                .all(|(tier, count)| *tier == Tier::Public || *count == 0)
+    }
+
     /// Whether `results` show a pass for every test in the given tiers. As with Pass@1, there must be at least one such
     /// test.
     pub fn passes(&self, tiers: &[Tier], results: &[CaseResult]) -> bool {

@@ -76,12 +76,12 @@ fn verify_runs_checker_and_reports_its_failure() {
 #[test]
 fn quarantined_problem_still_counts_in_score() {
     let place = TestDir::new();
-    let none = json!({});
+    let hidden = json!({"public_tests": null, "private_tests": {"input": ["1"], "output": ["1"]}});
     let rows = [
-        row("one", "Print it.", "print(input())", "1", &none),
-        row("many", "Print any of\nthem.", "print(2)", "1", &none),
-        row("wrong", "Print it.", "import no_such_module", "1", &none),
-        row("two", "Print it.", "print(input())", "1", &none),
+        row("one", "Print it.", "print(input())", "1", &hidden),
+        row("many", "Print any of\nthem.", "print(2)", "1", &hidden),
+        row("wrong", "Print it.", "import no_such_module", "1", &hidden),
+        row("two", "Print it.", "print(input())", "1", &hidden),
     ];
     fs::write(place.path().join("problems.jsonl"), rows.concat()).unwrap();
     let verify = ["dataset", "verify", "--problems", "problems.jsonl"];

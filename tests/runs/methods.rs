@@ -3,7 +3,9 @@
 mod crashes;
 mod edits;
 mod faults;
+mod full_output;
 mod functions;
+mod papers;
 mod rounds;
 mod sdk;
 

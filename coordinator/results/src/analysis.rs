@@ -28,6 +28,7 @@ pub(crate) mod shared_samples;
 mod suites;
 pub(crate) mod summary;
 mod temperature;
+mod test_caveats;
 pub mod tried_methods;
 mod unequal_workers;
 mod warnings;

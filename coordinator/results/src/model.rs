@@ -21,5 +21,6 @@ pub mod stages;
 pub mod subject;
 pub mod summary;
 pub mod terms;
+pub mod test_caveats;
 pub mod unequal_workers;
 pub mod warnings;

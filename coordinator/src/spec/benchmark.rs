@@ -258,6 +258,8 @@ impl BenchmarkChoice {
             Some(first) => usage(format!("the benchmark `{name}` has no default variant")).hint(format!(
                 "choose one, as in `{name}:{first}`; its variants are {all}"
             )),
+            None if self.directory.is_none() => usage(format!("the benchmark `{name}` names no data"))
+                .hint("name your copy of it with `--problems PATH`"),
             None => usage(format!("the benchmark `{name}` names no data")).hint(format!(
                 "name its files with `--problems PATH`, or in the table `[variants]` of its `{MANIFEST}`"
             )),
@@ -408,7 +410,7 @@ impl BenchmarkChoice {
         loaded: &LoadedDataset,
         messages: &mut MessageList,
     ) -> Option<BenchmarkRules> {
-        if self.directory.is_some() {
+        if self.directory.is_some() || !self.benchmark.is_recognised() {
             return None;
         }
 
@@ -643,10 +645,11 @@ mod tests {
 
     #[test]
     fn built_in_benchmarks_are_licensed_cited_and_pinned() {
-        // These two only read the user's files.
-        let downloadable = Benchmark::built_in()
-            .iter()
-            .filter(|it| !matches!(&*it.name, "leetcode" | "training") && it.layouts()[0].packages.is_none());
+        // These only read the user's files.
+        let downloadable = Benchmark::built_in().iter().filter(|it| {
+            !matches!(&*it.name, "humaneval-et" | "leetcode" | "mbpp-et" | "training")
+                && it.layouts()[0].packages.is_none()
+        });
         for benchmark in downloadable {
             let revision = benchmark
                 .download

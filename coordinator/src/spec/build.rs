@@ -3,7 +3,7 @@
 mod problems;
 mod sharing;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 
@@ -275,6 +275,25 @@ impl<'a> RunDraft<'a> {
         faulty
     }
 
+    /// Returns the problems that lack the hidden tests that their benchmark should have, if at least half do. Published
+    /// data sets have a few such problems.
+    fn without_hidden_tests(&self) -> BTreeSet<String> {
+        let mut ids = self.survey.repeating_public_tests.clone();
+        if self.loaded.info.layout.has_hidden_tests() || self.loaded.suggested.is_some() {
+            let only_public = self
+                .stored
+                .iter()
+                .filter(|(problem, _)| problem.has_only_public_tests());
+            ids.extend(only_public.map(|(problem, _)| problem.source_id.clone()));
+        }
+
+        if 2 * ids.len() >= self.stored.len() {
+            ids
+        } else {
+            BTreeSet::new()
+        }
+    }
+
     /// Returns how `--limit` or `--subset` has reduced the problems, if it has.
     fn part(&self) -> Option<PartOfProblems> {
         let limit = self.selection.limit?;
@@ -531,6 +550,8 @@ impl<'a> RunDraft<'a> {
             has_own_files: named.has_own_files,
             has_own_harness: named.has_own_harness,
             warning: named.warning.clone(),
+            unused_tests: self.loaded.unused_tests.clone(),
+            without_hidden_tests: self.without_hidden_tests(),
             environment: self.environment.clone(),
             rules_of_variant: named.rules_of_variant.clone(),
             window: roundhouse_dataset::window(self.loaded, &self.selection),

@@ -15,6 +15,7 @@ use roundhouse_proto::run::benchmark::{BenchmarkRules, is_label};
 use roundhouse_proto::{PromptSet, SessionSettings};
 use roundhouse_results::files::recording::playback::LoadedRecording;
 use roundhouse_results::model::provenance::REFERENCE_MODEL;
+use roundhouse_results::output::sentences::EN;
 
 use crate::console::exit_code::{WithHint as _, usage};
 use crate::hub::Hub;
@@ -423,13 +424,17 @@ fn list_named(
     let problem_count = roundhouse_dataset::select(&loaded, &window).map_or(0, |problems| problems.len());
     let problem_count = u32::try_from(problem_count).unwrap_or(u32::MAX);
 
-    let benchmark = match choice {
+    let mut benchmark = match choice {
         Some(choice) if benchmark_files.is_some() => choice.naming_of_own(&hub, problem_count, messages),
         Some(choice) => choice
             .naming_of_mismatched(&loaded, messages)
             .unwrap_or_else(|| choice.naming_of_given(problem_count, messages)),
         None => BenchmarkRules::default(),
     };
+    if let Some(text) = exposed_tests_warning(&loaded) {
+        messages.warning(&text);
+        benchmark.warning = Some(text);
+    }
 
     let path = loaded.paths.first().map(|path| path.display().to_string());
     let origin = ProblemOrigin {
@@ -442,8 +447,21 @@ fn list_named(
     Ok((loaded, origin))
 }
 
+/// Returns a warning if the hidden tests of an extended benchmark are read as public ones.
+fn exposed_tests_warning(loaded: &LoadedDataset) -> Option<String> {
+    let Benchmark { name, title, .. } = loaded.suggested?;
+    if loaded.info.layout.has_hidden_tests() {
+        return None;
+    }
+
+    Some(format!(
+        "the rows look like those of {title}, but the model sees all of their tests; to hide the extended tests, \
+         choose `--benchmark {name}`"
+    ))
+}
+
 /// Notes which files make up a data set, unless the user specified exactly one file. Warns if the wrong files might
-/// have been picked.
+/// have been picked, or if some of their tests are not read.
 fn note_files(loaded: &LoadedDataset, messages: &mut MessageList) {
     let shown = |path: &Path| roundhouse_text::quote::plain(&path.to_string_lossy(), usize::MAX);
     let files: Vec<&Path> = loaded.files().collect();
@@ -462,5 +480,8 @@ fn note_files(loaded: &LoadedDataset, messages: &mut MessageList) {
 
     for doubt in &loaded.doubts {
         messages.warning(doubt);
+    }
+    for unused in &loaded.unused_tests {
+        messages.warning(EN.test_caveats.unused(unused));
     }
 }

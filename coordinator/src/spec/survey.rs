@@ -34,6 +34,8 @@ pub struct ProblemSurvey {
     pub package_notes: PackageNotes,
     /// The positions of the problems whose programs can forge their results.
     pub forgeable: BTreeSet<u32>,
+    /// The ids of the problems whose hidden tests only repeat their public ones.
+    pub(super) repeating_public_tests: BTreeSet<String>,
     problem_count: usize,
     function_count: usize,
     /// The warnings about single problems.

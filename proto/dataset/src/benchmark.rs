@@ -126,6 +126,12 @@ impl Benchmark {
         &self.layouts
     }
 
+    /// Whether its rows can be recognised without `--benchmark`.
+    pub fn is_recognised(&self) -> bool {
+        let layout = &self.layouts[0];
+        layout.recognize.is_some() && !layout.is_only_suggested
+    }
+
     fn from_files(name: &str, mut files: BenchmarkFiles) -> Result<Self, BenchmarkError> {
         let path = files.path_of(MANIFEST);
         let text = files.text(MANIFEST).map_err(|source| BenchmarkError::Read {

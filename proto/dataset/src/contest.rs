@@ -204,6 +204,7 @@ impl PackageSource {
             language: None,
             ignored: Vec::new(),
             excerpts: Vec::new(),
+            unscored_tests: Vec::new(),
             skip_mark: None,
             has_doubtful_guard: false,
             purpose: RowPurpose::Score,

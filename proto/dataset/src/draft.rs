@@ -10,7 +10,8 @@ use roundhouse_text::line::one_line;
 
 use crate::benchmark::template::Template;
 use crate::container::{CellKind, DataFile, SheetColumns, folded};
-use crate::rows::{checks_nothing, is_name, nested, texts_of};
+use crate::rows::{is_name, texts_of};
+use crate::test_fields::{TESTS, TestGuess, has_content};
 use crate::value::{FieldProjection, JsonObject, RowValue};
 use crate::{DataSetLimits, DatasetError};
 
@@ -47,10 +48,6 @@ const LANGUAGE_MARKS: [(&str, Option<&str>); 15] = [
 ];
 /// The maximum number of fields that are tried as the solution.
 const SOLUTIONS_MAX: usize = 3;
-// Parts of the names of fields with tests, of those whose tests a model may see, and of those that only sound like tests.
-const TESTS: &str = "test assert check example sample case input_output";
-const PUBLIC: &str = "public example sample visible";
-const NO_TESTS: &str = "setup import start name";
 
 /// The text of a new `benchmark.toml`.
 #[derive(Debug)]
@@ -59,14 +56,10 @@ pub struct BenchmarkDraft {
     pub candidates: Vec<String>,
     /// The required parts of a problem for which no field was found.
     pub missing: Vec<&'static str>,
-}
-
-/// A guess at one entry of `tests`.
-struct TestGuess {
-    key: &'static str,
-    value: String,
-    is_public: bool,
-    is_optional: bool,
+    /// The fields whose public tests count for no score.
+    pub unscored: Vec<String>,
+    /// Whether tests were found, and all of them are public.
+    pub has_only_public_tests: bool,
 }
 
 /// The first rows of a file, of which there is at least one.
@@ -106,6 +99,9 @@ impl BenchmarkDraft {
         Ok(Self {
             candidates: guesses.candidates(name),
             missing,
+            unscored: guesses.unscored(),
+            has_only_public_tests: !guesses.tests.is_empty()
+                && guesses.tests.iter().all(|test| test.is_public),
         })
     }
 }
@@ -124,8 +120,8 @@ impl<'r> FieldGuesses<'r> {
             .or_else(|| rows.language_of_code(statement, solutions.first().copied()));
 
         let tests: Vec<TestGuess> = rows
-            .first()
             .names()
+            .into_iter()
             .filter_map(|name| rows.tests_in(name, language.is_some()))
             .collect();
         let pair = if tests.is_empty() {
@@ -145,6 +141,15 @@ impl<'r> FieldGuesses<'r> {
             tests,
             pair,
         }
+    }
+
+    /// Returns the public fields if all of them have examples, and other tests can decide the score.
+    fn unscored(&self) -> Vec<String> {
+        let (public, hidden): (Vec<_>, Vec<_>) = self.tests.iter().partition(|test| test.is_public);
+        if hidden.is_empty() || public.iter().any(|test| !test.is_unscored) {
+            return Vec::new();
+        }
+        public.iter().map(|test| test.field.clone()).collect()
     }
 
     /// Writes a `benchmark.toml` for each form of each possible solution. `name` is the path of the rows' file.
@@ -230,20 +235,10 @@ impl<'r> FieldGuesses<'r> {
             suffix => self.suffix,
             language => self.language,
             pair => self.pair,
+            unscored => self.unscored(),
             wrong => rows.in_any_row(WRONG_SOLUTIONS).next(),
             id => rows.named(IDS).find(|name| rows.is_id(name)),
             has_list => code_field.is_some_and(is_list),
-        }
-    }
-}
-
-impl TestGuess {
-    fn template_variables(&self) -> minijinja::Value {
-        context! {
-            key => self.key,
-            value => self.value.as_str(),
-            is_public => self.is_public,
-            is_optional => self.is_optional,
         }
     }
 }
@@ -279,6 +274,16 @@ impl FirstRows {
         &self.0[0]
     }
 
+    /// Returns the fields of all rows, in the order in which they first appear.
+    fn names(&self) -> Vec<&str> {
+        let mut seen = BTreeSet::new();
+        self.0
+            .iter()
+            .flat_map(JsonObject::names)
+            .filter(|name| seen.insert(*name))
+            .collect()
+    }
+
     /// Returns the first non-empty text that any row has in a field, or an empty string if there is none.
     fn first_text(&self, name: &str) -> &str {
         self.0
@@ -303,6 +308,11 @@ impl FirstRows {
             .chain(solution)
             .map(|name| self.first_text(name))
             .collect();
+
+        // Tests in Python decide, even beside a solution in another language.
+        if code.contains("def check(") {
+            return None;
+        }
 
         // A statement may be prose, unless a solution continues it.
         let statement = statement.map_or("", |name| self.first_text(name));
@@ -335,64 +345,17 @@ impl FirstRows {
 
     /// Guesses the form of the tests in a field, from its first value that is not empty.
     fn tests_in(&self, name: &str, is_joined: bool) -> Option<TestGuess> {
-        let has_part = |parts: &str| parts.split(' ').any(|part| name.to_lowercase().contains(part));
-        if !has_part(TESTS) || has_part(NO_TESTS) {
-            return None;
-        }
-
         let values: Vec<&RowValue> = self
             .0
             .iter()
             .filter_map(|row| row.get(name))
             .filter(|value| !value.is_null() && value.as_text() != Some(""))
             .collect();
-        let example = values
-            .iter()
-            .find(|value| !matches!(value, RowValue::List(items) if items.is_empty()))?;
+        let example = values.iter().find(|value| has_content(value))?;
 
-        let (key, value) = test_entry(name, example, is_joined)?;
         Some(TestGuess {
-            key,
-            value,
-            is_public: has_part(PUBLIC),
             is_optional: values.len() < self.0.len(),
+            ..TestGuess::new(name, example, is_joined)?
         })
-    }
-}
-
-/// Returns the key and the value of the entry of `tests` that would read `example`, a value of the field `name`.
-fn test_entry(name: &str, example: &RowValue, is_joined: bool) -> Option<(&'static str, String)> {
-    let has_pairs = match nested::decoded(example.clone(), name) {
-        Ok(RowValue::List(tests)) => tests.first().is_some_and(has_input),
-        Ok(tests) => has_input(&tests),
-        Err(_) => false,
-    };
-    if has_pairs {
-        return Some(("field", name.to_owned()));
-    }
-
-    if let Some(tests) = texts_of(example)
-        && tests.first().is_some_and(|text| is_test_code(text, is_joined))
-    {
-        return Some(("each", name.to_owned()));
-    }
-
-    let code = example.as_text().filter(|text| is_test_code(text, is_joined))?;
-    let never_calls_check = !is_joined && code.contains("def check(") && checks_nothing(code, "");
-    if never_calls_check && is_name(name) {
-        return Some(("code", format!("{{{{ {name} }}}}\ncheck(candidate)\n")));
-    }
-    Some(("code", name.to_owned()))
-}
-
-fn has_input(value: &RowValue) -> bool {
-    matches!(value, RowValue::Object(test) if test.has("input") || test.has("inputs"))
-}
-
-fn is_test_code(text: &str, is_joined: bool) -> bool {
-    if is_joined {
-        text.contains(['\n', ';'])
-    } else {
-        (!checks_nothing(text, "") && text.contains(['(', '='])) || text.contains("def ")
     }
 }

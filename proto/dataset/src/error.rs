@@ -7,9 +7,11 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use roundhouse_proto::shell::shell_word;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 use roundhouse_text::quote::{plain, quoted};
 
+use crate::benchmark::files::MANIFEST;
 use crate::files::FileSetIssue;
 use crate::parse::ParseError;
 
@@ -262,10 +264,25 @@ impl DatasetError {
                 "copy or download the file again and compare its size and checksum"
             }
             Self::TooLarge { .. } | Self::TooManyRows { .. } => "use fewer or smaller files in one run",
+            Self::Row { path, why, .. } if why.may_be_of_other_layout() => {
+                let manifest = path.with_file_name(MANIFEST);
+                if manifest.exists() {
+                    return Some(format!(
+                        "correct the row, or the description of its fields in `{}`",
+                        display_path(&manifest)
+                    ));
+                }
+                return Some(format!(
+                    "if the row is correct, describe its fields in a `benchmark.toml`; `{}` drafts one",
+                    draft_command(path)
+                ));
+            }
             Self::Row { why, .. } => why.hint()?,
-            Self::UnknownSchema { .. } => {
-                "describe the rows in a `benchmark.toml` and pass its directory with `--benchmark DIR`; `coordinator dataset \
-                 export NAME DIR` writes an example"
+            Self::UnknownSchema { path, .. } => {
+                return Some(format!(
+                    "describe the rows in a `benchmark.toml` and pass its directory with `--benchmark DIR`; `{}` drafts one",
+                    draft_command(path)
+                ));
             }
             Self::Read { .. } | Self::Sheet { .. } | Self::TooMuchSpace { .. } | Self::Package { .. } => {
                 return None;
@@ -289,6 +306,13 @@ impl DatasetError {
 }
 
 impl RowError {
+    fn may_be_of_other_layout(&self) -> bool {
+        matches!(
+            self,
+            Self::Missing(_) | Self::Mistyped { .. } | Self::Refused(_) | Self::InnerJson { .. }
+        )
+    }
+
     fn hint(&self) -> Option<&'static str> {
         Some(match self {
             Self::Cut { more_follows, .. } if *more_follows => {
@@ -319,10 +343,18 @@ impl RowError {
     }
 }
 
+/// Returns the command that drafts a benchmark for the rows in `path`.
+pub(crate) fn draft_command(path: &Path) -> String {
+    format!(
+        "coordinator dataset new my-benchmark --problems {}",
+        shell_word(&display_path(path))
+    )
+}
+
 pub(super) fn known_benchmarks() -> String {
     let titles: Vec<&str> = crate::Benchmark::built_in()
         .iter()
-        .filter(|benchmark| benchmark.layouts()[0].packages.is_none())
+        .filter(|benchmark| benchmark.is_recognised())
         .map(|benchmark| benchmark.title.as_str())
         .collect();
     titles.join(", ")

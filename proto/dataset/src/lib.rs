@@ -28,6 +28,7 @@ mod error;
 mod fields;
 mod files;
 mod listing;
+mod overlap;
 pub mod packages;
 mod parse;
 mod rows;
@@ -35,6 +36,7 @@ pub mod samples;
 mod selection;
 pub mod sent;
 mod spool;
+mod test_fields;
 mod utf16;
 mod value;
 

@@ -2,12 +2,14 @@
 
 mod problem;
 mod unpack;
+mod unused_tests;
 
 use std::collections::HashSet;
 use std::hash::BuildHasher as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use roundhouse_proto::run::benchmark::UnusedTests;
 use roundhouse_proto::{Digest, Language, Tier};
 
 pub use self::problem::{ProblemHead, UnpackedProblem};
@@ -20,7 +22,7 @@ use crate::error::{DatasetError, RowError};
 use crate::fields::PROGRAM_FIELDS;
 use crate::files::{self, CandidateFile, FileSetIssue};
 use crate::rows::with_roots;
-use crate::value::FieldProjection;
+use crate::value::{FieldProjection, JsonObject};
 use crate::{Compression, ContainerFormat, DataSetLimits, DatasetInfo, HashedBlob, RowFields, RowPurpose};
 
 /// The field in which data sets for infilling have the code after the answer.
@@ -37,6 +39,10 @@ pub struct LoadedDataset {
     pub fields: RowFields,
     /// Warnings about the choice of files and fields.
     pub doubts: Vec<FileSetIssue>,
+    /// The fields with tests that the layout does not read.
+    pub unused_tests: Vec<UnusedTests>,
+    /// The extended benchmark that the rows seem to belong to, although they are read as another one.
+    pub suggested: Option<&'static Benchmark>,
     /// Metadata about the files.
     pub info: DatasetInfo,
     files: Vec<DataFile>,
@@ -51,12 +57,33 @@ pub struct LoadedDataset {
 impl LoadedDataset {
     /// Returns the built-in layout that would be detected from the first row if no benchmark were specified.
     pub fn detected_layout(&self) -> Option<Arc<RowLayout>> {
-        let file = self.files.first()?;
-        let row = file.rows(&FieldProjection::All).ok()?.next().ok()??;
-
         LayoutChoice::default()
-            .layout_of(&row)
+            .layout_of(&self.first_row()?)
             .filter(|layout| !layout.mapping.is_nested())
+    }
+
+    fn find_suggested(&self) -> Option<&'static Benchmark> {
+        if self.info.layout.is_custom() || self.info.layout.is_only_suggested {
+            return None;
+        }
+
+        // A row can be large, so the names of the fields decide first.
+        Benchmark::built_in().iter().find(|benchmark| {
+            let layout = &benchmark.layouts()[0];
+            let mut test_fields = layout.mapping.tests.iter().flat_map(|test| test.fields());
+            layout.is_only_suggested
+                && test_fields.all(|field| self.fields.has_name(field))
+                && self.first_row().is_some_and(|row| layout.matches(&row))
+        })
+    }
+
+    fn first_row(&self) -> Option<JsonObject> {
+        self.files
+            .first()?
+            .rows(&FieldProjection::All)
+            .ok()?
+            .next()
+            .ok()?
     }
 
     /// Returns the data set's files, in the order in which they are read.
@@ -84,6 +111,8 @@ impl LoadedDataset {
             paths: _,
             fields: _,
             doubts: _,
+            unused_tests: _,
+            suggested: _,
         } = self;
         let DatasetInfo {
             layout,
@@ -226,6 +255,8 @@ fn list_packages(
         paths: paths.to_vec(),
         fields: RowFields::default(),
         doubts: listing.doubts,
+        unused_tests: Vec::new(),
+        suggested: None,
         files: Vec::new(),
         packages: listing.sources,
         projection: FieldProjection::All,
@@ -264,12 +295,14 @@ pub(crate) fn list_paths(
     }
     doubts.extend(files::check(&names)?);
 
-    let loaded = list(files)?;
+    let mut loaded = list(files)?;
+    loaded.suggested = loaded.find_suggested();
     doubts.extend(field_doubts(&loaded.info.layout, &loaded.fields));
 
     Ok(LoadedDataset {
         paths: paths.to_vec(),
         doubts,
+        unused_tests: unused_tests::find(&loaded),
         purpose: choice.purpose,
         ..loaded
     })
@@ -455,6 +488,8 @@ fn list(files: Vec<RecognisedFile>) -> Result<LoadedDataset, DatasetError> {
         fields: listing.fields,
         paths: Vec::new(),
         doubts: Vec::new(),
+        unused_tests: Vec::new(),
+        suggested: None,
         purpose: RowPurpose::Score,
         files,
         packages: Vec::new(),

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::judging::{self, ProblemRule, TestCounts};
 pub use crate::rows::DataFileStamp;
-use crate::{HashedBlob, RowLayout, RowWarning, UnpackedProblem, packages};
+use crate::{HashedBlob, RowLayout, RowWarning, UnpackedProblem, overlap, packages};
 
 /// The maximum number of hidden cases that serve as examples of a problem without public ones.
 const HIDDEN_EXAMPLES_MAX: usize = 3;
@@ -25,6 +25,8 @@ pub struct ProblemOutline {
     pub unpacked: UnpackedProblem,
     /// What was found in its tests.
     pub findings: TestFindings,
+    /// Whether it is judged by hidden tests that check nothing beyond its public ones.
+    pub repeats_public_tests: bool,
     /// The first right program in each language.
     pub solutions: BTreeMap<Language, String>,
     /// The first wrong program in each language.
@@ -82,9 +84,11 @@ impl ProblemOutline {
         tiers: &[Tier],
     ) -> (Self, Vec<HashedBlob>) {
         let findings = TestFindings::new(&unpacked);
+        let public = layout.public_tests(&unpacked);
         let problem = &mut unpacked.problem;
         let judged = judging::tests_of(problem, tiers);
         let counts = TestCounts::new(problem, &judged);
+        let repeats_public_tests = overlap::only_repeats(&judged, &public, &problem.task);
 
         let mut blobs = Vec::new();
         let mut keep = |blob: HashedBlob| {
@@ -93,7 +97,6 @@ impl ProblemOutline {
             digest
         };
         let tests = tests.map(&mut keep);
-        let public = layout.public_tests(problem);
         let public_cases = HashedBlob::from_tests(&public).map(&mut keep);
 
         // The examples need a blob of their own only if they are in a tier that is not judged.
@@ -121,6 +124,7 @@ impl ProblemOutline {
             blob_lengths: blobs.iter().map(|blob| (blob.0, blob.1.len())).collect(),
             unpacked,
             findings,
+            repeats_public_tests,
             tests,
             example_source,
             public_cases,

@@ -18,6 +18,7 @@ mod programs;
 pub(crate) mod pytest;
 pub(crate) mod python;
 mod separation;
+mod unscored;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -263,6 +264,7 @@ impl RowLayout {
             None
         };
         Ok(UnpackedProblem {
+            unscored_tests: unscored::read(mapping, &row, &problem, inflated)?,
             skip_mark,
             has_doubtful_guard: tests.has_doubtful_guard,
             problem,

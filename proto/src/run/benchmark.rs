@@ -50,6 +50,12 @@ pub struct BenchmarkRules {
     /// A caveat for anyone who reads this variant's scores.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
+    /// The fields of the rows that seem to hold tests, and that the benchmark does not read.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unused_tests: Vec<UnusedTests>,
+    /// The ids of the problems whose hidden tests are missing or only repeat the public ones, if they are at least half.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub without_hidden_tests: BTreeSet<String>,
     /// The scores that are reported in addition to Pass@1.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub scores: ScoreTiers,
@@ -82,6 +88,34 @@ impl BenchmarkRules {
     pub fn package_notes(&self) -> PackageNotes {
         self.packages.clone().unwrap_or_default()
     }
+}
+
+/// A field that seems to hold tests, and that a benchmark does not read. Its texts are untrusted.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnusedTests {
+    /// The field's name.
+    pub field: String,
+    /// Whether its name suggests that a model may see the tests.
+    pub public: bool,
+    /// How a run can use the tests.
+    pub remedy: TestsRemedy,
+}
+
+impl UnusedTests {
+    /// The maximum number of such fields that a run names.
+    pub const FIELDS_MAX: usize = 32;
+}
+
+/// How a run can use the tests in a field.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TestsRemedy {
+    /// The built-in benchmark of this name reads them.
+    Benchmark(String),
+    /// This command drafts a benchmark that reads them.
+    Draft(String),
+    /// The user's own `benchmark.toml` needs an entry of `tests` with these keys.
+    Entry(String),
 }
 
 /// What the reader of a score should know about a run's contest packages.

@@ -17,6 +17,7 @@ use crate::model::scores::{
     CategoryScore, HarnessIdioms, JudgeableCounts, MeanPoints, RoundStatistics, SuiteScores,
 };
 use crate::model::summary::RepeatedCalls;
+use crate::model::test_caveats::TestCaveats;
 use crate::model::unequal_workers::UnequalWorkers;
 use crate::model::warnings::SessionWarning;
 use crate::statistics::pass_at::{PassAt, SampleCounts, estimate_each_k, shown};
@@ -61,6 +62,8 @@ pub struct RunStatistics {
     pub unknown_finish_reasons: BTreeMap<String, u64>,
     /// The reasons to doubt the score of an external method.
     pub method_faults: MethodFaults,
+    /// The tests that the score leaves out, or that the method could see.
+    pub test_caveats: TestCaveats,
     /// The differences between the workers that may have changed the score.
     pub unequal_workers: UnequalWorkers,
     /// pass@k for each k, starting at 1.
@@ -147,6 +150,7 @@ impl RunStatistics {
             temperature_ignored: super::temperature::is_ignored(run),
             unknown_finish_reasons: super::requests::count_remarks(run, RemarkForm::UNKNOWN_FINISH),
             method_faults: MethodFaults::count(run),
+            test_caveats: TestCaveats::for_run(run),
             unequal_workers: UnequalWorkers::from_crashes(run),
             pass_at: pass_at(run),
             errors: count(|outcome| matches!(outcome, ProblemOutcome::Error(_))),

@@ -15,6 +15,7 @@ use crate::model::settings::Setting;
 use crate::model::subject::RunSubject;
 use crate::model::summary::SummaryDocument;
 use crate::model::terms::ComparisonTerms;
+use crate::model::test_caveats::TestCaveats;
 use crate::statistics::detectable::{DetectableDifference, SampledRun};
 use crate::statistics::paired::PairedComparison;
 
@@ -39,6 +40,8 @@ pub struct RunPair {
     /// The number of samples that begin with the same call in both runs, which are then not independent.
     #[serde(skip_serializing_if = "roundhouse_proto::is_default")]
     pub(crate) shared_samples: usize,
+    #[serde(skip_serializing_if = "roundhouse_proto::is_default")]
+    pub(crate) test_caveats: [TestCaveats; 2],
     /// The per-problem comparison, or `None` if the runs have no judged problem in common.
     pub(crate) paired: Option<PairedComparison>,
     /// Present only if both runs have points.
@@ -192,6 +195,7 @@ impl RunPair {
             observed: observed_values(&differences),
             unknown,
             shared_samples: SampleOrigins::from_run(run_a).shared_with(&SampleOrigins::from_run(run_b)),
+            test_caveats: summaries.map(|summary| summary.test_caveats.clone()),
             paired,
             points: PointsComparison::compute(run_a, run_b, id),
             detectable,

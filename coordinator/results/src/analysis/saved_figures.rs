@@ -71,6 +71,7 @@ impl SummaryDocument {
             answered_by: self.answered_by.clone(),
             temperature_ignored: self.temperature_ignored,
             unknown_finish_reasons: self.unknown_finish_reasons.clone(),
+            test_caveats: self.test_caveats.clone(),
             method_faults: self.method_faults.clone(),
             unequal_workers: self.unequal_workers.clone(),
             pass_at: self.pass_at_k.clone(),

@@ -413,6 +413,7 @@ fn summary(
         answer_days: AnswerDays::from_run(run),
         temperature_ignored: figures.temperature_ignored,
         unknown_finish_reasons: figures.unknown_finish_reasons,
+        test_caveats: figures.test_caveats,
         method_faults: figures.method_faults,
         unequal_workers: figures.unequal_workers,
     }

@@ -32,6 +32,7 @@ use super::scores::{
     CategoryScore, HarnessIdioms, JudgeableCounts, MeanPoints, RoundResult, RoundStatistics, SuiteScores,
 };
 use super::stages::FIRST_STAGE;
+use super::test_caveats::TestCaveats;
 use super::unequal_workers::UnequalWorkers;
 use super::warnings::SessionWarning;
 use crate::statistics::pass_at::PassAt;
@@ -175,6 +176,9 @@ pub struct SummaryDocument {
     /// Present only if an external method gave a reason to doubt the score.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) method_faults: MethodFaults,
+    /// Present only if the score may rest on fewer tests than expected.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) test_caveats: TestCaveats,
     /// Present only if the score may depend on which worker took which sample.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) unequal_workers: UnequalWorkers,

@@ -105,6 +105,9 @@ impl RunPair {
             lines.push(format!("{}: {}", texts.pair.unrecorded, self.unknown.join(", ")));
         }
         lines.extend(texts.copies.pair_line(self.shared_samples));
+        for caveat in texts.test_caveats.pair_lines(&self.test_caveats) {
+            lines.push(escape(&caveat));
+        }
         lines
     }
 

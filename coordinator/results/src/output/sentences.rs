@@ -33,6 +33,7 @@ pub mod pages;
 pub mod retry;
 pub mod rounds;
 pub mod scores;
+pub mod test_caveats;
 pub mod warnings;
 pub mod workers;
 
@@ -54,6 +55,7 @@ use self::pages::PageTexts;
 use self::retry::RetryTexts;
 use self::rounds::RoundTexts;
 use self::scores::ScoreTexts;
+use self::test_caveats::TestCaveatTexts;
 use self::warnings::WarningTexts;
 use self::workers::WorkerTexts;
 use crate::model::scores::{HarnessIdioms, SuiteScore, SuiteScores};
@@ -224,6 +226,7 @@ words! {
         comparisons: ComparisonTexts,
         answered_by: AnsweredByTexts,
         copies: CopyTexts,
+        test_caveats: TestCaveatTexts,
         warnings: WarningTexts,
         unequal_workers: WorkerTexts,
     }

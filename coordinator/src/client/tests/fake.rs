@@ -380,6 +380,11 @@ impl Control for Service {
                 model_change: None,
             }));
         }
+        if String::from_utf8_lossy(&known.blobs[&spec].0).contains("without_hidden_tests") {
+            return Err(Status::invalid_argument(
+                "unknown field `data_set.benchmark.without_hidden_tests[]`",
+            ));
+        }
         if std::mem::take(&mut known.submitted_by_another) {
             let id = u128::from_be_bytes(request.run[..].try_into().unwrap());
             known.runs.insert(0, status(id));

@@ -85,6 +85,15 @@ pub fn run(args: &ListArgs) -> anyhow::Result<()> {
         "for contest packages, choose one of {}, and name your download with `--problems`",
         in_backticks(package_formats)
     );
+
+    let extended = Benchmark::built_in()
+        .iter()
+        .filter(|benchmark| !benchmark.is_recognised() && benchmark.layouts()[0].packages.is_none())
+        .map(|benchmark| benchmark.name.as_str());
+    note!(
+        "for a paper's file with extended tests, choose one of {}, and name it with `--problems`",
+        in_backticks(extended)
+    );
     Ok(())
 }
 

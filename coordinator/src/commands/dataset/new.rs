@@ -11,10 +11,11 @@ use roundhouse_dataset::draft::BenchmarkDraft;
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::shell::shell_path;
+use roundhouse_text::quote::quoted;
 
 use crate::client::table::print;
 use crate::console::exit_code::{self, WithHint as _};
-use crate::console::messages::{hint, note};
+use crate::console::messages::{hint, note, warning};
 
 /// The number of problems on which each candidate for a draft is tried.
 const PROBLEMS_TRIED: &str = "4";
@@ -89,6 +90,16 @@ pub fn run(args: &NewArgs) -> anyhow::Result<()> {
             "no field was recognised for {}; fill in the lines marked TODO",
             draft.missing.join(" or ")
         );
+    }
+
+    for field in &draft.unscored {
+        note!(
+            "the tests in {} are public, and do not count for the score; to count them, remove `scored = false`",
+            quoted(field)
+        );
+    }
+    if draft.has_only_public_tests {
+        warning!("only public tests were found, so a method can run all tests of its score");
     }
 
     // With a slash, the path cannot be mistaken for the name of a built-in benchmark.

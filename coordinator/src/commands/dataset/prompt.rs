@@ -62,6 +62,7 @@ pub(super) fn show(
         .map_or(layout.comparator, |(checker, _)| *checker);
     let kind = package_wording::kind_of(&unpacked, comparator);
     let language = language_for(&unpacked, loaded);
+    let public_cases = layout.public_tests(&unpacked);
     let problem = unpacked.problem;
     let time_limit_ms = match &unpacked.package {
         Some(package) => package.stated_time_limit_ms,
@@ -84,7 +85,7 @@ pub(super) fn show(
     let task = SessionTask {
         time_limit_ms,
         memory_limit_bytes: problem.memory_limit_bytes,
-        public_cases: layout.public_tests(&problem),
+        public_cases,
         settings,
         task_type: problem.task.by_digest(),
         has_driver: false,

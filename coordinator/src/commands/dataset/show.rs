@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use anyhow::Context as _;
 use clap::Args;
 use roundhouse_proto::amounts::counted;
-use roundhouse_proto::run::benchmark::DateWindow;
-use roundhouse_proto::{Language, Problem, Tier};
+use roundhouse_proto::run::benchmark::{DateWindow, UnusedTests};
+use roundhouse_proto::{Language, Tier};
 use serde::Serialize;
 
 use crate::client::table::print_json_or;
@@ -149,6 +149,8 @@ struct DataSetOverview {
     solutions: usize,
     incorrect_solutions: usize,
     warnings: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    unused_tests: Vec<UnusedTests>,
     list: Vec<ProblemRow>,
 }
 
@@ -176,7 +178,8 @@ struct ProblemRow {
 }
 
 impl TestCounts {
-    fn for_problem(problem: &Problem, layout: &RowLayout) -> Self {
+    fn for_problem(unpacked: &UnpackedProblem, layout: &RowLayout) -> Self {
+        let problem = &unpacked.problem;
         let count = |tier| {
             problem
                 .tests
@@ -186,7 +189,7 @@ impl TestCounts {
                 .count()
         };
         Self {
-            public: layout.public_tests(problem).cases.len(),
+            public: layout.public_tests(unpacked).cases.len(),
             private: count(Tier::Private),
             generated: count(Tier::Generated),
         }
@@ -249,6 +252,7 @@ impl DataSetOverview {
             solutions: list.iter().map(|line| line.solutions).sum(),
             incorrect_solutions: list.iter().map(|line| line.incorrect_solutions).sum(),
             warnings,
+            unused_tests: loaded.unused_tests.clone(),
             list,
         })
     }
@@ -374,7 +378,7 @@ fn line(unpacked: &UnpackedProblem, layout: &RowLayout) -> ProblemRow {
         position: problem.position,
         name: problem.name(),
         source_id: problem.source_id.clone(),
-        tests: TestCounts::for_problem(problem, layout),
+        tests: TestCounts::for_problem(unpacked, layout),
         test_bytes,
         solutions: problem.solutions.len(),
         incorrect_solutions: problem.incorrect_solutions.len(),

@@ -4,6 +4,7 @@ use anyhow::{Context, bail};
 use roundhouse_core::run::RunSpec;
 use roundhouse_dataset::BlobSpool;
 use roundhouse_proto::RunId;
+use roundhouse_proto::amounts::counted;
 use roundhouse_proto::wire::{FieldReader, v1};
 use roundhouse_server::memory;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, NAME_CHARS_MAX, one_line};
@@ -16,7 +17,7 @@ use crate::client::owner::user_name;
 use crate::client::run_status::{next_step, state};
 use crate::client::seen::SeenRun;
 use crate::client::{ClientError, ControlClient, CoordinatorConnection};
-use crate::console::messages::{self, hint, notice};
+use crate::console::messages::{self, hint, notice, warning};
 use crate::plan::reasons;
 use crate::request::{Fleet, RunRequest};
 
@@ -83,6 +84,10 @@ pub(crate) async fn upload_and_submit(
                 conflict = Some(message);
                 continue;
             }
+            Err(ClientError::Refused { message, .. }) if refuses_test_caveats(&message) => {
+                drop_test_caveats(spec);
+                continue;
+            }
             reply => reply?,
         };
         if let Some(change) = &reply.model_change {
@@ -113,6 +118,26 @@ pub(crate) async fn upload_and_submit(
             bail!("the coordinator keeps losing blobs: after {ROUNDS_MAX} uploads some are still missing")
         }
     }
+}
+
+/// Whether an older coordinator has refused a field that only adds a warning to the reports.
+fn refuses_test_caveats(message: &str) -> bool {
+    ["unused_tests", "without_hidden_tests"]
+        .iter()
+        .any(|field| message.contains(&format!("unknown field `data_set.benchmark.{field}")))
+}
+
+/// Removes those fields. The unused tests have been named already, when the problems were read.
+fn drop_test_caveats(spec: &mut RunSpec) {
+    let rules = spec.data_set.benchmark.get_or_insert_default();
+    if !rules.without_hidden_tests.is_empty() {
+        let problems = counted(rules.without_hidden_tests.len(), "problem");
+        warning!("for {problems}, the score rests only on public tests");
+    }
+    notice!("this coordinator is of an older release, so its reports lack the warnings about the tests");
+
+    rules.unused_tests.clear();
+    rules.without_hidden_tests.clear();
 }
 
 /// Tells the user that the run already exists, and which flags therefore had no effect.
@@ -179,6 +204,25 @@ mod tests {
 
     fn spec() -> RunSpec {
         (*Fixture::sample().run.spec).clone()
+    }
+
+    #[tokio::test]
+    async fn older_coordinator_gets_no_test_caveats() {
+        let fake = Fake::start().await;
+        let mut asked = spec();
+        asked
+            .data_set
+            .benchmark
+            .get_or_insert_default()
+            .without_hidden_tests
+            .insert("a".to_owned());
+
+        upload_and_submit(&fake.client(), &mut asked, "", BlobSpool::default())
+            .await
+            .unwrap();
+
+        assert_eq!(fake.known().submitted.len(), 1);
+        assert!(asked.data_set.rules().without_hidden_tests.is_empty());
     }
 
     #[tokio::test]

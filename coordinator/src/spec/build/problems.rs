@@ -71,6 +71,11 @@ impl<'a> RunDraft<'a> {
 
             let rule = self.rules.rule_for(unpacked)?;
             self.survey.add_examined(unpacked, &outline.findings, &rule);
+            if outline.repeats_public_tests {
+                self.survey
+                    .repeating_public_tests
+                    .insert(problem.source_id.clone());
+            }
             if uses_templates {
                 let rules = self.assembly(self.language());
                 protocol::fit_prompts(&mut self.templates, problem, rules);

@@ -36,6 +36,17 @@ pub fn check(
                 .hint("keep only `--seed`"),
         );
     }
+
+    if let Some((_, value)) = options.model_option.iter().rfind(|(key, _)| key == "n")
+        && let Some(count @ 2..) = value.as_u64()
+    {
+        let warning = Diagnostic::new(format!(
+            "`--model-option n={count}` asks and pays for {count} answers in each call, but only one of them is used"
+        ));
+        messages.warning(warning.hint(format!(
+            "to judge {count} answers to each problem, use `--samples {count}` instead"
+        )));
+    }
     Ok(())
 }
 

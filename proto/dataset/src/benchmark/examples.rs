@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use roundhouse_proto::{Case, Problem, TestSet, Tier};
+use roundhouse_proto::{Case, TestSet, Tier};
 use roundhouse_text::quote::quoted;
 
 use super::RowLayout;
@@ -10,6 +10,7 @@ use super::download::BenchmarkVariants;
 use super::error::{ManifestError, ensure};
 use super::files::BenchmarkFiles;
 use super::manifest::SpannedString;
+use crate::UnpackedProblem;
 use crate::judging::tests_of;
 
 /// The examples by problem id. Each is a Python expression that is true for a right program.
@@ -48,14 +49,27 @@ fn read_file(key: &SpannedString, files: &mut BenchmarkFiles) -> Result<Statemen
 }
 
 impl RowLayout {
-    /// Whether the selected variant lists examples.
+    /// Whether problems may have public tests that count for no score.
     pub fn has_examples(&self) -> bool {
-        !self.examples.is_empty()
+        let mut sources = self.mappings().flat_map(|mapping| &mapping.tests);
+        !self.examples.is_empty() || sources.any(|source| !source.is_scored)
     }
 
     /// Returns the tests that a method may use. A function task without public tests of its own gets its examples.
-    pub fn public_tests(&self, problem: &Problem) -> TestSet {
+    pub fn public_tests(&self, unpacked: &UnpackedProblem) -> TestSet {
+        let problem = &unpacked.problem;
         let mut tests = tests_of(problem, &[Tier::Public]);
+
+        // These public tests get the tier `Generated` on purpose. In any other, a test that does not compile would be an
+        // infrastructure error instead of a failure.
+        tests
+            .cases
+            .extend(unpacked.unscored_tests.iter().map(|code| Case {
+                tier: Tier::Generated,
+                input: code.clone().into(),
+                expected: "".into(),
+            }));
+
         if tests.cases.is_empty() && problem.task.is_function() {
             let examples = self.examples.get(&problem.source_id).into_iter().flatten();
             tests.cases.extend(examples.map(|example| Case {

@@ -14,7 +14,7 @@ use super::error::ManifestError;
 use crate::utf16;
 
 /// The file that describes a benchmark.
-pub(super) const MANIFEST: &str = "benchmark.toml";
+pub(crate) const MANIFEST: &str = "benchmark.toml";
 
 /// Directory, name and text of every built-in file.
 const BUILT_IN: &[(&str, &str, &str)] = include!(concat!(env!("OUT_DIR"), "/benchmarks.rs"));

@@ -58,6 +58,8 @@ pub struct RowLayout {
     scores: BTreeMap<String, Vec<Tier>>,
     usual_packages: Vec<String>,
     pub(crate) recognize: Option<(Template, i32)>,
+    /// Whether rows that match `recognize` only get a warning that names this benchmark.
+    pub(crate) is_only_suggested: bool,
     pub(crate) mapping: RowMapping,
     /// The mappings that replace the usual one for the rows for which their conditions hold.
     pub(crate) forms: Vec<(Template, RowMapping)>,
@@ -110,6 +112,8 @@ pub(crate) struct TestSource {
     pub(crate) form: TestForm,
     /// Whether a row may omit this field, as long as the row has the field of another test source.
     pub(crate) is_optional: bool,
+    /// False for public tests that only methods run.
+    pub(crate) is_scored: bool,
     /// The hint to show the user if a row lacks the field.
     pub(crate) if_missing: Option<String>,
 }
@@ -134,10 +138,14 @@ impl RowMapping {
         !self.nested.is_empty()
     }
 
+    /// Returns the sources of the tests that count for a score.
+    pub(crate) fn scored_tests(&self) -> impl Iterator<Item = &TestSource> {
+        self.tests.iter().filter(|test| test.is_scored)
+    }
+
     /// Whether all tests are input/output pairs, in which case [`Self::call`] generates every function test.
     pub(crate) fn has_only_pairs(&self) -> bool {
-        self.tests
-            .iter()
+        self.scored_tests()
             .all(|test| matches!(test.form, TestForm::Pairs { .. }))
     }
 }
@@ -183,6 +191,11 @@ impl RowLayout {
         self.mapping.is_custom
     }
 
+    /// Whether its problems are meant to have tests that are not public.
+    pub fn has_hidden_tests(&self) -> bool {
+        self.packages.is_some() || self.mapping.tests.iter().any(|test| test.tier != Tier::Public)
+    }
+
     /// Whether the statements have a [`roundhouse_proto::CodeGap`].
     pub fn has_gaps(&self) -> bool {
         self.mapping.suffix.is_some()
@@ -206,7 +219,7 @@ impl RowLayout {
     /// failure in the excluded tier does not stop the evaluation.
     pub fn scores_that_need_all_tests(&self) -> Vec<&str> {
         let skips = |tiers: &[Tier]| {
-            let mut present = self.mapping.tests.iter().map(|test| &test.tier);
+            let mut present = self.mapping.scored_tests().map(|test| &test.tier);
             present.any(|tier| !tiers.contains(tier) && Some(tier) < tiers.iter().max())
         };
         let scores = self.scores.iter().filter(|(_, tiers)| skips(tiers));
@@ -257,6 +270,13 @@ impl RowLayout {
             .collect()
     }
 
+    /// Whether the row matches `recognize`.
+    pub(crate) fn matches(&self, row: &JsonObject) -> bool {
+        self.recognize
+            .as_ref()
+            .is_some_and(|(when, _)| when.holds_for(row, &[]))
+    }
+
     /// Returns this layout's detection priority, or None if the layout does not recognise the row. `is_complete` tells
     /// whether the row fits a layout without nested tests.
     pub(super) fn priority_for(
@@ -265,6 +285,10 @@ impl RowLayout {
         purpose: RowPurpose,
         is_complete: impl Fn() -> bool,
     ) -> Option<i32> {
+        if self.is_only_suggested {
+            return None;
+        }
+
         let (when, priority) = self.recognize.as_ref()?;
         let has_nested = nested::has_any(&self.mapping.nested, row);
         let facts = [

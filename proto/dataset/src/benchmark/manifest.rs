@@ -131,6 +131,8 @@ pub(super) struct RecognitionRule {
     pub(super) when: SpannedString,
     #[serde(default)]
     pub(super) priority: i32,
+    #[serde(default)]
+    pub(super) suggest_only: bool,
 }
 
 /// The `[fields]` table.
@@ -162,6 +164,9 @@ pub(crate) struct FieldKeys {
     pub(crate) date: Option<String>,
     #[serde(default = "usual_tags")]
     pub(crate) tags: NameList,
+    /// The fields whose tests the benchmark leaves out on purpose.
+    #[serde(default)]
+    pub(crate) omitted_tests: Vec<String>,
     /// How to read those columns of a sheet for which the other keys leave it open.
     #[serde(default)]
     pub(crate) cells: BTreeMap<String, CellKind>,
@@ -204,6 +209,7 @@ pub(super) struct TestKeys {
     pub(super) packed: bool,
     #[serde(default)]
     pub(super) optional: bool,
+    pub(super) scored: Option<bool>,
     pub(super) if_missing: Option<String>,
 }
 

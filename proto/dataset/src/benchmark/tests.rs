@@ -85,6 +85,7 @@ fn faults_are_found_by_id_within_their_variant() {
 #[test]
 fn built_in_layouts_have_unique_priorities() {
     let layouts = Benchmark::built_in().iter().flat_map(Benchmark::layouts);
+    let layouts = layouts.filter(|layout| !layout.is_only_suggested);
     let mut priorities = Vec::from_iter(layouts.filter_map(|layout| Some(layout.recognize.as_ref()?.1)));
     priorities.sort_unstable();
     assert!(

@@ -47,6 +47,8 @@ pub struct UnpackedProblem {
     /// The problem, including its tests and programs.
     #[serde(with = "crate::outline::StoredProblem")]
     pub problem: Problem,
+    /// The code of the public tests that count for no score.
+    pub(crate) unscored_tests: Vec<String>,
     /// The C++ source of the problem's own checker.
     pub checker: Option<String>,
     /// What the problem has from its contest package, if it is one.

@@ -77,7 +77,7 @@ pub(super) fn read(
 
     let mut absent = Vec::new();
     let mut has_test_field = false;
-    for source in &mapping.tests {
+    for source in mapping.scored_tests() {
         let fields = source.fields();
         has_test_field |= fields.iter().any(|field| row.has(field));
         if fields.is_empty() || has_value(row, &fields)? {
@@ -89,7 +89,7 @@ pub(super) fn read(
 
     // A misspelt or empty field must be an error. Otherwise the problem would be scored on only its remaining tests. A
     // problem with no tests at all only causes a warning.
-    let has_tests = absent.len() < mapping.tests.len();
+    let has_tests = absent.len() < mapping.scored_tests().count();
     let required = if has_tests {
         absent.iter().find(|source| !source.is_optional)
     } else if has_test_field {

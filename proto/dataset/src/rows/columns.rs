@@ -43,7 +43,26 @@ impl RowLayout {
         with_roots(names.into_iter())
     }
 
-    fn mappings(&self) -> impl Iterator<Item = &RowMapping> {
+    /// Returns the fields that a problem is built from, and those whose tests the layout omits on purpose.
+    pub(crate) fn known_fields(&self) -> BTreeSet<&str> {
+        let mut names = Vec::new();
+        for mapping in self.mappings() {
+            names.extend(mapping.text_sources().flat_map(TextSource::variables));
+            names.extend(mapping.optional_texts());
+            names.extend(mapping.optional_values());
+            names.extend(mapping.fields.omitted_tests.iter().map(String::as_str));
+
+            for test in &mapping.tests {
+                names.extend(test.fields());
+                if let TestForm::Code(code) | TestForm::CodeForEach(code) = &test.form {
+                    names.extend(code.names());
+                }
+            }
+        }
+        with_roots(names.into_iter())
+    }
+
+    pub(crate) fn mappings(&self) -> impl Iterator<Item = &RowMapping> {
         self.forms.iter().map(|(_, form)| form).chain([&self.mapping])
     }
 }

@@ -140,9 +140,11 @@ fn references_pass_the_listed_examples() {
     let benchmark = crate::Benchmark::named("humaneval").unwrap();
     let layout = &benchmark.for_variant("examples").unwrap().layouts()[0];
     let (mut script, mut examples_n) = (Vec::new(), 0);
-    for problem in load_and_unpack(&path).unwrap().problems {
-        script.extend(problem.solutions[0].source.bytes().chain(*b"\n"));
-        for case in layout.public_tests(&problem).cases {
+    let loaded = crate::load(&[path], None).unwrap();
+    for unpacked in loaded.unpack(&loaded.problems, roundhouse_proto::Language::all()) {
+        let unpacked = unpacked.unwrap();
+        script.extend(unpacked.problem.solutions[0].source.bytes().chain(*b"\n"));
+        for case in layout.public_tests(&unpacked).cases {
             script.extend(case.input);
             examples_n += 1;
         }

@@ -24,6 +24,8 @@ const PROBLEMS: &str = r#"
 {"id":"sample_0","code":"def f(x): return x","input":"[1, 2]","output":"[1, 2]"}
 {"task_id":"H/0","prompt":"§","entry_point":"f","test":"def check(f): assert f()","canonical_solution":"§"}
 {"task_id":"H/0","prompt":"§","entry_point":"f","test":"def check(f):\n for _ in enumerate(zip(inputs, results)): assert f()"}
+{"task_id":"H/0","prompt":"§","entry_point":"f","test_case_list":["assert f(1)","assert f(2)"]}
+{"task_id":3,"text":"§","test_list":["assert f(1)","assert f(2)","assert f(3)","assert f(404)"]}
 {"task_id":"H/0","prompt":"§","suffix":"","entry_point":"f","test":"def check(f): assert f()","canonical_solution":" "}
 {"task_id":"HumanEval/0","prompt":"§","entry_point":"f","canonical_solution":"§","base_input":[["§",null],[1,2]],"plus_input":null,"atol":0.5}
 {"task_id":"Mbpp/2","prompt":"§","entry_point":"f","canonical_solution":"§","base_input":[[1]],"plus_input":[["§"]],"atol":0}
@@ -121,6 +123,10 @@ fn problems_read_alike() {
         for row in PROBLEMS.trim().lines() {
             let benchmark = if row.contains("sample_0") {
                 Benchmark::named("cruxeval").unwrap().for_variant("output")
+            } else if row.contains("f(404)") {
+                Benchmark::named("mbpp-et")
+            } else if row.contains("test_case_list") {
+                Benchmark::named("humaneval-et")
             } else {
                 None
             };
@@ -128,7 +134,7 @@ fn problems_read_alike() {
             let [from_lines, from_sheet] = style.files(row).map(|file| {
                 let loaded = load(&[file.path()], benchmark).expect(row);
                 let layout = &loaded.info.layout;
-                covered.insert(benchmark.map_or(layout.digest, |_| super::layout("cruxeval", 0).digest));
+                covered.insert(benchmark.map_or(layout.digest, |named| super::layout(&named.name, 0).digest));
 
                 let head = &loaded.problems[0];
                 let unpacked = loaded.unpack([head], Language::all()).next().unwrap().expect(row);

@@ -244,6 +244,8 @@ impl RunFingerprints {
             // These only add remarks to the reports.
             file_title: _,
             warning: _,
+            unused_tests: _,
+            without_hidden_tests: _,
             id_prefix: _,
             counts_harness_idioms: _,
             faulty: _,

@@ -8,6 +8,7 @@ use crate::model::answered_by::AnsweringModel;
 use crate::model::method_faults::MethodFaults;
 use crate::model::retry::SampleCost;
 use crate::model::scores::{MeanPoints, SuiteScores};
+use crate::model::test_caveats::TestCaveats;
 use crate::model::unequal_workers::UnequalWorkers;
 use crate::statistics::pass_at::PassAt;
 use crate::statistics::score_range::ScoreRange;
@@ -36,6 +37,8 @@ pub(crate) struct ScoreCell {
     pub(crate) answered_by: Vec<AnsweringModel>,
     #[serde(skip_serializing_if = "roundhouse_proto::is_default")]
     pub(crate) method_faults: MethodFaults,
+    #[serde(skip_serializing_if = "roundhouse_proto::is_default")]
+    pub(crate) test_caveats: TestCaveats,
     #[serde(skip_serializing_if = "roundhouse_proto::is_default")]
     pub(crate) unequal_workers: UnequalWorkers,
     /// The other runs of the table that have some of the same samples.

@@ -64,6 +64,7 @@ pub fn page(
         detectable => pair.detectable.map(|detectable| detectable.text(&texts.pair)),
         points => pair.points.as_ref().map(|points| points.text(frame.lang)),
         shared => texts.copies.pair_line(pair.shared_samples),
+        caveats => texts.test_caveats.pair_lines(&pair.test_caveats),
         pair => to_value(pair),
         words => context! {
             differing => texts.pair.differing,

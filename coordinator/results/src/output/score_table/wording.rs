@@ -102,6 +102,7 @@ impl ScoreTable {
             ('d', words.departs, cell.marked_departures().next().is_some()),
             ('m', texts.answered_by.mark, has_model_warning),
             ('n', words.offline, cell.offline),
+            ('p', texts.test_caveats.mark, cell.test_caveats.may_raise_score()),
             ('s', texts.copies.mark, cell.is_dependent()),
             ('t', words.one_try, is_one_try),
             ('u', words.unfinished, self.range_of(cell).is_some()),
@@ -319,6 +320,7 @@ impl ScoreTable {
         if self.columns[cell.column].differing.contains(&"answered-by") {
             notes.extend(texts.answered_by.notes(&cell.answered_by));
         }
+        notes.extend(texts.test_caveats.warnings(&cell.test_caveats));
         notes.extend(texts.failures.method_faults(&cell.method_faults));
         notes.extend(texts.unequal_workers.warnings(&cell.unequal_workers));
 

@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use super::*;
 
 /// The files that may contain Chinese text.
-const TABLES: [&str; 12] = [
+const TABLES: [&str; 13] = [
+    "results/src/output/sentences/test_caveats.rs",
     "results/src/output/sentences/warnings.rs",
     "results/src/output/sentences/workers.rs",
     "results/src/output/sentences/packages.rs",

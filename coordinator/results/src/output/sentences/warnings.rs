@@ -42,9 +42,11 @@ pub struct WordedWarning<'a> {
 }
 
 impl Texts {
-    /// Returns the warnings about the model server, an external method and the workers, which stand beside the score.
+    /// Returns the warnings about the tests, the model server, an external method and the workers, which stand beside the
+    /// score.
     pub fn answer_warnings(&self, figures: &RunStatistics) -> Vec<String> {
-        let mut lines = self.failures.unknown_finishes(&figures.unknown_finish_reasons);
+        let mut lines = self.test_caveats.warnings(&figures.test_caveats);
+        lines.extend(self.failures.unknown_finishes(&figures.unknown_finish_reasons));
         lines.extend(self.failures.method_faults(&figures.method_faults));
         lines.extend(self.unequal_workers.warnings(&figures.unequal_workers));
         if figures.temperature_ignored {

@@ -15,7 +15,7 @@ use std::ops::RangeInclusive;
 use roundhouse_core::run::{ModelAt, PRIORITY_MAX, RunSpec, SOURCES_MAX, SUPERSEDED_MAX};
 use roundhouse_proto::check::{AnsweringModel, CHECKED_MODELS_MAX};
 use roundhouse_proto::diagnostic::Diagnostic;
-use roundhouse_proto::run::benchmark::{BenchmarkRules, DEPARTURES_MAX, SCORES_MAX};
+use roundhouse_proto::run::benchmark::{BenchmarkRules, DEPARTURES_MAX, SCORES_MAX, UnusedTests};
 use roundhouse_proto::run::category::TAGS_MAX;
 use roundhouse_proto::wire::{
     CASES_MAX, FieldReader, NAME_MAX_BYTES, REASON_MAX_BYTES, TEMPLATES_MAX, WireError, v1,
@@ -213,6 +213,11 @@ fn check_benchmark(rules: &BenchmarkRules) -> Result<(), WireError> {
     let departures = rules.departures.as_deref().unwrap_or_default();
     entries("data_set.benchmark.departures", departures.len(), DEPARTURES_MAX)?;
     entries("data_set.benchmark.faulty", rules.faulty.len(), PROBLEMS_MAX)?;
+    entries(
+        "data_set.benchmark.unused_tests",
+        rules.unused_tests.len(),
+        UnusedTests::FIELDS_MAX,
+    )?;
 
     let check_text = |text: &str| plain_text("data_set.benchmark", text, REASON_MAX_BYTES);
     let optional_texts = [&rules.name, &rules.rules_of_variant, &rules.warning];

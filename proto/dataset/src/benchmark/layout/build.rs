@@ -129,6 +129,7 @@ fn layout(
         scores: scores(&keys.scores, &mapping.tests)?,
         usual_packages: identifiers(&judging.usual_packages)?,
         recognize: recognition(keys, files)?,
+        is_only_suggested: keys.recognize.as_ref().is_some_and(|rule| rule.suggest_only),
         mapping,
         forms,
         // This comes last, since the fields above read files.
@@ -227,6 +228,17 @@ fn tests(keys: &LayoutKeys, files: &mut BenchmarkFiles) -> Result<Vec<TestSource
         }
         tests.push(test);
     }
+
+    if tests.iter().any(|test| !test.is_scored) {
+        let lowest_scored = tests
+            .iter()
+            .filter(|test| test.is_scored)
+            .map(|test| test.tier)
+            .min();
+        let reason =
+            "`scored = false` needs a hidden entry beside it, and must be set for all public entries";
+        ensure(lowest_scored > Some(Tier::Public), &keys.tests, reason)?;
+    }
     Ok(tests)
 }
 
@@ -235,7 +247,17 @@ fn test(entry: &Spanned<TestKeys>, files: &mut BenchmarkFiles) -> Result<TestSou
     let code = optional(keys.code.as_ref(), files)?;
     let form = test_form(keys, code).map_err(|reason| ManifestError::at(entry, reason))?;
 
+    let is_scored = keys.scored.unwrap_or(true);
+    let is_public_code =
+        keys.tier == Some(Tier::Public) && keys.field.is_none() && !matches!(form, TestForm::Pairs { .. });
+    ensure(
+        is_scored || is_public_code,
+        entry,
+        "`scored = false` needs `tier = \"public\"`, and `each` or `code` without `field`",
+    )?;
+
     Ok(TestSource {
+        is_scored,
         tier: keys.tier.unwrap_or(Tier::Private),
         field: keys.field.clone().or_else(|| keys.each.clone()),
         form,
@@ -282,7 +304,7 @@ fn test_form(keys: &TestKeys, code: Option<TextSource>) -> Result<TestForm, &'st
 }
 
 fn scores(keys: &ManifestScores, tests: &[TestSource]) -> Result<BTreeMap<String, Vec<Tier>>, ManifestError> {
-    let is_unused = |tier: &&Tier| tests.iter().all(|test| test.tier != **tier);
+    let is_unused = |tier: &&Tier| tests.iter().all(|test| test.tier != **tier || !test.is_scored);
 
     let mut scores = BTreeMap::new();
     for (index, (name, tiers)) in keys.iter().enumerate() {

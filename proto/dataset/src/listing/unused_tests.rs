@@ -1,0 +1,75 @@
+//! Finds the fields that `dataset new` would take for tests, and that a data set's layout does not read.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use roundhouse_proto::Tier;
+use roundhouse_proto::run::benchmark::{TestsRemedy, UnusedTests};
+
+use super::LoadedDataset;
+use crate::error::draft_command;
+use crate::test_fields::{TestGuess, has_content, sounds_like_tests};
+use crate::value::FieldProjection;
+
+/// Reads rows only until each unknown field with a likely name has shown a value.
+pub(super) fn find(loaded: &LoadedDataset) -> Vec<UnusedTests> {
+    let known = loaded.info.layout.known_fields();
+    let mut undecided: BTreeSet<&str> = loaded
+        .fields
+        .names()
+        .filter(|name| sounds_like_tests(name) && !known.contains(name))
+        .collect();
+    let is_joined = loaded.info.language.is_some_and(|language| !language.is_python());
+
+    let mut unused = Vec::new();
+    for file in &loaded.files {
+        if undecided.is_empty() {
+            break;
+        }
+
+        // A run does not need these fields, so one that cannot be decoded must not stop it.
+        let projection = FieldProjection::from_names(undecided.iter().copied());
+        let Ok(mut rows) = file.rows(&projection) else {
+            continue;
+        };
+        while !undecided.is_empty()
+            && let Ok(Some(row)) = rows.next()
+        {
+            for (name, value) in row.0.iter().filter(|(_, value)| has_content(value)) {
+                let is_first_value = undecided.remove(name.as_str());
+                if is_first_value && let Some(guess) = TestGuess::new(name, value, is_joined) {
+                    unused.push(UnusedTests {
+                        field: name.clone(),
+                        public: guess.is_public,
+                        remedy: remedy(loaded, &file.path, guess),
+                    });
+                }
+            }
+        }
+    }
+
+    unused.truncate(UnusedTests::FIELDS_MAX);
+    unused
+}
+
+fn remedy(loaded: &LoadedDataset, path: &Path, mut guess: TestGuess) -> TestsRemedy {
+    let layout = &loaded.info.layout;
+    if layout.is_custom() {
+        // All public entries must agree on whether they count.
+        if let Some(public) = layout.mapping.tests.iter().find(|test| test.tier == Tier::Public) {
+            guess.is_unscored = guess.is_public && !public.is_scored;
+        }
+        return TestsRemedy::Entry(guess.to_toml());
+    }
+
+    match loaded.suggested {
+        Some(benchmark)
+            if benchmark.layouts()[0]
+                .known_fields()
+                .contains(guess.field.as_str()) =>
+        {
+            TestsRemedy::Benchmark(benchmark.name.clone())
+        }
+        Some(_) | None => TestsRemedy::Draft(draft_command(path)),
+    }
+}
