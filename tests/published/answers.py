@@ -135,3 +135,29 @@ def in_qwen_repository(repository: Path, scratch: Path) -> Iterator[AnswerSet]:
     yield AnswerSet(
         "bigcodebench:hard-complete", author, problems, read, "solution", "bigcodebench", flags=flags
     )
+
+
+def mapcoder(results: Path) -> tuple[list[Answer], float]:
+    answers = []
+    for row in rows(results):
+        program = row["source_codes"][0] if "source_codes" in row else row["solution"]
+        # The rows of MBPP have names such as `mbpp_3_is_not_prime`.
+        name = row.get("name", "")
+        if name.startswith("mbpp_"):
+            problem = name.split("_")[1]
+            # MapCoder's statements have typed signatures, and MBPP-ET's have none.
+            program = f"from typing import *\n{program}"
+        else:
+            problem = row["task_id"]
+        answers.append(Answer(problem, program, row["is_solved"]))
+    return scored(answers)
+
+
+def in_mapcoder_repository(root: Path) -> Iterator[AnswerSet]:
+    problems = root / "data/HumanEval/HumanEvalET.jsonl"
+    for results in sorted(root.glob("final-results/*GPT*/HumanEvalET/*.jsonl")):
+        yield AnswerSet("humaneval-et", results.stem, problems, partial(mapcoder, results), "solution")
+
+    problems = root / "data/MBPPEval/MBPP_ET.jsonl"
+    for results in sorted(root.glob("final-results/*GPT*/MBPPET/*MapCoder*.jsonl")):
+        yield AnswerSet("mbpp-et", results.stem, problems, partial(mapcoder, results), "solution")

@@ -16,7 +16,7 @@ from collections import defaultdict
 from dataclasses import dataclass
 from pathlib import Path
 
-from answers import Answer, AnswerSet, in_qwen_repository, in_shared_data
+from answers import Answer, AnswerSet, in_mapcoder_repository, in_qwen_repository, in_shared_data
 
 HERE = Path(__file__).resolve().parent
 
@@ -35,6 +35,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--coordinator", type=Path, default=HERE / "../../target/release/coordinator")
     parser.add_argument("--shared", type=Path, default=os.environ.get("ROUNDHOUSE_SHARED"))
     parser.add_argument("--qwen", type=Path, help="a checkout of QwenLM/Qwen3-Coder at 0ae30f5")
+    parser.add_argument("--mapcoder", type=Path, help="a checkout of MapCoder at 0027da7")
     parser.add_argument("--only", nargs="+", default=[""], help="only rows whose name has one of these texts")
     parser.add_argument("--problems", type=int, help="only so many problems of each row, evenly spread")
     parser.add_argument("--keep", type=Path, help="keep the run directories here")
@@ -44,8 +45,8 @@ def parse_arguments() -> argparse.Namespace:
         help="time the benchmarks' own harnesses, whose checkouts are in this directory; they have NO SANDBOX",
     )
     arguments = parser.parse_args()
-    if not arguments.shared and not arguments.qwen:
-        parser.error("name the published answers with --shared or --qwen")
+    if not arguments.shared and not arguments.qwen and not arguments.mapcoder:
+        parser.error("name the published answers with --shared, --qwen or --mapcoder")
     return arguments
 
 
@@ -114,6 +115,7 @@ def print_tables(arguments: argparse.Namespace, scratch: Path) -> None:
     causes = json.loads((HERE / "explained.json").read_text())
     answer_sets = list(in_qwen_repository(arguments.qwen.resolve(), scratch)) if arguments.qwen else []
     answer_sets += in_shared_data(arguments.shared.resolve() / "data") if arguments.shared else []
+    answer_sets += in_mapcoder_repository(arguments.mapcoder.resolve()) if arguments.mapcoder else []
     times, unexplained = [], []
     print("| benchmark, answers | judged | published | ours | verdicts that differ |\n|---|---|---|---|---|")
     for answer_set in answer_sets:
