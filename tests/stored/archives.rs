@@ -51,7 +51,7 @@ archives! {
         postgres 3/4 3/5=70% 3/5=70% +3, recording.jsonl 3/4 +0, rejudged 3/4 +0",
         [("answers", "--limit 4 --base-url http://127.0.0.1:18744/v1"), ("experiments", "--time-limit 5s")];
     opens_e11bdce: "crashed 1/3 incomplete (1 error) +0, \
-        fleet 0/4 0/4 0/6 0/6 1/2 1/3 incomplete (1 error) 2/4 2/4 2/4 3/5 6/12 6/12 +9, \
+        fleet 0/4 0/4 0/6 0/6 1/2 1/3 incomplete (1 error) 2/4 2/4 2/4 3/5 6/12 6/12 +10, \
         grown 1/2 1/2 3/5 4/6 +3, halfway 0/4 0/6 2/4 6/12 +8, included 2/3 +2, large 25/50 +0, \
         staged 0/4 0/6 2/4 6/12 +0, versions 2/4 2/4 2/4 +6", [];
 }

@@ -4,7 +4,7 @@ use roundhouse_answers::assembly::CodeAssembler;
 use roundhouse_answers::patch::PatchedProgram;
 use roundhouse_dataset::samples::{ProgramSample, SampleOptions, SampleSet};
 use roundhouse_dataset::{LoadedDataset, RowLayout, UnpackedProblem};
-use roundhouse_proto::{AssemblyRules, ExtractionVersion};
+use roundhouse_proto::AssemblyRules;
 use roundhouse_results::output::export::samples::rows_of_summary;
 
 use super::replies::StoredReplies;
@@ -67,13 +67,8 @@ impl GivenSamples {
         &self,
         unpacked: &UnpackedProblem,
         layout: &RowLayout,
-        mut rules: AssemblyRules<'_>,
+        rules: AssemblyRules<'_>,
     ) -> anyhow::Result<Vec<PatchedProgram>> {
-        // Later versions would add an import to the programs of an older run. Those of a newer run have it already.
-        if self.are_assembled {
-            rules.version = ExtractionVersion::FIFTH;
-        }
-
         let assembler = CodeAssembler::new(rules, &unpacked.problem.task, &unpacked.problem.statement);
         let assemble = |sample: ProgramSample| {
             if sample.is_final || !sample.added.is_empty() {
@@ -83,6 +78,8 @@ impl GivenSamples {
                 }
             } else if sample.is_reply {
                 assembler.assemble_reply(&sample.text)
+            } else if self.are_assembled {
+                assembler.assemble_again(&sample.text)
             } else {
                 assembler.assemble_sample(&sample.text)
             }

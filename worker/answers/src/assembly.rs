@@ -175,6 +175,18 @@ impl<'a> CodeAssembler<'a> {
         self.assemble_once(text)
     }
 
+    /// Like [`Self::assemble_sample`], for the finished program of a run. If that run has judged it without the import
+    /// from `typing`, it does not get one now.
+    pub fn assemble_again(&self, program: &str) -> PatchedProgram {
+        let assembled = self.assemble_sample(program);
+        if let Some(typing) = &self.typing
+            && assembled.program.replacen(&typing.line(), "", 1) == program
+        {
+            return PatchedProgram::unchanged(program.to_owned());
+        }
+        assembled
+    }
+
     /// Like [`Self::assemble`], but does not add the statement's code a second time.
     fn assemble_once(&self, text: &str) -> PatchedProgram {
         let is_assembled = if let Some(gap) = self.gap {
@@ -414,6 +426,9 @@ mod tests {
                 before.clone()
             };
             assert_eq!(current.assemble(&answer).program, expected);
+            for finished in [&before, &expected] {
+                assert_eq!(&current.assemble_again(finished).program, finished);
+            }
             for saved in [&answer, &before, &expected] {
                 assert_eq!(current.assemble_sample(saved).program, expected, "{saved}");
             }
