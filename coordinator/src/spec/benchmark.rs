@@ -645,11 +645,11 @@ mod tests {
 
     #[test]
     fn built_in_benchmarks_are_licensed_cited_and_pinned() {
-        // These only read the user's files.
-        let downloadable = Benchmark::built_in().iter().filter(|it| {
-            !matches!(&*it.name, "humaneval-et" | "leetcode" | "mbpp-et" | "training")
-                && it.layouts()[0].packages.is_none()
-        });
+        let for_own_files = ["humaneval-et", "leetcode", "mbpp-et", "training"];
+        let downloadable = Benchmark::built_in()
+            .iter()
+            .filter(|benchmark| !for_own_files.contains(&benchmark.name.as_str()))
+            .filter(|benchmark| benchmark.layouts()[0].packages.is_none());
         for benchmark in downloadable {
             let revision = benchmark
                 .download

@@ -40,7 +40,7 @@ use self::nested::{NestedContent, TestsPlace};
 use self::pytest::PytestRunner;
 use crate::base::BaseRules;
 use crate::benchmark::template::TextSource;
-use crate::benchmark::{RowLayout, RowMapping, TestForm};
+use crate::benchmark::{RowLayout, RowMapping, TestSource};
 use crate::error::RowError;
 use crate::fields::ROW_ID_FIELDS;
 use crate::parse::parse;
@@ -435,13 +435,7 @@ impl RowMapping {
             .chain(&self.solution)
             .chain(&self.incorrect_solution);
         names.extend(texts.chain([&self.statement]).flat_map(TextSource::names));
-
-        for test in &self.tests {
-            names.extend(test.fields());
-            if let TestForm::Code(code) | TestForm::CodeForEach(code) = &test.form {
-                names.extend(code.names());
-            }
-        }
+        names.extend(self.tests.iter().flat_map(TestSource::names));
 
         with_roots(names.into_iter())
     }

@@ -109,13 +109,7 @@ pub(crate) fn starts_statement(lines: &[&str]) -> bool {
 
     let (first, others) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
     let others = others.trim();
-    let block_follows = || {
-        line.ends_with(':')
-            && rest
-                .iter()
-                .find(|next| !next.trim().is_empty())
-                .is_some_and(|next| next.starts_with([' ', '\t']))
-    };
+    let block_follows = || line.ends_with(':') && next_line(rest).starts_with([' ', '\t']);
 
     match first {
         "import" => others.split(',').all(is_import),
@@ -139,7 +133,7 @@ pub(crate) fn starts_any_statement(lines: &[&str]) -> bool {
     };
     let masked = Lexer::python().read(line);
     let first = masked.split(';').next().unwrap_or("");
-    let next = rest.iter().find(|next| !next.trim().is_empty()).unwrap_or(&"");
+    let next = next_line(rest);
 
     let is_open_header = is_listed("async, class, def", first_word(first))
         && first.matches('(').count() > first.matches(')').count();
@@ -150,14 +144,16 @@ pub(crate) fn starts_any_statement(lines: &[&str]) -> bool {
 /// Whether the first of `lines` can begin a program that has no prose around it. A label such as `(Python)` or
 /// `with recursion:` cannot, and neither can an example.
 pub(crate) fn may_begin_program(lines: &[&str]) -> bool {
+    let Some((line, rest)) = lines.split_first() else {
+        return false;
+    };
     let mut lexer = Lexer::python();
-    let masked = lexer.read(lines.first().unwrap_or(&""));
+    let masked = lexer.read(line);
     let word = first_word(&masked);
-    let next = lines.iter().skip(1).find(|next| !next.trim().is_empty());
 
-    let has_body = masked.rsplit_once(':').is_some_and(|(_, body)| {
-        !body.trim().is_empty() || next.is_some_and(|next| next.starts_with([' ', '\t']))
-    });
+    let has_body = masked
+        .rsplit_once(':')
+        .is_some_and(|(_, body)| !body.trim().is_empty() || next_line(rest).starts_with([' ', '\t']));
     let is_compound = is_listed("for, if, try, while, with", word) && (has_body || lexer.is_open());
     let opens_string = lexer.is_in_text() && is_listed("r, u", word);
     let opens_call = lexer.is_open() && masked.split_once('(').is_some_and(|(name, _)| is_dotted(name));
@@ -166,6 +162,12 @@ pub(crate) fn may_begin_program(lines: &[&str]) -> bool {
     let prints = masked.trim_start_matches('[').starts_with("print");
 
     is_compound || opens_string || opens_call || unpacks || (prints && masked.contains('('))
+}
+
+/// Returns the first of the `following` lines that is not blank, or an empty line.
+pub(crate) fn next_line<'a>(following: &[&'a str]) -> &'a str {
+    let mut lines = following.iter().copied();
+    lines.find(|line| !line.trim().is_empty()).unwrap_or("")
 }
 
 fn is_dotted(module: &str) -> bool {

@@ -151,6 +151,15 @@ impl RowMapping {
 }
 
 impl TestSource {
+    /// Returns the names of all fields that these tests might read.
+    pub(crate) fn names(&self) -> Vec<&str> {
+        let mut names = self.fields();
+        if let TestForm::Code(code) | TestForm::CodeForEach(code) = &self.form {
+            names.extend(code.names());
+        }
+        names
+    }
+
     /// Returns the fields that can supply these tests. A row needs at least one of them. Empty if a template generates
     /// the tests from the entire row.
     pub(crate) fn fields(&self) -> Vec<&str> {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::with_roots;
 use crate::base::BaseRules;
 use crate::benchmark::template::TextSource;
-use crate::benchmark::{RowLayout, RowMapping, TestForm};
+use crate::benchmark::{RowLayout, RowMapping, TestForm, TestSource};
 use crate::container::{CellKind, SheetColumns};
 use crate::fields::PROGRAM_FIELDS;
 
@@ -51,13 +51,7 @@ impl RowLayout {
             names.extend(mapping.optional_texts());
             names.extend(mapping.optional_values());
             names.extend(mapping.fields.omitted_tests.iter().map(String::as_str));
-
-            for test in &mapping.tests {
-                names.extend(test.fields());
-                if let TestForm::Code(code) | TestForm::CodeForEach(code) = &test.form {
-                    names.extend(code.names());
-                }
-            }
+            names.extend(mapping.tests.iter().flat_map(TestSource::names));
         }
         with_roots(names.into_iter())
     }

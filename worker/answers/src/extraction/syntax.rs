@@ -8,7 +8,7 @@ use roundhouse_proto::ExtractionVersion;
 use roundhouse_proto::language::{LanguageSpec, Lexer};
 
 use super::prose;
-use crate::python;
+use crate::python::{self, next_line};
 
 /// Keywords that can start a statement in a Python function body, in addition to those allowed at the top level.
 const BODY: &str = "\
@@ -201,11 +201,6 @@ impl ExtractionSyntax {
         };
         (line.len() - code.len() == marks && !has_other_marks).then_some(code)
     }
-}
-
-fn next_line<'a>(following: &[&'a str]) -> &'a str {
-    let mut lines = following.iter().copied();
-    lines.find(|line| !line.trim().is_empty()).unwrap_or("")
 }
 
 fn starts_with_any(text: &str, beginnings: &[String]) -> bool {
