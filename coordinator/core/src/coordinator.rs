@@ -284,6 +284,7 @@ impl Coordinator {
             Event::PriorityRequested { run, priority } => self.priority_requested(run, priority, effects),
             Event::BudgetRequested { run, budget } => self.budget_requested(now, run, budget, effects),
             Event::LimitsRequested { run, limits } => self.limits_requested(now, run, limits, effects),
+            Event::SessionsLimited { run, sessions_max } => self.sessions_limited(run, sessions_max),
             Event::DrainRequested { worker, deadline_ms } => {
                 self.drain_requested(now, worker, deadline_ms, effects);
             }

@@ -71,6 +71,9 @@ pub enum Event {
     },
     /// The user changes the rate limits of a run. A limit that is not given stays as it is.
     LimitsRequested { run: RunId, limits: CallLimits },
+    /// The run shares its slots with the runs of other coordinators, and starts no session while it holds this many.
+    /// The limit is not stored.
+    SessionsLimited { run: RunId, sessions_max: usize },
     /// The operator drains a worker, which then gets no new jobs and exits once it is idle. The request stays in the
     /// store until the worker sends its goodbye message. Ignored for an unknown worker.
     DrainRequested {

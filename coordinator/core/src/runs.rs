@@ -5,6 +5,7 @@ pub(crate) mod cancel;
 pub(crate) mod delete;
 pub(crate) mod hold;
 mod identity;
+pub mod load;
 pub(crate) mod pause;
 pub mod pending_files;
 pub(crate) mod pipeline;

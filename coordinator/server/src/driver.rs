@@ -16,7 +16,7 @@ use roundhouse_core::{
 };
 use roundhouse_proto::RunId;
 use roundhouse_proto::link::{CoordMsg, WorkerMsg};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::watchers::RunWatchers;
@@ -268,6 +268,7 @@ type ImmediateQuery = Box<dyn FnOnce(&Coordinator, EventTime) + Send>;
 pub struct DriverHandle {
     requests: mpsc::Sender<DriverRequest>,
     looks: mpsc::Sender<ImmediateQuery>,
+    changes: Arc<Notify>,
     /// Set if the core may lack the samples of finished runs.
     pub(super) loader: Option<Arc<super::samples::SampleLoader>>,
 }
@@ -280,6 +281,14 @@ impl DriverHandle {
     pub async fn send(&self, event: Event) -> bool {
         let event = DriverRequest::Event(Box::new(event));
         self.requests.send(event).await.is_ok()
+    }
+
+    /// Waits until the core has handled an event since the previous call. Only one task may use this.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: no event is missed.
+    pub async fn changed(&self) {
+        self.changes.notified().await;
     }
 
     /// Waits for room in the queue, and returns a function that sends one event without waiting. Returns `None` if the
@@ -358,6 +367,7 @@ impl Default for DriverChannels {
             events: DriverHandle {
                 requests,
                 looks,
+                changes: Arc::default(),
                 loader: None,
             },
             written,
@@ -382,6 +392,7 @@ pub struct CoreDriver {
     requests: mpsc::Receiver<DriverRequest>,
     looks: mpsc::Receiver<ImmediateQuery>,
     written: mpsc::Receiver<Event>,
+    changes: Arc<Notify>,
 }
 
 impl CoreDriver {
@@ -404,6 +415,7 @@ impl CoreDriver {
             requests: channels.requests_out,
             looks: channels.looks_out,
             written: channels.written_out,
+            changes: Arc::clone(&channels.events.changes),
         };
 
         let releases = driver.releases(startup_effects.commands);
@@ -504,6 +516,7 @@ impl CoreDriver {
 
         let mut effects = Effects::default();
         self.core.handle(now, event, &mut effects);
+        self.changes.notify_one();
 
         let repairs = self.core.repairs() - repairs_before;
         if repairs > 0 {

@@ -56,6 +56,7 @@ impl World {
             | Event::DeleteRequested { .. }
             | Event::StopRequested { .. }
             | Event::JudgingDeferred { .. }
+            | Event::SessionsLimited { .. }
             | Event::PauseRequested { .. }
             | Event::ResumeRequested { .. }
             | Event::PriorityRequested { .. }

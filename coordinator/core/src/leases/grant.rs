@@ -298,6 +298,7 @@ impl Coordinator {
             | (JobKind::Evaluate | JobKind::EvaluateRound { .. }, RunMode::Running) => true,
             (JobKind::Generate, RunMode::Running) => {
                 (run.spec.parallel || !self.holds_session(job.run))
+                    && self.held_sessions(job.run) < run.sessions_max
                     && run.budget_reached().is_none()
                     && self.outage(run).is_none()
             }
@@ -308,7 +309,12 @@ impl Coordinator {
 
     /// Whether any of the run's sessions is leased.
     pub(crate) fn holds_session(&self, run: RunId) -> bool {
-        self.leases.count_for_run(run, Role::Gen) > 0
+        self.held_sessions(run) > 0
+    }
+
+    /// Returns how many of the run's sessions are leased.
+    pub(crate) fn held_sessions(&self, run: RunId) -> usize {
+        self.leases.count_for_run(run, Role::Gen) as usize
     }
 
     /// Returns the worker requirements of a run's jobs of one role, or None if they are not known yet.

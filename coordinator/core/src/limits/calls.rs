@@ -26,7 +26,7 @@ use crate::views::status::StallReason;
 const CHECK_ANSWER_TOKENS: u64 = 16;
 
 impl Run {
-    pub(super) fn call_limits(&self) -> CallLimits {
+    pub(crate) fn call_limits(&self) -> CallLimits {
         self.record.limits.unwrap_or(self.spec.calls.limits)
     }
 

@@ -182,6 +182,34 @@ impl Spending {
             cost: self.cost.plus(other.cost),
         }
     }
+
+    /// Returns by how much `self` exceeds `other` in each unit.
+    #[must_use]
+    pub fn less(self, other: Self) -> Self {
+        Self {
+            tokens: self.tokens.saturating_sub(other.tokens),
+            cost: Money::from_micros(self.cost.micros().saturating_sub(other.cost.micros())),
+        }
+    }
+
+    /// Returns the larger amount in each unit.
+    #[must_use]
+    pub fn at_least(self, other: Self) -> Self {
+        Self {
+            tokens: self.tokens.max(other.tokens),
+            cost: self.cost.max(other.cost),
+        }
+    }
+
+    /// Multiplies by `factor`, and rounds up.
+    #[must_use]
+    pub fn times(self, factor: f64) -> Self {
+        let scale = |amount: u64| (amount as f64 * factor).ceil() as u64;
+        Self {
+            tokens: scale(self.tokens),
+            cost: Money::from_micros(scale(self.cost.micros())),
+        }
+    }
 }
 
 /// What a budget limits.
@@ -222,6 +250,17 @@ impl RunBudget {
                 .map(|micros| micros.saturating_sub(spent.cost.micros())),
             tokens: self.tokens.map(|tokens| tokens.saturating_sub(spent.tokens)),
         }
+    }
+
+    /// Returns how often this budget can pay `amount`, or `usize::MAX` if there is no limit to that.
+    pub fn covered_count(self, amount: Spending) -> usize {
+        let by_cost = self
+            .micros
+            .and_then(|micros| micros.checked_div(amount.cost.micros()));
+        let by_tokens = self.tokens.and_then(|tokens| tokens.checked_div(amount.tokens));
+
+        let least = by_cost.into_iter().chain(by_tokens).min();
+        least.map_or(usize::MAX, |count| count as usize)
     }
 
     /// Returns a message if the budget is exhausted, or None if some of it remains. Older clients read the unit from

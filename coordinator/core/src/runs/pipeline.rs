@@ -85,6 +85,8 @@ pub(crate) struct Run {
     pub(crate) spec: Arc<RunSpec>,
     /// What all runs in this run's budget group have spent, or None if it is in no group.
     pub(crate) group_spent: Option<Spending>,
+    /// See [`crate::Event::SessionsLimited`].
+    pub(crate) sessions_max: usize,
     /// The most recently introduced worker feature that the run's sessions need.
     pub(crate) session_feature: Option<WorkerFeature>,
     /// The features that the run's checkers require of evaluation workers.
@@ -162,6 +164,7 @@ impl Run {
 
         let mut run = Self {
             group_spent: None,
+            sessions_max: usize::MAX,
             session_feature: newest_feature(&spec, Role::Gen),
             judge_needs: JudgeNeeds::for_run(&spec),
             spec,

@@ -56,6 +56,11 @@ impl Run {
         !ended.has_finished && ended.crash_count >= FIRST_CRASHES_MAX
     }
 
+    /// Whether the method has reached the model, and has finished a sample.
+    pub(crate) fn has_working_method(&self) -> bool {
+        self.trial.ended.has_finished && self.trial.ended.has_reply
+    }
+
     /// Whether the run is stopped by crashes, and has no session left in progress that could still finish.
     pub(super) fn rests_after_crashes(&self) -> bool {
         self.is_stopped_by_crashes() && self.jobs().all(|job| job.holder().is_none())
