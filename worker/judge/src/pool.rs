@@ -284,6 +284,17 @@ impl SandboxPool {
         Ok(())
     }
 
+    /// Like [`Self::share_cores`], but pools of this size together run only as many programs as one of them can. That
+    /// matters if a quota or the user allows fewer sandboxes than there are cores.
+    ///
+    /// # Errors
+    /// Fails if the lock files cannot be created or locked.
+    pub fn share_capacity(&self, directory: &Path) -> std::io::Result<()> {
+        let mut cpus = usable_cpus();
+        cpus.truncate(self.sandboxes());
+        self.share_cores(directory, &cpus)
+    }
+
     /// Keeps the number of usable sandboxes equal to the value in `share`, until the sender is dropped. `None` means
     /// all sandboxes.
     pub async fn follow_share(&self, mut share: watch::Receiver<Option<u32>>) {

@@ -172,6 +172,9 @@ pub struct JoinArgs {
     /// The directory with the blobs of a coordinator on this host, which are then read from there
     #[arg(long, hide = true, value_name = "DIR")]
     pub blobs: Option<PathBuf>,
+    /// The directory through which the judges of a local experiment take turns on the cores
+    #[arg(long, hide = true, value_name = "DIR")]
+    pub core_locks: Option<PathBuf>,
     /// What a coordinator on this host has observed of the model's files, for the answer cache
     #[arg(long, hide = true, value_name = "STAMP")]
     pub checkpoint: Option<CheckpointStamp>,
@@ -523,6 +526,10 @@ fn start_judging(args: &JoinArgs, slots: u32) -> anyhow::Result<Result<JudgingRe
     let toolchains = Toolchain::find_all(args.languages.as_deref().unwrap_or(Language::all()));
     let pool = SandboxPool::start(entry, interpreter, toolchains, sandboxes_for(slots));
     let pool = pool.context("create the sandboxes")?;
+    if let Some(directory) = &args.core_locks {
+        pool.share_capacity(directory)
+            .context("create the lock files of the cores")?;
+    }
 
     if !super::is_admitted(&pool, args.isolation.flags(), &private_paths(args)) {
         return Ok(Err(EXIT_REFUSED.into()));
