@@ -3,6 +3,7 @@
 //! [`RunConsole`] prints individual blocks and lines, and [`run_printer`] prints a whole run. If stdout is closed, the run
 //! continues and the copy is still written. All other output goes to stderr, through [`ProgressDisplay`] and [`messages`].
 
+pub mod backlog;
 pub mod count;
 pub mod exit_code;
 pub mod messages;
@@ -424,6 +425,12 @@ impl<W: Write> RunConsole<W> {
     }
 
     fn show(&mut self, bytes: &[u8]) {
+        if backlog::is_held() {
+            let bytes = bytes.to_vec();
+            let progress = self.progress.clone();
+            backlog::in_turn(move || _ = progress.suspend(|| io::stdout().write_all(&bytes)));
+            return;
+        }
         let Some(out) = &mut self.out else {
             return;
         };

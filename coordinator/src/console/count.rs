@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use roundhouse_dataset::LoadedDataset;
 use roundhouse_proto::amounts::counted;
 
-use super::TerminalProperties;
 use super::messages::note;
+use super::terminal::{self, TerminalProperties};
 
 /// The interval between progress lines when there is no bar.
 const LINE_EVERY: Duration = Duration::from_secs(10);
@@ -62,13 +62,13 @@ impl CountProgress {
 }
 
 fn progress_bar(total: usize, label: &str) -> ProgressBar {
-    let target = ProgressDrawTarget::stderr_with_hz(4);
     let template = format!("{{bar:30}} {{pos}}/{{len}} {label}, {{eta}} left");
     let style = ProgressStyle::with_template(&template).expect("the template names fields that exist");
 
-    ProgressBar::with_draw_target(Some(total as u64), target)
+    let bar = ProgressBar::new(total as u64)
         .with_style(style)
-        .with_finish(ProgressFinish::AndClear)
+        .with_finish(ProgressFinish::AndClear);
+    terminal::bars().add(bar)
 }
 
 /// Passes on `total` problems of `loaded` as they are unpacked, and shows the progress if they are large.

@@ -21,6 +21,8 @@ use roundhouse_results::files::run_dir::error::RunDirError;
 use roundhouse_runtime::log::{self, Message};
 use roundhouse_storage::store::StoreError;
 
+use super::backlog::in_turn;
+use super::terminal::above_bars;
 use super::verbosity;
 use crate::message_list::{Entry, MessageList};
 
@@ -80,9 +82,21 @@ pub fn line(text: std::fmt::Arguments<'_>) {
 
 /// Prints a message in the log's format, unless [`verbosity`] drops it.
 pub fn print(message: Message) {
-    if let Some(message) = verbosity::filtered(message) {
-        write(message);
-    }
+    in_turn(move || {
+        if let Some(message) = verbosity::filtered(message) {
+            write(message);
+        }
+    });
+}
+
+/// Like [`print()`], but an experiment prints only its first message about `topic`.
+pub fn print_once(topic: impl Into<String>, text: String) {
+    let topic = topic.into();
+    in_turn(move || {
+        if verbosity::is_new(&topic) {
+            print(text.into());
+        }
+    });
 }
 
 /// Prints the messages in `list`, and empties it.
@@ -91,7 +105,7 @@ pub fn print_all(list: &mut MessageList) {
         match entry {
             Entry::Message(message) => print(message),
             Entry::Hint(text) => hint!("{text}"),
-            Entry::Departures(note) => super::protocol::print_departures(&note),
+            Entry::Departures(note) => in_turn(move || super::protocol::print_departures(&note)),
         }
     }
 }
@@ -112,9 +126,12 @@ pub fn print_suggestion(text: std::fmt::Arguments<'_>) {
 
 /// Does the work of `hint!`.
 pub fn print_hint(text: std::fmt::Arguments<'_>) {
-    if verbosity::keeps_hint() {
-        write(Hint(text).to_string().into());
-    }
+    let hint = Hint(text).to_string();
+    in_turn(move || {
+        if verbosity::keeps_hint() {
+            write(hint.into());
+        }
+    });
 }
 
 /// Returns the messages that `work` would print.
@@ -146,7 +163,9 @@ pub fn is_redirected() -> bool {
 fn write(message: Message) {
     match SINK.with_borrow(Clone::clone) {
         Some(sink) => sink(message),
-        None => drop(MessageOutput.write_all(line_of(message).as_bytes())),
+        None => drop(above_bars(|| {
+            MessageOutput.write_all(line_of(message).as_bytes())
+        })),
     }
 }
 

@@ -5,17 +5,17 @@ use std::io::{self, BufRead as _, BufReader, PipeWriter, Write};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
+use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 use parking_lot::Mutex;
 use roundhouse_core::limits::pricing::Money;
 use roundhouse_core::run::ReportLanguage;
 use roundhouse_core::views::summary::RunTimes;
 use roundhouse_proto::amounts::{counted, usd};
-use roundhouse_runtime::log::{self, Message};
+use roundhouse_runtime::log::{self, Level, Message};
 
 use super::messages::MessageOutput;
-use super::terminal::TerminalProperties;
-use super::verbosity;
+use super::terminal::{self, TerminalProperties};
+use super::{backlog, verbosity};
 use roundhouse_results::output::sentences::Texts;
 use roundhouse_text::number::{percent, thousands};
 
@@ -25,9 +25,6 @@ const LINE_EVERY: Duration = Duration::from_secs(10);
 /// A run has stalled if no sample finishes for this time, and for this many times the mean interval between samples.
 const STALL_MIN: Duration = Duration::from_secs(20);
 const STALL_INTERVALS: f64 = 10.0;
-
-/// The maximum number of redraws per second.
-const DRAWS_A_SECOND: u8 = 5;
 
 /// The progress counters of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -152,8 +149,7 @@ impl ProgressDisplay {
             return Self::lines_to(Box::new(MessageOutput), pace);
         }
 
-        let target = ProgressDrawTarget::stderr_with_hz(DRAWS_A_SECOND);
-        Self::bars_on(target, &terminal, pace)
+        Self::bars_on(terminal::bars().clone(), &terminal, pace)
     }
 
     fn lines_to(out: Box<dyn Write + Send>, pace: ProgressRate) -> Self {
@@ -162,8 +158,7 @@ impl ProgressDisplay {
         Self(DisplayMode::Lines(Arc::new(Mutex::new(lines))))
     }
 
-    fn bars_on(target: ProgressDrawTarget, terminal: &TerminalProperties, pace: ProgressRate) -> Self {
-        let all = MultiProgress::with_draw_target(target);
+    fn bars_on(all: MultiProgress, terminal: &TerminalProperties, pace: ProgressRate) -> Self {
         let style = ProgressStyle::with_template("{prefix:10} [{bar:20}] {pos}/{len} {msg}")
             .unwrap_or_else(|_| ProgressStyle::default_bar())
             .progress_chars("=> ");
@@ -195,7 +190,9 @@ impl ProgressDisplay {
     /// Shows a line above the bars.
     pub(super) fn set_title(&self, title: String) {
         if let DisplayMode::Bars(bars) = &self.0 {
-            bars.all.insert(0, bars.title.clone()).set_message(title);
+            bars.all
+                .insert_before(&bars.generation, bars.title.clone())
+                .set_message(title);
         }
     }
 
@@ -204,6 +201,8 @@ impl ProgressDisplay {
         match &self.0 {
             DisplayMode::Nothing => {}
             DisplayMode::Bars(bars) => bars.update(counts, slots, now),
+            // A held line would be out of date by the time it is printed.
+            DisplayMode::Lines(_) if backlog::is_held() => {}
             DisplayMode::Lines(lines) => lines.lock().update(counts, slots, now),
         }
     }
@@ -218,10 +217,27 @@ impl ProgressDisplay {
 
     /// Prints a line to stderr, above the bars.
     pub fn print_line(&self, line: impl Into<Message>) {
-        let Some(line) = verbosity::filtered(line.into()) else {
-            return;
-        };
+        let line = line.into();
+        let has_bars = matches!(&self.0, DisplayMode::Bars(bars) if !bars.results.is_finished());
 
+        // A user who watches the run may want to stop it, so a warning does not wait for the run's turn.
+        if has_bars
+            && line.level != Level::Info
+            && let Some(place) = backlog::held_place()
+        {
+            self.write_line(verbosity::with_place(line, &place));
+            return;
+        }
+
+        let display = self.clone();
+        backlog::in_turn(move || {
+            if let Some(line) = verbosity::filtered(line) {
+                display.write_line(line);
+            }
+        });
+    }
+
+    fn write_line(&self, line: Message) {
         let line = log::message(line) + "\n";
         let print = |out: &mut dyn Write| out.write_all(line.as_bytes()).ok();
         match &self.0 {
@@ -231,18 +247,25 @@ impl ProgressDisplay {
         };
     }
 
-    /// Returns a pipe for the stderr of child processes if there are bars, which their lines would break. A thread prints
-    /// those lines above the bars, until all writers have closed the pipe.
+    /// Returns a pipe for the stderr of child processes if their lines would break the bars or the order of the runs. A
+    /// thread prints those lines, until all writers have closed the pipe.
     pub fn pipe_for_children(&self) -> Option<PipeWriter> {
-        let DisplayMode::Bars(bars) = self.0.clone() else {
+        if !matches!(self.0, DisplayMode::Bars(_)) && !backlog::is_held() {
             return None;
-        };
+        }
 
         let (reader, writer) = io::pipe().ok()?;
+        let inherit_backlog = backlog::inheritance();
         let forward = move || {
+            inherit_backlog();
             for mut line in BufReader::new(reader).split(b'\n').map_while(Result::ok) {
                 line.push(b'\n');
-                bars.all.suspend(|| io::stderr().write_all(&line).ok());
+                let print = move || _ = terminal::above_bars(|| io::stderr().write_all(&line));
+                if backlog::is_full() {
+                    print();
+                } else {
+                    backlog::in_turn(print);
+                }
             }
         };
         std::thread::Builder::new().spawn(forward).ok()?;
@@ -252,10 +275,10 @@ impl ProgressDisplay {
     /// Removes the bars.
     pub fn finish(&self) {
         if let DisplayMode::Bars(bars) = &self.0 {
-            bars.title.finish_and_clear();
-            bars.generation.finish_and_clear();
-            bars.evaluation.finish_and_clear();
-            bars.results.finish_and_clear();
+            for bar in [&bars.title, &bars.generation, &bars.evaluation, &bars.results] {
+                bar.finish_and_clear();
+                bars.all.remove(bar);
+            }
         }
     }
 }
@@ -461,7 +484,8 @@ mod tests {
             bars: true,
         };
         let pace = ProgressRate::new(2, ProgressCounts::default(), Instant::now());
-        let progress = ProgressDisplay::bars_on(ProgressDrawTarget::hidden(), &terminal, pace.clone());
+        let hidden = MultiProgress::with_draw_target(indicatif::ProgressDrawTarget::hidden());
+        let progress = ProgressDisplay::bars_on(hidden, &terminal, pace.clone());
         progress.update(counts(1, [1, 0, 0]), 1, pace.started + Duration::from_secs(30));
         assert_eq!(progress.suspend(|| "printed"), "printed");
         let DisplayMode::Bars(bars) = &progress.0 else {

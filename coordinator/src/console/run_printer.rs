@@ -16,7 +16,8 @@ use roundhouse_proto::Failure;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_runtime::log::Message;
 
-use super::messages::note;
+use super::backlog;
+use super::messages::{note, print_once};
 use super::progress::tail_note;
 use super::verbosity::{self, RunOutput};
 use super::warnings::{self, EarlyWarning};
@@ -69,7 +70,7 @@ impl<W: Write> RunPrinter<W> {
     /// Creates a printer for a run. `console` must have printed only the header so far.
     pub fn new(mut console: RunConsole<W>, bars: Bars, spec: Arc<RunSpec>, before: ProgressCounts) -> Self {
         console.progress = bars.clone();
-        verbosity::begin_run();
+        backlog::in_turn(verbosity::begin_run);
 
         let title = match &console.shown {
             RunOutput::Line(place) => Some(format!("{place} {}", title_of(&spec))),
@@ -77,6 +78,8 @@ impl<W: Write> RunPrinter<W> {
         };
         if let Some(title) = &title {
             bars.set_title(title.clone());
+        } else if let Some(place) = backlog::held_place() {
+            bars.set_title(format!("{place} {}", title_of(&spec)));
         }
 
         Self {
@@ -227,13 +230,12 @@ impl<W: Write> RunPrinter<W> {
         // The wording of the Chinese line is fixed, and it reads like an infrastructure error.
         if *program == Ok(false) && !self.has_explained {
             self.has_explained = true;
-            if is_explained("no program") {
-                self.print_line(format!(
-                    "note: {} has no complete program, for example because the answer was cut off; it counts as \
+            let note = format!(
+                "note: {} has no complete program, for example because the answer was cut off; it counts as \
                      failed, and the results give the cause",
-                    one_line(&name, NAME_CHARS_MAX)
-                ));
-            }
+                one_line(&name, NAME_CHARS_MAX)
+            );
+            explain("no program", note);
         }
     }
 
@@ -291,12 +293,13 @@ impl<W: Write> RunPrinter<W> {
 
     /// Prints the notes and warnings that follow a run's output, on stderr.
     fn closing_notes(&mut self, times: &RunTimes, figures: &RunStatistics) {
-        if figures.open == 0 && is_explained("evaluation time") {
-            note!("{}", tail_note(self.spec.lang, times));
+        if figures.open == 0 {
+            explain(
+                "evaluation time",
+                format!("note: {}", tail_note(self.spec.lang, times)),
+            );
         }
-        if let Some(percent) = figures.percent_after_failures
-            && verbosity::is_new("tests after a failure")
-        {
+        if let Some(percent) = figures.percent_after_failures {
             let advice = Diagnostic::new(format!(
                 "tests after a program's first failure took {percent:.0} % of the judging time"
             ))
@@ -304,7 +307,7 @@ impl<W: Write> RunPrinter<W> {
                 "`--stop-on-first-failure` skips them, which lowers the counts of passed tests but not \
                  Pass@1",
             );
-            note!("{advice}");
+            print_once("tests after a failure", format!("note: {advice}"));
         }
 
         let words = &Texts::for_language(self.spec.lang).failures;
@@ -315,9 +318,11 @@ impl<W: Write> RunPrinter<W> {
     }
 }
 
-/// Whether to print a note that explains a part of a run's output.
-fn is_explained(topic: &str) -> bool {
-    verbosity::prints_whole_runs() && verbosity::is_new(topic)
+/// Prints a note that explains a part of a run's output, if that part is shown.
+fn explain(topic: &str, note: String) {
+    if verbosity::prints_whole_runs() {
+        print_once(topic, note);
+    }
 }
 
 /// Returns a run's model, benchmark and method.

@@ -1,6 +1,6 @@
 //! Shutdown signals: Ctrl-C and SIGTERM.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -8,6 +8,8 @@ use super::exit_code::INTERRUPTED;
 
 /// The number of [`ShutdownSignals`] that exist.
 static LISTENER_COUNT: AtomicUsize = AtomicUsize::new(0);
+/// See [`was_signalled`].
+static WAS_SIGNALLED: AtomicBool = AtomicBool::new(false);
 
 /// Receives shutdown signals. A signal that arrives while no caller is waiting is not lost.
 #[derive(Debug)]
@@ -46,6 +48,12 @@ impl Drop for ShutdownSignals {
     }
 }
 
+/// Whether a shutdown signal has arrived since [`exit_on_unawaited_signal`]. This is how a run learns of a signal that
+/// another run has received before this one began to listen.
+pub fn was_signalled() -> bool {
+    WAS_SIGNALLED.load(Ordering::SeqCst)
+}
+
 /// Makes a shutdown signal end the process whenever nothing else listens for it. A command that follows several runs
 /// needs this between them, because signal handlers stay installed after their listener is gone.
 ///
@@ -67,6 +75,7 @@ pub fn exit_on_unawaited_signal() -> std::io::Result<()> {
     let watch = async move {
         loop {
             signals.next().await;
+            WAS_SIGNALLED.store(true, Ordering::SeqCst);
             if LISTENER_COUNT.load(Ordering::SeqCst) == 1 {
                 std::process::exit(INTERRUPTED.into());
             }

@@ -1,7 +1,28 @@
-//! Decides whether progress bars can be shown on stderr.
+//! Decides whether progress bars can be shown on stderr, and keeps the bars of concurrent runs together.
 
 use std::ffi::OsString;
 use std::io::{self, IsTerminal};
+use std::sync::OnceLock;
+
+use indicatif::{MultiProgress, ProgressDrawTarget};
+
+/// The maximum number of redraws per second.
+const DRAWS_A_SECOND: u8 = 5;
+
+static BARS: OnceLock<MultiProgress> = OnceLock::new();
+
+/// Returns the bars at the bottom of the terminal.
+pub(super) fn bars() -> &'static MultiProgress {
+    BARS.get_or_init(|| MultiProgress::with_draw_target(ProgressDrawTarget::stderr_with_hz(DRAWS_A_SECOND)))
+}
+
+/// Hides any bars while `print` runs. Calls must not be nested.
+pub(super) fn above_bars<R>(print: impl FnOnce() -> R) -> R {
+    match BARS.get() {
+        Some(bars) => bars.suspend(print),
+        None => print(),
+    }
+}
 
 /// Properties of the standard streams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

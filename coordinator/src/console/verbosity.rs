@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use parking_lot::Mutex;
 use roundhouse_runtime::log::{Level, Message};
 
+use super::backlog;
 use super::terminal::TerminalProperties;
 
 static VERBOSITY: Mutex<Verbosity> = Mutex::new(Verbosity::new());
@@ -38,6 +39,8 @@ struct ExperimentOutput {
     printed: BTreeSet<String>,
     /// The place of the current run, such as `[2/6]`. It is empty between runs.
     place: String,
+    /// The two numbers of that place, unless the run is a later stage.
+    turn: Option<(usize, usize)>,
     /// Whether that run has left its setup. From then on, equal messages report different events.
     has_begun: bool,
 }
@@ -63,9 +66,30 @@ pub fn begin_experiment() {
 /// Notes that the experiment sets up run `n` of `total`, counted from 1. `None` follows the last run.
 pub fn turn_to_run(run: Option<(usize, usize)>) {
     if let Some(experiment) = &mut VERBOSITY.lock().experiment {
-        experiment.place = run.map_or_else(String::new, |(n, total)| format!("[{n}/{total}]"));
+        experiment.place = run.map_or_else(String::new, |(n, total)| place(n, total));
+        experiment.turn = run;
         experiment.has_begun = false;
     }
+}
+
+/// Returns the place of the run that gets the console `count` turns after the current one.
+pub fn later_place(count: usize) -> String {
+    let turn = VERBOSITY
+        .lock()
+        .experiment
+        .as_ref()
+        .and_then(|experiment| experiment.turn);
+    turn.map_or_else(String::new, |(n, total)| place(n + count, total))
+}
+
+fn place(n: usize, total: usize) -> String {
+    format!("[{n}/{total}]")
+}
+
+/// Names the run that a message is about, after the message's label.
+pub(super) fn with_place(mut message: Message, place: &str) -> Message {
+    message.text = message.text.replacen(": ", &format!(": {place} "), 1);
+    message
 }
 
 /// Notes that the experiment sets up a later stage of a baseline. From then on, each run prints only one line.
@@ -98,7 +122,11 @@ pub fn prints_whole_runs() -> bool {
 }
 
 pub(super) fn run_output() -> RunOutput {
-    VERBOSITY.lock().run_output()
+    let held_place = backlog::held_place();
+    match (VERBOSITY.lock().run_output(), held_place) {
+        (RunOutput::Line(_), Some(place)) => RunOutput::Line(place),
+        (output, _) => output,
+    }
 }
 
 /// Returns the message as it is to be printed, or `None` to drop it.
@@ -139,8 +167,7 @@ impl Verbosity {
                 self.dropped_latest |= is_repeated;
             } else if is_brief && message.level != Level::Info && !experiment.place.is_empty() {
                 // No heading shows which run this is about.
-                let with_place = format!(": {} ", experiment.place);
-                message.text = message.text.replacen(": ", &with_place, 1);
+                message = with_place(message, &experiment.place);
             }
         }
 
