@@ -249,14 +249,14 @@ struct LaunchOptions {
 
 impl CoordinatorServer {
     /// Starts a coordinator for one run on a Unix socket, and returns it with the socket's path. Results are written to
-    /// `run_dir`, and the summary is also written to `copy`.
+    /// `run_dir`, and the summary is also written to `copy`, if that is given.
     ///
     /// # Errors
     /// Fails if the socket or a thread cannot be created.
     pub async fn start(
         state: PersistentState,
         run_dir: &RunDir,
-        copy: Arc<ResultsCopy>,
+        copy: Option<Arc<ResultsCopy>>,
         pace: ServerPace,
     ) -> anyhow::Result<(Self, PathBuf)> {
         let (socket, listener) = SocketFile::bind(&state.data_dir)?;
@@ -273,7 +273,7 @@ impl CoordinatorServer {
             limits: CallLimits::default(),
             registry: RunRegistry::for_single_run(run_dir.path().to_owned()),
             pace,
-            copy: Some(copy),
+            copy,
             output_dir: None,
         };
         let server = Self::launch(state, specs, options).await?;

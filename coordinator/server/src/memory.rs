@@ -10,8 +10,8 @@ use rustix::process::{Resource, getrlimit};
 
 /// The least memory that a coordinator needs for a sample until the reports are written.
 const SAMPLE_BYTES_MIN: u64 = 1_536;
-/// The same for a sample with one answer of the usual length.
-const SAMPLE_BYTES_USUAL: u64 = 16 << 10;
+/// The memory that a coordinator needs for a sample with one answer of the usual length.
+pub const SAMPLE_BYTES_USUAL: u64 = 16 << 10;
 /// A shared coordinator accepts more samples than this only if they are likely to fit.
 const SHARED_RISK_SAMPLES_MAX: usize = 100_000;
 /// The hint for a run that is too large.

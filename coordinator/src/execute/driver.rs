@@ -26,9 +26,18 @@ pub(super) struct Driver {
     runs: Vec<DrivenRun>,
     /// The runs that have started and not stopped, the oldest first.
     running: VecDeque<usize>,
-    running_max: usize,
+    order: StartOrder,
     /// The baselines that may need another stage. The last one comes first, since its model is still being served.
     growing: Vec<usize>,
+}
+
+/// When runs start beside others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum StartOrder {
+    /// Each run starts as soon as it can, and the back end shares its slots among them.
+    Together,
+    /// The runs start in the order in which they would take turns. The next one starts early if there is room for it.
+    InTurn,
 }
 
 /// What happens next.
@@ -49,7 +58,7 @@ pub(super) enum Command {
     Start,
     /// Do the same for a later stage.
     DrawStage(WantedStage),
-    /// Follow it until it stops, and then call [`Driver::record_end`].
+    /// Follow it until there may be room for another run, or until it stops. In that case, call [`Driver::record_end`].
     Follow,
     /// Ask for its lost samples for the given time, counted from 1, and then follow it.
     RepeatLosses(u32),
@@ -112,8 +121,7 @@ enum Readiness {
 }
 
 impl Driver {
-    /// Creates a driver that has at most `running_max` runs active at a time.
-    pub(super) fn new(outlines: Vec<RunOutline>, running_max: usize) -> Self {
+    pub(super) fn new(outlines: Vec<RunOutline>, order: StartOrder) -> Self {
         let growing = (0..outlines.len())
             .filter(|&run| outlines[run].growth.is_some())
             .collect();
@@ -123,23 +131,27 @@ impl Driver {
                 .map(|outline| DrivenRun::new(outline, None))
                 .collect(),
             running: VecDeque::new(),
-            running_max,
+            order,
             growing,
         }
     }
 
-    /// Returns the next decision. Apart from [`Command::AwaitSample`], there are only a few for each run, and the number of
+    /// Returns the next decision. Apart from the commands that wait, there are only a few for each run, and the number of
     /// stages is bounded by `TRIES_MAX`.
     pub(super) fn decide(&mut self, facts: &impl StoredFacts) -> Decision {
         if let Some(decision) = self.repeat_losses(facts) {
             return decision;
         }
-        if self.running.len() < self.running_max
-            && let Some(decision) = self.start_next(facts)
-        {
+
+        let start = if self.order == StartOrder::Together || self.running.is_empty() {
+            self.start_next(facts)
+        } else {
+            self.start_early(facts)
+        };
+        if let Some(decision) = start {
             return decision;
         }
-        if let Some(&run) = self.running.front() {
+        if let Some(run) = self.oldest_running() {
             return Decision::Perform(run, Command::Follow);
         }
 
@@ -156,6 +168,11 @@ impl Driver {
             );
         }
         dependent
+    }
+
+    /// Returns the oldest run that has started and not stopped.
+    pub(super) fn oldest_running(&self) -> Option<usize> {
+        self.running.front().copied()
     }
 
     /// Notes that a run has stopped.
@@ -213,7 +230,9 @@ impl Driver {
         }
 
         self.runs[run].repeat_count = count;
-        self.set_phase(run, Phase::Running);
+        // It keeps its turn.
+        self.runs[run].phase = Phase::Running;
+        self.running.push_front(run);
         Some(Decision::Perform(run, Command::RepeatLosses(count)))
     }
 
@@ -247,6 +266,33 @@ impl Driver {
         Some(Decision::Perform(awaited?, Command::AwaitSample))
     }
 
+    /// Starts the run whose turn is next, if it can run beside the active ones. An obstacle or an error is left for that
+    /// turn.
+    fn start_early(&mut self, facts: &impl StoredFacts) -> Option<Decision> {
+        let is_waiting = |&run: &usize| self.runs[run].phase == Phase::Waiting;
+        let next = (0..self.runs.len())
+            .filter(is_waiting)
+            .find(|&run| !self.predecessors(run).iter().any(is_waiting))?;
+
+        if !facts.has_room_for(next)
+            || !matches!(self.readiness(next, facts), Ok(Readiness::Due(Command::Start)))
+        {
+            return None;
+        }
+        self.set_phase(next, Phase::Running);
+        Some(Decision::Perform(next, Command::Start))
+    }
+
+    /// Returns the runs that have to start before this one.
+    fn predecessors(&self, run: usize) -> Vec<usize> {
+        let outline = &self.runs[run].outline;
+        let mut earlier = [outline.after.as_slice(), &outline.sources].concat();
+        if self.are_all_external(&outline.methods) {
+            earlier.extend(&outline.methods);
+        }
+        earlier
+    }
+
     fn readiness(&self, run: usize, facts: &impl StoredFacts) -> anyhow::Result<Readiness> {
         let DrivenRun { outline, stage, .. } = &self.runs[run];
         if let Some(stage) = stage {
@@ -277,7 +323,7 @@ impl Driver {
                 Phase::Stopped(_) if facts.status(source)?.has_open_sessions => {
                     return Ok(Readiness::Due(Command::Skip(Obstacle::UnfinishedSource(source))));
                 }
-                // The core makes a run wait for the samples of an active source.
+                // A fleet makes a run wait for the samples of an active source. One machine has no room for both.
                 Phase::Running | Phase::Stopped(_) => {}
             }
         }

@@ -32,6 +32,8 @@ struct Experiment<'a, B: BackEnd> {
     /// The number of runs that are not later stages.
     planned_count: usize,
     turns: Turns,
+    /// The run that was followed most recently.
+    followed: Option<usize>,
     tally: Tally,
 }
 
@@ -44,31 +46,20 @@ pub(super) fn drive<B: BackEnd>(
     exit_on_unawaited_signal().context("listen for Ctrl-C")?;
 
     let planned_count = plan.runs.len();
-    let mut driver = Driver::new(plan.outlines(), B::RUNNING_MAX);
+    let mut driver = Driver::new(plan.outlines(), B::START_ORDER);
     let mut experiment = Experiment {
         back_end,
         plan,
         command,
         planned_count,
         turns: Turns::new(planned_count),
+        followed: None,
         tally: Tally::default(),
     };
 
-    while !experiment.tally.is_interrupted() {
-        match driver.decide(&experiment) {
-            Decision::Perform(run, command) => {
-                if let Err(error) = experiment.perform(&mut driver, run, command) {
-                    driver.record_end(run, RunEnd::Abandoned);
-                    experiment.give_up(run, error)?;
-                }
-            }
-            Decision::GiveUp(run, error) => {
-                experiment.turns.turn_to(run);
-                experiment.give_up(run, error)?;
-            }
-            Decision::Conclude => break,
-        }
-    }
+    let driven = experiment.obey(&mut driver);
+    experiment.stop_runs(&mut driver);
+    driven?;
 
     verbosity::turn_to_run(None);
     Ok(experiment.tally)
@@ -77,6 +68,10 @@ pub(super) fn drive<B: BackEnd>(
 impl<B: BackEnd> StoredFacts for Experiment<'_, B> {
     fn status(&self, run: usize) -> anyhow::Result<RunStatus> {
         self.back_end.status(&self.plan.runs[run])
+    }
+
+    fn has_room_for(&self, run: usize) -> bool {
+        self.back_end.has_room_for(&self.plan.runs[run])
     }
 
     fn results(&self, run: usize) -> anyhow::Result<Option<RunData>> {
@@ -89,6 +84,39 @@ impl<B: BackEnd> StoredFacts for Experiment<'_, B> {
 }
 
 impl<B: BackEnd> Experiment<'_, B> {
+    fn obey(&mut self, driver: &mut Driver) -> anyhow::Result<()> {
+        while !self.tally.is_interrupted() {
+            match driver.decide(self) {
+                Decision::Perform(run, command) => {
+                    if let Err(error) = self.perform(driver, run, command) {
+                        driver.record_end(run, RunEnd::Abandoned);
+                        self.give_up(run, error)?;
+                    }
+                }
+                Decision::GiveUp(run, error) => {
+                    self.turns.turn_to(run);
+                    self.give_up(run, error)?;
+                }
+                Decision::Conclude => break,
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets the runs that are still active after an interruption or an error store the answers that they have asked for.
+    fn stop_runs(&mut self, driver: &mut Driver) {
+        if !self.back_end.stop_runs() {
+            return;
+        }
+
+        while let Some(run) = driver.oldest_running() {
+            if let Err(error) = self.perform(driver, run, Command::Follow) {
+                driver.record_end(run, RunEnd::Abandoned);
+                messages::error(&error);
+            }
+        }
+    }
+
     fn perform(&mut self, driver: &mut Driver, run: usize, command: Command) -> anyhow::Result<()> {
         match command {
             Command::Start => self.back_end.start(&mut self.plan.runs[run])?,
@@ -97,14 +125,18 @@ impl<B: BackEnd> Experiment<'_, B> {
                 self.back_end.start(&mut self.plan.runs[run])?;
             }
             Command::Follow => {
-                self.turns.announce(run, &self.plan.runs[run].step.run.name);
-                let code = self.back_end.follow(&self.plan.runs[run])?;
-                self.record_end(driver, run, code);
+                if self.followed.replace(run) != Some(run) {
+                    self.turns.announce(run, &self.plan.runs[run].step.run.name);
+                }
+                if let Some(code) = self.back_end.follow(&self.plan.runs[run])? {
+                    self.record_end(driver, run, code);
+                }
             }
             Command::RepeatLosses(count) => {
                 announcing::repeat(count);
-                let code = self.back_end.repeat_losses(&self.plan.runs[run])?;
-                self.record_end(driver, run, code);
+                if let Some(code) = self.back_end.repeat_losses(&self.plan.runs[run])? {
+                    self.record_end(driver, run, code);
+                }
             }
             Command::AwaitSample => self.back_end.await_sample(&self.plan.runs[run])?,
             Command::PlanStage(wanted) => {

@@ -1,10 +1,10 @@
 //! Carries out a request on this machine, with a server in this process and workers as child processes.
 //!
-//! The runs take turns, each with all cores and with what is left of the budget. Each has its own state, model servers
-//! and Python environment.
+//! Each run has its own state, model servers and Python environment. In an experiment, the next run takes the slots that
+//! the earlier ones no longer need.
 //!
 //! `experiment` is the driver's back end, and `perform` carries out one run. They use the other parts: `model`, `host`,
-//! `stored` and `answers`.
+//! `stored`, `answers` and `sharing`.
 
 mod answers;
 mod experiment;
@@ -13,6 +13,7 @@ mod model;
 mod perform;
 mod preview;
 mod run;
+mod sharing;
 mod stored;
 
 use std::path::Path;

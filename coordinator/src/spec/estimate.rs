@@ -7,7 +7,7 @@
 use std::fmt::Write as _;
 use std::num::NonZeroU32;
 
-use roundhouse_core::limits::pricing::{Money, PriceTable, cost_of};
+use roundhouse_core::limits::pricing::{Money, PriceTable, Spending, cost_of};
 use roundhouse_core::run::{CallLimits, CallSettings};
 use roundhouse_proto::amounts::{counted, usd};
 use roundhouse_proto::{GenerationMethod, RepeatRules, SessionSettings, Speaker, TesterMode, Usage};
@@ -101,6 +101,13 @@ pub struct EstimatedTotals {
 }
 
 impl EstimatedTotals {
+    fn spending(self) -> Spending {
+        Spending {
+            tokens: self.usage.total(),
+            cost: self.cost,
+        }
+    }
+
     fn plus(self, other: Self) -> Self {
         Self {
             calls: self.calls + other.calls,
@@ -271,6 +278,18 @@ impl RunEstimate {
             is_external: self.is_external || next.is_external,
             totals: std::array::from_fn(|index| self.totals[index].plus(next.totals[index])),
         }
+    }
+
+    /// Returns the likely estimate for the whole run.
+    pub fn likely(&self) -> Spending {
+        let [_, likely, _] = self.totals;
+        likely.spending()
+    }
+
+    /// Returns the high estimate for a sample of average length.
+    pub fn high_per_sample(&self) -> Spending {
+        let [_, _, high] = self.totals;
+        high.spending().times(1.0 / self.session_count.max(1) as f64)
     }
 
     /// Formats the estimate as a table.

@@ -13,6 +13,11 @@ pub(crate) trait StoredFacts {
     /// Returns the results of a run that has ended, with or without errors. A run that has stopped early has none.
     fn results(&self, run: usize) -> anyhow::Result<Option<RunData>>;
 
+    /// Whether a run can start beside the active ones, where runs start in turn.
+    fn has_room_for(&self, _run: usize) -> bool {
+        false
+    }
+
     /// Returns how often earlier drivers of the same command have repeated a run's losses.
     fn repeat_count(&self, _run: usize) -> u32 {
         0

@@ -10,8 +10,8 @@ use serde_json::json;
 use super::facts::{GrowthTerms, RunStatus};
 use super::*;
 
-const ALONE: usize = 1;
-const TOGETHER: usize = usize::MAX;
+const IN_TURN: StartOrder = StartOrder::InTurn;
+const TOGETHER: StartOrder = StartOrder::Together;
 
 /// What the runs store. Each has one problem, which no sample solves. A method has one sample, and a baseline has three.
 #[derive(Default)]
@@ -29,6 +29,8 @@ struct World {
     /// The runs that reach their budget.
     stopping: Vec<usize>,
     unreadable: Vec<usize>,
+    /// The runs that have room beside others.
+    fitting: Vec<usize>,
     has_other_settings: bool,
     other_model: Option<ModelCheck>,
 }
@@ -47,6 +49,10 @@ impl StoredFacts for World {
             has_open_sessions: !self.ended.contains_key(&run),
             is_stopped_by_user: false,
         })
+    }
+
+    fn has_room_for(&self, run: usize) -> bool {
+        self.fitting.contains(&run)
     }
 
     fn results(&self, run: usize) -> anyhow::Result<Option<RunData>> {
@@ -93,13 +99,13 @@ impl World {
         world
     }
 
-    fn drive(&mut self, running_max: usize) -> String {
-        self.drive_for(100, running_max).join(", ")
+    fn drive(&mut self, order: StartOrder) -> String {
+        self.drive_for(100, order).join(", ")
     }
 
     /// Obeys a new driver for at most `decision_count` decisions, and returns them.
-    fn drive_for(&mut self, decision_count: usize, running_max: usize) -> Vec<String> {
-        let mut driver = Driver::new(self.outlines.clone(), running_max);
+    fn drive_for(&mut self, decision_count: usize, order: StartOrder) -> Vec<String> {
+        let mut driver = Driver::new(self.outlines.clone(), order);
         let mut log = Vec::new();
         for _ in 0..decision_count {
             log.push(match driver.decide(self) {
@@ -209,7 +215,7 @@ fn taking_from(source: usize) -> RunOutline {
 
 /// Returns the decisions after the method and the first stage.
 fn stages_of(world: &mut World) -> String {
-    world.drive_for(100, ALONE)[4..].join(", ")
+    world.drive_for(100, IN_TURN)[4..].join(", ")
 }
 
 #[test]
@@ -220,7 +226,7 @@ fn baseline_waits_for_one_working_external_method() {
     };
 
     assert_eq!(
-        world().drive(ALONE),
+        world().drive(IN_TURN),
         "start 0, follow 0, start 2, follow 2, start 1, follow 1"
     );
     assert_eq!(
@@ -251,7 +257,7 @@ fn broken_methods_get_no_baseline() {
     };
 
     assert_eq!(
-        world().drive(ALONE),
+        world().drive(IN_TURN),
         "start 0, follow 0, no method for 1, no source for 2"
     );
     assert_eq!(
@@ -282,11 +288,11 @@ fn stopped_or_unreadable_source_affects_only_its_dependants() {
     };
 
     assert_eq!(
-        stopping.drive(ALONE),
+        stopping.drive(IN_TURN),
         "start 0, follow 0, no source for 1, start 2, follow 2"
     );
     assert_eq!(
-        unreadable.drive(ALONE),
+        unreadable.drive(IN_TURN),
         "start 0, follow 0, give up 1, start 2, follow 2"
     );
 }
@@ -329,7 +335,7 @@ fn only_new_samples_beyond_ten_need_a_budget() {
     let mut world = World::growing(11);
     let mut last_decision = |has_budget| {
         world.outlines[1].growth.as_mut().unwrap().has_budget = has_budget;
-        world.drive_for(100, ALONE).pop().unwrap()
+        world.drive_for(100, IN_TURN).pop().unwrap()
     };
 
     assert_eq!(last_decision(false), "no budget for 4");
@@ -351,17 +357,46 @@ fn stage_needs_the_model_and_the_settings_of_the_first() {
 
 #[test]
 fn new_driver_takes_over_after_any_decision() {
-    for running_max in [ALONE, TOGETHER] {
+    for order in [IN_TURN, TOGETHER] {
         for decision_count in 0..15 {
             let mut world = World::growing(7);
             world.outlines[0] = external();
 
-            let mut log = world.drive_for(decision_count, running_max);
-            log.extend(world.drive_for(100, running_max));
+            let mut log = world.drive_for(decision_count, order);
+            log.extend(world.drive_for(100, order));
 
             log.retain(|line| line == "follow 2" || line == "follow 3");
             assert_eq!(log, ["follow 2", "follow 3"], "after {decision_count}");
             assert_eq!(world.ended, [(0, 1), (1, 3), (2, 2), (3, 3)].into());
         }
     }
+}
+
+#[test]
+fn early_starts_keep_the_order_of_the_turns() {
+    let mut world = World::new(vec![built_in(); 4]);
+    world.fitting = vec![1, 3];
+    world.losses.insert(0, 1);
+
+    assert_eq!(
+        world.drive(IN_TURN),
+        "start 0, start 1, follow 0, repeat 0, follow 1, start 2, start 3, follow 2, follow 3"
+    );
+}
+
+#[test]
+fn baseline_starts_early_only_beside_a_working_method() {
+    let decisions = |tried, broken| {
+        let mut world = World {
+            fitting: vec![1],
+            tried,
+            broken,
+            ..World::new([external(), baseline_of(&[0])])
+        };
+        world.drive(IN_TURN)
+    };
+
+    assert_eq!(decisions(vec![0], vec![]), "start 0, start 1, follow 0, follow 1");
+    assert_eq!(decisions(vec![], vec![]), "start 0, follow 0, start 1, follow 1");
+    assert_eq!(decisions(vec![0], vec![0]), "start 0, follow 0, no method for 1");
 }

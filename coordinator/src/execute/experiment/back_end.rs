@@ -8,6 +8,7 @@ use roundhouse_core::limits::pricing::Spending;
 use roundhouse_results::analysis::tried_methods::TriedMethod;
 
 use super::bill::ExperimentBill;
+use crate::execute::driver::StartOrder;
 use crate::execute::driver::facts::RunStatus;
 use crate::execute::driver::next_stage::WantedStage;
 use crate::execute::planned::{CommandPlan, PlannedRun};
@@ -25,8 +26,11 @@ pub(in crate::execute) trait BackEnd: Sized {
     /// What it keeps with each planned run.
     type Setup;
 
-    /// The most runs that can be active at a time.
-    const RUNNING_MAX: usize;
+    /// When its runs start beside others.
+    const START_ORDER: StartOrder;
+
+    /// Whether a run can start beside the active ones.
+    fn has_room_for(&self, run: &RunOn<Self>) -> bool;
 
     /// Returns how far a run has come.
     fn status(&self, run: &RunOn<Self>) -> anyhow::Result<RunStatus>;
@@ -63,11 +67,15 @@ pub(in crate::execute) trait BackEnd: Sized {
     /// Gives a started run a moment to finish a sample.
     fn await_sample(&mut self, run: &RunOn<Self>) -> anyhow::Result<()>;
 
-    /// Shows a run's progress until it stops or the user interrupts, and returns its exit code.
-    fn follow(&mut self, run: &RunOn<Self>) -> anyhow::Result<ExitCode>;
+    /// Shows a run's progress until it stops or the user interrupts, and returns its exit code. It may return `None`
+    /// before that, when there may be room for another run.
+    fn follow(&mut self, run: &RunOn<Self>) -> anyhow::Result<Option<ExitCode>>;
 
     /// Asks again for a run's lost samples, and follows it.
-    fn repeat_losses(&mut self, run: &RunOn<Self>) -> anyhow::Result<ExitCode>;
+    fn repeat_losses(&mut self, run: &RunOn<Self>) -> anyhow::Result<Option<ExitCode>>;
+
+    /// Asks the active runs to stop, unless they outlive the command. Returns whether they have to be followed.
+    fn stop_runs(&mut self) -> bool;
 }
 
 /// A later stage of a baseline.

@@ -27,6 +27,7 @@ use super::{facts, history};
 use crate::client::run_files::fetch_file;
 use crate::client::{CoordinatorConnection, wait_for};
 use crate::console::messages::{note, warning};
+use crate::execute::driver::StartOrder;
 use crate::execute::driver::facts::RunStatus;
 use crate::execute::driver::next_stage::WantedStage;
 use crate::execute::experiment::back_end::{BackEnd, PlannedStage};
@@ -52,7 +53,11 @@ impl BackEnd for FleetBackEnd<'_> {
     type Place = Fleet;
     type Setup = FleetSetup;
 
-    const RUNNING_MAX: usize = usize::MAX;
+    const START_ORDER: StartOrder = StartOrder::Together;
+
+    fn has_room_for(&self, _: &PlannedFleetRun) -> bool {
+        true
+    }
 
     fn status(&self, run: &PlannedFleetRun) -> anyhow::Result<RunStatus> {
         let Some(submitted) = &run.setup.submitted else {
@@ -136,21 +141,26 @@ impl BackEnd for FleetBackEnd<'_> {
         Ok(())
     }
 
-    fn follow(&mut self, run: &PlannedFleetRun) -> anyhow::Result<ExitCode> {
+    fn follow(&mut self, run: &PlannedFleetRun) -> anyhow::Result<Option<ExitCode>> {
         if !run.step.run.is_later_stage {
             wait_for(self.introduce(run))?;
         }
-        Ok(wait_for(self.follow_and_download(&run.setup.built.spec))?.code)
+        let followed = wait_for(self.follow_and_download(&run.setup.built.spec))?;
+        Ok(Some(followed.code))
     }
 
-    fn repeat_losses(&mut self, run: &PlannedFleetRun) -> anyhow::Result<ExitCode> {
+    fn repeat_losses(&mut self, run: &PlannedFleetRun) -> anyhow::Result<Option<ExitCode>> {
         let spec = &run.setup.built.spec;
         wait_for(continuing::continue_run(
             self.client,
             spec.run,
             RunBudget::default(),
         ))?;
-        Ok(wait_for(self.follow_and_download(spec))?.code)
+        Ok(Some(wait_for(self.follow_and_download(spec))?.code))
+    }
+
+    fn stop_runs(&mut self) -> bool {
+        false
     }
 }
 

@@ -16,7 +16,7 @@ use crate::client::listing::RunScope;
 use crate::client::run_status::{hint_next_step, note_other_comparisons};
 use crate::client::seen::SeenRun;
 use crate::console::messages::{self, hint, kept, note, notice};
-use crate::execute::driver::Driver;
+use crate::execute::driver::{Driver, StartOrder};
 use crate::execute::planned::CommandPlan;
 use crate::request::{Fleet, FleetOutput, FleetRequest, RunRequest};
 
@@ -33,7 +33,7 @@ pub(super) async fn submit<'a>(
     plan: &mut CommandPlan<Fleet, FleetSetup>,
 ) -> anyhow::Result<Handover<'a>> {
     let outlines = plan.outlines();
-    let dependent = Driver::new(outlines.clone(), usize::MAX).dependent_runs();
+    let dependent = Driver::new(outlines.clone(), StartOrder::Together).dependent_runs();
 
     let mut compared = Vec::new();
     let mut continued = Vec::new();

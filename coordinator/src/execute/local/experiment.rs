@@ -2,7 +2,10 @@
 
 mod back_end;
 mod budget;
+mod open_runs;
+mod overlap;
 mod planning;
+mod task;
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -60,6 +63,8 @@ pub(super) fn execute(
         approval,
         budget,
         server: CurrentServer::default(),
+        has_several_runs: plan.runs.len() > 1,
+        open: None,
     };
     // A store that cannot be opened fails when its turn comes.
     let earlier_bill = if plan.baselines.is_empty() {

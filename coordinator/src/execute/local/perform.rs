@@ -10,13 +10,16 @@ mod trace_follower;
 use std::process::ExitCode;
 
 use roundhouse_worker::commands::{cores, io_runtime};
+use tokio::runtime::{Builder, Runtime};
 
 use self::new_run::RunExit;
 pub use self::new_run::hosting::{ParentProcess, host_benchmark};
 use super::model::served;
 use super::run::LocalRun;
+use super::sharing::allocation::RunPhase;
 use super::stored::observations;
-use crate::client::{block_on, block_on_with};
+use crate::client::block_on_with;
+use crate::console::backlog;
 use crate::console::exit_code::INCOMPLETE;
 use crate::console::messages::{hint, note, warning};
 use crate::request::AnswerSource;
@@ -40,6 +43,9 @@ pub(super) fn perform(run: LocalRun<'_>) -> anyhow::Result<ExitCode> {
         match exit.dir {
             Some(dir) if exit.code == INCOMPLETE.into() && Some(server.deaths()?) != deaths => {
                 note!("the model server died during the run, so the run is resumed");
+                if let Some(share) = run.share() {
+                    share.set_phase(RunPhase::Preparing);
+                }
                 request.continue_in(dir);
                 // The first attempt has printed the warnings about them.
                 request.options.given_flags.clear();
@@ -51,16 +57,24 @@ pub(super) fn perform(run: LocalRun<'_>) -> anyhow::Result<ExitCode> {
 
 fn attempt(run: LocalRun<'_>) -> anyhow::Result<RunExit> {
     match &run.request.answers {
-        AnswerSource::Model => block_on(new_run::start(run)),
+        AnswerSource::Model => block_on_with(runtime(), new_run::start(run)),
         AnswerSource::Samples(_) => block_on_with(io_runtime(cores() as usize), new_run::start(run)),
         AnswerSource::StoredRun(dir) => {
-            let code = block_on(resumed::resume(run, dir))?;
+            let code = block_on_with(runtime(), resumed::resume(run, dir))?;
             Ok(RunExit {
                 code,
                 dir: Some(dir.clone()),
             })
         }
     }
+}
+
+/// Creates a runtime whose tasks print in their run's turn.
+fn runtime() -> std::io::Result<Runtime> {
+    Builder::new_multi_thread()
+        .enable_all()
+        .on_thread_start(backlog::inheritance())
+        .build()
 }
 
 /// Warns if the run's stored answers came from another command.

@@ -16,6 +16,7 @@ use roundhouse_worker::llm::served::ServedModel;
 
 use super::model::keyless;
 use super::model::served;
+use super::sharing::RunShare;
 use crate::console::exit_code::{WithHint as _, usage};
 use crate::console::messages::printing;
 use crate::execute::unused::{RunFacts, Way};
@@ -42,13 +43,13 @@ pub(crate) struct LocalRun<'a> {
     pub(crate) approval: Approval,
     /// The server of `--serve`, which the runs of one model share.
     pub(crate) server: Option<&'a ServedModel>,
-    pub(crate) part: Option<&'a ExperimentPart<'a>>,
+    pub(crate) part: Option<&'a ExperimentPart>,
 }
 
 /// What an experiment has planned for one of its runs.
-pub(crate) struct ExperimentPart<'a> {
+pub(crate) struct ExperimentPart {
     /// The name of the run's directory, and the fingerprints that the run must have.
-    pub(crate) run: &'a KnownRun,
+    pub(crate) run: KnownRun,
     /// The directories of the runs from which it takes samples.
     pub(crate) sources: Vec<PathBuf>,
     /// The directories of the runs whose replies its external method may get.
@@ -58,9 +59,11 @@ pub(crate) struct ExperimentPart<'a> {
     /// The model's servers. They replace any that are stored, because the directory may come from another user.
     pub(crate) servers: ModelServers,
     /// The command that continues the experiment, and with it the run.
-    pub(crate) command: &'a str,
+    pub(crate) command: String,
     /// How the experiment's cost was approved. A run that turns out to cost more is approved in the same way.
     pub(crate) approval: Approval,
+    /// Set if other runs may overlap with it.
+    pub(crate) share: Option<RunShare>,
 }
 
 impl<'a> LocalRun<'a> {
@@ -79,6 +82,15 @@ impl<'a> LocalRun<'a> {
 
     pub(crate) fn machine(self) -> &'a Machine {
         &self.request.place
+    }
+
+    pub(crate) fn share(self) -> Option<&'a RunShare> {
+        self.part?.share.as_ref()
+    }
+
+    /// Returns the directory through which its judges take turns with those of other runs.
+    pub(crate) fn core_locks(self) -> Option<&'a Path> {
+        Some(&self.share()?.machine.core_locks)
     }
 
     pub(crate) fn is_dry(self) -> bool {

@@ -17,7 +17,7 @@ use super::mandate::{Mandate, MandateEnded};
 use crate::client::wait_for;
 use crate::execute::driver::facts::{RunStatus, StageOutline, StoredFacts};
 use crate::execute::driver::next_stage::WantedStage;
-use crate::execute::driver::{Command, Decision, Driver, Obstacle, RunEnd};
+use crate::execute::driver::{Command, Decision, Driver, Obstacle, RunEnd, StartOrder};
 use crate::execute::fleet::facts;
 use crate::execute::fleet::history::ExperimentHistory;
 use crate::execute::fleet::stages::{DerivedStage, StagePlanner};
@@ -116,7 +116,7 @@ impl<'a> Attempt<'a> {
             rest: ComparisonRest::default(),
         };
 
-        let mut driver = Driver::new(wait_for(attempt.outlines())?, usize::MAX);
+        let mut driver = Driver::new(wait_for(attempt.outlines())?, StartOrder::Together);
         loop {
             mandate.current()?;
             match driver.decide(&attempt) {

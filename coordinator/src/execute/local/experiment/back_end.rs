@@ -1,37 +1,41 @@
-//! The driver's back end for this machine, on which the runs take turns.
+//! The driver's back end for this machine, on which a run starts when the earlier ones leave a slot free.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use roundhouse_core::limits::pricing::Spending;
+use roundhouse_core::limits::pricing::{RunBudget, Spending};
+use roundhouse_core::runs::load::RunLoad;
 use roundhouse_results::analysis::tried_methods::TriedMethod;
 use roundhouse_storage::data_dir::STATE_DIR;
 use roundhouse_storage::single_run;
 
 use super::budget::ExperimentBudget;
+use super::open_runs::{OpenRuns, Turn};
+use super::overlap;
 use super::planning::{DirectoryPlanner, LocalSetup, PlannedLocalRun};
+use super::task::RunTask;
 use crate::client::block_on;
-use crate::console::exit_code::INCOMPLETE;
-use crate::console::messages::{hint, warning};
+use crate::console::exit_code::{INCOMPLETE, INTERRUPTED};
+use crate::console::signals::was_signalled;
+use crate::execute::driver::StartOrder;
 use crate::execute::driver::facts::{MethodHealth, RunStatus};
 use crate::execute::driver::next_stage::WantedStage;
 use crate::execute::experiment::back_end::{BackEnd, PlannedStage};
 use crate::execute::experiment::bill::ExperimentBill;
 use crate::execute::local::model::model_check;
 use crate::execute::local::model::served::CurrentServer;
-use crate::execute::local::perform::perform;
 use crate::execute::local::run::{ExperimentPart, LocalRun, variable};
+use crate::execute::local::sharing::RunShare;
 use crate::execute::local::stored::directory::{names_in, read_status};
 use crate::execute::local::stored::method_edits;
 use crate::host_check::refusal_in;
 use crate::message_list::MessageList;
-use crate::plan::{KnownRun, ModelCheck};
+use crate::plan::ModelCheck;
 use crate::request::calls::DollarAmount;
 use crate::request::machine::Machine;
 use crate::request::{Approval, LocalExperiment, Reuse, RunPurpose, RunRequest};
 use crate::saved_runs::{self, RunPath};
-use crate::spec::model_servers::ModelServers;
 
 /// Performs the runs of an experiment whose directory is locked.
 pub(super) struct LocalBackEnd<'a> {
@@ -39,15 +43,26 @@ pub(super) struct LocalBackEnd<'a> {
     pub(super) approval: Approval,
     pub(super) budget: ExperimentBudget<'a>,
     pub(super) server: CurrentServer,
+    pub(super) has_several_runs: bool,
+    /// Set while a run is open that others may join.
+    pub(super) open: Option<OpenRuns>,
 }
 
 impl BackEnd for LocalBackEnd<'_> {
     type Place = Machine;
     type Setup = LocalSetup;
 
-    const RUNNING_MAX: usize = 1;
+    const START_ORDER: StartOrder = StartOrder::InTurn;
+
+    fn has_room_for(&self, run: &PlannedLocalRun) -> bool {
+        let may_start_early = !overlap::runs_alone(run) && !overlap::may_ask_user(run, self.approval);
+        may_start_early && self.open.as_ref().is_some_and(|open| open.has_room_for(run))
+    }
 
     fn status(&self, run: &PlannedLocalRun) -> anyhow::Result<RunStatus> {
+        if let Some(share) = self.share_of(run) {
+            return Ok(live_status(share.read(|state| state.load)));
+        }
         let Some(status) = read_status(&self.results_dir(run))? else {
             return Ok(RunStatus::MISSING);
         };
@@ -129,6 +144,7 @@ impl BackEnd for LocalBackEnd<'_> {
         }
 
         let server = self.server.switch_to(&stage.request)?;
+        let server = server.as_deref();
         LocalRun::new(&stage.request, Approval::Given, server).wait_for_server(&session.model)?;
 
         let servers = stage.setup.servers_with(server);
@@ -139,55 +155,37 @@ impl BackEnd for LocalBackEnd<'_> {
         Ok(current.check_stage(&earlier, &session.model))
     }
 
-    /// Stops the server of another model. The run itself makes progress only while it is followed.
+    /// Starts a run beside the open ones. If there are none, it only stops the server of another model, and the run starts
+    /// when it is followed.
     fn start(&mut self, run: &mut PlannedLocalRun) -> anyhow::Result<()> {
-        self.server.switch_to(&run.request).map(drop)
+        match self.open.take() {
+            Some(open) => self.start_among(open, run, Turn::AfterOpenRuns),
+            None => _ = self.server.switch_to(&run.request)?,
+        }
+        Ok(())
     }
 
     fn await_sample(&mut self, _: &PlannedLocalRun) -> anyhow::Result<()> {
-        unreachable!("this back end never reports an untried method")
+        unreachable!("where runs start in turn, the driver follows an untried method")
     }
 
-    fn follow(&mut self, run: &PlannedLocalRun) -> anyhow::Result<ExitCode> {
-        let PlannedLocalRun { step, setup, .. } = run;
-        let dir = &self.experiment.dir;
-        let request = self.request_for(run)?;
-
-        let server = self.server.switch_to(&run.request)?;
-        if server.is_none() {
-            let stored = ModelServers::read(&dir.join(&step.answering_run().name).join(STATE_DIR))?;
-            warn_of_other_servers(&step.run, stored.as_ref(), &setup.servers);
+    fn follow(&mut self, run: &PlannedLocalRun) -> anyhow::Result<Option<ExitCode>> {
+        if let Some(open) = &mut self.open {
+            open.forget_early_failure();
         }
-
-        let part = ExperimentPart {
-            run: &step.run,
-            sources: step
-                .sources()
-                .iter()
-                .map(|source| dir.join(&source.name))
-                .collect(),
-            reply_sources: run.reply_sources.iter().map(|name| dir.join(name)).collect(),
-            first_stage: setup.first_stage.clone(),
-            servers: setup.servers_with(server),
-            command: &self.experiment.command.to_string(),
-            approval: self.approval,
-        };
-        let code = perform(LocalRun {
-            request: &request,
-            approval: Approval::Given,
-            server,
-            part: Some(&part),
-        })?;
-
-        if code == INCOMPLETE.into() {
-            self.budget.record_stop(&self.results_dir(run))?;
-        }
-        Ok(code)
+        self.follow_or_start(run)
     }
 
     /// Resuming a run repeats its errors.
-    fn repeat_losses(&mut self, run: &PlannedLocalRun) -> anyhow::Result<ExitCode> {
-        self.follow(run)
+    fn repeat_losses(&mut self, run: &PlannedLocalRun) -> anyhow::Result<Option<ExitCode>> {
+        self.follow_or_start(run)
+    }
+
+    fn stop_runs(&mut self) -> bool {
+        if let Some(open) = &self.open {
+            open.machine.stop.cancel();
+        }
+        self.open.is_some()
     }
 }
 
@@ -196,9 +194,86 @@ impl LocalBackEnd<'_> {
         self.server = CurrentServer::default();
     }
 
+    fn share_of(&self, run: &PlannedLocalRun) -> Option<&RunShare> {
+        self.open.as_ref()?.share_of(run)
+    }
+
+    /// Follows the run whose turn it is, and first starts it unless it is open.
+    fn follow_or_start(&mut self, run: &PlannedLocalRun) -> anyhow::Result<Option<ExitCode>> {
+        if self.share_of(run).is_none() {
+            // The previous run may have finished while it was waiting for its last answers.
+            if was_signalled() {
+                return Ok(Some(INTERRUPTED.into()));
+            }
+            if let Some(open) = self.open.take().or_else(|| self.prepare_overlap(run)) {
+                self.start_among(open, run, Turn::Now);
+            }
+        }
+
+        let followed = match &mut self.open {
+            Some(open) => open.follow_first(),
+            None => self.task_for(run, None)?.perform().map(Some),
+        };
+        self.open.take_if(|open| open.is_empty());
+
+        let code = followed?;
+        if code == Some(INCOMPLETE.into()) {
+            self.budget.record_stop(&self.results_dir(run))?;
+        }
+        Ok(code)
+    }
+
+    /// Returns `None` if no run can start beside `first`.
+    fn prepare_overlap(&self, first: &PlannedLocalRun) -> Option<OpenRuns> {
+        if !self.has_several_runs || overlap::runs_alone(first) {
+            return None;
+        }
+
+        let allocation = self.budget.allocate(overlap::shared_memory_bytes());
+        allocation
+            .and_then(OpenRuns::new)
+            .inspect_err(|error| tracing::info!(%error, "the runs cannot overlap"))
+            .ok()
+    }
+
+    fn start_among(&mut self, mut open: OpenRuns, run: &PlannedLocalRun, turn: Turn) {
+        open.start(run, turn, |share| self.task_for(run, Some(share)));
+        self.open = Some(open);
+    }
+
+    fn task_for(&mut self, run: &PlannedLocalRun, share: Option<RunShare>) -> anyhow::Result<RunTask> {
+        let PlannedLocalRun { step, setup, .. } = run;
+        let dir = &self.experiment.dir;
+        let remaining = match &share {
+            Some(share) => share.budget(),
+            None => self.budget.left_for(run)?,
+        };
+        let server = self.server.switch_to(&run.request)?;
+
+        let part = ExperimentPart {
+            run: step.run.clone(),
+            sources: step
+                .sources()
+                .iter()
+                .map(|source| dir.join(&source.name))
+                .collect(),
+            reply_sources: run.reply_sources.iter().map(|name| dir.join(name)).collect(),
+            first_stage: setup.first_stage.clone(),
+            servers: setup.servers_with(server.as_deref()),
+            command: self.experiment.command.to_string(),
+            approval: self.approval,
+            share,
+        };
+        Ok(RunTask {
+            request: self.request_for(run, remaining),
+            part,
+            server,
+            answering_dir: dir.join(&step.answering_run().name),
+        })
+    }
+
     /// Returns the request that starts or resumes a run, with what is left of the budget.
-    fn request_for(&self, run: &PlannedLocalRun) -> anyhow::Result<RunRequest<Machine>> {
-        let remaining = self.budget.left_for(run)?;
+    fn request_for(&self, run: &PlannedLocalRun, remaining: RunBudget) -> RunRequest<Machine> {
         let mut request = run.request.clone();
         request.options.calls.budget = remaining.micros.map(DollarAmount);
         request.options.calls.budget_tokens = remaining.tokens;
@@ -208,19 +283,19 @@ impl LocalBackEnd<'_> {
         if run_dir.exists() {
             request.continue_in(run_dir);
         }
-        Ok(request)
+        request
     }
 }
 
-fn warn_of_other_servers(run: &KnownRun, stored: Option<&ModelServers>, current: &ModelServers) {
-    let current = current.flags();
-    if let Some(before) = stored.map(ModelServers::flags)
-        && before != current
-    {
-        warning!(
-            "the run `{}` was made with{before}, and the experiment now has{current}",
-            run.name
-        );
-        hint!("if that is a different model, give it a different name, so that it gets its own run");
+/// Returns the status of an open run, whose store is locked. A broken method shows only once its run has been followed.
+fn live_status(load: RunLoad) -> RunStatus {
+    RunStatus {
+        method: if load.has_working_method {
+            MethodHealth::Working
+        } else {
+            MethodHealth::Untried
+        },
+        has_open_sessions: load.open_sessions > 0,
+        is_stopped_by_user: false,
     }
 }

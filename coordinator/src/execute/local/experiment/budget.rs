@@ -1,5 +1,6 @@
 //! Shares one budget among the runs of a local experiment.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use roundhouse_core::limits::pricing::{PriceTable, RunBudget, Spending};
@@ -8,6 +9,7 @@ use roundhouse_text::quote::quoted;
 use super::planning::PlannedLocalRun;
 use crate::console::messages::{hint, warning};
 use crate::console::verbosity;
+use crate::execute::local::sharing::allocation::Allocation;
 use crate::execute::local::stored::directory::{names_in, read_status};
 
 /// The budget of all runs in a directory.
@@ -46,26 +48,46 @@ impl<'a> ExperimentBudget<'a> {
         Ok(())
     }
 
-    /// Adds up what the runs have spent, apart from the run named `except`. Calls that had no price get the command's.
+    /// Divides the budget and `memory_bytes` among runs that will overlap. No run may be open yet.
+    pub(super) fn allocate(&self, memory_bytes: u64) -> anyhow::Result<Allocation> {
+        let spent = match self.given {
+            Some(_) => self.spent_by_run(None)?,
+            None => BTreeMap::new(),
+        };
+        Ok(Allocation::new(
+            self.given.unwrap_or_default(),
+            spent,
+            memory_bytes,
+        ))
+    }
+
+    /// Adds up what the runs have spent, apart from the run named `except`.
     pub(super) fn spent(&self, except: Option<&str>) -> anyhow::Result<Spending> {
+        let by_run = self.spent_by_run(except)?;
+        Ok(by_run.into_values().fold(Spending::default(), Spending::plus))
+    }
+
+    /// Calls that had no price get the command's.
+    fn spent_by_run(&self, except: Option<&str>) -> anyhow::Result<BTreeMap<String, Spending>> {
         let mut names = names_in(self.dir)?;
         names.retain(|name| Some(name.as_str()) != except);
 
-        let mut total = Spending::default();
+        let mut by_run = BTreeMap::new();
         for name in names {
-            let Some(status) = read_status(&self.dir.join(name))? else {
+            let Some(status) = read_status(&self.dir.join(&name))? else {
                 continue;
             };
 
-            total = total.plus(status.spent);
+            let mut spent = status.spent;
             for (model, usage) in status.unpriced {
                 match self.prices.get(&model) {
-                    Some(price) => total.cost = total.cost.plus(price.cost(usage, None)),
+                    Some(price) => spent.cost = spent.cost.plus(price.cost(usage, None)),
                     None => self.warn_of_missing_price(&model),
                 }
             }
+            by_run.insert(name, spent);
         }
-        Ok(total)
+        Ok(by_run)
     }
 
     fn warn_of_missing_price(&self, model: &str) {

@@ -34,7 +34,7 @@ use crate::spec::build::RunDraft;
 use crate::spec::model_servers::ModelServers;
 use crate::spec::{announcement, presets};
 
-/// A run with its step. Its problems are read again when its turn comes, so that only one data set is held at a time.
+/// A run with its step. Its problems are read again when it starts, so that only one data set is held at a time.
 pub(super) type PlannedLocalRun = PlannedRun<Machine, LocalSetup>;
 
 /// What a local run needs besides its request and its step.

@@ -20,6 +20,7 @@ use roundhouse_text::quote::quoted;
 use roundhouse_worker::prepare::{PreparedProblem, ProgramInput};
 
 use crate::console::messages::{hint, note, warning};
+use crate::execute::local::run::LocalRun;
 use crate::problem_cache::{ReadProblem, WantedCases};
 use crate::sandboxes;
 use crate::spec::build::RunDraft;
@@ -45,8 +46,9 @@ struct ReferenceSolution {
 pub(crate) async fn failing(
     draft: &RunDraft<'_>,
     interpreter: &PythonInstallation,
-    flags: IsolationFlags,
+    run: LocalRun<'_>,
 ) -> anyhow::Result<Option<Vec<String>>> {
+    let flags = run.isolation();
     let mut settings = draft.spec(stamp()).evaluation;
     let reuses_results = std::mem::take(&mut settings.execution).reuse;
     let conditions = conditions(interpreter, flags);
@@ -81,6 +83,10 @@ pub(crate) async fn failing(
         let (pool, admission) = sandboxes::start(interpreter, toolchains, slots, flags)?;
         if let IsolationDecision::Refused(_) = admission {
             return Ok(None);
+        }
+        if let Some(directory) = run.core_locks() {
+            pool.share_capacity(directory)
+                .context("create the lock files of the cores")?;
         }
 
         note!(

@@ -1,5 +1,7 @@
 //! `--serve`: gives a run the address of its own model server.
 
+use std::sync::Arc;
+
 use anyhow::Context;
 use roundhouse_core::run::{ModelAt, RunSpec};
 use roundhouse_proto::Digest;
@@ -20,7 +22,7 @@ const ENDPOINT: &str = "serve-command";
 #[derive(Default)]
 pub(crate) struct CurrentServer {
     previous: Option<RunRequest<Machine>>,
-    server: Option<ServedModel>,
+    server: Option<Arc<ServedModel>>,
 }
 
 impl CurrentServer {
@@ -28,16 +30,16 @@ impl CurrentServer {
     pub(crate) fn switch_to(
         &mut self,
         request: &RunRequest<Machine>,
-    ) -> anyhow::Result<Option<&ServedModel>> {
+    ) -> anyhow::Result<Option<Arc<ServedModel>>> {
         if !self
             .previous
             .as_ref()
             .is_some_and(|previous| share_server(previous, request))
         {
-            self.server = server_for(request)?;
+            self.server = server_for(request)?.map(Arc::new);
             self.previous = Some(request.clone());
         }
-        Ok(self.server.as_ref())
+        Ok(self.server.clone())
     }
 }
 

@@ -38,12 +38,13 @@ use tokio::time::timeout;
 
 use super::local_workers::LocalWorkers;
 use super::trace_follower::TraceFollower;
-use crate::console::messages::{kept, name_of_copy, retry_hint, state_text, stuck_hint};
+use crate::console::messages::{kept, retry_hint, state_text, stuck_hint};
 use crate::console::run_printer::{RunCapacity, RunPrinter};
 use crate::console::signals::ShutdownSignals;
-use crate::console::{self, ProgressCounts, RunConsole, messages, verbosity};
+use crate::console::{self, ProgressCounts, RunConsole, messages};
 use crate::execute::local::host::{deferred, observed};
 use crate::execute::local::run::LocalRun;
+use crate::execute::local::sharing::CoreLimiter;
 use crate::observer::{ServerObserver, follow};
 use crate::request::Stages;
 use crate::spec::model_servers::ModelServers;
@@ -72,6 +73,8 @@ pub(super) struct ForegroundRun<'a, W: Write> {
     /// Whether the line about the interpreter and the sandbox is still to be printed.
     owes_setup: bool,
     stopping: InterruptState,
+    /// Whether the run has received a signal. The second one stops it at once.
+    has_signal: bool,
     /// Set if the run has an external method.
     trace: Option<TraceFollower>,
 }
@@ -122,7 +125,7 @@ pub(super) fn resume_command(
     servers: &ModelServers,
 ) -> String {
     if let Some(part) = run.part {
-        return part.command.to_owned();
+        return part.command.clone();
     }
     if stages == Stages::Judge {
         return deferred::evaluate_command(run, run_dir);
@@ -164,6 +167,9 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
             evaluation_slots: run.evaluation_slots(spec.eval_workers),
             cores: cores(),
         };
+        if let Some(share) = run.share() {
+            share.set_slots(printer.capacity.generation_slots as usize);
+        }
         if setup.stages == Stages::Generate {
             printer.omit_evaluation();
         } else if setup.stages == Stages::Judge {
@@ -195,6 +201,7 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
             no_model: None,
             is_blocked: false,
             stopping: InterruptState::No,
+            has_signal: false,
         }
     }
 
@@ -218,13 +225,17 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
             ServerPace::Prompt
         };
 
-        let (mut server, socket) =
-            CoordinatorServer::start(state, &self.run_dir, Arc::clone(&copy), pace).await?;
+        let servers_copy = self.run.share().is_none().then(|| Arc::clone(&copy));
+        let (mut server, socket) = CoordinatorServer::start(state, &self.run_dir, servers_copy, pace).await?;
         server.events.send(first).await;
         if self.setup.stages == Stages::Generate {
             let deferred = Event::JudgingDeferred { run: self.spec.run };
             server.events.send(deferred).await;
         }
+        let limiter = match self.run.share() {
+            Some(share) => Some(CoreLimiter::start(share, server.events.clone(), self.spec.run).await),
+            None => None,
+        };
 
         let local = self.local_workers(socket, workers_dir, blobs);
         let (stop, stopped) = watch::channel(false);
@@ -234,7 +245,11 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
         }));
 
         let mut interrupts = ShutdownSignals::listen().context("listen for Ctrl-C")?;
-        let end = follow(&mut server, &mut self, &mut interrupts, &mut workers).await;
+        let following = follow(&mut server, &mut self, &mut interrupts, &mut workers);
+        let end = match limiter {
+            Some(limiter) => limiter.accompany(following).await,
+            None => following.await,
+        };
         self.printer.remove_bars();
 
         // A short run may end between two polls. The server answers only while it can report progress, hence the timeout.
@@ -261,12 +276,12 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
 
         match end {
             Ok(RunEnd::Done(summary)) => {
-                let code = self.done(&summary, name_of_copy(&copy))?;
+                let code = self.done(&summary, self.finish_copy(&copy))?;
                 self.record(Some(&summary))?;
                 Ok(code)
             }
             Ok(RunEnd::Paused(summary)) => {
-                let figures = self.print_end(&summary, name_of_copy(&copy));
+                let figures = self.print_end(&summary, self.finish_copy(&copy));
                 let code = self.explain_pause(&summary, figures.errors);
                 self.record(Some(&summary))?;
                 Ok(code)
@@ -315,6 +330,7 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
             blobs,
             generation_slots: if generates { capacity.generation_slots } else { 0 },
             evaluation_slots: if judges { capacity.evaluation_slots } else { 0 },
+            core_locks: self.run.core_locks().map(Path::to_owned),
             languages: languages_of(&self.spec),
             python: self.setup.python.clone(),
             isolation: IsolationFlags {
@@ -333,9 +349,8 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
     fn print_setup(&mut self, workers: &[WorkerView]) {
         if let Some(setup) = workers.iter().find_map(messages::setup_of)
             && std::mem::take(&mut self.owes_setup)
-            && verbosity::is_new(&setup)
         {
-            self.printer.print_line(setup);
+            messages::print_once(setup.clone(), setup);
         }
     }
 
@@ -387,6 +402,11 @@ impl<W: Write> ServerObserver for ForegroundRun<'_, W> {
     }
 
     fn poll(&mut self, events: DriverHandle) -> JoinHandle<Option<Self::Polled>> {
+        let must_stop = self.run.share().is_some_and(|share| share.machine.is_stopping());
+        if must_stop && self.stopping == InterruptState::No {
+            self.stopping = InterruptState::Requested;
+        }
+
         let run = self.spec.run;
         let stopping = self.stopping;
         let is_traced = self.trace.is_some();
@@ -415,6 +435,10 @@ impl<W: Write> ServerObserver for ForegroundRun<'_, W> {
         if let Some(view) = snapshot.view {
             self.printer.reported = ProgressCounts::from(&view);
             self.printer.update_bars();
+
+            if let Some((share, trace)) = self.run.share().zip(self.trace.as_ref()) {
+                share.set_read_only(view.generated_count > view.error_count && trace.is_read_only());
+            }
         }
 
         let awaited = snapshot.awaited?;
@@ -477,8 +501,8 @@ impl<W: Write> ServerObserver for ForegroundRun<'_, W> {
     }
 
     fn on_signal(&mut self) -> Option<RunEnd> {
-        let before = std::mem::replace(&mut self.stopping, InterruptState::Requested);
-        (before != InterruptState::No).then_some(RunEnd::Interrupted)
+        self.stopping = InterruptState::Requested;
+        std::mem::replace(&mut self.has_signal, true).then_some(RunEnd::Interrupted)
     }
 
     fn on_failure_warning(&mut self, _: RunId, warning: &str) {

@@ -40,6 +40,8 @@ pub(super) struct LocalWorkers {
     pub(super) generation_slots: u32,
     /// The number of evaluation slots, which is 0 if this machine runs no programs.
     pub(super) evaluation_slots: u32,
+    /// The directory through which the evaluation worker takes turns with those of other runs.
+    pub(super) core_locks: Option<PathBuf>,
     /// The languages of the programs and of the checker.
     pub(super) languages: Vec<Language>,
     /// The Python 3 interpreter for the programs.
@@ -157,6 +159,9 @@ impl LocalWorkers {
 
         if let Some(python) = &self.python {
             command.arg("--python").arg(python);
+        }
+        if let Some(directory) = &self.core_locks {
+            command.arg("--core-locks").arg(directory);
         }
         if role == Role::Gen
             && let Some(method) = &self.method
@@ -289,6 +294,7 @@ mod tests {
             blobs: "b".into(),
             generation_slots: 1,
             evaluation_slots: 1,
+            core_locks: None,
             languages: vec![Language::Python3],
             python: None,
             isolation,
@@ -336,6 +342,7 @@ mod tests {
             blobs: "b".into(),
             generation_slots: 3,
             evaluation_slots: 5,
+            core_locks: None,
             languages: vec![Language::Python3],
             python: None,
             isolation: IsolationFlags::default(),

@@ -352,7 +352,7 @@ impl<'a> NewRun<'a> {
             && layout.checks_references
             && !machine.host.skip_references
         {
-            local.failing_references = references::failing(&draft, python, self.run.isolation()).await?;
+            local.failing_references = references::failing(&draft, python, self.run).await?;
             started = stamp();
         }
         if local != LocalEnvironment::default() {

@@ -27,7 +27,7 @@ use roundhouse_worker::external::InstalledMethod;
 use super::foreground::{self, ForegroundRun, WorkerSetup, print_loaded};
 use crate::console::exit_code::{WithHint as _, nothing_to_do, usage};
 use crate::console::messages::{self, hint, note, printing, warning};
-use crate::console::{RunConsole, warnings};
+use crate::console::{RunConsole, backlog, warnings};
 use crate::execute::local::host::{deferred, interpreter, observed, proof};
 use crate::execute::local::model::{model_check, served};
 use crate::execute::local::run::{LocalRun, variable};
@@ -245,7 +245,8 @@ impl ResumedRun<'_> {
         if self.run.part.is_some() && self.spec.stage.is_none() {
             // The copy may be that of a change which the user has since undone.
             let working_dir = std::env::current_dir().context("find the working directory")?;
-            ResultsCopy::new(working_dir).write_from(path);
+            let run_dir = path.to_owned();
+            backlog::in_turn(move || ResultsCopy::new(working_dir).write_from(&run_dir));
         }
 
         if let Some(file) = &self.run.machine().record {

@@ -2,6 +2,7 @@
 
 use std::io::Write;
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use roundhouse_core::run::{ModelAt, RunFileSet};
 use roundhouse_core::views::status::{PauseCause, RunState};
@@ -11,11 +12,12 @@ use roundhouse_proto::diagnostic::Hint;
 use roundhouse_proto::shell::shell_word;
 use roundhouse_results::analysis::figures::RunStatistics;
 use roundhouse_results::files::recording::{self, RecordingError};
+use roundhouse_results::files::results_copy::ResultsCopy;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
 use super::{ForegroundRun, first_failed, unfinished};
 use crate::console::messages::{hint, kept, key_hint, notice, recorded, stuck_hint, suggestion, warning};
-use crate::console::{exit_code, messages};
+use crate::console::{backlog, exit_code, messages};
 use crate::execute::local::host::deferred;
 
 impl<W: Write> ForegroundRun<'_, W> {
@@ -107,6 +109,22 @@ impl<W: Write> ForegroundRun<'_, W> {
             }
         }
         exit_code::INCOMPLETE.into()
+    }
+
+    /// Returns the name of the summary's copy in the working directory, unless that could not be written.
+    pub(super) fn finish_copy(&self, copy: &Arc<ResultsCopy>) -> Option<&'static str> {
+        if self.run.share().is_none() {
+            return messages::name_of_copy(copy);
+        }
+
+        // Overlapping runs end in any order, so each writes the copy in its turn.
+        let pending = Arc::clone(copy);
+        let run_dir = self.run_dir.path().to_owned();
+        backlog::in_turn(move || {
+            pending.write_from(&run_dir);
+            messages::name_of_copy(&pending);
+        });
+        copy.name().ok()
     }
 
     /// Prints the results and where they are saved. Returns the run's statistics.

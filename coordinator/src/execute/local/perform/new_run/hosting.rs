@@ -92,7 +92,7 @@ async fn prepare(run: LocalRun<'_>, parent: &ParentProcess) -> anyhow::Result<(H
 
     if layout.checks_references
         && !host.skip_references
-        && let Some(failing) = references::failing(&draft, &python, run.isolation()).await?
+        && let Some(failing) = references::failing(&draft, &python, run).await?
         && !failing.is_empty()
     {
         note!(

@@ -1,0 +1,116 @@
+//! Says which runs of a local experiment may be open together, and what each of them needs.
+//!
+//! Overlapping must change no call and no verdict, so a run waits for every run that could affect it.
+
+use std::collections::BTreeSet;
+
+use roundhouse_core::run::CallLimits;
+use roundhouse_server::memory::{self, SAMPLE_BYTES_USUAL};
+use roundhouse_worker::commands::cores;
+
+use super::planning::PlannedLocalRun;
+use crate::execute::local::model::served::share_server;
+use crate::execute::local::run::LocalRun;
+use crate::execute::local::sharing::allocation::{AllocatedRun, ExpectedCost, RunDemand};
+use crate::request::machine::Machine;
+use crate::request::{Approval, RunRequest};
+
+/// The memory that is set aside for a run's store and for the caches of its workers.
+const RUN_BYTES: u64 = 256 << 20;
+/// The memory that is set aside for an idle sandbox. Each run has one for each core.
+const SANDBOX_BYTES: u64 = 16 << 20;
+/// Overlapping runs may take one part in this many of the memory. The rest is for programs and methods.
+const MEMORY_PARTS: u64 = 4;
+
+/// What a later run could have in common with an open one.
+pub(super) struct UsedResources {
+    pub(super) name: String,
+    request: RunRequest<Machine>,
+    models: BTreeSet<String>,
+}
+
+impl UsedResources {
+    pub(super) fn new(run: &PlannedLocalRun) -> Self {
+        Self {
+            name: run.step.run.name.clone(),
+            request: run.request.clone(),
+            models: run
+                .setup
+                .session
+                .models()
+                .into_iter()
+                .map(str::to_owned)
+                .collect(),
+        }
+    }
+
+    /// Whether `next` has to wait for this run, whose current state is `state`.
+    pub(super) fn holds_up(&self, next: &PlannedLocalRun, state: &AllocatedRun) -> bool {
+        let requests = [&self.request, &next.request];
+
+        // The store of an open run is locked, and its answers are incomplete.
+        let gives_samples = next.step.sources().iter().any(|source| source.name == self.name);
+        let gives_replies = next.step.is_new() && next.reply_sources.contains(&self.name);
+
+        let shares_model = next
+            .setup
+            .session
+            .models()
+            .iter()
+            .any(|model| self.models.contains(*model));
+        let share_cache = requests
+            .iter()
+            .all(|request| request.place.endpoints.answers.is_some());
+        let has_rate_limits =
+            state.load.has_rate_limits || next.step.run.kept.calls.limits != CallLimits::default();
+
+        let is_served = requests.iter().any(|request| request.place.serve.is_some());
+        let needs_other_server = is_served && !share_server(&self.request, &next.request);
+
+        // A method may name its files after the problem, which is safe only within one run.
+        let are_external = requests
+            .iter()
+            .all(|request| request.options.method.file().is_some());
+        let may_share_files = are_external && !state.is_read_only;
+
+        gives_samples
+            || gives_replies
+            || (shares_model && (share_cache || has_rate_limits))
+            || needs_other_server
+            || may_share_files
+    }
+}
+
+/// Whether no other run may be open beside this one.
+pub(super) fn runs_alone(run: &PlannedLocalRun) -> bool {
+    let kept = &run.step.run.kept;
+    !kept.parallel || kept.staged || run.step.run.is_later_stage
+}
+
+/// Whether a run needs the console in order to start. It asks again if its stored samples are those of another model.
+pub(super) fn may_ask_user(run: &PlannedLocalRun, approval: Approval) -> bool {
+    approval == Approval::Ask && !run.step.sources().is_empty()
+}
+
+/// Returns the memory that overlapping runs may take together.
+pub(super) fn shared_memory_bytes() -> u64 {
+    memory::memory_bytes(0) / MEMORY_PARTS
+}
+
+pub(super) fn demand_of(run: &PlannedLocalRun) -> RunDemand {
+    let external = run.setup.session.external.as_ref();
+    let calls_max = external.map_or(1, |method| method.calls_max);
+    let cost = run.estimate.as_ref().map(|estimate| ExpectedCost {
+        total: estimate.likely(),
+        sample: estimate.high_per_sample(),
+        sample_max: estimate.high_per_sample().times(calls_max.into()),
+    });
+
+    let sample_count = run.step.run.questions.count() as u64;
+    RunDemand {
+        name: run.step.run.name.clone(),
+        slots: LocalRun::new(&run.request, Approval::Given, None).generation_slots() as usize,
+        memory_bytes: RUN_BYTES + u64::from(cores()) * SANDBOX_BYTES + sample_count * SAMPLE_BYTES_USUAL,
+        cost,
+    }
+}
