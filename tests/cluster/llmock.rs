@@ -3,13 +3,22 @@
 use std::net::{Ipv4Addr, TcpListener};
 use std::process::{Child, Command, Stdio};
 
+use roundhouse_tests::monitoring::page;
 use roundhouse_tests::sweep::sample_or_whole;
 use roundhouse_tests::{TestDir, json, wait_until};
+use serde_json::Value;
 
 use super::{assert_code, write_sums};
 
 /// The full text of `llmock`'s response.
 const ANSWER: &str = "Hello! This is a mock response from m.";
+
+/// Cuts off the first three streams, so that the model's check and some sessions always meet that fault.
+const TRUNCATE_FIRST_STREAMS: &str = r#"
+import sys, urllib.request
+scenario = b'{"behaviors": [{"type": "stream_fault", "kind": "truncate", "times": 3}]}'
+urllib.request.build_opener(urllib.request.ProxyHandler({})).open(sys.argv[1] + "/_llmock/scenario", scenario, 30)
+"#;
 
 struct Server(Child);
 
@@ -58,6 +67,11 @@ fn client_passes_llmock_fault_checks() {
     let n = sample_or_whole(20, 50);
     let problems = write_sums(&place, n);
     let url = format!("http://127.0.0.1:{port}");
+    let scripted = Command::new(&python)
+        .args(["-c", TRUNCATE_FIRST_STREAMS, &url])
+        .status();
+    assert!(scripted.unwrap().success());
+
     let ran = place.coordinator(&[
         "run",
         "--problems",
@@ -81,18 +95,32 @@ fn client_passes_llmock_fault_checks() {
     });
     let transcripts: String = transcripts.collect();
     let replies = transcripts.lines().map(|line| {
-        let call: serde_json::Value = serde_json::from_str(line).unwrap();
+        let call: Value = serde_json::from_str(line).unwrap();
         call["reply"].as_str().unwrap().to_owned()
     });
     // The response contains no program, so the call to the coder is retried once.
     assert_eq!(replies.collect::<Vec<_>>(), vec![ANSWER; 2 * n]);
-    let verdict = Command::new(&llmock)
-        .args(["report", "--url", &url])
-        .output()
-        .unwrap();
-    let stdout = String::from_utf8_lossy(&verdict.stdout);
-    assert!(
-        verdict.status.success() && stdout.contains("fault(s) injected"),
-        "{stdout}"
+    assert_eq!(
+        errors_in_sessions(&format!("127.0.0.1:{port}")),
+        Vec::<Value>::new()
     );
+}
+
+/// Returns the errors in `llmock`'s verdict. That verdict takes every call that is not retried for a used answer. But the
+/// greeting that checks the model is sent only once, and its text is never used.
+fn errors_in_sessions(address: &str) -> Vec<Value> {
+    let read = |path: &str| serde_json::from_str::<Value>(&page(address, path).1).unwrap();
+    let verdict = read("/_llmock/verdict");
+    assert!(verdict["faults_injected"].as_u64() > Some(0), "{verdict}");
+
+    let journal = read("/_llmock/requests");
+    let is_greeting = |request: &&Value| request["body"]["messages"][0]["content"] == "Hi";
+    let greeting = journal["requests"].as_array().unwrap().iter().find(is_greeting);
+    let only_greeting = greeting.map(|request| vec![request["seq"].clone()]);
+
+    let mut findings = verdict["findings"].as_array().unwrap().clone();
+    findings.retain(|finding| {
+        finding["severity"] == "error" && finding["requests"].as_array() != only_greeting.as_ref()
+    });
+    findings
 }
