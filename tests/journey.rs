@@ -8,6 +8,7 @@ mod built_in_steps;
 mod cluster;
 mod console;
 mod model;
+mod overlapping_steps;
 mod real_server;
 mod researcher;
 mod setting;
@@ -18,6 +19,7 @@ use roundhouse_tests::model_server::vendors;
 
 use built_in_steps::BUILT_IN_JOURNEY;
 use setting::{Setting, Way};
+use step::Change::{Remove, Set};
 use steps::{JOURNEY, short_form};
 
 const NO_TEMPERATURE: &str = "note: `temperature` is left out";
@@ -27,6 +29,15 @@ const ONE_FOR_EACH_RUN: usize = 3;
 #[test]
 fn whole_journey_on_plain_server() {
     Setting::PLAIN.check(JOURNEY);
+}
+
+#[test]
+fn journey_with_overlapping_runs() {
+    let setting = Setting {
+        concurrency: &[Remove("--sequential"), Set("--workers=8")],
+        ..Setting::PLAIN
+    };
+    setting.check(overlapping_steps::journey());
 }
 
 #[test]

@@ -25,6 +25,7 @@ mod languages;
 mod large_data;
 mod methods;
 mod naming;
+mod overlapping;
 mod placebos;
 mod protocols;
 mod receiving;

@@ -46,7 +46,8 @@ impl Bill {
 }
 
 fn is_baseline(run_dir: &Path) -> bool {
-    json(&run_dir.join("summary.json"))["summary"]["provenance"]["method"] == "direct"
+    let summary = run_dir.join("summary.json");
+    summary.exists() && json(&summary)["summary"]["provenance"]["method"] == "direct"
 }
 
 fn paid_calls(ledger: &Path) -> usize {

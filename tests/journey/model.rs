@@ -29,6 +29,8 @@ pub(super) struct Account {
     pub(super) held: usize,
     /// The total of the bill at which it holds the next call.
     hold_at: Option<usize>,
+    /// Whether it holds the method's next call.
+    holds_method: bool,
 }
 
 impl MockModel {
@@ -49,6 +51,11 @@ impl MockModel {
 
     pub(super) fn account(&self) -> Account {
         self.account.lock().clone()
+    }
+
+    /// Leaves the method's next call without an answer.
+    pub(super) fn hold_method(&self) {
+        self.account.lock().holds_method = true;
     }
 
     /// Answers this many further calls, and then leaves one without an answer.
@@ -72,13 +79,15 @@ impl Account {
             return vendor.answer(request, Reply::text("Hello!"));
         }
 
-        if self.hold_at == Some(self.bill.total()) {
+        let is_of_method = request.body.to_string().contains("Please");
+        if self.hold_at == Some(self.bill.total()) || (self.holds_method && is_of_method) {
+            self.holds_method = false;
             self.hold_at = None;
             self.held += 1;
             return ScriptedResponse::Hang;
         }
 
-        if request.body.to_string().contains("Please") {
+        if is_of_method {
             self.bill.method += 1;
         } else {
             self.bill.baseline += 1;

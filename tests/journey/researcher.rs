@@ -88,12 +88,12 @@ impl Researcher {
     }
 
     /// Runs the command, and kills it once `is_due` holds.
-    pub(super) fn run_and_kill(&mut self, is_due: impl Fn() -> bool) -> Console {
+    pub(super) fn run_and_kill(&mut self, is_due: impl Fn(&Self) -> bool) -> Console {
         let child = self.start(&self.line);
         let pid = child.id();
         let reading = std::thread::spawn(|| child.wait_with_output().unwrap());
 
-        wait_until("the kill is due", || is_due() || reading.is_finished());
+        wait_until("the kill is due", || is_due(self) || reading.is_finished());
         if !reading.is_finished() {
             kill_9(pid);
         }

@@ -10,11 +10,13 @@ use super::cluster::Cluster;
 use super::console::Console;
 use super::model::MockModel;
 use super::researcher::Researcher;
-use super::step::{Conclusion, End, Step};
+use super::step::{Change, Conclusion, End, Step};
 
 /// Where the journey takes place. No setting changes an exit code, a conclusion, a warning or a bill.
 pub(super) struct Setting {
     pub(super) way: Way,
+    /// How the researcher changes the command before the first step.
+    pub(super) concurrency: &'static [Change],
     pub(super) vendor: &'static Imitation,
     /// The value of `--api`.
     pub(super) api: &'static str,
@@ -47,6 +49,7 @@ struct StepResult<'a> {
 impl Setting {
     pub(super) const PLAIN: Self = Self {
         way: Way::Run,
+        concurrency: &[],
         vendor: &vendors::PLAIN,
         api: "chat",
         refusals: &[],
@@ -68,6 +71,7 @@ impl Setting {
         };
         let command = format!("{start} --model {}", self.vendor.model);
         let mut researcher = Researcher::new(&command, "sk-of-the-journey");
+        researcher.apply(self.concurrency);
         if let Some(fleet) = &mut fleet {
             fleet.start_workers(researcher.project(), &model.url(), self.api);
         }
@@ -119,7 +123,13 @@ impl Setting {
                 let status = researcher.status(&fleet.access_flag());
                 researcher.note_kill(status)
             }
-            (End::Killed, ..) => researcher.run_and_kill(is_held),
+            (End::Killed, ..) => researcher.run_and_kill(|_| is_held()),
+            (End::KilledInSlowCall, ..) => {
+                model.hold_method();
+                researcher.run_and_kill(|researcher| {
+                    is_held() && researcher.recorded_bill().since(before.bill) == step.bill
+                })
+            }
         };
         let after = model.account();
 
@@ -170,7 +180,7 @@ impl StepResult<'_> {
         Self {
             code: match step.end {
                 End::Exit(code) => Some(code),
-                End::Killed => None,
+                End::Killed | End::KilledInSlowCall => None,
             },
             conclusion: step.conclusion,
             warnings: step.warnings.iter().copied().collect(),

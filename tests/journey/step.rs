@@ -40,6 +40,8 @@ pub(super) enum End {
     /// It gets `kill -9` during the first call that goes beyond the step's bill, and so does a fleet's worker. If no
     /// command waits, the coordinator gets it instead.
     Killed,
+    /// The method's first call hangs, and the command gets `kill -9` once the ledgers have the step's bill.
+    KilledInSlowCall,
 }
 
 /// What a conclusion says.

@@ -15,6 +15,11 @@ pub fn terminate(pid: u32) {
     send(pid, Signal::TERM);
 }
 
+/// Sends SIGINT to a process, as Ctrl-C does.
+pub fn interrupt(pid: u32) {
+    send(pid, Signal::INT);
+}
+
 /// Suspends a process with SIGSTOP.
 pub fn freeze(pid: u32) {
     send(pid, Signal::STOP);

@@ -2,6 +2,8 @@
 //! no sample may be paid for twice. `ROUNDHOUSE_SEED` repeats one sequence.
 #![expect(clippy::print_stdout, reason = "a failed test shows its steps")]
 
+mod overlapping;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::process::{Child, Stdio};
@@ -17,6 +19,7 @@ use roundhouse_tests::{TestDir, coordinator, json, wait_until};
 use serde_json::{Value, json};
 
 const PROBLEMS: usize = 4;
+const MODELS: [&str; 3] = ["m", "n", "o"];
 const METHOD: &str = "mine.py:solve";
 
 /// What the user and the model's operator can change.
@@ -48,7 +51,9 @@ struct Books {
     bill: Vec<String>,
     /// While the bill has this length, the next call is held.
     hold_at: Option<usize>,
-    is_holding: bool,
+    /// The models whose next call is held.
+    slow_models: BTreeSet<&'static str>,
+    held_count: usize,
 }
 
 impl Setup {
@@ -166,7 +171,7 @@ impl Model {
     fn load(&self, weights: u32) {
         self.books.lock().unwrap().weights = weights;
         self.server
-            .set_model_entries(&[json!({"id": "m", "root": format!("/weights-{weights}")})]);
+            .set_model_entries(&MODELS.map(|id| json!({"id": id, "root": format!("/weights-{weights}")})));
     }
 
     /// Starts a command, and holds one of its first calls. Returns `None` if the command has ended before that.
@@ -175,7 +180,7 @@ impl Model {
         self.books.lock().unwrap().hold_at = Some(paid + rng.below(3));
 
         let mut child = start();
-        let is_holding = || self.books.lock().unwrap().is_holding;
+        let is_holding = || self.books.lock().unwrap().held_count > 0;
         wait_until("a call is held, or the command ends", || {
             is_holding() || child.try_wait().unwrap().is_some()
         });
@@ -185,7 +190,7 @@ impl Model {
     /// Lets a held call fail, without a charge.
     fn release(&self) {
         self.books.lock().unwrap().hold_at = None;
-        wait_until("no call is held", || !self.books.lock().unwrap().is_holding);
+        wait_until("no call is held", || self.books.lock().unwrap().held_count == 0);
     }
 
     fn paid_count(&self) -> usize {
@@ -214,15 +219,21 @@ fn answer(request: &Request, books: &Mutex<Books>) -> ScriptedResponse {
     }
 
     let mut open = books.lock().unwrap();
-    if open.hold_at == Some(open.bill.len()) {
-        open.is_holding = true;
+    if open.hold_at == Some(open.bill.len()) || open.slow_models.remove(request.model()) {
+        open.held_count += 1;
         drop(open);
         wait_until("the call is released", || books.lock().unwrap().hold_at.is_none());
-        books.lock().unwrap().is_holding = false;
+        books.lock().unwrap().held_count -= 1;
         return ScriptedResponse::refusal(500, "server_error", "try again");
     }
 
-    let question = format!("{} {} {}", request.prompt(), request.body["seed"], open.weights);
+    let question = format!(
+        "{} {} {} {}",
+        request.model(),
+        request.prompt(),
+        request.body["seed"],
+        open.weights
+    );
     let digest = Digest::compute(question.as_bytes());
     let program = format!("print({})  # {digest}", digest.0[0] % 2);
     open.bill.push(program.clone());

@@ -35,6 +35,7 @@ mod replicas;
 mod restarts;
 mod retrying;
 mod rounds;
+mod session_limits;
 mod shares;
 mod sources;
 mod spec;
