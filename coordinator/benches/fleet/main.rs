@@ -11,6 +11,8 @@
 //! - `queue`: memory use, idle CPU time, and restart time after `kill -9`, with many queued jobs;
 //! - `makespan`: the total time that sessions take with a constant-latency model, compared with the minimum time that
 //!   their calls require;
+//! - `experiment`: the time of six runs whose calls differ in length, compared with the minimum, for `run` and `submit`.
+//!   Set `ROUNDHOUSE_BENCH_OTHER` to another build of `coordinator` to measure its `run` too;
 //! - `postgres`: `jobs` and `tests` with the state in PostgreSQL, and the time that a standby needs to take over.
 //!
 //! `ROUNDHOUSE_BENCH_SCALE=0.1` makes every workload ten times smaller. The workers in `jobs`, `hyperqueue` and
@@ -19,6 +21,7 @@
 #![expect(clippy::print_stdout, reason = "what was measured is printed")]
 
 mod answerer;
+mod experiment;
 mod hyperqueue;
 mod idle_workers;
 mod jobs;
@@ -33,13 +36,14 @@ mod usage;
 /// The name of a measurement and the function that runs it.
 type Measurement = (&'static str, fn());
 
-const MEASUREMENTS: [Measurement; 7] = [
+const MEASUREMENTS: [Measurement; 8] = [
     ("jobs", jobs::measure),
     ("hyperqueue", hyperqueue::measure),
     ("workers", idle_workers::measure),
     ("tests", test_sets::measure),
     ("queue", queue::measure),
     ("makespan", makespan::measure),
+    ("experiment", experiment::measure),
     ("postgres", postgres::measure),
 ];
 
