@@ -2,7 +2,6 @@
 //! run ends with a few slow ones.
 
 use std::f64::consts::TAU;
-use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
@@ -23,17 +22,18 @@ const SEEDS: [u64; 5] = [1, 2, 3, 4, 5];
 
 /// How the experiment is carried out.
 enum Way {
-    /// With `run` of this program.
-    Run(PathBuf),
+    /// With `run` and these further flags.
+    Run(&'static [&'static str]),
     Submit,
 }
 
 /// Prints the time over the bound for each number of slots and each way.
 pub(crate) fn measure() {
-    let mut ways = vec![("`run`", Way::Run(coordinator())), ("`submit`", Way::Submit)];
-    if let Some(program) = std::env::var_os("ROUNDHOUSE_BENCH_OTHER") {
-        ways.push(("`run` of the other build", Way::Run(program.into())));
-    }
+    let ways = [
+        ("run", Way::Run(&[])),
+        ("submit", Way::Submit),
+        ("run --staged", Way::Run(&["--staged"])),
+    ];
 
     for slots in [50, 16] {
         for (name, way) in &ways {
@@ -42,7 +42,7 @@ pub(crate) fn measure() {
 
             let [least, _, median, _, most] = ratios;
             println!(
-                "experiment: {name} with {slots} slots takes {median:.2} times the bound, in the median of five seeds \
+                "experiment: `{name}` with {slots} slots takes {median:.2} times the bound, in the median of five seeds \
                  ({least:.2} to {most:.2})"
             );
         }
@@ -59,7 +59,7 @@ fn time_over_bound(way: &Way, slots: u32, seed: u64) -> f64 {
 
     let server = start_model(lengths);
     let took = match way {
-        Way::Run(program) => time_run(program, &server, slots),
+        Way::Run(flags) => time_run(flags, &server, slots),
         Way::Submit => time_submit(&server, slots),
     };
 
@@ -86,11 +86,11 @@ fn start_model(lengths: Vec<Duration>) -> ModelServer {
     server
 }
 
-fn time_run(program: &Path, server: &ModelServer, slots: u32) -> Duration {
+fn time_run(flags: &[&str], server: &ModelServer, slots: u32) -> Duration {
     let place = TestDir::new();
     write_experiment(&place);
 
-    let mut command = place.command(program);
+    let mut command = place.command(&coordinator());
     command.args([
         "run",
         "--config=six.toml",
@@ -99,7 +99,7 @@ fn time_run(program: &Path, server: &ModelServer, slots: u32) -> Duration {
         "--workers",
         &slots.to_string(),
     ]);
-    timed(|| ProcessOutput::of(command.output().unwrap()))
+    timed(|| ProcessOutput::of(command.args(flags).output().unwrap()))
 }
 
 fn time_submit(server: &ModelServer, slots: u32) -> Duration {

@@ -11,8 +11,7 @@
 //! - `queue`: memory use, idle CPU time, and restart time after `kill -9`, with many queued jobs;
 //! - `makespan`: the total time that sessions take with a constant-latency model, compared with the minimum time that
 //!   their calls require;
-//! - `experiment`: the time of six runs whose calls differ in length, compared with the minimum, for `run` and `submit`.
-//!   Set `ROUNDHOUSE_BENCH_OTHER` to another build of `coordinator` to measure its `run` too;
+//! - `experiment`: the time of six runs whose calls differ in length, compared with the minimum, for `run` and `submit`;
 //! - `postgres`: `jobs` and `tests` with the state in PostgreSQL, and the time that a standby needs to take over.
 //!
 //! `ROUNDHOUSE_BENCH_SCALE=0.1` makes every workload ten times smaller. The workers in `jobs`, `hyperqueue` and
