@@ -16,6 +16,7 @@ use crate::comparison::{labels, shown, write_figure};
 use crate::console::exit_code::{WithHint as _, usage};
 use crate::console::messages::{note, warning};
 use crate::flags::labels::LabelArgs;
+use crate::plan::directory::ends_with_id;
 use crate::saved_runs::stages;
 use crate::saved_runs::{tried_beside, with_comparison_files};
 use roundhouse_results::analysis::run_pair::RunPair;
@@ -145,6 +146,11 @@ pub fn run(args: &CompareArgs) -> anyhow::Result<()> {
             texts.evaluation_time_name
         );
     }
+    if !staged && args.runs.iter().any(|path| is_of_local_experiment(path)) {
+        note!(
+            "the runs of an experiment share their slots, so their times depend on each other; `--staged` keeps them apart"
+        );
+    }
 
     let mut blocks = Vec::new();
     for (index, (path, run)) in args.runs.iter().zip(&summaries).enumerate() {
@@ -181,6 +187,12 @@ fn compare_with(baseline: usize, runs: &[(&str, &RunData)], paths: &[PathBuf]) -
         distinguish_legends(&mut pairs, &ordered);
     }
     pairs
+}
+
+/// `path` is a run's directory or its summary.
+fn is_of_local_experiment(path: &Path) -> bool {
+    let mut last_names = path.iter().rev().take(2);
+    last_names.any(|name| ends_with_id(&name.to_string_lossy()))
 }
 
 fn warn_if_unfinished(name: &str, summary: &SummaryDocument) {

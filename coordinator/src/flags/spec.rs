@@ -179,7 +179,7 @@ pub struct SpecArgs {
     /// Generate one sample at a time, in data-set order; overrides `--parallel` and `--workers`
     #[arg(long, help_heading = "Concurrency")]
     pub sequential: bool,
-    /// Start evaluation only after all generation has finished
+    /// Start evaluation only after all generation has finished; the runs of a local experiment then do not overlap
     #[arg(long, help_heading = "Concurrency")]
     pub staged: bool,
 
