@@ -18,13 +18,9 @@ use super::evaluating::write_rows;
 const PROBLEMS: usize = 3;
 /// How long a run that has to wait is given to start nevertheless.
 const CHANCE_TO_START: Duration = Duration::from_secs(2);
-const METHODS: &str = "\
+const METHOD: &str = "\
 def plain(problem, variant=0):
     return problem.ask(problem.statement)
-
-def with_file(problem):
-    open(problem.statement + '.txt', 'w').close()
-    return plain(problem)
 ";
 
 /// An experiment in progress. A model whose name begins with `slow` answers the first problem only after [`Self::finish`].
@@ -87,7 +83,7 @@ impl Experiment {
             })
         };
         write_rows(&place, "p.jsonl", &Vec::from_iter((0..PROBLEMS).map(row)));
-        fs::write(place.path().join("mine.py"), METHODS).unwrap();
+        fs::write(place.path().join("mine.py"), METHOD).unwrap();
         fs::write(place.path().join("paper.toml"), settings.replace("; ", "\n")).unwrap();
 
         let gate = Arc::<Gate>::default();
@@ -209,6 +205,15 @@ fn later_runs_finish_first_but_print_in_turn() {
     let copy = json(&experiment.place.path().join("baseline_results.json"));
     assert_eq!(copy["summary"]["model"], "e");
     assert_eq!(experiment.paid_count(), 5 * PROBLEMS);
+
+    let compared = experiment
+        .place
+        .shell("coordinator compare baseline_outputs/paper/*");
+    assert!(
+        compared.stderr.contains("their times depend on each other"),
+        "{}",
+        compared.stderr
+    );
 }
 
 #[test]
@@ -232,6 +237,8 @@ fn run_waits_only_for_those_that_could_affect_it() {
     let two_methods = "model = 'slow'; method = ['direct', 'chain-of-thought']; workers = 9";
     let two_models = "model = ['slow-a', 'slow-b']; workers = 9";
     let one_model = "model = 'slow'; workers = 9";
+    let own_first =
+        "model = 'slow'; method = ['mine.py:plain', 'direct']; workers = 9; budget-tokens = 30000";
     let variants = "method = ['mine.py:plain', { name = 'mine.py:plain', method-arg = ['variant=1'] }]";
 
     // Each row has the settings, the runs that start before the first one ends, and the runs that pay.
@@ -247,8 +254,9 @@ fn run_waits_only_for_those_that_could_affect_it() {
             2,
             2,
         ),
-        (two_models, "method = 'mine.py:plain'", 2, 2),
-        (two_models, "method = 'mine.py:with_file'", 1, 2),
+        (two_models, "method = 'mine.py:plain'", 1, 2),
+        (own_first, "max-tokens = 1000; method-calls = 1", 2, 2),
+        (own_first, "max-tokens = 1000; method-calls = 100", 1, 2),
         (
             two_models,
             "method = ['direct', { name = 'chain-of-thought', sequential = true }]",
@@ -277,7 +285,8 @@ fn ctrl_c_keeps_the_answers_of_all_open_runs() {
     experiment.wait_for_slow_calls(2);
     interrupt(experiment.child.id());
     wait_until("the command is stopping", || {
-        experiment.log().contains("stopping: waiting for")
+        let log = experiment.log();
+        log.contains("stopping: waiting for") && log.contains("stopping: [2/3] waiting for")
     });
     experiment.finish(130);
     assert_eq!(experiment.run_dirs().len(), 2);

@@ -221,14 +221,22 @@ impl ProgressDisplay {
         let has_bars = matches!(&self.0, DisplayMode::Bars(bars) if !bars.results.is_finished());
 
         // A user who watches the run may want to stop it, so a warning does not wait for the run's turn.
-        if has_bars
-            && line.level != Level::Info
-            && let Some(place) = backlog::held_place()
-        {
-            self.write_line(verbosity::with_place(line, &place));
-            return;
+        if has_bars && line.level != Level::Info {
+            self.print_at_once(line);
+        } else {
+            self.print_in_turn(line);
         }
+    }
 
+    /// Prints a line even if an earlier run has the console. In that case, the line names its own run.
+    pub fn print_at_once(&self, line: Message) {
+        match backlog::held_place() {
+            Some(place) => self.write_line(verbosity::with_place(line, &place)),
+            None => self.print_in_turn(line),
+        }
+    }
+
+    fn print_in_turn(&self, line: Message) {
         let display = self.clone();
         backlog::in_turn(move || {
             if let Some(line) = verbosity::filtered(line) {

@@ -119,6 +119,11 @@ impl<W: Write> RunPrinter<W> {
         self.bars.print_line(line);
     }
 
+    /// See [`Bars::print_at_once`].
+    pub fn print_at_once(&self, line: Message) {
+        self.bars.print_at_once(line);
+    }
+
     /// Returns the warning about early failures for printing, unless it is empty or has been printed.
     pub fn unless_warned(&mut self, warning: &str) -> Option<Message> {
         if warning.is_empty() || self.early_warning == EarlyWarning::Printed {

@@ -323,7 +323,7 @@ impl Driver {
                 Phase::Stopped(_) if facts.status(source)?.has_open_sessions => {
                     return Ok(Readiness::Due(Command::Skip(Obstacle::UnfinishedSource(source))));
                 }
-                // A fleet makes a run wait for the samples of an active source. One machine has no room for both.
+                // A fleet makes a run wait for the samples of an active source. Locally, `has_room_for` rules that case out.
                 Phase::Running | Phase::Stopped(_) => {}
             }
         }

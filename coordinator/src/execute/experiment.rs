@@ -105,7 +105,8 @@ impl<B: BackEnd> Experiment<'_, B> {
 
     /// Lets the runs that are still active after an interruption or an error store the answers that they have asked for.
     fn stop_runs(&mut self, driver: &mut Driver) {
-        if !self.back_end.stop_runs() {
+        let must_follow = self.back_end.stop_runs();
+        if !must_follow {
             return;
         }
 

@@ -17,7 +17,7 @@ use roundhouse_server::driver::DriverHandle;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use self::allocation::{AllocatedRun, Allocation, RunDemand, RunPhase};
+use self::allocation::{Allocation, RunDemand, RunPhase};
 use crate::console::signals::was_signalled;
 
 /// How often a run that only has judging left reports its load. A report after each event would break up its batches.
@@ -70,13 +70,12 @@ impl SharedMachine {
 }
 
 impl RunShare {
-    /// Reads what is known about the run.
-    pub(crate) fn read<T>(&self, read: impl FnOnce(&AllocatedRun) -> T) -> T {
-        read(self.machine.allocation.borrow().run(self.run))
+    pub(crate) fn phase(&self) -> RunPhase {
+        self.machine.allocation.borrow().phase_of(self.run)
     }
 
-    pub(crate) fn phase(&self) -> RunPhase {
-        self.read(|run| run.phase)
+    pub(crate) fn load(&self) -> RunLoad {
+        self.machine.allocation.borrow().load_of(self.run)
     }
 
     /// See [`Allocation::set_phase`].
@@ -91,13 +90,6 @@ impl RunShare {
         self.machine
             .allocation
             .send_modify(|allocation| allocation.set_slots(self.run, slots));
-    }
-
-    /// See [`Allocation::set_read_only`].
-    pub(crate) fn set_read_only(&self, is_read_only: bool) {
-        self.machine
-            .allocation
-            .send_if_modified(|allocation| allocation.set_read_only(self.run, is_read_only));
     }
 
     /// See [`Allocation::budget_of`].

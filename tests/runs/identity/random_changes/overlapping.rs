@@ -10,6 +10,8 @@ use super::*;
 const EXPERIMENT_DIR: &str = "baseline_outputs/paper";
 /// There is a slot for the slow call of each run, and one for all other calls.
 const WORKERS: &str = "--workers=4";
+/// Only the second run may have an external method, since two of those never overlap.
+const MODEL_ENTRIES: &str = "[{ name = 'm', method = 'direct' }, 'n', { name = 'o', method = 'direct' }]";
 
 struct Lab {
     place: TestDir,
@@ -31,7 +33,7 @@ impl Lab {
         self.model.load(setup.weights);
         let file = self.place.path().join("paper.toml");
         let text = fs::read_to_string(&file).unwrap();
-        fs::write(file, text.replace("'m'", &format!("{MODELS:?}"))).unwrap();
+        fs::write(file, text.replace("'m'", MODEL_ENTRIES)).unwrap();
 
         let mut command = self.place.command(&coordinator());
         command.args(["run", "--trust-config", "--config=paper.toml", concurrency]);
@@ -96,7 +98,7 @@ impl Lab {
         let log = || fs::read_to_string(self.place.path().join("log")).unwrap();
         interrupt(child.id());
         wait_until("the command is stopping", || {
-            log().contains("stopping: waiting for")
+            log().matches("stopping: ").count() >= MODELS.len()
         });
 
         self.model.release();
@@ -135,7 +137,7 @@ fn overlapping_runs_equal_sequential_ones() {
             let first_call = lab.model.paid_count();
 
             if step % 3 != 1 {
-                // Each run needs a new sample for its slow call, and another one to show that its method works.
+                // Each run needs a new sample for its slow call, and another one that can finish.
                 setup.revisions[0] = 1_000 + 2 * step;
                 setup.limit = setup.limit.max(2);
 

@@ -61,7 +61,7 @@ impl BackEnd for LocalBackEnd<'_> {
 
     fn status(&self, run: &PlannedLocalRun) -> anyhow::Result<RunStatus> {
         if let Some(share) = self.share_of(run) {
-            return Ok(live_status(share.read(|state| state.load)));
+            return Ok(live_status(share.load()));
         }
         let Some(status) = read_status(&self.results_dir(run))? else {
             return Ok(RunStatus::MISSING);
@@ -201,7 +201,7 @@ impl LocalBackEnd<'_> {
     /// Follows the run whose turn it is, and first starts it unless it is open.
     fn follow_or_start(&mut self, run: &PlannedLocalRun) -> anyhow::Result<Option<ExitCode>> {
         if self.share_of(run).is_none() {
-            // The previous run may have finished while it was waiting for its last answers.
+            // After Ctrl-C, the previous run may still have finished, with an ordinary exit code.
             if was_signalled() {
                 return Ok(Some(INTERRUPTED.into()));
             }

@@ -8,6 +8,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use anyhow::Context as _;
+use roundhouse_core::runs::load::RunLoad;
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
@@ -19,6 +20,7 @@ use super::planning::PlannedLocalRun;
 use super::task::RunTask;
 use crate::console::backlog::Backlog;
 use crate::console::exit_code::{INCOMPLETE, INTERRUPTED};
+use crate::console::signals::{ShutdownSignals, was_signalled};
 use crate::console::verbosity;
 use crate::execute::local::sharing::allocation::{Allocation, RunPhase};
 use crate::execute::local::sharing::{RunShare, SharedMachine};
@@ -34,6 +36,8 @@ pub(super) struct OpenRuns {
     /// In the order of their turns.
     runs: VecDeque<OpenRun>,
     changes: watch::Receiver<Allocation>,
+    /// Keeps a signal from ending the process while output is held.
+    _signals: ShutdownSignals,
     runtime: Runtime,
     _core_locks: TempDir,
 }
@@ -58,7 +62,11 @@ impl OpenRuns {
     /// Fails if the judges could not share the cores.
     pub(super) fn new(allocation: Allocation) -> anyhow::Result<Self> {
         let core_locks = TempDir::with_prefix("roundhouse-cores.")?;
+        // This only finds out whether the file system has locks.
         File::open(core_locks.path())?.try_lock()?;
+
+        let runtime = Builder::new_current_thread().enable_all().build()?;
+        let signals = runtime.block_on(async { ShutdownSignals::listen() })?;
 
         let (allocation, changes) = watch::channel(allocation);
         Ok(Self {
@@ -69,7 +77,8 @@ impl OpenRuns {
             },
             runs: VecDeque::new(),
             changes,
-            runtime: Builder::new_current_thread().enable_time().build()?,
+            _signals: signals,
+            runtime,
             _core_locks: core_locks,
         })
     }
@@ -89,7 +98,7 @@ impl OpenRuns {
 
     pub(super) fn has_room_for(&self, next: &PlannedLocalRun) -> bool {
         let has_room = self.machine.allocation.borrow().has_room_for(&demand_of(next));
-        let holds_up = |open: &OpenRun| open.share.read(|state| open.resources.holds_up(next, state));
+        let holds_up = |open: &OpenRun| open.resources.holds_up(next, open.share.load());
 
         has_room && !self.machine.is_stopping() && !self.runs.iter().any(holds_up)
     }
@@ -136,21 +145,27 @@ impl OpenRuns {
 
     /// Gives the first run the console. Returns its exit code if it has stopped, and otherwise waits for a change in any run.
     pub(super) fn follow_first(&mut self) -> anyhow::Result<Option<ExitCode>> {
-        if let Some(backlog) = self.runs[0].backlog.take() {
-            backlog.release();
-        }
-
         loop {
-            match self.runs[0].share.phase() {
-                RunPhase::Unfinished | RunPhase::Failed | RunPhase::Closed => {
-                    return self.close_first().map(Some);
-                }
-                // It has asked for no answer, and its checks may take minutes.
-                RunPhase::Preparing if self.machine.is_stopping() => {
-                    self.runs.pop_front();
-                    return Ok(Some(INTERRUPTED.into()));
-                }
-                RunPhase::Preparing | RunPhase::Active => {}
+            let phase = self.runs[0].share.phase();
+            let has_begun = self.runs[0].share.load() != RunLoad::default();
+
+            // Checks may take minutes, so their thread is left to end with the process. They fail if the terminal's Ctrl-C
+            // has also ended a program that they had started.
+            let is_cut_short = match phase {
+                RunPhase::Preparing => self.machine.is_stopping(),
+                RunPhase::Failed => was_signalled() && !has_begun,
+                RunPhase::Active | RunPhase::Unfinished | RunPhase::Closed => false,
+            };
+            if is_cut_short {
+                self.runs.pop_front();
+                return Ok(Some(INTERRUPTED.into()));
+            }
+
+            if let Some(backlog) = self.runs[0].backlog.take() {
+                backlog.release();
+            }
+            if !matches!(phase, RunPhase::Preparing | RunPhase::Active) {
+                return self.close_first().map(Some);
             }
 
             let change = async { timeout(SIGNAL_POLL_INTERVAL, self.changes.changed()).await };

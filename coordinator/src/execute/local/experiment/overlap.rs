@@ -5,13 +5,14 @@
 use std::collections::BTreeSet;
 
 use roundhouse_core::run::CallLimits;
+use roundhouse_core::runs::load::RunLoad;
 use roundhouse_server::memory::{self, SAMPLE_BYTES_USUAL};
 use roundhouse_worker::commands::cores;
 
 use super::planning::PlannedLocalRun;
 use crate::execute::local::model::served::share_server;
 use crate::execute::local::run::LocalRun;
-use crate::execute::local::sharing::allocation::{AllocatedRun, ExpectedCost, RunDemand};
+use crate::execute::local::sharing::allocation::{ExpectedCost, RunDemand};
 use crate::request::machine::Machine;
 use crate::request::{Approval, RunRequest};
 
@@ -44,40 +45,43 @@ impl UsedResources {
         }
     }
 
-    /// Whether `next` has to wait for this run, whose current state is `state`.
-    pub(super) fn holds_up(&self, next: &PlannedLocalRun, state: &AllocatedRun) -> bool {
-        let requests = [&self.request, &next.request];
+    /// Whether `next` has to wait for this run, which has the given `load`.
+    pub(super) fn holds_up(&self, next: &PlannedLocalRun, load: RunLoad) -> bool {
+        self.is_source_of(next)
+            || self.needs_model_alone(next, load)
+            || self.has_other_server(&next.request)
+            || self.may_share_files(&next.request)
+    }
 
-        // The store of an open run is locked, and its answers are incomplete.
+    /// The store of an open run is locked, and its answers are incomplete.
+    fn is_source_of(&self, next: &PlannedLocalRun) -> bool {
         let gives_samples = next.step.sources().iter().any(|source| source.name == self.name);
         let gives_replies = next.step.is_new() && next.reply_sources.contains(&self.name);
+        gives_samples || gives_replies
+    }
 
-        let shares_model = next
-            .setup
-            .session
-            .models()
-            .iter()
-            .any(|model| self.models.contains(*model));
-        let share_cache = requests
-            .iter()
-            .all(|request| request.place.endpoints.answers.is_some());
+    /// Each run has its own rate limiter, and the cache of `--answers` lacks the calls in flight.
+    fn needs_model_alone(&self, next: &PlannedLocalRun, load: RunLoad) -> bool {
+        let next_models = next.setup.session.models();
+        let shares_model = next_models.iter().any(|model| self.models.contains(*model));
+
         let has_rate_limits =
-            state.load.has_rate_limits || next.step.run.kept.calls.limits != CallLimits::default();
+            load.has_rate_limits || next.step.run.kept.calls.limits != CallLimits::default();
+        let has_cache = |request: &RunRequest<Machine>| request.place.endpoints.answers.is_some();
+        let shares_cache = has_cache(&self.request) && has_cache(&next.request);
 
-        let is_served = requests.iter().any(|request| request.place.serve.is_some());
-        let needs_other_server = is_served && !share_server(&self.request, &next.request);
+        shares_model && (has_rate_limits || shares_cache)
+    }
 
-        // A method may name its files after the problem, which is safe only within one run.
-        let are_external = requests
-            .iter()
-            .all(|request| request.options.method.file().is_some());
-        let may_share_files = are_external && !state.is_read_only;
+    fn has_other_server(&self, next: &RunRequest<Machine>) -> bool {
+        let is_served = self.request.place.serve.is_some() || next.place.serve.is_some();
+        is_served && !share_server(&self.request, next)
+    }
 
-        gives_samples
-            || gives_replies
-            || (shares_model && (share_cache || has_rate_limits))
-            || needs_other_server
-            || may_share_files
+    /// A method that names a file after its problem could return the other run's program. The trace cannot rule that out,
+    /// because it comes from the quick samples, and only the slow ones overlap.
+    fn may_share_files(&self, next: &RunRequest<Machine>) -> bool {
+        self.request.options.method.file().is_some() && next.options.method.file().is_some()
     }
 }
 
@@ -102,8 +106,7 @@ pub(super) fn demand_of(run: &PlannedLocalRun) -> RunDemand {
     let calls_max = external.map_or(1, |method| method.calls_max);
     let cost = run.estimate.as_ref().map(|estimate| ExpectedCost {
         total: estimate.likely(),
-        sample: estimate.high_per_sample(),
-        sample_max: estimate.high_per_sample().times(calls_max.into()),
+        sample: estimate.high_per_sample().times(calls_max.into()),
     });
 
     let sample_count = run.step.run.questions.count() as u64;

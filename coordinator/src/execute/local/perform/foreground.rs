@@ -435,10 +435,6 @@ impl<W: Write> ServerObserver for ForegroundRun<'_, W> {
         if let Some(view) = snapshot.view {
             self.printer.reported = ProgressCounts::from(&view);
             self.printer.update_bars();
-
-            if let Some((share, trace)) = self.run.share().zip(self.trace.as_ref()) {
-                share.set_read_only(view.generated_count > view.error_count && trace.is_read_only());
-            }
         }
 
         let awaited = snapshot.awaited?;
@@ -451,9 +447,9 @@ impl<W: Write> ServerObserver for ForegroundRun<'_, W> {
             let answers = counted(awaited, "answer");
             let text = format!(
                 "stopping: waiting for {answers} from the model; press Ctrl-C again to stop now \
-                 and pay for them again later"
+                 and pay again later"
             );
-            self.printer.print_line(kept(text));
+            self.printer.print_at_once(kept(text));
         }
         None
     }

@@ -65,11 +65,6 @@ impl TraceFollower {
         }
     }
 
-    /// Whether the trace so far is complete, and shows no written file.
-    pub(super) fn is_read_only(&self) -> bool {
-        !self.files.is_partial && self.files.written.is_empty()
-    }
-
     /// Says what the copy of the source lacks.
     pub(super) fn finish(self) {
         match self.error {

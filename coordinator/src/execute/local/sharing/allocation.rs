@@ -43,10 +43,8 @@ pub(crate) struct RunDemand {
 pub(crate) struct ExpectedCost {
     /// The likely estimate for all of them.
     pub(crate) total: Spending,
-    /// The high estimate for one. For an external method, that covers one call.
+    /// The high estimate for one, with all calls that its method may make.
     pub(crate) sample: Spending,
-    /// The same with all calls that a method may make.
-    pub(crate) sample_max: Spending,
 }
 
 /// ```text
@@ -67,17 +65,15 @@ pub(crate) enum RunPhase {
 }
 
 #[derive(Debug)]
-pub(crate) struct AllocatedRun {
+struct AllocatedRun {
     demand: RunDemand,
-    pub(crate) phase: RunPhase,
+    phase: RunPhase,
     /// Its latest report.
-    pub(crate) load: RunLoad,
+    load: RunLoad,
     /// Its first report since it became active.
     first_load: RunLoad,
     /// The most sessions that it may be holding now.
     reserved: usize,
-    /// Whether its external method is known to write no files.
-    pub(crate) is_read_only: bool,
 }
 
 impl Allocation {
@@ -123,13 +119,16 @@ impl Allocation {
             load: RunLoad::default(),
             first_load: RunLoad::default(),
             reserved: 0,
-            is_read_only: false,
         });
         self.runs.len() - 1
     }
 
-    pub(crate) fn run(&self, run: usize) -> &AllocatedRun {
-        &self.runs[run]
+    pub(crate) fn phase_of(&self, run: usize) -> RunPhase {
+        self.runs[run].phase
+    }
+
+    pub(crate) fn load_of(&self, run: usize) -> RunLoad {
+        self.runs[run].load
     }
 
     /// Notes the phase of a run that has no workers, which frees its slots.
@@ -141,11 +140,6 @@ impl Allocation {
     /// Corrects a run's `--workers`. Without that flag, a resumed run keeps its stored value.
     pub(crate) fn set_slots(&mut self, run: usize, slots: usize) {
         self.runs[run].demand.slots = slots;
-    }
-
-    /// Notes whether a run's method writes no files. Returns whether that is news.
-    pub(crate) fn set_read_only(&mut self, run: usize, is_read_only: bool) -> bool {
-        std::mem::replace(&mut self.runs[run].is_read_only, is_read_only) != is_read_only
     }
 
     /// Notes the load of a run whose core has obeyed `sessions_max`. Returns whether anything has changed.
@@ -175,7 +169,7 @@ impl Allocation {
         let free = own.demand.slots.saturating_sub(for_earlier + for_later);
 
         let mut sessions_max = free.min(own.open_sessions());
-        if for_earlier > 0 {
+        if earlier.iter().any(|run| run.open_sessions() > 0) {
             let affordable = self.budget_after(earlier).covered_count(own.sample_cost());
             sessions_max = sessions_max.min(affordable);
         }
@@ -227,7 +221,7 @@ impl AllocatedRun {
         self.open_sessions().min(self.demand.slots)
     }
 
-    /// Returns a cautious estimate for one unfinished sample.
+    /// Returns a cautious estimate for one unfinished sample. Repeated calls and long prompts can exceed the high estimate.
     fn sample_cost(&self) -> Spending {
         let Some(expected) = self.demand.cost else {
             return Spending::default();
@@ -237,7 +231,7 @@ impl AllocatedRun {
             .open_sessions
             .saturating_sub(self.load.open_sessions);
         if finished == 0 {
-            return expected.sample_max;
+            return expected.sample;
         }
 
         let spent = self.load.spent.less(self.first_load.spent);

@@ -111,7 +111,7 @@ impl<W: Write> ForegroundRun<'_, W> {
         exit_code::INCOMPLETE.into()
     }
 
-    /// Returns the name of the summary's copy in the working directory, unless that could not be written.
+    /// Returns the name of the summary's copy in the working directory, unless writing it has already failed.
     pub(super) fn finish_copy(&self, copy: &Arc<ResultsCopy>) -> Option<&'static str> {
         if self.run.share().is_none() {
             return messages::name_of_copy(copy);
@@ -122,7 +122,9 @@ impl<W: Write> ForegroundRun<'_, W> {
         let run_dir = self.run_dir.path().to_owned();
         backlog::in_turn(move || {
             pending.write_from(&run_dir);
-            messages::name_of_copy(&pending);
+            if let Err(why) = pending.name() {
+                warning!("{why}");
+            }
         });
         copy.name().ok()
     }

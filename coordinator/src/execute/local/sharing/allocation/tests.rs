@@ -26,7 +26,6 @@ fn demand(number: usize) -> RunDemand {
         cost: Some(ExpectedCost {
             total: tokens(500),
             sample: tokens(100),
-            sample_max: tokens(100),
         }),
     }
 }
