@@ -21,7 +21,7 @@ use self::options::{FlagValues, RunOptions};
 /// The maximum number of runs in an experiment.
 pub const RUNS_MAX: usize = 1_000;
 
-/// Runs that take turns on this machine.
+/// Runs that take place on this machine.
 #[derive(Clone, Debug)]
 pub struct LocalRequest {
     /// The runs, in order.

@@ -133,6 +133,7 @@ impl Experiment {
 
     fn wait_for_slow_calls(&self, count: usize) {
         wait_until("the slow calls have arrived", || {
+            assert!(is_alive(self.child.id()), "{}", self.log());
             self.gate.state.lock().held_count >= count
         });
     }
@@ -237,8 +238,7 @@ fn run_waits_only_for_those_that_could_affect_it() {
     let two_methods = "model = 'slow'; method = ['direct', 'chain-of-thought']; workers = 9";
     let two_models = "model = ['slow-a', 'slow-b']; workers = 9";
     let one_model = "model = 'slow'; workers = 9";
-    let own_first =
-        "model = 'slow'; method = ['mine.py:plain', 'direct']; workers = 9; budget-tokens = 30000";
+    let with_budget = "model = 'slow'; max-tokens = 1000; workers = 9; budget-tokens = 30000";
     let variants = "method = ['mine.py:plain', { name = 'mine.py:plain', method-arg = ['variant=1'] }]";
 
     // Each row has the settings, the runs that start before the first one ends, and the runs that pay.
@@ -255,8 +255,13 @@ fn run_waits_only_for_those_that_could_affect_it() {
             2,
         ),
         (two_models, "method = 'mine.py:plain'", 1, 2),
-        (own_first, "max-tokens = 1000; method-calls = 1", 2, 2),
-        (own_first, "max-tokens = 1000; method-calls = 100", 1, 2),
+        (
+            with_budget,
+            "method = [{ name = 'mine.py:plain', method-calls = 1 }, 'direct']",
+            2,
+            2,
+        ),
+        (with_budget, "method = ['mine.py:plain', 'direct']", 1, 2),
         (
             two_models,
             "method = ['direct', { name = 'chain-of-thought', sequential = true }]",

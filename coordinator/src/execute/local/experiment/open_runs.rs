@@ -20,6 +20,7 @@ use super::planning::PlannedLocalRun;
 use super::task::RunTask;
 use crate::console::backlog::Backlog;
 use crate::console::exit_code::{INCOMPLETE, INTERRUPTED};
+use crate::console::messages::notice;
 use crate::console::signals::{ShutdownSignals, was_signalled};
 use crate::console::verbosity;
 use crate::execute::local::sharing::allocation::{Allocation, RunPhase};
@@ -157,6 +158,7 @@ impl OpenRuns {
                 RunPhase::Active | RunPhase::Unfinished | RunPhase::Closed => false,
             };
             if is_cut_short {
+                notice!("interrupted while `{}` was starting", self.runs[0].resources.name);
                 self.runs.pop_front();
                 return Ok(Some(INTERRUPTED.into()));
             }
