@@ -37,6 +37,10 @@ pub(super) enum StartOrder {
     /// Each run starts as soon as it can, and the back end shares its slots among them.
     Together,
     /// The runs start in the order in which they would take turns. The next one starts early if there is room for it.
+    #[cfg_attr(
+        not(any(feature = "local", test)),
+        expect(dead_code, reason = "only local runs take turns")
+    )]
     InTurn,
 }
 
