@@ -164,7 +164,7 @@ fn submission_is_accepted_once_despite_crash() {
         "registry.sync:1",
         "journal.append:2",
         "sled.sync:2",
-        "release:2",
+        "submission.reply:1",
     ] {
         let mut fleet = Fleet::start();
         fleet.kill_coordinator();

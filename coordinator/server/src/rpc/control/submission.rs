@@ -23,6 +23,7 @@ use roundhouse_results::files::run_dir::{RunDir, name};
 use roundhouse_runtime::log::{self, Message};
 use roundhouse_runtime::rpc::invalid;
 use roundhouse_storage::blobs::{BLOB_BYTES_MAX, BlobError, BlobStore};
+use roundhouse_storage::failpoint;
 use roundhouse_storage::registry::{RegistryEntry, RegistryError, RunRegistry};
 use roundhouse_storage::store::format_error_chain;
 use roundhouse_text::run_id::brief;
@@ -245,6 +246,7 @@ impl RunSubmitter {
         // A query returns only once the events before it are durable.
         query(&self.events, |_, _| ()).await?;
 
+        failpoint::reach("submission.reply");
         Ok(v1::SubmitReply {
             repeated,
             missing: Vec::new(),
