@@ -59,7 +59,7 @@ fn written(problems: u32, asked: usize) -> f64 {
     let (written_in, mut written) = tokio::sync::mpsc::channel(WRITTEN_MAX);
     let (unwritten, _unwritten) = tokio::sync::watch::channel(WriteErrors::new());
     let blobs = BlobStore::open(dir.path()).unwrap();
-    writer::start(registry, blobs, None, waiting, [].into(), written_in, unwritten).unwrap();
+    writer::start(registry, blobs, waiting, [].into(), written_in, unwritten).unwrap();
     let begun = Instant::now();
     let mut all = (1..=problems).flat_map(|problem| files(&spec, problem));
     for files in all.by_ref().take(asked) {

@@ -26,7 +26,6 @@ use roundhouse_storage::store::format_error_chain;
 use tokio::sync::{mpsc, watch};
 
 use self::backlog::{RETRY_PAUSE_MIN, RunBacklog, WriteBacklog};
-use crate::files::results_copy::ResultsCopy;
 use crate::files::run_dir::RunDir;
 use crate::files::run_dir::error::RunDirError;
 use crate::files::session::{round_files, session_files};
@@ -50,16 +49,14 @@ pub fn queue() -> (Sender<Box<RunFiles>>, Receiver<Box<RunFiles>>) {
     std::sync::mpsc::channel()
 }
 
-/// Starts the writer thread, which exits when `wanted` or `written` closes. If `copy` is given, each summary.json is
-/// also written there, without retries. Current write errors are published through `unwritten`. The files of the
-/// `deferred` runs are written only while no others are waiting.
+/// Starts the writer thread, which exits when `wanted` or `written` closes. Current write errors are published
+/// through `unwritten`. The files of the `deferred` runs are written only while no others are waiting.
 ///
 /// # Errors
 /// Fails if the thread cannot be spawned.
 pub fn start(
     registry: Arc<RunRegistry>,
     blobs: BlobStore,
-    copy: Option<Arc<ResultsCopy>>,
     wanted: Receiver<Box<RunFiles>>,
     deferred: BTreeSet<RunId>,
     written: mpsc::Sender<Event>,
@@ -68,7 +65,6 @@ pub fn start(
     let mut writer = ResultsWriter {
         registry,
         blobs,
-        copy,
         written,
         unwritten,
         dirs: BTreeMap::new(),
@@ -94,7 +90,6 @@ struct ChannelClosed;
 struct ResultsWriter {
     registry: Arc<RunRegistry>,
     blobs: BlobStore,
-    copy: Option<Arc<ResultsCopy>>,
     written: mpsc::Sender<Event>,
     unwritten: watch::Sender<WriteErrors>,
     dirs: BTreeMap<RunId, RunDir>,
@@ -195,7 +190,7 @@ impl ResultsWriter {
         self.open(run)?;
         let dir = self.dirs.get(&run).expect("it was opened in the line above");
 
-        let written = write(dir, files, &self.blobs, self.copy.as_deref());
+        let written = write(dir, files, &self.blobs);
         if written.is_err() {
             // The directory might have been removed or replaced, so reopen it on the next attempt.
             self.dirs.remove(&run);
@@ -242,12 +237,7 @@ impl ResultsWriter {
     }
 }
 
-fn write(
-    run_dir: &RunDir,
-    requests: &[Box<RunFiles>],
-    blobs: &BlobStore,
-    copy: Option<&ResultsCopy>,
-) -> Result<(), RunDirError> {
+fn write(run_dir: &RunDir, requests: &[Box<RunFiles>], blobs: &BlobStore) -> Result<(), RunDirError> {
     let mut batch = run_dir.begin();
     for request in requests {
         match &**request {
@@ -303,12 +293,6 @@ fn write(
                 batch = run_dir.begin();
 
                 run_dir.write_reports(summary, blobs)?;
-                // Readers of the copy expect a score.
-                if let Some(copy) = copy
-                    && summary.spec.stage.is_none()
-                {
-                    copy.write_from(run_dir.path());
-                }
             }
         }
     }

@@ -70,7 +70,6 @@ use crate::failure_watch::FailureWarnings;
 use crate::metrics::ServerMetrics;
 use crate::rpc::{BlobService, ControlService, LinkService, RequestTracker, RunSubmitter, finish_deletion};
 use crate::watchers::RunWatchers;
-use roundhouse_results::files::results_copy::ResultsCopy;
 use roundhouse_results::files::run_dir::RunDir;
 use roundhouse_results::writer::WriteErrors;
 use roundhouse_storage::identity::identity_of;
@@ -241,22 +240,19 @@ struct LaunchOptions {
     limits: CallLimits,
     registry: RunRegistry,
     pace: ServerPace,
-    /// The destination for a copy of the run's summary.
-    copy: Option<Arc<ResultsCopy>>,
     /// The output directory for submitted runs, or `None` if the server accepts no submissions.
     output_dir: Option<PathBuf>,
 }
 
 impl CoordinatorServer {
     /// Starts a coordinator for one run on a Unix socket, and returns it with the socket's path. Results are written to
-    /// `run_dir`, and the summary is also written to `copy`, if that is given.
+    /// `run_dir`.
     ///
     /// # Errors
     /// Fails if the socket or a thread cannot be created.
     pub async fn start(
         state: PersistentState,
         run_dir: &RunDir,
-        copy: Option<Arc<ResultsCopy>>,
         pace: ServerPace,
     ) -> anyhow::Result<(Self, PathBuf)> {
         let (socket, listener) = SocketFile::bind(&state.data_dir)?;
@@ -273,7 +269,6 @@ impl CoordinatorServer {
             limits: CallLimits::default(),
             registry: RunRegistry::for_single_run(run_dir.path().to_owned()),
             pace,
-            copy,
             output_dir: None,
         };
         let server = Self::launch(state, specs, options).await?;
@@ -302,7 +297,6 @@ impl CoordinatorServer {
             limits: settings.limits,
             registry,
             pace: ServerPace::Prompt,
-            copy: None,
             output_dir: Some(settings.output_dir),
         };
         let mut server = Self::launch(state, runs.specs, options).await?;
@@ -344,7 +338,6 @@ impl CoordinatorServer {
         roundhouse_results::writer::start(
             Arc::clone(&registry),
             blobs.clone(),
-            options.copy,
             waiting,
             // A successor may have the directories of a year to write, and users are waiting for the open runs.
             ended_runs(&state.stored),

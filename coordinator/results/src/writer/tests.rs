@@ -53,7 +53,6 @@ impl WriterFixture {
         start(
             Arc::clone(&registry),
             blobs,
-            None,
             waiting,
             BTreeSet::new(),
             written_in,

@@ -506,13 +506,9 @@ async fn single_run_coordinator_rejects_submissions() {
     for blob in blobs() {
         state.blobs.put(&blob).unwrap();
     }
-    let copy = Arc::new(roundhouse_results::files::results_copy::ResultsCopy::new(
-        dir.path().to_owned(),
-    ));
-    let (mut server, socket) =
-        CoordinatorServer::start(state, &run_dir, Some(copy), crate::ServerPace::Prompt)
-            .await
-            .unwrap();
+    let (mut server, socket) = CoordinatorServer::start(state, &run_dir, crate::ServerPace::Prompt)
+        .await
+        .unwrap();
     let (_, closed) = mpsc::channel(1);
     let mut progress = std::mem::replace(&mut server.progress, closed);
     tokio::spawn(async move { while progress.recv().await.is_some() {} });

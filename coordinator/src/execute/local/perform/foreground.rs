@@ -225,8 +225,7 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
             ServerPace::Prompt
         };
 
-        let servers_copy = self.run.share().is_none().then(|| Arc::clone(&copy));
-        let (mut server, socket) = CoordinatorServer::start(state, &self.run_dir, servers_copy, pace).await?;
+        let (mut server, socket) = CoordinatorServer::start(state, &self.run_dir, pace).await?;
         server.events.send(first).await;
         if self.setup.stages == Stages::Generate {
             let deferred = Event::JudgingDeferred { run: self.spec.run };
@@ -276,12 +275,12 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
 
         match end {
             Ok(RunEnd::Done(summary)) => {
-                let code = self.done(&summary, self.finish_copy(&copy))?;
+                let code = self.done(&summary, self.copy_summary(&copy))?;
                 self.record(Some(&summary))?;
                 Ok(code)
             }
             Ok(RunEnd::Paused(summary)) => {
-                let figures = self.print_end(&summary, self.finish_copy(&copy));
+                let figures = self.print_end(&summary, self.copy_summary(&copy));
                 let code = self.explain_pause(&summary, figures.errors);
                 self.record(Some(&summary))?;
                 Ok(code)

@@ -242,8 +242,8 @@ impl ResumedRun<'_> {
     /// Writes the recording of a run that is over, or else says that there is nothing to do.
     fn report_end(&self) -> anyhow::Result<ExitCode> {
         let path = self.path;
-        if self.run.part.is_some() && self.spec.stage.is_none() {
-            // The copy may be that of a change which the user has since undone.
+        if self.spec.stage.is_none() {
+            // A crash may have come just before the copy, or the user may have undone a change since.
             let working_dir = std::env::current_dir().context("find the working directory")?;
             let run_dir = path.to_owned();
             backlog::in_turn(move || ResultsCopy::new(working_dir).write_from(&run_dir));

@@ -111,10 +111,11 @@ impl<W: Write> ForegroundRun<'_, W> {
         exit_code::INCOMPLETE.into()
     }
 
-    /// Returns the name of the summary's copy in the working directory, unless writing it has already failed.
-    pub(super) fn finish_copy(&self, copy: &Arc<ResultsCopy>) -> Option<&'static str> {
-        if self.run.share().is_none() {
-            return messages::name_of_copy(copy);
+    /// Copies the summary to the working directory. Returns the copy's name, unless writing it has already failed.
+    pub(super) fn copy_summary(&self, copy: &Arc<ResultsCopy>) -> Option<&'static str> {
+        // Readers of the copy expect a score.
+        if self.spec.stage.is_some() {
+            return None;
         }
 
         // Overlapping runs end in any order, so each writes the copy in its turn.
@@ -132,7 +133,6 @@ impl<W: Write> ForegroundRun<'_, W> {
     /// Prints the results and where they are saved. Returns the run's statistics.
     pub(super) fn print_end(&mut self, summary: &RunSummary, copy: Option<&str>) -> RunStatistics {
         let figures = RunStatistics::with_reports(summary, &self.blobs);
-        let copy = if figures.is_later_stage { None } else { copy };
         self.printer.end(
             &summary.times,
             &figures,
