@@ -22,6 +22,7 @@ use crate::console::messages::printing;
 use crate::execute::unused::{RunFacts, Way};
 use crate::message_list::MessageList;
 use crate::plan::KnownRun;
+use crate::request::command::TypedCommand;
 use crate::request::machine::{EndpointOptions, Machine};
 use crate::request::{AnswerSource, Approval, RunRequest, Stages};
 use crate::spec::endpoints::ConfiguredEndpoints;
@@ -59,7 +60,7 @@ pub(crate) struct ExperimentPart {
     /// The model's servers. They replace any that are stored, because the directory may come from another user.
     pub(crate) servers: ModelServers,
     /// The command that continues the experiment, and with it the run.
-    pub(crate) command: String,
+    pub(crate) command: TypedCommand,
     /// How the experiment's cost was approved. A run that turns out to cost more is approved in the same way.
     pub(crate) approval: Approval,
     /// Set if other runs may overlap with it.

@@ -260,7 +260,7 @@ impl LocalBackEnd<'_> {
             reply_sources: run.reply_sources.iter().map(|name| dir.join(name)).collect(),
             first_stage: setup.first_stage.clone(),
             servers: setup.servers_with(server.as_deref()),
-            command: self.experiment.command.to_string(),
+            command: self.experiment.command.clone(),
             approval: self.approval,
             share,
         };

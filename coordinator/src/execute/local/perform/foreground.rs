@@ -125,7 +125,7 @@ pub(super) fn resume_command(
     servers: &ModelServers,
 ) -> String {
     if let Some(part) = run.part {
-        return part.command.clone();
+        return part.command.to_string();
     }
     if stages == Stages::Judge {
         return deferred::evaluate_command(run, run_dir);

@@ -4,6 +4,7 @@ use std::io::Write;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use roundhouse_core::limits::pricing::BudgetUnit;
 use roundhouse_core::run::{ModelAt, RunFileSet};
 use roundhouse_core::views::status::{PauseCause, RunState};
 use roundhouse_core::views::summary::RunSummary;
@@ -71,9 +72,8 @@ impl<W: Write> ForegroundRun<'_, W> {
             PauseCause::Budget(unit) => {
                 notice!("the run has stopped: {reason}{}", self.run.budget_origin(unit));
                 hint!(
-                    "to continue, raise the budget: `{resume} {} MORE`; answers that are already paid for \
-                     are kept",
-                    unit.flag()
+                    "to continue, raise the budget: `{}`; answers that are already paid for are kept",
+                    self.command_with_higher(unit)
                 );
             }
             PauseCause::Crashes => {
@@ -109,6 +109,17 @@ impl<W: Write> ForegroundRun<'_, W> {
             }
         }
         exit_code::INCOMPLETE.into()
+    }
+
+    /// Returns the command that continues the run, with a placeholder for its new budget.
+    fn command_with_higher(&self, unit: BudgetUnit) -> String {
+        let Some(part) = self.run.part else {
+            return format!("{} {} MORE", self.resume, unit.flag());
+        };
+
+        let mut command = part.command.clone();
+        command.set(unit.flag().trim_start_matches('-'), "MORE");
+        command.to_string()
     }
 
     /// Copies the summary to the working directory. Returns the copy's name, unless writing it has already failed.
