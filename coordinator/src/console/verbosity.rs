@@ -37,12 +37,32 @@ struct ExperimentOutput {
     /// Whether each run prints only one line.
     is_brief: bool,
     printed: BTreeSet<String>,
-    /// The place of the current run, such as `[2/6]`. It is empty between runs.
-    place: String,
-    /// The two numbers of that place, unless the run is a later stage.
-    turn: Option<(usize, usize)>,
+    /// The place of the current run.
+    place: Place,
     /// Whether that run has left its setup. From then on, equal messages report different events.
     has_begun: bool,
+}
+
+/// A run's place in its experiment.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Place {
+    #[default]
+    BetweenRuns,
+    Run {
+        number: usize,
+        total: usize,
+    },
+    Stage(usize),
+}
+
+impl Place {
+    fn label(self) -> String {
+        match self {
+            Self::BetweenRuns => String::new(),
+            Self::Run { number, total } => format!("[{number}/{total}]"),
+            Self::Stage(number) => format!("[stage {number}]"),
+        }
+    }
 }
 
 /// Applies `--quiet`.
@@ -66,24 +86,23 @@ pub fn begin_experiment() {
 /// Notes that the experiment sets up run `n` of `total`, counted from 1. `None` follows the last run.
 pub fn turn_to_run(run: Option<(usize, usize)>) {
     if let Some(experiment) = &mut VERBOSITY.lock().experiment {
-        experiment.place = run.map_or_else(String::new, |(n, total)| place(n, total));
-        experiment.turn = run;
+        experiment.place = run.map_or(Place::BetweenRuns, |(number, total)| Place::Run { number, total });
         experiment.has_begun = false;
     }
 }
 
 /// Returns the place of the run that gets the console `count` turns after the current one.
 pub fn later_place(count: usize) -> String {
-    let turn = VERBOSITY
+    let current = VERBOSITY
         .lock()
         .experiment
         .as_ref()
-        .and_then(|experiment| experiment.turn);
-    turn.map_or_else(String::new, |(n, total)| place(n + count, total))
-}
-
-fn place(n: usize, total: usize) -> String {
-    format!("[{n}/{total}]")
+        .map(|experiment| experiment.place);
+    let mut place = current.unwrap_or_default();
+    if let Place::Run { number, .. } = &mut place {
+        *number += count;
+    }
+    place.label()
 }
 
 /// Names the run that a message is about, after the message's label.
@@ -95,7 +114,7 @@ pub(super) fn with_place(mut message: Message, place: &str) -> Message {
 /// Notes that the experiment sets up a later stage of a baseline. From then on, each run prints only one line.
 pub fn turn_to_stage(number: usize) {
     if let Some(experiment) = &mut VERBOSITY.lock().experiment {
-        experiment.place = format!("[stage {number}]");
+        experiment.place = Place::Stage(number);
         experiment.has_begun = false;
         experiment.is_brief = true;
     }
@@ -152,7 +171,7 @@ impl Verbosity {
         match (&self.experiment, self.is_quiet) {
             (None, true) => RunOutput::Results,
             (Some(_), true) => RunOutput::Warnings,
-            (Some(experiment), false) if experiment.is_brief => RunOutput::Line(experiment.place.clone()),
+            (Some(experiment), false) if experiment.is_brief => RunOutput::Line(experiment.place.label()),
             (Some(_) | None, false) => RunOutput::Everything,
         }
     }
@@ -165,9 +184,9 @@ impl Verbosity {
             if !experiment.has_begun && message.level != Level::Error {
                 let is_repeated = !experiment.printed.insert(message.text.clone());
                 self.dropped_latest |= is_repeated;
-            } else if is_brief && message.level != Level::Info && !experiment.place.is_empty() {
+            } else if is_brief && message.level != Level::Info && experiment.place != Place::BetweenRuns {
                 // No heading shows which run this is about.
-                message = with_place(message, &experiment.place);
+                message = with_place(message, &experiment.place.label());
             }
         }
 
@@ -194,7 +213,7 @@ mod tests {
         assert_eq!(printed(&mut verbosity), ["note: a", "warning: b", "error: c"]);
         assert_eq!(printed(&mut verbosity), ["error: c"]);
         if let Some(experiment) = &mut verbosity.experiment {
-            (experiment.has_begun, experiment.place) = (true, "[2/6]".to_owned());
+            (experiment.has_begun, experiment.place) = (true, Place::Run { number: 2, total: 6 });
         }
         assert_eq!(printed(&mut verbosity), ["note: a", "warning: b", "error: c"]);
         verbosity.is_quiet = true;

@@ -29,8 +29,10 @@ pub(in crate::execute) trait BackEnd: Sized {
     /// When its runs start beside others.
     const START_ORDER: StartOrder;
 
-    /// Whether a run can start beside the active ones.
-    fn has_room_for(&self, run: &RunOn<Self>) -> bool;
+    /// Whether a run can start beside the active ones. The driver asks only where runs start in turn.
+    fn has_room_for(&self, _run: &RunOn<Self>) -> bool {
+        true
+    }
 
     /// Returns how far a run has come.
     fn status(&self, run: &RunOn<Self>) -> anyhow::Result<RunStatus>;

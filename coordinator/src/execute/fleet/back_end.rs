@@ -55,10 +55,6 @@ impl BackEnd for FleetBackEnd<'_> {
 
     const START_ORDER: StartOrder = StartOrder::Together;
 
-    fn has_room_for(&self, _: &PlannedFleetRun) -> bool {
-        true
-    }
-
     fn status(&self, run: &PlannedFleetRun) -> anyhow::Result<RunStatus> {
         let Some(submitted) = &run.setup.submitted else {
             return Ok(RunStatus::MISSING);

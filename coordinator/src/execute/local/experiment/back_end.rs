@@ -84,7 +84,7 @@ impl BackEnd for LocalBackEnd<'_> {
     }
 
     fn spent(&self) -> anyhow::Result<Spending> {
-        self.budget.spent(None)
+        self.budget.spent()
     }
 
     fn bill(&self) -> anyhow::Result<ExperimentBill> {
@@ -229,8 +229,8 @@ impl LocalBackEnd<'_> {
             return None;
         }
 
-        let allocation = self.budget.allocate(overlap::shared_memory_bytes());
-        allocation
+        self.budget
+            .allocate()
             .and_then(OpenRuns::new)
             .inspect_err(|error| tracing::info!(%error, "the runs cannot overlap"))
             .ok()

@@ -6,6 +6,7 @@ use std::path::Path;
 use roundhouse_core::limits::pricing::{PriceTable, RunBudget, Spending};
 use roundhouse_text::quote::quoted;
 
+use super::overlap;
 use super::planning::PlannedLocalRun;
 use crate::console::messages::{hint, warning};
 use crate::console::verbosity;
@@ -34,10 +35,7 @@ impl<'a> ExperimentBudget<'a> {
 
     /// Returns the part of the budget that the other runs have not used.
     pub(super) fn left_for(&self, run: &PlannedLocalRun) -> anyhow::Result<RunBudget> {
-        match self.given {
-            Some(budget) if run.estimate.is_some() => Ok(budget.less(self.spent(Some(&run.step.run.name))?)),
-            Some(_) | None => Ok(RunBudget::default()),
-        }
+        Ok(self.allocate()?.budget_for(&overlap::demand_of(run)))
     }
 
     /// Notes the limit that has stopped the run in `run_dir`, if one has.
@@ -48,32 +46,29 @@ impl<'a> ExperimentBudget<'a> {
         Ok(())
     }
 
-    /// Divides the budget and `memory_bytes` among runs that will overlap. No run may be open yet.
-    pub(super) fn allocate(&self, memory_bytes: u64) -> anyhow::Result<Allocation> {
+    /// Divides the budget and the memory among the runs. No run may be open yet.
+    pub(super) fn allocate(&self) -> anyhow::Result<Allocation> {
         let spent = match self.given {
-            Some(_) => self.spent_by_run(None)?,
+            Some(_) => self.spent_by_run()?,
             None => BTreeMap::new(),
         };
         Ok(Allocation::new(
             self.given.unwrap_or_default(),
             spent,
-            memory_bytes,
+            overlap::shared_memory_bytes(),
         ))
     }
 
-    /// Adds up what the runs have spent, apart from the run named `except`.
-    pub(super) fn spent(&self, except: Option<&str>) -> anyhow::Result<Spending> {
-        let by_run = self.spent_by_run(except)?;
+    /// Adds up what the runs have spent.
+    pub(super) fn spent(&self) -> anyhow::Result<Spending> {
+        let by_run = self.spent_by_run()?;
         Ok(by_run.into_values().fold(Spending::default(), Spending::plus))
     }
 
     /// Calls that had no price get the command's.
-    fn spent_by_run(&self, except: Option<&str>) -> anyhow::Result<BTreeMap<String, Spending>> {
-        let mut names = names_in(self.dir)?;
-        names.retain(|name| Some(name.as_str()) != except);
-
+    fn spent_by_run(&self) -> anyhow::Result<BTreeMap<String, Spending>> {
         let mut by_run = BTreeMap::new();
-        for name in names {
+        for name in names_in(self.dir)? {
             let Some(status) = read_status(&self.dir.join(&name))? else {
                 continue;
             };

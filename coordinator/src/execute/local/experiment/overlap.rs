@@ -3,6 +3,7 @@
 //! Overlapping must change no call and no verdict, so a run waits for every run that could affect it.
 
 use std::collections::BTreeSet;
+use std::sync::LazyLock;
 
 use roundhouse_core::run::CallLimits;
 use roundhouse_core::runs::load::RunLoad;
@@ -22,6 +23,9 @@ const RUN_BYTES: u64 = 256 << 20;
 const SANDBOX_BYTES: u64 = 16 << 20;
 /// Overlapping runs may take one part in this many of the memory. The rest is for programs and methods.
 const MEMORY_PARTS: u64 = 4;
+
+/// The memory for all sandboxes of a run. Counting the cores reads files, and a demand is computed after each change of load.
+static SANDBOXES_BYTES: LazyLock<u64> = LazyLock::new(|| u64::from(cores()) * SANDBOX_BYTES);
 
 /// What a later run could have in common with an open one.
 pub(super) struct UsedResources {
@@ -53,11 +57,9 @@ impl UsedResources {
             || self.may_share_files(&next.request)
     }
 
-    /// The store of an open run is locked, and its answers are incomplete.
+    /// The store of an open run is locked, and its samples are incomplete. The driver itself waits for the sources of replies.
     fn is_source_of(&self, next: &PlannedLocalRun) -> bool {
-        let gives_samples = next.step.sources().iter().any(|source| source.name == self.name);
-        let gives_replies = next.step.is_new() && next.reply_sources.contains(&self.name);
-        gives_samples || gives_replies
+        next.step.sources().iter().any(|source| source.name == self.name)
     }
 
     /// Each run has its own rate limiter, and the cache of `--answers` lacks the calls in flight.
@@ -113,7 +115,7 @@ pub(super) fn demand_of(run: &PlannedLocalRun) -> RunDemand {
     RunDemand {
         name: run.step.run.name.clone(),
         slots: LocalRun::new(&run.request, Approval::Given, None).generation_slots() as usize,
-        memory_bytes: RUN_BYTES + u64::from(cores()) * SANDBOX_BYTES + sample_count * SAMPLE_BYTES_USUAL,
+        memory_bytes: RUN_BYTES + *SANDBOXES_BYTES + sample_count * SAMPLE_BYTES_USUAL,
         cost,
     }
 }

@@ -178,9 +178,13 @@ impl Allocation {
         sessions_max
     }
 
-    /// Returns the part of the budget that the other runs have not used. An offline model has no budget.
+    /// Like [`Self::budget_for`], for an open run.
     pub(crate) fn budget_of(&self, run: usize) -> RunBudget {
-        let demand = &self.runs[run].demand;
+        self.budget_for(&self.runs[run].demand)
+    }
+
+    /// Returns the part of the budget that the other runs have not used. An offline model has no budget.
+    pub(crate) fn budget_for(&self, demand: &RunDemand) -> RunBudget {
         if demand.cost.is_none() {
             return RunBudget::default();
         }
