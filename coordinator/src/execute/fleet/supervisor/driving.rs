@@ -19,7 +19,6 @@ use crate::execute::driver::facts::{RunStatus, StageOutline, StoredFacts};
 use crate::execute::driver::next_stage::WantedStage;
 use crate::execute::driver::{Command, Decision, Driver, Obstacle, RunEnd, StartOrder};
 use crate::execute::fleet::facts;
-use crate::execute::fleet::history::ExperimentHistory;
 use crate::execute::fleet::stages::{DerivedStage, StagePlanner};
 use crate::plan::ModelCheck;
 use crate::saved_runs::read_alone;
@@ -108,10 +107,9 @@ impl<'a> Attempt<'a> {
             return wait_for(mandate.give_up(StopReason::Deleted(deleted).into()));
         }
 
-        let history = wait_for(ExperimentHistory::read(&mandate.client, &comparison.experiment))?;
         let mut attempt = Self {
             mandate,
-            superseded: history.superseded,
+            superseded: wait_for(mandate.superseded_runs())?,
             stages: Vec::new(),
             rest: ComparisonRest::default(),
         };

@@ -1,6 +1,7 @@
 //! What one driver may do for a comparison. Its mandate ends as soon as a user changes or replaces that comparison.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +18,7 @@ use roundhouse_server::comparisons::LockedComparisons;
 use super::Services;
 use crate::client::{CoordinatorConnection, wait_for};
 use crate::console::messages::redirected;
+use crate::execute::fleet::planning::list_runs;
 
 /// The pauses between the polls of one wait.
 const POLLING: Backoff = Backoff {
@@ -117,6 +119,18 @@ impl<'a> Mandate<'a> {
     pub(super) async fn view(&self, run: RunId) -> anyhow::Result<RunView> {
         let view = self.query(move |core, now| core.run_view(now, run)).await?;
         view.with_context(|| format!("run {run} is deleted or damaged"))
+    }
+
+    /// Returns the runs of the experiment that `--new` has replaced.
+    pub(super) async fn superseded_runs(&self) -> anyhow::Result<BTreeSet<RunId>> {
+        let mut runs = list_runs(&self.client, &self.comparison.experiment).await?.runs;
+        runs.retain(|run| run.run.is_from_digest());
+
+        let reading = self.query(move |core, _| {
+            let specs = runs.iter().filter_map(|run| core.spec_of(run.run));
+            specs.flat_map(|spec| spec.superseded.clone()).collect()
+        });
+        reading.await
     }
 
     /// Waits until a run has stopped and has its reports. Returns how far it has come.
