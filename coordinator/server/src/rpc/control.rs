@@ -6,6 +6,7 @@
 //! one run is also checked against the run's owner.
 
 mod activity;
+mod changes;
 mod checks;
 mod comparisons;
 mod deletion;
@@ -19,36 +20,31 @@ mod spec;
 mod status;
 mod submission;
 mod watch;
+mod workers;
 
 use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use roundhouse_core::comparison::{RunChange, StopReason};
-use roundhouse_core::limits::pricing::RunBudget;
-use roundhouse_core::record::UserPause;
-use roundhouse_core::run::{CallLimits, PRIORITY_MAX};
+use roundhouse_core::run::CallLimits;
 use roundhouse_core::views::status::{RunState, RunView};
-use roundhouse_core::{Coordinator, Event, EventTime, OwnerKind, RunAction};
+use roundhouse_core::{Coordinator, Event, EventTime, RunAction};
+use roundhouse_proto::RunId;
 use roundhouse_proto::diagnostic::Diagnostic;
-use roundhouse_proto::wire::{FieldReader, NAME_MAX_BYTES, REASON_MAX_BYTES, v1};
-use roundhouse_proto::{RunId, WorkerId};
+use roundhouse_proto::wire::{FieldReader, v1};
 use roundhouse_results::writer::WriteErrors;
 use roundhouse_runtime::rpc::{control_server, invalid};
 use roundhouse_storage::blobs::BlobStore;
 use roundhouse_storage::registry::{ResultRetention, RunRegistry};
 use roundhouse_storage::store::StoreHealth;
-use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch as watch_channel};
 use tokio::task::JoinHandle;
 use tonic::{Request, Response, Status};
 
-use self::spec::in_range;
-use super::{OutgoingStream, REASON_CHARS_MAX};
+use super::OutgoingStream;
 use crate::auth::AuthenticatedCaller;
 use crate::comparisons::ComparisonStore;
-use crate::delegate::OnBehalfOf;
 use crate::driver::DriverHandle;
 use crate::failure_watch::FailureWarnings;
 use crate::metrics::ServerMetrics;
@@ -132,28 +128,10 @@ impl ControlService {
         statuses.pop().ok_or_else(|| unknown(run))
     }
 
-    /// Sends an event about a known run to the core, and returns the run's resulting status.
-    async fn change(&self, run: RunId, event: Event) -> Result<Response<v1::RunStatus>, Status> {
-        self.status(run).await?;
-        send(&self.events, event).await?;
-        self.status(run).await.map(Response::new)
-    }
-
     /// The stored state of a run.
     async fn view(&self, run: RunId) -> Result<RunView, Status> {
         let view = query(&self.events, move |core, now| core.run_view(now, run)).await?;
         view.ok_or_else(|| unknown(run))
-    }
-
-    async fn worker_status(&self, worker: WorkerId) -> Result<v1::WorkerStatus, Status> {
-        let views = query(&self.events, Coordinator::worker_views).await?;
-        let view = views.into_iter().find(|view| view.worker == worker);
-        view.map(status::worker_to_wire).ok_or_else(|| {
-            Status::not_found(
-                Diagnostic::new(format!("no worker {worker}"))
-                    .hint("list the workers with `coordinator workers`"),
-            )
-        })
     }
 
     /// Converts a run's status to its wire form.
@@ -191,19 +169,6 @@ impl ControlService {
             }
             tokio::time::sleep(REPORTS_CHECK_INTERVAL).await;
         }
-    }
-
-    /// Returns, for each problem in a run, whether it has reached its final outcome.
-    async fn settled(&self, run: RunId) -> Result<Vec<bool>, Status> {
-        let settled = query(&self.events, move |core, now| {
-            let is_over = core.run_view(now, run)?.state.is_over();
-            let problems = core.problem_views(run);
-            let settled = problems
-                .iter()
-                .map(|problem| is_over || problem.state.is_settled());
-            Some(settled.collect())
-        });
-        settled.await?.ok_or_else(|| unknown(run))
     }
 
     /// Acquires a permit for one more stream.
@@ -278,10 +243,6 @@ fn parse_run_id(fields: FieldReader, run: &bytes::Bytes) -> Result<RunId, Status
     Ok(RunId(fields.uuid("run", run).map_err(invalid)?))
 }
 
-fn parse_worker_id(fields: FieldReader, worker: &bytes::Bytes) -> Result<WorkerId, Status> {
-    Ok(WorkerId(fields.uuid("worker", worker).map_err(invalid)?))
-}
-
 #[tonic::async_trait]
 impl control_server::Control for ControlService {
     type WatchRunStream = OutgoingStream<v1::RunUpdate>;
@@ -352,139 +313,30 @@ impl control_server::Control for ControlService {
 
     async fn cancel(&self, request: Request<v1::CancelRequest>) -> Result<Response<v1::RunStatus>, Status> {
         let _busy = self.activity.begin();
-        let fields = FieldReader::new("CancelRequest");
-        let run = parse_run_id(fields, &request.get_ref().run)?;
-        self.authorize(&request, run, RunAction::Control)?;
-
-        let reason = request.into_inner().reason;
-        fields
-            .bounded("reason", reason.len(), REASON_MAX_BYTES, "bytes")
-            .map_err(invalid)?;
-        let reason = one_line(&reason, REASON_CHARS_MAX);
-        self.change_comparisons(run, RunChange::Stopped(StopReason::Cancelled(run)))
-            .await?;
-        self.change(run, Event::CancelRequested { run, reason }).await
+        changes::cancel(self, request).await.map(Response::new)
     }
 
     async fn retry(&self, request: Request<v1::RetryRequest>) -> Result<Response<v1::RetryReply>, Status> {
         let _busy = self.activity.begin();
-        let run = parse_run_id(FieldReader::new("RetryRequest"), &request.get_ref().run)?;
-        self.authorize(&request, run, RunAction::Retry)?;
-        let _samples = self.events.load(run).await?;
-
-        let mut before = self.settled(run).await?;
-        if self.release_if_unattended(run).await? {
-            // Nothing was queued while the run was held, so every open problem counts as reopened.
-            before.fill(true);
-        }
-        send(&self.events, Event::RetryRequested { run }).await?;
-        let after = self.settled(run).await?;
-
-        let reopened = before
-            .iter()
-            .zip(&after)
-            .filter(|&(&was_settled, &is_settled)| was_settled && !is_settled)
-            .count();
-        Ok(Response::new(v1::RetryReply {
-            problems_n: reopened as u64,
-        }))
+        changes::retry(self, request).await.map(Response::new)
     }
 
-    /// Pauses a run: its running jobs finish, and no new ones start.
     async fn pause(&self, request: Request<v1::PauseRequest>) -> Result<Response<v1::RunStatus>, Status> {
         let _busy = self.activity.begin();
-        let fields = FieldReader::new("PauseRequest");
-        let run = parse_run_id(fields, &request.get_ref().run)?;
-        self.authorize(&request, run, RunAction::Control)?;
-
-        let person = owners::authenticated(&request).filter(|caller| caller.kind == OwnerKind::Personal);
-        let v1::Pause { by, reason } = request
-            .into_inner()
-            .pause
-            .ok_or_else(|| fields.refuse("pause", "the name of the user", "nothing"))
-            .map_err(invalid)?;
-        let fields = FieldReader::new("Pause");
-        fields
-            .bounded("by", by.len(), NAME_MAX_BYTES, "bytes")
-            .map_err(invalid)?;
-        fields
-            .bounded("reason", reason.len(), REASON_MAX_BYTES, "bytes")
-            .map_err(invalid)?;
-
-        let by = match person {
-            Some(person) => person.name.to_string(),
-            None => one_line(&by, NAME_CHARS_MAX),
-        };
-        let pause = UserPause {
-            by,
-            reason: one_line(&reason, REASON_CHARS_MAX),
-        };
-        self.change_comparisons(run, RunChange::Paused).await?;
-        self.change(run, Event::PauseRequested { run, pause }).await
+        changes::pause(self, request).await.map(Response::new)
     }
 
-    /// Resumes a run, optionally with a new budget or new rate limits.
     async fn resume(&self, request: Request<v1::ResumeRequest>) -> Result<Response<v1::RunStatus>, Status> {
         let _busy = self.activity.begin();
-        let run = parse_run_id(FieldReader::new("ResumeRequest"), &request.get_ref().run)?;
-        self.authorize(&request, run, RunAction::Control)?;
-        let is_from_driver = request.extensions().get::<OnBehalfOf>().is_some();
-        let request = request.into_inner();
-        self.status(run).await?;
-
-        let budget = RunBudget {
-            micros: request.budget_micros,
-            tokens: request.budget_tokens,
-        };
-        if budget != RunBudget::default() {
-            let runs = if is_from_driver {
-                [run].into()
-            } else {
-                self.runs_compared_with(run)
-            };
-            for run in runs {
-                send(&self.events, Event::BudgetRequested { run, budget }).await?;
-            }
-        }
-
-        let limits = call_limits(
-            request.requests_per_minute,
-            request.tokens_per_minute,
-            request.connections,
-        );
-        let has_limits = limits != CallLimits::default();
-        if has_limits {
-            send(&self.events, Event::LimitsRequested { run, limits }).await?;
-        }
-
-        // A driver only passes its command's budget on, and never ends a user's pause.
-        if !is_from_driver {
-            send(&self.events, Event::ResumeRequested { run }).await?;
-            self.change_comparisons(run, RunChange::Resumed(budget, limits))
-                .await?;
-        }
-
-        let mut status = self.status(run).await?;
-        status.limits_changed = has_limits;
-        Ok(Response::new(status))
+        changes::resume(self, request).await.map(Response::new)
     }
 
-    /// Changes the priority of a run.
     async fn set_priority(
         &self,
         request: Request<v1::SetPriorityRequest>,
     ) -> Result<Response<v1::RunStatus>, Status> {
         let _busy = self.activity.begin();
-        let request = request.into_inner();
-        let fields = FieldReader::new("SetPriorityRequest");
-        let run = parse_run_id(fields, &request.run)?;
-
-        let allowed = (-PRIORITY_MAX).into()..=PRIORITY_MAX.into();
-        in_range(fields, "priority", request.priority, allowed).map_err(invalid)?;
-        let priority = i8::try_from(request.priority).expect("the range is one of `i8`");
-        self.change_comparisons(run, RunChange::Prioritised(priority))
-            .await?;
-        self.change(run, Event::PriorityRequested { run, priority }).await
+        changes::set_priority(self, request).await.map(Response::new)
     }
 
     async fn list_problems(
@@ -512,53 +364,17 @@ impl control_server::Control for ControlService {
         reply.map(Response::new)
     }
 
-    /// Drains a worker, so that it finishes its jobs and exits. Can also cancel a drain.
     async fn drain(&self, request: Request<v1::DrainRequest>) -> Result<Response<v1::WorkerStatus>, Status> {
         let _busy = self.activity.begin();
-        let request = request.into_inner();
-        let worker = parse_worker_id(FieldReader::new("DrainRequest"), &request.worker)?;
-        let before = self.worker_status(worker).await?;
-
-        let event = if request.undo {
-            Event::UndrainRequested { worker }
-        } else {
-            let deadline_ms = (request.deadline_ms > 0).then_some(request.deadline_ms);
-            Event::DrainRequested { worker, deadline_ms }
-        };
-        send(&self.events, event).await?;
-
-        match self.worker_status(worker).await {
-            // An idle worker may already have exited in response to the drain.
-            Err(_) if !request.undo => Ok(Response::new(v1::WorkerStatus {
-                draining: true,
-                ..before
-            })),
-            after => after.map(Response::new),
-        }
+        workers::drain(self, request).await.map(Response::new)
     }
 
-    /// Declares a disconnected worker dead.
     async fn remove_worker(
         &self,
         request: Request<v1::RemoveWorkerRequest>,
     ) -> Result<Response<v1::RemoveWorkerReply>, Status> {
         let _busy = self.activity.begin();
-        let request = request.into_inner();
-        let worker = parse_worker_id(FieldReader::new("RemoveWorkerRequest"), &request.worker)?;
-
-        let status = self.worker_status(worker).await?;
-        if status.state() == v1::WorkerState::Joined {
-            return Err(Status::failed_precondition(
-                Diagnostic::new("the worker is connected").hint(format!(
-                    "let it finish first with `coordinator drain {worker} --deadline 5m`"
-                )),
-            ));
-        }
-
-        send(&self.events, Event::RemovalRequested { worker }).await?;
-
-        let job_count = status.roles.iter().map(|load| load.busy).sum();
-        Ok(Response::new(v1::RemoveWorkerReply { jobs_n: job_count }))
+        workers::remove(self, request).await.map(Response::new)
     }
 
     async fn delete_run(
@@ -631,12 +447,7 @@ impl control_server::Control for ControlService {
         request: Request<v1::NoteRepeatRequest>,
     ) -> Result<Response<v1::RunStatus>, Status> {
         let _busy = self.activity.begin();
-        let run = parse_run_id(FieldReader::new("NoteRepeatRequest"), &request.get_ref().run)?;
-        self.authorize(&request, run, RunAction::Retry)?;
-
-        let unix_us = request.into_inner().unix_us;
-        self.stop_outdated_comparisons(run).await?;
-        self.change(run, Event::Repeated { run, unix_us }).await
+        changes::note_repeat(self, request).await.map(Response::new)
     }
 
     async fn submit_comparison(

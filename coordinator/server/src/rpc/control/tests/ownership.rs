@@ -1,6 +1,6 @@
 //! Tests which earlier replies a submitted run can get, and whose runs it can replace.
 
-use roundhouse_core::Owner;
+use roundhouse_core::{Owner, OwnerKind};
 
 use super::*;
 
