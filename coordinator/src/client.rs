@@ -26,8 +26,8 @@ pub mod upload;
 pub(crate) use self::tests::fake;
 
 use std::future::Future;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
@@ -124,6 +124,7 @@ pub struct CoordinatorConnection {
     blobs: AuthenticatedChannel,
     /// Whether the coordinator has ever responded to this client.
     reached: AtomicBool,
+    abilities: OnceLock<owner::CoordinatorAbilities>,
 }
 
 impl CoordinatorConnection {
@@ -147,6 +148,7 @@ impl CoordinatorConnection {
             blobs: access.channel(),
             access,
             reached: AtomicBool::new(false),
+            abilities: OnceLock::new(),
         }
     }
 
@@ -159,6 +161,7 @@ impl CoordinatorConnection {
             control: channel.clone(),
             blobs: channel,
             reached: AtomicBool::new(true),
+            abilities: OnceLock::new(),
         }
     }
 

@@ -5,6 +5,7 @@ use roundhouse_core::limits::pricing::Money;
 use roundhouse_proto::RunId;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::wire::{FieldReader, v1};
+use uuid::Uuid;
 
 use super::seen::{RunList, SeenRun};
 use super::{ClientError, ControlClient, CoordinatorConnection};
@@ -21,14 +22,19 @@ pub struct ResolvedRun {
     pub budget_run_count: Option<u64>,
     /// The most memory that the coordinator could give a new run, if it reports that.
     pub memory_bytes: Option<u64>,
+    /// What counts against the run's shared budget. An older coordinator reports nothing.
+    pub budget_spent: Money,
+}
+
+/// What a coordinator can do that older releases cannot.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct CoordinatorAbilities {
     /// Whether a run may take only some of its samples from other runs.
     pub combines_samples: bool,
     /// Whether the coordinator passes checks on to its workers, and accepts the version of a method.
     pub checks_workers: bool,
     /// Whether the coordinator finishes a comparison by itself.
     pub drives_comparisons: bool,
-    /// What counts against the run's shared budget. An older coordinator reports nothing.
-    pub budget_spent: Money,
 }
 
 /// Returns the user's name from the environment.
@@ -38,6 +44,32 @@ pub fn user_name() -> Option<String> {
 }
 
 impl CoordinatorConnection {
+    /// Returns what the coordinator can do. Only the first call asks it.
+    ///
+    /// # Errors
+    /// Same as [`Self::request`].
+    pub async fn abilities(&self) -> Result<CoordinatorAbilities, ClientError> {
+        if let Some(known) = self.abilities.get() {
+            return Ok(*known);
+        }
+
+        // They are part of the reply about any run.
+        let request = v1::ResolveRunRequest {
+            run: RunId(Uuid::new_v4()).into(),
+            user: user_name().unwrap_or_default(),
+        };
+        let abilities = match self.call(ControlClient::resolve_run, request).await {
+            Ok(reply) => CoordinatorAbilities {
+                combines_samples: reply.combines_samples,
+                checks_workers: reply.checks_workers,
+                drives_comparisons: reply.drives_comparisons,
+            },
+            Err(ClientError::Unknown { .. }) => CoordinatorAbilities::default(),
+            Err(error) => return Err(error),
+        };
+        Ok(*self.abilities.get_or_init(|| abilities))
+    }
+
     /// Asks which run the id `asked` stands for. Another owner may have a run with that very id.
     ///
     /// # Errors
@@ -55,9 +87,6 @@ impl CoordinatorConnection {
                 known: fields.optional("status", reply.status)?,
                 budget_run_count: Some(reply.budget_runs_n),
                 memory_bytes: reply.memory_bytes,
-                combines_samples: reply.combines_samples,
-                checks_workers: reply.checks_workers,
-                drives_comparisons: reply.drives_comparisons,
                 budget_spent: Money::from_micros(reply.budget_spent_micros),
             }),
             Err(ClientError::Unknown { .. }) => Ok(ResolvedRun {
@@ -65,9 +94,6 @@ impl CoordinatorConnection {
                 known: self.run(asked).await?,
                 budget_run_count: None,
                 memory_bytes: None,
-                combines_samples: false,
-                checks_workers: false,
-                drives_comparisons: false,
                 budget_spent: Money::default(),
             }),
             Err(error) => Err(error),

@@ -29,9 +29,7 @@ use std::process::ExitCode;
 use anyhow::Context as _;
 use roundhouse_core::limits::pricing::RunBudget;
 use roundhouse_core::run::RunSpec;
-use roundhouse_proto::RunId;
 use roundhouse_text::run_id::brief;
-use uuid::Uuid;
 
 use self::back_end::FleetBackEnd;
 use self::continuing::{Submitter, open_replaced_runs};
@@ -159,7 +157,7 @@ async fn check_coordinator(client: &CoordinatorConnection, request: &FleetReques
         return Ok(false);
     }
 
-    let coordinator = client.resolve(RunId(Uuid::new_v4())).await?;
+    let coordinator = client.abilities().await?;
     if !coordinator.drives_comparisons && request.runs.iter().any(RunRequest::has_auto_baseline) {
         if !coordinator.combines_samples {
             return Err(usage("`--baseline-samples auto` needs a newer coordinator")

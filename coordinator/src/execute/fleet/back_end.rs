@@ -212,7 +212,6 @@ impl FleetBackEnd<'_> {
             client: self.client,
             subdirectory: &self.request.subdirectory,
             superseded: &self.superseded,
-            checks_workers: self.submitter.checks_workers,
         }
     }
 }

@@ -24,8 +24,6 @@ pub(super) struct Submitter<'a> {
     /// The stored run whose budget the new ones join.
     budget_owner: Option<RunId>,
     must_cancel_replaced: bool,
-    /// Whether the coordinator passes checks on to its workers.
-    pub(super) checks_workers: bool,
     /// The runs that [`Self::note_joined_budget`] has not counted yet.
     submitted: Vec<SubmitOutput>,
 }
@@ -47,7 +45,6 @@ impl<'a> Submitter<'a> {
             client,
             request,
             budget_owner,
-            checks_workers: client.resolve(planned[0].step.run.id).await?.checks_workers,
             must_cancel_replaced: request.is_experiment && request.reuse == Reuse::Nothing,
             submitted: Vec::new(),
         })
@@ -78,7 +75,7 @@ impl<'a> Submitter<'a> {
 
         if run.step.is_new() && !spec.is_held {
             continue_source(self.client, spec).await?;
-            if self.checks_workers {
+            if self.client.abilities().await?.checks_workers {
                 let without_worker = WithoutWorker::for_command(self.request.output);
                 model_check::confirm(self.client, spec, SampleMix::from_step(&run.step), without_worker)
                     .await?;

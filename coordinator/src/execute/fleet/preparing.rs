@@ -62,8 +62,6 @@ pub(super) struct RunPreparer<'a> {
     /// `None` until a run has an external method.
     offers: Option<MethodOffers>,
     started_unix_us: i64,
-    /// Whether the coordinator passes checks on to its workers.
-    checks_workers: bool,
     /// Whether a driver starts each run at its time, in this process or in the coordinator.
     has_driver: bool,
     /// Whether the coordinator is too old for the runs of an experiment to share single samples.
@@ -87,12 +85,10 @@ impl<'a> RunPreparer<'a> {
         };
 
         let mut is_coordinator_old = false;
-        let mut checks_workers = false;
         let mut has_driver = matches!(request.output, FleetOutput::Follow | FleetOutput::Estimate);
         if request.is_experiment {
             planner.continue_experiment(history.superseded.clone(), request.reuse);
-            let coordinator = client.resolve(RunId(Uuid::new_v4())).await?;
-            checks_workers = coordinator.checks_workers;
+            let coordinator = client.abilities().await?;
             has_driver |= coordinator.drives_comparisons && request.is_comparison();
             is_coordinator_old = !coordinator.combines_samples;
             if !is_coordinator_old {
@@ -113,7 +109,6 @@ impl<'a> RunPreparer<'a> {
             history,
             offers: None,
             started_unix_us: stamp().unix_us,
-            checks_workers,
             has_driver,
             is_coordinator_old,
             generation_slots,
@@ -164,9 +159,7 @@ impl<'a> RunPreparer<'a> {
         };
         let mut wanted = self.planner.describe(&mut built, purpose, again, messages);
         let version = wait_for(self.find_version(&mut wanted, &run.options.method))?;
-        if self.checks_workers {
-            wait_for(self.renew_other_models(&wanted, &built.spec, messages))?;
-        }
+        wait_for(self.renew_other_models(&wanted, &built.spec, messages))?;
 
         let step = self.planner.choose(&mut built.spec, wanted, again, messages)?;
         let mut setup = FleetSetup::new(built);
@@ -210,7 +203,9 @@ impl<'a> RunPreparer<'a> {
     ) -> anyhow::Result<()> {
         let fleet = &mut self.planner;
         let output = self.request.output;
-        if output == FleetOutput::Estimate || fleet.planner.kept_baselines(wanted, fleet.stored()).is_empty()
+        if output == FleetOutput::Estimate
+            || fleet.planner.kept_baselines(wanted, fleet.stored()).is_empty()
+            || !self.client.abilities().await?.checks_workers
         {
             return Ok(());
         }

@@ -23,8 +23,6 @@ pub(super) struct StagePlanner<'a> {
     pub(super) subdirectory: &'a str,
     /// The runs that `--new` has replaced.
     pub(super) superseded: &'a BTreeSet<RunId>,
-    /// Whether the coordinator can say which models answer. If not, the conclusion still compares those that have answered.
-    pub(super) checks_workers: bool,
 }
 
 /// A stage that is ready to be submitted.
@@ -55,7 +53,7 @@ impl StagePlanner<'_> {
         planner.combine_samples();
         planner.fetch(self.client, &spec, &[]).await?;
 
-        if self.checks_workers {
+        if self.client.abilities().await?.checks_workers {
             planner
                 .read_answerers(self.client, |run| run.id == first_id || wanted.may_use(run))
                 .await?;
@@ -70,7 +68,8 @@ impl StagePlanner<'_> {
 
     /// Finds out whether `stage` would get the model that has answered the run `first`.
     pub(super) async fn check_model(&self, first: RunId, stage: &RunSpec) -> anyhow::Result<ModelCheck> {
-        if !self.checks_workers {
+        // The conclusion still compares the models that have answered.
+        if !self.client.abilities().await?.checks_workers {
             return Ok(ModelCheck::Passed);
         }
 

@@ -6,7 +6,6 @@ use roundhouse_proto::{MethodSelector, RunId};
 use roundhouse_worker::external::InstalledMethod;
 
 use super::{FleetSetup, RunPreparer};
-use crate::client::ClientError;
 use crate::execute::fleet::copies;
 use crate::execute::fleet::history::ExperimentHistory;
 use crate::execute::fleet::method::{self, MethodOffers};
@@ -63,12 +62,12 @@ impl RunPreparer<'_> {
         wanted: &mut WantedRun,
         options: &MethodOptions,
     ) -> anyhow::Result<Option<FoundVersion>> {
-        if !self.checks_workers {
-            return Ok(None);
-        }
         let Some(method) = &wanted.run.method else {
             return Ok(None);
         };
+        if !self.client.abilities().await?.checks_workers {
+            return Ok(None);
+        }
 
         let fleet = &mut self.planner;
         let versions = fleet.stored.versions_of(&wanted.run);
@@ -151,11 +150,9 @@ impl RunPreparer<'_> {
             return Ok(self.offers.insert(offers));
         }
 
-        self.checks_workers = match self.client.hash_on_workers(CheckQuestion::Methods, &[]).await {
-            Ok(_) => true,
-            Err(ClientError::Unknown { .. }) => false,
-            Err(error) => return Err(error.into()),
-        };
+        if self.client.abilities().await?.checks_workers {
+            self.client.hash_on_workers(CheckQuestion::Methods, &[]).await?;
+        }
         Ok(self.offers.insert(MethodOffers::read(self.client).await?))
     }
 

@@ -249,7 +249,6 @@ impl<'a> Attempt<'a> {
             client: &self.mandate.client,
             subdirectory: &self.mandate.comparison.experiment,
             superseded: &self.superseded,
-            checks_workers: true,
         }
     }
 
