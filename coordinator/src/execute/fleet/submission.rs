@@ -63,6 +63,11 @@ pub(crate) async fn upload_and_submit(
         let memory_bytes = resolved.memory_bytes.unwrap_or(u64::MAX);
         memory::check_shared_memory(spec.problems.len(), memory_bytes, messages::print)?;
 
+        // A coordinator without a driver is older than 0.7, and would refuse the caveats as unknown fields.
+        if !client.abilities().await?.drives_comparisons {
+            drop_test_caveats(spec);
+        }
+
         let text = serde_json::to_vec(spec).context("encode the run")?;
         let digest = blobs.put(&text).context("store the settings of the run")?;
         let request = v1::SubmitRequest {
@@ -82,10 +87,6 @@ pub(crate) async fn upload_and_submit(
                 message,
             }) => {
                 conflict = Some(message);
-                continue;
-            }
-            Err(ClientError::Refused { message, .. }) if refuses_test_caveats(&message) => {
-                drop_test_caveats(spec);
                 continue;
             }
             reply => reply?,
@@ -120,16 +121,15 @@ pub(crate) async fn upload_and_submit(
     }
 }
 
-/// Whether an older coordinator has refused a field that only adds a warning to the reports.
-fn refuses_test_caveats(message: &str) -> bool {
-    ["unused_tests", "without_hidden_tests"]
-        .iter()
-        .any(|field| message.contains(&format!("unknown field `data_set.benchmark.{field}")))
-}
-
-/// Removes those fields. The unused tests have been named already, when the problems were read.
+/// Removes the fields that only add warnings to the reports. The unused tests were named when the problems were read.
 fn drop_test_caveats(spec: &mut RunSpec) {
-    let rules = spec.data_set.benchmark.get_or_insert_default();
+    let Some(rules) = &mut spec.data_set.benchmark else {
+        return;
+    };
+    if rules.unused_tests.is_empty() && rules.without_hidden_tests.is_empty() {
+        return;
+    }
+
     if !rules.without_hidden_tests.is_empty() {
         let problems = counted(rules.without_hidden_tests.len(), "problem");
         warning!("for {problems}, the score rests only on public tests");
