@@ -27,6 +27,7 @@ pub fn derive(options: &StageOptions, settings: KeptSettings, started: WallTimes
         started,
         version: roundhouse_proto::release::name().to_owned(),
         stage: Some(options.stage),
+        is_held: false,
         continues: None,
         source: None,
         further_sources: Vec::new(),
@@ -130,5 +131,22 @@ mod tests {
             stage.quarantine.expect("a quarantine").problems,
             expected.map(quarantined)
         );
+    }
+
+    #[test]
+    fn stage_inherits_no_hold() {
+        let mut first = RunSpec::clone(&Fixture::mixed().run.spec);
+        first.is_held = true;
+        let options = StageOptions {
+            stage: LaterStage {
+                baseline: first.run,
+                number: 2,
+            },
+            first: first.clone().into(),
+            samples: 3..5,
+            problems: [first.problems[0].source_id.clone()].into(),
+        };
+
+        assert!(!derive(&options, KeptSettings::new(&first), first.started).is_held);
     }
 }

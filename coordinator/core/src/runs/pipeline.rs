@@ -145,7 +145,12 @@ pub(crate) struct Reopened {
 }
 
 impl Run {
-    pub(crate) fn new(spec: Arc<RunSpec>, record: RunRecord, order: u32, now: EventTime) -> Self {
+    pub(crate) fn new(mut spec: Arc<RunSpec>, record: RunRecord, order: u32, now: EventTime) -> Self {
+        // An older release ignores a hold, and may have started the run.
+        if spec.is_held && record.first_grant_ms.is_some() {
+            Arc::make_mut(&mut spec).is_held = false;
+        }
+
         let problems: Vec<_> = spec
             .problems
             .iter()

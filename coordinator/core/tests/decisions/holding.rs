@@ -84,3 +84,11 @@ fn late_release_does_not_overrule_a_user() {
         assert_eq!(granted(&bench.on(go_on), 1).len(), 1);
     }
 }
+
+#[test]
+fn run_that_an_older_release_started_is_not_held() {
+    let started = TestBench::serving(&spec(1, |_| {}), 1, 1);
+    let bench = started.restart(&held(), 0);
+
+    assert!(bench.coordinator.held_runs().is_empty());
+}
