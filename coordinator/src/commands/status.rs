@@ -79,7 +79,7 @@ pub async fn run(args: &StatusArgs) -> anyhow::Result<()> {
         return print_list(args, seen);
     };
 
-    let (client, run) = match find_newest(&seen, asked).await {
+    let (CoordinatorSnapshot { client, list, .. }, run) = match find_newest(&seen, asked).await {
         Ok(found) => found,
         Err(error) => {
             seen.truncate(1);
@@ -90,7 +90,7 @@ pub async fn run(args: &StatusArgs) -> anyhow::Result<()> {
             return print_list(args, seen);
         }
     };
-    let experiment = client.with_own_flags(&experiments::grouped(std::slice::from_ref(&run)));
+    let experiment = client.with_own_flags(&experiments::grouped(std::slice::from_ref(&run), &list.runs));
     print_json_or(args.json, &run, &(details(&run) + &experiment))?;
     if !args.json {
         hint_next_step(client, &run);
@@ -125,7 +125,7 @@ fn print_list(args: &StatusArgs, snapshots: Vec<CoordinatorSnapshot>) -> anyhow:
         keep_open_and_recent(&mut list.runs);
     }
     print(&overview(&list.runs, &list.damaged, &workers))?;
-    print(&client.with_own_flags(&experiments::grouped(&list.runs)))?;
+    print(&client.with_own_flags(&experiments::grouped(&list.runs, &list.runs)))?;
 
     if list
         .runs
@@ -208,19 +208,19 @@ async fn fetch_statuses(at: &AccessOptions) -> anyhow::Result<Vec<CoordinatorSna
 async fn find_newest<'c>(
     seen: &'c [CoordinatorSnapshot],
     asked: &str,
-) -> anyhow::Result<(&'c CoordinatorConnection, SeenRun)> {
+) -> anyhow::Result<(&'c CoordinatorSnapshot, SeenRun)> {
     // An older coordinator lists only its newest runs, but finds the others by their full ids.
     if let [only] = seen
         && only.list.more
     {
-        return Ok((&only.client, find(&only.client, asked).await?));
+        return Ok((only, find(&only.client, asked).await?));
     }
 
     let mut matches = Vec::new();
     let mut error = None;
-    for CoordinatorSnapshot { client, list, .. } in seen {
-        match pick(asked, &list.runs, list.more) {
-            Ok(run) => matches.push((&**client, run.clone())),
+    for snapshot in seen {
+        match pick(asked, &snapshot.list.runs, snapshot.list.more) {
+            Ok(run) => matches.push((snapshot, run.clone())),
             Err(why) => error = Some(why),
         }
     }

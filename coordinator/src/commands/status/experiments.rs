@@ -10,7 +10,8 @@ use crate::client::seen::SeenRun;
 type Member<'a> = (&'a SeenRun, &'a ExperimentPart);
 
 /// Formats a paragraph for each experiment. `runs` has the newest first, and each paragraph has the oldest first.
-pub(super) fn grouped(runs: &[SeenRun]) -> String {
+/// `all` also has the coordinator's runs that are not shown, whose comparisons may qualify a win.
+pub(super) fn grouped(runs: &[SeenRun], all: &[SeenRun]) -> String {
     let chars = short_chars(runs);
     let mut rest: Vec<Member<'_>> = runs
         .iter()
@@ -20,19 +21,12 @@ pub(super) fn grouped(runs: &[SeenRun]) -> String {
 
     let mut text = String::new();
     while let Some(&(newest, ExperimentPart { name, .. })) = rest.first() {
-        let is_member = |(run, part): &mut Member<'_>| {
-            part.name == *name
-                && newest
-                    .owner
-                    .as_ref()
-                    .is_none_or(|owner| owner.continues(run.owner.as_ref()))
-        };
-        let members: Vec<Member<'_>> = rest.extract_if(.., is_member).collect();
+        let members: Vec<Member<'_>> = rest
+            .extract_if(.., |(run, _)| shares_experiment(newest, run))
+            .collect();
 
-        let latest = members
-            .iter()
-            .filter_map(|(run, _)| Some(run.comparison()?.number))
-            .max();
+        let related = all.iter().filter(|run| shares_experiment(newest, run));
+        let latest = related.filter_map(|run| Some(run.comparison()?.number)).max();
         let owner = newest.owner.as_ref().map(|owner| format!(" of {}", owner.name));
         text += &format!("\nexperiment `{name}`{}\n", owner.unwrap_or_default());
         for &(run, part) in members.iter().rev() {
@@ -51,6 +45,15 @@ pub(super) fn grouped(runs: &[SeenRun]) -> String {
         }
     }
     text
+}
+
+/// Whether `other` belongs to the experiment of `run`. Each owner has their own experiments.
+fn shares_experiment(run: &SeenRun, other: &SeenRun) -> bool {
+    let is_continued = run
+        .owner
+        .as_ref()
+        .is_none_or(|owner| owner.continues(other.owner.as_ref()));
+    is_continued && other.subdirectory == run.subdirectory
 }
 
 fn role((run, part): Member<'_>, members: &[Member<'_>], chars: usize) -> String {
@@ -84,7 +87,7 @@ fn comparison_lines(comparison: &SeenComparison, latest: Option<i64>) -> Vec<Str
         None if entries.is_empty() => entries.push(state.clone()),
         None => {}
     }
-    if comparison.outcome.as_deref() == Some("better") && Some(comparison.number) != latest {
+    if comparison.outcome.as_deref() == Some("better") && Some(comparison.number) < latest {
         entries.push(
             "if later commands have tried other methods or versions, this win is exploratory".to_owned(),
         );
@@ -95,4 +98,32 @@ fn comparison_lines(comparison: &SeenComparison, latest: Option<i64>) -> Vec<Str
         .flat_map(|entry| entry.lines())
         .map(str::to_owned)
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use roundhouse_proto::wire::v1;
+
+    use super::*;
+    use crate::client::fake::status;
+
+    fn winner(experiment: &str, number: u8) -> SeenRun {
+        let comparison = v1::ComparisonStatus {
+            number: number.into(),
+            outcome: Some("better".to_owned()),
+            ..Default::default()
+        };
+        let mut run = status(number.into());
+        run.subdirectory = Some(experiment.to_owned());
+        run.experiment.get_or_insert_default().comparison = Some(comparison);
+        run.try_into().expect("a valid status")
+    }
+
+    #[test]
+    fn earlier_win_has_its_caution_when_shown_alone() {
+        let all = [winner("other", 3), winner("paper", 2), winner("paper", 1)];
+        let has_caution = |run| grouped(std::slice::from_ref(run), &all).contains("exploratory");
+
+        assert_eq!(all.each_ref().map(has_caution), [false, false, true]);
+    }
 }
