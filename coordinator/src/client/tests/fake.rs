@@ -546,7 +546,7 @@ impl Control for Service {
         &self,
         _: Request<v1::CheckWorkersRequest>,
     ) -> Result<Response<v1::CheckWorkersReply>, Status> {
-        Err(Status::unimplemented(""))
+        Ok(Response::new(v1::CheckWorkersReply::default()))
     }
 
     async fn inspect_run(

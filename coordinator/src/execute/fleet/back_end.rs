@@ -20,6 +20,7 @@ use roundhouse_text::run_id::brief;
 
 use super::continuing::{self, Submitter};
 use super::following::{self, FollowedRun};
+use super::model_check::WaitPolicy;
 use super::preparing::{FleetSetup, PlannedFleetRun};
 use super::resolving::BuiltRun;
 use super::stages::StagePlanner;
@@ -116,10 +117,9 @@ impl BackEnd for FleetBackEnd<'_> {
         first: &PlannedFleetRun,
         stage: &PlannedFleetRun,
     ) -> anyhow::Result<ModelCheck> {
-        wait_for(
-            self.stages()
-                .check_model(first.setup.built.spec.run, &stage.setup.built.spec),
-        )
+        let first = first.setup.built.spec.run;
+        let policy = WaitPolicy::for_command(self.request.output);
+        wait_for(self.stages().check_model(first, &stage.setup.built.spec, policy))
     }
 
     fn start(&mut self, run: &mut PlannedFleetRun) -> anyhow::Result<()> {

@@ -8,7 +8,7 @@ use roundhouse_proto::amounts::counted;
 use roundhouse_proto::wire::v1;
 use roundhouse_text::run_id::brief;
 
-use super::model_check::{self, SampleMix, WithoutWorker};
+use super::model_check::{self, SampleMix, WaitPolicy};
 use super::planning::list_runs;
 use super::preparing::PlannedFleetRun;
 use super::submission::{SubmitOutput, upload_and_submit};
@@ -76,9 +76,8 @@ impl<'a> Submitter<'a> {
         if run.step.is_new() && !spec.is_held {
             continue_source(self.client, spec).await?;
             if self.client.abilities().await?.checks_workers {
-                let without_worker = WithoutWorker::for_command(self.request.output);
-                model_check::confirm(self.client, spec, SampleMix::from_step(&run.step), without_worker)
-                    .await?;
+                let policy = WaitPolicy::for_command(self.request.output);
+                model_check::confirm(self.client, spec, SampleMix::from_step(&run.step), policy).await?;
             }
         }
 

@@ -27,11 +27,23 @@ pub(super) enum WithoutWorker {
     GiveUp,
 }
 
-impl WithoutWorker {
+/// How a check waits.
+#[derive(Clone, Copy)]
+pub(super) struct WaitPolicy<'a> {
+    pub(super) without_worker: WithoutWorker,
+    /// Tells the user what the check is waiting for.
+    pub(super) show: &'a dyn Fn(String),
+}
+
+impl WaitPolicy<'_> {
     pub(super) fn for_command(output: FleetOutput) -> Self {
-        match output {
-            FleetOutput::Follow => Self::Wait,
-            FleetOutput::Text | FleetOutput::Json | FleetOutput::Estimate => Self::GiveUp,
+        let without_worker = match output {
+            FleetOutput::Follow => WithoutWorker::Wait,
+            FleetOutput::Text | FleetOutput::Json | FleetOutput::Estimate => WithoutWorker::GiveUp,
+        };
+        Self {
+            without_worker,
+            show: &|wait| notice!("{wait}"),
         }
     }
 }
@@ -67,11 +79,11 @@ impl SampleMix {
 pub(super) async fn current_models(
     client: &CoordinatorConnection,
     spec: &RunSpec,
-    without_worker: WithoutWorker,
+    policy: WaitPolicy<'_>,
 ) -> anyhow::Result<Option<CurrentModels>> {
     let mut current = CurrentModels::default();
     for model in BTreeSet::from(spec.session.models()) {
-        let progress = identify(client, spec, model, without_worker).await?;
+        let progress = identify(client, spec, model, policy).await?;
         let answers: Vec<_> = progress
             .answers
             .into_iter()
@@ -106,7 +118,7 @@ pub(super) async fn confirm(
     client: &CoordinatorConnection,
     spec: &mut RunSpec,
     samples: SampleMix,
-    without_worker: WithoutWorker,
+    policy: WaitPolicy<'_>,
 ) -> anyhow::Result<()> {
     let mut reply_sources = Vec::new();
     if let Some(version) = &mut spec.method_version {
@@ -125,8 +137,12 @@ pub(super) async fn confirm(
     let earlier = Answerers::from_models(&models);
 
     if reply_sources.is_empty() {
+        let policy = WaitPolicy {
+            without_worker: WithoutWorker::GiveUp,
+            ..policy
+        };
         if !models.is_empty()
-            && let Some(current) = current_models(client, spec, WithoutWorker::GiveUp).await?
+            && let Some(current) = current_models(client, spec, policy).await?
             && current.errors.is_empty()
         {
             spec.checked_models = Some(current.answerers.models());
@@ -134,7 +150,7 @@ pub(super) async fn confirm(
         return Ok(());
     }
 
-    let Some(current) = current_models(client, spec, without_worker).await? else {
+    let Some(current) = current_models(client, spec, policy).await? else {
         notice!(
             "the method's earlier replies are not reused, because no connected worker can check the model"
         );
@@ -165,7 +181,7 @@ async fn identify(
     client: &CoordinatorConnection,
     spec: &RunSpec,
     model: &str,
-    without_worker: WithoutWorker,
+    policy: WaitPolicy<'_>,
 ) -> anyhow::Result<CheckProgress> {
     let ModelAt::Endpoint { name } = &spec.model_at else {
         return Ok(CheckProgress::default());
@@ -182,7 +198,7 @@ async fn identify(
     let mut notice_at = Some(Instant::now() + SILENT_WAIT_MAX);
     loop {
         let progress = check.poll().await?;
-        let awaits_worker = progress.lacks_worker() && without_worker == WithoutWorker::Wait;
+        let awaits_worker = progress.lacks_worker() && policy.without_worker == WithoutWorker::Wait;
         if !progress.is_pending && !awaits_worker {
             return Ok(progress);
         }
@@ -196,7 +212,39 @@ async fn identify(
             } else {
                 "the server or a rate limit"
             };
-            notice!("the check of the model {} waits for {awaited}", quoted(model));
+            let wait = format!("the check of the model {} waits for {awaited}", quoted(model));
+            (policy.show)(wait);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use roundhouse_tests::run_fixture::Fixture;
+    use tokio::sync::mpsc;
+
+    use super::*;
+    use crate::client::fake::Fake;
+
+    #[tokio::test]
+    async fn wait_for_a_worker_reaches_the_caller() {
+        let fake = Fake::start().await;
+        let client = fake.client();
+        let mut spec = RunSpec::clone(&Fixture::sample().run.spec);
+        spec.model_at = ModelAt::Endpoint { name: None };
+
+        let (sender, mut waits) = mpsc::channel(1);
+        let policy = WaitPolicy {
+            without_worker: WithoutWorker::Wait,
+            show: &|wait| sender.try_send(wait).expect("a check shows one wait"),
+        };
+        let shown = tokio::select! {
+            _ = identify(&client, &spec, "m", policy) => None,
+            () = tokio::time::sleep(roundhouse_tests::WAIT_MAX) => None,
+            wait = waits.recv() => wait,
+        };
+
+        let expected = "the check of the model `m` waits for a generation worker with its endpoint";
+        assert_eq!(shown.as_deref(), Some(expected));
     }
 }

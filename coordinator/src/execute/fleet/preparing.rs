@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::following::print_header;
 use super::history::ExperimentHistory;
 use super::method::MethodOffers;
-use super::model_check::{WithoutWorker, current_models};
+use super::model_check::{WaitPolicy, current_models};
 use super::planning::FleetPlanner;
 use super::resolving::{self, BuiltRun};
 use super::submission::SubmitOutput;
@@ -214,7 +214,7 @@ impl<'a> RunPreparer<'a> {
             .read_answerers(self.client, |run| wanted.may_use(run))
             .await?;
         messages.flush();
-        let current = match current_models(self.client, spec, WithoutWorker::for_command(output)).await? {
+        let current = match current_models(self.client, spec, WaitPolicy::for_command(output)).await? {
             Some(current) => current.for_kept_baselines(&spec.session.model, messages),
             None => {
                 messages.warning("the stored baseline may come from another model, because no connected worker can check that");

@@ -8,7 +8,7 @@ use roundhouse_server::driver::stamp;
 use roundhouse_text::run_id::brief;
 
 use super::facts::seen;
-use super::model_check::{WithoutWorker, current_models};
+use super::model_check::{WaitPolicy, current_models};
 use super::planning::{FleetPlanner, fetch_spec};
 use crate::client::CoordinatorConnection;
 use crate::execute::driver::next_stage::WantedStage;
@@ -67,7 +67,12 @@ impl StagePlanner<'_> {
     }
 
     /// Finds out whether `stage` would get the model that has answered the run `first`.
-    pub(super) async fn check_model(&self, first: RunId, stage: &RunSpec) -> anyhow::Result<ModelCheck> {
+    pub(super) async fn check_model(
+        &self,
+        first: RunId,
+        stage: &RunSpec,
+        policy: WaitPolicy<'_>,
+    ) -> anyhow::Result<ModelCheck> {
         // The conclusion still compares the models that have answered.
         if !self.client.abilities().await?.checks_workers {
             return Ok(ModelCheck::Passed);
@@ -79,7 +84,7 @@ impl StagePlanner<'_> {
             return Ok(ModelCheck::Passed);
         }
 
-        let current = current_models(self.client, stage, WithoutWorker::Wait).await?;
+        let current = current_models(self.client, stage, policy).await?;
         Ok(current.map_or(ModelCheck::Passed, |current| current.check_stage(&earlier, model)))
     }
 }

@@ -235,7 +235,7 @@ impl<'a> Attempt<'a> {
         }
 
         self.mandate
-            .checking(self.planner().check_model(first, &stage.spec))
+            .checking(async |policy| self.planner().check_model(first, &stage.spec, policy).await)
     }
 
     fn omit(&mut self, omission: Omission) {

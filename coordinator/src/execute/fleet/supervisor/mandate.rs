@@ -18,6 +18,7 @@ use roundhouse_server::comparisons::LockedComparisons;
 use super::Services;
 use crate::client::{CoordinatorConnection, wait_for};
 use crate::console::messages::redirected;
+use crate::execute::fleet::model_check::{WaitPolicy, WithoutWorker};
 use crate::execute::fleet::planning::list_runs;
 
 /// The pauses between the polls of one wait.
@@ -69,24 +70,28 @@ impl<'a> Mandate<'a> {
         redirected(keep, work)
     }
 
-    /// Waits for a check by the workers, unless the mandate ends first. Meanwhile, `status` shows its latest notice.
-    pub(super) fn checking<T>(&self, check: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+    /// Waits for a check by the workers, unless the mandate ends first. Meanwhile, `status` shows what it waits for.
+    pub(super) fn checking<T>(
+        &self,
+        check: impl AsyncFnOnce(WaitPolicy<'_>) -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
         self.check_spending()?;
 
         let number = self.comparison.number;
-        let store = Arc::clone(&self.services.comparisons);
-        let show = move |message: Message| {
-            store.set_wait(number, message.text.strip_prefix("note: ").map(str::to_owned));
+        let store = &self.services.comparisons;
+        let policy = WaitPolicy {
+            without_worker: WithoutWorker::Wait,
+            show: &|wait| store.set_wait(number, Some(wait)),
         };
         let waiting = async {
             tokio::select! {
-                checked = check => checked,
+                checked = check(policy) => checked,
                 ended = self.poll(async || Ok(None)) => ended,
             }
         };
 
-        let checked = redirected(show, || wait_for(waiting));
-        self.services.comparisons.set_wait(number, None);
+        let checked = wait_for(waiting);
+        store.set_wait(number, None);
         checked
     }
 

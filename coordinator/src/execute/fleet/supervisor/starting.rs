@@ -13,7 +13,7 @@ use crate::client::wait_for;
 use crate::console::messages::notice;
 use crate::execute::driver::next_stage::WantedStage;
 use crate::execute::fleet::continuing::{continue_run, continue_source};
-use crate::execute::fleet::model_check::{SampleMix, WithoutWorker, confirm};
+use crate::execute::fleet::model_check::{SampleMix, confirm};
 use crate::execute::fleet::stages::DerivedStage;
 use crate::execute::fleet::submission::upload_and_submit;
 use crate::plan::reasons;
@@ -32,7 +32,7 @@ impl Mandate<'_> {
             adopt_settings(&mut spec, compared.settings.clone());
 
             let samples = SampleMix::from_spec(&spec);
-            self.checking(confirm(&self.client, &mut spec, samples, WithoutWorker::Wait))?;
+            self.checking(async |policy| confirm(&self.client, &mut spec, samples, policy).await)?;
             return wait_for(self.release(spec));
         }
 
@@ -60,12 +60,8 @@ impl Mandate<'_> {
 
         failpoint::reach("comparison.stage");
         if step.is_new() {
-            self.checking(confirm(
-                &self.client,
-                spec,
-                SampleMix::from_step(step),
-                WithoutWorker::Wait,
-            ))?;
+            let samples = SampleMix::from_step(step);
+            self.checking(async |policy| confirm(&self.client, spec, samples, policy).await)?;
         }
 
         wait_for(async {
