@@ -8,7 +8,7 @@ use roundhouse_text::run_id::SHORT_CHARS_MIN;
 
 use super::CoordinatorConnection;
 use super::listing::RunScope;
-use super::seen::{SeenRun, SeenWorker};
+use super::seen::{RunList, SeenRun, SeenWorker};
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 
 /// The alias for the newest run.
@@ -102,10 +102,22 @@ fn only<'a, T>(
 /// # Errors
 /// Fails if the coordinator does not respond, or if there is not exactly one matching run.
 pub async fn find(client: &CoordinatorConnection, asked: &str) -> anyhow::Result<SeenRun> {
+    let list = candidates(client, asked).await?;
+    Ok(pick(asked, &list.runs, list.more)?.clone())
+}
+
+/// Lists the runs that `asked` may refer to.
+///
+/// # Errors
+/// Fails if the coordinator does not respond.
+pub async fn candidates(client: &CoordinatorConnection, asked: &str) -> anyhow::Result<RunList> {
     if let Ok(id) = asked.parse::<RunId>()
         && let Some(run) = client.run(id).await?
     {
-        return Ok(run);
+        return Ok(RunList {
+            runs: vec![run],
+            ..RunList::default()
+        });
     }
 
     let scope = if asked == LAST {
@@ -113,8 +125,7 @@ pub async fn find(client: &CoordinatorConnection, asked: &str) -> anyhow::Result
     } else {
         RunScope::All
     };
-    let list = client.runs(scope).await?;
-    Ok(pick(asked, &list.runs, list.more)?.clone())
+    Ok(client.runs(scope).await?)
 }
 
 /// Finds a run in a list that is sorted newest first.
@@ -170,9 +181,10 @@ fn by_id<'a>(asked: &str, runs: &'a [SeenRun]) -> Vec<&'a SeenRun> {
         return Vec::new();
     }
 
+    let full_id = asked.parse::<RunId>().ok();
     let fits = |run: &&SeenRun| {
         let id = run.run.to_string();
-        id.starts_with(&asked) || id.replace('-', "").starts_with(&asked)
+        full_id == Some(run.run) || id.starts_with(&asked) || id.replace('-', "").starts_with(&asked)
     };
     runs.iter().filter(fits).collect()
 }

@@ -14,8 +14,7 @@ use roundhouse_runtime::access::CoordinatorArgs;
 use roundhouse_text::run_id::brief;
 
 use crate::client::CoordinatorConnection;
-use crate::client::find::{FindError, find};
-use crate::client::listing::RunScope;
+use crate::client::find::{candidates, pick};
 use crate::client::run_files::fetch_all;
 use crate::client::seen::SeenRun;
 use crate::client::table::print;
@@ -62,18 +61,19 @@ pub async fn run(args: &FetchArgs) -> anyhow::Result<()> {
 
     let client = CoordinatorConnection::new(&args.at.options())?;
     let working_dir = std::env::current_dir().context("find the working directory")?;
-    let run = match find(&client, &args.run).await {
-        Err(error) if error.is::<FindError>() => {
-            let runs = client.runs(RunScope::All).await?.named(&args.run);
+    let list = candidates(&client, &args.run).await?;
+    let run = match pick(&args.run, &list.runs, list.more) {
+        Ok(run) => run,
+        Err(error) => {
+            let runs = list.named(&args.run);
             if runs.is_empty() {
-                return Err(error);
+                return Err(error.into());
             }
             return experiment::fetch(&client, args, &runs, &working_dir).await;
         }
-        found => found?,
     };
 
-    let run_dir = fetch_into(&client, &run, &args.output_dir, args.bytes_max, &working_dir).await?;
+    let run_dir = fetch_into(&client, run, &args.output_dir, args.bytes_max, &working_dir).await?;
 
     if let Some(file) = &args.record {
         crate::console::messages::recorded(recording::write(&run_dir, file)?, file);

@@ -12,6 +12,7 @@ use roundhouse_proto::wire::v1;
 
 use super::*;
 use crate::client::fake::{Fake, file, status};
+use crate::client::find::find;
 use crate::client::run_files::fetch_summary;
 use crate::client::transfer::FetchError;
 
