@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use roundhouse_core::Event;
 use roundhouse_core::run::RunSpec;
+use roundhouse_proto::Digest;
 use roundhouse_runtime::rpc::invalid;
 use roundhouse_storage::registry::RegistryEntry;
 use tonic::Status;
@@ -35,29 +36,36 @@ impl RunSubmitter {
         }
 
         let mut spec = Arc::new(spec);
+        let mut stored_blob = None;
         let mut model_change = None;
         if let Some(supplied) = self
             .supply_from_earlier_runs(&spec, &entry.name, entry.owner.as_ref())
             .await?
         {
             spec = Arc::new(supplied.spec);
+            stored_blob = Some(supplied.digest);
             model_change = supplied.model_change;
         }
 
         // After a crash, the run is held for as long as its record has the old specification.
         let submissions = self.clone();
-        let event = blocking(move || submissions.register_again(&entry, spec)).await?;
+        let event = blocking(move || submissions.register_again(&entry, spec, stored_blob)).await?;
         send(&self.events, event).await?;
 
         query(&self.events, |_, _| model_change).await
     }
 
-    /// Stores a run's new specification, and returns the event for the core.
-    fn register_again(&self, entry: &RegistryEntry, spec: Arc<RunSpec>) -> Result<Event, Status> {
-        let text = serde_json::to_vec(&spec).expect("the specification was stored as JSON");
-        let spec_blob = self.blobs.put(&text).map_err(|error| {
-            Status::unavailable(format!("failed to store the settings of the run: {error}"))
-        })?;
+    /// Registers a run's new specification, and returns the event for the core.
+    fn register_again(
+        &self,
+        entry: &RegistryEntry,
+        spec: Arc<RunSpec>,
+        stored_blob: Option<Digest>,
+    ) -> Result<Event, Status> {
+        let spec_blob = match stored_blob {
+            Some(digest) => digest,
+            None => self.store_spec(&spec)?,
+        };
 
         let entry = RegistryEntry {
             spec: spec_blob,
@@ -67,5 +75,12 @@ impl RunSubmitter {
             .add(entry)
             .map_err(|error| registry_error_status(&error))?;
         Ok(Event::HoldEnded { spec, spec_blob })
+    }
+
+    fn store_spec(&self, spec: &RunSpec) -> Result<Digest, Status> {
+        let text = serde_json::to_vec(spec).expect("the specification was stored as JSON");
+        self.blobs
+            .put(&text)
+            .map_err(|error| Status::unavailable(format!("failed to store the settings of the run: {error}")))
     }
 }
