@@ -13,6 +13,7 @@ use super::planning::list_runs;
 use super::preparing::PlannedFleetRun;
 use super::submission::{SubmitOutput, upload_and_submit};
 use crate::client::run_status::{OUTDATED, REPLACED};
+use crate::client::seen::SeenRun;
 use crate::client::{ClientError, ControlClient, CoordinatorConnection};
 use crate::console::messages::{hint, note, notice, warning};
 use crate::request::{FleetRequest, Reuse};
@@ -88,8 +89,8 @@ impl<'a> Submitter<'a> {
                 run: spec.run.into(),
                 unix_us: spec.started.unix_us,
             };
-            self.client.call(ControlClient::note_repeat, request).await?;
-            reopen_if_outdated(self.client, spec.run).await?;
+            let status = self.client.call(ControlClient::note_repeat, request).await?;
+            reopen_if_outdated(self.client, &status.try_into()?).await?;
         }
 
         // The runs count as replaced only now that a new one names them.
@@ -201,13 +202,12 @@ async fn cancel_outdated(client: &CoordinatorConnection, outdated: &[RunId]) -> 
 }
 
 /// Reopens a run that was cancelled for an edit. The planner chooses such a run only once the edit is undone.
-async fn reopen_if_outdated(client: &CoordinatorConnection, run: RunId) -> anyhow::Result<()> {
-    if let Some(known) = client.run(run).await?
-        && matches!(&known.state, RunState::Cancelled { reason } if reason.contains(OUTDATED))
-    {
-        client
-            .call(ControlClient::retry, v1::RetryRequest { run: run.into() })
-            .await?;
+async fn reopen_if_outdated(client: &CoordinatorConnection, known: &SeenRun) -> anyhow::Result<()> {
+    if matches!(&known.state, RunState::Cancelled { reason } if reason.contains(OUTDATED)) {
+        let request = v1::RetryRequest {
+            run: known.run.into(),
+        };
+        client.call(ControlClient::retry, request).await?;
     }
     Ok(())
 }

@@ -95,6 +95,9 @@ pub(super) async fn review_afterwards(
     let Some(method) = &spec.session.external else {
         return Ok(caveats);
     };
+    if step.unpaid_count() == 0 && own.is_none() {
+        return Ok(caveats);
+    }
 
     // The coordinator may have given the run an id of its owner's.
     let mut run = step.run.clone();
