@@ -31,6 +31,10 @@ impl FailedImports {
         run: &RunSummary,
         blobs: &dyn BlobReader,
     ) -> BTreeMap<String, SamplesByWorker> {
+        if self.by_module.is_empty() {
+            return BTreeMap::new();
+        }
+
         let mut lists = Vec::new();
         for digest in &run.library_lists {
             lists.extend(blobs.read_blob(digest).ok().map(|bytes| text(&bytes)));
