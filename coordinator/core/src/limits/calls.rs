@@ -142,16 +142,7 @@ impl Coordinator {
             model: check.model,
         };
         let mut limits = self.limits_of(&address, check.owner.as_ref());
-        let is_of_admin = check
-            .owner
-            .as_ref()
-            .is_some_and(|owner| owner.kind == OwnerKind::Admin);
-        let scope = if is_of_admin {
-            &mut limits.fleet
-        } else {
-            &mut limits.own
-        };
-        *scope = scope.and(check.limits);
+        limits.restrict(check.limits, check.owner.as_ref(), check.owner.as_ref());
 
         let request = CallRequest {
             id: (worker, wanted.call),
@@ -165,8 +156,7 @@ impl Coordinator {
             .request(now.monotonic_ms, address, limits, request, wanted.has_begun);
     }
 
-    /// Returns the strictest call limits among the runs that use a model and are not suspended. Those of an admin's run
-    /// apply to everyone.
+    /// Returns the strictest call limits among the runs that use a model and are not suspended.
     fn limits_of(&self, address: &ModelAddress, owner: Option<&Owner>) -> ScopedLimits {
         let mut scoped = ScopedLimits {
             fleet: self.fleet_limits,
@@ -178,15 +168,7 @@ impl Coordinator {
             .values()
             .filter(|run| run.idle.is_none() && run.calls(address));
         for run in calling_runs {
-            let scope = match run.record.owner.as_ref() {
-                Some(Owner {
-                    kind: OwnerKind::Admin,
-                    ..
-                }) => &mut scoped.fleet,
-                other if other == owner => &mut scoped.own,
-                Some(_) | None => continue,
-            };
-            *scope = scope.and(run.call_limits());
+            scoped.restrict(run.call_limits(), run.record.owner.as_ref(), owner);
         }
 
         scoped
@@ -327,5 +309,16 @@ impl Coordinator {
             .retain(self.ticked_ms, &fleet.offered_replicas(), is_in_flight);
         self.health
             .retain_runs(|id| self.runs.get(&id).is_some_and(|run| !run.is_over()));
+    }
+}
+
+impl ScopedLimits {
+    /// Adds the `limits` that `author` has set, if they apply to a call of `caller`. An admin's apply to everyone.
+    fn restrict(&mut self, limits: CallLimits, author: Option<&Owner>, caller: Option<&Owner>) {
+        if author.is_some_and(|author| author.kind == OwnerKind::Admin) {
+            self.fleet = self.fleet.and(limits);
+        } else if author == caller {
+            self.own = self.own.and(limits);
+        }
     }
 }
