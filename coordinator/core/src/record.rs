@@ -71,7 +71,7 @@ pub struct RunRecord {
     /// The call limits, if a user changed them after submission.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limits: Option<CallLimits>,
-    /// The last [`ROOMS_MAX`] reported decreases in the endpoint's concurrency limit.
+    /// The latest reported decreases in the endpoint's concurrency limit.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rooms: Vec<WindowDecrease>,
     /// Whether the run was unfinished when the store went back to an earlier state, through a restore or a failover of
@@ -151,10 +151,22 @@ impl RunRecord {
     pub fn is_open(&self) -> bool {
         self.finished.is_none() && self.cancelled.is_none()
     }
+
+    /// Adds an entry to [`Self::rooms`], and drops the oldest ones that no longer fit.
+    pub fn add_decrease(&mut self, decrease: WindowDecrease) {
+        self.rooms.push(decrease);
+
+        let name_bytes = |rooms: &[WindowDecrease]| rooms.iter().map(|room| room.model.len()).sum::<usize>();
+        while self.rooms.len() > ROOMS_MAX || name_bytes(&self.rooms) > ROOM_NAMES_BYTES_MAX {
+            self.rooms.remove(0);
+        }
+    }
 }
 
 /// The maximum number of entries in [`RunRecord::rooms`].
 pub const ROOMS_MAX: usize = 32;
+/// The most bytes that their models' names may have together. This bounds the size of a record.
+const ROOM_NAMES_BYTES_MAX: usize = 2_048;
 
 /// A reduction in the number of concurrent calls to an overloaded endpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -17,7 +17,7 @@ use crate::job::Job;
 use crate::leases::table::AnswerState;
 use crate::limits::limiter::{CallRequest, ModelAddress, ScopedLimits};
 use crate::owner::{Owner, OwnerKind};
-use crate::record::{ROOMS_MAX, StoreWrite, WindowDecrease};
+use crate::record::{StoreWrite, WindowDecrease};
 use crate::run::CallLimits;
 use crate::runs::pipeline::{Run, RunMode};
 use crate::views::status::StallReason;
@@ -227,9 +227,7 @@ impl Coordinator {
                 model: model.clone(),
                 calls: window,
             };
-            let rooms = &mut run.record.rooms;
-            rooms.push(decrease);
-            rooms.drain(..rooms.len().saturating_sub(ROOMS_MAX));
+            run.record.add_decrease(decrease);
 
             effects.write(StoreWrite::Run(run.record.clone()));
             effects.notify(run.spec.run, ProgressEvent::Notice(notice.clone()));

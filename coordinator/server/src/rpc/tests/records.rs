@@ -4,9 +4,14 @@ use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::select;
-use roundhouse_core::record::{EvaluationSubject, LAST_FAILURE_CHARS_MAX, RunRecord, UserPause};
+use roundhouse_core::record::{
+    EvaluationSubject, LAST_FAILURE_CHARS_MAX, ROOMS_MAX, RunRecord, RunTotals, UserPause,
+    WORKER_NAME_BYTES_MAX, WindowDecrease,
+};
 use roundhouse_proto::wire::{NAME_MAX_BYTES, NOTES_MAX, PARAMETERS_MAX_BYTES, REASON_MAX_BYTES};
-use roundhouse_proto::{Audit, CaseResult, Clip, Isolation, ReportedModel, Verdict};
+use roundhouse_proto::{
+    Audit, CaseResult, Clip, Isolation, MethodCrash, MethodEnding, ReportedModel, Verdict,
+};
 use roundhouse_tests::fuzz::fuzz;
 
 use super::*;
@@ -116,7 +121,15 @@ fn event() -> impl Strategy<Value = SessionEvent> {
             unaccounted: u32::MAX,
         })
     });
-    prop_oneof![test_request, round_end, finished, answer]
+    let method_ended = (text(), payloads()).prop_map(|(refusal, [log, tests])| {
+        SessionEvent::MethodEnded(MethodEnding {
+            refused: u32::MAX,
+            refusal,
+            is_shut_out: false,
+            crash: Some(MethodCrash { log, tests }),
+        })
+    });
+    prop_oneof![test_request, round_end, finished, answer, method_ended]
 }
 
 /// Returns the largest possible job record with this outcome.
@@ -134,7 +147,7 @@ fn settled(
     };
     StoreWrite::Job(JobRecord {
         replica: None,
-        worker_name: Some("\"".repeat(roundhouse_core::record::WORKER_NAME_BYTES_MAX)),
+        worker_name: Some("\"".repeat(WORKER_NAME_BYTES_MAX)),
         job: JobId {
             kind,
             ..grant(1, Vec::new()).job
@@ -202,7 +215,7 @@ fn any_worker_message_can_be_stored() {
     let job = grant(1, Vec::new()).job;
     let lease = LeaseId { epoch: 1, seq: 1 };
     fuzz(
-        500,
+        625,
         &(event(), text(), text()),
         |(event, message, last_failure)| {
             let msg = WorkerMsg::Session {
@@ -218,7 +231,9 @@ fn any_worker_message_can_be_stored() {
                 job,
                 seq: u64::MAX,
                 at_ms: u64::MAX,
-                sender: None,
+                sender: event
+                    .depends_on_host()
+                    .then(|| "\"".repeat(WORKER_NAME_BYTES_MAX)),
                 caller: None,
                 event: event.clone(),
             })];
@@ -280,37 +295,78 @@ fn largest_run_record_fits() {
     };
     // A cancelled run is not paused.
     for (cancelled, pause) in [(Some(reason), None), (None, Some(pause))] {
-        let record = RunRecord {
-            limits: None,
-            rooms: Vec::new(),
-            is_restored: false,
-            defers_judging: false,
-            awaits_source: false,
-            asked_again: None,
-            repeated_unix_us: Some(i64::MAX),
-            comparisons: Some(Digest::compute(b"comparisons")),
-            library_lists: vec![Digest::compute(b"numpy"); roundhouse_core::record::LIBRARY_LISTS_MAX],
-            continued_group: None,
-            totals: cancelled.is_some().then(Box::default),
-            owner: None,
-            run: RunId(Uuid::from_u128(1)),
-            spec: Digest::compute(b"spec"),
-            first_grant_ms: Some(u64::MAX),
-            generation_slots: u32::MAX,
-            evaluation_slots: u32::MAX,
-            cores: u32::MAX,
-            finished: None,
-            cancelled,
-            endpoint: Some(name.clone()),
-            interpreter: Some(name.clone()),
-            priority: i8::MIN,
-            pause,
-            budget: Some(roundhouse_core::limits::pricing::RunBudget {
-                micros: Some(u64::MAX),
-                tokens: Some(u64::MAX),
-            }),
-        };
+        let record = run_record(&name, cancelled, pause);
         MemoryStore::new().commit(&[StoreWrite::Run(record)]).unwrap();
+    }
+}
+
+#[test]
+fn run_record_with_long_model_names_fits() {
+    let most = u64::MAX;
+    let usage = Usage {
+        input: most,
+        cached_input: most,
+        cache_write: most,
+        output: most,
+        reasoning: most,
+    };
+
+    for name_bytes in [64, NAME_MAX_BYTES] {
+        // Each speaker may have a model of its own.
+        let models = ["a", "c", "t"].map(|letter| letter.repeat(name_bytes));
+        let mut record = run_record(
+            &"x".repeat(NAME_MAX_BYTES),
+            Some("x".repeat(REASON_CHARS_MAX)),
+            None,
+        );
+        record.totals = Some(Box::new(RunTotals {
+            usage,
+            unpriced: models.clone().map(|model| (model, usage)).into(),
+            ..RunTotals::default()
+        }));
+        for _ in 0..ROOMS_MAX {
+            record.add_decrease(WindowDecrease {
+                at_ms: u32::MAX.into(),
+                model: models[0].clone(),
+                calls: u32::MAX,
+            });
+        }
+
+        MemoryStore::new().commit(&[StoreWrite::Run(record)]).unwrap();
+    }
+}
+
+/// Returns a large record whose endpoint and interpreter have this `name`.
+fn run_record(name: &str, cancelled: Option<String>, pause: Option<UserPause>) -> RunRecord {
+    RunRecord {
+        limits: None,
+        rooms: Vec::new(),
+        is_restored: false,
+        defers_judging: false,
+        awaits_source: false,
+        asked_again: None,
+        repeated_unix_us: Some(i64::MAX),
+        comparisons: Some(Digest::compute(b"comparisons")),
+        library_lists: vec![Digest::compute(b"numpy"); roundhouse_core::record::LIBRARY_LISTS_MAX],
+        continued_group: None,
+        totals: cancelled.is_some().then(Box::default),
+        owner: None,
+        run: RunId(Uuid::from_u128(1)),
+        spec: Digest::compute(b"spec"),
+        first_grant_ms: Some(u64::MAX),
+        generation_slots: u32::MAX,
+        evaluation_slots: u32::MAX,
+        cores: u32::MAX,
+        finished: None,
+        cancelled,
+        endpoint: Some(name.to_owned()),
+        interpreter: Some(name.to_owned()),
+        priority: i8::MIN,
+        pause,
+        budget: Some(roundhouse_core::limits::pricing::RunBudget {
+            micros: Some(u64::MAX),
+            tokens: Some(u64::MAX),
+        }),
     }
 }
 
