@@ -31,10 +31,10 @@ impl ModelCheck {
 }
 
 impl Step {
-    /// Whether the samples of this later stage may stand beside those of the stored `first` stage.
+    /// Whether the samples of this later stage may stand beside those of the stored `first` stage. Its settings are
+    /// derived from that stage, so only the weights can differ.
     pub fn may_extend(&self, first: &KnownRun) -> bool {
-        let has_other_weights = self.unpaid_count() > 0 && first.differs_in(&self.run, &[Aspect::Checkpoint]);
-        first.questions.has_settings_of(&self.run.questions) && !has_other_weights
+        self.unpaid_count() == 0 || !first.differs_in(&self.run, &[Aspect::Checkpoint])
     }
 }
 

@@ -16,7 +16,7 @@ pub(crate) enum Obstacle {
     UnfinishedSource(usize),
     /// The stage needs a budget.
     NoBudget(WantedStage),
-    /// The stage would have another checkpoint or protocol than the first one.
+    /// The stage would have another checkpoint than the first one.
     OtherSettings { baseline: usize },
     /// The stage would get another model.
     OtherModel { baseline: usize, change: String },
@@ -57,7 +57,7 @@ impl Obstacle {
             },
             Self::OtherSettings { baseline } => end_of(
                 baseline,
-                "its checkpoint or its protocol has changed",
+                "its checkpoint has changed",
                 "to draw both sides again, add `--name NAME`",
             ),
             Self::OtherModel { baseline, change } => end_of(
