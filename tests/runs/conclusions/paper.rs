@@ -41,7 +41,7 @@ fn table_follows_versions_to_their_confirmation() {
         ])
     );
 
-    let [first, confirmed] = [0, 2].map(|index| rows[index]["run"].as_str().unwrap());
+    let [first, second, confirmed] = [0, 1, 2].map(|index| rows[index]["run"].as_str().unwrap());
     let label = format!("--label {confirmed}==A&B_<i>");
     for (format, expected) in [
         ("text", "=A&B_<i>  "),
@@ -70,6 +70,8 @@ fn table_follows_versions_to_their_confirmation() {
     );
     for (command, legend) in [
         (format!("{command} {label}"), "=A&amp;B_&lt;i&gt;"),
+        // As in a table of these runs, no version lacks its number.
+        (command.replace(first, second), "solve (1)"),
         (command, "solve (2)"),
     ] {
         printed(&place, &command);

@@ -88,9 +88,10 @@ pub(crate) fn plot_run(texts: &Texts, run: &SummaryDocument) -> Option<Plot> {
     )
 }
 
-/// Gives the methods of `pairs` that share a name, and have no label, the names of their rows in a table of `runs`.
+/// Gives the methods of `pairs` that have no label the names of their rows in a table of `runs`, if a method occurs
+/// twice. Its runs may be from several experiments, each of which numbers its own versions.
 pub fn distinguish_legends(pairs: &mut [RunPair], runs: &[KeyedRun<'_>]) {
-    let names: BTreeSet<_> = pairs.iter().map(|pair| pair.measured[1].shown_method()).collect();
+    let names: BTreeSet<_> = pairs.iter().map(|pair| &pair.measured[1].method).collect();
     if names.len() == pairs.len() {
         return;
     }
