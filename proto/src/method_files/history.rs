@@ -84,6 +84,11 @@ impl FileUse {
             read,
         }
     }
+
+    /// Whether it has every file of `other`.
+    pub fn includes(&self, other: &Self) -> bool {
+        self.written.is_superset(&other.written) && other.read.keys().all(|path| self.read.contains_key(path))
+    }
 }
 
 /// Keeps at most [`OUTPUTS_MAX`] paths. Logs must not displace a file that was `read`, or that is named by a hash.

@@ -7,4 +7,4 @@ pub(super) mod method_file;
 pub(super) mod method_source;
 pub(super) mod new_rules;
 pub(super) mod observations;
-mod traced_files;
+pub(super) mod traced_files;

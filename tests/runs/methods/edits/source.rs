@@ -44,6 +44,27 @@ fn restored_version_finds_its_run() {
 }
 
 #[test]
+fn repeat_completes_the_files_of_a_killed_run() {
+    let project = Project::new("from wording import HINT\nopen('log', 'w').write('a')\nprint(ask(HINT))");
+    project.repeat("");
+    let run = &project.runs_of("mine")[0];
+    let [copy, list] = ["method_source/wording.py", ".state/method-files.json"].map(|name| run.join(name));
+    let contents = || [&copy, &list].map(|path| fs::read_to_string(path).unwrap());
+    let complete = contents();
+
+    // A kill before the first poll leaves this state.
+    fs::remove_file(&copy).unwrap();
+    fs::write(&list, "{}").unwrap();
+    project.repeat("").pays(&[]).says("nothing to do");
+    assert_eq!(contents(), complete);
+
+    // A copy that the user has removed stays away.
+    fs::remove_file(&copy).unwrap();
+    project.repeat("");
+    assert!(!copy.exists());
+}
+
+#[test]
 fn secrets_are_only_listed() {
     let mut project = Project::new(READS_ALL);
     project.variables = vec![

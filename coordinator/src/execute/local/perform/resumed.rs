@@ -25,13 +25,16 @@ use roundhouse_text::quote::quoted;
 use roundhouse_worker::external::InstalledMethod;
 
 use super::foreground::{self, ForegroundRun, WorkerSetup, print_loaded};
+use super::trace_follower::TraceFollower;
 use crate::console::exit_code::{WithHint as _, nothing_to_do, usage};
 use crate::console::messages::{self, hint, note, printing, warning};
 use crate::console::{RunConsole, backlog, warnings};
 use crate::execute::local::host::{deferred, interpreter, observed, proof};
 use crate::execute::local::model::{model_check, served};
 use crate::execute::local::run::{LocalRun, variable};
-use crate::execute::local::stored::{method_edits, method_file, new_rules, observations};
+use crate::execute::local::stored::{
+    file_history, method_edits, method_file, new_rules, observations, traced_files,
+};
 use crate::execute::unused::{RunFacts, Way};
 use crate::request::Stages;
 use crate::spec::announcement;
@@ -78,6 +81,7 @@ pub(super) async fn resume(run: LocalRun<'_>, path: &Path) -> anyhow::Result<Exi
         .problem_cache
         .hand_over(&spec.problems, &resumed.data_dir);
     resumed.warn_of_unused_flags();
+    resumed.complete_trace()?;
     if resumed.is_over() {
         let code = resumed.report_end()?;
         warnings::print_saved(&spec, path);
@@ -230,6 +234,36 @@ impl ResumedRun<'_> {
             .hint("to judge only these samples, in a new run, use `--samples RUN_DIR --partial`")),
             Stages::Generate | Stages::Judge | Stages::Both => Ok(()),
         }
+    }
+
+    /// Completes the copy of the method's source and the list of its files, if the run was killed just after its last
+    /// sample. A run with further samples does that as it continues.
+    fn complete_trace(&self) -> anyhow::Result<()> {
+        if self.needs_model() {
+            return Ok(());
+        }
+        let Some(used) = file_history::unsaved(&self.spec, &self.state) else {
+            return Ok(());
+        };
+
+        if let Some(mut trace) = self.start_trace() {
+            trace.update(traced_files::records(&self.state));
+            trace.finish();
+        }
+        file_history::save(&used, &self.data_dir).context("complete the list of the method's files")
+    }
+
+    /// Returns `None` if the method has changed, or if the keys that its copy must not hold are unknown.
+    fn start_trace(&self) -> Option<TraceFollower> {
+        if self.stages == Stages::Judge {
+            return None;
+        }
+
+        let id = &self.spec.session.external.as_ref()?.id;
+        let moved = self.run.request.options.method.file();
+        let method = method_file::resumed(id, moved, &self.data_dir).ok()?;
+        let servers = self.servers().ok()?;
+        TraceFollower::start(&method, &self.spec, self.path, &self.state, &servers)
     }
 
     /// Whether the run has ended, its files are written, and this command would retry none of its errors.

@@ -74,11 +74,14 @@ impl TraceFollower {
     }
 
     fn save(&mut self) -> io::Result<()> {
+        // The list comes last, so that a later command can tell from it whether the copy is complete.
+        let copied = self.source.update(&self.files);
+
         let used = FileUse::new(&self.method, &self.files);
         if used != self.saved_use {
             file_history::save(&used, &self.data_dir)?;
             self.saved_use = used;
         }
-        self.source.update(&self.files)
+        copied
     }
 }

@@ -5,6 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use roundhouse_core::run::RunSpec;
 use roundhouse_proto::method_files::{FileHistory, FileUse};
 use roundhouse_server::PersistentState;
 use roundhouse_storage::data_dir::{STATE_DIR, state_dir_of};
@@ -56,6 +57,13 @@ pub(crate) fn save(used: &FileUse, data_dir: &Path) -> io::Result<()> {
     private_file::write(&data_dir.join(FILE), &serde_json::to_string(used)?)
 }
 
+/// Returns the files in a run's store, if the run was killed before it had saved them all.
+pub(crate) fn unsaved(spec: &RunSpec, state: &PersistentState) -> Option<FileUse> {
+    let saved = read_saved(&state.data_dir)?;
+    let used = traced_files::file_use(spec, state);
+    (!saved.includes(&used)).then_some(used)
+}
+
 /// Names the files that `method` has both read and written, unless they are gone or empty.
 pub(crate) fn note_possible_caches(history: &FileHistory, method: &str, messages: &mut MessageList) {
     let mut names = history.own_files_of(method);
@@ -70,10 +78,11 @@ fn read_run(run_dir: &Path) -> Option<FileUse> {
     let data_dir = state_dir_of(run_dir)
         .ok()
         .filter(|dir| method_file::is_stored(dir))?;
-    let saved = fs::read(data_dir.join(FILE)).unwrap_or_default();
-    serde_json::from_slice(&saved)
-        .ok()
-        .or_else(|| read_store(&data_dir))
+    read_saved(&data_dir).or_else(|| read_store(&data_dir))
+}
+
+fn read_saved(data_dir: &Path) -> Option<FileUse> {
+    serde_json::from_slice(&fs::read(data_dir.join(FILE)).ok()?).ok()
 }
 
 /// Makes the file for a run of an older release.
@@ -81,8 +90,7 @@ fn read_store(data_dir: &Path) -> Option<FileUse> {
     let (spec, _) = single_run::submitted(data_dir).ok()?;
     spec.method_version.as_ref()?;
 
-    let files = traced_files::all_files(&PersistentState::open(data_dir).ok()?);
-    let used = FileUse::new(spec.session.method_name(), &files);
+    let used = traced_files::file_use(&spec, &PersistentState::open(data_dir).ok()?);
     // Without the file, the next command opens the store again.
     let _ = save(&used, data_dir);
     Some(used)

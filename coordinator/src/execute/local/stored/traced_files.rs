@@ -2,13 +2,26 @@
 
 use std::collections::BTreeMap;
 
+use roundhouse_core::run::RunSpec;
 use roundhouse_proto::SessionEvent;
-use roundhouse_proto::method_files::MethodFiles;
+use roundhouse_proto::method_files::{FileRecords, FileUse, MethodFiles};
 use roundhouse_server::PersistentState;
 
 /// Returns the files of all samples of a run.
 pub(super) fn all_files(state: &PersistentState) -> MethodFiles {
     files_of(&sessions(state), state)
+}
+
+/// Returns what the history keeps of a run's files.
+pub(super) fn file_use(spec: &RunSpec, state: &PersistentState) -> FileUse {
+    let mut files = all_files(state);
+    files.add_outputs(spec.earlier_outputs());
+    FileUse::new(spec.session.method_name(), &files)
+}
+
+/// Returns the records of all samples of a run.
+pub(crate) fn records(state: &PersistentState) -> FileRecords {
+    FileRecords::find(sessions(state).iter().map(Vec::as_slice))
 }
 
 pub(super) fn files_of(sessions: &[Vec<SessionEvent>], state: &PersistentState) -> MethodFiles {
