@@ -19,6 +19,8 @@ const OUTPUTS_MAX: usize = 5_000;
 pub struct FileHistory {
     /// The runs of external methods, in any order.
     pub runs: Vec<Arc<FileUse>>,
+    /// The directories of the local runs whose files are unknown.
+    pub unreadable: BTreeSet<String>,
 }
 
 /// The files that one run has read and written. A hash in a path is replaced by `*`.

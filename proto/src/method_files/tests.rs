@@ -37,6 +37,7 @@ fn creator(name: &str, time: i64) -> Value {
 fn history_of(record: Value) -> FileHistory {
     FileHistory {
         runs: vec![Arc::new(FileUse::new("mine", &run(&[record])))],
+        ..FileHistory::default()
     }
 }
 

@@ -45,6 +45,13 @@ fn shared_and_earlier_files_are_named() {
 }
 
 #[test]
+fn run_with_unknown_files_is_named() {
+    let project = Project::new(MEMORIES);
+    project.write("baseline_outputs/damaged/.state/method-path", "mine.py");
+    project.repeat("--dry-run").says("cannot be read: `damaged`");
+}
+
+#[test]
 fn appended_file_counts_if_the_method_seeks() {
     let project = Project::new(
         "file = open('kept', 'a+'); file.seek(0); file.write(file.read() + ask('my plan'))\nfile.close()",

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use roundhouse_core::run::RunSpec;
 use roundhouse_proto::method_files::{FileHistory, FileUse};
+use roundhouse_results::output::sentences::file_list;
 use roundhouse_server::PersistentState;
 use roundhouse_storage::data_dir::{STATE_DIR, state_dir_of};
 use roundhouse_storage::{private_file, single_run};
@@ -20,7 +21,7 @@ use crate::plan::reasons;
 /// The file in a run's data directory. Unlike the store, it can be read while the run is in progress.
 const FILE: &str = "method-files.json";
 
-/// Reads the runs in `output_dir`, and those of its experiments. It skips whatever cannot be read.
+/// Reads the runs in `output_dir`, and those of its experiments.
 pub(crate) fn read(output_dir: &Path) -> FileHistory {
     let mut run_dirs = Vec::new();
     for dir in entries_of(output_dir) {
@@ -31,10 +32,17 @@ pub(crate) fn read(output_dir: &Path) -> FileHistory {
         }
     }
 
-    let runs = run_dirs.iter().filter_map(|dir| read_run(dir));
-    FileHistory {
-        runs: runs.map(Arc::new).collect(),
+    let mut history = FileHistory::default();
+    for dir in run_dirs {
+        match read_run(&dir) {
+            Ok(used) => history.runs.extend(used.map(Arc::new)),
+            Err(_) => {
+                let name = dir.strip_prefix(output_dir).unwrap_or(&dir);
+                history.unreadable.insert(name.display().to_string());
+            }
+        }
     }
+    history
 }
 
 /// Reads the output directory that holds an experiment, or would hold it.
@@ -64,7 +72,8 @@ pub(crate) fn unsaved(spec: &RunSpec, state: &PersistentState) -> Option<FileUse
     (!saved.includes(&used)).then_some(used)
 }
 
-/// Names the files that `method` has both read and written, unless they are gone or empty.
+/// Names the files that `method` has both read and written, unless they are gone or empty, and the runs that may
+/// hide further ones.
 pub(crate) fn note_possible_caches(history: &FileHistory, method: &str, messages: &mut MessageList) {
     let mut names = history.own_files_of(method);
     names.retain(|name| match name.split_once('*') {
@@ -72,13 +81,26 @@ pub(crate) fn note_possible_caches(history: &FileHistory, method: &str, messages
         None => Path::new(name).metadata().is_ok_and(|status| status.len() > 0),
     });
     reasons::note_possible_caches(&names, messages);
+
+    if !history.unreadable.is_empty() {
+        messages.warning(format!(
+            "a cache of model replies may go unnoticed, because some runs in the output directory cannot be read: {}",
+            file_list(&history.unreadable)
+        ));
+    }
 }
 
-fn read_run(run_dir: &Path) -> Option<FileUse> {
-    let data_dir = state_dir_of(run_dir)
-        .ok()
-        .filter(|dir| method_file::is_stored(dir))?;
-    read_saved(&data_dir).or_else(|| read_store(&data_dir))
+/// Returns `None` unless the directory holds a run whose method was traced.
+fn read_run(run_dir: &Path) -> anyhow::Result<Option<FileUse>> {
+    let data_dir = state_dir_of(run_dir).ok();
+    let Some(data_dir) = data_dir.filter(|dir| method_file::is_stored(dir)) else {
+        return Ok(None);
+    };
+
+    match read_saved(&data_dir) {
+        Some(used) => Ok(Some(used)),
+        None => read_store(&data_dir),
+    }
 }
 
 fn read_saved(data_dir: &Path) -> Option<FileUse> {
@@ -86,14 +108,16 @@ fn read_saved(data_dir: &Path) -> Option<FileUse> {
 }
 
 /// Makes the file for a run of an older release.
-fn read_store(data_dir: &Path) -> Option<FileUse> {
-    let (spec, _) = single_run::submitted(data_dir).ok()?;
-    spec.method_version.as_ref()?;
+fn read_store(data_dir: &Path) -> anyhow::Result<Option<FileUse>> {
+    let (spec, _) = single_run::submitted(data_dir)?;
+    if spec.method_version.is_none() {
+        return Ok(None);
+    }
 
-    let used = traced_files::file_use(&spec, &PersistentState::open(data_dir).ok()?);
+    let used = traced_files::file_use(&spec, &PersistentState::open(data_dir)?);
     // Without the file, the next command opens the store again.
     let _ = save(&used, data_dir);
-    Some(used)
+    Ok(Some(used))
 }
 
 fn entries_of(dir: &Path) -> Vec<PathBuf> {

@@ -16,6 +16,8 @@ use super::RunSubmitter;
 use crate::rpc::control::checks::files_of;
 use crate::rpc::query;
 
+const LOG_TARGET: &str = "roundhouse_coordinator::server::rpc::control::submission::outputs";
+
 /// How many of the newest runs of external methods are read. Each has to be loaded once after a restart.
 const RUNS_MAX: usize = 200;
 
@@ -43,7 +45,11 @@ impl RunSubmitter {
                 Ok(files) => files,
                 Err(status) if status.code() == Code::Unavailable => return Err(status),
                 // A run that is damaged, or has just been deleted, must not stop all others.
-                Err(_) => continue,
+                Err(status) => {
+                    let cause = status.message();
+                    tracing::warn!(target: LOG_TARGET, run = %spec.run, cause, "cannot read the method's files");
+                    continue;
+                }
             };
 
             let used = Arc::new(FileUse::new(spec.session.method_name(), &files));
