@@ -67,7 +67,13 @@ impl RunSubmitter {
             let mut runs = core.numbered_runs();
             runs.sort_by_key(|(number, _)| Reverse(*number));
 
-            let final_mark = |run| core.run_mark(run).filter(|_| core.is_finished(run));
+            let final_mark = |run| {
+                if core.is_finished(run) {
+                    core.run_mark(run)
+                } else {
+                    None
+                }
+            };
             runs.into_iter()
                 .filter_map(|(_, run)| Some((core.spec_of(run)?, final_mark(run))))
                 .filter(|(spec, _)| spec.method_version.is_some())
