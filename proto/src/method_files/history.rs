@@ -49,9 +49,8 @@ impl FileHistory {
         likeliest_caches(outputs, self.runs.iter().flat_map(|run| &run.read))
     }
 
-    /// Names those of these files that a run of `method` has read or looked for, by their paths from the working directory.
-    pub fn own_files_of(&self, method: &str) -> BTreeSet<String> {
-        let outputs = self.outputs_for(method);
+    /// Names those of its `outputs` that a run of `method` has read or looked for, by their paths from the working directory.
+    pub fn own_files_of(&self, method: &str, outputs: &BTreeSet<String>) -> BTreeSet<String> {
         let namesakes = self.runs.iter().filter(|run| run.method == method);
         let names = namesakes
             .flat_map(|run| &run.read)

@@ -41,8 +41,9 @@ pub(super) async fn check_workers(
         names.clear();
         if progress(id.clone()).await?.is_none() {
             let history = file_history(control).await?;
-            *names = names_read_by(control, &request.runs, &history.outputs_for(&method.name)).await?;
-            own_files = history.own_files_of(&method.name);
+            let outputs = history.outputs_for(&method.name);
+            *names = names_read_by(control, &request.runs, &outputs).await?;
+            own_files = history.own_files_of(&method.name, &outputs);
         }
     }
 

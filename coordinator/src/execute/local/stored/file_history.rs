@@ -75,7 +75,7 @@ pub(crate) fn unsaved(spec: &RunSpec, state: &PersistentState) -> Option<FileUse
 /// Names the files that `method` has both read and written, unless they are gone or empty, and the runs that may
 /// hide further ones.
 pub(crate) fn note_possible_caches(history: &FileHistory, method: &str, messages: &mut MessageList) {
-    let mut names = history.own_files_of(method);
+    let mut names = history.own_files_of(method, &history.outputs_for(method));
     names.retain(|name| match name.split_once('*') {
         Some((start, _)) => !entries_of(&parent_of(Path::new(&format!("{start}*")))).is_empty(),
         None => Path::new(name).metadata().is_ok_and(|status| status.len() > 0),
