@@ -253,9 +253,11 @@ pub fn has_public_tests(run: &RunSpec, spec: &ProblemSpec) -> bool {
 }
 
 impl SummaryDocument {
-    /// Whether the public tests are all the tests, so that retrying is pass@k.
+    /// Whether the public tests are all the tests, so that retrying is pass@k. Hidden tests that only repeat them do
+    /// not count.
     pub(crate) fn has_only_public_tests(&self) -> bool {
-        self.tiers.keys().eq([&Tier::Public])
+        let caveat = self.test_caveats.only_public;
+        self.tiers.keys().eq([&Tier::Public]) || caveat.is_some_and(|found| found.samples == found.of)
     }
 
     /// Whether the run would have a curve, had its release recorded the public verdicts.

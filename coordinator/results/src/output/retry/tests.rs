@@ -165,6 +165,23 @@ fn weak_baselines_are_named() {
 }
 
 #[test]
+fn retrying_is_pass_at_k_if_all_hidden_tests_are_repeats() {
+    let cost = json!({"tokens": 1000});
+    let method = run("mine.py", &["P"], &cost, "private");
+
+    for (samples, is_pass_at_k) in [(20, true), (18, false)] {
+        let mut baseline = run("direct", &["Pf"], &cost, "private");
+        let summary = std::sync::Arc::get_mut(baseline.summary.as_mut().unwrap()).unwrap();
+        let caveat = json!({"samples": samples, "of": 20, "lacks_hidden": true, "method_ran": "nothing"});
+        summary.test_caveats.only_public = serde_json::from_value(caveat).unwrap();
+
+        let pair = RunPair::compare(("a", &baseline), ("b", &method)).unwrap();
+        let text = pair.conclusion(ReportLanguage::En, &[]).join(" ");
+        assert_eq!(text.contains("retrying is pass@k"), is_pass_at_k, "{text}");
+    }
+}
+
+#[test]
 fn several_methods_widen_the_interval() {
     let [one, five] = [1, 5].map(|methods| {
         let mut all = pairs(
