@@ -35,7 +35,8 @@ fn add_departures(data_set: &DataSet, visibility: DepartureVisibility, messages:
     }
 }
 
-fn uncapitalised(text: &str) -> String {
+/// Makes a report's sentence fit after a message's label.
+pub(super) fn uncapitalised(text: &str) -> String {
     let mut chars = text.chars();
     let first = chars.next().into_iter().flat_map(char::to_lowercase);
     first.chain(chars).collect()

@@ -23,6 +23,7 @@ use crate::message_list::MessageList;
 use crate::problem_cache::ProblemCache;
 use crate::request::SampleSource;
 use crate::request::options::RunOptions;
+use crate::spec::announcement::uncapitalised;
 use crate::spec::benchmark::BenchmarkChoice;
 use crate::spec::build::call_settings;
 use crate::spec::checker;
@@ -482,6 +483,6 @@ fn note_files(loaded: &LoadedDataset, messages: &mut MessageList) {
         messages.warning(doubt);
     }
     for unused in &loaded.unused_tests {
-        messages.warning(EN.test_caveats.unused(unused));
+        messages.warning(uncapitalised(&EN.test_caveats.unused(unused)));
     }
 }

@@ -53,7 +53,8 @@ fn extended_tests_count_or_are_named() {
     let warning =
         "`test_case_list` do not count for the score; to use them, choose `--benchmark humaneval-et`";
 
-    assert_has(&typed(&place, "dataset show problems.jsonl").stderr, warning);
+    let shown = typed(&place, "dataset show problems.jsonl").stderr;
+    assert_has(&shown, &format!("warning: the tests in the field {warning}"));
     let plain = typed(&place, &format!("{EVALUATE} --problems problems.jsonl")).stdout;
     assert_has(&plain, "(2/2)");
     assert_has(&plain, warning);
