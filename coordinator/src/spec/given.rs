@@ -79,7 +79,7 @@ impl GivenSamples {
             } else if sample.is_reply {
                 assembler.assemble_reply(&sample.text)
             } else if self.are_assembled {
-                assembler.assemble_again(&sample.text)
+                assembler.assemble_run_program(&sample.text)
             } else {
                 assembler.assemble_sample(&sample.text)
             }

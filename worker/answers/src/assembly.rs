@@ -167,17 +167,17 @@ impl<'a> CodeAssembler<'a> {
 
         if let Some(typing) = &self.typing {
             let without_import = text.replacen(&typing.line(), "", 1);
-            let restored = self.assemble_once(&without_import);
+            let restored = self.add_missing_code(&without_import);
             if restored.program == text {
                 return restored;
             }
         }
-        self.assemble_once(text)
+        self.add_missing_code(text)
     }
 
     /// Like [`Self::assemble_sample`], for the finished program of a run. If that run has judged it without the import
     /// from `typing`, it does not get one now.
-    pub fn assemble_again(&self, program: &str) -> PatchedProgram {
+    pub fn assemble_run_program(&self, program: &str) -> PatchedProgram {
         let assembled = self.assemble_sample(program);
         if let Some(typing) = &self.typing
             && assembled.program.replacen(&typing.line(), "", 1) == program
@@ -188,7 +188,7 @@ impl<'a> CodeAssembler<'a> {
     }
 
     /// Like [`Self::assemble`], but does not add the statement's code a second time.
-    fn assemble_once(&self, text: &str) -> PatchedProgram {
+    fn add_missing_code(&self, text: &str) -> PatchedProgram {
         let is_assembled = if let Some(gap) = self.gap {
             gap.answer_in(text).is_some()
         } else if let Some(task) = &self.joined {
@@ -427,7 +427,7 @@ mod tests {
             };
             assert_eq!(current.assemble(&answer).program, expected);
             for finished in [&before, &expected] {
-                assert_eq!(&current.assemble_again(finished).program, finished);
+                assert_eq!(&current.assemble_run_program(finished).program, finished);
             }
             for saved in [&answer, &before, &expected] {
                 assert_eq!(current.assemble_sample(saved).program, expected, "{saved}");
