@@ -70,11 +70,7 @@ pub(super) fn models(
         );
     }
 
-    let delivery = if args.endpoints.no_stream {
-        DeliveryMode::Whole
-    } else {
-        DeliveryMode::Stream
-    };
+    let delivery = DeliveryMode::from_flag(args.endpoints.no_stream);
     let answers = match &args.endpoints.answers {
         Some(dir) => {
             let opened = AnswerCache::open(dir);

@@ -29,6 +29,13 @@ pub enum DeliveryMode {
     Whole,
 }
 
+impl DeliveryMode {
+    /// Returns the mode that the flag `--no-stream` chooses.
+    pub fn from_flag(no_stream: bool) -> Self {
+        if no_stream { Self::Whole } else { Self::Stream }
+    }
+}
+
 /// A request to a model server. Equal requests serialize to identical bytes.
 #[derive(Clone, Debug)]
 pub(super) struct ModelRequest<'a> {

@@ -26,7 +26,7 @@ pub(crate) fn trial_for_options(options: &RunOptions, endpoints: &EndpointOption
         kind: call_kind(options.api),
         options: options.request_fields(),
         max_tokens: options.max_tokens.unwrap_or(Sampling::default().max_tokens),
-        delivery: delivery(endpoints),
+        delivery: DeliveryMode::from_flag(endpoints.no_stream),
     }
 }
 
@@ -36,7 +36,7 @@ pub(crate) fn trial_for_session(session: &SessionSettings, endpoints: &EndpointO
         kind: call_kind(session.completion.is_some().then_some(ApiFormat::Completions)),
         options: session.options.clone(),
         max_tokens: session.sampling.max_tokens,
-        delivery: delivery(endpoints),
+        delivery: DeliveryMode::from_flag(endpoints.no_stream),
     }
 }
 
@@ -151,14 +151,6 @@ fn call_kind(api: Option<ApiFormat>) -> CallKind {
             suffix: None,
         },
         Some(_) | None => CallKind::Conversation { system: None },
-    }
-}
-
-fn delivery(endpoints: &EndpointOptions) -> DeliveryMode {
-    if endpoints.no_stream {
-        DeliveryMode::Whole
-    } else {
-        DeliveryMode::Stream
     }
 }
 
