@@ -7,7 +7,8 @@ use roundhouse_core::views::summary::RunSummary;
 use roundhouse_proto::{ApiFormat, RemarkForm, Sampling, SessionEvent};
 use serde_json::{Map, Value};
 
-use crate::model::provenance::{RequestGroup, token_limit};
+use crate::model::provenance::RequestGroup;
+use crate::model::settings::token_limit;
 
 /// The maximum number of distinct requests listed. A limit is needed because every problem can have its own stop
 /// sequences or token limit.

@@ -332,14 +332,6 @@ pub(crate) struct RequestGroup {
     pub(crate) calls: u64,
 }
 
-/// Returns the token limit among a request's parameters, under any of the names that the APIs have for it.
-pub(crate) fn token_limit(parameters: &Map<String, Value>) -> Option<u64> {
-    ["max_tokens", "max_completion_tokens", "max_output_tokens"]
-        .into_iter()
-        .filter_map(|key| parameters.get(key)?.as_u64())
-        .max()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

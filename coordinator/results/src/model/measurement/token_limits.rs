@@ -5,7 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::model::provenance::{Provenance, token_limit};
+use crate::model::provenance::Provenance;
+use crate::model::settings::token_limit;
 
 /// Two contexts differ if one is this many times as large. Their sizes are only estimates, since a server need not
 /// say what would fit, and a larger context is usually at least twice as large.
