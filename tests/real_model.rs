@@ -1,5 +1,5 @@
 //! Tests each API of a third-party server that is backed by a real model. The tests are skipped unless
-//! `ROUNDHOUSE_REAL_MODEL` holds the server's base URL. CONTRIBUTING.md explains how to run such a server locally.
+//! `ROUNDHOUSE_REAL_MODEL` holds the server's base URL. docs/contributing/long-tests.md explains how to run such a server locally.
 
 use std::env::var;
 use std::fs;

@@ -1,5 +1,5 @@
 # Builds and checks a release for both processors. A tag also publishes it, wherever the repository's owner has provided
-# credentials. CONTRIBUTING.md has the steps, and the logic is in deploy/release.
+# credentials. docs/contributing/publishing.md has the steps, and the logic is in deploy/release.
 name: Release
 
 on:

@@ -3,7 +3,7 @@
   overhead  a call without a program
   endless   answers that never end, in time limits
   large     many answers to one large row
-  light     quick real programs, beside verl; needs SHARED, the test data of CONTRIBUTING.md
+  light     quick real programs, beside verl; needs SHARED, the test data of docs/contributing/long-tests.md
   step      a training step of real answers, beside verl; needs `--step-data`, a directory with clones of
             https://github.com/ShuyinOuyang/LLM-is-a-box-of-chocolate (23d9172) for the answers, and
             https://github.com/zaiyichen0411/MapCoder-Reproduction (52084c7) for the tests

@@ -1,4 +1,4 @@
-//! The short form on a third-party server with a real model. CONTRIBUTING.md explains how to enable it.
+//! The short form on a third-party server with a real model. docs/contributing/long-tests.md explains how to enable it.
 //!
 //! The model decides the scores, the warnings about its answers, and how long retrying goes on. So this test checks the
 //! rest of each step, and takes the bill from the ledgers.

@@ -14,7 +14,7 @@ const REQUIRE: &str = "ROUNDHOUSE_REQUIRE";
 /// The environment variable that names a log file. One line is appended to that file for each skipped test.
 const SKIPS: &str = "ROUNDHOUSE_SKIPS";
 
-/// A test prerequisite that a machine might lack. CONTRIBUTING.md describes each one.
+/// A test prerequisite that a machine might lack. docs/contributing/tests.md describes each one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Need(&'static str);
 
@@ -182,7 +182,7 @@ mod tests {
 
     #[test]
     fn prerequisite_names_are_valid_and_documented() {
-        let page = std::fs::read_to_string(workspace().join("CONTRIBUTING.md")).expect("the page exists");
+        let page = std::fs::read_to_string(workspace().join("docs/contributing/tests.md")).expect("the page exists");
         // `required` panics on a misspelt prerequisite, even if no test is skipped.
         for Need(name) in required().into_iter().chain(Need::ALL) {
             assert!(page.contains(&format!("\n| `{name}` |")), "{name}");

@@ -1,6 +1,6 @@
 //! End-to-end session tests with scripted answers. They check the exact messages sent and the events stored.
 //!
-//! The expected messages are in `golden/`. Set `ROUNDHOUSE_BLESS=1` to regenerate them, then review the diff.
+//! The expected messages are in `golden/`. Set `UPDATE_GOLDEN=1` to regenerate them, then review the diff.
 #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
 mod functions;
@@ -28,7 +28,7 @@ fn messages_match_golden_files() {
     for (name, script) in scripts() {
         let path = golden.join(format!("{name}.txt"));
         let written = written(&held(&script));
-        if std::env::var_os("ROUNDHOUSE_BLESS").is_some() {
+        if std::env::var_os("UPDATE_GOLDEN").is_some() {
             std::fs::write(&path, &written).unwrap();
         }
         let expected = std::fs::read_to_string(&path).unwrap_or_default();
