@@ -79,6 +79,8 @@ pub struct LanguageSpec {
     pub probe: String,
     /// A shell script that runs once on the host and creates files shared by all builds.
     pub prepare: Option<String>,
+    /// Shell definitions that `compile` and `compile_checker` may use.
+    pub compile_functions: String,
     /// A shell script that builds the file `program` in a sandbox, or `None` if the source is run directly.
     pub compile: Option<String>,
     /// A quicker script for a checker or an interactor. Unless it exits, `compile` follows it.
@@ -118,6 +120,7 @@ impl Default for LanguageSpec {
             command: String::new(),
             probe: String::new(),
             prepare: None,
+            compile_functions: String::new(),
             compile: None,
             compile_checker: String::new(),
             run: Vec::new(),
@@ -138,6 +141,11 @@ impl LanguageSpec {
     /// [`Self::time_factor`] in thousandths.
     pub fn time_factor_per_mille(&self) -> u32 {
         (self.time_factor * 1_000.0).round() as u32
+    }
+
+    /// Returns a build script with [`Self::compile_functions`] before it.
+    pub fn with_functions(&self, script: &str) -> String {
+        format!("{}\n{script}", self.compile_functions)
     }
 
     fn check(&self) -> Result<(), String> {

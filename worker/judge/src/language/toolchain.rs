@@ -176,8 +176,9 @@ impl Toolchain {
     /// Returns the command that builds the source file in the sandbox and writes the program to stdout. `source` is
     /// that file's text. Returns `None` if the language has no build step.
     pub(crate) fn compile_argv(&self, source: &[u8]) -> Option<Vec<String>> {
-        let script = self.language.definition().compile.as_ref()?;
-        Some(self.make_argv(script, source))
+        let definition = self.language.definition();
+        let script = definition.with_functions(definition.compile.as_ref()?);
+        Some(self.make_argv(&script, source))
     }
 
     /// Like [`Self::compile_argv`], for a checker or an interactor. These need not have the flags of a judged program.
@@ -185,7 +186,8 @@ impl Toolchain {
         let definition = self.language.definition();
         let quick = &definition.compile_checker;
         let usual = definition.compile.as_ref()?;
-        Some(self.make_argv(&format!("{quick}{usual}"), source))
+        let script = definition.with_functions(&format!("{quick}{usual}"));
+        Some(self.make_argv(&script, source))
     }
 
     fn make_argv(&self, script: &str, source: &[u8]) -> Vec<String> {

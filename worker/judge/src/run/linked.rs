@@ -81,7 +81,7 @@ impl LinkedProgram {
 
         let answer_path = answer.map(|(name, _)| placed(name)).unwrap_or_default();
         let own_sources = own_files.keys().filter(|path| is_source(language, path));
-        let mut build_argv = script_argv(LINK);
+        let mut build_argv = script_argv(&language.definition().with_functions(LINK));
         build_argv.extend([language.to_string(), answer_path, entry.to_owned()]);
         build_argv.extend(own_sources.map(|path| placed(path)));
 
