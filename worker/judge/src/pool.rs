@@ -99,6 +99,7 @@ struct ProgramContext {
     evaluation: LoadedEvaluation,
     package: Option<Arc<PackageRules>>,
     linked: Option<LinkedProgram>,
+    linked_validator: Option<LinkedProgram>,
     program: Digest,
     /// Set when no further runs are needed, because the program has finished or the caller is no longer waiting.
     is_over: AtomicBool,
@@ -475,10 +476,15 @@ impl PoolState {
             return Ok((test_plan.into_verdicts(), Duration::ZERO));
         }
 
+        let validator = package.as_ref().and_then(|rules| rules.validator.program());
+        let validator_sources = validator.and_then(|validator| validator.sources.as_ref());
+        let linked_validator = validator_sources.map(LinkedProgram::from_sources);
+
         let task = Arc::new(ProgramContext {
             evaluation,
             package,
             linked,
+            linked_validator,
             program,
             is_over: AtomicBool::new(false),
             cases_needed: AtomicU32::new(u32::MAX),

@@ -180,6 +180,8 @@ pub(crate) struct JudgeTask<'a> {
     pub(crate) package: Option<&'a PackageRules>,
     /// What runs instead of `program`, if there are several files.
     pub(crate) linked: Option<&'a LinkedProgram>,
+    /// The package's validator, if it is in C or has several files.
+    pub(crate) linked_validator: Option<&'a LinkedProgram>,
     /// The harness for a function's tests, if they have one.
     pub(crate) harness: Option<&'a Harness>,
     /// The resources that all sandboxes share.

@@ -268,6 +268,7 @@ impl PoolState {
             checker: evaluation.checker.as_deref(),
             package: task.package.as_deref(),
             linked: task.linked.as_ref(),
+            linked_validator: task.linked_validator.as_ref(),
             harness: evaluation.harness.as_ref(),
             resources: &self.resources,
             core,

@@ -6,7 +6,6 @@
 //! only way for an expected output to enter a sandbox. That sandbox's scratch directory is emptied before a judged
 //! program runs there.
 
-use std::borrow::Cow;
 use std::os::fd::AsFd as _;
 use std::sync::Arc;
 
@@ -21,7 +20,6 @@ use roundhouse_sandbox::{
 use super::JudgeTask;
 use super::build::{BuildOutcome, BuildSource};
 use super::interaction::{self, InteractionParticipant, InteractionResult};
-use super::linked::LinkedProgram;
 use super::validator::ValidatorCall;
 use crate::language::{Interpreter, MAIN_FILE};
 use crate::output::verdict::OutputMatch;
@@ -59,7 +57,7 @@ pub(crate) type CheckerDecision = (OutputMatch, Option<Box<CheckerFeedback>>);
 pub(crate) struct Checker<'a> {
     /// The toolchain that built the checker, or `None` for Python.
     tools: Option<&'a ToolchainSandboxes>,
-    source: Cow<'a, [u8]>,
+    source: &'a [u8],
     build: Option<Arc<BuildOutcome>>,
     argv: Vec<String>,
     /// Set if the checker is that of a package.
@@ -98,9 +96,7 @@ impl<'a> Checker<'a> {
             Some(source) => (Digest::compute(source), source),
             None => (digest, source),
         };
-
-        let sources = call.and_then(|call| call.program.sources.as_ref());
-        let linked = sources.map(LinkedProgram::from_sources);
+        let linked = call.and(judge.linked_validator);
 
         // A package may need a compiler only for its grader.
         let is_python = call.is_some_and(|call| !call.program.is_cpp);
@@ -108,7 +104,7 @@ impl<'a> Checker<'a> {
         let Some(language) = language else {
             return Ok(Self {
                 tools: None,
-                source: linked.map_or(source.into(), |linked| linked.script.into()),
+                source: linked.map_or(source, |linked| &linked.script),
                 build: None,
                 argv: argv(&resources.interpreter, &arguments),
                 call,
@@ -124,9 +120,7 @@ impl<'a> Checker<'a> {
             digest,
             bytes: source,
         };
-        let build_source = linked
-            .as_ref()
-            .map_or(BuildSource::Checker(text), BuildSource::Linked);
+        let build_source = linked.map_or(BuildSource::Checker(text), BuildSource::Linked);
         let build = resources
             .builds
             .get(sandboxes, tools, build_source, judge.is_stopped)?;
@@ -136,7 +130,7 @@ impl<'a> Checker<'a> {
 
         Ok(Self {
             tools: Some(tools),
-            source: source.into(),
+            source,
             build: Some(build),
             argv,
             call,
@@ -291,7 +285,7 @@ impl<'a> Checker<'a> {
 
     fn program(&self) -> Result<&[u8], RunError> {
         match self.build.as_deref() {
-            None => Ok(&self.source),
+            None => Ok(self.source),
             Some(BuildOutcome::Program { bytes, .. }) => Ok(bytes),
             Some(BuildOutcome::Refused(end)) => {
                 let message = String::from_utf8_lossy(&end.stderr_tail);

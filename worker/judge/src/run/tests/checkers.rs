@@ -27,6 +27,7 @@ fn judge_checked(
         run_variables: &[],
         package: None,
         linked: None,
+        linked_validator: None,
         files: None,
         core: None,
         program: text(PROGRAM),
