@@ -140,7 +140,7 @@ impl Coordinator {
     /// skipped. The resulting effects record the new epoch and request that the pending files be written.
     ///
     /// Workers that can outlive the coordinator are treated as lost from startup. If workers cannot outlive it, leased
-    /// sessions are requeued in the store. Their in-flight calls are counted as unaccounted for in the same batch, so
+    /// jobs are requeued in the store. Their in-flight calls are counted as unaccounted for in the same batch, so
     /// that the next startup does not count them again.
     pub fn start(
         timing: CoordinatorTimeouts,

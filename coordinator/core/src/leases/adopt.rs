@@ -45,11 +45,9 @@ impl Coordinator {
 
             let Some(job) = run.job_mut(&id) else { continue };
             job.clear_lease();
-            if id.kind == JobKind::Generate {
-                // Store the job even if no call was in flight. Otherwise, the next startup would find the old lease in
-                // the store. If the test results had arrived by then, it would count a call that was never made.
-                effects.write(StoreWrite::Job(job.record()));
-            }
+            // Otherwise, the next startup would find the old lease in the store. With a grace period, it would revive
+            // that lease. Without one, it might count a call that was never made.
+            effects.write(StoreWrite::Job(job.record()));
         }
     }
 

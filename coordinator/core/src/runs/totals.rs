@@ -102,7 +102,8 @@ impl Coordinator {
             let id = record.job;
             run.restore_job(record, now);
 
-            // An unloaded run has no leases. The store may still show one that a restart has ended.
+            // An unloaded run has no leases. A store of 0.6 may still show one that a restart has ended, and
+            // `restore_leases` sees only the jobs of loaded runs.
             if let Some(job) = run.job_mut(&id)
                 && job.holder().is_some()
             {

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use roundhouse_core::record::PendingFile;
+use roundhouse_core::record::{PendingFile, StoreWrite};
 use roundhouse_core::run::{RunSource, RunSpec};
-use roundhouse_core::{Effects, Event};
+use roundhouse_core::{CoordinatorTimeouts, Effects, Event};
 use roundhouse_proto::Usage;
 
 use crate::disk::FakeDisk;
@@ -124,4 +124,36 @@ fn samples_of_a_deleted_run_miss_its_successor() {
     bench.on(submitted(&first_run()));
     bench.on(outdated);
     assert_eq!(bench.view().generated_count, 0);
+}
+
+#[test]
+fn loading_revives_no_lease_of_an_older_store() {
+    let spec = spec(1, |_| {});
+    let mut bench = TestBench::serving(&spec, 1, 1);
+    bench.finish(1, lease(1), 1);
+
+    // Release 0.6 ends the evaluation's lease only in memory.
+    bench.timing = CoordinatorTimeouts::without_grace();
+    let mut bench = bench.restart(&spec, 9);
+    bench.batches.pop();
+    bench.batches.push(vec![StoreWrite::Epoch(2)]);
+
+    bench
+        .coordinator
+        .serve_many(at(bench.now_ms), &mut Effects::default());
+    bench.on(cancel_run(""));
+    for file in [
+        PendingFile::Statements { run: run() },
+        pending_session(1),
+        pending_reports(),
+    ] {
+        bench.on(Event::FileWritten(file));
+    }
+    assert!(release(&mut bench));
+
+    let stored = FakeDisk::of(&bench.batches).stored();
+    bench.on(Event::SamplesLoaded { spec, stored });
+    bench.on(joined(2, hello(1, 1, 1)));
+    let held = [running(evaluate(1), lease(2))];
+    bench.expect(inventory(2, &held), &[], &[forget(2, lease(2))]);
 }

@@ -178,6 +178,27 @@ fn job_leased_before_restart_is_reassigned() {
 }
 
 #[test]
+fn longer_grace_period_revives_no_lease() {
+    let spec = spec(1, |_| {});
+    let mut bench = TestBench::serving(&spec, 1, 1);
+    bench.finish(1, lease(1), 1);
+    assert_eq!(bench.view().leased_job_count, 1);
+
+    for timing in [
+        CoordinatorTimeouts::without_grace(),
+        CoordinatorTimeouts::default(),
+    ] {
+        bench.timing = timing;
+        bench = bench.restart(&spec, 9);
+        assert_eq!(bench.view().leased_job_count, 0);
+    }
+
+    bench.on(joined(2, hello(1, 1, 1)));
+    let held = [running(evaluate(1), lease(2))];
+    bench.expect(inventory(2, &held), &[], &[forget(2, lease(2))]);
+}
+
+#[test]
 fn older_run_stays_first_after_restart() {
     let older = spec(1, |spec| spec.run = run_numbered(7));
     let newer = spec(1, |spec| {
