@@ -11,6 +11,7 @@ use strum::VariantArray;
 use tempfile::TempDir;
 
 use super::*;
+use crate::UnpackedProblem;
 use crate::error::RowError;
 use crate::parse::parse;
 use crate::rows::InflationBudget;
@@ -37,6 +38,10 @@ fn error_of(directory: &TempDir) -> String {
 
 /// Reads a row with the id `a` and the given extra fields, using a benchmark with this manifest.
 fn row(manifest: &str, fields: &str) -> Result<Problem, RowError> {
+    Ok(unpacked(manifest, fields)?.problem)
+}
+
+fn unpacked(manifest: &str, fields: &str) -> Result<UnpackedProblem, RowError> {
     let benchmark = Benchmark::read(directory(&[(MANIFEST, manifest.as_bytes())]).path()).unwrap();
     let Ok(RowValue::Object(row)) = parse(&format!(r#"{{"id": "a", "text": "t", {fields}}}"#)) else {
         panic!("{fields}")
@@ -47,9 +52,7 @@ fn row(manifest: &str, fields: &str) -> Result<Problem, RowError> {
     }
     .layout_of(&row)
     .unwrap();
-    Ok(layout
-        .read(row, 1, RowPurpose::Score, &mut InflationBudget::new(u64::MAX))?
-        .problem)
+    layout.read(row, 1, RowPurpose::Score, &mut InflationBudget::new(u64::MAX))
 }
 
 fn cases(row: &Problem) -> serde_json::Value {
@@ -359,4 +362,16 @@ fn malformed_examples_are_refused() {
         ]));
         assert!(error.contains(expected), "{error}");
     }
+}
+
+#[test]
+fn templates_of_unscored_tests_have_all_variables() {
+    let manifest = format!(
+        "{FIELDS}function = 'text'\n[[tests]]\neach = 'hidden'\n\
+         [[tests]]\neach = 'shown'\ntier = 'public'\nscored = false\n"
+    ) + "code = 'assert {{ function }}({{ item }})  # {{ field }}'\n";
+
+    let read = unpacked(&manifest, r#""hidden": ["assert t(1)"], "shown": ["2"]"#).unwrap();
+
+    assert_eq!(read.unscored_tests, ["assert t(2)  # shown"]);
 }

@@ -316,11 +316,7 @@ impl TestReader<'_> {
             (None, Some(_)) => "",
             (None, None) => return Err(self.missing_function()),
         };
-        let variables = [
-            ("item", variable(item)),
-            ("field", origin.field.into()),
-            ("function", function.into()),
-        ];
+        let variables = test_variables(item, origin.field, function);
         let mut test = source.render(row, &variables)?;
         let (setup, code) = functions::split_setup(&test);
 
@@ -575,6 +571,19 @@ impl TestReader<'_> {
 
         (!harness.is_empty()).then(|| Harness::new(&harness))
     }
+}
+
+/// Returns the variables that a test's template has besides the fields of the row.
+pub(super) fn test_variables(
+    item: &RowValue,
+    field: &str,
+    function: &str,
+) -> [(&'static str, minijinja::Value); 3] {
+    [
+        ("item", variable(item)),
+        ("field", field.into()),
+        ("function", function.into()),
+    ]
 }
 
 /// Returns the error for a test that checks nothing.

@@ -5,12 +5,13 @@
 
 use roundhouse_proto::{Problem, TaskType};
 
+use super::cases::test_variables;
 use super::{InflationBudget, mistyped, optional, texts_of};
 use crate::benchmark::template::TextSource;
 use crate::benchmark::{RowMapping, TestForm, TestSource};
 use crate::error::RowError;
 use crate::test_fields::has_content;
-use crate::value::JsonObject;
+use crate::value::{JsonObject, RowValue};
 
 /// Returns the code of each test. A row need not have any.
 pub(super) fn read(
@@ -34,8 +35,10 @@ pub(super) fn read(
             continue;
         };
 
+        let field = source.field.as_deref().unwrap_or_default();
         for item in items(source, code, row)? {
-            let test = code.render(row, &[("item", item.into()), ("function", function.into())])?;
+            let variables = test_variables(&RowValue::Text(item), field, function);
+            let test = code.render(row, &variables)?;
             inflated.spend(test.len())?;
             tests.push(test);
         }
