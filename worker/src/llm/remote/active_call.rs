@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use roundhouse_proto::amounts::plural;
 use roundhouse_proto::link::CallEnd;
-use roundhouse_proto::{ApiFormat, Failure, FailureClass, FinishReason, RemarkForm, Usage};
+use roundhouse_proto::{ApiFormat, Failure, FailureClass, FinishReason, Usage};
 use tokio::time::Instant;
 
 use super::adaptation::OptionalParameter;
 use super::answer::ServerAnswer;
 use super::fault::RequestFailure;
-use super::refusal::{RefusalKind, power_of_two_below};
+use super::refusal::{RefusalKind, RoomBound, TokenRoom};
 use super::request::ModelRequest;
 use super::supervision::SupervisedTry;
 use super::{CallOptions, RemoteModel, RequestOutcome, check, prompt_loss, visibility};
@@ -21,32 +21,6 @@ use crate::llm::{
     CallError, CallGate, CallPermit, CallWithheld, ModelCall, ModelReply, SessionInterruption,
     estimate_tokens,
 };
-
-/// The maximum number of times that `max_tokens` is lowered during one call in order to fit the model's context.
-/// That is enough to get from the 32,768 tokens of a comparison to the lowest useful limit.
-const LOWERED_MAX: u32 = 10;
-/// After this many lower limits have been refused too, the server's numbers may have been misread, and the steps grow.
-const SMALL_STEPS_MAX: u32 = 2;
-
-/// What has lowered the `max_tokens` of one call.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum RoomBound {
-    Context,
-    /// The account's limit of tokens per minute.
-    Account,
-    /// A refusal that is not understood.
-    Unknown,
-}
-
-impl RoomBound {
-    fn remark(self) -> String {
-        RemarkForm::LOWERED_TO_FIT.about(match self {
-            Self::Context => "context has room for",
-            Self::Account => "account may use in a minute",
-            Self::Unknown => "server accepts",
-        })
-    }
-}
 
 /// The state of a call between its tries.
 pub(super) struct ActiveCall<'a> {
@@ -58,11 +32,7 @@ pub(super) struct ActiveCall<'a> {
     tries: RetryState,
     /// The number of tries that may have been charged.
     unaccounted: u32,
-    /// The `max_tokens` value that keeps this request within the model's context or the account's per-minute token
-    /// limit.
-    room: u32,
-    times_lowered: u32,
-    lowered_by: Option<RoomBound>,
+    room: TokenRoom,
     has_learnt_tokens: bool,
     outage_since: Option<Instant>,
     /// Why the latest try has failed, if it has.
@@ -79,9 +49,7 @@ impl<'a> ActiveCall<'a> {
             began: Instant::now(),
             tries: RetryState::default(),
             unaccounted: 0,
-            room: call.sampling.max_tokens,
-            times_lowered: 0,
-            lowered_by: None,
+            room: TokenRoom::new(call.sampling.max_tokens),
             has_learnt_tokens: false,
             outage_since: None,
             last_fault: None,
@@ -115,7 +83,7 @@ impl<'a> ActiveCall<'a> {
             self.began += entering.elapsed();
 
             let allowed_tokens = self.request.adaptation.tokens(call.sampling.max_tokens);
-            self.request.max_tokens = allowed_tokens.min(self.room);
+            self.request.max_tokens = allowed_tokens.min(self.room.tokens());
 
             self.last_fault = None;
             let sent = Instant::now();
@@ -195,7 +163,7 @@ impl<'a> ActiveCall<'a> {
         }
 
         let mut remarks = request.remarks();
-        remarks.extend(self.lowered_by.map(RoomBound::remark));
+        remarks.extend(self.room.remark());
         remarks.extend(answer.remarks);
         remarks.extend(model.remark_on_cut_prompt(call, answer.usage));
 
@@ -234,9 +202,7 @@ impl<'a> ActiveCall<'a> {
     fn adapt(&mut self, fault: &RequestFailure, message: &str) -> Result<bool, CallError> {
         let model = self.model;
         let call = self.request.call;
-        let fewer_tokens = fault
-            .refusal()
-            .and_then(|refusal| refusal.tokens_below(self.request.max_tokens, call.prompt_tokens()));
+        let sent = self.request.max_tokens;
 
         match fault.meaning() {
             Some(RefusalKind::KeyRefused) => {
@@ -247,12 +213,6 @@ impl<'a> ActiveCall<'a> {
                 let unaccounted = self.unaccounted;
                 return Err(SessionInterruption::KeyRefused { reason, unaccounted }.into());
             }
-            // The prompt may fit with a lower `max_tokens`. Without this retry, every call would fail for a model whose
-            // context is no larger than `max_tokens`.
-            Some(RefusalKind::ContextLimit) => self.lower_room(RoomBound::Context, fewer_tokens, message)?,
-            Some(RefusalKind::BeyondRateLimit) => {
-                self.lower_room(RoomBound::Account, fewer_tokens, message)?;
-            }
             // Retry immediately. This happens at most once per parameter, because the parameter is not sent again.
             Some(RefusalKind::Unsupported(parameter))
                 if let Some(parameter) = self.request.leave_out(parameter) =>
@@ -262,17 +222,22 @@ impl<'a> ActiveCall<'a> {
             // Lower the token limit only once between two waits, in case the server reports a lower limit every time.
             Some(RefusalKind::TooManyTokens)
                 if !self.has_learnt_tokens
-                    && let Some(next) = fewer_tokens =>
+                    && let Some(refusal) = fault.refusal()
+                    && let Some(next) = refusal.tokens_below(sent, call.prompt_tokens()) =>
             {
                 self.has_learnt_tokens = true;
                 self.request.adaptation.lower(next);
                 model.remember(&call.model, |learnt| learnt.lower(next));
             }
+            // The prompt may fit with a lower `max_tokens`. Without this retry, every call would fail for a model whose
+            // context is no larger than `max_tokens`.
             Some(_)
                 if let Some(refusal) = fault.refusal()
-                    && let Some(tokens) = refusal.guess_tokens_below(self.request.max_tokens) =>
+                    && let Some(bound) = refusal.room_bound(sent) =>
             {
-                self.lower_room(RoomBound::Unknown, Some(tokens), message)?;
+                if !self.room.lower(refusal, sent, call) {
+                    return Err(self.out_of_room(bound, message));
+                }
             }
             // Retry without streaming, because the end of a non-streamed response is unambiguous even without a
             // `finish_reason`. Do so for this call only, because non-streamed responses are slow to start, and some
@@ -285,40 +250,16 @@ impl<'a> ActiveCall<'a> {
         Ok(true)
     }
 
-    /// Lowers this call's `max_tokens` to `fewer_tokens`, so that its prompt fits.
-    ///
-    /// # Errors
-    /// Fails if there is no useful lower limit, or the limit has been lowered too often.
-    fn lower_room(
-        &mut self,
-        bound: RoomBound,
-        fewer_tokens: Option<u32>,
-        message: &str,
-    ) -> Result<(), CallError> {
-        let shorten_below = self.request.call.shorten_below;
-        let mut highest = self.request.max_tokens;
-        if self.times_lowered >= SMALL_STEPS_MAX {
-            highest = power_of_two_below(highest);
-        }
-
-        if let Some(tokens) = fewer_tokens.map(|tokens| tokens.min(highest))
-            && self.times_lowered < LOWERED_MAX
-            && shorten_below.is_none_or(|needed| tokens >= needed)
-        {
-            self.room = tokens;
-            self.times_lowered += 1;
-            self.lowered_by = Some(bound);
-            return Ok(());
-        }
-
+    /// Returns the error for a call whose `max_tokens` cannot be lowered any further.
+    fn out_of_room(&self, bound: RoomBound, message: &str) -> CallError {
         // Only the context is the model's own limit. At any other, the call fails unless its prompt can be shortened.
-        if bound != RoomBound::Context && shorten_below.is_none() {
-            return Err(self.failed(message));
+        if bound != RoomBound::Context && self.request.call.shorten_below.is_none() {
+            return self.failed(message);
         }
-        Err(CallError::ContextLimit {
+        CallError::ContextLimit {
             message: message.to_owned(),
             unaccounted: self.unaccounted,
-        })
+        }
     }
 
     /// Waits before the same request is sent again. The failed try began at `sent`.

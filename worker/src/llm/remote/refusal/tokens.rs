@@ -1,9 +1,15 @@
-//! Derives an acceptable `max_tokens` value from a server's error message.
+//! Chooses the next `max_tokens` value of a call from a server's error message.
 
-use roundhouse_proto::Sampling;
+use roundhouse_proto::{RemarkForm, Sampling};
 
 use super::{RefusalKind, ServerRefusal};
+use crate::llm::ModelCall;
 
+/// The maximum number of times that `max_tokens` is lowered during one call in order to fit the model's context.
+/// That is enough to get from the 32,768 tokens of a comparison to the lowest useful limit.
+const LOWERED_MAX: u32 = 10;
+/// After this many lower limits have been refused too, the server's numbers may have been misread, and the steps grow.
+const SMALL_STEPS_MAX: u32 = 2;
 /// The lowest `max_tokens` that is worth requesting.
 const TOKENS_MIN: u32 = 256;
 /// The words with which OpenAI, Anthropic and llama.cpp say that the prompt alone exceeds the context.
@@ -19,7 +25,89 @@ const PROMPT_PERCENTS: [u64; 2] = [150, 400];
 /// The tokens that are reserved for the chat template.
 const TEMPLATE_TOKENS: u64 = 100;
 
+/// The `max_tokens` value that keeps one call within the model's context or the account's per-minute token limit.
+pub(in crate::llm::remote) struct TokenRoom {
+    tokens: u32,
+    times_lowered: u32,
+    lowered_by: Option<RoomBound>,
+}
+
+/// What has lowered the `max_tokens` of one call.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::llm::remote) enum RoomBound {
+    Context,
+    /// The account's limit of tokens per minute.
+    Account,
+    /// A refusal that is not understood.
+    Unknown,
+}
+
+impl TokenRoom {
+    pub(in crate::llm::remote) fn new(tokens: u32) -> Self {
+        Self {
+            tokens,
+            times_lowered: 0,
+            lowered_by: None,
+        }
+    }
+
+    pub(in crate::llm::remote) fn tokens(&self) -> u32 {
+        self.tokens
+    }
+
+    /// Chooses a lower limit after a request for `sent` tokens was refused. Returns false if there is no useful one, or
+    /// the limit has been lowered too often.
+    pub(in crate::llm::remote) fn lower(
+        &mut self,
+        refusal: &ServerRefusal,
+        sent: u32,
+        call: &ModelCall,
+    ) -> bool {
+        let bound = refusal.room_bound(sent);
+        let proposed = match bound {
+            Some(RoomBound::Context | RoomBound::Account) => refusal.tokens_below(sent, call.prompt_tokens()),
+            Some(RoomBound::Unknown) => refusal.guess_tokens_below(sent),
+            None => None,
+        };
+        let Some(mut tokens) = proposed else {
+            return false;
+        };
+        if self.times_lowered >= SMALL_STEPS_MAX {
+            tokens = tokens.min(power_of_two_below(sent));
+        }
+
+        let needs_shorter_prompt = call.shorten_below.is_some_and(|needed| tokens < needed);
+        if needs_shorter_prompt || self.times_lowered >= LOWERED_MAX {
+            return false;
+        }
+
+        self.tokens = tokens;
+        self.times_lowered += 1;
+        self.lowered_by = bound;
+        true
+    }
+
+    /// Tells the user why the limit was lowered, if it was.
+    pub(in crate::llm::remote) fn remark(&self) -> Option<String> {
+        let reason = match self.lowered_by? {
+            RoomBound::Context => "context has room for",
+            RoomBound::Account => "account may use in a minute",
+            RoomBound::Unknown => "server accepts",
+        };
+        Some(RemarkForm::LOWERED_TO_FIT.about(reason))
+    }
+}
+
 impl ServerRefusal {
+    /// Returns the bound that a request for `sent` tokens may have exceeded, if any.
+    pub(in crate::llm::remote) fn room_bound(&self, sent: u32) -> Option<RoomBound> {
+        match self.meaning() {
+            RefusalKind::ContextLimit => Some(RoomBound::Context),
+            RefusalKind::BeyondRateLimit => Some(RoomBound::Account),
+            _ => self.guess_tokens_below(sent).map(|_| RoomBound::Unknown),
+        }
+    }
+
     /// Returns the `max_tokens` to try after a request for `sent` tokens was refused, or `None` if a lower value would
     /// not help. `prompt_tokens` is our own estimate.
     pub(in crate::llm::remote) fn tokens_below(&self, sent: u32, prompt_tokens: u64) -> Option<u32> {
@@ -49,7 +137,7 @@ impl ServerRefusal {
 
     /// Returns the `max_tokens` to try after a refusal that is not understood, but may be about that limit. The result
     /// is never below the limit of a plain run.
-    pub(in crate::llm::remote) fn guess_tokens_below(&self, sent: u32) -> Option<u32> {
+    fn guess_tokens_below(&self, sent: u32) -> Option<u32> {
         let is_about_request = matches!(
             self.meaning(),
             RefusalKind::Lasting | RefusalKind::Unsupported(_) | RefusalKind::TooManyTokens
@@ -64,7 +152,7 @@ impl ServerRefusal {
 }
 
 /// Unlike halving, this leads from any limit to the same lower ones, which include the limit of a plain run.
-pub(in crate::llm::remote) fn power_of_two_below(sent: u32) -> u32 {
+fn power_of_two_below(sent: u32) -> u32 {
     sent.div_ceil(2).next_power_of_two()
 }
 
