@@ -79,13 +79,18 @@ impl OptionalParameter {
 pub(super) struct RequestAdaptation {
     /// The parameters that are not sent.
     pub(super) without: BTreeSet<OptionalParameter>,
-    /// The highest `max_tokens` that the model accepts.
-    tokens_max: Option<u32>,
-    tokens_max_expiry: Option<Instant>,
+    limit: Option<LearntLimit>,
     /// Whether the model's server has truncated a prompt.
     has_cut_prompts: bool,
     /// The owner in the server's list of models, once it is known.
     pub(super) owner: Option<String>,
+}
+
+/// The highest `max_tokens` that a model accepts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct LearntLimit {
+    tokens_max: u32,
+    expiry: Instant,
 }
 
 impl RequestAdaptation {
@@ -96,22 +101,19 @@ impl RequestAdaptation {
 
     /// Lowers the `max_tokens` limit to `tokens_max`, unless the limit is already lower.
     pub(super) fn lower(&mut self, tokens_max: u32) {
-        self.tokens_max = Some(self.tokens(tokens_max));
-        self.tokens_max_expiry = Some(Instant::now() + TOKENS_MAX_LIFETIME);
+        self.limit = Some(LearntLimit {
+            tokens_max: self.tokens(tokens_max),
+            expiry: Instant::now() + TOKENS_MAX_LIFETIME,
+        });
     }
 
     /// Forgets an old token limit, so that the next call finds out whether it still holds. A refusal costs nothing.
     pub(super) fn expire(&mut self) {
-        if self
-            .tokens_max_expiry
-            .is_some_and(|expiry| expiry <= Instant::now())
-        {
-            self.tokens_max = None;
-        }
+        self.limit = self.limit.filter(|limit| Instant::now() < limit.expiry);
     }
 
     /// The `max_tokens` to send instead of `wanted`.
     pub(super) fn tokens(&self, wanted: u32) -> u32 {
-        self.tokens_max.map_or(wanted, |max| wanted.min(max))
+        self.limit.map_or(wanted, |limit| wanted.min(limit.tokens_max))
     }
 }
