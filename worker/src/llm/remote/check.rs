@@ -27,8 +27,8 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 const SUFFIX_TIMEOUT: Duration = Duration::from_secs(120);
 /// The timeout for a call that identifies a model. It lets the model load.
 const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(60);
-/// How often such a call is tried while the server is busy or fails.
-const IDENTIFY_TRIES: u32 = 4;
+/// How often a call that has a suffix or identifies a model is tried while the server is busy or fails.
+const TRIES_MAX: u32 = 4;
 /// The `owned_by` values in the model lists of OpenAI, vLLM and SGLang. These servers list a model regardless of which
 /// API it needs.
 const OWNERS_OF_ANY_API: [&str; 5] = ["openai", "openai-internal", "system", "vllm", "sglang"];
@@ -118,12 +118,13 @@ pub async fn check(
     };
     model_list::add_weights(http, endpoint, &mut offered).await;
 
-    let deadline = if suffix.is_some() {
-        SUFFIX_TIMEOUT
+    let (tries_max, deadline) = if suffix.is_some() {
+        (TRIES_MAX, SUFFIX_TIMEOUT)
     } else {
-        CHECK_TIMEOUT
+        (1, CHECK_TIMEOUT)
     };
-    let mut server = RemoteModel::new(endpoint.clone(), http.clone(), settings.call_options(1, deadline));
+    let options = settings.call_options(tries_max, deadline);
+    let mut server = RemoteModel::new(endpoint.clone(), http.clone(), options);
     server.list = ModelList::from_models(offered.clone());
 
     let mut reported = Vec::new();
@@ -158,7 +159,7 @@ pub async fn identify(
     settings: &TrialSettings,
     gate: &impl CallGate,
 ) -> Result<ReportedModel, TrialError> {
-    let options = settings.call_options(IDENTIFY_TRIES, IDENTIFY_TIMEOUT);
+    let options = settings.call_options(TRIES_MAX, IDENTIFY_TIMEOUT);
     let server = RemoteModel::new(endpoint.clone(), http.clone(), options);
 
     let error = match trial::run(&server, model, settings, IDENTIFY_TIMEOUT, gate).await {

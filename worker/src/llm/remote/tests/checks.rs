@@ -1,6 +1,7 @@
 //! Tests of the checks that run against a server before a run starts.
 
 use super::*;
+use crate::llm::CallKind;
 use crate::llm::models::{check, identify};
 use crate::llm::remote::{ModelCheckError, TrialSettings};
 
@@ -97,6 +98,30 @@ async fn unreachable_server_is_reported() {
         matches!(checked, Err(ModelCheckError::Unreachable { .. })),
         "{checked:?}"
     );
+}
+
+#[tokio::test]
+async fn suffix_check_outlasts_transient_errors() {
+    let failure = ScriptedResponse::refusal(500, "", "internal error");
+    let server = ModelServer::in_sequence([busy(), failure, ScriptedResponse::text("Hi")]);
+    let models = ["ignores-suffix"];
+    server.set_models(&models);
+    let settings = TrialSettings {
+        kind: CallKind::Completion {
+            stop: Vec::new(),
+            suffix: Some(" word".repeat(64)),
+        },
+        delivery: DeliveryMode::Whole,
+        ..trial()
+    };
+
+    let checked = check(&endpoint(&server.url()), &models, &settings).await.unwrap();
+
+    assert!(
+        matches!(checked, Err(ModelCheckError::NoSuffix { .. })),
+        "{checked:?}"
+    );
+    assert_eq!(server.calls_n(), 3);
 }
 
 #[tokio::test]
