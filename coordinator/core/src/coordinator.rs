@@ -89,6 +89,11 @@ impl CoordinatorTimeouts {
         }
     }
 
+    /// Whether the workers exit with the coordinator, as in [`Self::without_grace`]. A fleet always has a grace period.
+    pub(crate) fn is_for_local_workers(&self) -> bool {
+        self.grace_max_ms() == 0
+    }
+
     /// Returns the longest grace period of any role.
     pub(crate) fn grace_max_ms(&self) -> u64 {
         self.grace_gen_ms.max(self.grace_eval_ms)

@@ -145,8 +145,7 @@ impl Coordinator {
 
     /// Returns a worker's name in the form that fits a record. The workers of a local run have no name that its user knows.
     pub(crate) fn recorded_name(&self, worker: WorkerId) -> Option<String> {
-        let exits_with_coordinator = self.timing.grace_max_ms() == 0;
-        if exits_with_coordinator {
+        if self.timing.is_for_local_workers() {
             return None;
         }
 

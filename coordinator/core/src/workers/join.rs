@@ -194,8 +194,8 @@ impl Coordinator {
         reason: RemovalReason,
         effects: &mut Effects,
     ) {
-        let is_awaited =
-            self.timing.grace_max_ms() > 0 && matches!(reason, RemovalReason::Lost | RemovalReason::Silent);
+        let is_awaited = !self.timing.is_for_local_workers()
+            && matches!(reason, RemovalReason::Lost | RemovalReason::Silent);
         let worker = if is_awaited {
             self.fleet.lose(link, now.monotonic_ms)
         } else {
