@@ -10,7 +10,7 @@ use std::fs;
 use roundhouse_tests::host::{self, SYSTEM_PYTHON};
 use roundhouse_tests::model_server::{ModelServer, ScriptedResponse};
 use roundhouse_tests::skip::Need;
-use roundhouse_tests::{ProcessOutput, TestDir, workspace};
+use roundhouse_tests::{ProcessOutput, TestDir, assert_has, workspace};
 use serde_json::json;
 
 /// An answer that solves the first problem of [`place`], but not the second.
@@ -60,9 +60,4 @@ fn expect(code: i32, place: &TestDir, host: &str, command: &str) -> ProcessOutpu
     ));
     assert_eq!(ran.code, Some(code), "{command}\n{}{}", ran.stdout, ran.stderr);
     ran
-}
-
-#[track_caller]
-fn assert_has(text: &str, part: &str) {
-    assert!(text.contains(part), "no `{part}` in:\n{text}");
 }

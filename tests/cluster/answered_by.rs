@@ -4,7 +4,7 @@ use std::fs;
 
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::{ModelServer, ScriptedResponse};
-use roundhouse_tests::{ProcessOutput, TestDir, json, wait_until};
+use roundhouse_tests::{ProcessOutput, TestDir, assert_has, json, wait_until};
 use serde_json::{Value, json};
 
 use super::{assert_code, only_run, write_sums};
@@ -53,11 +53,6 @@ fn answering(place: &TestDir, key: &str) -> Vec<Value> {
     let results = json(&place.path().join("baseline_results.json"));
     let models = results["summary"]["answered_by"].as_array().unwrap();
     models.iter().map(|model| model[key].clone()).collect()
-}
-
-#[track_caller]
-fn assert_has(text: &str, part: &str) {
-    assert!(text.contains(part), "no `{part}` in:\n{text}");
 }
 
 #[test]

@@ -11,10 +11,9 @@ use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::monitoring::page;
 use roundhouse_tests::postgres::own_address;
 use roundhouse_tests::processes::terminate;
-use roundhouse_tests::{json, wait_until};
+use roundhouse_tests::{assert_has, json, wait_until};
 
 use self::study::{ALL_CALLS, BEFORE_STAGES, Study};
-use super::methods::assert_has;
 use super::text_of;
 
 #[test]

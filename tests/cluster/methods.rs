@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::{ModelServer, Reply, ScriptedResponse};
 use roundhouse_tests::processes::terminate;
-use roundhouse_tests::wait_until;
+use roundhouse_tests::{assert_has, wait_until};
 
 use super::{assert_code, write_sums};
 
@@ -155,11 +155,6 @@ impl Lab {
         assert_eq!(self.take_calls(), calls, "{output}");
         output
     }
-}
-
-#[track_caller]
-pub(super) fn assert_has(text: &str, part: &str) {
-    assert!(text.contains(part), "no `{part}` in:\n{text}");
 }
 
 #[test]

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::{ModelServer, ScriptedResponse};
-use roundhouse_tests::{ProcessOutput, TestDir, json};
+use roundhouse_tests::{ProcessOutput, TestDir, assert_has, json};
 use serde_json::{Value, json};
 
 use super::evaluating::write_rows;
@@ -91,11 +91,6 @@ impl Lab {
     fn compared(&self, runs: &str) -> Value {
         serde_json::from_str(&self.command(0, &format!("compare {runs} --format json")).stdout).unwrap()
     }
-}
-
-#[track_caller]
-fn assert_has(text: &str, part: &str) {
-    assert!(text.contains(part), "no `{part}` in: {text}");
 }
 
 #[track_caller]

@@ -7,7 +7,9 @@ use std::process::Stdio;
 
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::{ModelServer, Request, ScriptedResponse};
-use roundhouse_tests::{ProcessOutput, TestDir, coordinator, entries, json, printed_command, wait_until};
+use roundhouse_tests::{
+    ProcessOutput, TestDir, assert_has, coordinator, entries, json, printed_command, wait_until,
+};
 use serde_json::json;
 
 use super::evaluating::write_rows;
@@ -147,11 +149,6 @@ fn text_of(ran: &ProcessOutput, code: i32) -> String {
     let text = format!("{}{}", ran.stdout, ran.stderr);
     assert_eq!(ran.code, Some(code), "{text}");
     text
-}
-
-#[track_caller]
-fn assert_has(text: &str, part: &str) {
-    assert!(text.contains(part), "`{part}` is not in:\n{text}");
 }
 
 #[test]

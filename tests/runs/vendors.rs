@@ -3,7 +3,7 @@
 use std::fs;
 
 use roundhouse_tests::model_server::{ModelServer, Reply, Request, ScriptedResponse, Tokens};
-use roundhouse_tests::{TestDir, printed_command};
+use roundhouse_tests::{TestDir, assert_has, printed_command};
 use serde_json::{Value, json};
 
 use super::evaluating::write_rows;
@@ -46,11 +46,6 @@ impl Lab {
         assert_eq!(ran.code, Some(code), "{output}");
         output
     }
-}
-
-#[track_caller]
-fn assert_has(text: &str, part: &str) {
-    assert!(text.contains(part), "no `{part}` in: {text}");
 }
 
 fn bad_request(message: &str) -> ScriptedResponse {

@@ -215,6 +215,12 @@ pub fn documented_code_block(page: &str, tag: &str) -> String {
     block.expect("the page contains the block").1.to_owned()
 }
 
+/// Asserts that `text` contains `part`.
+#[track_caller]
+pub fn assert_has(text: &str, part: &str) {
+    assert!(text.contains(part), "no `{part}` in:\n{text}");
+}
+
 /// Returns the first text in backticks that begins with `start`.
 ///
 /// # Panics

@@ -5,7 +5,7 @@ use std::fs;
 
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::{ModelServer, ScriptedResponse};
-use roundhouse_tests::wait_until;
+use roundhouse_tests::{assert_has, wait_until};
 
 use super::{ask, data, done, lab, listed};
 use crate::cluster::{assert_code, write_sums};
@@ -47,11 +47,6 @@ fn submitted(fleet: &Fleet, who: &str, flags: &str) -> Vec<String> {
     runs.iter()
         .map(|run| run["run"].as_str().unwrap().to_owned())
         .collect()
-}
-
-#[track_caller]
-fn assert_has(text: &str, part: &str) {
-    assert!(text.contains(part), "no `{part}` in:\n{text}");
 }
 
 #[test]

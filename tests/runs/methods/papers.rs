@@ -1,5 +1,7 @@
 //! Tests with files and methods in the forms that papers publish.
 
+use roundhouse_tests::assert_has;
+
 use super::*;
 
 const ABSOLUTE: &str = "def size(x): return abs(x)";
@@ -39,11 +41,6 @@ fn follow_advice(place: &TestDir, message: &str) {
         .split('`')
         .find_map(|part| part.strip_prefix("coordinator "));
     typed(place, command.expect(message));
-}
-
-#[track_caller]
-fn assert_has(text: &str, part: &str) {
-    assert!(text.contains(part), "no `{part}` in: {text}");
 }
 
 #[test]
