@@ -16,7 +16,6 @@ use crate::comparison::{labels, shown, write_figure};
 use crate::console::exit_code::{WithHint as _, usage};
 use crate::console::messages::{note, warning};
 use crate::flags::labels::LabelArgs;
-use crate::plan::directory::ends_with_id;
 use crate::saved_runs::stages;
 use crate::saved_runs::{tried_beside, with_comparison_files};
 use roundhouse_results::analysis::run_pair::RunPair;
@@ -146,9 +145,10 @@ pub fn run(args: &CompareArgs) -> anyhow::Result<()> {
             texts.evaluation_time_name
         );
     }
-    if !staged && args.runs.iter().any(|path| is_of_local_experiment(path)) {
+    if !staged && have_overlapped(&summaries) {
         note!(
-            "the runs of an experiment share their slots, so their times depend on each other; `--staged` keeps them apart"
+            "some of these runs overlapped, so their times depend on each other if they shared slots or a server; \
+             `run --staged` keeps the runs of an experiment apart"
         );
     }
 
@@ -189,10 +189,9 @@ fn compare_with(baseline: usize, runs: &[(&str, &RunData)], paths: &[PathBuf]) -
     pairs
 }
 
-/// `path` is a run's directory or its summary.
-fn is_of_local_experiment(path: &Path) -> bool {
-    let mut last_names = path.iter().rev().take(2);
-    last_names.any(|name| ends_with_id(&name.to_string_lossy()))
+fn have_overlapped(runs: &[&SummaryDocument]) -> bool {
+    runs.iter()
+        .any(|run| runs.iter().any(|other| run.began_during(other)))
 }
 
 fn warn_if_unfinished(name: &str, summary: &SummaryDocument) {
@@ -309,5 +308,20 @@ mod tests {
              ⏱️  评估耗时: 90 秒 (~1.5 分钟)\n\
              ⏱️  总耗时: 360 秒 (~6 分钟)\n"
         );
+    }
+
+    fn period(start_s: &str, end_s: &str) -> SummaryDocument {
+        let [started, ended] = [start_s, end_s].map(|second| format!("2026-02-09T15:30:{second}"));
+        let summary = serde_json::json!({"started": started, "timestamp": ended});
+        serde_json::from_value(summary).expect("every key of a summary is optional")
+    }
+
+    #[test]
+    fn only_simultaneous_runs_have_overlapped() {
+        let first = period("10", "20.500000");
+
+        assert!(have_overlapped(&[&period("20", "30"), &first]));
+        assert!(!have_overlapped(&[&first, &period("21", "30")]));
+        assert!(!have_overlapped(&[&first, &first]));
     }
 }

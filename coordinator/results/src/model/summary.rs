@@ -69,6 +69,11 @@ impl SummaryDocument {
         self.started.as_ref().unwrap_or(&self.timestamp)
     }
 
+    /// Whether the run began while `other` was in progress. Both times are local ones, in ISO 8601.
+    pub fn began_during(&self, other: &Self) -> bool {
+        other.started() < self.started() && self.started() < other.timestamp.as_str()
+    }
+
     pub(crate) fn data_set(&self) -> Option<&DataSet> {
         self.provenance.as_ref()?.data_set.as_ref()
     }
