@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import atexit
 import json
 import os
@@ -131,14 +130,14 @@ class Benchmark(ServiceClient):
         self, replies: Iterable[tuple[str | int, str | None] | tuple[str | int, str | None, str]]
     ) -> list[BenchmarkResult]:
         """Judges tuples of the arguments of `judge` on all cores, and returns the results in the same order."""
-        return self._call_all(
+        return self._service.threads.call_all(
             partial(self._judge, item[0], item[1], item[2] if len(item) == 3 else "stop") for item in replies
         )
 
     async def ajudge(self, id: str | int, reply: str | None, finish_reason: str = "stop") -> BenchmarkResult:
         """Like `judge`. Cancelling the task stops the program."""
-        with self._submitted([partial(self._judge, id, reply, finish_reason)]) as futures:
-            return await asyncio.wrap_future(futures[0])
+        results = await self._service.threads.acall_all([partial(self._judge, id, reply, finish_reason)])
+        return results[0]
 
     def report(self) -> str:
         """Returns the scores and the warnings that a run would print for the replies judged so far."""

@@ -14,10 +14,11 @@ from functools import lru_cache, partial
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any, Literal, overload
 
-from ._client import Call, ServiceClient
+from ._client import ServiceClient
 from ._errors import InfrastructureError, InvalidRequestError, JudgeError
 from ._rows import SharedRow
 from ._service import ServiceSettings
+from ._threads import Call
 
 if TYPE_CHECKING:
     Row = Mapping[str, Any] | str
@@ -141,7 +142,7 @@ class Judge(ServiceClient):
             # Switching threads would double the overhead.
             row, answer, *own = pairs[0]
             return [self._judge(SharedRow(row, {**options, **dict(*own)}), answer, None)]
-        return self._call_all(self._calls(pairs, options, return_errors))
+        return self._service.threads.call_all(self._calls(pairs, options, return_errors))
 
     async def ajudge(self, row: Row, answer: str, **options: Any) -> JudgeResult:
         """Like `judge`. Cancelling the task stops the program."""
@@ -157,8 +158,7 @@ class Judge(ServiceClient):
     ) -> list[JudgeResult | JudgeError]: ...
     async def ajudge_many(self, pairs: Pairs, *, return_errors: bool = False, **options: Any) -> list[Any]:
         """Like `judge_many`. Cancelling the task stops the programs."""
-        with self._submitted(self._calls(pairs, options, return_errors)) as futures:
-            return await asyncio.gather(*map(asyncio.wrap_future, futures))
+        return await self._service.threads.acall_all(self._calls(pairs, options, return_errors))
 
     def __enter__(self) -> Judge:  # noqa: PYI034 - Python 3.8 has no `Self`
         """Starts or contacts the service, so that a failure shows before the first answer."""
@@ -166,7 +166,8 @@ class Judge(ServiceClient):
         return self
 
     async def __aenter__(self) -> Judge:  # noqa: PYI034
-        return await asyncio.wrap_future(self._service.threads.submit(self.__enter__))
+        await self._service.threads.acall_all([lambda _: self.__enter__()])
+        return self
 
     async def __aexit__(self, *_: object) -> None:
         await asyncio.get_running_loop().run_in_executor(None, self.close)

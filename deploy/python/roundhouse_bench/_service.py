@@ -14,7 +14,6 @@ import time
 import warnings
 import weakref
 from collections import Counter
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from typing import Any, Callable
 
@@ -23,6 +22,7 @@ from ._errors import InfrastructureError, InvalidRequestError
 from ._hosts import Host, least_loaded, usable
 from ._http import WAKE_INTERVAL_S, Check, ConnectionLost, Endpoint, Unresponsive, is_transient
 from ._rows import RowRequest
+from ._threads import ThreadPool
 
 # How often a request is sent if the service fails. A busy service (504) is tried until the call's timeout.
 ATTEMPTS_MAX = 3
@@ -60,7 +60,7 @@ class Service:
         self._hosts = [Host.shared(it, credential) for it in url] if isinstance(url, tuple) else []
         self._child: ChildService | None = None
         self._users: weakref.WeakSet[object] = weakref.WeakSet()
-        self.threads = ThreadPoolExecutor(settings.concurrency, "roundhouse")
+        self.threads = ThreadPool(settings.concurrency)
 
     @staticmethod
     def acquire(settings: ServiceSettings, user: object) -> Service:
@@ -208,7 +208,7 @@ def _after_fork() -> None:
     _lock = threading.RLock()
     for settings, service in _services.items():
         service._close_idle()
-        service.threads = ThreadPoolExecutor(settings.concurrency, "roundhouse")
+        service.threads = ThreadPool(settings.concurrency)
 
 
 @atexit.register

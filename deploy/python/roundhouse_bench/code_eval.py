@@ -63,7 +63,8 @@ class CodeEval:
             for completion_id, candidate in enumerate(candidates)
         }
         workers = threading.Semaphore(num_workers)
-        endings = self._judge._call_all(partial(self._run, text, timeout, workers) for text in scripts.values())
+        calls = (partial(self._run, text, timeout, workers) for text in scripts.values())
+        endings = self._judge._service.threads.call_all(calls)
 
         results: dict[int, list[tuple[int, dict[str, Any]]]] = defaultdict(list)
         for (task_id, completion_id), ending in zip(scripts, endings):

@@ -115,6 +115,33 @@ for call, arguments in [(judge.judge, (TWICE, SLEEPS)), (judge.judge_many, ([(TW
     assert output_of(code) == ["AC", "True"] * 2
 
 
+def test_interrupt_at_any_point_of_a_batch_blocks_nothing():
+    # Python handles a signal when a function begins, or a built-in one returns. Each round takes the next such point.
+    code = """
+def interrupt(frame, event, argument):
+    global points_left
+    points_left -= event in ("call", "c_return")
+    if points_left == 0:
+        raise KeyboardInterrupt
+Judge._judge = lambda self, row, answer, cancelled: answer
+pairs, interrupts = [(TWICE, "a"), (TWICE, "b")], 0
+for point in range(1, 10_000):
+    # Other settings give a judge new threads.
+    judge, points_left = Judge(slots=point), point
+    try:
+        sys.setprofile(interrupt)
+        judge.judge_many(pairs)
+        sys.setprofile(None)
+    except KeyboardInterrupt:
+        interrupts += 1
+    assert judge.judge_many(pairs) == ["a", "b"]
+    if points_left > 0:
+        break
+print(interrupts > 0, points_left > 0)
+"""
+    assert output_of(code) == ["True", "True"]
+
+
 def test_last_close_ends_calls_and_service():
     first = Judge(flags=FLAGS, slots=1)
     second = pickle.loads(pickle.dumps(first))
