@@ -15,7 +15,9 @@ use roundhouse_dataset::judging::JudgingChoices;
 use roundhouse_dataset::quarantine::QuarantineFile;
 use roundhouse_dataset::samples::SampleSet;
 use roundhouse_dataset::{BlobSpool, LoadedDataset, ProblemHead, ProblemSelection, UnsupportedRule};
-use roundhouse_proto::run::benchmark::{BenchmarkRules, LocalEnvironment, PartOfProblems};
+use roundhouse_proto::run::benchmark::{
+    BenchmarkRules, LocalEnvironment, PartOfProblems, rests_on_public_tests,
+};
 use roundhouse_proto::run::category::ProblemCategory;
 use roundhouse_proto::{
     AssemblyRules, CaseRules, CompletionPrompt, Digest, EvaluationSettings, GivenProgram, KnownFault,
@@ -287,7 +289,7 @@ impl<'a> RunDraft<'a> {
             ids.extend(only_public.map(|(problem, _)| problem.source_id.clone()));
         }
 
-        if 2 * ids.len() >= self.stored.len() {
+        if rests_on_public_tests(ids.len(), self.stored.len()) {
             ids
         } else {
             BTreeSet::new()

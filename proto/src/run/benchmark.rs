@@ -90,6 +90,11 @@ impl BenchmarkRules {
     }
 }
 
+/// Whether a score rests on public tests, if `only_public` of its `total` problems or samples have no others.
+pub fn rests_on_public_tests(only_public: usize, total: usize) -> bool {
+    2 * only_public >= total
+}
+
 /// A field that seems to hold tests, and that a benchmark does not read. Its texts are untrusted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnusedTests {

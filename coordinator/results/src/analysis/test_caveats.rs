@@ -1,6 +1,7 @@
 //! Finds out whether a score rests on tests that the method could see.
 
 use roundhouse_core::views::summary::RunSummary;
+use roundhouse_proto::run::benchmark::rests_on_public_tests;
 use roundhouse_proto::{ProblemSpec, SessionEvent, SessionSettings, TesterMode};
 
 use crate::model::test_caveats::{OnlyPublicTests, TestCaveats, TestsRun};
@@ -44,7 +45,7 @@ fn only_public(run: &RunSummary) -> Option<OnlyPublicTests> {
         }
     }
 
-    let is_common = 2 * found.samples >= found.of;
+    let is_common = rests_on_public_tests(found.samples, found.of);
     let is_doubtful = found.lacks_hidden || found.method_ran != TestsRun::Nothing;
     (is_common && is_doubtful).then_some(found)
 }
