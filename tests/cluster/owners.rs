@@ -81,6 +81,16 @@ fn listed(fleet: &Fleet, who: &str, words: &str, field: &str) -> Vec<Value> {
 }
 
 #[test]
+fn plan_names_the_id_that_a_personal_run_gets() {
+    let fleet = lab();
+    let command = "submit --model reference --limit 1 --name paper";
+    let plan = done(&fleet, "anna", &format!("{command} --dry-run")).stdout;
+    let submitted = done(&fleet, "anna", command).stdout;
+
+    assert!(plan.contains(&submitted[..8]), "{plan}{submitted}");
+}
+
+#[test]
 fn same_command_gives_each_owner_their_own_run() {
     let mut fleet = lab();
     let people = ["anna", "ben", "client"];

@@ -147,7 +147,8 @@ impl FleetPlanner {
         again: &str,
         messages: &mut MessageList,
     ) -> anyhow::Result<Step> {
-        let wanted = self.describe(built, purpose, again, messages);
+        let mut wanted = self.describe(built, purpose, again, messages);
+        self.identify(&mut wanted);
         let step = self.choose(&mut built.spec, wanted, again, messages)?;
 
         self.explain_method(&step, 0, messages);
@@ -170,15 +171,9 @@ impl FleetPlanner {
         wanted
     }
 
-    /// Chooses the step for `wanted`, and writes it into `spec`.
-    pub(super) fn choose(
-        &mut self,
-        spec: &mut RunSpec,
-        mut wanted: WantedRun,
-        again: &str,
-        messages: &mut MessageList,
-    ) -> anyhow::Result<Step> {
-        self.planner.renew(&wanted, &mut self.stored);
+    /// Gives `wanted` its id, which depends on the runs that it replaces.
+    pub(super) fn identify(&mut self, wanted: &mut WantedRun) {
+        self.planner.renew(wanted, &mut self.stored);
         self.superseded
             .extend(self.stored.replaced.iter().map(|run| run.id));
 
@@ -186,7 +181,16 @@ impl FleetPlanner {
             wanted.run.id = renewal::fleet_run_id(&wanted.run, subdirectory, &self.superseded);
         }
         wanted.run.name = brief(wanted.run.id);
+    }
 
+    /// Chooses the step for `wanted`, which has its id, and writes it into `spec`.
+    pub(super) fn choose(
+        &mut self,
+        spec: &mut RunSpec,
+        wanted: WantedRun,
+        again: &str,
+        messages: &mut MessageList,
+    ) -> anyhow::Result<Step> {
         let step = self.planner.add(&wanted, &self.stored.runs)?;
         // A retry of failed problems is meant to ask the model again, so that needs no explanation.
         let may_surprise = wanted.is_paid && spec.parent.is_none();

@@ -5,6 +5,7 @@ mod versions;
 use roundhouse_core::run::RunSpec;
 use roundhouse_proto::{Role, RunId};
 use roundhouse_server::driver::stamp;
+use roundhouse_text::run_id::brief;
 use uuid::Uuid;
 
 use super::following::print_header;
@@ -160,6 +161,10 @@ impl<'a> RunPreparer<'a> {
         let mut wanted = self.planner.describe(&mut built, purpose, again, messages);
         let version = wait_for(self.find_version(&mut wanted, &run.options.method))?;
         wait_for(self.renew_other_models(&wanted, &built.spec, messages))?;
+
+        self.planner.identify(&mut wanted);
+        // A personal credential gives the run another id, which is the one that messages must name.
+        wanted.run.name = brief(wait_for(self.client.resolve(wanted.run.id))?.run);
 
         let step = self.planner.choose(&mut built.spec, wanted, again, messages)?;
         let mut setup = FleetSetup::new(built);

@@ -46,7 +46,7 @@ impl StagePlanner<'_> {
 
         let mut spec = stage::derive(&wanted.options(stored), settings.clone(), stamp());
         spec.continues = Some(first_id);
-        let wanted = WantedRun::new(&spec, None, RunPurpose::Baseline);
+        let mut wanted = WantedRun::new(&spec, None, RunPurpose::Baseline);
 
         let mut planner = FleetPlanner::new(self.subdirectory, Vec::new());
         planner.continue_experiment(self.superseded.clone(), Reuse::StoredRuns);
@@ -62,6 +62,7 @@ impl StagePlanner<'_> {
             }
         }
 
+        planner.identify(&mut wanted);
         let step = planner.choose(&mut spec, wanted, "", &mut MessageList::default())?;
         Ok(DerivedStage { spec, step, first })
     }
