@@ -35,6 +35,7 @@ fn one_fetch_brings_all_stages_and_the_conclusion() {
 
     assert_eq!(study.finish(), ALL_CALLS);
     assert!(study.fleet.runs().iter().all(|run| run["priority"] == -5));
+    assert_has(&study.command("cancel paper", 1), "`paper` is an experiment");
     let status = study.command("status paper", 0);
     assert_has(&status, "mine.py:solve, calls=7 against the baseline");
     assert_has(&status, "concluded: No significant difference");

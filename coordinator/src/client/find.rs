@@ -9,6 +9,7 @@ use roundhouse_text::run_id::SHORT_CHARS_MIN;
 use super::CoordinatorConnection;
 use super::listing::RunScope;
 use super::seen::{RunList, SeenRun, SeenWorker};
+use roundhouse_proto::shell::shell_word;
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 
 /// The alias for the newest run.
@@ -30,6 +31,11 @@ pub enum FindError {
         asked: String,
         /// Whether there are older runs that were not searched.
         more: bool,
+    },
+    /// The name is that of an experiment.
+    Experiment {
+        /// The user's input.
+        asked: String,
     },
     /// No worker matches.
     NoWorker {
@@ -63,6 +69,13 @@ impl Diagnose for FindError {
                      {PREFIX_CHARS_MIN} characters, its directory, or `{LAST}`"
                 ))
             }
+            Self::Experiment { asked } => Diagnostic::new(format!(
+                "`{asked}` is an experiment, and this command takes a run"
+            ))
+            .hint(format!(
+                "`coordinator status {}` lists the ids of its runs",
+                shell_word(asked)
+            )),
             Self::NoWorker { asked } => Diagnostic::new(format!("no worker `{asked}`")).hint(
                 "list the workers with `coordinator workers --json`; give the name of a worker, its id, \
                  or the beginning of either",
@@ -144,6 +157,13 @@ pub fn pick<'a>(asked: &str, runs: &'a [SeenRun], more: bool) -> Result<&'a Seen
     let mut found = by_id(asked, runs);
     if found.is_empty() {
         found = by_dir(asked, runs);
+    }
+
+    let is_part = |run: &SeenRun| run.experiment.as_ref().is_some_and(|part| part.name == asked);
+    if found.is_empty() && runs.iter().any(is_part) {
+        return Err(FindError::Experiment {
+            asked: one_line(asked, NAME_CHARS_MAX),
+        });
     }
 
     let advice = "runs; give more characters of the id";
