@@ -152,6 +152,19 @@ pub(super) fn words_for(name: &str) -> String {
     }
 }
 
+/// Lists settings for a note below a table. A setting without a flag gets its heading, since users never type its name.
+pub(crate) fn listed(names: &[&str]) -> String {
+    let mut shown: Vec<&str> = Vec::new();
+    for &name in names {
+        let flagless = all().iter().find(|it| it.name == name && it.flags().is_empty());
+        let text = flagless.and_then(|it| it.heading.as_deref()).unwrap_or(name);
+        if !shown.contains(&text) {
+            shown.push(text);
+        }
+    }
+    shown.join(", ")
+}
+
 /// Whether a message that names `cause` need not name `name` too.
 pub(crate) fn is_implied_by(name: &str, cause: &str) -> bool {
     let mut causes = TABLE.implied_by.get(name).into_iter().flatten();

@@ -10,6 +10,7 @@ use super::wording::{WordedCell, WordedRow};
 use crate::analysis::score_table::cell::{ScoreCell, ScoreRank};
 use crate::analysis::score_table::names::line;
 use crate::analysis::score_table::{ScoreColumn, ScoreTable};
+use crate::model::settings;
 use crate::output::sentences::{EN, fill};
 
 impl ScoreTable {
@@ -98,7 +99,7 @@ impl ScoreTable {
             notes.push(format!("contests from {} to {}", window.since, window.until));
         }
         if !column.differing.is_empty() {
-            notes.push(fill(EN.scores.differing, &[&column.differing.join(", ")]));
+            notes.push(fill(EN.scores.differing, &[&settings::listed(&column.differing)]));
         }
         notes.extend(self.price_note(column, &EN));
         notes.extend(column.warning.clone());

@@ -308,6 +308,21 @@ fn different_sample_counts_are_noted() {
 }
 
 #[test]
+fn note_names_a_changed_method_file_in_words() {
+    let file = |digest: &str| {
+        [(
+            "provenance/external_method",
+            json!({"id": {"name": "mine", "sha256": digest.repeat(64)}}),
+        )]
+    };
+    let table = ScoreTable::from_runs(&[run("a", "1", &file("a")), run("b", "0", &file("b"))]);
+    assert_eq!(
+        table.notes(En),
+        ["bench: the runs differ in these settings: method's file"]
+    );
+}
+
+#[test]
 fn models_with_different_method_settings_are_noted() {
     let rounds = |count: u32| {
         [

@@ -13,6 +13,7 @@ use crate::analysis::score_table::names::line;
 use crate::analysis::score_table::scored_run::LeftOutReason;
 use crate::analysis::score_table::settings::{ARGUMENTS, RunSetting, VERSION};
 use crate::analysis::score_table::{CellMeasure, ScoreColumn, ScoreRow, ScoreTable};
+use crate::model::settings;
 use crate::output::sentences::{EN, Texts, fill};
 use crate::statistics::score_range::ScoreRange;
 
@@ -383,7 +384,7 @@ impl ScoreColumn {
             notes.push(texts.window_of_run(window, self.problems));
         }
         if !self.differing.is_empty() {
-            notes.push(fill(words.differing, &[&self.differing.join(", ")]));
+            notes.push(fill(words.differing, &[&settings::listed(&self.differing)]));
         }
         if !self.unknown.is_empty() {
             notes.push(fill(words.unrecorded, &[&self.unknown.join(", ")]));
