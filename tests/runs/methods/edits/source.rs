@@ -65,6 +65,27 @@ fn repeat_completes_the_files_of_a_killed_run() {
 }
 
 #[test]
+fn file_stays_withheld_without_its_variable() {
+    let mut project = Project::new("from wording import HINT\nopen('log', 'w').write('a')\nprint(ask(HINT))");
+    project.variables = vec![("LAB_PASSWORD", "correct horse battery".into())];
+    fs::write(
+        project.place.path().join("wording.py"),
+        "HINT = '' # correct horse battery",
+    )
+    .unwrap();
+    project.repeat("");
+    let run = &project.runs_of("mine")[0];
+
+    project.variables.clear();
+    fs::write(run.join(".state/method-files.json"), "{}").unwrap();
+    project.repeat("").says("nothing to do");
+
+    assert!(!run.join("method_source/wording.py").exists());
+    let list = fs::read_to_string(run.join("method_source_omitted.txt")).unwrap();
+    assert!(list.contains("wording.py: it holds a key"), "{list}");
+}
+
+#[test]
 fn secrets_are_only_listed() {
     let mut project = Project::new(READS_ALL);
     project.variables = vec![

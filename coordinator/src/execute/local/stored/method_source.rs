@@ -28,6 +28,8 @@ pub(crate) struct SourceCopy {
     place: MethodPlace,
     main_hash: Digest,
     secrets: SecretScreen,
+    /// The list of omissions that an earlier command has left. That command may have known other secrets.
+    earlier_list: String,
     /// The size of each file's copy or the reason why it has none, by the file's absolute path.
     outcomes: BTreeMap<PathBuf, Result<u64, Omission>>,
     copied_bytes: u64,
@@ -70,11 +72,13 @@ impl SourceCopy {
         main_hash: Digest,
         secrets: SecretScreen,
     ) -> io::Result<Self> {
+        let earlier_list = if_found(fs::read_to_string(run_dir.join(OMITTED_SOURCE_FILE)))?;
         Ok(Self {
             run_dir: run_dir.to_owned(),
             place: MethodPlace::new(main_file)?,
             main_hash,
             secrets,
+            earlier_list: earlier_list.unwrap_or_default(),
             outcomes: BTreeMap::new(),
             copied_bytes: 0,
         })
@@ -196,6 +200,11 @@ impl SourceCopy {
     fn check_path(&self, path: &Path) -> Result<(), Omission> {
         self.check_name(path)?;
 
+        let as_secret = list_line(&self.listed_name(path), Omission::SecretContent);
+        if self.earlier_list.lines().any(|line| line == as_secret) {
+            return Err(Omission::SecretContent);
+        }
+
         let extension = path.extension().unwrap_or_default();
         let is_source = EXTENSIONS
             .iter()
@@ -240,17 +249,20 @@ impl SourceCopy {
     }
 
     fn omissions(&self) -> impl Iterator<Item = (String, Omission)> {
-        self.outcomes.iter().filter_map(|(path, outcome)| {
-            let reason = outcome.err()?;
-            let name = self.name_of(path).unwrap_or_else(|| path.clone());
-            Some((name.display().to_string(), reason))
-        })
+        self.outcomes
+            .iter()
+            .filter_map(|(path, outcome)| Some((self.listed_name(path), outcome.err()?)))
+    }
+
+    fn listed_name(&self, path: &Path) -> String {
+        let name = self.name_of(path).unwrap_or_else(|| path.to_owned());
+        name.display().to_string()
     }
 
     fn write_list(&self) -> io::Result<()> {
         let lines: String = self
             .omissions()
-            .map(|(name, reason)| format!("{}: {reason}\n", name.escape_debug()))
+            .map(|(name, reason)| list_line(&name, reason) + "\n")
             .collect();
 
         if lines.is_empty() {
@@ -289,4 +301,8 @@ impl SourceFile {
         file.persist(target)?;
         Ok(())
     }
+}
+
+fn list_line(name: &str, reason: Omission) -> String {
+    format!("{}: {reason}", name.escape_debug())
 }
