@@ -312,7 +312,7 @@ fn note_names_a_changed_method_file_in_words() {
     let file = |digest: &str| {
         [(
             "provenance/external_method",
-            json!({"id": {"name": "mine", "sha256": digest.repeat(64)}}),
+            json!({"timeout_ms": 1, "calls_max": 1, "id": {"name": "mine", "sha256": digest.repeat(64)}}),
         )]
     };
     let table = ScoreTable::from_runs(&[run("a", "1", &file("a")), run("b", "0", &file("b"))]);
@@ -436,7 +436,7 @@ fn other_snapshot_is_named_only_within_a_model() {
 
     assert_eq!(notes("b"), "");
     for part in [
-        "settings: answered-by, server\n",
+        "settings: answering model, server\n",
         "by: a-2026-01-15",
         "by: a-2026-09-30",
     ] {

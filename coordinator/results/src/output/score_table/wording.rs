@@ -387,7 +387,7 @@ impl ScoreColumn {
             notes.push(fill(words.differing, &[&settings::listed(&self.differing)]));
         }
         if !self.unknown.is_empty() {
-            notes.push(fill(words.unrecorded, &[&self.unknown.join(", ")]));
+            notes.push(fill(words.unrecorded, &[&settings::listed(&self.unknown)]));
         }
         if self.is_undecided {
             notes.push(words.undecided.to_owned());
