@@ -93,6 +93,11 @@ fn watching_and_repeating_cause_no_call() {
     study.allow(usize::MAX);
     assert!(patient.wait().unwrap().success());
     assert_has(&text_of(&study.fleet, &saved), "at that cost");
+
+    let repeated = study.submit("", 0);
+    assert_has(&repeated, "is already complete, and makes no call");
+    assert!(!repeated.contains("the run makes"), "{repeated}");
+    study.fleet.wait_for_rest();
     assert_eq!((study.calls(), study.checks()), (ALL_CALLS, 2));
 }
 

@@ -43,7 +43,8 @@ use crate::client::CoordinatorConnection;
 use crate::client::seen::SeenRun;
 use crate::client::table::{print, print_json_or};
 use crate::console::exit_code::{INTERRUPTED, WithHint as _, usage};
-use crate::console::messages::{notice, print_all, suggestion};
+use crate::console::messages::{note, notice, print_all, suggestion};
+use crate::plan::Action;
 use crate::problem_cache::ProblemCache;
 use crate::request::{FleetOutput, FleetRequest, Reuse, RunRequest};
 
@@ -228,6 +229,13 @@ async fn report_run(
 }
 
 fn print_experiment(request: &FleetRequest, runs: &[PlannedFleetRun]) -> anyhow::Result<()> {
+    for run in runs
+        .iter()
+        .filter(|run| matches!(run.step.action, Action::Finished))
+    {
+        note!("run {} is already complete, and makes no call", run.step.run.name);
+    }
+
     let outputs: Vec<&SubmitOutput> = runs.iter().flat_map(|run| &run.setup.submitted).collect();
     let text: String = outputs
         .iter()

@@ -245,15 +245,16 @@ impl<'a> RunDraft<'a> {
         }
     }
 
-    /// Notes the number of model calls.
-    pub fn announce_calls(&self, messages: &mut MessageList) {
-        if self.model_at != ModelAt::Offline && self.options.stage.is_none() {
-            messages.note(estimate::calls(
-                &self.choices,
-                self.problems.len(),
-                self.samples(),
-            ));
+    /// Returns the note about the number of model calls, unless the run is offline or a later stage.
+    pub fn calls_note(&self) -> Option<String> {
+        if self.model_at == ModelAt::Offline || self.options.stage.is_some() {
+            return None;
         }
+        Some(estimate::calls(
+            &self.choices,
+            self.problems.len(),
+            self.samples(),
+        ))
     }
 
     /// Returns the selected problems that the benchmark lists as faulty. A checker of a problem's own may have mended it.

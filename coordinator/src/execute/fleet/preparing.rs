@@ -167,6 +167,10 @@ impl<'a> RunPreparer<'a> {
         wanted.run.name = brief(wait_for(self.client.resolve(wanted.run.id))?.run);
 
         let step = self.planner.choose(&mut built.spec, wanted, again, messages)?;
+        if step.is_new() && step.reused.count == 0 {
+            built.announce_calls(messages);
+        }
+
         let mut setup = FleetSetup::new(built);
         let mut reply_sources = Vec::new();
         match version {

@@ -22,6 +22,7 @@ pub struct BuiltRun {
     pub earlier: Option<EarlierSettings>,
     /// The length of each sample's statement, in bytes. It is empty if no estimate is needed.
     pub statements: Vec<usize>,
+    calls_note: Option<String>,
 }
 
 impl BuiltRun {
@@ -35,7 +36,9 @@ impl BuiltRun {
             inputs.check_before_download(&request.options, messages)?;
 
             let problems = inputs.load(&request.options, messages)?;
-            Self::new(request, &inputs, &problems, messages)
+            let built = Self::new(request, &inputs, &problems, messages)?;
+            built.announce_calls(messages);
+            Ok(built)
         })
     }
 
@@ -46,6 +49,7 @@ impl BuiltRun {
             parts: BlobSpool::default(),
             earlier: None,
             statements: Vec::new(),
+            calls_note: None,
         }
     }
 
@@ -59,7 +63,7 @@ impl BuiltRun {
         let draft = RunDraft::new(&request.options, inputs, problems, messages)?;
         note_needs_of_workers(&draft, messages);
         draft.announce(stamp(), messages);
-        draft.announce_calls(messages);
+        let calls_note = draft.calls_note();
 
         let statements = match draft.model_at {
             ModelAt::Offline => Vec::new(),
@@ -75,7 +79,15 @@ impl BuiltRun {
             parts,
             earlier,
             statements,
+            calls_note,
         })
+    }
+
+    /// Notes how many calls the run makes if it has no sample yet.
+    pub(super) fn announce_calls(&self, messages: &mut MessageList) {
+        if let Some(text) = &self.calls_note {
+            messages.note(text.clone());
+        }
     }
 }
 

@@ -126,8 +126,10 @@ pub(super) async fn start(run: LocalRun<'_>) -> anyhow::Result<RunExit> {
         run.facts(&draft.spec(started)).warn();
     }
     run.announcing(|messages| draft.announce(started, messages));
-    if run.source().is_none() {
-        printing(|messages| draft.announce_calls(messages));
+    if run.source().is_none()
+        && let Some(calls) = draft.calls_note()
+    {
+        printing(|messages| messages.note(calls));
     }
     if let Some(method) = options.method.file()
         && run.part.is_none()
