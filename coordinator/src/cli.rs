@@ -1,6 +1,8 @@
 //! The coordinator's command-line interface.
 
 mod groups;
+#[cfg(all(test, feature = "local"))]
+mod reference;
 
 use std::process::ExitCode;
 
@@ -86,7 +88,7 @@ pub enum CoordinatorCommand {
     Workers(workers::WorkersArgs),
     /// Check the health of a coordinator
     Health(health::HealthArgs),
-    /// Download a run's directory from a coordinator
+    /// Download a run or an experiment from a coordinator
     Fetch(fetch::FetchArgs),
     /// Pause a run, letting its running jobs finish
     Pause(pause::PauseArgs),

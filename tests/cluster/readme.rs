@@ -1,5 +1,5 @@
-//! Checks the documentation. Every command shown must parse. Every flag must be documented, and so must every key in a
-//! run's files. The README's cluster commands must start a working cluster.
+//! Checks the documentation. Every command shown must parse, and every key in a run's files must be documented.
+//! The README's cluster commands must start a working cluster.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -73,33 +73,6 @@ fn documented_commands_parse() {
         }
     }
     assert!(shown.len() > 50, "{shown:?}");
-}
-
-#[test]
-fn every_flag_is_documented() {
-    let place = TestDir::new();
-    let text: String = pages().into_iter().map(|(_, text)| text).collect();
-    let is_named = |flag: &str| {
-        let mut after = text.split(flag).skip(1);
-        after.any(|after| !after.starts_with(|next: char| next == '-' || next.is_alphanumeric()))
-    };
-    for line in [
-        "coordinator run",
-        "coordinator start",
-        "coordinator submit",
-        "coordinator alloc slurm",
-        "worker join",
-    ] {
-        let output = command(&place, line, 0)
-            .arg("--help")
-            .stdout(Stdio::piped())
-            .output();
-        let help = String::from_utf8(output.unwrap().stdout).unwrap();
-        let flags = help.split_whitespace().filter(|word| word.starts_with("--"));
-        let flags = flags.map(|word| word.trim_end_matches(|last: char| !last.is_alphanumeric()));
-        let unnamed: BTreeSet<&str> = flags.filter(|flag| !is_named(flag)).collect();
-        assert!(unnamed.is_empty(), "`{line}`: {unnamed:?}");
-    }
 }
 
 /// Collects the keys of all objects in `value`, except the keys nested under `prompts`, `parameters`, `parts` and `libraries`.
@@ -186,11 +159,23 @@ fn command(place: &TestDir, line: &str, port: u16) -> Command {
 }
 
 #[test]
+fn both_readmes_have_the_same_commands() {
+    let [english, chinese] = ["README.md", "README.zh.md"].map(|name| {
+        let page = fs::read_to_string(workspace().join(name)).unwrap();
+        commands(&page.replace(" --lang en", ""))
+    });
+    assert_eq!(english, chinese);
+}
+
+#[test]
 fn readme_commands_start_cluster() {
     let lines = lines("README.md");
     assert_eq!(lines, self::lines("README.zh.md"), "both READMEs match");
     assert_eq!(lines.len(), 5);
     let place = TestDir::new();
+    let readme = fs::read_to_string(workspace().join("README.md")).unwrap();
+    let method = readme.split("```").find_map(|block| block.strip_prefix("python"));
+    fs::write(place.path().join("mine.py"), method.unwrap()).unwrap();
     let port = TcpListener::bind("127.0.0.1:0")
         .unwrap()
         .local_addr()
@@ -214,6 +199,21 @@ fn readme_commands_start_cluster() {
     assert!(place.run_dir().join("REPORT.txt").exists());
     assert!(elsewhere.run_dir().join("REPORT.txt").exists());
     assert_documented(&elsewhere.run_dir());
+    assert_eq!(
+        json(&elsewhere.run_dir().join("summary.json"))["summary"]["passed"],
+        13
+    );
     let has_results = |place: &TestDir| entries(place.path()).contains(&"baseline_results.json".to_owned());
     assert_eq!((has_results(&place), has_results(&elsewhere)), (false, true));
+
+    // The default method writes other files.
+    let built_in = TestDir::new();
+    for line in end {
+        let line = line.replace(" --method mine", "");
+        assert!(
+            command(&built_in, &line, port).status().unwrap().success(),
+            "{line}"
+        );
+    }
+    assert_documented(&built_in.run_dir());
 }

@@ -182,7 +182,8 @@ mod tests {
 
     #[test]
     fn prerequisite_names_are_valid_and_documented() {
-        let page = std::fs::read_to_string(workspace().join("docs/contributing/tests.md")).expect("the page exists");
+        let page =
+            std::fs::read_to_string(workspace().join("docs/contributing/tests.md")).expect("the page exists");
         // `required` panics on a misspelt prerequisite, even if no test is skipped.
         for Need(name) in required().into_iter().chain(Need::ALL) {
             assert!(page.contains(&format!("\n| `{name}` |")), "{name}");

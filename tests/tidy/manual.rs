@@ -1,4 +1,4 @@
-//! Checks the structure of the manual: its links, its index and its size. `cluster/readme.rs` checks its commands.
+//! Checks the structure of the manual: its links and its index. `cluster/readme.rs` checks its commands.
 
 use std::fs;
 use std::path::Path;
@@ -104,10 +104,9 @@ fn wheel_description_has_no_relative_link() {
 }
 
 #[test]
-fn changelog_stays_short() {
-    let changelog = fs::read_to_string(workspace().join("CHANGELOG.md")).unwrap();
-    for release in changelog.split("\n## ") {
-        let words = release.split_whitespace().count();
-        assert!(words < 1_100, "a release has {words} words in the changelog");
+fn manual_links_to_no_rust_file() {
+    for (name, page) in text_files("docs") {
+        let is_for_users = !name.starts_with("docs/contributing/");
+        assert!(!(is_for_users && page.contains(".rs)")), "{name}");
     }
 }

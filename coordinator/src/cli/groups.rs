@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 /// Each heading with its commands, in the order in which `--help` lists them.
-const GROUPS: [(&str, &[&str]); 4] = [
+pub(super) const GROUPS: [(&str, &[&str]); 4] = [
     (
         "Run",
         &["run", "evaluate", "reproduce", "dataset", "prompts", "doctor"],
