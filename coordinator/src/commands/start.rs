@@ -391,7 +391,7 @@ fn banner(url: &CoordinatorUrl, data_dir: &Path, output_dir: &Path, is_guarded: 
 
     if is_guarded {
         lines.push(format!(
-            "an access file grants access, so keep it secret, like a password; to cancel runs, use `{}`",
+            "an access file grants access, so keep it secret, like a password; to cancel runs, use a personal credential or `{}`",
             url.flags(CredentialRole::Admin)
         ));
     }

@@ -66,7 +66,10 @@ pub struct SubmitArgs {
         help_heading = "Submission"
     )]
     pub priority: Option<i8>,
-    /// Create the run directory in this subdirectory of the coordinator's output directory
+    /// Subdirectory of the coordinator's output directory; with `--config` or `--against-sampling`, the experiment's name
+    ///
+    /// Experiments with different names share neither runs nor a budget. An experiment's default name is that of its
+    /// file, or `against-sampling_MODEL`.
     #[arg(long, value_name = "NAME", value_parser = directory_name, help_heading = "Output")]
     pub name: Option<String>,
     /// Print JSON

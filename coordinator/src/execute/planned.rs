@@ -16,7 +16,7 @@ use crate::spec::estimate::RunEstimate;
 /// What follows the estimates for `--baseline-samples auto`.
 const LATER_STAGES: &str = "\nThese estimates have only the baseline's first stage. With its later stages, the baseline costs \
     about as much as the method, plus three samples.\nIts last stage is drawn whole, which can add about half: \
-    15 samples for a method that costs ten.\nFor a dearer method, it goes beyond the cost of ten samples only with \
+    15 samples for a method that costs as much as ten samples.\nFor a dearer method, it goes beyond the cost of ten samples only with \
     `--budget` or `--budget-tokens`.\n";
 
 /// The distinct runs of a command.

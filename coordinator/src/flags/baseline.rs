@@ -18,9 +18,10 @@ pub struct BaselineArgs {
     pub against_sampling: bool,
     /// Plain samples per problem for `--against-sampling` [default: 10]
     ///
-    /// `auto` begins with 3, and draws more where retrying would go on, until retrying costs as much as the method.
-    /// The last stage is drawn whole, which can add about half: 15 samples for a method that costs ten. For a dearer
-    /// method, going beyond ten needs `--budget` or `--budget-tokens`.
+    /// `auto` begins with 3, and draws more where retrying would go on, until retrying costs as much as the method
+    /// or every problem has a sample that passes its public tests.
+    /// The last stage is drawn whole, which can add about half: 15 samples for a method that costs as much as ten samples.
+    /// For a dearer method, going beyond ten needs `--budget` or `--budget-tokens`.
     #[arg(long, value_name = "N|auto", requires = "several_runs", value_parser = baseline_size)]
     baseline_samples: Option<BaselineSize>,
     /// Temperature of the plain samples, and by default of the method [default: 0.8]

@@ -91,7 +91,7 @@ pub struct RunArgs {
     /// The interpreter and the sandbox.
     #[command(flatten)]
     pub host: HostArgs,
-    /// Generate the programs, and leave their judging to `coordinator evaluate --run` on another machine
+    /// Generate the programs, and leave their judging to `coordinator evaluate --run RUN_DIR` on another machine
     ///
     /// This needs no sandbox, unless the method runs tests between its rounds. `--method direct` runs none.
     #[arg(long, conflicts_with = "fail_under", help_heading = "Judging")]

@@ -71,7 +71,7 @@ pub struct SpecArgs {
     /// The API used to call the model [default: chat; messages if only ANTHROPIC_API_KEY is set]
     ///
     /// `completions` measures a base model, using the benchmark's prompt and stop sequences. In a cluster, choose among
-    /// the other three with `worker join --api`.
+    /// the other three with the `--api` of `worker join`.
     #[arg(
         long,
         value_name = "chat|completions|responses|messages",
