@@ -191,6 +191,13 @@ fn readme_commands_start_cluster() {
             });
         }
     }
+    wait_until("the worker offers the method", || {
+        let listed = command(&place, "coordinator workers --json", port)
+            .stdout(Stdio::piped())
+            .output();
+        String::from_utf8_lossy(&listed.unwrap().stdout).contains("\"mine\"")
+    });
+
     let elsewhere = TestDir::new();
     for line in end {
         let status = command(&elsewhere, line, port).status().unwrap();
