@@ -32,6 +32,7 @@ fn whole_journey_on_plain_server() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn journey_with_overlapping_runs() {
     let setting = Setting {
         concurrency: &[Remove("--sequential"), Set("--workers=8")],
@@ -41,11 +42,13 @@ fn journey_with_overlapping_runs() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn whole_journey_on_a_fleet() {
     Setting::FLEET.check(JOURNEY);
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn whole_journey_without_waiting() {
     let setting = Setting {
         way: Way::SubmitAndFetch,
@@ -55,16 +58,19 @@ fn whole_journey_without_waiting() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn built_in_method_on_this_machine() {
     Setting::PLAIN.check(BUILT_IN_JOURNEY);
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn built_in_method_on_a_fleet() {
     Setting::FLEET.check(BUILT_IN_JOURNEY);
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn short_form_on_openai_chat() {
     let mut setting = Setting {
         vendor: &vendors::OPENAI_CHAT,
@@ -88,6 +94,7 @@ fn short_form_on_openai_chat() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn short_form_on_openai_responses() {
     let setting = Setting {
         vendor: &vendors::OPENAI_RESPONSES,
@@ -113,6 +120,7 @@ fn short_form_on_anthropic() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn short_form_on_deepseek() {
     let setting = Setting {
         vendor: &vendors::DEEPSEEK,
@@ -122,6 +130,7 @@ fn short_form_on_deepseek() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn short_form_on_openrouter() {
     let setting = Setting {
         vendor: &vendors::OPENROUTER,
@@ -132,6 +141,7 @@ fn short_form_on_openrouter() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn short_form_on_sglang() {
     let setting = Setting {
         vendor: &vendors::SGLANG,

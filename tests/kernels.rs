@@ -57,6 +57,7 @@ fn bystander(host: &ImitatedHost, threads: u32) -> Child {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn right_programs_pass_on_every_host() {
     let has_node = has_program(Need::COMPILERS, "/usr/bin/node");
     let programs = Vec::from_iter(right_programs().filter(|case| has_node || case["language"] == "python3"));

@@ -11,6 +11,7 @@ use roundhouse_tests::skip::Need;
 use roundhouse_tests::{ProcessOutput, TestDir, coordinator, host, shared, workspace};
 
 #[test]
+#[ignore = "slow tier"]
 fn judge_and_rewards_pass_pytest() {
     if let Some(python) = python_with(&["pytest"]) {
         pytest(
@@ -27,6 +28,7 @@ fn judge_and_rewards_pass_pytest() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn training_sets_pass_pytest() {
     if let Some(python) = python_with(&["pytest"]) {
         pytest(
@@ -38,6 +40,7 @@ fn training_sets_pass_pytest() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn several_hosts_pass_pytest() {
     if let Some(python) = python_with(&["pytest"]) {
         pytest(&python, &["test_hosts.py"], &[]);
@@ -45,6 +48,7 @@ fn several_hosts_pass_pytest() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn processes_and_failures_pass_pytest() {
     if let Some(python) = python_with(&["pytest"]) {
         pytest(&python, &["test_processes.py", "test_failures.py"], &[]);
@@ -52,6 +56,7 @@ fn processes_and_failures_pass_pytest() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn loaded_runs_pass_pytest() {
     if let Some(python) = python_with(&["pytest", "pandas"]) {
         pytest(
@@ -63,6 +68,7 @@ fn loaded_runs_pass_pytest() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn benchmarks_and_code_eval_pass_pytest() {
     if let Some(python) = python_with(&["pytest"]) {
         pytest(&python, &["test_benchmark.py", "test_code_eval.py"], &[]);
@@ -70,6 +76,7 @@ fn benchmarks_and_code_eval_pass_pytest() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn inspect_task_passes_pytest() {
     if let Some(inspect) = python_with_inspect()
         && let Some(python) = python_with(&["pytest"])

@@ -80,6 +80,7 @@ fn rows(text: &str) -> impl Iterator<Item = (&str, Value)> {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn rejected_reference_solutions_have_known_reason() {
     let Some(shared) = shared() else {
         return;

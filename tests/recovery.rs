@@ -123,6 +123,7 @@ fn killed_run_gives_same_result_when_resumed() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn session_options_survive_kill_and_resume() {
     let prompts = TestDir::new();
     fs::write(prompts.path().join("analyst.j2"), "Plan it in verse.\n").unwrap();
@@ -158,6 +159,7 @@ fn session_options_survive_kill_and_resume() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn killed_worker_is_replaced() {
     let expected = undisturbed();
     for role in ["gen", "eval"] {
@@ -175,6 +177,7 @@ fn killed_worker_is_replaced() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn killed_sandboxes_are_replaced() {
     let expected = undisturbed();
     let place = TestDir::new();

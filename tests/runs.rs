@@ -69,6 +69,7 @@ fn golden(name: &str, found: &str) {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn bundled_run_matches_golden_files() {
     let place = TestDir::new();
     let ran = place.coordinator(&["run", "--model", "reference", "--sequential"]);
@@ -130,6 +131,7 @@ fn bundled_run_matches_golden_files() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn evaluating_each_round_leaves_final_results_unchanged() {
     let summary_of = |flags: &[&str]| {
         let place = TestDir::new();
@@ -170,6 +172,7 @@ fn evaluating_each_round_leaves_final_results_unchanged() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn scheduling_modes_give_same_results() {
     let run_outcome = |flags: &[&str]| {
         let place = TestDir::new();
@@ -469,6 +472,7 @@ fn output_path_may_exceed_socket_path_limit() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn worker_judges_cases_in_input_order() {
     let place = TestDir::new();
     let case = |id: &str, source: &str| {

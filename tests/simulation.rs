@@ -156,6 +156,7 @@ fn run_survives_any_restart_without_grace_period() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn disconnect_at_any_message_loses_no_calls() {
     let messages_n = undisturbed(true, false, |_| {}).messages_n();
     assert!(messages_n >= 300, "there are only {messages_n} messages");

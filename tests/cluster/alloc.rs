@@ -157,6 +157,7 @@ fn ids(output: &str, begin: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn run_survives_killed_allocation() {
     let expected = undisturbed();
     let fleet = Fleet::start_with(&["--grace-eval", "1"]);
@@ -231,6 +232,7 @@ fn rejected_submission_reports_sbatch_error() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn check_of_the_model_starts_a_worker() {
     let mut lab = Lab::start();
     let slurm = FakeSlurm::new(&lab.fleet.place);

@@ -100,6 +100,7 @@ fn fleet_sees_through_an_echo_of_the_requested_name() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn cached_answers_belong_to_their_weights() {
     let (place, server) = (place(), server_with(&[]));
     for (root, flags, is_reused) in [
@@ -158,6 +159,7 @@ fn versions_in_answers_are_scored_apart() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn cached_answers_belong_to_their_version() {
     let place = place();
     let server = server_with(&[]);

@@ -68,6 +68,7 @@ fn one_fetch_brings_all_stages_and_the_conclusion() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn watching_and_repeating_cause_no_call() {
     let study = Study::on(Fleet::start());
     study.submit_until(BEFORE_STAGES);
@@ -115,6 +116,7 @@ fn coordinator_exits_only_after_the_conclusion() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn status_names_the_budget_that_a_comparison_waits_for() {
     let study = Study::on(Fleet::start());
     study.command(&Study::submit_line("").replace("calls=7", "calls=16"), 0);
@@ -149,6 +151,7 @@ fn broken_method_leaves_its_baseline_held() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn held_baseline_gets_the_settings_of_the_command_that_releases_it() {
     let study = Study::on(Fleet::start());
     study.command(
@@ -162,6 +165,7 @@ fn held_baseline_gets_the_settings_of_the_command_that_releases_it() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn deleted_runs_are_no_part_of_a_later_conclusion() {
     let study = Study::on(Fleet::start());
     study.submit("--wait", 0);
@@ -180,6 +184,7 @@ fn deleted_runs_are_no_part_of_a_later_conclusion() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn unanswered_check_is_repeated() {
     let study = Study::on(Fleet::start());
     study.set_checks_fail(true);
@@ -191,6 +196,7 @@ fn unanswered_check_is_repeated() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn viewer_shows_the_baseline_of_the_saved_conclusion() {
     let view = own_address().to_string();
     let study = Study::on(Fleet::start_with(&["--view", &view]));

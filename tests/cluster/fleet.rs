@@ -94,6 +94,7 @@ fn run_waits_and_says_which_workers_are_missing() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn terminated_worker_causes_no_failed_attempts() {
     let mut fleet = Fleet::start();
     let first = fleet.join(&GEN, &[]);
@@ -200,6 +201,7 @@ fn fetched_directory_matches_original() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn replay_runs_each_problem_exactly_once() {
     let recorded = TestDir::new();
     let problems = write_sums(&recorded, sample_or_whole(25, 100));

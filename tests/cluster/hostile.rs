@@ -128,11 +128,13 @@ fn send_garbage(fleet: &Fleet) -> Vec<Peer> {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn cluster_survives_garbage_input() {
     assert_serving(&mut Fleet::start(), send_garbage);
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn tls_cluster_survives_garbage_input() {
     assert_serving(&mut Fleet::start_with(&["--secure"]), send_garbage);
 }
@@ -168,11 +170,13 @@ fn exhaust_files(flags: &[&str]) {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn idle_connections_cannot_exhaust_descriptors() {
     exhaust_files(&[]);
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn partial_tls_handshakes_cannot_exhaust_descriptors() {
     exhaust_files(&["--secure"]);
 }

@@ -115,6 +115,7 @@ fn killing_processes_loses_only_calls_in_flight() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn broken_streams_and_throttling_leave_results_unchanged() {
     let (expected, served_once) = undisturbed();
     let answer = answering_sessions();

@@ -202,6 +202,7 @@ fn new_difference_between_workers_stops_before_paying() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn difference_that_samples_have_read_only_warns() {
     let mut lab = Lab::start();
     lab.join("one", "carefully", &[]);
@@ -229,6 +230,7 @@ fn difference_that_samples_have_read_only_warns() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn another_model_gets_no_earlier_answers() {
     let mut lab = Lab::start();
     lab.join("one", "quickly", &[]);
@@ -310,6 +312,7 @@ fn variants_of_a_comparison_share_replies_without_a_client() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn each_variant_keeps_its_version_without_a_worker() {
     let mut lab = Lab::start();
     let worker = lab.join("one", "unused", &[]);
@@ -329,6 +332,7 @@ fn each_variant_keeps_its_version_without_a_worker() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn edit_cancels_the_earlier_version_until_it_is_undone() {
     let mut lab = Lab::start();
     lab.join("one", "carefully", &[]);
@@ -399,6 +403,7 @@ fn first_run_names_a_file_that_only_one_host_has() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn name_excludes_another_method_with_the_same_main_file() {
     let mut lab = Lab::start();
     let theirs = lab.install("other", "quickly").replace("mine=", "theirs=");

@@ -44,6 +44,7 @@ fn slow_problems(place: &TestDir, n: usize) -> String {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn high_priority_run_overtakes_long_run() {
     let mut fleet = Fleet::start();
     let (long, quick) = (slow_problems(&fleet.place, 60), write_sums(&fleet.place, 3));
@@ -77,6 +78,7 @@ fn high_priority_run_overtakes_long_run() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn backup_of_active_run_resumes_on_another_machine() {
     let expected = undisturbed();
 
@@ -303,6 +305,7 @@ fn run_waits_for_missing_data_directory() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn jobs_are_requeued_when_dead_worker_is_removed() {
     let mut fleet = Fleet::start_with(&["--grace-gen", "86400", "--grace-eval", "86400"]);
     let dead = fleet.join(&["--role", "gen", "--slots", "2", "--name", "dead"], &[]);
@@ -337,6 +340,7 @@ fn jobs_are_requeued_when_dead_worker_is_removed() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn draining_worker_releases_jobs_at_deadline() {
     let mut fleet = Fleet::start();
     // There is no evaluation worker yet, so this worker's sessions cannot finish.

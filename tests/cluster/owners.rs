@@ -141,6 +141,7 @@ fn same_command_gives_each_owner_their_own_run() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn only_personal_owner_and_admin_change_a_run() {
     let fleet = lab();
     let [of_anna, of_client] = ["anna", "client"].map(|who| submit(&fleet, who));
@@ -235,6 +236,7 @@ fn reused_name_gains_runs_only_on_request() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn experiments_of_different_owners_have_separate_budgets() {
     let mut fleet = lab();
     let server = ModelServer::start(|_| ScriptedResponse::text("```python\nprint(0)\n```"));

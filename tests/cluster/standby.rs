@@ -261,6 +261,7 @@ fn credentials_and_revocations_reach_the_successor() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn backups_move_a_fleet_between_stores() {
     let Some(postgres) = PostgresServer::start() else {
         return;
@@ -332,6 +333,7 @@ fn backups_move_a_fleet_between_stores() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn compact_frees_deleted_runs_and_keeps_the_rest() {
     let Some(postgres) = PostgresServer::start() else {
         return;
@@ -395,6 +397,7 @@ fn compact_frees_deleted_runs_and_keeps_the_rest() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn unusable_store_is_named_with_its_cause() {
     let Some(mut postgres) = PostgresServer::start() else {
         return;

@@ -28,6 +28,7 @@ def solve(problem):
 ";
 
 #[test]
+#[ignore = "slow tier"]
 fn comparison_cannot_tell_until_worker_is_drained() {
     let server = server("");
     let mut fleet = fleet();
@@ -66,6 +67,7 @@ fn comparison_cannot_tell_until_worker_is_drained() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn run_stopped_by_crashes_names_the_worker() {
     let server = server("");
     let mut fleet = fleet();

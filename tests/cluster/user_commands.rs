@@ -71,6 +71,7 @@ fn printed_commands_run_in_a_shell() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn pause_survives_coordinator_restart() {
     let (mut fleet, server, problems) = with_sums(24);
     let mut watching = fleet.spawn_client("submit", &submit(&problems));
@@ -170,6 +171,7 @@ fn retry_creates_new_run_with_a_parent() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn drain_survives_coordinator_restart() {
     let (mut fleet, server, problems) = with_sums(24);
     let (gen_worker, judge) = (0, 1);

@@ -16,6 +16,7 @@ const WARNINGS: [&str; 4] = [
 ];
 
 #[test]
+#[ignore = "slow tier"]
 fn local_run_warns_also_when_finished() {
     let (place, server) = (place(), server());
     let run = |flags: &str| {

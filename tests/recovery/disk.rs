@@ -125,6 +125,7 @@ fn start(mut command: Command, stderr_path: &Path) -> Child {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn run_waits_while_state_disk_is_full() {
     let Some(namespace) = namespace() else {
         return;
@@ -261,6 +262,7 @@ fn run_on_a_full_disk_answers_a_signal() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn run_waits_while_output_disk_is_full() {
     let Some(namespace) = namespace() else {
         return;

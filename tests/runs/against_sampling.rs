@@ -62,6 +62,7 @@ fn ran(place: &TestDir, words: &str, code: i32, part: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn larger_baseline_pays_only_for_new_samples() {
     let (place, server) = prepared();
     let url = server.url();
@@ -154,6 +155,7 @@ fn larger_baseline_pays_only_for_new_samples() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn smaller_baseline_takes_the_samples_that_exist() {
     let (place, server) = prepared();
     let command = format!("run {FLAGS} --method self-repair --base-url {}", server.url());
@@ -212,6 +214,7 @@ fn one_sample_costs_the_same_in_any_run() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn methods_share_a_baseline_on_a_fleet() {
     let ((place, server), mut fleet) = (prepared(), Fleet::start());
     fs::write(

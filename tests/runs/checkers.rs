@@ -128,6 +128,7 @@ fn interactor_defers_verdict_to_checker() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn code_contests_plus_uses_its_checkers() {
     let Some(place) = super::languages::place() else {
         return;

@@ -135,6 +135,7 @@ fn conclusion_is_saved_and_shown_in_either_order() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn second_version_is_exploratory_until_confirmed() {
     let (place, server) = prepared(4);
     run_method(&place, &server, "2");
@@ -165,6 +166,7 @@ fn second_version_is_exploratory_until_confirmed() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn suggested_command_settles_too_few_tries() {
     let (place, server) = prepared(0);
     let undecided = run_method(&place, &server, "4");
@@ -226,6 +228,7 @@ fn fleet_counts_earlier_methods_and_saves_each_conclusion() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn later_price_and_number_of_methods_count_everywhere() {
     let (place, server) = prepared(4);
     fs::write(

@@ -77,6 +77,7 @@ fn column(place: &TestDir, key: &str) -> Value {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn verify_compares_labels_and_derives_missing_limits() {
     let place = with_contest(TestDir::new());
     let run = "run --problems contest --model reference";
@@ -213,6 +214,7 @@ fn retrying_is_measured_in_points() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn only_a_scoring_checker_gives_points() {
     let Some(place) = super::languages::place() else {
         return;

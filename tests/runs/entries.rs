@@ -159,6 +159,7 @@ fn row_of_cruxeval(id: &str, answer: &str) -> Value {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn preamble_applies_in_every_entry() {
     let programs = &[
         ("print(gcd(4, 6))", "AC"),
@@ -191,6 +192,7 @@ fn patching_applies_in_every_entry() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn harness_applies_in_every_entry() {
     let programs = &[("f(1)", "AC"), ("f(5)", "WA")];
     ProgramSet {
@@ -203,6 +205,7 @@ fn harness_applies_in_every_entry() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn checker_applies_in_every_entry() {
     if !host::has_program(Need::COMPILERS, "g++") {
         return;
@@ -225,6 +228,7 @@ fn checker_applies_in_every_entry() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn joined_tests_apply_in_every_entry() {
     let row = |id: &str, program: &str| json!({"task_id": id, "text": "Call it.", "code": program, "test_list": ["assert call(lambda: 2) == 2"]});
     let programs = &[
@@ -264,6 +268,7 @@ fn joined_tests_apply_in_every_entry() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn java_assertions_are_off_in_every_entry() {
     if !host::has_program(Need::COMPILERS, "javac") {
         return;

@@ -147,6 +147,7 @@ fn every_test_in_the_class_must_pass() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn environment_must_be_installed_before_judging() {
     let place = TestDir::new();
     let version = Command::new("python3")

@@ -230,6 +230,7 @@ fn fleet_runs_share_one_budget() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn killed_new_measurement_never_falls_back_to_old_runs() {
     // The model solves both problems at first, and neither when it is asked again.
     let server = ModelServer::start(|request| match request.number {
@@ -279,6 +280,7 @@ fn killed_new_measurement_never_falls_back_to_old_runs() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn name_makes_a_single_run_repeatable() {
     let server = ModelServer::start(solving);
     let place = TestDir::new();
@@ -321,6 +323,7 @@ fn name_makes_a_single_run_repeatable() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn budget_counts_earlier_calls_that_had_no_price() {
     let (place, server) = (TestDir::new(), ModelServer::start(solving));
     let address = format!("--base-url={}", server.url());
@@ -347,6 +350,7 @@ fn budget_counts_earlier_calls_that_had_no_price() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn earlier_budget_is_explained_and_the_last_hint_raises_it() {
     let (place, server) = (TestDir::new(), ModelServer::start(solving));
     let address = format!("--base-url={}", server.url());

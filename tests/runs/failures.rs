@@ -39,6 +39,7 @@ fn results(place: &TestDir) -> Value {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn every_report_divides_the_failures_by_cause() {
     const ANSWERS: [(&str, &str); 8] = [
         ("```python\nprint(input())\n```", "stop"),

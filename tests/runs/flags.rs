@@ -335,6 +335,7 @@ fn start_ignores_no_flag() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn evaluate_ignores_no_flag() {
     check_ways("evaluate");
 }

@@ -112,6 +112,7 @@ fn assert_same_answers(copy: &Value, source: &Value) {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn experiment_pays_only_for_new_questions() {
     let lab = Lab::new();
     lab.experiment(0, "");
@@ -153,6 +154,7 @@ fn experiment_pays_only_for_new_questions() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn unfinished_runs_pay_for_no_sample_twice() {
     let lab = Lab::new();
     lab.experiment(3, "--sequential --budget-tokens 1");
@@ -240,6 +242,7 @@ fn loopback_flag_never_pays_again() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn edits_to_a_benchmark_are_named() {
     let lab = Lab::new();
     let run = |flags: &str| {
@@ -307,6 +310,7 @@ fn edits_to_a_benchmark_are_named() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn fleet_pays_once_across_a_crash() {
     let (lab, mut fleet) = (Lab::new(), Fleet::start());
     let client = |fleet: &Fleet, words: &str| {

@@ -218,6 +218,7 @@ fn later_runs_finish_first_but_print_in_turn() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn slots_and_open_runs_are_limited() {
     for (workers, open) in [(2, 2), (50, 4)] {
         let models = "model = ['slow-a', 'slow-b', 'slow-c', 'slow-d', 'slow-e']";
@@ -284,6 +285,7 @@ fn run_waits_only_for_those_that_could_affect_it() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn ctrl_c_keeps_the_answers_of_all_open_runs() {
     let mut experiment =
         Experiment::start("method = 'direct'; model = ['slow-a', 'slow-b', 'c']; workers = 2");

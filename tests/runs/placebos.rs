@@ -87,6 +87,7 @@ fn versus(place: &TestDir, server: &ModelServer, flags: &str, code: i32) -> Valu
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn crashes_timeouts_and_refusals_keep_their_problems() {
     let place = with_problems(4);
     let method = "import time\n\
@@ -159,6 +160,7 @@ fn retrying_submits_the_best_public_score() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn identical_long_samples_show_an_ignored_temperature() {
     let answer =
         |plan: usize| ScriptedResponse::text(format!("{}{RIGHT}", format!("Plan {plan}.\n").repeat(80)));

@@ -110,6 +110,7 @@ fn inspect_tool_reads_the_exported_log() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn every_eval_ever_tool_accepts_the_export() {
     let Some(tools) = ExportTools::new() else {
         return;
@@ -124,6 +125,7 @@ fn every_eval_ever_tool_accepts_the_export() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn human_eval_computes_same_score() {
     let Some(tools) = ExportTools::new() else {
         return;

@@ -154,6 +154,7 @@ fn killed_run_leaves_no_server_and_needs_the_command_again() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn another_directory_shares_no_answers_and_gets_a_warning() {
     let place = lab();
     let flags = ["--trust-config", "--answers=cache"];
@@ -200,6 +201,7 @@ fn overwritten_checkpoint_adds_no_samples_to_a_run() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn overwritten_checkpoint_gets_no_cached_answers() {
     let place = lab();
     for (weights, calls) in [("old", 1), ("new", 2), ("old", 2)] {
@@ -222,6 +224,7 @@ fn slow_server_is_stopped_at_the_time_limit() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn experiment_starts_one_server_for_each_unfinished_model() {
     let place = lab();
     let refused = finish(&mut experiment(&place, "['good']"), 2);
@@ -265,6 +268,7 @@ fn experiment_starts_one_server_for_each_unfinished_model() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn pattern_skips_checkpoints_that_are_being_written() {
     let place = lab();
     let age = |path: &Path| {

@@ -177,6 +177,7 @@ fn settings_are_recorded_kept_and_reproduced() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn resumed_run_needs_its_interpreter() {
     let bench = Bench::new();
     let environment = |name: &str| {

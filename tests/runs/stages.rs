@@ -199,6 +199,7 @@ fn later_stages_extend_only_the_curve() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn stages_are_derived_again_without_a_call() {
     let comparison = Comparison::losing(&[]);
     let flags = format!("{AUTO} --method self-repair --max-rounds 3");
@@ -221,6 +222,7 @@ fn stages_are_derived_again_without_a_call() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn dear_method_needs_a_budget_and_survives_a_kill() {
     let comparison = Comparison::losing(&[]);
     let flags = format!("{AUTO} --ids hard --method mine.py:solve --method-arg calls=16");
@@ -251,6 +253,7 @@ fn dear_method_needs_a_budget_and_survives_a_kill() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn fleet_draws_stages_within_its_budget_and_repeats_losses() {
     // The second stage loses its first call, which follows the check of the model.
     let comparison = Comparison::losing(&[15]);
@@ -267,6 +270,7 @@ fn fleet_draws_stages_within_its_budget_and_repeats_losses() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn losses_are_repeated_three_times_on_both_sides() {
     let comparison = Comparison::losing(&[0, 3, 4, 5, 6, 7]);
     let flags = "--against-sampling --baseline-samples 2 --ids easy --method chain-of-thought";
@@ -276,6 +280,7 @@ fn losses_are_repeated_three_times_on_both_sides() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn both_sides_share_their_settings_and_the_latest_price() {
     let comparison = Comparison::losing(&[]);
     let flags =
@@ -302,6 +307,7 @@ fn both_sides_share_their_settings_and_the_latest_price() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn stored_comparison_keeps_its_settings() {
     let comparison = Comparison::losing(&[]);
     fs::write(comparison.place.path().join("e.toml"), "limit = 1").unwrap();
@@ -320,6 +326,7 @@ fn stored_comparison_keeps_its_settings() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn only_repeated_runs_keep_their_lower_limit() {
     let (four, function) = ("./four", "mine.py:solve --method-arg calls=1");
     let cases: [(&[&str], &str, usize); 4] = [
@@ -348,6 +355,7 @@ fn only_repeated_runs_keep_their_lower_limit() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn stored_comparison_pays_only_for_further_baseline_samples() {
     for is_on_fleet in [false, true] {
         let comparison = Comparison::losing(&[]);
@@ -378,6 +386,7 @@ fn stored_comparison_pays_only_for_further_baseline_samples() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn no_stage_is_bought_from_another_model() {
     let comparison = Comparison::losing(&[]);
     let load = |root| {
@@ -403,6 +412,7 @@ fn no_stage_is_bought_from_another_model() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn quiet_command_says_why_it_asks_again_and_names_no_later_stage() {
     let comparison = Comparison::losing(&[]);
     let flags = format!("{AUTO} --ids hard --method mine.py:solve --method-arg calls=4");

@@ -93,6 +93,7 @@ fn archive_holds_the_usual_files() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn evaluated_samples_share_two_files() {
     let place = TestDir::new();
     // The padding spreads the samples over several frames of the archive.

@@ -111,6 +111,7 @@ fn edit(path: &Path, old: &str, new: &str) {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn experiment_unpacks_each_problem_once() {
     let server = ModelServer::start(|_| ScriptedResponse::text("```python\nprint(input())\n```"));
     let place = TestDir::new();

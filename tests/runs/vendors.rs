@@ -73,6 +73,7 @@ fn experiment_grows_at_a_model_that_refuses_max_tokens() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn comparison_keeps_all_its_rounds_in_a_small_context() {
     for wording in [
         "The maximum context length is 6000 tokens, but you requested about SIZE tokens.",
@@ -120,6 +121,7 @@ fn answer_with_fingerprint(text: &str, fingerprint: &str) -> ScriptedResponse {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn win_over_other_weights_is_exploratory() {
     // The vendor replaces the model once the method has its eight answers.
     let lab = Lab::new(|request| match request.number {
@@ -165,6 +167,7 @@ fn unknown_name_at_deepseek_stops_the_run_once() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn seed_preset_says_how_to_turn_reasoning_off() {
     // The reasoning cuts off only the plan, or every answer.
     for cut_off_calls in [1, usize::MAX] {

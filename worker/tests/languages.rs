@@ -167,6 +167,7 @@ async fn every_language_gets_expected_verdicts() {
 }
 
 #[tokio::test]
+#[ignore = "slow tier"]
 async fn common_competitive_programming_idioms_pass() {
     for sample in samples(include_str!("languages/corpus/contest.txt")) {
         let language = sample.expected.parse().unwrap();

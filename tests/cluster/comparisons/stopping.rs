@@ -10,6 +10,7 @@ use super::study::{ALL_CALLS, BEFORE_STAGES, Study};
 use crate::cluster::assert_code;
 
 #[test]
+#[ignore = "slow tier"]
 fn pausing_or_cancelling_a_finished_run_stops_the_stages() {
     let mut study = Study::on(Fleet::start());
     study.submit_until(BEFORE_STAGES - 1);
@@ -45,6 +46,7 @@ fn pausing_or_cancelling_a_finished_run_stops_the_stages() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn deleted_run_is_not_drawn_again() {
     for (deleted, calls) in [(0, BEFORE_STAGES + 2), (2, BEFORE_STAGES + 1)] {
         let study = Study::on(Fleet::start());
@@ -56,6 +58,7 @@ fn deleted_run_is_not_drawn_again() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn stages_have_the_submitters_rights_until_those_are_revoked() {
     let study = Study::on(Fleet::start_with(&["--secure"]));
     let shell = |words: &str| study.fleet.place.shell(&format!("coordinator {words}"));
@@ -82,6 +85,7 @@ fn stages_have_the_submitters_rights_until_those_are_revoked() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn edit_or_new_draw_stops_the_earlier_comparison() {
     for (wording, flags, reason) in [
         ("Mine! ", "", "another version"),

@@ -50,6 +50,7 @@ fn submitted(fleet: &Fleet, who: &str, flags: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn new_measures_an_unseen_edit_and_keeps_the_baseline() {
     let mut fleet = lab_with_experiment();
     let dir = fleet.place.path().to_owned();
@@ -92,6 +93,7 @@ fn new_measures_an_unseen_edit_and_keeps_the_baseline() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn new_cancels_only_the_open_runs_of_its_owner() {
     let fleet = lab_with_experiment();
     let of_ben = submitted(&fleet, "ben", "");
@@ -153,6 +155,7 @@ fn interrupted_new_never_brings_back_an_old_run() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn dry_run_estimates_only_missing_samples_and_changes_nothing() {
     let mut fleet = lab_with_experiment();
     let estimate =

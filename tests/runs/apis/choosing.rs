@@ -38,6 +38,7 @@ fn anthropic_key_is_used_only_as_fallback() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn error_for_wrong_api_suggests_right_flag() {
     let responses = "This model is only supported in v1/responses and not in v1/chat/completions.";
     let base = "This is not a chat model and thus not supported in the v1/chat/completions endpoint. Did you mean to \

@@ -68,6 +68,7 @@ fn cases() -> Vec<(ScriptedResponse, [&'static str; 4])> {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn vendor_sdks_parse_mock_responses() {
     let place = TestDir::new();
     let python = std::env::var_os("ROUNDHOUSE_TEST_PYTHON").map_or("python3".into(), PathBuf::from);

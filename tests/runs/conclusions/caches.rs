@@ -24,6 +24,7 @@ fn write_method(place: &TestDir) -> String {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn win_is_exploratory_until_the_cache_is_moved() {
     let (place, server) = prepared(4);
     let command = format!(
@@ -50,6 +51,7 @@ fn win_is_exploratory_until_the_cache_is_moved() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn later_run_reveals_the_cache_of_a_win() {
     let (place, server) = prepared(4);
     let flags = format!("--method {} --base-url {}", write_method(&place), server.url());
@@ -71,6 +73,7 @@ fn later_run_reveals_the_cache_of_a_win() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn samples_of_a_problem_must_not_share_a_cache() {
     let (place, server) = prepared(4);
     let method = write_method(&place);
@@ -87,6 +90,7 @@ fn samples_of_a_problem_must_not_share_a_cache() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn fleet_knows_the_cache_of_another_experiment() {
     let (place, server) = prepared(4);
     let endpoint = format!("lab={}", server.url());

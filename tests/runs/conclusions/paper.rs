@@ -18,6 +18,7 @@ fn output_of(place: &TestDir, words: &str) -> ProcessOutput {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn table_follows_versions_to_their_confirmation() {
     let (place, server) = prepared(4);
     run_method(&place, &server, "2");
@@ -128,6 +129,7 @@ fn saved_figures_need_no_baseline_and_are_never_stale() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn table_names_crashes_and_different_prices() {
     let (place, server) = prepared(4);
     let method = "def solve(problem):\n assert 'Task 0' in problem.statement\n return problem.ask('Please')";
@@ -172,6 +174,7 @@ fn partly_priced_method_has_no_bill() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn reproduce_repeats_the_run_and_its_comparison() {
     let (place, server) = prepared(4);
     let tests = |input, output| json!([{"input": input, "output": output, "testtype": "stdin"}]).to_string();

@@ -148,6 +148,7 @@ fn syntax_error_in_included_python_is_not_blamed_on_the_answer() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn pypy_tells_a_broken_driver_from_a_broken_answer() {
     let Some(place) = languages::place() else { return };
     if !host::has_program(Need::COMPILERS, "pypy3") {
@@ -187,6 +188,7 @@ def solve(problem):
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn included_cpp_is_compiled_apart_from_the_answer() {
     let Some(place) = languages::place() else { return };
     let place = with_files(place, &[PLAIN, CPP_DRIVER]);
@@ -268,6 +270,7 @@ fn excluded_language_is_refused_before_any_call() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn grader_turns_scores_into_points() {
     let place = with_files(TestDir::new(), &[GRADED, GRADER]);
     let answers = [
@@ -288,6 +291,7 @@ fn grader_turns_scores_into_points() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn broken_grader_is_no_verdict() {
     for (grader, cause) in [
         ("print('JE 0')", "grader printed \"JE 0\""),

@@ -61,6 +61,7 @@ impl Experiment {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn hidden_test_and_derived_limit_repeat_no_call() {
     let experiment = Experiment::new();
     let flags = "--method self-repair";
@@ -126,6 +127,7 @@ fn external_method_is_not_told_a_derived_limit() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn experiment_of_an_older_release_keeps_its_answers() {
     let experiment = Experiment::new();
     let place = &experiment.place;

@@ -266,6 +266,7 @@ fn step_count() -> usize {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn local_experiment_equals_a_fresh_run() {
     for seed in seeds() {
         let mut rng = SeededRng::new(seed);
@@ -313,6 +314,7 @@ fn local_experiment_equals_a_fresh_run() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn submitted_experiment_equals_a_fresh_run() {
     for seed in seeds() {
         let mut rng = SeededRng::new(seed);

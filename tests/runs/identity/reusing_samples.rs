@@ -92,6 +92,7 @@ fn run_of_two_servers_is_combined_with_neither() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn new_keeps_the_baseline_of_a_method_that_only_samples() {
     let lab = Lab::new();
     lab.add_tests();
@@ -124,6 +125,7 @@ fn lasting_error_holds_up_no_other_sample() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn another_python_or_a_missing_library_judges_again() {
     let mut lab = Lab::new();
     lab.server = answering("import doubling\nprint(2)");

@@ -276,6 +276,7 @@ fn new_file_counts_where_the_method_chooses_from_a_listing() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn identical_requests_keep_their_order_through_crashes() {
     let project = Project::new(
         "from wording import HINT\n\
@@ -299,6 +300,7 @@ fn identical_requests_keep_their_order_through_crashes() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn other_requests_and_models_get_no_reply() {
     let project = Project::new("from wording import HINT\nask('my plan', temperature=1)\nprint(ask(HINT))");
     project.repeat("");
@@ -313,6 +315,7 @@ fn other_requests_and_models_get_no_reply() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn new_keeps_only_a_baseline_of_the_same_model() {
     let project = Project::new(TWO_STEPS);
     let flags = "--against-sampling --baseline-samples 2 --new";
@@ -328,6 +331,7 @@ fn new_keeps_only_a_baseline_of_the_same_model() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn function_keeps_its_samples_in_a_copied_project() {
     let project = Project::new("");
     let function = "import os, pathlib\n\
@@ -353,6 +357,7 @@ fn function_keeps_its_samples_in_a_copied_project() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn edit_during_a_run_is_reported() {
     // The shell stands for the user's editor.
     let project = Project::new(&format!("{TWO_STEPS}\nos.system('cp next.py wording.py')"));
@@ -368,6 +373,7 @@ fn edit_during_a_run_is_reported() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn resume_refuses_to_mix_versions() {
     let crash = "assert 'first' in problem['statement'] or not is_first_time('crash')";
     let project = Project::new(&format!("{TWO_STEPS}\n{crash}"));
@@ -422,6 +428,7 @@ fn edit_behind_own_link_is_measured() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn bytecode_in_the_cache_leads_to_its_source() {
     let mut project = Project::new(TWO_STEPS);
     let home = TestDir::new();
@@ -450,6 +457,7 @@ fn edit_is_measured_without_getcwd() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn script_of_untraced_child_is_recorded() {
     for start in [
         "[sys.executable, 'src/main.py'], env={**os.environ, 'PYTHONPATH': 'src'}",

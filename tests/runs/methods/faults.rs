@@ -71,6 +71,7 @@ fn run_with_only_refusals_is_no_success() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn repeat_takes_untried_problems_first() {
     let source = "def solve(problem):\n    \
                       print(problem.statement, file=open('observed.jsonl', 'a'), flush=True)\n    \
@@ -87,6 +88,7 @@ fn repeat_takes_untried_problems_first() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn baseline_waits_for_a_method_that_works() {
     let place = place_with_function(
         6,
@@ -115,6 +117,7 @@ fn baseline_waits_for_a_method_that_works() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn fleet_draws_no_baseline_for_a_broken_method() {
     let place = place_with_function(6, "def solve(problem, text): return problem.ask(text)");
     let server = answering(RIGHT);

@@ -120,6 +120,7 @@ fn example_script_does_not_count() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn finished_program_gets_no_import() {
     let head = "def size(x: Optional[int]):\n";
     let first = place_with_fields(&json!({}));
@@ -247,6 +248,7 @@ fn refused_row_names_the_command_that_reads_it() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn method_that_ran_all_scoring_tests_is_named() {
     let place = place_with_fields(&json!({"test": null, "test_list": ["assert size(-4) == 4"]}));
     let server = answering(ABSOLUTE);
@@ -321,6 +323,7 @@ fn missing_hidden_tests_are_named() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn hidden_test_that_repeats_the_examples_is_named() {
     for (example, is_named) in [("assert size(3) == 3", true), ("assert size(4) == 4", false)] {
         let place = place_with_fields(&json!({"given_tests": [example]}));
@@ -332,6 +335,7 @@ fn hidden_test_that_repeats_the_examples_is_named() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn signature_needs_no_import_from_typing() {
     let head = "def size(x: Optional[int]):\n";
     let body = "    return abs(x)\n";

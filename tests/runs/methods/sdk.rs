@@ -31,6 +31,7 @@ fn place_with_sdk(path: &str) -> Option<TestDir> {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn examples_find_the_right_program() {
     for (example, calls_n) in [("best_of_n", 4), ("repair", 3)] {
         let path = format!("deploy/methods/{example}.py");
@@ -51,6 +52,7 @@ fn examples_find_the_right_program() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn agreement_chooses_the_majority() {
     let Some(place) = place_with_sdk("deploy/methods/agreement.py") else {
         return;
@@ -138,11 +140,13 @@ fn conversation(api: ApiFormat) -> (&'static str, Value) {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn tools_work_with_every_api() {
     check_tools_with_every_api("tests/runs/methods/tools.py");
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn responses_work_and_replay_with_every_api() {
     check_tools_with_every_api("tests/runs/methods/responses.py");
 }

@@ -153,6 +153,7 @@ fn constant_answers_and_broken_later_tests_are_found() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn drafts_of_common_rows_verify() {
     let check = "def check(f):\n    assert f(2) == 4\n";
     for row in [

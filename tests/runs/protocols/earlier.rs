@@ -31,6 +31,7 @@ fn shouting() -> ModelServer {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn judging_rules_of_a_protocol_need_the_benchmark_flag() {
     let (place, server) = (place(), shouting());
     for (flags, passed, time_limit) in [("--method direct", 1, "10s"), ("--benchmark apps", 0, "4s")] {
@@ -46,6 +47,7 @@ fn judging_rules_of_a_protocol_need_the_benchmark_flag() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn chat_answer_to_humaneval_plus_is_judged_alone() {
     let place = place();
     let answer = "```python\ndef root(x):\n    return math.isqrt(x)\n```";
@@ -68,6 +70,7 @@ fn chat_answer_to_humaneval_plus_is_judged_alone() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn base_prompt_is_stripped_as_in_the_harness() {
     let place = place();
     let server = ModelServer::start(|_| ScriptedResponse::text("\n    echo 2\n}"));
@@ -156,6 +159,7 @@ fn experiment_finds_the_directories_of_the_last_release() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn run_under_the_earlier_protocol_is_not_paid_again() {
     let (place, server) = (place(), shouting());
     write(&place, "paper.toml", "model = 'm'");

@@ -22,6 +22,7 @@ fn last_sampling(server: &ModelServer) -> Value {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn protocol_turns_off_the_defaults_of_known_servers() {
     let place = place();
     let server = ModelServer::start(|_| ScriptedResponse::text(RIGHT));
@@ -75,6 +76,7 @@ fn server_that_lists_its_models_late_is_asked_again() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn prefilled_reply_is_judged_whole() {
     let place = place();
     // vLLM sends only the continuation, and llama.cpp repeats the prefill.

@@ -24,6 +24,7 @@ const LIMITS: RunLimits = RunLimits {
 };
 
 #[test]
+#[ignore = "slow tier"]
 fn sandboxed_start_modes_behave_alike() {
     if !host::has_sandbox() {
         return;

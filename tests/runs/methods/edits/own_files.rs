@@ -16,6 +16,7 @@ const MEMORIES: &str = "import sqlite3\n\
     print(ask('my plan'))";
 
 #[test]
+#[ignore = "slow tier"]
 fn shared_and_earlier_files_are_named() {
     let project = Project::new(MEMORIES);
     let names = json!(["lines.jsonl", "rows.db", "whole.json"]);
@@ -60,6 +61,7 @@ fn appended_file_counts_if_the_method_seeks() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn reused_sample_does_not_make_a_file_new() {
     let project = Project::new(MEMORIES);
     project.repeat("");
@@ -70,6 +72,7 @@ fn reused_sample_does_not_make_a_file_new() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn file_that_a_later_run_writes_makes_no_version() {
     let project = Project::new(
         "if 'second' in problem['statement']: open('kept.txt', 'a').write(' more')\n\
@@ -87,6 +90,7 @@ fn file_that_a_later_run_writes_makes_no_version() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn logs_scratch_files_and_downloads_never_count() {
     let project = Project::new("");
     project.write(

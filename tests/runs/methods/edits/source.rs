@@ -17,6 +17,7 @@ fn omissions(run: &Path) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn restored_version_finds_its_run() {
     let project = Project::new("");
     let function = "import steps\ndef solve(problem): return problem.ask(open('prompts/hint.j2').read())";
@@ -146,6 +147,7 @@ fn secrets_are_only_listed() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn copy_stays_within_its_limits() {
     let project = Project::new(READS_ALL);
     let names: Vec<String> = (10..27).map(|number| format!("shot{number}.txt")).collect();
