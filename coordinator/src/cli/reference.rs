@@ -73,7 +73,10 @@ impl ReferencePage {
 
         let subcommands = subcommands_of(command);
         if !subcommands.is_empty() {
-            let rows: Vec<String> = subcommands.iter().map(|it| table_row(it)).collect();
+            let rows: Vec<String> = subcommands
+                .iter()
+                .map(|subcommand| table_row(subcommand))
+                .collect();
             self.add(format!("| command | purpose |\n|---|---|\n{}", rows.join("\n")));
         }
 
@@ -116,7 +119,7 @@ impl ReferencePage {
                 .extend(items.into_iter().map(|item| (item, link_to(command))));
         }
 
-        if !shared.is_empty() && own.iter().any(|it| it.get_help_heading().is_some()) {
+        if !shared.is_empty() && own.iter().any(|argument| argument.get_help_heading().is_some()) {
             self.add("### Shared flags");
         }
         for (link, flags) in shared {
@@ -127,25 +130,32 @@ impl ReferencePage {
 
 /// Returns the visible subcommands, in the order of `--help`.
 fn subcommands_of(command: &Command) -> Vec<&Command> {
-    let mut visible: Vec<&Command> = command.get_subcommands().filter(|it| !it.is_hide_set()).collect();
+    let mut visible: Vec<&Command> = command
+        .get_subcommands()
+        .filter(|subcommand| !subcommand.is_hide_set())
+        .collect();
     if full_name(command) == "coordinator" {
         let order = GROUPS.map(|(_, names)| names).concat();
-        visible.sort_by_key(|it| order.iter().position(|name| *name == it.get_name()));
+        visible.sort_by_key(|subcommand| order.iter().position(|name| *name == subcommand.get_name()));
     }
     visible
 }
 
 /// Returns the visible arguments apart from `--help` and `--version`, in the order of `--help`.
 fn arguments_of(command: &Command) -> Vec<&Arg> {
-    let is_listed = |it: &&Arg| !it.is_hide_set() && !matches!(it.get_long(), Some("help" | "version"));
+    let is_listed =
+        |argument: &&Arg| !argument.is_hide_set() && !matches!(argument.get_long(), Some("help" | "version"));
     let mut listed: Vec<&Arg> = command.get_arguments().filter(is_listed).collect();
 
-    let headings: Vec<&str> = listed.iter().filter_map(|it| it.get_help_heading()).collect();
-    listed.sort_by_key(|it| {
+    let headings: Vec<&str> = listed
+        .iter()
+        .filter_map(|argument| argument.get_help_heading())
+        .collect();
+    listed.sort_by_key(|argument| {
         let section = headings
             .iter()
-            .position(|&heading| it.get_help_heading() == Some(heading));
-        (section, !it.is_positional(), it.get_display_order())
+            .position(|&heading| argument.get_help_heading() == Some(heading));
+        (section, !argument.is_positional(), argument.get_display_order())
     });
     listed
 }
@@ -165,7 +175,7 @@ fn describe(argument: &Arg) -> String {
     let defaults: Vec<_> = argument
         .get_default_values()
         .iter()
-        .map(|it| it.to_string_lossy())
+        .map(|value| value.to_string_lossy())
         .collect();
     if takes_value && !defaults.concat().is_empty() && !argument.is_hide_default_value_set() {
         text += &format!(" Default: `{}`.", defaults.join(","));

@@ -156,8 +156,12 @@ pub(super) fn words_for(name: &str) -> String {
 pub(crate) fn listed(names: &[&str]) -> String {
     let mut shown: Vec<&str> = Vec::new();
     for &name in names {
-        let flagless = all().iter().find(|it| it.name == name && it.flags().is_empty());
-        let text = flagless.and_then(|it| it.heading.as_deref()).unwrap_or(name);
+        let flagless = all()
+            .iter()
+            .find(|setting| setting.name == name && setting.flags().is_empty());
+        let text = flagless
+            .and_then(|setting| setting.heading.as_deref())
+            .unwrap_or(name);
         if !shown.contains(&text) {
             shown.push(text);
         }
