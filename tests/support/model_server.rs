@@ -12,6 +12,7 @@ mod format;
 mod http;
 mod imitation;
 mod messages;
+mod reasoning;
 mod responses;
 mod script;
 pub mod sessions;
@@ -391,13 +392,17 @@ impl Shared {
             http::begin_chunks(connection, "text/event-stream")?;
             return self.stream_out(request, reply, &format.stream(request, &generated), connection);
         }
+        if !reply.pause.is_zero() {
+            let events = format.stream(request, &generated).content_events().count();
+            self.pause(reply.pause * events as u32);
+        }
         let body = format.whole(request, &generated).to_string();
         self.served(request, reply, || {
             http::write_whole(connection, 200, "application/json", &[], body.as_bytes())
         })
     }
 
-    /// Streams a response in two chunks, with the last event in the second chunk.
+    /// Streams a response with the last event in a chunk of its own.
     fn stream_out(
         &self,
         request: &Request,
@@ -405,10 +410,30 @@ impl Shared {
         stream: &EventStream,
         connection: &TcpStream,
     ) -> std::io::Result<bool> {
-        http::write_chunk(connection, (stream.unfinished() + &stream.finish).as_bytes())?;
+        if reply.pause.is_zero() {
+            http::write_chunk(connection, (stream.unfinished() + &stream.finish).as_bytes())?;
+        } else {
+            self.stream_slowly(stream, reply.pause, connection)
+                .inspect_err(|_| self.count_broken(request, reply))?;
+        }
         self.served(request, reply, || {
             http::write_chunk(connection, stream.last.as_bytes())?;
             http::end_chunks(connection)
         })
+    }
+
+    /// Sends all events but the last, with a pause before each event of the content.
+    fn stream_slowly(
+        &self,
+        stream: &EventStream,
+        pause: Duration,
+        connection: &TcpStream,
+    ) -> std::io::Result<()> {
+        http::write_chunk(connection, stream.first.as_bytes())?;
+        for event in stream.content_events() {
+            self.pause(pause);
+            http::write_chunk(connection, event.as_bytes())?;
+        }
+        http::write_chunk(connection, stream.finish.as_bytes())
     }
 }

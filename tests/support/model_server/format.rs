@@ -96,6 +96,11 @@ impl EventStream {
     pub(super) fn unfinished(&self) -> String {
         format!("{}{}", self.first, self.content)
     }
+
+    /// Returns each event of the reasoning and the text.
+    pub(super) fn content_events(&self) -> impl Iterator<Item = &str> {
+        self.content.split_inclusive("\n\n")
+    }
 }
 
 /// Formats an unnamed event.

@@ -5,12 +5,11 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::format::unknown_field;
+use super::reasoning::TOKEN;
 use super::{ReasoningVisibility, Reply, Request, ScriptedResponse, Tokens, UsageDialect};
 
 /// The tokens that a reasoning model spends before any answer, even to a greeting.
 pub(super) const REASONING_TOKENS: u64 = 100;
-/// The text of one token, as [`Tokens::of`] counts them.
-const TOKEN: &str = "Hm. ";
 
 /// One model at one vendor. Its rules apply after those of the API, which the server always checks.
 pub struct Imitation {
@@ -105,20 +104,12 @@ impl Imitation {
         reply.fingerprint = self.fingerprints.iter().copied().cycle().nth(request.number);
         reply.dialect = self.dialect;
 
-        // Every answer also has an end token.
-        let mut tokens_left = request.token_limit().unwrap_or(u64::MAX).saturating_sub(1);
         if let Some(shown) = self.reasoning {
-            let tokens = REASONING_TOKENS.min(tokens_left);
-            reply.reasoning = Some(TOKEN.repeat(tokens as usize));
+            let brief = || TOKEN.repeat(REASONING_TOKENS as usize);
+            reply.reasoning.get_or_insert_with(brief);
             reply.shown = shown;
-            tokens_left -= tokens;
         }
-
-        let chars_left = (tokens_left as usize).saturating_mul(TOKEN.len());
-        if let Some((end, _)) = reply.text.char_indices().nth(chars_left) {
-            reply.text.truncate(end);
-            reply = reply.with_finish("length");
-        }
+        reply.cut_off(request);
 
         if self.sends_comments && request.is_stream() {
             ScriptedResponse::Slow {

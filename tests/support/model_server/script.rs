@@ -203,6 +203,10 @@ pub struct Reply {
     pub dialect: UsageDialect,
     /// Number of characters per streamed event.
     pub piece_chars: usize,
+    /// The pause before each event of the reasoning and the text.
+    pub pause: Duration,
+    /// Whether the reply is cut off at the request's token limit.
+    pub obeys_limit: bool,
     /// The model that the response names, if it does not repeat the requested name.
     pub snapshot: Option<&'static str>,
     /// The value of `system_fingerprint` in the Chat Completions and Completions APIs.
@@ -221,6 +225,8 @@ impl Reply {
             finish: Some("stop".to_owned()),
             dialect: UsageDialect::OpenAi,
             piece_chars: 16,
+            pause: Duration::ZERO,
+            obeys_limit: false,
             snapshot: None,
             fingerprint: None,
         }
@@ -282,6 +288,9 @@ impl Reply {
                 reply.text.truncate(end);
                 reply.finish = Some("stop".to_owned());
             }
+        }
+        if self.obeys_limit {
+            reply.cut_off(request);
         }
         reply
     }
