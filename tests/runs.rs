@@ -38,6 +38,7 @@ mod servers;
 mod settings;
 mod stages;
 mod summary_files;
+mod token_limits;
 mod unpacking;
 mod vendors;
 

@@ -20,6 +20,7 @@ mod samples;
 mod stored;
 #[cfg(test)]
 mod tests;
+pub mod token_limit;
 mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -44,6 +44,8 @@ pub struct ModelQuestion {
     pub max_tokens: u32,
     /// Whether the model is a base model.
     pub is_completion: bool,
+    /// Whether the question is if the model reasons, and not which one it is. An older worker ignores this.
+    pub is_about_reasoning: bool,
 }
 
 /// What a worker has found.
@@ -55,6 +57,8 @@ pub struct CheckAnswer {
     pub model: Option<ReportedModel>,
     /// Why that model is unknown.
     pub error: Option<String>,
+    /// Whether the model reasons, if that was the question.
+    pub model_reasons: Option<bool>,
 }
 
 /// One worker's part in a check.

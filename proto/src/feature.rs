@@ -55,6 +55,8 @@ pub enum WorkerFeature {
     PackagePrograms,
     /// The worker answers checks. No job needs that.
     Checks,
+    /// A model that reasons gets the limit of [`crate::token_limit`].
+    LongReasoning,
 }
 
 impl WorkerFeature {
@@ -70,7 +72,8 @@ impl WorkerFeature {
             | Self::Extraction
             | Self::Protocols
             | Self::Infilling
-            | Self::Checks => Role::Gen,
+            | Self::Checks
+            | Self::LongReasoning => Role::Gen,
         }
     }
 
@@ -87,6 +90,7 @@ impl WorkerFeature {
             Self::Protocols => "follow the benchmark's protocol",
             Self::Infilling => "fill a gap in a program",
             Self::Checks => "check the files of a method, or the model",
+            Self::LongReasoning => "raise the token limit for a model that reasons",
             Self::Packages => "judge by the rules of a contest package",
             Self::PackagePrograms => {
                 "run the included code, the grader or the validator of this contest package"
@@ -137,6 +141,7 @@ impl RunWorkload<'_> {
                 session.call_rules.prefill.is_some() || session.extraction == ExtractionRule::Standalone
             }
             WorkerFeature::Checks => false,
+            WorkerFeature::LongReasoning => session.long_reasoning_limit().is_some(),
             WorkerFeature::Infilling => session.has_gaps,
             WorkerFeature::Packages => {
                 let mut comparators = self.problems.iter().filter_map(|problem| problem.comparator);

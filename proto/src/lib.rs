@@ -36,6 +36,7 @@ pub mod session;
 pub mod shell;
 pub mod task;
 pub mod text;
+pub mod token_limit;
 pub mod verdict;
 pub mod wire;
 pub mod work;

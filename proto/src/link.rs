@@ -101,6 +101,8 @@ pub struct EndpointOffer {
     pub server: Option<u64>,
     /// For a server of `--serve`, a hash of its command and checkpoint.
     pub command: Option<u64>,
+    /// Whether the worker sends a key, so that calls may cost money. Older releases do not say.
+    pub has_key: bool,
 }
 
 impl EndpointOffer {

@@ -11,6 +11,11 @@ impl RemarkForm {
     pub const IGNORED_PARAMETER: Self = Self("`", "` has no effect: the vendor ignores it for this model");
     /// The subject says what has no room for the call's own token limit beside this prompt.
     pub const LOWERED_TO_FIT: Self = Self("`max_tokens` is lowered to what the ", "");
+    /// The subject is the new limit. The answer with this remark is set aside, and its call is made again.
+    pub const RAISED_LIMIT: Self = Self(
+        "the model's reasoning was cut off, so that call is repeated, and its calls now get up to ",
+        " tokens; to choose the limit yourself, use `--max-tokens`",
+    );
 
     /// Writes the remark about `subject`.
     pub fn about(self, subject: &str) -> String {

@@ -229,7 +229,7 @@ impl ProgramRules {
     pub const CURRENT: Self = Self::Second;
 }
 
-/// The rules for retrying a call whose response is unusable. Under every rule, a turn makes at most two calls.
+/// The rules for retrying a call whose response is unusable. Under every rule, a turn gets at most two responses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RepeatRules {
@@ -241,11 +241,13 @@ pub enum RepeatRules {
     /// retry.
     FixedLimit,
     /// `max_tokens` has its default value. If the model's reasoning uses up that limit, the call is retried with
-    /// [`REASONING_MAX_TOKENS`]. Methods that make only one call per sample retry only in this case.
+    /// [`SessionSettings::reasoning_max_tokens`], or else with [`REASONING_MAX_TOKENS`]. Methods that make only one call per
+    /// sample retry only in this case.
     DefaultLimit,
 }
 
-/// The `max_tokens` value for a retry after the model's reasoning used up the default limit.
+/// The highest limit that runs up to release 0.7 choose themselves, and that of a comparison whose model does not reason.
+/// It must not change, because stored runs rely on it without naming it.
 pub const REASONING_MAX_TOKENS: u32 = 32_768;
 
 /// The optional rules for calling a model. They pass as a whole from a run's settings to summary.json. Recordings omit
@@ -300,6 +302,10 @@ pub struct SessionSettings {
     /// When a call is retried, and with what token limit.
     #[serde(default, skip_serializing_if = "is_default")]
     pub repeat_rules: RepeatRules,
+    /// The limit for a model that reasons, if the run has chosen it: see [`crate::token_limit`]. `None` if the user has,
+    /// and under the rule of releases up to 0.7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reasoning_max_tokens: Option<u32>,
     /// Set if the model is a base model, which completes a text instead of answering chat messages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub completion: Option<Completion>,
@@ -339,6 +345,7 @@ impl SessionSettings {
             program_rules: ProgramRules::CURRENT,
             preamble: String::new(),
             repeat_rules: RepeatRules::DefaultLimit,
+            reasoning_max_tokens: None,
             completion: None,
             extraction: ExtractionRule::Usual,
             extraction_version: ExtractionVersion::CURRENT,

@@ -77,6 +77,8 @@ pub struct GenerateWork {
     pub memory_limit_bytes: Option<u64>,
     /// Settings of the session.
     pub settings: SessionSettings,
+    /// The models whose calls start at [`SessionSettings::raised_limit`].
+    pub raised_models: Vec<String>,
     /// The events from earlier attempts, oldest first.
     pub resume: Vec<SessionEvent>,
     /// The test reports of rounds from earlier attempts, each as (round, program digest, encoded report).

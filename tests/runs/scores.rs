@@ -59,14 +59,14 @@ fn retry_after_long_reasoning_is_reported_and_replayed() {
     let (place, server) = (TestDir::new(), reasoning_model());
     let ran = run(&place, &server, 2, &["--record", "calls.jsonl"]);
     assert_eq!(ran.code, Some(0), "{}", ran.stderr);
-    assert_eq!(limits_sent(&server), [4_096, 32_768, 4_096, 32_768]);
+    assert_eq!(limits_sent(&server), [4_096, 131_072, 131_072]);
     let summary = summary(&place);
     assert_eq!(summary["passed"], 2);
     assert_eq!(
         summary["calls_repeated"],
-        json!({"total": 2, "with_more_tokens": 2})
+        json!({"total": 1, "with_more_tokens": 1})
     );
-    assert!(report(&place).contains("unusable answer: 2 (2 with a higher token limit)"));
+    assert!(report(&place).contains("unusable answer: 1 (1 with a higher token limit)"));
 
     let reproduced = place.coordinator(&["reproduce", place.run_dir().to_str().unwrap()]);
     let command = reproduced.stdout;

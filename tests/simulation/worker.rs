@@ -221,6 +221,7 @@ impl Worker {
                 .then(|| "401: the key is refused".to_owned()),
             server: None,
             command: None,
+            has_key: false,
         };
         let allocation = &ALLOCATIONS[ALLOCATION_OF[self.n % ALLOCATION_OF.len()]];
         Box::new(Hello {

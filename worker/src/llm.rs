@@ -17,6 +17,7 @@ use serde_json::{Map, Value};
 use strum::{AsRefStr, Display};
 
 use crate::llm::progress::AnswerProgress;
+use crate::llm::reasoning::LimitRange;
 use crate::llm::relayed::RelayedChat;
 
 pub mod answers;
@@ -26,6 +27,7 @@ pub mod key;
 pub mod models;
 pub mod progress;
 pub mod protocol;
+pub mod reasoning;
 pub mod recorded;
 pub mod relayed;
 pub mod remote;
@@ -103,6 +105,8 @@ pub struct ModelCall {
     pub kind: CallKind,
     /// Sampling parameters.
     pub sampling: Sampling,
+    /// Set if the token limit depends on whether the model reasons.
+    pub limit_range: Option<LimitRange>,
     /// Extra request fields as a JSON object, or an empty string if there are none.
     pub options: String,
     /// If the context leaves fewer tokens than this for the answer, the session repeats the call with fewer messages.
@@ -171,6 +175,7 @@ impl ModelCall {
             messages,
             kind: CallKind::Conversation { system: None },
             sampling: Sampling::default(),
+            limit_range: None,
             options: String::new(),
             shorten_below: None,
         }

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use roundhouse_proto::link::{JobGrant, JobResult, WorkerMsg};
 use roundhouse_proto::wire::{EVENTS_MAX, WIRE_INLINE_MAX};
 use roundhouse_proto::{
@@ -47,6 +48,7 @@ use crate::link::blob_client::BlobClient;
 use crate::link::{JobReturn, Link, VoidLease};
 use crate::llm::SessionInterruption;
 use crate::llm::models::ModelClients;
+use crate::llm::reasoning::{RaisingModel, ReasoningFindings};
 use crate::llm::remote::RemoteModel;
 use crate::log::print_message;
 use crate::outbox::OutboxMessage;
@@ -64,6 +66,7 @@ pub(crate) struct JobResources {
     /// The judging resources, or `None` for a worker that runs no programs.
     pub(crate) judging: Option<Arc<JudgingResources>>,
     pub(crate) models: ModelClients,
+    pub(crate) reasoning: ReasoningFindings,
     /// The external methods that this worker may run.
     pub(crate) methods: Arc<OfferedMethods>,
     /// Whether runs may pass arguments to them.
@@ -263,6 +266,13 @@ impl JobResources {
             skip_cached_answers: work.skip_cached_answers,
             has_ended: has_ended.subscribe(),
         };
+        let raising = RaisingModel {
+            model: connected,
+            server: model.server(),
+            run: job.run,
+            findings: &self.reasoning,
+            raised_models: Mutex::new(work.raised_models.iter().cloned().collect()),
+        };
 
         let session_result = match &task.settings.external {
             Some(method) => {
@@ -275,7 +285,7 @@ impl JobResources {
                     &self.blobs,
                 )
                 .await?;
-                let reusing = ReusingModel::new(&connected, settings, earlier);
+                let reusing = ReusingModel::new(&raising, settings, earlier);
 
                 let attempt = MethodAttempt {
                     task: &task,
@@ -302,7 +312,7 @@ impl JobResources {
 
                 let session = GenerationSession::resume(task, prompts, &work.resume, text_of, &reports)
                     .map_err(Failure::from)?;
-                run_session(session, &connected, &mut port).await
+                run_session(session, &raising, &mut port).await
             }
         };
 

@@ -165,6 +165,8 @@ fn run_record(spec: Digest) -> RunRecord {
         defers_judging: false,
         awaits_source: false,
         asked_again: None,
+        has_former_limits: false,
+        needs_budget: false,
         repeated_unix_us: None,
         comparisons: None,
         library_lists: Vec::new(),

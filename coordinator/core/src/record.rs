@@ -87,6 +87,13 @@ pub struct RunRecord {
     /// Says why the run has asked again for samples that its sources have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub asked_again: Option<String>,
+    /// Whether the run has the token limits of release 0.7 in spite of its specification, because only older workers could
+    /// begin it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_former_limits: bool,
+    /// Whether the answers have proved so long that the run continues only with a budget.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub needs_budget: bool,
     /// When a repeated command last chose this run of an external method.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repeated_unix_us: Option<i64>,
@@ -367,6 +374,9 @@ pub const SOURCES_SCHEMA: u32 = 3;
 /// The oldest version of the store in which a session may have the ending of an external method. Older releases would
 /// take that record for damage.
 pub const METHODS_SCHEMA: u32 = 4;
+/// The oldest version of the store in which a run may raise its token limit. Older releases would finish such a run with
+/// a lower one.
+pub const RAISED_LIMITS_SCHEMA: u32 = 5;
 
 /// One change to the store.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

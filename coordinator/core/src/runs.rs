@@ -3,6 +3,7 @@
 
 pub(crate) mod cancel;
 pub(crate) mod delete;
+mod former_limits;
 pub(crate) mod hold;
 mod identity;
 pub mod load;

@@ -35,6 +35,8 @@ pub struct CoordinatorAbilities {
     pub checks_workers: bool,
     /// Whether the coordinator finishes a comparison by itself.
     pub drives_comparisons: bool,
+    /// Whether the coordinator and all connected generation workers can raise a token limit.
+    pub allows_long_reasoning: bool,
 }
 
 /// Returns the user's name from the environment.
@@ -63,6 +65,7 @@ impl CoordinatorConnection {
                 combines_samples: reply.combines_samples,
                 checks_workers: reply.checks_workers,
                 drives_comparisons: reply.drives_comparisons,
+                allows_long_reasoning: reply.allows_long_reasoning,
             },
             Err(ClientError::Unknown { .. }) => CoordinatorAbilities::default(),
             Err(error) => return Err(error),

@@ -92,6 +92,9 @@ pub struct SeenRun {
     pub pause: Option<UserPause>,
     /// The digest of the run's specification.
     pub spec: Digest,
+    /// The value of this session setting that is in force, whatever that specification says.
+    #[serde(skip)]
+    pub reasoning_max_tokens: Option<u32>,
     /// When the run was submitted, in seconds since the Unix epoch.
     pub started_unix_s: i64,
     /// Why the run directory currently cannot be written. Empty if it is writable.
@@ -242,6 +245,7 @@ impl TryFrom<v1::RunStatus> for SeenRun {
                 .map_err(|_| fields.refuse("priority", "-100 to 100", status.priority))?,
             pause,
             spec: fields.digest("spec", &status.spec)?,
+            reasoning_max_tokens: status.reasoning_max_tokens,
             started_unix_s: status.started_unix_s,
             unwritten: reason(&status.unwritten),
             experiment: status

@@ -236,7 +236,8 @@ pub struct SpecArgs {
     pub top_p: Option<OrNone>,
     /// Maximum tokens per answer, including reasoning [default: 4096]
     ///
-    /// If this flag is not set and reasoning uses up the default, the call is repeated once with 32768.
+    /// Without this flag, a model gets 131072 once its reasoning has used up the default. Both sides of a comparison get
+    /// 131072 if the model reasons, and otherwise 32768.
     #[arg(
         long,
         value_name = "N",
@@ -330,6 +331,7 @@ impl From<SpecArgs> for RunOptions {
             lang: args.output.lang,
             files: args.output.files,
             baseline_temperature: None,
+            comparison_limit: None,
             stage: None,
             given_flags: FlagValues::new(),
         }

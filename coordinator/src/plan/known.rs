@@ -12,6 +12,7 @@ use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 use super::KnownMethod;
 use super::older_releases::protocol::{self, EarlierSettings};
 use super::older_releases::questions::PackageQuestions;
+use super::token_limit::LimitRule;
 use crate::request::RunPurpose;
 
 /// What is kept of a run's specification in order to compare it with others.
@@ -29,6 +30,8 @@ pub struct KnownRun {
     pub questions: RunQuestions,
     /// The version of its extraction, unless its model is offline.
     pub extraction_version: Option<ExtractionVersion>,
+    /// How its token limit is chosen.
+    pub limit_rule: LimitRule,
     /// What it asks of its problems, if they are contest packages.
     pub packages: Option<PackageQuestions>,
     /// The runs from which it takes samples.
@@ -143,6 +146,7 @@ impl KnownRun {
             questions: RunQuestions::compute(spec),
             extraction_version: (spec.model_at != ModelAt::Offline)
                 .then_some(spec.session.extraction_version),
+            limit_rule: LimitRule::from_spec(spec),
             packages: PackageQuestions::from_spec(spec),
             sources: spec.sources().cloned().collect(),
             started: spec.started,

@@ -2,6 +2,7 @@
 
 pub mod defaults;
 mod extraction;
+mod former_limits;
 pub mod packages;
 pub mod protocol;
 pub mod questions;
@@ -32,6 +33,8 @@ pub struct OlderRuns<'a> {
     pub reuse: Reuse,
     /// What the wanted run is for.
     pub purpose: RunPurpose,
+    /// Whether the coordinator or a generation worker is too old to raise a token limit.
+    pub has_older_fleet: bool,
 }
 
 impl OlderRuns<'_> {
@@ -51,6 +54,12 @@ impl OlderRuns<'_> {
         if self.reuse == Reuse::StoredRuns || self.purpose == RunPurpose::Baseline {
             keep_earlier_questions(spec, self.stored, self.read_blob);
         }
+        self.keep_former_limits(spec, again, messages);
         self.keep_extraction(spec, again, messages);
+    }
+
+    /// Returns the stored runs, and then the replaced ones.
+    pub(super) fn all(&self) -> impl Iterator<Item = &KnownRun> {
+        self.stored.iter().map(|stored| &stored.run).chain(self.replaced)
     }
 }

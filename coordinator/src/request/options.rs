@@ -65,6 +65,8 @@ pub struct RunOptions {
     pub files: RunFileSet,
     /// Set for both sides of a comparison, which then share their defaults for sampling.
     pub baseline_temperature: Option<OrNone>,
+    /// The token limit that such a comparison has chosen for its model.
+    pub comparison_limit: Option<u32>,
     /// Set for a later stage of a baseline.
     pub stage: Option<StageOptions>,
     /// The flags of the command line and of the experiment's file, for warnings about those without an effect.

@@ -2,7 +2,8 @@
 //! high estimate.
 //!
 //! The estimate is based on the lengths of the problem statements and of typical responses. `high` is the maximum that
-//! the settings allow, not counting retries.
+//! the settings allow, not counting retries. If the run can raise its limit, a further line has the bound for a model that
+//! reasons, which does count them.
 
 use std::fmt::Write as _;
 use std::num::NonZeroU32;
@@ -10,7 +11,9 @@ use std::num::NonZeroU32;
 use roundhouse_core::limits::pricing::{Money, PriceTable, Spending, cost_of};
 use roundhouse_core::run::{CallLimits, CallSettings};
 use roundhouse_proto::amounts::{counted, usd};
-use roundhouse_proto::{GenerationMethod, RepeatRules, SessionSettings, Speaker, TesterMode, Usage};
+use roundhouse_proto::{
+    GenerationMethod, REASONING_MAX_TOKENS, RepeatRules, SessionSettings, Speaker, TesterMode, Usage,
+};
 
 use roundhouse_text::number::thousands;
 
@@ -32,6 +35,8 @@ struct EstimateScenario {
     half_rounds: u32,
     /// Output tokens per second.
     speed: u64,
+    /// The output tokens of each call, if reasoning makes that more than its answer.
+    billed_tokens: Option<u64>,
 }
 
 /// The length of each speaker's answer, in tokens.
@@ -70,6 +75,7 @@ const SCENARIOS: [EstimateScenario; 3] = [
         }),
         half_rounds: 0,
         speed: 120,
+        billed_tokens: None,
     },
     EstimateScenario {
         name: "likely",
@@ -80,12 +86,14 @@ const SCENARIOS: [EstimateScenario; 3] = [
         }),
         half_rounds: 1,
         speed: 60,
+        billed_tokens: None,
     },
     EstimateScenario {
         name: "high",
         answers: None,
         half_rounds: 2,
         speed: 30,
+        billed_tokens: None,
     },
 ];
 
@@ -127,6 +135,8 @@ pub struct RunEstimate {
     /// Whether the method is external. The estimate then covers one call for each sample.
     is_external: bool,
     totals: [EstimatedTotals; 3],
+    /// The most that a model that reasons can use. It equals the high estimate if the limit is fixed.
+    reasoning: EstimatedTotals,
 }
 
 /// Returns a sentence that states how many calls the run makes.
@@ -143,11 +153,7 @@ pub fn calls(settings: &SessionSettings, problems: usize, samples: u32) -> Strin
         return format!("the run makes at most {all} ({problems} × {samples} × `--method-calls {each}`)");
     }
 
-    let is_one_answer = matches!(
-        settings.method,
-        GenerationMethod::Direct | GenerationMethod::ChainOfThought
-    );
-    if !is_one_answer {
+    if !has_one_answer(settings) {
         let each = counted(each, "call");
         return format!(
             "the run makes at most {all} ({problems} × {samples} × {each}), and repeats a call once if \
@@ -225,6 +231,7 @@ fn session(
             Speaker::Tester => (programs * (answers.program + answers.tests), answers.tests),
         };
 
+        let output = scenario.billed_tokens.unwrap_or(output);
         let usage = Usage {
             input: first_prompt + history,
             output,
@@ -250,21 +257,26 @@ impl RunEstimate {
         width: u32,
     ) -> Self {
         let CallSettings { limits, prices, .. } = calls;
-        let totals = SCENARIOS.map(|scenario| {
+        let totals_in = |scenario: EstimateScenario| {
             let sequential = statements
                 .iter()
                 .map(|bytes| session(settings, prices, *bytes, &scenario))
                 .fold(EstimatedTotals::default(), EstimatedTotals::plus);
             let ms = duration_ms(&sequential, *limits, statements.len(), width);
             EstimatedTotals { ms, ..sequential }
-        });
+        };
+        let [_, _, high] = SCENARIOS;
 
         Self {
             session_count: statements.len(),
             width,
             knows_prices: settings.models().iter().all(|model| prices.contains_key(*model)),
             is_external: settings.external.is_some(),
-            totals,
+            totals: SCENARIOS.map(totals_in),
+            reasoning: totals_in(EstimateScenario {
+                billed_tokens: reasoning_tokens_max(settings),
+                ..high
+            }),
         }
     }
 
@@ -277,6 +289,7 @@ impl RunEstimate {
             knows_prices: self.knows_prices && next.knows_prices,
             is_external: self.is_external || next.is_external,
             totals: std::array::from_fn(|index| self.totals[index].plus(next.totals[index])),
+            reasoning: self.reasoning.plus(next.reasoning),
         }
     }
 
@@ -321,6 +334,10 @@ impl RunEstimate {
         }
         line("time", &|totals| minutes(totals.ms));
 
+        let [_, _, high] = self.totals;
+        if self.reasoning != high {
+            text.push_str(&self.reasoning_line());
+        }
         if self.is_external {
             text.push_str(
                 "this is for one call per sample; multiply it by the number of calls that the method makes\n",
@@ -328,6 +345,42 @@ impl RunEstimate {
         }
         text
     }
+
+    fn reasoning_line(&self) -> String {
+        let EstimatedTotals { usage, cost, ms, .. } = self.reasoning;
+        let cost = if self.knows_prices {
+            format!(", {}", usd(cost.dollars()))
+        } else {
+            String::new()
+        };
+        format!(
+            "if the model reasons: up to {} output tokens{cost} and {}\n",
+            thousands(usage.output),
+            minutes(ms)
+        )
+    }
+}
+
+/// Returns the most output tokens that a model that reasons can use in one turn, if the run chooses its limit.
+fn reasoning_tokens_max(settings: &SessionSettings) -> Option<u64> {
+    let cut_off = match settings.repeat_rules {
+        RepeatRules::DefaultLimit if settings.completion.is_none() => u64::from(settings.sampling.max_tokens),
+        _ => 0,
+    };
+    let Some(limit) = settings.long_reasoning_limit() else {
+        return (cut_off > 0).then(|| cut_off + u64::from(REASONING_MAX_TOKENS));
+    };
+
+    let answers = if has_one_answer(settings) { 1 } else { 2 };
+    Some(cut_off + answers * u64::from(limit))
+}
+
+/// Whether the method never asks again after an unusable answer.
+fn has_one_answer(settings: &SessionSettings) -> bool {
+    matches!(
+        settings.method,
+        GenerationMethod::Direct | GenerationMethod::ChainOfThought
+    )
 }
 
 /// Returns the duration with concurrent sessions, taking the per-minute rate limits into account.

@@ -271,6 +271,8 @@ impl RunInputs {
         if self.model_at == ModelAt::Offline {
             choices.call_rules.neutral_sampling = false;
             choices.call_rules.prefill = None;
+        } else {
+            presets::allow_long_reasoning(&mut choices, options);
         }
         choices
     }

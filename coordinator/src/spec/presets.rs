@@ -6,6 +6,7 @@
 mod checks;
 
 use roundhouse_dataset::benchmark::protocol::BenchmarkProtocol;
+use roundhouse_proto::token_limit::LONG_REASONING_MAX_TOKENS;
 use roundhouse_proto::{
     ApiFormat, Completion, GenerationMethod, REASONING_MAX_TOKENS, RepeatRules, Sampling, SessionSettings,
     TesterMode,
@@ -59,6 +60,7 @@ fn from_recording(recorded: &RecordedSettings) -> SessionSettings {
         tester: recorded.tester,
         sampling: recorded.sampling,
         repeat_rules: recorded.repeat_rules,
+        reasoning_max_tokens: recorded.reasoning_max_tokens,
         final_choice: recorded.final_program,
         patch: recorded.patch,
         extraction: recorded.extraction,
@@ -122,6 +124,7 @@ pub fn session(
         // When replaying with the original `--max-tokens`, keep the recorded rules for repeating calls, so that the
         // same calls are made.
         if !is_replay || max_tokens != settings.sampling.max_tokens {
+            settings.reasoning_max_tokens = None;
             settings.repeat_rules = RepeatRules::FixedLimit;
         }
         settings.sampling.max_tokens = max_tokens;
@@ -143,13 +146,34 @@ pub fn session(
     }
 }
 
-/// Gives the first call the limit that a repeated call would get. Otherwise one side of a comparison could think for
+/// Gives every call a high and fixed limit. Otherwise one side of a comparison could think for
 /// longer than the other, or would pay for calls that were cut off. A base model's calls are never repeated.
 fn begin_with_highest_limit(settings: &mut SessionSettings) {
     if settings.repeat_rules == RepeatRules::DefaultLimit && settings.completion.is_none() {
         settings.repeat_rules = RepeatRules::FixedLimit;
         settings.sampling.max_tokens = settings.sampling.max_tokens.max(REASONING_MAX_TOKENS);
     }
+}
+
+/// Makes room for long reasoning in the `settings` of a run that calls a server, unless its limit is given. A base model
+/// and a prefilled reply do not reason.
+pub(super) fn allow_long_reasoning(settings: &mut SessionSettings, options: &RunOptions) {
+    let is_limit_of_preset = |preset: Preset| preset.choices().repeat_rules == RepeatRules::FixedLimit;
+    let is_given = options.max_tokens.is_some() || options.preset.is_some_and(is_limit_of_preset);
+    if is_given || settings.completion.is_some() || settings.call_rules.prefill.is_some() {
+        return;
+    }
+
+    settings.reasoning_max_tokens = Some(LONG_REASONING_MAX_TOKENS);
+    if let Some(limit) = options.comparison_limit {
+        fix_comparison_limit(settings, limit);
+    }
+}
+
+/// Gives one side of a comparison the limit that was chosen for its model.
+pub fn fix_comparison_limit(settings: &mut SessionSettings, limit: u32) {
+    settings.sampling.max_tokens = limit;
+    settings.reasoning_max_tokens = Some(limit);
 }
 
 /// Returns the settings that the flags override: those of the preset, the recording or the protocol, in this order.
@@ -379,6 +403,7 @@ mod tests {
     #[test]
     fn recording_overrides_defaults_but_not_flags() {
         let recorded = RecordedSettings {
+            reasoning_max_tokens: None,
             method: GenerationMethod::Direct,
             max_rounds: 3,
             tester: TesterMode::Public,

@@ -530,6 +530,11 @@ pub struct SessionSettings {
     /// feature `infilling`.
     #[prost(bool, tag = "23")]
     pub has_gaps: bool,
+    /// The token limit for a model that reasons, if the user has chosen none. It replaces the 32,768 tokens of
+    /// REPEAT_RULES_DEFAULT_LIMIT, for every kind of method. A higher value than that is only for a worker with the feature
+    /// `long-reasoning`.
+    #[prost(uint32, optional, tag = "30")]
+    pub reasoning_max_tokens: ::core::option::Option<u32>,
 }
 /// The beginning of a chat model's reply.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1208,6 +1213,9 @@ pub struct ModelQuestion {
     /// Whether the model is a base model.
     #[prost(bool, tag = "5")]
     pub is_completion: bool,
+    /// Whether the question is if the model reasons, and not which one it is. An older worker ignores this.
+    #[prost(bool, tag = "6")]
+    pub is_about_reasoning: bool,
 }
 /// What a worker has found.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1221,6 +1229,9 @@ pub struct CheckAnswer {
     /// Why that model is unknown, at most 4 KiB.
     #[prost(string, optional, tag = "3")]
     pub error: ::core::option::Option<::prost::alloc::string::String>,
+    /// Whether the model reasons, if that was the question.
+    #[prost(bool, optional, tag = "4")]
+    pub model_reasons: ::core::option::Option<bool>,
 }
 /// The content of one of a method's files.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1405,6 +1416,9 @@ pub struct GenerateWork {
     /// Whether the problem's package has the entry point, and calls the answer's functions.
     #[prost(bool, tag = "42")]
     pub has_driver: bool,
+    /// The models whose calls start at `reasoning_max_tokens`, because the run has raised their limit; at most three.
+    #[prost(string, repeated, tag = "43")]
+    pub raised_models: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The prompt for a base model on one problem.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1756,6 +1770,9 @@ pub struct EndpointOffer {
     /// For a server of `--serve`, a hash of its command and checkpoint. Clients never see it.
     #[prost(fixed64, optional, tag = "4")]
     pub command: ::core::option::Option<u64>,
+    /// Whether the worker sends a key, so that calls may cost money; false from an older worker. Clients never see it.
+    #[prost(bool, tag = "5")]
+    pub has_key: bool,
 }
 /// The number of slots for one role.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2458,6 +2475,9 @@ pub struct ResolveRunReply {
     /// Whether the coordinator implements SubmitComparison and GetComparison, and accepts held runs.
     #[prost(bool, tag = "8")]
     pub drives_comparisons: bool,
+    /// Whether the coordinator and all connected generation workers obey `reasoning_max_tokens`.
+    #[prost(bool, tag = "30")]
+    pub allows_long_reasoning: bool,
 }
 /// Submits a run.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2657,6 +2677,9 @@ pub struct RunStatus {
     /// Digest of the run's JSON specification.
     #[prost(bytes = "bytes", tag = "26")]
     pub spec: ::prost::bytes::Bytes,
+    /// The value of this session setting that is in force. Unlike the specification, it is unset if older workers began the run.
+    #[prost(uint32, optional, tag = "110")]
+    pub reasoning_max_tokens: ::core::option::Option<u32>,
     /// The number of waiting jobs that need an evaluation worker; unset from an older coordinator.
     #[prost(uint64, optional, tag = "43")]
     pub evaluation_jobs_ready_n: ::core::option::Option<u64>,

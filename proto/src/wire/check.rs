@@ -16,11 +16,13 @@ oneof! {
 }
 
 message! {
-    ModelQuestion { endpoint: name, model: name, options: reason, max_tokens: number_from_1, is_completion }
+    ModelQuestion {
+        endpoint: name, model: name, options: reason, max_tokens: number_from_1, is_completion, is_about_reasoning,
+    }
 }
 
 message! {
-    CheckAnswer { files: map(CHECKED_FILES_MAX), model: if_present, error: optional(reason) }
+    CheckAnswer { files: map(CHECKED_FILES_MAX), model: if_present, error: optional(reason), model_reasons }
 }
 
 message! {

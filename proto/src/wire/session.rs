@@ -125,6 +125,7 @@ impl From<SessionSettings> for v1::SessionSettings {
             neutral_sampling: settings.call_rules.neutral_sampling,
             prefill: settings.call_rules.prefill.map(Into::into),
             has_gaps: settings.has_gaps,
+            reasoning_max_tokens: settings.reasoning_max_tokens,
         }
     }
 }
@@ -179,6 +180,7 @@ impl TryFrom<v1::SessionSettings> for SessionSettings {
                 prefill: fields.optional("prefill", settings.prefill)?,
             },
             has_gaps: settings.has_gaps,
+            reasoning_max_tokens: settings.reasoning_max_tokens,
         })
     }
 }

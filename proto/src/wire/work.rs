@@ -1,6 +1,6 @@
 //! Wire conversions of the work assigned to workers.
 
-use super::bounds::{EVENTS_MAX, REPORTS_MAX, TEMPLATES_MAX};
+use super::bounds::{EVENTS_MAX, NAME_MAX_BYTES, REPORTS_MAX, SPEAKERS_MAX, TEMPLATES_MAX};
 use super::fields::{number_of, same_words};
 use super::languages::custom_id;
 use super::{FieldReader, WireError, v1};
@@ -26,6 +26,7 @@ impl From<GenerateWork> for v1::GenerateWork {
             time_limit_ms: work.time_limit_ms,
             memory_limit_bytes: work.memory_limit_bytes,
             settings: Some(work.settings.into()),
+            raised_models: work.raised_models,
             resume: work.resume.into_iter().map(Into::into).collect(),
             reports: work.reports.into_iter().map(Into::into).collect(),
             prompts: work.prompts.map(Into::into),
@@ -54,6 +55,7 @@ impl TryFrom<v1::GenerateWork> for GenerateWork {
             time_limit_ms: work.time_limit_ms,
             memory_limit_bytes: work.memory_limit_bytes,
             settings: fields.required("settings", work.settings)?,
+            raised_models: fields.texts("raised_models", work.raised_models, SPEAKERS_MAX, NAME_MAX_BYTES)?,
             resume: fields.each("resume", work.resume, EVENTS_MAX)?,
             reports: fields.each("reports", work.reports, REPORTS_MAX)?,
             prompts: fields.optional_digest("prompts", work.prompts.as_ref())?,

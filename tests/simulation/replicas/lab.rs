@@ -191,6 +191,7 @@ impl Lab {
             unusable: None,
             server: Some(server),
             command: None,
+            has_key: false,
         };
         let mut hello = Box::new(hello(link.0 as usize));
         let n = if self.scenario.layout == Layout::OneSlot {

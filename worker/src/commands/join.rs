@@ -34,6 +34,7 @@ use crate::link::{ConnectOptions, INVENTORY_EVERY, Link, LinkError, SilencePolic
 use crate::llm::checkpoint::CheckpointStamp;
 use crate::llm::endpoint::EndpointFlags;
 use crate::llm::models::ModelClients;
+use crate::llm::reasoning::ReasoningFindings;
 use crate::llm::served::{ServeArgs, ServedModel};
 use crate::log::print_message;
 
@@ -303,6 +304,7 @@ async fn join(
         prompts,
         judging,
         models,
+        reasoning: ReasoningFindings::default(),
         methods: Arc::new(methods),
         allows_method_arguments: args.allow_method_args,
     });

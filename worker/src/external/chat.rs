@@ -12,6 +12,7 @@ use serde_json::{Map, Value, json};
 
 use super::responses::ResponseFormat;
 use super::server::{RequestRefusal, json_reply};
+use crate::llm::reasoning::LimitRange;
 use crate::llm::relayed::{RawFields, RelayedChat, content_of, raw, split_instructions};
 use crate::llm::{CallKind, ConversationMessage, ModelCall, ModelReply, options_for_sample};
 
@@ -82,7 +83,12 @@ impl ChatRequest {
         let model: Option<String> = take(&mut fields, "model")?;
         let speaker = speaker_of(named_speaker, model.as_deref(), settings)?;
         let messages = take_messages(&mut fields)?;
-        let mut sampling = take_sampling(&mut fields, settings.sampling)?;
+        let own_limit = take_limit(&mut fields)?;
+        let mut sampling = Sampling {
+            temperature: take(&mut fields, "temperature")?.or(settings.sampling.temperature),
+            top_p: take(&mut fields, "top_p")?.or(settings.sampling.top_p),
+            max_tokens: own_limit.unwrap_or(settings.sampling.max_tokens),
+        };
         let options = take_options(&mut fields, settings, sample)?;
 
         let mut remarks = Vec::new();
@@ -107,6 +113,7 @@ impl ChatRequest {
                 fields: raw(&fields).to_string(),
             }),
             sampling,
+            limit_range: limit_range(settings, own_limit),
             options: Value::Object(options).to_string(),
             shorten_below: None,
         };
@@ -273,26 +280,29 @@ fn is_valid_message(message: &Value) -> bool {
     is_text && message["role"].is_string()
 }
 
-fn take_sampling(fields: &mut RawFields, defaults: Sampling) -> Result<Sampling, RequestRefusal> {
+fn take_limit(fields: &mut RawFields) -> Result<Option<u32>, RequestRefusal> {
     let limit: Option<u64> = take(fields, "max_completion_tokens")?;
     let legacy_limit: Option<u64> = take(fields, "max_tokens")?;
-    let max_tokens = match limit.or(legacy_limit) {
-        Some(tokens) => u32::try_from(tokens).unwrap_or(u32::MAX),
-        None => defaults.max_tokens,
+    Ok(limit
+        .or(legacy_limit)
+        .map(|tokens| u32::try_from(tokens).unwrap_or(u32::MAX)))
+}
+
+/// Returns the range of a request that has no limit, or one that only the room for long reasoning allows.
+fn limit_range(settings: &SessionSettings, own_limit: Option<u32>) -> Option<LimitRange> {
+    let Some(own_limit) = own_limit else {
+        return LimitRange::for_default(settings, settings.sampling.max_tokens);
     };
 
-    Ok(Sampling {
-        temperature: take(fields, "temperature")?.or(defaults.temperature),
-        top_p: take(fields, "top_p")?.or(defaults.top_p),
-        max_tokens,
-    })
+    let high = settings.long_reasoning_limit()?.min(own_limit);
+    (high > REASONING_MAX_TOKENS).then(|| LimitRange::new(REASONING_MAX_TOKENS, high))
 }
 
 /// Returns the highest `max_tokens` that the run allows a method to ask for.
 fn highest_token_limit(settings: &SessionSettings) -> u32 {
     let run_limit = settings.sampling.max_tokens;
     match settings.repeat_rules {
-        RepeatRules::DefaultLimit => run_limit.max(REASONING_MAX_TOKENS),
+        RepeatRules::DefaultLimit => run_limit.max(settings.raised_limit().unwrap_or(REASONING_MAX_TOKENS)),
         RepeatRules::FixedLimit | RepeatRules::Doubling => run_limit,
     }
 }

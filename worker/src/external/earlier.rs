@@ -58,7 +58,8 @@ impl EarlierReplies {
         let mut arrivals = Vec::new();
         let mut calls = BTreeMap::new();
         for (event, paid_by) in &session.answers {
-            if let Some((exchange, mut reply)) = read_answer(event, *paid_by, &load)
+            if !event.has_raised_limit()
+                && let Some((exchange, mut reply)) = read_answer(event, *paid_by, &load)
                 && let Some((request, sent)) = identify(&exchange, &settings, session.sample)
             {
                 // The new request brings its own remarks.
@@ -117,6 +118,7 @@ impl EarlierReplies {
                 reply,
                 ..
             } = event
+                && !event.has_raised_limit()
             {
                 let exchange =
                     serde_json::from_slice(&blobs.fetch_uncached(*exchange).await?).map_err(failed)?;
@@ -238,5 +240,13 @@ fn sent_digest(call: &ModelCall, settings: &SessionSettings) -> Digest {
         &call.options,
         &settings.call_rules,
     );
-    Digest::compute(&serde_json::to_vec(&sent).expect("texts and numbers are JSON"))
+    let mut text = serde_json::to_vec(&sent).expect("texts and numbers are JSON");
+
+    // A limit that may yet be raised is neither of its two values.
+    if let Some(range) = call.limit_range
+        && call.sampling.max_tokens < range.high
+    {
+        text.extend(range.high.to_string().bytes());
+    }
+    Digest::compute(&text)
 }

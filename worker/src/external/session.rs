@@ -94,6 +94,8 @@ enum CallStep {
     Announced(Vec<QueuedCall>),
     Answered(QueuedCall, Result<ModelReply, CallError>, Duration),
     Stored(CallId, ModelReply),
+    /// The answer that has raised the limit is stored, so its call can be made again.
+    LimitRaised(QueuedCall),
     /// The program that this client reported is stored.
     Reported(Client),
 }
@@ -313,11 +315,12 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
             CallStep::Answered(call, answer, duration) => {
                 self.calls_in_flight -= 1;
                 match answer {
-                    Ok(answer) => self.store_answer(&call, answer, duration),
+                    Ok(answer) => self.store_answer(call, answer, duration),
                     Err(error) => self.fail_call(&call, error).map_err(SessionStop::Interrupted)?,
                 }
             }
             CallStep::Stored(id, answer) => self.calls.finish(id, Ok(answer)),
+            CallStep::LimitRaised(call) => self.queued.push_front(call),
             CallStep::Reported(client) => drop(client.send(json_reply(&serde_json::json!({})))),
         }
         Ok(())
@@ -345,8 +348,8 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
         Ok(())
     }
 
-    fn store_answer(&mut self, queued: &QueuedCall, answer: ModelReply, duration: Duration) {
-        let QueuedCall { request, occurrence } = queued;
+    fn store_answer(&mut self, queued: QueuedCall, answer: ModelReply, duration: Duration) {
+        let QueuedCall { request, occurrence } = &queued;
         let exchange = MethodExchange {
             request: request.text.clone(),
             occurrence: *occurrence,
@@ -377,13 +380,17 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
             paid_by: answer.earlier.map(|call| call.paid_by),
             answered_by: answer.answered_by.clone(),
         };
-        self.answer_count += 1;
 
-        let id = (request.key, *occurrence);
+        let next_step = if answer.has_raised_limit() {
+            CallStep::LimitRaised(queued)
+        } else {
+            self.answer_count += 1;
+            CallStep::Stored((request.key, *occurrence), answer)
+        };
         let mut port = self.port.clone();
         self.call_steps.push(Box::pin(async move {
             port.store(event, vec![exchange.into()]).await?;
-            Ok(CallStep::Stored(id, answer))
+            Ok(next_step)
         }));
     }
 

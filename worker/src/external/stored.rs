@@ -57,7 +57,7 @@ impl StoredSteps {
         blobs: &BlobClient,
     ) -> Result<Self, Failure> {
         let mut steps = Self::default();
-        for event in events {
+        for event in events.iter().filter(|event| !event.has_raised_limit()) {
             match event {
                 SessionEvent::Said {
                     reply,

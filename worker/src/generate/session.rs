@@ -14,7 +14,7 @@
 //! they come first in every test run. After a round without tests, the examples are run separately.
 //!
 //! Invariants: each event is emitted before the step that depends on it. Each round with a program has exactly one
-//! `RoundEnd`. Each turn makes at most two calls.
+//! `RoundEnd`. Each turn gets at most two responses, apart from one that raises the limit (see [`crate::llm::reasoning`]).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -170,6 +170,8 @@ pub struct GenerationSession {
     notes: Vec<String>,
     /// The number of reasoning tokens in the last response.
     reasoning_tokens: u64,
+    /// Whether the last response has raised the limit, so that the current call repeats it.
+    is_repeating: bool,
     /// How many of the oldest rounds the current call omits in order to fit the model's context. The count resets to 0
     /// for each call, so that a resumed session makes the same calls.
     pub(super) left_out: u32,
@@ -208,6 +210,7 @@ impl GenerationSession {
             public_passed: BTreeMap::new(),
             notes: Vec::new(),
             reasoning_tokens: 0,
+            is_repeating: false,
             left_out: 0,
             unaccounted: 0,
             state: SessionPhase::Calling(first, 0, CallAttempt::First),
@@ -254,6 +257,9 @@ impl GenerationSession {
             CallAttempt::Longer { .. } | CallAttempt::Again { .. } => 1,
         };
 
+        let limit_range = self.limit_range(sampling.max_tokens);
+        let highest_limit = limit_range.map_or(sampling.max_tokens, |range| range.high);
+
         Ok(ModelCall {
             model: self.task.settings.model_of(speaker).to_owned(),
             speaker,
@@ -262,10 +268,9 @@ impl GenerationSession {
             messages,
             kind: CallKind::Conversation { system },
             sampling,
+            limit_range,
             options: self.task.settings.options.clone(),
-            shorten_below: self
-                .can_shorten(round)
-                .then(|| self.tokens_needed(sampling.max_tokens)),
+            shorten_below: self.can_shorten(round).then(|| self.tokens_needed(highest_limit)),
         })
     }
 
@@ -281,6 +286,7 @@ impl GenerationSession {
         if let Some(completion) = &self.task.completion {
             (_, reply.finish) = completion.cut(&reply.text, reply.finish);
         }
+        self.is_repeating = reply.has_raised_limit();
         let answer = self.without_thinking(&reply.text);
         let reasoning = reply.reasoning.or(answer.reasoning);
 
@@ -314,6 +320,10 @@ impl GenerationSession {
             paid_by: None,
             answered_by: reply.answered_by,
         });
+
+        if self.is_repeating {
+            return Ok(());
+        }
 
         let reasoning_tokens = tokens_of_reasoning(reply.usage, reasoning.as_deref());
         self.take_reply(&answer.text, reply.finish, reasoning_tokens)

@@ -173,6 +173,7 @@ fn offer(unusable: Option<&str>) -> EndpointOffer {
         unusable: unusable.map(str::to_owned),
         server: None,
         command: None,
+        has_key: false,
     }
 }
 

@@ -9,15 +9,19 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use roundhouse_proto::{Digest, FinishReason, ReportedModel};
+use roundhouse_proto::{Digest, FinishReason, REASONING_MAX_TOKENS, ReportedModel};
 use serde::{Deserialize, Serialize};
 
 use crate::llm::checkpoint::CheckpointStamp;
 use crate::llm::relayed::raw;
+use crate::llm::remote::is_cut_off_by_account;
 use crate::llm::{CallError, CallKind, LanguageModel, ModelCall, ModelReply};
 
 /// Version of the file format and of the cache key.
 const VERSION: u32 = 1;
+/// The note on an answer that an older release has cached.
+const FORMER_LIMIT: &str = "some cached answers were cut off at the 32,768 tokens of an earlier release; to ask for all \
+    answers again with more room, set `--max-tokens`";
 /// The number of keys that are tried for a call: its own, and one each for another path, version and content of the weights.
 const KEYS_MAX: u32 = 4;
 
@@ -38,6 +42,9 @@ struct CachedAnswer {
     /// The server's version of the weights, if it has one. Older releases left this out.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     weight_version: String,
+    /// False if a release up to 0.7 has cached the answer, which gave every comparison [`REASONING_MAX_TOKENS`].
+    #[serde(default)]
+    knows_long_reasoning: bool,
     /// The time of the file from which the answer was read.
     #[serde(skip)]
     written_unix_s: i64,
@@ -130,6 +137,7 @@ impl<M> CachingModel<'_, M> {
             reply: reply.clone(),
             checkpoint: self.checkpoint.map(|stamp| stamp.digest),
             weight_version: with_version.unwrap_or(&self.weights).weight_version.clone(),
+            knows_long_reasoning: true,
             written_unix_s: 0,
         }
     }
@@ -166,6 +174,61 @@ impl<M> CachingModel<'_, M> {
             }
         }
         (cache_key, None)
+    }
+
+    /// Returns the cached answer to exactly this call, if it `is_usable`.
+    async fn reuse(&self, call: &ModelCall, is_usable: impl Fn(&CachedAnswer) -> bool) -> Option<ModelReply> {
+        let (cache_key, cached) = self.look_up(call).await;
+        let cached = cached.filter(is_usable)?;
+
+        let reply = cached.reply.clone();
+        self.claim(cache_key, cached).await;
+        Some(reply)
+    }
+
+    /// Returns the cached answer to a call. Which of its two limits a call gets depends on the order of the samples, so
+    /// the answer may have had either.
+    async fn cached_reply(&self, call: &ModelCall) -> Option<ModelReply> {
+        let Some(range) = call.limit_range else {
+            return self.reuse(call, |_| true).await;
+        };
+        if let Some(reply) = self.reuse(&call.with_limit(range.high), |_| true).await {
+            return Some(reply);
+        }
+
+        let low_call = call.with_limit(range.low);
+        if let Some(mut reply) = self.reply_under_former_rule(&low_call).await {
+            // Asking only for the cut-off answers again would favour short ones.
+            if reply.finish == FinishReason::Length {
+                reply.remarks.push(FORMER_LIMIT.to_owned());
+            }
+            return Some(reply);
+        }
+
+        if range.low == REASONING_MAX_TOKENS {
+            return None;
+        }
+        let is_low = call.raised_range().is_none();
+        self.reuse(&low_call, |cached| {
+            is_low || cached.reply.finish != FinishReason::Length
+        })
+        .await
+    }
+
+    /// Returns the answer for which release 0.7 has chosen its highest limit, at once or in a repeated call.
+    async fn reply_under_former_rule(&self, low_call: &ModelCall) -> Option<ModelReply> {
+        if low_call.sampling.max_tokens == REASONING_MAX_TOKENS {
+            return self.reuse(low_call, |cached| !cached.knows_long_reasoning).await;
+        }
+        if low_call.ask > 0 || matches!(low_call.kind, CallKind::Relayed(_)) {
+            return None;
+        }
+
+        let repeat = ModelCall {
+            ask: 1,
+            ..low_call.with_limit(REASONING_MAX_TOKENS)
+        };
+        self.reuse(&repeat, |_| true).await
     }
 
     /// Ties an answer to the current weights, where its file does not say which ones gave it.
@@ -225,6 +288,13 @@ impl<M> CachingModel<'_, M> {
         for message in &call.messages {
             messages.push((message.role.as_ref(), &message.content));
         }
+        // A plain run must not prefer the answers of a run in which the user has chosen the same limit to its own.
+        if call
+            .raised_range()
+            .is_some_and(|range| range.low < REASONING_MAX_TOKENS)
+        {
+            messages.push(("raised", ""));
+        }
 
         let cache_key = (
             (VERSION, self.origin, self.sample),
@@ -238,24 +308,23 @@ impl<M> CachingModel<'_, M> {
 
 impl<M: LanguageModel> LanguageModel for CachingModel<'_, M> {
     async fn call(&self, call: &ModelCall) -> Result<ModelReply, CallError> {
-        let (cache_key, cached) = self.look_up(call).await;
-        if let Some(cached) = cached
-            && !self.skip_cached_answers
+        if !self.skip_cached_answers
+            && let Some(reply) = self.cached_reply(call).await
         {
-            let reply = cached.reply.clone();
-            self.claim(cache_key, cached).await;
             return Ok(reply);
         }
 
         let reply = self.model.call(call).await?;
-        // A content filter or a gateway may decide differently next time, and the user may increase the context size.
+        // A content filter or a gateway may decide differently next time, and the user may increase the context or the quota.
         let may_differ = reply.finish == FinishReason::ContentFilter
             || reply
                 .answered_by
                 .as_deref()
                 .is_some_and(ReportedModel::is_fallback)
+            || is_cut_off_by_account(&reply)
             || reply.was_cut_by_context(call.sampling.max_tokens);
         if !may_differ {
+            let (cache_key, _) = self.look_up(call).await;
             self.answers.store(cache_key, self.entry_for(&reply)).await;
         }
         Ok(reply)

@@ -178,6 +178,19 @@ pub async fn identify(
     Ok(remote::identify(&http, endpoint, model, settings, &()).await)
 }
 
+/// Asks an endpoint whether `model` reasons.
+///
+/// # Errors
+/// Fails if no HTTP client can be built. The inner error explains why the model has not answered.
+pub async fn check_reasoning(
+    endpoint: &Endpoint,
+    model: &str,
+    settings: &TrialSettings,
+) -> Result<Result<bool, TrialError>, reqwest::Error> {
+    let http = http_client(std::slice::from_ref(endpoint))?;
+    Ok(remote::check_reasoning(&http, endpoint, model, settings, &()).await)
+}
+
 /// Builds a client that never follows redirects, so that a key is sent only to its own endpoint.
 fn http_client(endpoints: &[Endpoint]) -> Result<Client, reqwest::Error> {
     let needs_roots = endpoints.iter().any(|endpoint| endpoint.url.is_encrypted());

@@ -43,6 +43,8 @@ mod identity;
 mod ignored;
 mod model_list;
 mod prompt_loss;
+mod quota;
+mod reasoning_check;
 mod refusal;
 mod request;
 mod supervision;
@@ -55,6 +57,8 @@ mod visibility;
 pub use calls::{EndpointMetrics, RequestOutcome};
 pub use check::{ModelCheckError, check, identify};
 pub use exchange::TryTimeouts;
+pub(crate) use quota::is_cut_off_by_account;
+pub use reasoning_check::check_reasoning;
 pub use request::DeliveryMode;
 pub use trial::{TrialError, TrialSettings};
 
@@ -151,6 +155,7 @@ impl RemoteModel {
             unusable: None,
             server: Some(digest.truncated()),
             command: None,
+            has_key: self.endpoint.key.is_some(),
         }
     }
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use roundhouse_proto::LeaseId;
 use roundhouse_proto::check::{CheckAnswer, CheckQuestion, ModelQuestion};
-use roundhouse_proto::{LeaseId, ReportedModel};
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
@@ -47,15 +47,15 @@ impl JobResources {
                 let hashing = spawn_blocking(move || methods.hash_files(&method, names));
                 answer.files = hashing.await.unwrap_or_default();
             }
-            CheckQuestion::Model(question) => match self.identify(lease, &question).await {
-                Ok(model) => answer.model = Some(model),
+            CheckQuestion::Model(question) => match self.check_model(lease, &question).await {
+                Ok(found) => answer = found,
                 Err(error) => answer.error = Some(error),
             },
         }
         answer
     }
 
-    async fn identify(&self, lease: LeaseId, question: &ModelQuestion) -> Result<ReportedModel, String> {
+    async fn check_model(&self, lease: LeaseId, question: &ModelQuestion) -> Result<CheckAnswer, String> {
         let Some(server) = self.models.get(&question.endpoint) else {
             return Err(format!(
                 "the worker has no endpoint called `{}`",
@@ -63,7 +63,7 @@ impl JobResources {
             ));
         };
 
-        let identified = server.identify(question, &self.link.gate(lease)).await;
-        identified.map_err(|error| error.to_string())
+        let answer = server.answer_question(question, &self.link.gate(lease)).await;
+        answer.map_err(|error| error.to_string())
     }
 }

@@ -23,6 +23,16 @@ pub(super) enum SessionModel {
     Remote(Arc<RemoteModel>),
 }
 
+impl SessionModel {
+    /// Returns the model's server, unless the model is offline.
+    pub(super) fn server(&self) -> Option<&RemoteModel> {
+        match self {
+            Self::Reference(_) | Self::Recorded(_) => None,
+            Self::Remote(server) => Some(server),
+        }
+    }
+}
+
 /// A session's model, with everything that its calls need.
 pub(super) struct ConnectedModel<'a> {
     pub(super) model: &'a SessionModel,

@@ -202,6 +202,9 @@ impl Run {
             copy_stage: CopyStage::default(),
         };
 
+        if run.record.has_former_limits {
+            run.take_former_limits();
+        }
         run.take_given_programs();
         run.count_open();
         if run.is_over() {

@@ -43,6 +43,7 @@ impl Coordinator {
             _ => None,
         };
 
+        let needs_methods_schema = event.depends_on_host() && !self.may_raise_limits();
         let Some(run) = self.runs.get_mut(&id.run) else {
             return;
         };
@@ -78,7 +79,9 @@ impl Coordinator {
             SessionEvent::MethodEnded(_) | SessionEvent::FilesRead { .. }
         ) {
             // This is no progress, or a method that is always killed would never use up its attempts.
-            effects.write(StoreWrite::Schema(METHODS_SCHEMA));
+            if needs_methods_schema {
+                effects.write(StoreWrite::Schema(METHODS_SCHEMA));
+            }
         } else if !is_repeated_request {
             self.leases.note_progress(lease, LeaseProgress::Advanced);
         }

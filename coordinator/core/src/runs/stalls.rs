@@ -192,6 +192,7 @@ impl Coordinator {
             .collect();
 
         for id in open_runs {
+            self.fit_limits_to_workers(id, effects);
             self.check_stall(now, id, effects);
         }
     }

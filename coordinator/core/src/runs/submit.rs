@@ -9,7 +9,8 @@ use crate::coordinator::Coordinator;
 use crate::effects::{Command, Effects, ProgressEvent};
 use crate::owner::Owner;
 use crate::record::{
-    MANY_SAMPLES_SCHEMA, METHODS_SCHEMA, PendingFile, RunRecord, SOURCES_SCHEMA, StoreWrite,
+    MANY_SAMPLES_SCHEMA, METHODS_SCHEMA, PendingFile, RAISED_LIMITS_SCHEMA, RunRecord, SOURCES_SCHEMA,
+    StoreWrite,
 };
 use crate::run::{PRIORITY_MAX, RunFileSet, RunSpec};
 use crate::runs::pipeline::{Run, RunMode};
@@ -34,6 +35,8 @@ impl Coordinator {
             defers_judging: false,
             awaits_source: spec.source.is_some(),
             asked_again: None,
+            has_former_limits: false,
+            needs_budget: false,
             repeated_unix_us: None,
             comparisons: None,
             library_lists: Vec::new(),
@@ -82,6 +85,10 @@ impl Coordinator {
 
     /// Returns the version that the store needs once it has this run, or None if any version will do.
     fn schema_needed_with(&self, spec: &RunSpec) -> Option<u32> {
+        if spec.session.raised_limit().is_some() || self.may_raise_limits() {
+            return Some(RAISED_LIMITS_SCHEMA);
+        }
+
         // Such a run may have raised the version, which must not fall again. A copy can bring such records along.
         let copies_method = spec.source.is_some() && spec.session.external.is_some();
         if copies_method

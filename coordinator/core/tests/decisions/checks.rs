@@ -24,6 +24,7 @@ fn question() -> CheckQuestion {
         options: String::new(),
         max_tokens: 100,
         is_completion: false,
+        is_about_reasoning: false,
     })
 }
 

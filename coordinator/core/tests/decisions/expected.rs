@@ -241,6 +241,8 @@ pub(crate) fn run_record(spec: &RunSpec) -> RunRecord {
         defers_judging: false,
         awaits_source: false,
         asked_again: None,
+        has_former_limits: false,
+        needs_budget: false,
         repeated_unix_us: None,
         comparisons: None,
         library_lists: Vec::new(),
@@ -476,6 +478,7 @@ pub(crate) fn session_work(spec: &RunSpec, problem: u32) -> GenerateWork {
     GenerateWork {
         skip_cached_answers: false,
         records_files: false,
+        raised_models: Vec::new(),
         has_driver: false,
         earlier_replies: None,
         completion: None,

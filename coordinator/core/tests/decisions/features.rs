@@ -1,5 +1,8 @@
 //! Tests that sessions are only assigned to generation workers that support the features they need.
 
+use std::sync::Arc;
+
+use roundhouse_core::Event;
 use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::status::StallReason;
 use roundhouse_proto::{Completion, CompletionPrompt, Digest, PromptSet, Work, WorkerFeature};
@@ -25,6 +28,7 @@ fn use_feature(spec: &mut RunSpec, feature: WorkerFeature) {
         WorkerFeature::Extraction => spec.session.extraction = roundhouse_proto::ExtractionRule::LastBlock,
         WorkerFeature::Protocols => spec.session.extraction = roundhouse_proto::ExtractionRule::Standalone,
         WorkerFeature::Infilling => spec.session.has_gaps = true,
+        WorkerFeature::LongReasoning => spec.session.reasoning_max_tokens = Some(131_072),
         WorkerFeature::Checks
         | WorkerFeature::Harness
         | WorkerFeature::Separation
@@ -73,4 +77,39 @@ fn session_waits_for_worker_with_required_feature() {
         StallReason::NoFeature { feature }.to_string(),
         "no generation worker can call a base model: those that could take the job are of an older release"
     );
+}
+
+fn raising_run() -> Arc<RunSpec> {
+    spec(2, |spec| {
+        use_feature(spec, WorkerFeature::LongReasoning);
+        use_endpoint(spec, Some("openai"));
+    })
+}
+
+#[test]
+fn run_that_only_older_workers_can_begin_keeps_their_limits() {
+    let spec = raising_run();
+    let mut bench = TestBench::new();
+    bench.on(submitted(&spec));
+
+    bench.join_as(1, hello_offering(1, 1, &[("openai", None)]));
+    assert_eq!(granted(&bench.on(Event::Tick), 1), [generate(1)]);
+
+    let bench = bench.restart(&spec, 0);
+    assert_eq!(bench.view().spec.session.reasoning_max_tokens, None);
+}
+
+#[test]
+fn begun_run_never_goes_on_with_older_limits() {
+    let feature = WorkerFeature::LongReasoning;
+    let mut bench = TestBench::new();
+    bench.on(submitted(&raising_run()));
+    let mut newer = hello_offering(1, 1, &[("openai", None)]);
+    newer.features = vec![feature];
+    bench.join_as(1, newer);
+
+    bench.on(left(1));
+    bench.join_as(2, hello_offering(2, 1, &[("openai", None)]));
+    assert_eq!(granted(&bench.on(Event::Tick), 2), []);
+    assert_eq!(bench.view().stuck, [StallReason::NoFeature { feature }]);
 }

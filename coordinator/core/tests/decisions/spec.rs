@@ -330,6 +330,7 @@ pub(crate) fn hello_offering(n: u8, slots: u32, endpoints: &[(&str, Option<&str>
         unusable: unusable.map(str::to_owned),
         server: None,
         command: None,
+        has_key: false,
     };
     let mut hello = hello(n, slots, 0);
     hello.endpoints = endpoints.iter().map(offer).collect();

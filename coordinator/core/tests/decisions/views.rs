@@ -144,6 +144,7 @@ fn worker_view_shows_load_and_disconnection() {
         unusable: None,
         server: None,
         command: None,
+        has_key: false,
     }];
     hello.labels = [("rack".to_owned(), "b3".to_owned())].into();
     bench.join_as(2, hello);
@@ -163,6 +164,7 @@ fn worker_view_shows_load_and_disconnection() {
             unusable: Some("401".to_owned()),
             server: None,
             command: None,
+            has_key: false,
         }],
         silent_ms: 300,
         joined_ms: 300,

@@ -11,7 +11,10 @@ impl RepeatedCalls {
 
         let mut repeated = Self::default();
         for pair in run.problems.iter().flat_map(|problem| problem.events.windows(2)) {
-            if let [
+            if pair[0].has_raised_limit() {
+                repeated.total += 1;
+                repeated.with_more_tokens += 1;
+            } else if let [
                 SessionEvent::Said { finish, .. },
                 SessionEvent::Said { ask: 1.., .. },
             ] = pair

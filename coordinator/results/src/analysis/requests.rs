@@ -4,11 +4,11 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use roundhouse_core::views::summary::RunSummary;
+use roundhouse_proto::token_limit::limit_in;
 use roundhouse_proto::{ApiFormat, RemarkForm, Sampling, SessionEvent};
 use serde_json::{Map, Value};
 
 use crate::model::provenance::RequestGroup;
-use crate::model::settings::token_limit;
 
 /// The maximum number of distinct requests listed. A limit is needed because every problem can have its own stop
 /// sequences or token limit.
@@ -97,7 +97,7 @@ impl RequestTally {
         seeds.extend(seed);
 
         if let Some(prompt_tokens) = calls.lowered_beside
-            && let Some(limit) = token_limit(&group.parameters)
+            && let Some(limit) = limit_in(&group.parameters)
         {
             group.lowered_to_fit = group
                 .lowered_to_fit
@@ -164,7 +164,7 @@ fn changed_parameters(sampling: &Sampling, sent: &Map<String, Value>) -> Vec<Str
     }
 
     // The token limit may be higher in a repeated call.
-    if token_limit(sent).is_none_or(|limit| limit < u64::from(sampling.max_tokens)) {
+    if limit_in(sent).is_none_or(|limit| limit < u64::from(sampling.max_tokens)) {
         changed.push("max_tokens".to_owned());
     }
 

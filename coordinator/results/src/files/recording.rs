@@ -8,7 +8,7 @@
 //! Each subsequent line is one model call. Calls are ordered by problem and then by their position in the session. The
 //! fields are the problem's `source_id` and `position`, `sample` (0-based, omitted if 0), `speaker`, `round`, `ask`,
 //! `model`, `prompt` (the SHA-256 of the new user message only), `reply`, `reasoning`, `finish`, `usage` and
-//! `duration_ms`.
+//! `duration_ms`. An answer that only raised the token limit has no line, and its usage is added to that of its repeat.
 //!
 //! If a session ended because a call got no response, an extra line identifies the problem and gives the reason in
 //! `unanswered`. Readers ignore unknown fields.
@@ -24,7 +24,7 @@ use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::summary::RunSummary;
 use roundhouse_proto::{
     Completion, Digest, ExtractionRule, ExtractionVersion, FinalChoice, FinishReason, GenerationMethod,
-    RepeatRules, Sampling, SessionSettings, Speaker, StopReason, TesterMode, Usage, is_default,
+    RemarkForm, RepeatRules, Sampling, SessionSettings, Speaker, StopReason, TesterMode, Usage, is_default,
 };
 use roundhouse_storage::new_file::NewFile;
 use serde::{Deserialize, Serialize, Serializer};
@@ -85,6 +85,9 @@ pub struct RecordedSettings {
     /// The rules for repeating a call after an unusable response.
     #[serde(default, skip_serializing_if = "is_default")]
     pub repeat_rules: RepeatRules,
+    /// The limit to which the run raised the calls of a model that reasons.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reasoning_max_tokens: Option<u32>,
     /// Whether missing imports and a missing call to `main()` were added to programs.
     pub patch: bool,
     /// The output comparator for the tests that run between rounds.
@@ -110,6 +113,7 @@ impl RecordedSettings {
             final_program: session.final_choice,
             sampling: session.sampling,
             repeat_rules: session.repeat_rules,
+            reasoning_max_tokens: session.raised_limit(),
             patch: session.patch,
             comparator: session.comparator.to_string(),
             completion: session.completion.clone(),
@@ -342,6 +346,7 @@ impl RecordingPlan {
             };
             written.sessions += 1;
 
+            let mut cut_off_usage = None;
             for (line, text) in (1..).zip(transcript.lines()) {
                 let mut call: TranscriptCall =
                     serde_json::from_str(text).map_err(|source| RecordingError::Transcript {
@@ -349,6 +354,16 @@ impl RecordingPlan {
                         line,
                         source,
                     })?;
+                if RemarkForm::RAISED_LIMIT.is_among(&call.remarks) {
+                    cut_off_usage = call.usage;
+                    continue;
+                }
+
+                call.usage = call
+                    .usage
+                    .into_iter()
+                    .chain(cut_off_usage.take())
+                    .reduce(Usage::plus);
                 let speaker_model = self.head.model_for.get(&call.speaker);
                 call.model = speaker_model.unwrap_or(&self.head.model).clone();
 
@@ -383,6 +398,8 @@ struct TranscriptCall {
     finish: FinishReason,
     usage: Option<Usage>,
     duration_ms: u64,
+    #[serde(default, skip_serializing)]
+    remarks: Vec<String>,
 }
 
 fn as_digest<S: Serializer>(text: &str, serializer: S) -> Result<S::Ok, S::Error> {

@@ -88,6 +88,9 @@ pub(crate) struct Provenance {
     pub(crate) sampling_changed: Option<BTreeSet<String>>,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) repeat_rules: RepeatRules,
+    /// The limit to which the run raises the calls of a model that reasons.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) reasoning_max_tokens: Option<u32>,
     /// Extra fields added to each request.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) model_options: String,
@@ -195,6 +198,7 @@ impl Provenance {
             sampling: session.sampling,
             call_rules: session.call_rules.clone(),
             repeat_rules: session.repeat_rules,
+            reasoning_max_tokens: session.raised_limit(),
             max_rounds: session.max_rounds,
             tester: session.tester.to_string(),
             final_program: session.final_choice.to_string(),

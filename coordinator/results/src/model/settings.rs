@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 
 use roundhouse_proto::{GenerationMethod, Tier};
 use serde::Deserialize;
-use serde_json::{Map, Value};
+use serde_json::Value;
 use strum::VariantArray as _;
 
 use super::measurement::Aspect;
@@ -132,16 +132,6 @@ pub fn decides_column(name: &str) -> bool {
 /// Returns all settings, in the order of the table.
 pub(crate) fn all() -> &'static [Setting] {
     &TABLE.settings
-}
-
-/// Returns the token limit among a request's parameters, under any of the names that the APIs have for it.
-pub(crate) fn token_limit(parameters: &Map<String, Value>) -> Option<u64> {
-    let setting = all().iter().find(|setting| setting.name == "max-tokens")?;
-    let limits = setting
-        .sent
-        .iter()
-        .filter_map(|key| parameters.get(key)?.as_u64());
-    limits.max()
 }
 
 /// Returns what a message calls the setting or the part of a fingerprint that has this name.

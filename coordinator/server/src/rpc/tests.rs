@@ -40,6 +40,7 @@ fn grant(seq: u64, resume: Vec<SessionEvent>) -> JobGrant {
         work: Work::Generate(GenerateWork {
             skip_cached_answers: false,
             records_files: false,
+            raised_models: Vec::new(),
             has_driver: false,
             earlier_replies: None,
             completion: None,

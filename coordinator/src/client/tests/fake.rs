@@ -27,6 +27,7 @@ type Outgoing<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 /// Returns the status of an active run.
 pub(crate) fn status(id: u128) -> v1::RunStatus {
     v1::RunStatus {
+        reasoning_max_tokens: None,
         run: Bytes::copy_from_slice(Uuid::from_u128(id).as_bytes()),
         dir: "baseline_outputs/run_20260209_153045".to_owned(),
         state: v1::RunState::Active.into(),
@@ -111,12 +112,14 @@ pub(crate) fn fleet_of_three() -> Vec<SeenWorker> {
             benched: Some("401 Unauthorized".to_owned()),
             server: None,
             command: None,
+            has_key: false,
         },
         v1::EndpointOffer {
             name: "local".to_owned(),
             benched: None,
             server: None,
             command: None,
+            has_key: false,
         },
     ];
     let mut evaluation = worker("eval-1", vec![load(v1::Role::Eval, 1, 2)]);

@@ -1,4 +1,5 @@
-//! Has the workers check which models answer, before stored answers are used beside new ones.
+//! Has the workers check which models answer, before stored answers are used beside new ones, and whether a
+//! comparison's model reasons.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -13,6 +14,7 @@ use roundhouse_text::quote::quoted;
 use crate::client::CoordinatorConnection;
 use crate::client::checks::WorkerCheck;
 use crate::console::messages::notice;
+use crate::plan::token_limit::ReasoningCheck;
 use crate::plan::{CurrentModels, Step};
 use crate::request::FleetOutput;
 
@@ -83,7 +85,7 @@ pub(super) async fn current_models(
 ) -> anyhow::Result<Option<CurrentModels>> {
     let mut current = CurrentModels::default();
     for model in BTreeSet::from(spec.session.models()) {
-        let progress = identify(client, spec, model, policy).await?;
+        let progress = ask(client, spec, question_about(spec, model), policy).await?;
         let answers: Vec<_> = progress
             .answers
             .into_iter()
@@ -105,6 +107,39 @@ pub(super) async fn current_models(
         }
     }
     Ok(Some(current))
+}
+
+/// Asks each server whether one of the models of `spec` reasons.
+pub(super) async fn check_reasoning(
+    client: &CoordinatorConnection,
+    spec: &RunSpec,
+    output: FleetOutput,
+) -> anyhow::Result<ReasoningCheck> {
+    if output == FleetOutput::Estimate {
+        return Ok(ReasoningCheck::Skipped);
+    }
+
+    let mut answers = Vec::new();
+    for model in BTreeSet::from(spec.session.models()) {
+        let question = ModelQuestion {
+            is_about_reasoning: true,
+            ..question_about(spec, model)
+        };
+        let progress = ask(client, spec, question, WaitPolicy::for_command(output)).await?;
+
+        for answer in progress.answers.into_iter().filter_map(|part| part.answer) {
+            answers.extend(answer.model_reasons.map(Ok));
+            answers.extend(answer.error.map(Err));
+        }
+        answers.extend(progress.refusal.map(Err));
+    }
+
+    if answers.is_empty() {
+        return Ok(ReasoningCheck::Failed(
+            "no connected worker can check that".to_owned(),
+        ));
+    }
+    Ok(ReasoningCheck::from_answers(&answers))
 }
 
 /// Tells the coordinator in `spec` which models answer now, if its new run needs that.
@@ -176,24 +211,34 @@ async fn answered_runs(client: &CoordinatorConnection, planned: Vec<RunId>) -> a
     Ok(runs)
 }
 
-/// Polls the check of one model to its end. The workers bound its time.
-async fn identify(
-    client: &CoordinatorConnection,
-    spec: &RunSpec,
-    model: &str,
-    policy: WaitPolicy<'_>,
-) -> anyhow::Result<CheckProgress> {
-    let ModelAt::Endpoint { name } = &spec.model_at else {
-        return Ok(CheckProgress::default());
+/// Returns the question which model answers to the name `model`.
+fn question_about(spec: &RunSpec, model: &str) -> ModelQuestion {
+    let endpoint = match &spec.model_at {
+        ModelAt::Endpoint { name: Some(name) } => name.clone(),
+        ModelAt::Endpoint { name: None } | ModelAt::Offline => String::new(),
     };
-    let question = ModelQuestion {
-        endpoint: name.clone().unwrap_or_default(),
+    ModelQuestion {
+        endpoint,
         model: model.to_owned(),
         options: spec.session.options.clone(),
         max_tokens: spec.session.sampling.max_tokens,
         is_completion: spec.session.completion.is_some(),
-    };
+        is_about_reasoning: false,
+    }
+}
 
+/// Polls the check of one model to its end. The workers bound its time.
+async fn ask(
+    client: &CoordinatorConnection,
+    spec: &RunSpec,
+    question: ModelQuestion,
+    policy: WaitPolicy<'_>,
+) -> anyhow::Result<CheckProgress> {
+    if spec.model_at == ModelAt::Offline {
+        return Ok(CheckProgress::default());
+    }
+
+    let model = quoted(&question.model);
     let mut check = WorkerCheck::new(client, CheckQuestion::Model(question), spec.calls.limits);
     let mut notice_at = Some(Instant::now() + SILENT_WAIT_MAX);
     loop {
@@ -212,7 +257,7 @@ async fn identify(
             } else {
                 "the server or a rate limit"
             };
-            let wait = format!("the check of the model {} waits for {awaited}", quoted(model));
+            let wait = format!("the check of the model {model} waits for {awaited}");
             (policy.show)(wait);
         }
     }
@@ -239,7 +284,7 @@ mod tests {
             show: &|wait| sender.try_send(wait).expect("a check shows one wait"),
         };
         let shown = tokio::select! {
-            _ = identify(&client, &spec, "m", policy) => None,
+            _ = ask(&client, &spec, question_about(&spec, "m"), policy) => None,
             () = tokio::time::sleep(roundhouse_tests::WAIT_MAX) => None,
             wait = waits.recv() => wait,
         };

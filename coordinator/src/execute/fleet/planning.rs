@@ -39,6 +39,8 @@ pub(crate) struct FleetPlanner {
     reuse: Reuse,
     /// The runs whose settings cannot be read.
     damaged: Vec<RunId>,
+    /// See [`OlderRuns::has_older_fleet`].
+    pub(super) has_older_fleet: bool,
     pub(super) planner: Planner,
 }
 
@@ -264,6 +266,7 @@ impl FleetPlanner {
             },
             reuse: self.reuse,
             purpose,
+            has_older_fleet: self.has_older_fleet,
         }
     }
 
@@ -308,7 +311,10 @@ pub(crate) async fn fetch_spec(client: &CoordinatorConnection, run: &SeenRun) ->
     let text = download(client, run.spec, SPEC_BYTES_MAX)
         .await
         .with_context(reading)?;
-    serde_json::from_slice(&text).with_context(reading)
+
+    let mut spec: RunSpec = serde_json::from_slice(&text).with_context(reading)?;
+    spec.session.reasoning_max_tokens = run.reasoning_max_tokens;
+    Ok(spec)
 }
 
 fn is_in(run: &SeenRun, subdirectory: &str) -> bool {

@@ -11,7 +11,7 @@ use uuid::Uuid;
 use super::following::print_header;
 use super::history::ExperimentHistory;
 use super::method::MethodOffers;
-use super::model_check::{WaitPolicy, current_models};
+use super::model_check::{WaitPolicy, check_reasoning, current_models};
 use super::planning::FleetPlanner;
 use super::resolving::{self, BuiltRun};
 use super::submission::SubmitOutput;
@@ -24,6 +24,7 @@ use crate::message_list::MessageList;
 use crate::plan::WantedRun;
 use crate::plan::older_releases::defaults::DefaultsChoice;
 use crate::plan::renewal::CurrentModel;
+use crate::plan::token_limit::ComparisonLimits;
 use crate::problem_cache::ProblemCache;
 use crate::request::{Fleet, FleetOutput, FleetRequest, Reuse, RunPurpose, RunRequest};
 use crate::spec::presets;
@@ -70,6 +71,7 @@ pub(super) struct RunPreparer<'a> {
     /// How many sessions an estimate expects to be active at a time.
     generation_slots: u32,
     unused: UnusedFlags,
+    limits: ComparisonLimits,
 }
 
 impl<'a> RunPreparer<'a> {
@@ -114,6 +116,7 @@ impl<'a> RunPreparer<'a> {
             is_coordinator_old,
             generation_slots,
             unused: UnusedFlags::default(),
+            limits: ComparisonLimits::default(),
         })
     }
 
@@ -277,16 +280,34 @@ impl<'a> RunPreparer<'a> {
         let versions: Vec<RunId> = versions.map(|(run, _)| *run).collect();
         wait_for(self.planner.fetch(self.client, &built.spec, &versions))?;
 
+        if built.spec.session.reasoning_max_tokens.is_some() {
+            self.planner.has_older_fleet = !wait_for(self.client.abilities())?.allows_long_reasoning;
+        }
+
+        let rebuild = |run: &RunRequest<Fleet>| {
+            let mut built = BuiltRun::new(run, &inputs, &problems, &mut MessageList::default())?;
+            built.spec.calls.budget_group.clone_from(&budget_group);
+            anyhow::Ok(built)
+        };
         let older = self.planner.older_runs(&built.spec, purpose);
         if let Some(defaults) = DefaultsChoice::new(run, &built.spec, &inputs, &problems)
             && defaults.apply(run, built.earlier.as_ref(), &older, messages)
         {
-            built = BuiltRun::new(run, &inputs, &problems, &mut MessageList::default())?;
-            built.spec.calls.budget_group = budget_group;
+            built = rebuild(run)?;
         }
 
         if run.baseline.is_some() {
             presets::check_retrying(&built.spec)?;
+        }
+
+        let check = || wait_for(check_reasoning(self.client, &built.spec, self.request.output));
+        if let Some(limit) = self.limits.choose(&built.spec, &older, check, messages)? {
+            run.options.comparison_limit = Some(limit);
+            if limit != built.spec.session.sampling.max_tokens {
+                // The departures from the protocol name the limit.
+                built = rebuild(run)?;
+            }
+            presets::fix_comparison_limit(&mut built.spec.session, limit);
         }
         Ok(built)
     }

@@ -1,7 +1,7 @@
 //! Uploads a run and submits it, unless the coordinator has it already.
 
 use anyhow::{Context, bail};
-use roundhouse_core::run::RunSpec;
+use roundhouse_core::run::{ModelAt, RunSpec};
 use roundhouse_dataset::BlobSpool;
 use roundhouse_proto::RunId;
 use roundhouse_proto::amounts::counted;
@@ -66,6 +66,11 @@ pub(crate) async fn upload_and_submit(
         // A coordinator without a driver is older than 0.7, and would refuse the caveats as unknown fields.
         if !client.abilities().await?.drives_comparisons {
             drop_test_caveats(spec);
+        }
+
+        // An older coordinator would refuse this setting of a recording too.
+        if spec.model_at == ModelAt::Offline && !client.abilities().await?.allows_long_reasoning {
+            spec.session.reasoning_max_tokens = None;
         }
 
         let text = serde_json::to_vec(spec).context("encode the run")?;

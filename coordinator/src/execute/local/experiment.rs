@@ -16,7 +16,6 @@ use anyhow::{Context, bail};
 use self::back_end::LocalBackEnd;
 use self::budget::ExperimentBudget;
 use self::planning::DirectoryPlanner;
-use super::model::served::CurrentServer;
 use super::preview;
 use crate::console::messages::printing;
 use crate::execute::experiment::back_end::BackEnd as _;
@@ -56,13 +55,14 @@ pub(super) fn execute(
         Some(file) => file,
         None => lock(dir)?,
     };
+    let server = std::mem::take(&mut planner.server);
     superseded::save(dir, &planner.into_superseded())?;
 
     let mut back_end = LocalBackEnd {
         experiment,
         approval,
         budget,
-        server: CurrentServer::default(),
+        server,
         has_several_runs: plan.runs.len() > 1,
         open: None,
     };

@@ -9,6 +9,7 @@ use crate::message_list::MessageList;
 use crate::plan::known::{KnownRun, StoredRun, WantedRun};
 use crate::request::{Reuse, RunPurpose, RunRequest};
 use crate::spec::inputs::{RunInputs, RunProblems};
+use crate::spec::presets::fix_comparison_limit;
 
 /// One side of a comparison, under both kinds of defaults.
 pub struct DefaultsChoice {
@@ -37,6 +38,7 @@ impl DefaultsChoice {
             let mut spec = spec.clone();
             spec.session.sampling = session.sampling;
             spec.session.repeat_rules = session.repeat_rules;
+            spec.session.reasoning_max_tokens = session.reasoning_max_tokens;
             spec.session.call_rules = session.call_rules;
             spec
         };
@@ -63,6 +65,9 @@ impl DefaultsChoice {
 
         let name = one_line(self.own.session.method_name(), NAME_CHARS_MAX);
         let [own, shared] = [self.own, self.shared].map(|mut spec| {
+            if let Some(limit) = older.comparison_limit(&spec) {
+                fix_comparison_limit(&mut spec.session, limit);
+            }
             older.fit(&mut spec, "", &mut MessageList::default());
             WantedRun::new(&spec, earlier, older.purpose)
         });

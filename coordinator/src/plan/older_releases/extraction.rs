@@ -20,8 +20,8 @@ impl OlderRuns<'_> {
             return;
         }
 
-        let runs = self.stored.iter().map(|stored| &stored.run).chain(self.replaced);
-        let versions: BTreeSet<ExtractionVersion> = runs
+        let versions: BTreeSet<ExtractionVersion> = self
+            .all()
             .filter_map(|run| run.extraction_version)
             .filter(|version| *version <= ExtractionVersion::CURRENT)
             .collect();

@@ -131,6 +131,8 @@ mod tests {
                 defers_judging: false,
                 awaits_source: false,
                 asked_again: None,
+                has_former_limits: false,
+                needs_budget: false,
                 repeated_unix_us: None,
                 comparisons: None,
                 library_lists: Vec::new(),

@@ -28,7 +28,7 @@ use super::texts::{EncodedWrites, record_in};
 pub const RECORD_BYTES_MAX: usize = 8 * 1024;
 
 /// The newest schema version of keys and values. Increment it for any change that older code would misread.
-pub(super) const SCHEMA: u32 = 4;
+pub(super) const SCHEMA: u32 = 5;
 /// The version of a new store. [`StoreWrite::Schema`] raises it when the store first needs a newer one, so that older
 /// releases can open the store until then.
 pub(super) const SCHEMA_FIRST: u32 = 1;

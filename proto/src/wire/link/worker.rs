@@ -189,7 +189,8 @@ message!(EndpointOffer {
     benched: optional(reason),
     server,
     command,
-} as EndpointOffer => { EndpointOffer { name, unusable: benched, server, command } });
+    has_key,
+} as EndpointOffer => { EndpointOffer { name, unusable: benched, server, command, has_key } });
 
 message!(CallProgress {
     call,

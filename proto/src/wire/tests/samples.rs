@@ -328,6 +328,7 @@ pub(super) fn generate() -> GenerateWork {
         sample: u32::MAX,
         skip_cached_answers: true,
         records_files: true,
+        raised_models: vec!["m".to_owned()],
         has_driver: true,
         earlier_replies: Some(Digest([40; 32])),
         completion: Some(crate::CompletionPrompt {
@@ -448,12 +449,14 @@ pub(super) fn hello() -> Hello {
                 unusable: None,
                 server: Some(7),
                 command: Some(8),
+                has_key: false,
             },
             EndpointOffer {
                 name: "deepseek".to_owned(),
                 unusable: Some("402 Insufficient Balance".to_owned()),
                 server: Some(7),
                 command: Some(8),
+                has_key: false,
             },
         ],
         time_limit_ms: Some(3_600_000),

@@ -64,6 +64,7 @@ fn checks_survive_a_round_trip() {
         options: "{}".to_owned(),
         max_tokens: 4,
         is_completion: true,
+        is_about_reasoning: true,
     };
 
     let files = CheckQuestion::Files {
@@ -81,6 +82,7 @@ fn checks_survive_a_round_trip() {
         FileContent::Sha256(Digest([5; 32])),
     ];
     let answer = CheckAnswer {
+        model_reasons: Some(true),
         files: names.into_iter().zip(contents).collect(),
         model: Some(ReportedModel::default()),
         error: Some("why".to_owned()),

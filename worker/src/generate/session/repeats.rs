@@ -5,6 +5,7 @@ use roundhouse_proto::{FinishReason, REASONING_MAX_TOKENS, RepeatRules, Speaker,
 use super::{GenerationSession, SessionPhase};
 use crate::generate::method;
 use crate::llm::estimate_tokens;
+use crate::llm::reasoning::LimitRange;
 
 #[cfg(test)]
 mod tests;
@@ -44,6 +45,7 @@ impl GenerationSession {
         let settings = &self.task.settings;
         let is_cut_off = finish == FinishReason::Length;
         match settings.repeat_rules {
+            RepeatRules::DefaultLimit if is_cut_off && self.had_raised_limit(reply) => None,
             RepeatRules::DefaultLimit if is_cut_off && self.was_mostly_reasoning(reply) => {
                 Some(CallAttempt::Longer {
                     max_tokens: REASONING_MAX_TOKENS,
@@ -61,6 +63,23 @@ impl GenerationSession {
                 })
             }
         }
+    }
+
+    /// Returns the limits of the current call, which has `max_tokens` unless the model reasons.
+    pub(super) fn limit_range(&self, max_tokens: u32) -> Option<LimitRange> {
+        let mut range = LimitRange::for_default(&self.task.settings, max_tokens)?;
+        if self.is_repeating {
+            range.former = REASONING_MAX_TOKENS;
+        }
+        Some(range)
+    }
+
+    /// Whether a cut-off `reply` already had the limit for reasoning. A recording has no limits, so this goes by the reply.
+    fn had_raised_limit(&self, reply: &str) -> bool {
+        let settings = &self.task.settings;
+        let has_reasoned = self.reasoning_tokens > 0 || reply.trim().is_empty();
+        let doubled_limit = u64::from(settings.sampling.max_tokens) * u64::from(TOKENS_GROWTH);
+        settings.raised_limit().is_some() && (has_reasoned || estimate_tokens(reply.len()) > doubled_limit)
     }
 
     /// Whether reasoning made up at least half of the last response. An empty reply also qualifies, even without any

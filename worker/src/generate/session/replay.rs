@@ -213,6 +213,11 @@ impl GenerationSession {
             return Err(differs(ReplayFault::OtherPrompt(key.to_string())));
         }
 
+        self.is_repeating = event.has_raised_limit();
+        if self.is_repeating {
+            return Ok(());
+        }
+
         let load = |payload: &Payload| load_text(payload, key, blob).map_err(differs);
         let text = load(reply)?;
         let reasoning = uncounted_reasoning(event).map(load).transpose()?;

@@ -1,6 +1,7 @@
 //! Runs one call to a remote model, from its first try to its reply. Decides what each try sends and what to do when a
 //! try fails.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use roundhouse_proto::amounts::plural;
@@ -11,6 +12,7 @@ use tokio::time::Instant;
 use super::adaptation::OptionalParameter;
 use super::answer::ServerAnswer;
 use super::fault::RequestFailure;
+use super::quota::{self, AccountRoom};
 use super::refusal::{RefusalKind, RoomBound, TokenRoom};
 use super::request::ModelRequest;
 use super::supervision::SupervisedTry;
@@ -33,6 +35,7 @@ pub(super) struct ActiveCall<'a> {
     /// The number of tries that may have been charged.
     unaccounted: u32,
     room: TokenRoom,
+    account: AccountRoom<'a>,
     has_learnt_tokens: bool,
     outage_since: Option<Instant>,
     /// Why the latest try has failed, if it has.
@@ -50,6 +53,7 @@ impl<'a> ActiveCall<'a> {
             tries: RetryState::default(),
             unaccounted: 0,
             room: TokenRoom::new(call.sampling.max_tokens),
+            account: AccountRoom::new(model, call),
             has_learnt_tokens: false,
             outage_since: None,
             last_fault: None,
@@ -82,7 +86,7 @@ impl<'a> ActiveCall<'a> {
                 .await;
             self.began += entering.elapsed();
 
-            let allowed_tokens = self.request.adaptation.tokens(call.sampling.max_tokens);
+            let allowed_tokens = self.request.adaptation.tokens(self.account.next_limit());
             self.request.max_tokens = allowed_tokens.min(self.room.tokens());
 
             self.last_fault = None;
@@ -94,7 +98,8 @@ impl<'a> ActiveCall<'a> {
                 permit: &mut permit,
                 unaccounted: &mut self.unaccounted,
             };
-            let Some(exchanged) = attempt.run(&progress).await else {
+            let max_tokens = self.request.max_tokens;
+            let Some(exchanged) = self.account.watch(max_tokens, pin!(attempt.run(&progress))).await else {
                 let unaccounted = self.unaccounted;
                 return Err(SessionInterruption::Withheld { unaccounted }.into());
             };
@@ -103,6 +108,7 @@ impl<'a> ActiveCall<'a> {
             let fault = match exchanged {
                 Ok(answer) => {
                     permit.ended(answered(call, &answer, &progress));
+                    self.account.note_accepted(max_tokens);
                     return self.reply(answer);
                 }
                 Err(fault) => fault,
@@ -118,6 +124,7 @@ impl<'a> ActiveCall<'a> {
                 return Ok(self.filtered_reply(&message));
             }
             if !self.adapt(&fault, &message)? {
+                let message = quota::with_advice(&fault, max_tokens, message);
                 self.back_off(&fault, message, sent).await?;
             }
         }
@@ -164,6 +171,7 @@ impl<'a> ActiveCall<'a> {
 
         let mut remarks = request.remarks();
         remarks.extend(self.room.remark());
+        remarks.extend(self.account.remark(request.max_tokens));
         remarks.extend(answer.remarks);
         remarks.extend(model.remark_on_cut_prompt(call, answer.usage));
 
@@ -203,6 +211,14 @@ impl<'a> ActiveCall<'a> {
         let model = self.model;
         let call = self.request.call;
         let sent = self.request.max_tokens;
+
+        if let Some(refusal) = fault.refusal()
+            && self.account.lower(refusal, sent)
+        {
+            // The waits so far say nothing about the smaller request.
+            self.tries = RetryState::default();
+            return Ok(true);
+        }
 
         match fault.meaning() {
             Some(RefusalKind::KeyRefused) => {

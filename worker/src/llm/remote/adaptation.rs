@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::quota::KnownQuota;
+
 /// How long a model's highest token limit is remembered. A worker can outlive its server's restart with a larger context.
 const TOKENS_MAX_LIFETIME: Duration = Duration::from_secs(30);
 /// The maximum number of stop sequences that OpenAI accepts. Other servers accept at least as many, or none at all.
@@ -80,6 +82,7 @@ pub(super) struct RequestAdaptation {
     /// The parameters that are not sent.
     pub(super) without: BTreeSet<OptionalParameter>,
     limit: Option<LearntLimit>,
+    pub(super) quota: KnownQuota,
     /// Whether the model's server has truncated a prompt.
     has_cut_prompts: bool,
     /// The owner in the server's list of models, once it is known.

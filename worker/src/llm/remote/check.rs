@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use reqwest::Client;
 use roundhouse_proto::amounts::counted;
-use roundhouse_proto::check::ModelQuestion;
+use roundhouse_proto::check::{CheckAnswer, ModelQuestion};
 use roundhouse_proto::{ApiFormat, ReportedModel};
 use roundhouse_runtime::endpoint::BaseUrl;
 
@@ -17,7 +17,7 @@ use super::identity::ListedModel;
 use super::model_list::{self, ModelList};
 use super::refusal::{RefusalKind, tidy};
 use super::trial::{self, TrialError, TrialSettings};
-use super::{RemoteModel, format};
+use super::{RemoteModel, check_reasoning, format};
 use crate::llm::endpoint::Endpoint;
 use crate::llm::{CallGate, CallKind, ModelReply};
 
@@ -27,8 +27,8 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 const SUFFIX_TIMEOUT: Duration = Duration::from_secs(120);
 /// The timeout for a call that identifies a model. It lets the model load.
 const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(60);
-/// How often a call that has a suffix or identifies a model is tried while the server is busy or fails.
-const TRIES_MAX: u32 = 4;
+/// How often a call that has a suffix or examines a model is tried while the server is busy or fails.
+pub(super) const TRIES_MAX: u32 = 4;
 /// The `owned_by` values in the model lists of OpenAI, vLLM and SGLang. These servers list a model regardless of which
 /// API it needs.
 const OWNERS_OF_ANY_API: [&str; 5] = ["openai", "openai-internal", "system", "vllm", "sglang"];
@@ -182,12 +182,12 @@ pub async fn identify(
 }
 
 impl RemoteModel {
-    /// Answers a coordinator's question about this server, as [`identify`] does.
-    pub(crate) async fn identify(
+    /// Answers a coordinator's question about this server, with [`identify`] or [`check_reasoning`].
+    pub(crate) async fn answer_question(
         &self,
         question: &ModelQuestion,
         gate: &impl CallGate,
-    ) -> Result<ReportedModel, TrialError> {
+    ) -> Result<CheckAnswer, TrialError> {
         let kind = if question.is_completion {
             CallKind::Completion {
                 stop: Vec::new(),
@@ -203,7 +203,15 @@ impl RemoteModel {
             delivery: self.options.delivery,
         };
 
-        identify(&self.http, &self.endpoint, &question.model, &settings, gate).await
+        let Self { http, endpoint, .. } = self;
+        let model = &question.model;
+        let mut answer = CheckAnswer::default();
+        if question.is_about_reasoning {
+            answer.model_reasons = Some(check_reasoning(http, endpoint, model, &settings, gate).await?);
+        } else {
+            answer.model = Some(identify(http, endpoint, model, &settings, gate).await?);
+        }
+        Ok(answer)
     }
 }
 

@@ -18,7 +18,7 @@ mod tokens;
 
 #[cfg(test)]
 pub(super) use tests::documented::DOCUMENTED;
-pub(super) use tokens::{RoomBound, TokenRoom};
+pub(super) use tokens::{RoomBound, TokenRoom, power_of_two_below};
 
 /// The maximum number of characters to display from a server's message.
 const MESSAGE_CHARS_MAX: usize = 300;

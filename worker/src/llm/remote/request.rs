@@ -16,7 +16,7 @@ use crate::llm::relayed::{RawFields, raw};
 use crate::llm::{CallKind, ModelCall};
 
 /// The option that `--reasoning-effort` sets. Each format encodes it differently.
-const EFFORT: &str = "reasoning_effort";
+pub(super) const EFFORT: &str = "reasoning_effort";
 /// The option that `--seed` sets. Not every format supports it.
 const SEED: &str = "seed";
 

@@ -5,6 +5,7 @@
 mod checks;
 mod learnt;
 mod orders;
+mod raised_limits;
 mod refusals;
 mod surroundings;
 mod waits;

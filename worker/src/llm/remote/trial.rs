@@ -79,6 +79,18 @@ pub(super) async fn run(
     deadline: Duration,
     gate: &impl CallGate,
 ) -> Result<ModelReply, TrialError> {
+    run_with_limit(server, model, settings, SHORT_TOKENS, deadline, gate).await
+}
+
+/// Like [`run`], but the first call has `max_tokens`.
+pub(super) async fn run_with_limit(
+    server: &RemoteModel,
+    model: &str,
+    settings: &TrialSettings,
+    max_tokens: u32,
+    deadline: Duration,
+    gate: &impl CallGate,
+) -> Result<ModelReply, TrialError> {
     let mut call = ModelCall {
         model: model.to_owned(),
         kind: settings.kind.clone(),
@@ -86,7 +98,7 @@ pub(super) async fn run(
         sampling: Sampling {
             temperature: None,
             top_p: None,
-            max_tokens: SHORT_TOKENS.min(settings.max_tokens),
+            max_tokens: max_tokens.min(settings.max_tokens),
         },
         ..ModelCall::from_messages(vec![ConversationMessage::user("Hi".to_owned())])
     };

@@ -122,6 +122,8 @@ impl RunFingerprints {
             program_rules,
             preamble,
             repeat_rules,
+            // A comparison has the value in `max_tokens`, and a plain run in `raised_limit`.
+            reasoning_max_tokens: _,
             completion,
             extraction,
             extraction_version,
@@ -149,6 +151,9 @@ impl RunFingerprints {
             asked.add("max-tokens", max_tokens);
         }
         asked.add("repeat-rules", repeat_rules);
+        if let Some(limit) = session.raised_limit() {
+            asked.add("reasoning-limit", limit);
+        }
 
         asked.add("neutral-sampling", neutral_sampling);
         asked.add("max-rounds", max_rounds);

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use roundhouse_proto::token_limit::sent_limit;
 use roundhouse_proto::{FinishReason, Payload, SessionEvent, Usage};
 
 use crate::limits::pricing::{Money, cost_of};
@@ -28,6 +29,8 @@ pub(crate) struct RunCallTotals {
     pub(super) uncounted_answers: u32,
     /// The number of failed tries that preceded a response. They have no token count, but may have been billed.
     pub(super) broken_tries: u32,
+    /// The models whose limit an answer has raised, even a copied one.
+    pub(super) raised_models: BTreeSet<String>,
     remarks: BTreeSet<String>,
 }
 
@@ -48,11 +51,16 @@ impl RunCallTotals {
             reply,
             reasoning,
             finish,
+            parameters,
             ..
         } = event
         else {
             return self.new_remarks(spec.session.remarks_of(event));
         };
+        if event.has_raised_limit() {
+            self.raised_models
+                .insert(spec.session.model_of(*speaker).to_owned());
+        }
         if caller.is_some_and(|caller| caller.is_copied) {
             return Vec::new();
         }
@@ -70,11 +78,15 @@ impl RunCallTotals {
             let is_empty = reasoning.is_none() && matches!(reply, Payload::Inline(text) if text.is_empty());
             let output = if is_empty && *finish != FinishReason::Length {
                 0
+            } else if spec.session.long_reasoning_limit().is_some()
+                && let Some(limit) = sent_limit(parameters)
+            {
+                limit
             } else {
-                spec.session.sampling.max_tokens
+                spec.session.sampling.max_tokens.into()
             };
             let guessed = Usage {
-                output: output.into(),
+                output,
                 ..Usage::NONE
             };
 

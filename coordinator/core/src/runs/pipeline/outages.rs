@@ -162,6 +162,7 @@ mod tests {
                 unusable: None,
                 server,
                 command: None,
+                has_key: false,
             })
         });
         let mut now_ms = 0;

@@ -45,6 +45,7 @@ impl RunSpec {
             sample: spec.sample,
             skip_cached_answers: self.parent.is_some(),
             records_files: self.method_version.is_some(),
+            raised_models: Vec::new(),
             earlier_replies: None,
             has_driver: spec.package.as_ref().is_some_and(|package| package.has_driver),
             completion: spec.completion.clone(),
@@ -79,6 +80,7 @@ impl Run {
             resume: problem.events.clone(),
             reports,
             endpoint: self.server_of(id),
+            raised_models: self.calls.raised_models.iter().cloned().collect(),
             earlier_replies: version.and_then(|version| version.earlier_replies.get(&id.problem).copied()),
             ..self.spec.session_work(spec)
         })

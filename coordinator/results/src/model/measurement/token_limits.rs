@@ -5,8 +5,10 @@
 
 use std::collections::BTreeSet;
 
+use roundhouse_proto::RemarkForm;
+use roundhouse_proto::token_limit::limit_in;
+
 use crate::model::provenance::Provenance;
-use crate::model::settings::token_limit;
 
 /// Two contexts differ if one is this many times as large. Their sizes are only estimates, since a server need not
 /// say what would fit, and a larger context is usually at least twice as large.
@@ -28,15 +30,17 @@ pub(super) struct TokenLimits {
 
 impl TokenLimits {
     pub(super) fn from_run(run: &Provenance) -> Self {
-        // The setting `repeat-rules` stands for the higher limit with which a built-in method repeats a call.
-        let ceiling = match run.external_method {
-            Some(_) => u64::MAX,
-            None => run.sampling.max_tokens.into(),
+        // The settings `repeat-rules` and `reasoning-limit` stand for the higher limits that a run chooses itself.
+        let has_raised_limit = RemarkForm::RAISED_LIMIT.is_among(&run.remarks);
+        let ceiling = if run.external_method.is_none() || has_raised_limit {
+            run.sampling.max_tokens.into()
+        } else {
+            u64::MAX
         };
 
         let mut limits = Self::default();
         for group in &run.requests {
-            let Some(limit) = token_limit(&group.parameters) else {
+            let Some(limit) = limit_in(&group.parameters) else {
                 continue;
             };
             if group.lowered_to_fit.is_some() && limit < ceiling {

@@ -102,6 +102,7 @@ pub(super) async fn resolve(
             combines_samples: true,
             checks_workers: true,
             drives_comparisons: true,
+            allows_long_reasoning: core.allows_long_reasoning(),
             ..Default::default()
         };
         (reply, view, core.loaded_sample_count())

@@ -61,6 +61,7 @@ pub fn run_to_wire(view: &RunView, dir: &str, url: Option<&CoordinatorUrl>) -> v
         priority: view.priority.into(),
         pause,
         spec: view.spec_blob.into(),
+        reasoning_max_tokens: view.spec.session.reasoning_max_tokens,
         started_unix_s: view.spec.started.unix_us.div_euclid(1_000_000),
         unwritten: String::new(),
         failure_warning: String::new(),

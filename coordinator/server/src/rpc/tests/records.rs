@@ -345,6 +345,8 @@ fn run_record(name: &str, cancelled: Option<String>, pause: Option<UserPause>) -
         defers_judging: false,
         awaits_source: false,
         asked_again: None,
+        has_former_limits: false,
+        needs_budget: false,
         repeated_unix_us: Some(i64::MAX),
         comparisons: Some(Digest::compute(b"comparisons")),
         library_lists: vec![Digest::compute(b"numpy"); roundhouse_core::record::LIBRARY_LISTS_MAX],

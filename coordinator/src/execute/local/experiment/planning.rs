@@ -13,7 +13,9 @@ use roundhouse_worker::llm::served::ServedModel;
 use crate::client::block_on;
 use crate::console::exit_code::{WithHint as _, usage};
 use crate::console::messages::printing;
+use crate::console::signals::was_signalled;
 use crate::execute::local::host::{observed, proof};
+use crate::execute::local::model::served::CurrentServer;
 use crate::execute::local::model::{model_check, served};
 use crate::execute::local::run::{LocalRun, variable};
 use crate::execute::local::stored::method_edits::StoredFiles;
@@ -27,6 +29,7 @@ use crate::plan::older_releases::defaults::DefaultsChoice;
 use crate::plan::older_releases::packages::InheritanceScope;
 use crate::plan::older_releases::protocol::EarlierSettings;
 use crate::plan::renewal::{CurrentModel, note_kept_baseline};
+use crate::plan::token_limit::{ComparisonLimits, ReasoningCheck};
 use crate::plan::{KnownRun, Planner, ReuseScope, StoredRun, StoredRuns, WantedRun, reasons};
 use crate::request::machine::Machine;
 use crate::request::{Approval, Reuse, RunPurpose, RunRequest, Stages};
@@ -45,7 +48,7 @@ pub(super) struct LocalSetup {
     pub(super) first_stage: Option<PathBuf>,
 }
 
-/// Gathers the facts that the planner needs. It never changes the directory.
+/// Gathers the facts that the planner needs. It never changes a run.
 pub(super) struct DirectoryPlanner<'a> {
     dir: &'a Path,
     approval: Approval,
@@ -59,6 +62,9 @@ pub(super) struct DirectoryPlanner<'a> {
     first_stage: Option<StoredRun>,
     planner: Planner,
     unused: UnusedFlags,
+    limits: ComparisonLimits,
+    /// The server of `--serve` that the last check has started, and which the first run may need.
+    pub(super) server: CurrentServer,
 }
 
 struct ResolvedRun {
@@ -93,6 +99,8 @@ impl<'a> DirectoryPlanner<'a> {
             first_stage: None,
             planner: Planner::new(ReuseScope::SamplesAlsoForStoredRuns),
             unused: UnusedFlags::default(),
+            limits: ComparisonLimits::default(),
+            server: CurrentServer::default(),
         })
     }
 
@@ -230,7 +238,7 @@ impl<'a> DirectoryPlanner<'a> {
 
     /// Resolves a request as the release would have that began its experiment.
     fn resolve_like_stored(
-        &self,
+        &mut self,
         request: &mut RunRequest<Machine>,
         server: Option<&ServedModel>,
         purpose: RunPurpose,
@@ -243,6 +251,7 @@ impl<'a> DirectoryPlanner<'a> {
             scope: InheritanceScope::Experiment,
             reuse: self.reuse,
             purpose,
+            has_older_fleet: false,
         };
 
         let mut resolved = resolve(LocalRun::new(request, self.approval, server), messages)?;
@@ -250,6 +259,16 @@ impl<'a> DirectoryPlanner<'a> {
             && defaults.apply(request, resolved.earlier.as_ref(), &older, messages)
         {
             resolved = resolve(LocalRun::new(request, self.approval, server), messages)?;
+        }
+
+        let check = || check_reasoning(request, self.approval, &resolved, &mut self.server);
+        if let Some(limit) = self.limits.choose(&resolved.spec, &older, check, messages)? {
+            request.options.comparison_limit = Some(limit);
+            if limit != resolved.spec.session.sampling.max_tokens {
+                // The departures from the protocol name the limit.
+                resolved = resolve(LocalRun::new(request, self.approval, server), messages)?;
+            }
+            presets::fix_comparison_limit(&mut resolved.spec.session, limit);
         }
 
         older.fit(&mut resolved.spec, "choose another `--output-dir`", messages);
@@ -313,6 +332,39 @@ fn announce_protocol(run: LocalRun<'_>, spec: &RunSpec, messages: &mut MessageLi
     // No table follows, or the user decides before it.
     if run.approval != Approval::Given || run.request.stages == Stages::Generate {
         announcement::announce_departures(&spec.data_set, messages);
+    }
+}
+
+/// Finds out whether a comparison's model reasons. That starts the server of `--serve`.
+fn check_reasoning(
+    request: &RunRequest<Machine>,
+    approval: Approval,
+    resolved: &ResolvedRun,
+    current: &mut CurrentServer,
+) -> anyhow::Result<ReasoningCheck> {
+    if approval == Approval::DryRun {
+        return Ok(ReasoningCheck::Skipped);
+    }
+
+    let session = &resolved.spec.session;
+    let server = current.switch_to(request)?;
+    let servers = match &server {
+        Some(server) => resolved.servers.at(&server.url()),
+        None => resolved.servers.clone(),
+    };
+
+    let checked = LocalRun::new(request, approval, server.as_deref())
+        .wait_for_server(&session.model)
+        .and_then(|()| {
+            let endpoints = &request.place.endpoints;
+            block_on(model_check::check_reasoning(
+                &servers, session, endpoints, variable,
+            ))
+        });
+    match checked {
+        // A model that cannot be reached fails when its turn comes, and the experiment's other runs go on.
+        Err(error) if !was_signalled() => Ok(ReasoningCheck::Failed(error.to_string())),
+        checked => checked,
     }
 }
 

@@ -13,6 +13,7 @@ use roundhouse_worker::llm::{CallKind, protocol};
 use crate::console::exit_code::{self, WithHint as _};
 use crate::console::messages::{self, BASE_MODEL_HINT, in_backticks, warning};
 use crate::plan::CurrentModels;
+use crate::plan::token_limit::ReasoningCheck;
 use crate::request::machine::EndpointOptions;
 use crate::request::options::RunOptions;
 use crate::spec::model_servers::ModelServers;
@@ -142,6 +143,30 @@ pub(crate) async fn current_models(
         }
     }
     Ok(current)
+}
+
+/// Asks the servers whether one of the session's models reasons. That takes a short call for each model.
+pub(crate) async fn check_reasoning(
+    servers: &ModelServers,
+    session: &SessionSettings,
+    options: &EndpointOptions,
+    variable: impl Fn(&str) -> Option<String>,
+) -> anyhow::Result<ReasoningCheck> {
+    let (endpoints, _) = with_keys(servers.as_slice(), variable)?;
+    let trial = &trial_for_session(session, options);
+
+    let mut answers = Vec::new();
+    for model in BTreeSet::from(session.models()) {
+        // The first answer counts, so that a replica that hangs delays nothing.
+        let questions = endpoints.iter().map(|endpoint| {
+            Box::pin(async move { anyhow::Ok(models::check_reasoning(endpoint, model, trial).await??) })
+        });
+        answers.push(match futures_util::future::select_ok(questions).await {
+            Ok((reasons, _)) => Ok(reasons),
+            Err(error) => Err(error.to_string()),
+        });
+    }
+    Ok(ReasoningCheck::from_answers(&answers))
 }
 
 fn call_kind(api: Option<ApiFormat>) -> CallKind {

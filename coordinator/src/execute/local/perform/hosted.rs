@@ -53,6 +53,7 @@ impl HostedRun {
         spec.problems.retain(|problem| problem.sample == 0);
         // The caller cannot be asked to repeat a call with more tokens.
         spec.session.repeat_rules = RepeatRules::FixedLimit;
+        spec.session.reasoning_max_tokens = None;
 
         let templates = compile_templates(&spec, &blobs)?;
         let identity = serde_json::to_vec(&(&spec.problems, &spec.session, &spec.evaluation, &spec.prompts))?;

@@ -39,6 +39,7 @@ use crate::execute::local::run::{LocalRun, variable};
 use crate::execute::local::stored::{directory, file_history, method_file};
 use crate::plan::older_releases::wording;
 use crate::plan::reasons;
+use crate::plan::token_limit::LimitRule;
 use crate::request::{AnswerSource, Stages};
 use crate::spec::build::{RunDraft, store_single_run};
 use crate::spec::environment;
@@ -436,6 +437,11 @@ impl<'a> NewRun<'a> {
         }
         if let Some(version) = self.run.part.and_then(|part| part.run.extraction_version) {
             spec.session.extraction_version = version;
+        }
+        if let Some(part) = self.run.part
+            && matches!(part.run.limit_rule, LimitRule::Former | LimitRule::Fixed(_))
+        {
+            spec.session.reasoning_max_tokens = None;
         }
         self.run.check_planned(&spec)?;
         if spec.session.external.is_some() {

@@ -74,6 +74,8 @@ pub(in crate::store) fn run_record(n: u128, slots: u32) -> RunRecord {
         defers_judging: false,
         awaits_source: false,
         asked_again: None,
+        has_former_limits: false,
+        needs_budget: false,
         repeated_unix_us: None,
         comparisons: None,
         library_lists: Vec::new(),

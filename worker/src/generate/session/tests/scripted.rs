@@ -503,6 +503,7 @@ pub(crate) fn written(held: &SessionRecord) -> String {
     let mut text = String::new();
     for call in &held.calls {
         let ModelCall {
+            limit_range: _,
             model: _,
             speaker,
             round,

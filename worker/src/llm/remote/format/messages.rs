@@ -83,7 +83,9 @@ impl WireFormat for MessagesFormat {
             request.sends(OptionalParameter::AdaptiveThinking) && request.sends(OptionalParameter::Effort);
         let mut thinking = match percent {
             Some((_, percent)) if !is_adaptive => {
-                let budget = u64::from(request.max_tokens) * percent / 100;
+                // A limit that the run has raised makes room for the answer, and is no order to think for longer.
+                let former_limit = request.call.limit_range.map_or(u32::MAX, |range| range.former);
+                let budget = u64::from(request.max_tokens.min(former_limit)) * percent / 100;
                 json!({"type": "enabled", "budget_tokens": budget.max(BUDGET_MIN)})
             }
             Some(_) | None => json!({"type": "adaptive"}),

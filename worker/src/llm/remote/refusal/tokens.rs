@@ -6,8 +6,8 @@ use super::{RefusalKind, ServerRefusal};
 use crate::llm::ModelCall;
 
 /// The maximum number of times that `max_tokens` is lowered during one call in order to fit the model's context.
-/// That is enough to get from the 32,768 tokens of a comparison to the lowest useful limit.
-const LOWERED_MAX: u32 = 10;
+/// That is enough to get from the 131,072 tokens of a model that reasons to the lowest useful limit.
+const LOWERED_MAX: u32 = 12;
 /// After this many lower limits have been refused too, the server's numbers may have been misread, and the steps grow.
 const SMALL_STEPS_MAX: u32 = 2;
 /// The lowest `max_tokens` that is worth requesting.
@@ -99,6 +99,21 @@ impl TokenRoom {
 }
 
 impl ServerRefusal {
+    /// Returns the highest limit that the account's credit covers, if OpenRouter has named it.
+    pub(in crate::llm::remote) fn affordable_tokens(&self) -> Option<u32> {
+        number_after(&self.message, "can only afford")?.try_into().ok()
+    }
+
+    /// Whether this is a rate limit, as opposed to an overload.
+    pub(in crate::llm::remote) fn is_rate_limit(&self) -> bool {
+        self.status == Some(429) && self.meaning() == RefusalKind::Throttled
+    }
+
+    /// Whether Azure's quota of tokens is the cause. Azure does not say if the request could ever fit.
+    pub(in crate::llm::remote) fn is_token_quota(&self) -> bool {
+        self.message.contains("token rate limit")
+    }
+
     /// Returns the bound that a request for `sent` tokens may have exceeded, if any.
     pub(in crate::llm::remote) fn room_bound(&self, sent: u32) -> Option<RoomBound> {
         match self.meaning() {
@@ -152,7 +167,7 @@ impl ServerRefusal {
 }
 
 /// Unlike halving, this leads from any limit to the same lower ones, which include the limit of a plain run.
-fn power_of_two_below(sent: u32) -> u32 {
+pub(in crate::llm::remote) fn power_of_two_below(sent: u32) -> u32 {
     sent.div_ceil(2).next_power_of_two()
 }
 

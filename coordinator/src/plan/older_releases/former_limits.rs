@@ -1,0 +1,80 @@
+//! Keeps the token limits of releases up to 0.7, which give a model that reasons 32,768 tokens. Samples are reused only
+//! under one rule, and the runs of an experiment must be comparable.
+
+use roundhouse_core::run::RunSpec;
+use roundhouse_core::run::fingerprint::RunFingerprints;
+use roundhouse_proto::REASONING_MAX_TOKENS;
+
+use super::OlderRuns;
+use super::packages::InheritanceScope;
+use crate::message_list::MessageList;
+use crate::plan::KnownRun;
+use crate::plan::token_limit::LimitRule;
+use crate::request::Reuse;
+
+/// Why a run has the former limits.
+pub(in crate::plan) enum FormerLimitsReason {
+    /// It repeats a stored run that has them.
+    SameRun,
+    /// Its experiment began with them.
+    Experiment,
+    /// The coordinator or a worker knows no others.
+    Fleet,
+}
+
+impl OlderRuns<'_> {
+    /// Gives `spec` the former limits if it must keep them. `again` tells the user how to start anew.
+    pub(super) fn keep_former_limits(&self, spec: &mut RunSpec, again: &str, messages: &mut MessageList) {
+        let Some(reason) = self.reason_for_former_limits(spec) else {
+            return;
+        };
+        spec.session.reasoning_max_tokens = None;
+
+        match reason {
+            FormerLimitsReason::SameRun if self.reuse == Reuse::StoredRuns => {}
+            FormerLimitsReason::SameRun | FormerLimitsReason::Experiment => messages.note(format!(
+                "this experiment keeps the token limits with which it began; to give a model that reasons more room, {again}"
+            )),
+            FormerLimitsReason::Fleet => messages.note(
+                "the coordinator or a generation worker is of an older release, so a model that reasons gets at most \
+                 32,768 tokens",
+            ),
+        }
+    }
+
+    pub(in crate::plan) fn reason_for_former_limits(&self, spec: &RunSpec) -> Option<FormerLimitsReason> {
+        // A retry has the rule of the run that it retries.
+        let rule = LimitRule::from_spec(spec);
+        if !rule.suits_model() || spec.parent.is_some() {
+            return None;
+        }
+        let of_fleet = self.has_older_fleet.then_some(FormerLimitsReason::Fleet);
+        if self.all().next().is_none() {
+            return of_fleet;
+        }
+
+        let wanted = RunFingerprints::compute(spec);
+        if let Some(same) = self.all().find(|run| run.fingerprints.asks_like(&wanted)) {
+            return (!same.limit_rule.suits_model()).then_some(FormerLimitsReason::SameRun);
+        }
+
+        if matches!(self.scope, InheritanceScope::SameRun) {
+            of_fleet
+        } else if self.all().any(|run| run.limit_rule.suits_model()) {
+            None
+        } else if self.all().any(|run| shows_former_limits(run, rule)) {
+            Some(FormerLimitsReason::Experiment)
+        } else {
+            of_fleet
+        }
+    }
+}
+
+/// Whether a stored run passes the former limits on to a run that would have the rule `wanted`. An older comparison has
+/// stored its limit as if the user had given it, so a plain run goes only by what looks like a baseline.
+fn shows_former_limits(stored: &KnownRun, wanted: LimitRule) -> bool {
+    let is_baseline = stored.is_plain_sampling && stored.samples_per_problem > 1;
+    let may_be_compared = is_baseline || !matches!(wanted, LimitRule::Raised(_));
+    let is_comparison = stored.limit_rule == LimitRule::Fixed(REASONING_MAX_TOKENS) && may_be_compared;
+    stored.limit_rule == LimitRule::Former || is_comparison
+}

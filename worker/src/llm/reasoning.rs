@@ -1,0 +1,186 @@
+//! Raises the token limit of a model that reasons, for built-in and external methods alike.
+//!
+//! [`roundhouse_proto::token_limit`] has the rule. An answer that raises the limit comes back with
+//! [`RemarkForm::RAISED_LIMIT`]. Its session stores it, since it is paid for, and then makes the same call again.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use roundhouse_answers::extraction::without_thinking;
+use roundhouse_proto::lru_cache::LruCache;
+use roundhouse_proto::token_limit::sent_limit;
+use roundhouse_proto::{
+    Digest, ExtractionVersion, FinishReason, REASONING_MAX_TOKENS, RemarkForm, RunId, SessionSettings,
+};
+use roundhouse_text::number::thousands;
+use tokio::sync::OnceCell;
+
+use crate::llm::remote::{RemoteModel, is_cut_off_by_account};
+use crate::llm::{CallError, CallKind, LanguageModel, ModelCall, ModelReply};
+
+/// The most pairs of a run and a model that a worker remembers.
+const FINDINGS_MAX: usize = 1_024;
+
+/// The two limits of a call for which the run, and not the user, decides how long the model may reason.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LimitRange {
+    /// The limit for a model that does not reason.
+    pub low: u32,
+    /// The limit for one that does.
+    pub high: u32,
+    /// What release 0.7 would send for this call. Claude's thinking budget is a share of it, and an account's quota or
+    /// credit lowers the limit no further.
+    pub former: u32,
+}
+
+impl LimitRange {
+    /// Creates the range of a call that is not a repeat.
+    pub(crate) fn new(low: u32, high: u32) -> Self {
+        Self {
+            low,
+            high,
+            former: low,
+        }
+    }
+
+    /// Returns the range of a call that would have `max_tokens` by the run's own rules.
+    pub(crate) fn for_default(settings: &SessionSettings, max_tokens: u32) -> Option<Self> {
+        let high = settings.long_reasoning_limit()?;
+        Some(Self::new(max_tokens.min(REASONING_MAX_TOKENS), high))
+    }
+}
+
+impl ModelCall {
+    /// Returns the call's range, if the call has the higher of its limits.
+    pub(crate) fn raised_range(&self) -> Option<LimitRange> {
+        self.limit_range
+            .filter(|range| self.sampling.max_tokens == range.high)
+    }
+
+    /// Returns the same call with another limit.
+    pub(crate) fn with_limit(&self, max_tokens: u32) -> Self {
+        let mut call = self.clone();
+        call.sampling.max_tokens = max_tokens;
+        call
+    }
+}
+
+impl ModelReply {
+    /// Whether the session must set this answer aside, and make its call again.
+    pub(crate) fn has_raised_limit(&self) -> bool {
+        RemarkForm::RAISED_LIMIT.is_among(&self.remarks)
+    }
+
+    /// Whether the model has reasoned. Some servers neither send nor count reasoning, which then shows only in a cut-off
+    /// answer that is empty.
+    pub(crate) fn shows_reasoning(&self) -> bool {
+        let is_counted = self.usage.is_some_and(|usage| usage.reasoning > 0);
+        let is_empty = self.text.trim().is_empty() && self.tool_calls.is_empty();
+        let is_hidden = is_empty && self.finish == FinishReason::Length;
+        if self.reasoning.is_some() || is_counted || is_hidden {
+            return true;
+        }
+
+        let split = without_thinking(&self.text, ExtractionVersion::CURRENT);
+        split.reasoning.is_some() || split.is_unseparated
+    }
+}
+
+/// Whether a model reasons, once that is known.
+type Finding = Arc<OnceCell<bool>>;
+
+/// What a worker has found out about the models of each run. Another run may have other options or weights.
+pub(crate) struct ReasoningFindings(Mutex<LruCache<(RunId, Digest), Finding>>);
+
+impl Default for ReasoningFindings {
+    fn default() -> Self {
+        Self(Mutex::new(LruCache::bounded(usize::MAX, FINDINGS_MAX)))
+    }
+}
+
+impl ReasoningFindings {
+    fn note_reasoning(&self, run: RunId, model: &str) {
+        let key = (run, Digest::compute(model.as_bytes()));
+        self.0.lock().insert(key, Arc::new(OnceCell::from(true)), 0);
+    }
+
+    fn finding(&self, run: RunId, model: &str) -> Finding {
+        let key = (run, Digest::compute(model.as_bytes()));
+        let mut findings = self.0.lock();
+        let finding = findings.find(key).unwrap_or_default();
+        findings.insert(key, Arc::clone(&finding), 0);
+        finding
+    }
+}
+
+/// A model wrapper that chooses the limit of each call of one session.
+pub(crate) struct RaisingModel<'a, M> {
+    pub(crate) model: M,
+    /// `None` for an offline model, whose answers do not depend on a limit.
+    pub(crate) server: Option<&'a RemoteModel>,
+    pub(crate) run: RunId,
+    pub(crate) findings: &'a ReasoningFindings,
+    /// The models whose calls start high.
+    pub(crate) raised_models: Mutex<BTreeSet<String>>,
+}
+
+impl<M: LanguageModel> LanguageModel for RaisingModel<'_, M> {
+    async fn call(&self, call: &ModelCall) -> Result<ModelReply, CallError> {
+        let Some((range, server)) = call.limit_range.zip(self.server) else {
+            return self.model.call(call).await;
+        };
+
+        let starts_high = call.raised_range().is_some() || self.raised_models.lock().contains(&call.model);
+        let limit = if starts_high { range.high } else { range.low };
+        let mut reply = self.model.call(&call.with_limit(limit)).await?;
+
+        let needs_repeat = if starts_high {
+            has_lacked_quota(call, range, &reply)
+        } else {
+            self.is_cut_off_reasoning(server, call, &reply).await
+        };
+        if needs_repeat {
+            self.raised_models.lock().insert(call.model.clone());
+            // The coordinator keeps only the first remarks of a long list.
+            let remark = RemarkForm::RAISED_LIMIT.about(&thousands(range.high.into()));
+            reply.remarks.insert(0, remark);
+        }
+        Ok(reply)
+    }
+}
+
+impl<M> RaisingModel<'_, M> {
+    /// Whether a model that reasons has used up the low limit of `call`.
+    async fn is_cut_off_reasoning(&self, server: &RemoteModel, call: &ModelCall, reply: &ModelReply) -> bool {
+        if reply.shows_reasoning() {
+            self.findings.note_reasoning(self.run, &call.model);
+        }
+
+        // A server that has lowered this limit allows no higher one, and a cached answer may have had a higher one.
+        let low = u64::from(call.sampling.max_tokens);
+        let had_low_limit = sent_limit(&reply.parameters).is_none_or(|sent| sent == low);
+        if reply.finish != FinishReason::Length || !had_low_limit {
+            return false;
+        }
+
+        // Without a reasoning parser, only the end of the reasoning has a mark, so a cut-off answer looks like a loop.
+        let finding = self.findings.finding(self.run, &call.model);
+        let checked = finding.get_or_try_init(|| Box::pin(server.reasons_in(call)));
+        match checked.await {
+            Ok(reasons) => *reasons,
+            Err(error) => {
+                tracing::warn!(model = call.model, %error, "the check for reasoning failed");
+                false
+            }
+        }
+    }
+}
+
+/// Whether an account's quota or credit has cut off a built-in method's answer below the limit that its repeat insists on.
+fn has_lacked_quota(call: &ModelCall, range: LimitRange, reply: &ModelReply) -> bool {
+    let may_repeat =
+        matches!(call.kind, CallKind::Conversation { .. }) && range.former < REASONING_MAX_TOKENS;
+    let was_low = || sent_limit(&reply.parameters).is_some_and(|sent| sent < REASONING_MAX_TOKENS.into());
+    may_repeat && is_cut_off_by_account(reply) && was_low()
+}
