@@ -205,6 +205,7 @@ impl Lab {
             call: lease.seq,
             speaker: Speaker::Coder,
             prompt_tokens: 1,
+            max_tokens: None,
             has_begun: false,
         };
         WorkerMsg::CallWanted { lease, wanted }

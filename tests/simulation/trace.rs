@@ -122,6 +122,7 @@ pub(crate) fn event(event: &Event) -> String {
         | Event::StopRequested { .. }
         | Event::JudgingDeferred { .. }
         | Event::SessionsLimited { .. }
+        | Event::ReservedElsewhere { .. }
         | Event::PauseRequested { .. }
         | Event::ResumeRequested { .. }
         | Event::PriorityRequested { .. }

@@ -119,6 +119,8 @@ pub struct Coordinator {
     pub(crate) awaiting_source: BTreeSet<RunId>,
     pub(crate) pending_cancels: PendingCancels,
     pub(crate) limiter: CallLimiter,
+    /// The runs whose waiting calls do not fit into their budgets.
+    pub(crate) held_by_budget: BTreeSet<RunId>,
     pub(crate) health: HealthTable,
     /// The operator's limits on the calls to each model.
     pub(crate) fleet_limits: CallLimits,
@@ -290,6 +292,7 @@ impl Coordinator {
             Event::BudgetRequested { run, budget } => self.budget_requested(now, run, budget, effects),
             Event::LimitsRequested { run, limits } => self.limits_requested(now, run, limits, effects),
             Event::SessionsLimited { run, sessions_max } => self.sessions_limited(run, sessions_max),
+            Event::ReservedElsewhere { run, reserved } => self.reserved_elsewhere(run, reserved),
             Event::DrainRequested { worker, deadline_ms } => {
                 self.drain_requested(now, worker, deadline_ms, effects);
             }

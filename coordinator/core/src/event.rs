@@ -8,7 +8,7 @@ use roundhouse_proto::check::CheckQuestion;
 use roundhouse_proto::link::{Hello, WorkerMsg};
 use roundhouse_proto::{Digest, RunId, WorkerId};
 
-use crate::limits::pricing::RunBudget;
+use crate::limits::pricing::{RunBudget, Spending};
 use crate::owner::Owner;
 use crate::record::{PendingFile, StoredRecords, UserPause};
 use crate::run::{CallLimits, RunSpec};
@@ -74,6 +74,9 @@ pub enum Event {
     /// The run shares its slots with the runs of other coordinators, and starts no session while it holds this many.
     /// The limit is not stored.
     SessionsLimited { run: RunId, sessions_max: usize },
+    /// The run shares its budget with the runs of other coordinators, whose calls have reserved this much of it. The
+    /// amount is not stored.
+    ReservedElsewhere { run: RunId, reserved: Spending },
     /// The operator drains a worker, which then gets no new jobs and exits once it is idle. The request stays in the
     /// store until the worker sends its goodbye message. Ignored for an unknown worker.
     DrainRequested {

@@ -1972,6 +1972,9 @@ pub struct CallWanted {
     /// Whether the call was already permitted on an earlier link.
     #[prost(bool, tag = "5")]
     pub has_begun: bool,
+    /// The call's limit on the tokens of its answer; unset from an older worker.
+    #[prost(uint32, optional, tag = "6")]
+    pub max_tokens: ::core::option::Option<u32>,
 }
 /// An attempt at a call has ended or has been abandoned.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1994,6 +1997,10 @@ pub struct CallEnded {
     /// How the tokens of the answer arrived; unset without an answer.
     #[prost(enumeration = "OutputVisibility", optional, tag = "6")]
     pub visibility: ::core::option::Option<i32>,
+    /// The tokens of the answer alone. If `tokens` is unset, this is an estimate for the part that arrived before the
+    /// answer broke off. Unset if nothing arrived, and from an older worker.
+    #[prost(uint64, optional, tag = "7")]
+    pub answer_tokens: ::core::option::Option<u64>,
 }
 /// Sent every two seconds while calls are in flight.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2017,6 +2024,9 @@ pub struct CallProgress {
     /// Hidden if the answer may be growing unseen at the moment, and shown if the model streams its reasoning.
     #[prost(enumeration = "OutputVisibility", tag = "4")]
     pub visibility: i32,
+    /// The estimated tokens of the answer so far; 0 from an older worker.
+    #[prost(uint64, tag = "5")]
+    pub answer_tokens: u64,
 }
 /// The reply to a Probe. There is none if the call ends first.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2705,6 +2715,15 @@ pub struct RunStatus {
     /// The run's place in its experiment; unset for any other run, and from an older coordinator.
     #[prost(message, optional, tag = "90")]
     pub experiment: ::core::option::Option<ExperimentPart>,
+    /// The number of model calls in progress; 0 from an older coordinator.
+    #[prost(uint64, tag = "27")]
+    pub calls_in_progress_n: u64,
+    /// The estimated tokens that their answers have so far. `usage` excludes them.
+    #[prost(uint64, tag = "28")]
+    pub tokens_in_progress: u64,
+    /// The estimated tokens of the calls whose answers broke off. `usage` and `cost_micros` exclude them.
+    #[prost(uint64, tag = "29")]
+    pub broken_tokens: u64,
 }
 /// Asks for the details of a run.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

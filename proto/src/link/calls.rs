@@ -16,6 +16,8 @@ pub struct CallWanted {
     pub speaker: Speaker,
     /// Estimated number of prompt tokens.
     pub prompt_tokens: u32,
+    /// The call's limit on the tokens of its answer. Older workers do not say.
+    pub max_tokens: Option<u32>,
     /// Whether the call has already started, using a permit granted on an earlier connection.
     pub has_begun: bool,
 }
@@ -29,6 +31,8 @@ pub struct CallProgress {
     pub silent_ms: u64,
     /// How often the answer has grown.
     pub chunks_n: u64,
+    /// The estimated tokens of the answer so far. Older workers report 0.
+    pub answer_tokens: u64,
     /// `Hidden` if the answer may be growing unseen at the moment, and `Shown` if the model streams its reasoning.
     pub visibility: OutputVisibility,
 }
@@ -59,6 +63,9 @@ pub enum ProbeResult {
 pub struct CallEnd {
     /// Tokens used, if the server reported them.
     pub tokens: Option<u64>,
+    /// The tokens of the answer alone. Without `tokens`, this is an estimate for the part that arrived before the answer
+    /// broke off. Older workers do not say.
+    pub answer_tokens: Option<u64>,
     /// Set if the endpoint rate-limited the call. Holds the requested wait in milliseconds, or 0 if the endpoint did
     /// not specify one.
     pub throttled_ms: Option<u64>,

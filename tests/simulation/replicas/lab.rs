@@ -310,6 +310,7 @@ impl Lab {
             call,
             speaker: Speaker::Coder,
             prompt_tokens: 1,
+            max_tokens: None,
             has_begun: false,
         };
         self.send(session.link, WorkerMsg::CallWanted { lease, wanted });
@@ -449,6 +450,7 @@ impl Lab {
             let calls = Vec::from_iter(own.filter_map(|(number, call)| {
                 Some(CallProgress {
                     call: *number,
+                    answer_tokens: 0,
                     silent_ms: self.now_ms - call.heard_ms?,
                     chunks_n: call.chunks_n,
                     visibility: match self.scenario.output {

@@ -57,6 +57,7 @@ impl World {
             | Event::StopRequested { .. }
             | Event::JudgingDeferred { .. }
             | Event::SessionsLimited { .. }
+            | Event::ReservedElsewhere { .. }
             | Event::PauseRequested { .. }
             | Event::ResumeRequested { .. }
             | Event::PriorityRequested { .. }

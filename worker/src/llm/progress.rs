@@ -16,6 +16,7 @@ struct TryState {
     /// `None` until the first token has arrived.
     tokens: Option<TokenArrivals>,
     chunk_count: u64,
+    answer_tokens: u64,
     deadline: Instant,
     visibility: OutputVisibility,
 }
@@ -34,6 +35,7 @@ impl AnswerProgress {
             sent: Instant::now(),
             tokens: None,
             chunk_count: 0,
+            answer_tokens: 0,
             deadline,
             visibility,
         });
@@ -58,6 +60,13 @@ impl AnswerProgress {
         Some((first - state.sent, last - first))
     }
 
+    /// Records the estimated tokens of the answer so far.
+    pub(crate) fn set_answer_tokens(&self, tokens: u64) {
+        if let Some(state) = &mut *self.0.lock() {
+            state.answer_tokens = tokens;
+        }
+    }
+
     /// Returns the report for the coordinator. A try that has missed its deadline gets none, so that the coordinator
     /// still notices a worker whose tasks no longer run.
     pub(crate) fn report(&self, call: u64) -> Option<CallProgress> {
@@ -69,6 +78,7 @@ impl AnswerProgress {
             call,
             silent_ms: u64::try_from(silence.as_millis()).unwrap_or(u64::MAX),
             chunks_n: state.chunk_count,
+            answer_tokens: state.answer_tokens,
             visibility: state.visibility,
         })
     }

@@ -35,6 +35,9 @@ impl Coordinator {
             };
 
             if self.timing.grace_ms(role_of(&id)) > 0 {
+                if id.kind == JobKind::Generate && run.pays_for_calls() {
+                    run.open_calls.await_report(id, None);
+                }
                 self.leases.insert(lease_id, lease);
                 self.fleet.expect_return(lease.worker, now.monotonic_ms);
                 continue;

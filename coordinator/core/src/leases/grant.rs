@@ -116,10 +116,10 @@ impl Coordinator {
             return;
         }
 
-        // A session that would only wait for its owner's rate limit gets a slot that no other run wants. So
-        // the first pass defers such sessions, and a second pass defers nothing.
+        // A session that would only wait for its owner's rate limit or its budget gets a slot that no other run
+        // wants. So the first pass defers such sessions, and a second pass defers nothing.
         let backlogs = match role {
-            Role::Gen => self.limiter.backlogs(now.monotonic_ms),
+            Role::Gen => self.backlogs(now),
             Role::Eval => Vec::new(),
         };
         let passes: &[&[CallBacklog]] = if backlogs.is_empty() {

@@ -200,8 +200,8 @@ impl Coordinator {
             run.note_failed_at(id, worker);
         }
 
-        let gave_way = matches!(attempt, AttemptEnd::Returned(_))
-            && self.is_limited(&self.limiter.backlogs(now.monotonic_ms), &id);
+        let gave_way =
+            matches!(attempt, AttemptEnd::Returned(_)) && self.is_limited(&self.backlogs(now), &id);
         // Jobs of a paused or stopping run are not retried automatically.
         if !is_abandoned && !gave_way && self.may_start(&id) {
             let retried = ProgressEvent::Retried {

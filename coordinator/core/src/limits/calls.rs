@@ -83,6 +83,7 @@ impl Coordinator {
             call,
             speaker,
             prompt_tokens,
+            max_tokens,
             has_begun,
         } = wanted;
 
@@ -110,10 +111,18 @@ impl Coordinator {
             id: (worker, call),
             link,
             session: Some(job),
+            speaker,
             owner: run.record.owner.clone(),
             prompt_tokens: prompt_tokens.into(),
-            answer_tokens_max: run.spec.session.sampling.max_tokens.into(),
+            answer_tokens_max: max_tokens.unwrap_or(run.spec.session.sampling.max_tokens).into(),
         };
+        if let Some(run) = self.runs.get_mut(&job.run) {
+            run.open_calls.want(job, &request);
+            if has_begun {
+                run.open_calls.begin(job, &request);
+            }
+        }
+
         let limits = self.limits_of(&address, request.owner.as_ref());
         self.limiter
             .request(now.monotonic_ms, address, limits, request, has_begun);
@@ -148,6 +157,7 @@ impl Coordinator {
             id: (worker, wanted.call),
             link,
             session: None,
+            speaker: wanted.speaker,
             owner: check.owner,
             prompt_tokens: wanted.prompt_tokens.into(),
             answer_tokens_max: CHECK_ANSWER_TOKENS,
@@ -194,6 +204,7 @@ impl Coordinator {
             self.leases.note_answer(lease, AnswerState::Received);
         }
 
+        self.end_open_call(now, call_id, end);
         if let Some((address, reduction)) = self.limiter.ended(now.monotonic_ms, call_id, end) {
             self.tally.window_decreases += 1;
             if reduction.is_notable {
@@ -262,10 +273,11 @@ impl Coordinator {
         unstored.chain(in_flight).collect()
     }
 
-    /// Approves waiting calls up to each model's concurrency limit, and refuses calls from runs that must not make any
-    /// more.
+    /// Approves waiting calls as far as the limits and the budgets allow, and refuses calls from runs that must not
+    /// make any more.
     pub(crate) fn answer_calls(&mut self, now: EventTime, effects: &mut Effects) {
         if !self.limiter.has_waiting() {
+            self.held_by_budget.clear();
             return;
         }
 
@@ -277,7 +289,7 @@ impl Coordinator {
             .collect();
         self.refuse_waiting_calls(|session| halted_runs.contains(&session.run), effects);
 
-        for (request, after_ms) in self.limiter.begin(now.monotonic_ms) {
+        for (request, after_ms) in self.begin_calls(now, effects) {
             let (_, call) = request.id;
             effects.send(request.link, CoordMsg::CallAllowed { call, after_ms });
         }
@@ -307,6 +319,7 @@ impl Coordinator {
             .retain(self.ticked_ms, &fleet.offered_replicas(), is_in_flight);
         self.health
             .retain_runs(|id| self.runs.get(&id).is_some_and(|run| !run.is_over()));
+        self.expire_reservations();
     }
 }
 

@@ -1,4 +1,4 @@
-//! Keeps sessions that wait for their owner's rate limit from occupying slots that other runs could use.
+//! Keeps sessions that wait for their owner's rate limit or their budget from occupying slots that other runs could use.
 
 use std::collections::BTreeSet;
 
@@ -7,8 +7,9 @@ use roundhouse_proto::{JobId, JobKind, Role, SessionEvent};
 use crate::clock::EventTime;
 use crate::coordinator::Coordinator;
 use crate::effects::Effects;
-use crate::limits::limiter::CallBacklog;
+use crate::limits::limiter::{BacklogCause, CallBacklog};
 use crate::run::CallLimits;
+use crate::runs::shared_budget::budget_key;
 use crate::workers::needs::JobRequirements;
 
 /// A session that was assigned this many times keeps its slot, so that giving way never uses up its assignments.
@@ -22,19 +23,36 @@ struct SlotDemand<'a> {
 }
 
 impl Coordinator {
+    /// Returns the calls that wait for their owner's limits or for their budget.
+    pub(crate) fn backlogs(&self, now: EventTime) -> Vec<CallBacklog> {
+        let mut backlogs = self.limiter.backlogs(now.monotonic_ms);
+        for run in &self.held_by_budget {
+            let calls: Vec<_> = self.limiter.waiting_calls(*run).cloned().collect();
+            if !calls.is_empty() {
+                let cause = BacklogCause::Budget(*run);
+                backlogs.push(CallBacklog { cause, calls });
+            }
+        }
+
+        backlogs
+    }
+
     /// Whether a job is a session whose next call would queue behind one of the `backlogs`.
     pub(crate) fn is_limited(&self, backlogs: &[CallBacklog], job: &JobId) -> bool {
         let delays = |backlog: &CallBacklog| {
             let run = self.runs.get(&job.run);
-            run.is_some_and(|run| run.record.owner == backlog.owner && run.calls(&backlog.address))
+            run.is_some_and(|run| match &backlog.cause {
+                BacklogCause::OwnLimit { address, owner } => run.record.owner == *owner && run.calls(address),
+                BacklogCause::Budget(held) => self.runs.get(held).map(budget_key) == Some(budget_key(run)),
+            })
         };
         job.kind == JobKind::Generate && backlogs.iter().any(delays)
     }
 
-    /// Refuses calls that wait for their owner's limits while other runs wait for a slot. Their workers hand the
+    /// Refuses the calls of a backlog while other runs wait for a slot. Their workers hand the
     /// sessions back, which later continue from their stored answers. The oldest call stays, to use the limit in full.
     pub(crate) fn free_limited_slots(&mut self, now: EventTime, effects: &mut Effects) {
-        let backlogs = self.limiter.backlogs(now.monotonic_ms);
+        let backlogs = self.backlogs(now);
         if backlogs.is_empty() {
             return;
         }

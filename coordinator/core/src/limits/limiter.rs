@@ -9,12 +9,12 @@
 //!   bursts, and a worker that dies wastes at most [`HORIZON_MS`] worth of the rate limit.
 //!
 //! A user's limits apply either to all calls or to those of one owner. Calls start in order of arrival, except that
-//! they pass those that wait for their own owner's limits.
+//! they pass those that wait for their own owner's limits or for their budget.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use roundhouse_proto::link::CallEnd;
-use roundhouse_proto::{JobId, RunId, WorkerId};
+use roundhouse_proto::{JobId, RunId, Speaker, WorkerId};
 
 use crate::event::LinkId;
 use crate::limits::pace::CallPace;
@@ -55,6 +55,7 @@ pub(crate) struct CallRequest {
     pub(crate) link: LinkId,
     /// `None` for the call of a check.
     pub(crate) session: Option<JobId>,
+    pub(crate) speaker: Speaker,
     pub(crate) owner: Option<Owner>,
     /// The estimated number of tokens in the prompt.
     pub(crate) prompt_tokens: u64,
@@ -71,13 +72,24 @@ pub(crate) struct ScopedLimits {
     pub(crate) own: CallLimits,
 }
 
-/// The calls of one owner to one model that wait for the owner's limits.
+/// Calls that wait for a limit which does not apply to all runs.
 #[derive(Debug)]
 pub(crate) struct CallBacklog {
-    pub(super) address: ModelAddress,
-    pub(super) owner: Option<Owner>,
+    pub(super) cause: BacklogCause,
     /// The calls, oldest first. There is at least one.
     pub(super) calls: Vec<CallRequest>,
+}
+
+/// What the calls of a backlog wait for.
+#[derive(Debug)]
+pub(super) enum BacklogCause {
+    /// An owner's limits on the calls to one model.
+    OwnLimit {
+        address: ModelAddress,
+        owner: Option<Owner>,
+    },
+    /// The budget of a run.
+    Budget(RunId),
 }
 
 /// A reduction of an overloaded endpoint's concurrency limit.
@@ -176,7 +188,11 @@ impl ModelLimiter {
     }
 
     /// Starts the oldest waiting call that may start within [`HORIZON_MS`]. Returns its delay in milliseconds.
-    fn begin_next(&mut self, now_ms: u64) -> Option<(CallRequest, u64)> {
+    fn begin_next(
+        &mut self,
+        now_ms: u64,
+        admit: &mut impl FnMut(&CallRequest) -> bool,
+    ) -> Option<(CallRequest, u64)> {
         if self.fleet_wait(now_ms).is_some() {
             return None;
         }
@@ -185,7 +201,7 @@ impl ModelLimiter {
         let place = self
             .waiting
             .iter()
-            .position(|call| !limited.contains(&&call.owner))?;
+            .position(|call| !limited.contains(&&call.owner) && admit(call))?;
         let request = self.waiting.remove(place)?;
 
         let answer_tokens = match self.answer_count {
@@ -227,6 +243,12 @@ impl ModelLimiter {
         let call = self.in_flight.remove(&id)?;
         if let Some(tokens) = end.tokens {
             self.count_tokens(&call, tokens);
+        } else {
+            let arrived = end.answer_tokens.unwrap_or(0);
+            self.fleet.release(call.reserved, arrived);
+            if let Some(owner_pace) = self.own.get_mut(&call.owner) {
+                owner_pace.release(call.reserved, arrived);
+            }
         }
 
         let Some(backoff_ms) = end.throttled_ms else {
@@ -386,6 +408,12 @@ impl CallLimiter {
         waiting.filter_map(|request| request.session).collect()
     }
 
+    /// Returns a run's waiting calls. Those to one model are in order of arrival.
+    pub(crate) fn waiting_calls(&self, run: RunId) -> impl Iterator<Item = &CallRequest> {
+        let waiting = self.lanes.values().flat_map(|lane| &lane.waiting);
+        waiting.filter(move |call| call.session.is_some_and(|session| session.run == run))
+    }
+
     /// Returns why the oldest waiting call of the sessions that match `is_asked` has not started.
     pub(crate) fn wait_of(&self, now_ms: u64, is_asked: impl Fn(&JobId) -> bool) -> Option<CallWait> {
         self.lanes.iter().find_map(|(address, lane)| {
@@ -416,11 +444,11 @@ impl CallLimiter {
                     .cloned()
                     .collect();
                 if !calls.is_empty() {
-                    backlogs.push(CallBacklog {
+                    let cause = BacklogCause::OwnLimit {
                         address: address.clone(),
                         owner: owner.clone(),
-                        calls,
-                    });
+                    };
+                    backlogs.push(CallBacklog { cause, calls });
                 }
             }
         }
@@ -454,10 +482,15 @@ impl CallLimiter {
     }
 
     /// Starts the calls that the limits allow, and returns each with its delay in milliseconds.
-    pub(crate) fn begin(&mut self, now_ms: u64) -> Vec<(CallRequest, u64)> {
+    /// `admit` is asked last, so a call for which it returns `true` does start.
+    pub(crate) fn begin(
+        &mut self,
+        now_ms: u64,
+        mut admit: impl FnMut(&CallRequest) -> bool,
+    ) -> Vec<(CallRequest, u64)> {
         let mut begun = Vec::new();
         for lane in self.lanes.values_mut().filter(|lane| !lane.waiting.is_empty()) {
-            while let Some(call) = lane.begin_next(now_ms) {
+            while let Some(call) = lane.begin_next(now_ms, &mut admit) {
                 begun.push(call);
             }
         }

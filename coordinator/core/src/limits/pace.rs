@@ -92,6 +92,15 @@ impl CallPace {
         self.next_tokens_us = next_us.saturating_sub(self.token_cost_us(reserved));
     }
 
+    /// Lowers the reservation of an unanswered call to the tokens of one minute, or to those that `arrived` if they are
+    /// more. Otherwise, each refusal of a high token limit would delay the next try by many minutes.
+    pub(super) fn release(&mut self, reserved: u64, arrived: u64) {
+        if let Some(rate) = self.limits.tokens_per_minute {
+            let kept = arrived.max(rate.get().into());
+            self.correct(reserved, kept.min(reserved));
+        }
+    }
+
     /// Returns how much time `tokens` tokens use up under the token rate limit, in microseconds.
     fn token_cost_us(&self, tokens: u64) -> u64 {
         let rate = self.limits.tokens_per_minute;

@@ -21,6 +21,10 @@ pub struct RunLoad {
     pub has_working_method: bool,
     /// What counts against its budget.
     pub spent: Spending,
+    /// What its open calls have reserved, if it has a budget.
+    pub reserved: Spending,
+    /// What its waiting calls would add to that.
+    pub wanted: Spending,
 }
 
 impl Coordinator {
@@ -28,6 +32,16 @@ impl Coordinator {
     /// follow every event.
     pub fn run_load(&self, id: RunId) -> Option<RunLoad> {
         let run = self.runs.get(&id)?;
+
+        let mut reserved = Spending::default();
+        let mut wanted = Spending::default();
+        if run.has_budget() && !run.generation_is_over() {
+            reserved = run.reserved();
+            for call in self.limiter.waiting_calls(id) {
+                wanted = wanted.plus(run.reservation_for(call));
+            }
+        }
+
         Some(RunLoad {
             open_sessions: run.generation_open,
             held_sessions: self.held_sessions(id),
@@ -35,7 +49,15 @@ impl Coordinator {
             has_rate_limits: run.call_limits() != CallLimits::default(),
             has_working_method: run.has_working_method(),
             spent: run.spent(),
+            reserved,
+            wanted,
         })
+    }
+
+    pub(crate) fn reserved_elsewhere(&mut self, id: RunId, reserved: Spending) {
+        if let Some(run) = self.runs.get_mut(&id) {
+            run.reserved_elsewhere = reserved;
+        }
     }
 
     pub(crate) fn sessions_limited(&mut self, id: RunId, sessions_max: usize) {

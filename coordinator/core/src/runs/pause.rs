@@ -89,6 +89,7 @@ impl Coordinator {
         effects.write(StoreWrite::Run(run.record.clone()));
 
         if run.idle == Some(IdleReason::Budget) && run.budget_reached().is_none() {
+            run.budget_hold_reported = false;
             run.resume(now);
         }
     }

@@ -35,6 +35,7 @@ use self::stall::RunStall;
 use crate::clock::EventTime;
 use crate::job::{Job, JobState};
 use crate::leases::table::PoisonSuspicion;
+use crate::limits::open_calls::OpenCalls;
 use crate::limits::pricing::{BudgetUnit, RunBudget, Spending};
 use crate::record::{AnswerOrigin, JobOutcome, JobRecord, LostCalls, RunRecord, SessionRecord};
 use crate::run::{ModelAt, RunSpec};
@@ -87,6 +88,11 @@ pub(crate) struct Run {
     pub(crate) group_spent: Option<Spending>,
     /// See [`crate::Event::SessionsLimited`].
     pub(crate) sessions_max: usize,
+    /// See [`crate::Event::ReservedElsewhere`].
+    pub(crate) reserved_elsewhere: Spending,
+    pub(crate) open_calls: OpenCalls,
+    /// Whether the run has reported that its budget holds calls back.
+    pub(crate) budget_hold_reported: bool,
     /// The most recently introduced worker feature that the run's sessions need.
     pub(crate) session_feature: Option<WorkerFeature>,
     /// The features that the run's checkers require of evaluation workers.
@@ -170,6 +176,9 @@ impl Run {
         let mut run = Self {
             group_spent: None,
             sessions_max: usize::MAX,
+            reserved_elsewhere: Spending::default(),
+            open_calls: OpenCalls::default(),
+            budget_hold_reported: false,
             session_feature: newest_feature(&spec, Role::Gen),
             judge_needs: JudgeNeeds::for_run(&spec),
             spec,
@@ -364,6 +373,7 @@ impl Run {
 
         let stored_events = problem.events.len() as u64;
         let calls_in_flight = self.calls_in_flight_max(session);
+        self.open_calls.forget(*session);
         if let Some(job) = self.job_mut(session) {
             job.calls_unaccounted = job.calls_unaccounted.saturating_add(calls_in_flight);
             job.history_mut().end(lease, stored_events, calls_in_flight);

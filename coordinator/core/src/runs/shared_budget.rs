@@ -123,9 +123,20 @@ fn spent_by(runs: &[&Run]) -> Spending {
     total
 }
 
+/// Identifies the runs that share a budget.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum BudgetKey<'a> {
+    Group(GroupKey<'a>),
+    Alone(RunId),
+}
+
+pub(crate) fn budget_key(run: &Run) -> BudgetKey<'_> {
+    group_of(run).map_or(BudgetKey::Alone(run.spec.run), BudgetKey::Group)
+}
+
 /// A borrowed [`BudgetGroup`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct GroupKey<'a> {
+pub(crate) struct GroupKey<'a> {
     owner: Option<&'a Owner>,
     name: &'a str,
 }

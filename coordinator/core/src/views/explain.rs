@@ -71,7 +71,7 @@ impl Coordinator {
             return JobStatus::Suspect { holder, grace_ms };
         }
 
-        if let Some(wait) = self.limiter.wait_of(now.monotonic_ms, |session| session == id) {
+        if let Some(wait) = self.call_wait(now, run, |session| session == id) {
             JobStatus::AwaitsCall(holder, wait)
         } else if id.kind == JobKind::Generate && run.waits_for_tests(id) {
             JobStatus::AwaitsTests(holder)
@@ -140,7 +140,7 @@ impl Coordinator {
         }
 
         let is_in_run = |session: &JobId| session.run == run.spec.run;
-        if let Some(call_wait) = self.limiter.wait_of(now.monotonic_ms, is_in_run) {
+        if let Some(call_wait) = self.call_wait(now, run, is_in_run) {
             waits.push(call_wait.to_string());
         }
 

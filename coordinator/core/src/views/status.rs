@@ -218,6 +218,8 @@ pub struct RunView {
     pub stuck: Vec<StallReason>,
     /// Why calls and queued jobs wait although the run is not stalled, for display only.
     pub waits: Vec<String>,
+    /// Whether the run has reported that its budget holds calls back. It is `false` once the run is over.
+    pub budget_hold_reported: bool,
     /// The number of samples. `spec` lacks them if the run has finished and is not loaded.
     pub problem_count: usize,
     /// Problems whose program passed every case.

@@ -62,6 +62,8 @@ pub(crate) enum CallWaitCause {
     OwnLimit(CallLimit),
     /// A limit on the calls of all owners.
     FleetLimit(CallLimit),
+    /// The rest of the budget is reserved for other calls.
+    Budget,
     /// The endpoint has asked for a pause.
     Backoff,
     /// The endpoint was overloaded, and now gets at most `window` concurrent calls.
@@ -92,6 +94,7 @@ impl fmt::Display for CallWait {
                     "`{limit}`, which an admin's run or `coordinator start` sets for everyone"
                 )
             }
+            CallWaitCause::Budget => f.write_str("the budget, which is reserved for the calls in progress"),
             CallWaitCause::Backoff => f.write_str("the endpoint, which has asked for a pause"),
             CallWaitCause::Overload { window } => {
                 write!(

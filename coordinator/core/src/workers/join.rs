@@ -87,6 +87,7 @@ impl Coordinator {
 
         // Forget the worker's calls. The worker will repeat its requests and report the calls that are in flight.
         self.limiter.keep_calls_of(|id| id != worker);
+        self.await_call_reports(now, worker);
 
         if self.fleet.has_replaced_drained_process(worker) {
             self.end_drain(worker, effects);

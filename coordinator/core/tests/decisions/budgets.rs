@@ -14,7 +14,7 @@ use crate::expected::*;
 use crate::spec::*;
 
 /// Builds a run with this budget and a model that costs one dollar per million tokens.
-fn with_budget(problems: u32, budget: RunBudget) -> Arc<RunSpec> {
+pub(crate) fn with_budget(problems: u32, budget: RunBudget) -> Arc<RunSpec> {
     spec(problems, |spec| {
         use_endpoint(spec, Some("local"));
         let price = ModelPrice {
@@ -28,7 +28,7 @@ fn with_budget(problems: u32, budget: RunBudget) -> Arc<RunSpec> {
     })
 }
 
-fn tokens(tokens: u64) -> RunBudget {
+pub(crate) fn tokens(tokens: u64) -> RunBudget {
     RunBudget {
         tokens: Some(tokens),
         micros: None,
@@ -51,11 +51,11 @@ fn allowed(link: u64, call: u64) -> Command {
     send(link, CoordMsg::CallAllowed { call, after_ms: 0 })
 }
 
-fn refused(link: u64, call: u64) -> Command {
+pub(crate) fn refused(link: u64, call: u64) -> Command {
     send(link, CoordMsg::CallRefused { call })
 }
 
-fn output(output: u64) -> Usage {
+pub(crate) fn output(output: u64) -> Usage {
     Usage {
         output,
         ..Usage::NONE

@@ -672,6 +672,7 @@ pub(crate) fn call_request(link: u64, of: LeaseId, call: u64) -> Event {
                 call,
                 speaker: Speaker::Coder,
                 prompt_tokens: 10,
+                max_tokens: None,
                 has_begun: false,
             },
         },

@@ -32,6 +32,7 @@ mod processes;
 mod releasing;
 mod repeated_failures;
 mod replicas;
+mod reservations;
 mod restarts;
 mod retrying;
 mod rounds;

@@ -55,6 +55,7 @@ fn wants(bench: &mut TestBench, of: LeaseId, call: u64) -> CoordMsg {
         call,
         speaker: speakers[call as usize % 2],
         prompt_tokens: 10,
+        max_tokens: None,
         has_begun: false,
     };
     let effects = bench.on(Event::Received {
@@ -78,6 +79,7 @@ fn sessions_are_spread_across_replicas() {
 #[test]
 fn session_leaves_unresponsive_replica() {
     const BROKEN: CallEnd = CallEnd {
+        answer_tokens: None,
         tokens: None,
         throttled_ms: None,
         is_broken: true,

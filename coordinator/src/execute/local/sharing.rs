@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use roundhouse_core::Event;
-use roundhouse_core::limits::pricing::RunBudget;
+use roundhouse_core::limits::pricing::{RunBudget, Spending};
 use roundhouse_core::runs::load::RunLoad;
 use roundhouse_proto::RunId;
 use roundhouse_server::driver::DriverHandle;
@@ -50,6 +50,7 @@ pub(crate) struct CoreLimiter<'a> {
     /// The limits that the core has been sent.
     sessions_max: Option<usize>,
     budget: RunBudget,
+    reserved_elsewhere: Spending,
 }
 
 impl SharedMachine {
@@ -97,6 +98,10 @@ impl RunShare {
         self.machine.allocation.borrow().budget_of(self.run)
     }
 
+    fn reserved_elsewhere(&self) -> Spending {
+        self.machine.allocation.borrow().reserved_by_others(self.run)
+    }
+
     fn claim(&self) -> usize {
         let mut sessions_max = 0;
         // A claim frees nothing, so no other run has to wake up.
@@ -123,6 +128,7 @@ impl<'a> CoreLimiter<'a> {
             id,
             sessions_max: None,
             budget: RunBudget::default(),
+            reserved_elsewhere: Spending::default(),
         };
         limiter.send_limits().await;
         limiter
@@ -169,12 +175,19 @@ impl<'a> CoreLimiter<'a> {
     async fn send_limits(&mut self) -> usize {
         let run = self.id;
         let sessions_max = self.share.claim();
+        // This is read before the budget and sent after it, so that a call which ends in between is in at least one of them.
+        let reserved = self.share.reserved_elsewhere();
 
         // The core stores its budget. So a run that is resumed alone, even after a crash, knows what was left for it.
         let budget = self.share.budget();
         if budget != self.budget {
             self.core.send(Event::BudgetRequested { run, budget }).await;
             self.budget = budget;
+        }
+
+        if reserved != self.reserved_elsewhere {
+            self.core.send(Event::ReservedElsewhere { run, reserved }).await;
+            self.reserved_elsewhere = reserved;
         }
 
         if self.sessions_max != Some(sessions_max) {

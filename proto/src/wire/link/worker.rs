@@ -46,16 +46,20 @@ oneof! {
         call,
         speaker: choice(Speaker),
         prompt_tokens: number,
+        max_tokens,
         has_begun,
-    }) => { WorkerMsg::CallWanted { lease, wanted: CallWanted { call, speaker, prompt_tokens, has_begun } } },
+    }) => { WorkerMsg::CallWanted { lease, wanted: CallWanted { call, speaker, prompt_tokens, max_tokens, has_begun } } },
     CallEnded(CallEnded {
         call,
         tokens,
+        answer_tokens,
         throttled_ms,
         is_broken,
         error: optional(reason),
         visibility: optional(choice(OutputVisibility)),
-    }) => { WorkerMsg::CallEnded { call, end: CallEnd { tokens, throttled_ms, is_broken, error, visibility } } },
+    }) => {
+        WorkerMsg::CallEnded { call, end: CallEnd { tokens, answer_tokens, throttled_ms, is_broken, error, visibility } }
+    },
     CallsProgressed(CallsProgressed { calls: each(LEASES_MAX) }),
     Probed(Probed { call, result: choice(ProbeResult) }),
     Checked(Checked { lease: required, answer: required }),
@@ -196,6 +200,7 @@ message!(CallProgress {
     call,
     silent_ms,
     chunks_n,
+    answer_tokens,
     visibility: choice(OutputVisibility)
 });
 

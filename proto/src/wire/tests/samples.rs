@@ -568,6 +568,7 @@ pub(super) fn worker_msgs() -> Vec<WorkerMsg> {
                 call: u64::MAX,
                 speaker: Speaker::Tester,
                 prompt_tokens: 1_200,
+                max_tokens: Some(131_072),
                 has_begun: true,
             },
         },
@@ -576,6 +577,7 @@ pub(super) fn worker_msgs() -> Vec<WorkerMsg> {
                 call: 7,
                 silent_ms: 30_000,
                 chunks_n: 2,
+                answer_tokens: 5,
                 visibility: OutputVisibility::Hidden,
             }],
         },
@@ -588,6 +590,7 @@ pub(super) fn worker_msgs() -> Vec<WorkerMsg> {
             end: CallEnd {
                 is_broken: true,
                 tokens: Some(9),
+                answer_tokens: Some(6),
                 throttled_ms: Some(0),
                 error: Some(reason.clone()),
                 visibility: Some(OutputVisibility::Shown),

@@ -369,6 +369,7 @@ fn answered(call: &ModelCall, answer: &ServerAnswer, progress: &AnswerProgress) 
     let estimate = call.prompt_tokens() + estimate_tokens(bytes);
     CallEnd {
         tokens: Some(answer.usage.map_or(estimate, Usage::total)),
+        answer_tokens: answer.usage.map(|usage| usage.output),
         visibility: Some(visibility::classify_answer(answer, progress)),
         ..CallEnd::default()
     }

@@ -12,6 +12,7 @@ use super::identity::NamedModel;
 use super::refusal::{RefusalKind, ServerRefusal};
 use super::request::DeliveryMode;
 use super::tool_calls::ToolCallBuilder;
+use crate::llm::estimate_tokens;
 
 pub(super) mod ending;
 
@@ -148,6 +149,12 @@ impl AnswerBuilder {
     /// The size of the answer so far.
     pub(super) fn bytes(&self) -> usize {
         self.parts.len() + self.finished.bytes + self.tool_calls.bytes
+    }
+
+    /// Estimates the tokens of the answer so far. Some servers count them in every chunk.
+    pub(super) fn estimated_tokens(&self) -> u64 {
+        let counted = self.usage.map_or(0, |usage| usage.output);
+        estimate_tokens(self.parts.len() + self.tool_calls.bytes).max(counted)
     }
 
     /// Whether the server has sent a finish reason.

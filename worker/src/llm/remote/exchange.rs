@@ -262,6 +262,7 @@ async fn streamed(
             DONE => gathered.is_over = true,
             piece => gathered.add_chunk(format, piece)?,
         }
+        progress.set_answer_tokens(gathered.estimated_tokens());
 
         if gathered.is_over {
             // The answer is complete regardless of how the stream ends.

@@ -34,6 +34,7 @@ fn wanted(of: u64, call: u64) -> CallRequest {
         id: (worker(of), call),
         link: LinkId(of),
         session: Some(session(1)),
+        speaker: Speaker::Coder,
         owner: None,
         prompt_tokens: 100,
         answer_tokens_max: 100,
@@ -55,6 +56,7 @@ fn limits(requests: u32, tokens: u32, connections: u32) -> ScopedLimits {
 const ANSWERED: CallEnd = CallEnd {
     is_broken: false,
     tokens: Some(200),
+    answer_tokens: None,
     throttled_ms: None,
     error: None,
     visibility: None,
@@ -71,7 +73,7 @@ fn want(limiter: &mut CallLimiter, now_ms: u64, limits: ScopedLimits, calls: std
 fn calls_start_immediately_without_limits() {
     let mut limiter = CallLimiter::default();
     want(&mut limiter, 5, ScopedLimits::default(), 0..500);
-    let begun = limiter.begin(5);
+    let begun = limiter.begin(5, |_| true);
     assert_eq!(begun.len(), 500);
     assert!(begun.iter().all(|(_, after_ms)| *after_ms == 0));
 }
@@ -80,7 +82,7 @@ fn calls_start_immediately_without_limits() {
 fn overload_triggers_backoff_and_shrinks_window() {
     let mut limiter = CallLimiter::default();
     want(&mut limiter, 0, ScopedLimits::default(), 0..100);
-    limiter.begin(0);
+    limiter.begin(0, |_| true);
     let throttled = CallEnd {
         is_broken: false,
         tokens: None,
@@ -99,8 +101,8 @@ fn overload_triggers_backoff_and_shrinks_window() {
         assert_eq!(limiter.ended(1_001, (worker(1), call), &throttled), None);
     }
     want(&mut limiter, 1_001, ScopedLimits::default(), 100..200);
-    assert_eq!(limiter.begin(6_999), []);
-    let begun = limiter.begin(7_500);
+    assert_eq!(limiter.begin(6_999, |_| true), []);
+    let begun = limiter.begin(7_500, |_| true);
     assert_eq!(begun.len(), 30, "50 are still in flight");
     assert_eq!(begun[0].1, 501);
 
@@ -108,7 +110,7 @@ fn overload_triggers_backoff_and_shrinks_window() {
     for call in 50..100 {
         limiter.ended(9_000, (worker(1), call), &ANSWERED);
     }
-    let begun = limiter.begin(9_000).len();
+    let begun = limiter.begin(9_000, |_| true).len();
     assert_eq!(begun, 51);
     let figures = limiter.figures();
     assert_eq!((figures.in_flight, figures.waiting), (81, 19));
@@ -122,9 +124,9 @@ fn overload_triggers_backoff_and_shrinks_window() {
 fn connection_limit_is_never_exceeded() {
     let mut limiter = CallLimiter::default();
     want(&mut limiter, 0, limits(0, 0, 3), 0..10);
-    assert_eq!(limiter.begin(0).len(), 3);
+    assert_eq!(limiter.begin(0, |_| true).len(), 3);
     limiter.ended(1, (worker(1), 1), &ANSWERED);
-    assert_eq!(limiter.begin(1).len(), 1);
+    assert_eq!(limiter.begin(1, |_| true).len(), 1);
 }
 
 /// Simulates five minutes in which four workers request as many calls as possible, and returns the start times. Every
@@ -167,7 +169,7 @@ fn start_times(rate: u32, takes_ms: u64) -> Vec<u64> {
                 );
             }
         }
-        for (wanted, after_ms) in limiter.begin(now_ms) {
+        for (wanted, after_ms) in limiter.begin(now_ms, |_| true) {
             start_times.push((now_ms + after_ms, wanted.id.0));
             ends.push_back((now_ms + after_ms + takes_ms, wanted.id));
         }
@@ -205,7 +207,7 @@ fn token_limit_is_based_on_actual_usage() {
     for call in 0..400 {
         want(&mut limiter, now_ms, limits, call..call + 1);
         let after_ms = loop {
-            match limiter.begin(now_ms)[..] {
+            match limiter.begin(now_ms, |_| true)[..] {
                 [(_, after_ms)] => break after_ms,
                 _ => now_ms += 500,
             }
@@ -226,15 +228,15 @@ fn call_already_in_flight_counts_toward_limit() {
     let mut limiter = CallLimiter::default();
     let limits = limits(0, 0, 2);
     want(&mut limiter, 0, limits, 0..3);
-    assert_eq!(limiter.begin(0).len(), 2);
+    assert_eq!(limiter.begin(0, |_| true).len(), 2);
     // After losing its link, the worker repeats its requests and reports the call that it has in flight.
     limiter.keep_calls_of(|_| false);
     limiter.request(1, address(), limits, wanted(1, 0), true);
     limiter.request(1, address(), limits, wanted(1, 1), false);
     limiter.request(1, address(), limits, wanted(1, 2), false);
-    assert_eq!(limiter.begin(1), [(wanted(1, 1), 0)]);
+    assert_eq!(limiter.begin(1, |_| true), [(wanted(1, 1), 0)]);
     limiter.ended(2, (worker(1), 0), &ANSWERED);
-    assert_eq!(limiter.begin(2), [(wanted(1, 2), 0)]);
+    assert_eq!(limiter.begin(2, |_| true), [(wanted(1, 2), 0)]);
 }
 
 #[test]
@@ -246,13 +248,13 @@ fn removing_waiting_calls_unblocks_others() {
     };
     want(&mut limiter, 0, limits(0, 0, 1), 0..3);
     limiter.request(0, address(), limits(0, 0, 1), other.clone(), false);
-    assert_eq!(limiter.begin(0).len(), 1);
+    assert_eq!(limiter.begin(0, |_| true).len(), 1);
     assert_eq!(
         limiter.remove_waiting(|call| call.session == Some(session(1))),
         [wanted(1, 1), wanted(1, 2)]
     );
     limiter.ended(1, (worker(1), 0), &ANSWERED);
-    assert_eq!(limiter.begin(1), [(other, 0)]);
+    assert_eq!(limiter.begin(1, |_| true), [(other, 0)]);
 }
 
 /// The first owner's limit often delays a call by almost [`HORIZON_MS`], which must not cost the second owner a turn.
@@ -272,7 +274,7 @@ fn owners_limit_leaves_the_rest_of_the_fleets_limit_to_others() {
             limiter.request(0, address(), ScopedLimits { fleet, own }, wanted, false);
         }
         for now_ms in (0..180_000).step_by(500) {
-            for (wanted, after_ms) in limiter.begin(now_ms) {
+            for (wanted, after_ms) in limiter.begin(now_ms, |_| true) {
                 starts[usize::from(wanted.owner.is_some())].push(now_ms + after_ms);
             }
         }

@@ -108,6 +108,7 @@ impl Run {
             pause: self.record.pause.clone(),
             stuck,
             waits: Vec::new(),
+            budget_hold_reported: self.budget_hold_reported && !self.is_over(),
             problem_count: totals.problems_n,
             passed_count: totals.passed_n,
             failed_count: totals.failed_n,

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures_util::Stream;
 use roundhouse_core::ProgressEvent;
+use roundhouse_core::limits::reservations::HOLD_NOTICE;
 use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::status::{ProblemView, RunView};
 use roundhouse_core::views::summary::RunSummary;
@@ -93,6 +94,10 @@ impl UpdateStreamer {
         self.send(What::Status(self.control.status_of(view))).await?;
         if let Some(message) = &view.asked_again {
             self.send_notice(message.clone()).await?;
+        }
+        // The first calls often begin before the client watches.
+        if view.budget_hold_reported {
+            self.send_notice(HOLD_NOTICE.to_owned()).await?;
         }
         for (index, problem) in (1..).zip(problems) {
             self.send_problem(index, problem).await?;

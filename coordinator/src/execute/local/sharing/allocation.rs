@@ -178,6 +178,19 @@ impl Allocation {
         sessions_max
     }
 
+    /// Returns what the calls of the other runs have reserved of the budget. The waiting calls of earlier runs count
+    /// too, so that two runs do not both take what a finished call leaves.
+    pub(crate) fn reserved_by_others(&self, run: usize) -> Spending {
+        let is_active = |other: &&AllocatedRun| other.phase == RunPhase::Active;
+        let earlier = self.runs[..run].iter().filter(is_active);
+        let later = self.runs[run + 1..].iter().filter(is_active);
+
+        earlier
+            .map(|other| other.load.reserved.plus(other.load.wanted))
+            .chain(later.map(|other| other.load.reserved))
+            .fold(Spending::default(), Spending::plus)
+    }
+
     /// Like [`Self::budget_for`], for an open run.
     pub(crate) fn budget_of(&self, run: usize) -> RunBudget {
         self.budget_for(&self.runs[run].demand)

@@ -45,6 +45,23 @@ fn activate(allocation: &mut Allocation, number: usize, load: RunLoad) {
 }
 
 #[test]
+fn earlier_run_reserves_the_budget_first() {
+    let mut allocation = allocation(Some(10_000));
+    let calling = RunLoad {
+        reserved: tokens(100),
+        wanted: tokens(30),
+        ..load(2, 2, 0)
+    };
+    activate(&mut allocation, 0, calling);
+    activate(&mut allocation, 1, calling);
+    assert_eq!(allocation.reserved_by_others(0), tokens(100));
+    assert_eq!(allocation.reserved_by_others(1), tokens(130));
+
+    allocation.set_phase(0, RunPhase::Failed);
+    assert_eq!(allocation.reserved_by_others(1), tokens(0));
+}
+
+#[test]
 fn next_run_needs_a_free_slot_and_no_waiting_sample() {
     let congested = RunLoad {
         is_congested: true,

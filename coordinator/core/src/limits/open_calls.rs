@@ -1,0 +1,219 @@
+//! Follows each call of a run from its permit until its answer is stored, which is when the run's spending includes it.
+//!
+//! None of this is stored. A worker reports its calls again on each new link.
+
+use std::collections::BTreeMap;
+
+use roundhouse_proto::link::CallEnd;
+use roundhouse_proto::{JobId, Speaker, Usage};
+
+use crate::limits::limiter::{CallId, CallRequest};
+use crate::limits::waves::{self, WavePlace, Waves};
+
+/// How long a reservation waits for a message that is due: the answer of a call that has ended, or the calls of a worker
+/// that has returned. Neither is certain to come, since a worker may discard an answer, or have no call.
+const MESSAGE_WAIT_MS: u64 = 30_000;
+
+/// The calls of one run that its spending does not include yet.
+#[derive(Debug, Default)]
+pub(crate) struct OpenCalls {
+    sessions: BTreeMap<JobId, Vec<OpenCall>>,
+    /// The sessions whose workers have yet to report their calls, and since when each worker has been back.
+    unreported: BTreeMap<JobId, Option<u64>>,
+    /// Each speaker has its own waves, because a short plan says nothing about the length of a program.
+    waves: BTreeMap<Speaker, Waves>,
+}
+
+#[derive(Debug)]
+struct OpenCall {
+    id: CallId,
+    speaker: Speaker,
+    limit: u64,
+    place: WavePlace,
+    /// The estimated tokens of the prompt, and of the answer so far.
+    usage: Usage,
+    stage: CallStage,
+}
+
+/// A call's end and its answer are two messages, which come in either order. The second one closes the call.
+///
+/// ```text
+/// InProgress ──▶ Ended or Stored ──▶ (closed)
+/// ```
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum CallStage {
+    InProgress,
+    Ended { at_ms: u64 },
+    Stored,
+}
+
+impl OpenCalls {
+    /// Notes that a session asks for a call, or reports one.
+    pub(super) fn want(&mut self, session: JobId, request: &CallRequest) {
+        self.unreported.remove(&session);
+        let waves = self.waves.entry(request.speaker).or_default();
+        waves.want(request.answer_tokens_max);
+    }
+
+    pub(super) fn begin(&mut self, session: JobId, request: &CallRequest) {
+        let calls = self.sessions.entry(session).or_default();
+        if calls.iter().any(|call| call.id == request.id) {
+            return;
+        }
+
+        let waves = self.waves.entry(request.speaker).or_default();
+        calls.push(OpenCall {
+            id: request.id,
+            speaker: request.speaker,
+            limit: request.answer_tokens_max,
+            place: waves.begin(request.answer_tokens_max),
+            usage: usage_of(request.prompt_tokens, 0),
+            stage: CallStage::InProgress,
+        });
+    }
+
+    pub(super) fn progress(&mut self, session: JobId, id: CallId, answer_tokens: u64) {
+        let mut calls = self.sessions.get_mut(&session).into_iter().flatten();
+        if let Some(call) = calls.find(|call| call.id == id) {
+            call.usage.output = answer_tokens.min(call.limit);
+        }
+    }
+
+    /// Notes a call's end, and returns its estimated usage if its answer broke off. `session_count` is the number of the
+    /// run's sessions that have a slot.
+    pub(super) fn end(
+        &mut self,
+        now_ms: u64,
+        session: JobId,
+        id: CallId,
+        end: &CallEnd,
+        session_count: usize,
+    ) -> Option<Usage> {
+        let calls = self.sessions.get_mut(&session)?;
+        let index = calls.iter().position(|call| call.id == id)?;
+        let mut call = calls.remove(index);
+        let waves = self.waves.entry(call.speaker).or_default();
+
+        let Some(tokens) = end.tokens else {
+            waves.withdraw(call.place);
+            let output = end.answer_tokens?.min(call.limit);
+            return Some(usage_of(call.usage.input, output));
+        };
+
+        let beyond_prompt = tokens.saturating_sub(call.usage.input);
+        let output = end.answer_tokens.unwrap_or(beyond_prompt);
+        waves.answer(call.place, output, session_count);
+        if call.stage == CallStage::Stored {
+            return None;
+        }
+
+        // An answer does not name its call, so it may have been attributed to a parallel one.
+        if let Some(other) = calls.iter_mut().find(|other| other.stage == CallStage::Stored) {
+            other.stage = CallStage::InProgress;
+        } else {
+            call.usage = usage_of(tokens.saturating_sub(output), output);
+            call.stage = CallStage::Ended { at_ms: now_ms };
+            calls.push(call);
+        }
+        None
+    }
+
+    /// Notes that the answer to one of a session's calls is stored.
+    pub(super) fn store_answer(&mut self, session: JobId) {
+        let Some(calls) = self.sessions.get_mut(&session) else {
+            return;
+        };
+
+        let has_ended = |call: &OpenCall| matches!(call.stage, CallStage::Ended { .. });
+        if let Some(index) = calls.iter().position(has_ended) {
+            calls.remove(index);
+        } else if let Some(call) = calls.iter_mut().find(|call| call.stage == CallStage::InProgress) {
+            call.stage = CallStage::Stored;
+        }
+    }
+
+    /// Replaces a session's calls with one assumed call, until its worker reports them. `returned_ms` is `None` while
+    /// that worker is away.
+    pub(crate) fn await_report(&mut self, session: JobId, returned_ms: Option<u64>) {
+        self.forget(session);
+        self.unreported.insert(session, returned_ms);
+    }
+
+    pub(crate) fn forget(&mut self, session: JobId) {
+        self.unreported.remove(&session);
+        for call in self.sessions.remove(&session).unwrap_or_default() {
+            self.waves.entry(call.speaker).or_default().withdraw(call.place);
+        }
+    }
+
+    /// Forgets the calls about which no further message is expected.
+    pub(super) fn expire(
+        &mut self,
+        now_ms: u64,
+        is_in_flight: impl Fn(CallId) -> bool,
+        is_leased: impl Fn(&JobId) -> bool,
+    ) {
+        let is_recent = |since_ms: u64| now_ms.saturating_sub(since_ms) < MESSAGE_WAIT_MS;
+        self.unreported
+            .retain(|session, returned_ms| is_leased(session) && returned_ms.is_none_or(is_recent));
+
+        for (session, calls) in &mut self.sessions {
+            let is_open = |call: &OpenCall| match call.stage {
+                CallStage::InProgress | CallStage::Stored => is_in_flight(call.id),
+                CallStage::Ended { at_ms } => is_leased(session) && is_recent(at_ms),
+            };
+            for call in calls.extract_if(.., |call| !is_open(call)) {
+                self.waves.entry(call.speaker).or_default().withdraw(call.place);
+            }
+        }
+        self.sessions.retain(|_, calls| !calls.is_empty());
+    }
+
+    /// Returns the usage to reserve for a call that has not begun.
+    pub(super) fn expected_usage(&self, request: &CallRequest) -> Usage {
+        let output = self.expected_tokens(request.speaker, request.answer_tokens_max);
+        usage_of(request.prompt_tokens, output)
+    }
+
+    /// Returns the usage that is reserved for each call. `run_limit` is the token limit in the run's settings.
+    pub(super) fn reservations(&self, run_limit: u64) -> impl Iterator<Item = (Speaker, Usage)> {
+        let known = self.sessions.values().flatten().map(|call| {
+            let usage = match call.stage {
+                CallStage::InProgress => {
+                    let expected = self.expected_tokens(call.speaker, call.limit);
+                    usage_of(call.usage.input, call.usage.output.max(expected))
+                }
+                CallStage::Ended { .. } => call.usage,
+                CallStage::Stored => Usage::NONE,
+            };
+            (call.speaker, usage)
+        });
+
+        let assumed_tokens = self.expected_tokens(Speaker::Coder, self.highest_limit().max(run_limit));
+        let assumed = (Speaker::Coder, usage_of(0, assumed_tokens));
+        known.chain(std::iter::repeat_n(assumed, self.unreported.len()))
+    }
+
+    /// Returns the mean tokens of an answer at the highest limit.
+    pub(super) fn mean_answer_tokens(&self) -> Option<u64> {
+        let limit = self.highest_limit();
+        waves::mean_tokens(self.waves.values().filter(|waves| waves.limit() == limit))
+    }
+
+    fn highest_limit(&self) -> u64 {
+        self.waves.values().map(Waves::limit).max().unwrap_or(0)
+    }
+
+    fn expected_tokens(&self, speaker: Speaker, limit: u64) -> u64 {
+        let waves = self.waves.get(&speaker);
+        waves.map_or(limit, |waves| waves.expected_tokens(limit))
+    }
+}
+
+fn usage_of(input: u64, output: u64) -> Usage {
+    Usage {
+        input,
+        output,
+        ..Usage::NONE
+    }
+}

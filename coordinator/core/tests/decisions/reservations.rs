@@ -1,0 +1,302 @@
+//! Tests of what a budget reserves for open calls. Session N has lease N, and every prompt is empty.
+
+use std::sync::Arc;
+
+use roundhouse_core::limits::pricing::{RunBudget, Spending};
+use roundhouse_core::limits::reservations::HOLD_NOTICE;
+use roundhouse_core::run::RunSpec;
+use roundhouse_core::{Command, Event, LinkId, ProgressEvent};
+use roundhouse_proto::link::{CallEnd, CallWanted, CoordMsg, WorkerMsg};
+use roundhouse_proto::{LeaseId, Role, Speaker};
+
+use crate::budgets::{output, refused, tokens, with_budget};
+use crate::expected::*;
+use crate::spec::*;
+
+pub(crate) const LIMIT: u32 = 100_000;
+const NO_CALLS: [u64; 0] = [];
+
+pub(crate) fn received(link: u64, msg: WorkerMsg) -> Event {
+    let link = LinkId(link);
+    Event::Received { link, msg }
+}
+
+fn coder_call(call: u64) -> CallWanted {
+    CallWanted {
+        call,
+        speaker: Speaker::Coder,
+        prompt_tokens: 0,
+        max_tokens: Some(LIMIT),
+        has_begun: false,
+    }
+}
+
+fn request(link: u64, lease: LeaseId, wanted: CallWanted) -> Event {
+    received(link, WorkerMsg::CallWanted { lease, wanted })
+}
+
+pub(crate) fn wants(session: u64, call: u64) -> Event {
+    wants_limit(session, call, LIMIT)
+}
+
+fn wants_limit(session: u64, call: u64, limit: u32) -> Event {
+    let max_tokens = Some(limit);
+    request(
+        1,
+        lease(session),
+        CallWanted {
+            max_tokens,
+            ..coder_call(call)
+        },
+    )
+}
+
+pub(crate) fn answered(call: u64, tokens: u64) -> Event {
+    let end = CallEnd {
+        tokens: Some(tokens),
+        ..CallEnd::default()
+    };
+    received(1, WorkerMsg::CallEnded { call, end })
+}
+
+pub(crate) fn stored(problem: u32, seq: u64, tokens: u64) -> Event {
+    let event = answer(problem, 0, Some(output(tokens)), 0);
+    session(1, generate(problem), lease(problem.into()), seq, event)
+}
+
+/// Handles the events, and returns the calls that they allow.
+fn allowed_by(bench: &mut TestBench, events: impl IntoIterator<Item = Event>) -> Vec<u64> {
+    let commands = events.into_iter().flat_map(|event| bench.on(event).commands);
+    commands
+        .filter_map(|command| match command {
+            Command::Send {
+                msg: CoordMsg::CallAllowed { call, .. },
+                ..
+            } => Some(call),
+            _ => None,
+        })
+        .collect()
+}
+
+/// Each of the first sessions asks for a call that has the session's number.
+fn first_calls(session_count: u64) -> impl Iterator<Item = Event> {
+    (1..=session_count).map(|session| wants(session, session))
+}
+
+fn first_answer(problem: u32, tokens: u64) -> [Event; 2] {
+    [answered(problem.into(), tokens), stored(problem, 1, tokens)]
+}
+
+/// Lets time pass while the worker on link 1 stays connected, and returns the commands.
+fn wait(bench: &mut TestBench, ms: u64) -> Vec<Command> {
+    let mut commands = Vec::new();
+    for _ in 0..ms.div_ceil(4_000) {
+        bench.pass(4_000);
+        bench.on(ping(1));
+        commands.extend(bench.on(Event::Ticked).commands);
+    }
+    commands
+}
+
+#[test]
+fn calls_start_while_their_limits_fit() {
+    let dollars = RunBudget {
+        micros: Some(350_000),
+        tokens: None,
+    };
+    for budget in [tokens(350_000), dollars] {
+        let mut bench = TestBench::asking(&with_budget(5, budget), 5);
+        assert_eq!(allowed_by(&mut bench, first_calls(3)), [1, 2, 3]);
+
+        let notice = notify(ProgressEvent::Notice(HOLD_NOTICE.to_owned()));
+        bench.expect(wants(4, 4), &[], &[notice]);
+        bench.expect_nothing(wants(5, 5));
+        let wait = "calls to `m` are delayed by the budget, which is reserved for the calls in progress";
+        assert_eq!(bench.view().waits, [wait]);
+    }
+}
+
+#[test]
+fn one_call_runs_while_budget_remains() {
+    let mut bench = TestBench::asking(&with_budget(3, tokens(100)), 3);
+    assert_eq!(allowed_by(&mut bench, first_calls(3)), [1]);
+    assert_eq!(allowed_by(&mut bench, first_answer(1, 99)), [2]);
+
+    bench.expect_nothing(answered(2, 1));
+    assert!(bench.on(stored(2, 1, 1)).commands.contains(&refused(1, 3)));
+}
+
+#[test]
+fn mean_is_reserved_after_the_whole_first_wave() {
+    let mut bench = TestBench::asking(&with_budget(30, tokens(850_000)), 30);
+    assert_eq!(allowed_by(&mut bench, first_calls(30)).len(), 8);
+    for problem in 2..=8 {
+        assert_eq!(allowed_by(&mut bench, first_answer(problem, 1_000)).len(), 1);
+    }
+    assert_eq!(bench.coordinator.mean_answer_tokens(run()), None);
+
+    assert_eq!(allowed_by(&mut bench, first_answer(1, 73_000)).len(), 15);
+    assert_eq!(bench.coordinator.mean_answer_tokens(run()), Some(10_000));
+
+    // An answer counts only together with the slower ones that began before it.
+    bench.on(answered(10, 1_000));
+    assert_eq!(bench.coordinator.mean_answer_tokens(run()), Some(10_000));
+    bench.on(answered(9, 39_000));
+    assert_eq!(bench.coordinator.mean_answer_tokens(run()), Some(12_000));
+}
+
+#[test]
+fn one_quick_answer_is_no_wave() {
+    let mut bench = TestBench::asking(&with_budget(2, RunBudget::default()), 2);
+    allowed_by(&mut bench, [wants(1, 1), answered(1, 10), wants(2, 2)]);
+    assert_eq!(bench.coordinator.mean_answer_tokens(run()), None);
+
+    // A failed try is replaced by the next one.
+    let end = CallEnd::default();
+    bench.on(received(1, WorkerMsg::CallEnded { call: 2, end }));
+    allowed_by(&mut bench, [wants(2, 3), answered(3, 990)]);
+    assert_eq!(bench.coordinator.mean_answer_tokens(run()), Some(500));
+}
+
+#[test]
+fn raised_limit_begins_a_new_wave() {
+    let mut bench = TestBench::asking(&with_budget(2, RunBudget::default()), 2);
+    allowed_by(&mut bench, [wants_limit(1, 1, 4_096), wants_limit(2, 2, 4_096)]);
+    allowed_by(&mut bench, [answered(1, 4_096), answered(2, 4_096)]);
+    assert_eq!(bench.coordinator.mean_answer_tokens(run()), Some(4_096));
+
+    allowed_by(
+        &mut bench,
+        [wants_limit(2, 3, 4_096), wants(1, 4), answered(3, 4_096)],
+    );
+    allowed_by(&mut bench, [wants(2, 5), answered(4, 60_000)]);
+    assert_eq!(bench.coordinator.mean_answer_tokens(run()), None);
+
+    bench.on(answered(5, 80_000));
+    assert_eq!(bench.coordinator.mean_answer_tokens(run()), Some(70_000));
+}
+
+#[test]
+fn cheap_call_waits_behind_a_repeat() {
+    let mut bench = TestBench::asking(&with_budget(3, tokens(50_000)), 3);
+    let calls = [wants_limit(1, 1, 4_096), wants(2, 2), wants_limit(3, 3, 4_096)];
+    assert_eq!(allowed_by(&mut bench, calls), [1]);
+    assert_eq!(allowed_by(&mut bench, first_answer(1, 4_096)), [2]);
+}
+
+#[test]
+fn parallel_calls_close_in_either_order() {
+    let mut bench = TestBench::asking(&with_budget(1, tokens(250_000)), 1);
+    assert_eq!(allowed_by(&mut bench, (1..=4).map(|call| wants(1, call))), [1, 2]);
+
+    assert_eq!(
+        allowed_by(&mut bench, [stored(1, 1, 90_000), answered(2, 90_000)]),
+        NO_CALLS
+    );
+    assert_eq!(allowed_by(&mut bench, [answered(1, 90_000)]), NO_CALLS);
+    assert_eq!(allowed_by(&mut bench, [stored(1, 2, 90_000)]), [3]);
+}
+
+#[test]
+fn discarded_answer_frees_its_reservation() {
+    let mut bench = TestBench::asking(&with_budget(1, tokens(100)), 1);
+    assert_eq!(
+        allowed_by(&mut bench, [wants(1, 1), answered(1, 90), wants(1, 2)]),
+        [1]
+    );
+
+    let allowed = send(1, CoordMsg::CallAllowed { call: 2, after_ms: 0 });
+    assert_eq!(wait(&mut bench, 60_000), [allowed]);
+}
+
+#[test]
+fn group_shares_reservations_and_delays_no_other_run() {
+    let in_group = |run, group: &str| {
+        let mut spec = RunSpec::clone(&with_budget(1, tokens(150_000)));
+        spec.run = run;
+        spec.calls.budget_group = Some(group.to_owned());
+        Arc::new(spec)
+    };
+    let mut bench = TestBench::asking(&in_group(run(), "paper"), 3);
+    bench.on(submitted(&in_group(run_numbered(2), "paper")));
+    bench.on(submitted(&in_group(run_numbered(3), "other")));
+
+    assert_eq!(allowed_by(&mut bench, first_calls(3)), [1, 3]);
+    assert_eq!(allowed_by(&mut bench, first_answer(1, 10)), [2]);
+}
+
+#[test]
+fn held_session_gives_its_slot_to_another_run() {
+    let mut bench = TestBench::asking(&with_budget(3, tokens(100)), 3);
+    allowed_by(&mut bench, first_calls(3));
+    bench.on(submitted(&paid(1, |spec| spec.run = run_numbered(2))));
+    assert_eq!(bench.on(Event::Ticked).commands, [refused(1, 3)]);
+
+    assert_eq!(
+        bench.on(given_back(1, lease(3), "no call is allowed")).commands,
+        []
+    );
+    let granted = granted(&bench.on(credit(1, Role::Gen, 1)), 1);
+    assert_eq!(granted[0].run, run_numbered(2));
+}
+
+#[test]
+fn call_waits_hours_for_an_overlapping_run() {
+    let elsewhere = |tokens| Event::ReservedElsewhere {
+        run: run(),
+        reserved: Spending {
+            tokens,
+            ..Spending::default()
+        },
+    };
+    let mut bench = TestBench::asking(&with_budget(1, tokens(150_000)), 1);
+    assert_eq!(
+        allowed_by(&mut bench, [elsewhere(100_000), wants(1, 1)]),
+        NO_CALLS
+    );
+
+    assert_eq!(wait(&mut bench, 5 * 3_600_000), []);
+    assert_eq!(allowed_by(&mut bench, [elsewhere(0)]), [1]);
+}
+
+#[test]
+fn restart_reserves_for_calls_not_yet_reported() {
+    let spec = with_budget(2, tokens(150_000));
+    let mut bench = TestBench::asking(&spec, 2);
+    assert_eq!(allowed_by(&mut bench, first_calls(2)), [1]);
+
+    let mut bench = bench.restart(&spec, 9);
+    let has_begun = true;
+    let returning = [
+        joined(1, local(1, 2)),
+        inventory(
+            1,
+            &[running(generate(1), lease(1)), running(generate(2), lease(2))],
+        ),
+        wants(2, 2),
+        request(
+            1,
+            lease(1),
+            CallWanted {
+                has_begun,
+                ..coder_call(1)
+            },
+        ),
+    ];
+    assert_eq!(allowed_by(&mut bench, returning), NO_CALLS);
+    assert_eq!(allowed_by(&mut bench, first_answer(1, 10)), [2]);
+}
+
+#[test]
+fn refused_limit_above_the_token_rate_costs_a_minute() {
+    let rate = std::num::NonZeroU32::new(1_000);
+    let spec = paid(1, |spec| spec.calls.limits.tokens_per_minute = rate);
+    let mut bench = TestBench::asking(&spec, 1);
+
+    let end = CallEnd::default();
+    let refusal = received(1, WorkerMsg::CallEnded { call: 1, end });
+    assert_eq!(allowed_by(&mut bench, [wants(1, 1), refusal, wants(1, 2)]), [1]);
+
+    let allowed = send(1, CoordMsg::CallAllowed { call: 2, after_ms: 0 });
+    assert_eq!(wait(&mut bench, 60_000), [allowed]);
+}
