@@ -25,7 +25,7 @@ impl ChaosOutcome {
         let report = std::fs::read_to_string(run_dir.join("REPORT.txt")).unwrap();
         let report = mask::run(&report);
         let is_fixed = |line: &&str| {
-            !["进程数", "CPU 核心数", "未计入的调用", "丢失"]
+            !["进程数", "CPU 核心数", "未计入的调用", "中断的回答", "丢失"]
                 .iter()
                 .any(|word| line.contains(word))
         };

@@ -3,8 +3,9 @@
 //! `calls` permits each call, and `limited_slots` frees the slots of sessions that wait for a rate limit. `health`
 //! decides when a replica is faulty, and `replicas` where its sessions go. A used-up budget suspends its run in
 //! `runs::stalls`. Until then, `reservations` holds back the calls that the budget may not cover, given the run's
-//! `open_calls` and the length that `waves` expects of an answer.
+//! `open_calls` and the length that `waves` expects of an answer. `broken_answers` charges what arrived in vain.
 
+mod broken_answers;
 pub(crate) mod calls;
 pub mod endpoint;
 mod hangs;

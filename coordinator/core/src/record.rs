@@ -14,7 +14,9 @@ use roundhouse_proto::{
 use serde::{Deserialize, Serialize};
 
 use crate::clock::WallTimestamp;
-pub use crate::leases::history::{ENDED_MAX, EndedLease, LapsedLease, LeaseHistory, LostCalls};
+pub use crate::leases::history::{
+    ENDED_MAX, EndedLease, LapsedLease, LeaseHistory, LostCalls, PartialAnswers,
+};
 use crate::limits::pricing::RunBudget;
 use crate::owner::Owner;
 use crate::run::CallLimits;
@@ -135,6 +137,8 @@ pub struct RunTotals {
     pub calls_n: u32,
     pub calls_unaccounted_n: u32,
     pub lost: LostCalls,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub broken: LostCalls,
     pub spent_tokens: u64,
     pub spent_micros: u64,
     /// The usage of each model that `spent_micros` leaves out. Older releases did not store it.

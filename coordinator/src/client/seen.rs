@@ -60,6 +60,9 @@ pub struct SeenRun {
     pub calls_n: u64,
     /// Calls that might have been billed but have no token count.
     pub calls_unaccounted_n: u64,
+    /// The estimated tokens of the calls whose answers broke off. Only a budget counts them.
+    #[serde(skip_serializing_if = "roundhouse_proto::is_default")]
+    pub broken_tokens: u64,
     /// The cost of the run's calls so far, in US dollars. `None` unless every model's price is known.
     pub cost_usd: Option<Money>,
     /// Whether a restored backup or a failover of the database may have lost some of the run's calls and their cost.
@@ -229,6 +232,7 @@ impl TryFrom<v1::RunStatus> for SeenRun {
             usage: fields.optional("usage", status.usage)?.unwrap_or_default(),
             calls_n: status.calls_n,
             calls_unaccounted_n: status.calls_unaccounted_n,
+            broken_tokens: status.broken_tokens,
             cost_may_be_incomplete: status.cost_may_be_incomplete,
             cost_usd: status.cost_micros.map(Money::from_micros),
             active_ms: status.active_ms,

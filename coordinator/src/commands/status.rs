@@ -327,6 +327,13 @@ fn details(run: &SeenRun) -> String {
     }
 
     row("tokens", tokens(run));
+    if run.broken_tokens > 0 {
+        let tokens = thousands(run.broken_tokens);
+        row(
+            "broken",
+            format!("about {tokens} more tokens in calls whose answers broke off"),
+        );
+    }
     if let Some(cost) = run.cost_usd {
         row("cost", format!("{} so far", usd(cost.dollars())));
     }

@@ -43,6 +43,8 @@ impl PendingCall {
 #[derive(Debug)]
 struct PendingCalls {
     current: BTreeMap<u64, PendingCall>,
+    /// The calls whose answers broke off, until their ends are sent. Without a link, no call begins that could add to them.
+    broken: BTreeMap<u64, (PendingCall, CallEnd)>,
     /// The sequence number of the most recent call. Numbering starts at a random value, to avoid reusing the numbers of
     /// an earlier process.
     last_number: u64,
@@ -60,6 +62,7 @@ impl Default for PendingCalls {
     fn default() -> Self {
         Self {
             current: BTreeMap::new(),
+            broken: BTreeMap::new(),
             last_number: uuid::Uuid::new_v4().as_u64_pair().0,
             unsent: VecDeque::new(),
         }
@@ -117,7 +120,10 @@ impl CallPermits {
     /// Reports that a call has ended or was abandoned.
     fn end(&self, call: u64, end: CallEnd) {
         let mut calls = self.calls.lock();
-        if calls.current.remove(&call).is_some() {
+        if let Some(pending) = calls.current.remove(&call) {
+            if end.tokens.is_none() && end.answer_tokens.is_some() {
+                calls.broken.insert(call, (pending, end.clone()));
+            }
             self.send(calls, WorkerMsg::CallEnded { call, end });
         }
     }
@@ -168,7 +174,19 @@ impl CallPermits {
         for call in calls.current.values_mut() {
             call.lease = current(call.lease);
         }
-        calls.unsent = calls.current.values().map(PendingCall::report).collect();
+
+        // The budget must count a broken answer before the call's next try asks for a permit.
+        let mut unsent = VecDeque::new();
+        for (&call, (pending, end)) in &mut calls.broken {
+            pending.lease = current(pending.lease);
+            unsent.push_back(pending.report());
+            unsent.push_back(WorkerMsg::CallEnded {
+                call,
+                end: end.clone(),
+            });
+        }
+        unsent.extend(calls.current.values().map(PendingCall::report));
+        calls.unsent = unsent;
     }
 
     pub(super) fn has_next(&self) -> bool {
@@ -176,7 +194,12 @@ impl CallPermits {
     }
 
     pub(super) fn take_next(&self) -> Option<WorkerMsg> {
-        self.calls.lock().unsent.pop_front()
+        let mut calls = self.calls.lock();
+        let msg = calls.unsent.pop_front()?;
+        if let WorkerMsg::CallEnded { call, .. } = &msg {
+            calls.broken.remove(call);
+        }
+        Some(msg)
     }
 
     /// Waits until there is a new message to send.
@@ -205,6 +228,9 @@ pub(crate) struct FleetPass {
 
 impl Drop for FleetPass {
     fn drop(&mut self) {
+        if self.end.tokens.is_none() {
+            self.end.answer_tokens = self.progress.answer_tokens();
+        }
         self.permits.end(self.call, std::mem::take(&mut self.end));
     }
 }
@@ -305,6 +331,28 @@ mod tests {
         };
         pass.ended(end.clone());
         assert_eq!(sent(&gate), [WorkerMsg::CallEnded { call, end }]);
+        gate.permits.begin_link(|lease| lease);
+        assert_eq!(sent(&gate), []);
+    }
+
+    #[tokio::test]
+    async fn answer_that_broke_without_a_link_is_reported_once() {
+        let gate = gate();
+        let (pass, _permit) = gate.permits.request(LEASE, &model_call());
+        let call = wanted(&gate, false);
+        gate.permits.allow(call, 0);
+        let visibility = roundhouse_proto::link::OutputVisibility::Shown;
+        pass.progress.begin(tokio::time::Instant::now(), visibility);
+        pass.progress.set_answer_tokens(700);
+        drop(pass);
+
+        gate.permits.begin_link(|lease| lease);
+        assert!(matches!(
+            &sent(&gate)[..],
+            [WorkerMsg::CallWanted { wanted, .. }, WorkerMsg::CallEnded { end, .. }]
+                if wanted.has_begun && end.answer_tokens == Some(700)
+        ));
+
         gate.permits.begin_link(|lease| lease);
         assert_eq!(sent(&gate), []);
     }

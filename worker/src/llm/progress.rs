@@ -67,6 +67,12 @@ impl AnswerProgress {
         }
     }
 
+    /// Returns the estimated tokens of the answer so far, or `None` if nothing has arrived.
+    pub(crate) fn answer_tokens(&self) -> Option<u64> {
+        let tokens = self.0.lock().as_ref()?.answer_tokens;
+        (tokens > 0).then_some(tokens)
+    }
+
     /// Returns the report for the coordinator. A try that has missed its deadline gets none, so that the coordinator
     /// still notices a worker whose tasks no longer run.
     pub(crate) fn report(&self, call: u64) -> Option<CallProgress> {

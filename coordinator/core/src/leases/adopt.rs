@@ -51,6 +51,7 @@ impl Coordinator {
             // Otherwise, the next startup would find the old lease in the store. With a grace period, it would revive
             // that lease. Without one, it might count a call that was never made.
             effects.write(StoreWrite::Job(job.record()));
+            self.recount_broken(&id);
         }
     }
 
@@ -150,6 +151,7 @@ impl Coordinator {
         let mut lease = Lease::new(id, run.suspicion(&id), worker, process, now.monotonic_ms);
         lease.replica = run.replica_in(&self.fleet, &id).map(ReplicaId::from_offer);
         self.leases.insert(new, lease);
+        self.recount_broken(&id);
 
         // The tests that this session is waiting for may now run, even if the run is paused.
         self.update_readiness_of(id.run, id.problem);

@@ -26,6 +26,41 @@ pub struct LeaseHistory {
     /// The calls whose answers arrived after their lease had ended.
     #[serde(default, skip_serializing_if = "is_default")]
     pub lost: LostCalls,
+    /// Estimates for the answers that began to arrive, but were not stored. Older releases ignore them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub partial: PartialAnswers,
+}
+
+/// The estimated usage of a session's calls whose answers have arrived only in part.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PartialAnswers {
+    /// The answers that have broken off. They count against the budget.
+    #[serde(skip_serializing_if = "is_default")]
+    pub broken: LostCalls,
+    /// The answers that are still arriving. They break off if the lease ends.
+    #[serde(skip_serializing_if = "is_default")]
+    pub arriving: LostCalls,
+    /// The part of `broken` that was arriving when the last lease ended. Its worker may still deliver those answers.
+    #[serde(skip_serializing_if = "is_default")]
+    pub interrupted: LostCalls,
+}
+
+impl PartialAnswers {
+    /// Counts the arriving answers as broken, and returns them.
+    pub(crate) fn break_off(&mut self) -> LostCalls {
+        let arriving = std::mem::take(&mut self.arriving);
+        self.broken = self.broken.plus(arriving);
+        arriving
+    }
+
+    /// Withdraws the estimates for up to `calls` interrupted answers, and returns them.
+    fn withdraw(&mut self, calls: u32) -> LostCalls {
+        let withdrawn = self.interrupted.share(calls);
+        self.interrupted = self.interrupted.less(withdrawn);
+        self.broken = self.broken.less(withdrawn);
+        withdrawn
+    }
 }
 
 /// A lease that ended because its worker was unreachable. A worker that returns with the job resumes it, unless the job
@@ -60,7 +95,7 @@ pub struct EndedLease {
     pub parallel_n: u32,
 }
 
-/// Calls whose answers arrived too late to be used.
+/// Calls whose answers could not be used, because they arrived too late or only in part.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LostCalls {
     /// The number of calls.
@@ -77,6 +112,24 @@ impl LostCalls {
             calls: self.calls.saturating_add(other.calls),
             usage: self.usage.plus(other.usage),
         }
+    }
+
+    /// Subtracts one estimate from another. An estimate has only input and output tokens.
+    fn less(mut self, other: Self) -> Self {
+        self.calls = self.calls.saturating_sub(other.calls);
+        self.usage.input = self.usage.input.saturating_sub(other.usage.input);
+        self.usage.output = self.usage.output.saturating_sub(other.usage.output);
+        self
+    }
+
+    /// Returns the part of an estimate that falls to this many of its calls.
+    fn share(mut self, calls: u32) -> Self {
+        if calls < self.calls {
+            self.usage.input = self.usage.input / u64::from(self.calls) * u64::from(calls);
+            self.usage.output = self.usage.output / u64::from(self.calls) * u64::from(calls);
+            self.calls = calls;
+        }
+        self
     }
 }
 
@@ -97,6 +150,7 @@ impl LeaseHistory {
             self.ended.remove(0);
         }
 
+        self.partial.interrupted = self.partial.break_off();
         self.ended.push(EndedLease {
             lease,
             alias: self.alias,
@@ -110,6 +164,10 @@ impl LeaseHistory {
     /// added to the unaccounted calls. Those calls are considered to be in flight again.
     pub(crate) fn reopen(&mut self, lease: LeaseId) -> u32 {
         let reopened = self.ended.pop_if(|ended| ended.lease == lease);
+        if reopened.is_some() {
+            self.partial.arriving = self.partial.withdraw(u32::MAX);
+        }
+
         reopened.map_or(0, |ended| u32::from(ended.is_call_counted) + ended.parallel_n)
     }
 
@@ -137,6 +195,12 @@ impl LeaseHistory {
 
         // Revoke the worker's right to resume the job, or the answer might be counted twice.
         self.lapsed = self.lapsed.filter(|lapsed| lapsed.lease != ended.lease);
+
+        // The server's count replaces the estimate.
+        let ended_lease = ended.lease;
+        if usage.is_some() && self.ended.last().is_some_and(|last| last.lease == ended_lease) {
+            self.partial.withdraw(1);
+        }
 
         let mut unaccounted = broken;
         match usage {

@@ -121,6 +121,7 @@ impl Coordinator {
             job.wait_again(now, at_ms);
             effects.write(StoreWrite::Job(job.record()));
         }
+        self.recount_broken(&id);
     }
 
     /// Counts calls that the worker reports as unanswered but possibly billed. The count is stored when the job is next
@@ -163,8 +164,14 @@ impl Coordinator {
         if attempt.may_have_called(progress) {
             let calls_in_flight = run.count_calls_in_flight(&id, lease);
             self.tally.calls_unaccounted += u64::from(calls_in_flight);
+        } else {
+            run.break_off_unreported(id);
         }
+        self.recount_broken(&id);
 
+        let Some(run) = self.runs.get_mut(&id.run) else {
+            return;
+        };
         let Some(job) = run.job_mut(&id) else { return };
         if progress == LeaseProgress::Advanced {
             job.failed_attempts = 0;

@@ -204,7 +204,7 @@ impl Coordinator {
             self.leases.note_answer(lease, AnswerState::Received);
         }
 
-        self.end_open_call(now, call_id, end);
+        self.end_open_call(now, call_id, end, effects);
         if let Some((address, reduction)) = self.limiter.ended(now.monotonic_ms, call_id, end) {
             self.tally.window_decreases += 1;
             if reduction.is_notable {

@@ -34,11 +34,7 @@ impl Coordinator {
         let mut by_replica: BTreeMap<ReplicaId, ReplicaCalls> = BTreeMap::new();
         for progress in calls {
             let call = (worker, progress.call);
-            if let Some(session) = self.limiter.session_of(call)
-                && let Some(run) = self.runs.get_mut(&session.run)
-            {
-                run.open_calls.progress(session, call, progress.answer_tokens);
-            }
+            self.answer_grew(call, progress.answer_tokens, effects);
 
             let Some(CallDestination {
                 session,

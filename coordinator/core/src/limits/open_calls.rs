@@ -9,6 +9,7 @@ use roundhouse_proto::{JobId, Speaker, Usage};
 
 use crate::limits::limiter::{CallId, CallRequest};
 use crate::limits::waves::{self, WavePlace, Waves};
+use crate::record::LostCalls;
 
 /// How long a reservation waits for a message that is due: the answer of a call that has ended, or the calls of a worker
 /// that has returned. Neither is certain to come, since a worker may discard an answer, or have no call.
@@ -167,6 +168,18 @@ impl OpenCalls {
             }
         }
         self.sessions.retain(|_, calls| !calls.is_empty());
+    }
+
+    /// Returns the estimated usage of a session's calls whose answers have begun, but are not stored.
+    pub(super) fn arriving(&self, session: JobId) -> LostCalls {
+        let calls = self.sessions.get(&session).into_iter().flatten();
+        calls
+            .filter(|call| call.stage != CallStage::Stored && call.usage.output > 0)
+            .map(|call| LostCalls {
+                calls: 1,
+                usage: call.usage,
+            })
+            .fold(LostCalls::default(), LostCalls::plus)
     }
 
     /// Returns the usage to reserve for a call that has not begun.

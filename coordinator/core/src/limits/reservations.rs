@@ -60,7 +60,13 @@ impl Coordinator {
     }
 
     /// Notes the end of a call, which the limiter must still know.
-    pub(super) fn end_open_call(&mut self, now: EventTime, call: CallId, end: &CallEnd) {
+    pub(super) fn end_open_call(
+        &mut self,
+        now: EventTime,
+        call: CallId,
+        end: &CallEnd,
+        effects: &mut Effects,
+    ) {
         let Some(session) = self.limiter.session_of(call) else {
             return;
         };
@@ -69,12 +75,21 @@ impl Coordinator {
             return;
         };
 
-        run.open_calls
+        let broken = run
+            .open_calls
             .end(now.monotonic_ms, session, call, end, session_count);
+        if let Some(usage) = broken {
+            self.answer_broke(session, usage, effects);
+        }
     }
 
     /// Frees a call's reservation if `event` is its answer, which the run's spending now includes.
-    pub(crate) fn close_answered_call(&mut self, session: JobId, event: &SessionEvent) {
+    pub(crate) fn close_answered_call(
+        &mut self,
+        session: JobId,
+        event: &SessionEvent,
+        effects: &mut Effects,
+    ) {
         if let SessionEvent::Said {
             reused: false,
             paid_by: None,
@@ -83,6 +98,7 @@ impl Coordinator {
             && let Some(run) = self.runs.get_mut(&session.run)
         {
             run.open_calls.store_answer(session);
+            run.note_arriving(session, effects);
         }
     }
 

@@ -113,6 +113,8 @@ pub(crate) struct Run {
     estimate_reported: bool,
     /// Calls whose answers arrived too late to be used.
     pub(crate) lost: LostCalls,
+    /// An estimate for the calls whose answers broke off.
+    pub(crate) broken: LostCalls,
     pub(crate) stall: RunStall,
     pub(crate) outages: OutageTracker,
     /// Whether a staged run has started judging early because none of its unfinished sessions can continue.
@@ -190,6 +192,7 @@ impl Run {
             start_reported: false,
             estimate_reported: false,
             lost: LostCalls::default(),
+            broken: LostCalls::default(),
             stall: RunStall::default(),
             outages: OutageTracker::default(),
             judges_early: false,
@@ -255,8 +258,10 @@ impl Run {
 
         if job.id.kind == JobKind::Generate {
             let lost = job.history().lost;
+            let broken = job.history().partial.broken;
             problem.generate = job;
             self.lost = self.lost.plus(lost);
+            self.broken = self.broken.plus(broken);
         } else {
             problem.insert_evaluation(job);
         }
@@ -344,8 +349,8 @@ impl Run {
         self.record.budget.unwrap_or_default().or(self.spec.calls.budget)
     }
 
-    /// Returns a message if the budget is exhausted, or None if some of it remains. Late answers count too, because
-    /// they are billed.
+    /// Returns a message if the budget is exhausted, or None if some of it remains. Late and broken answers count too,
+    /// because they are billed.
     pub(crate) fn budget_reached(&self) -> Option<(BudgetUnit, String)> {
         let budget = self.budget();
         if budget == RunBudget::default() || !self.pays_for_calls() {

@@ -135,7 +135,7 @@ impl Coordinator {
             effects.notify(id.run, ProgressEvent::Notice(remark));
         }
 
-        self.close_answered_call(id, &event);
+        self.close_answered_call(id, &event, effects);
         self.act_on_session_event(now, id, event, effects);
     }
 

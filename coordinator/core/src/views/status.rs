@@ -244,6 +244,8 @@ pub struct RunView {
     pub cost_may_be_incomplete: bool,
     /// Answers that arrived too late to be used.
     pub lost: LostCalls,
+    /// An estimate for the calls whose answers broke off. Only the budget counts it.
+    pub broken: LostCalls,
     /// The total cost of all answers, including late ones. None if the price of any model is unknown.
     pub cost: Option<Money>,
     /// The run's active time in milliseconds. Time during which the run was suspended or over is excluded.

@@ -66,6 +66,8 @@ pub struct ProblemSummary {
     pub calls_unaccounted: u32,
     /// The session's calls whose answers arrived too late to be used.
     pub lost: LostCalls,
+    /// An estimate for the calls whose answers broke off. Only the budget counts it.
+    pub broken: LostCalls,
     /// The result of each round, earliest first. Empty unless the run evaluates rounds.
     pub rounds: Vec<RoundSummary>,
     /// The encoded [`roundhouse_proto::EvaluationReport`] of the final program on [`RunSpec::examples_of`].

@@ -1,6 +1,7 @@
 //! Black-box tests of the coordinator's decisions. Each test sends events and checks the resulting writes and commands.
 
 mod adoption;
+mod broken_answers;
 mod budgets;
 mod calls;
 mod cancelling;

@@ -99,6 +99,8 @@ pub struct RunStatistics {
     pub calls_unaccounted: u64,
     /// Calls whose responses arrived too late to be used.
     pub lost: LostCalls,
+    /// An estimate for the calls whose responses broke off.
+    pub broken: LostCalls,
     /// The peak number of generation slots available to the run, or the requested number if the run has had no slots
     /// yet.
     pub workers: u32,
@@ -120,9 +122,11 @@ impl RunStatistics {
 
         let mut tokens = TokenTotals::default();
         let mut lost = LostCalls::default();
+        let mut broken = LostCalls::default();
         for problem in &run.problems {
             tokens = tokens.plus(TokenTotals::for_problem(problem));
             lost = lost.plus(problem.lost);
+            broken = broken.plus(problem.broken);
         }
 
         let rounds = if run.is_unjudged {
@@ -168,6 +172,7 @@ impl RunStatistics {
             cost_may_be_incomplete: run.cost_may_be_incomplete,
             calls_unaccounted: tokens.calls_unaccounted(&run.spec.model_at),
             lost,
+            broken,
             workers: slots(run.generation_slots, run.spec.workers),
             eval_workers: slots(run.evaluation_slots, run.spec.eval_workers),
         }

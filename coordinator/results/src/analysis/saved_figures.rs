@@ -53,6 +53,7 @@ impl SummaryDocument {
         });
 
         let lost = &self.token_usage.lost;
+        let broken = &self.token_usage.broken_estimate;
         let figures = RunStatistics {
             is_unjudged: self.unjudged,
             is_later_stage: self.stage.is_some(),
@@ -92,6 +93,10 @@ impl SummaryDocument {
             lost: LostCalls {
                 calls: lost.calls,
                 usage: lost.usage,
+            },
+            broken: LostCalls {
+                calls: broken.calls,
+                usage: broken.usage,
             },
             workers: self.config.workers,
             eval_workers: self.config.eval_workers,

@@ -431,6 +431,7 @@ fn token_usage(run: &RunSummary, figures: &RunStatistics) -> TokenUsage {
         by_speaker: ledger::by_speaker(run),
         reused: tokens.reused.into(),
         lost: figures.lost.into(),
+        broken_estimate: figures.broken.into(),
     }
 }
 

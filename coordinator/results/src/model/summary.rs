@@ -259,6 +259,9 @@ pub(crate) struct TokenUsage {
     pub(crate) reused: CallTokens,
     /// Responses that arrived too late to be used. They are excluded from all other counts.
     pub(crate) lost: CallTokens,
+    /// An estimate for the calls whose responses broke off. No other token count includes it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) broken_estimate: CallTokens,
 }
 
 /// The token usage of a group of calls.

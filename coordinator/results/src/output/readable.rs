@@ -268,7 +268,11 @@ impl ReportText {
         }
 
         self.fill_positive(words.calls_unaccounted, tokens.calls_unaccounted);
-        for (template, calls) in [(words.lost, &tokens.lost), (words.reused, &tokens.reused)] {
+        for (template, calls) in [
+            (words.broken, &tokens.broken_estimate),
+            (words.lost, &tokens.lost),
+            (words.reused, &tokens.reused),
+        ] {
             if calls.calls > 0 {
                 self.fill(template, &[&thousands(calls.total), &calls.calls]);
             }

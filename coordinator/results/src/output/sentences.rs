@@ -453,6 +453,7 @@ words! {
         tokens_per_problem "  - 平均每题 Token: {}" "  - Average tokens per problem: {}",
         /// This line must not contain the strings that other programs search for in REPORT.txt.
         calls_unaccounted "  - 未计入的调用: {} (可能已计费, 未报告 token 数)" "  - Calls without a token count: {} (may have been billed)",
+        broken "  - 中断的回答: 约 {} Token ({} 次调用, 估算值, 仅计入预算)" "  - Broken answers: about {} tokens ({} call{s}, estimated, counted only against a budget)",
         lost "  - 丢失的 Token: {} ({} 次调用, 已计费, 不在总 Token 中)" "  - Lost tokens: {} ({} call{s}, billed, not in the total)",
         reused "  - 复用的回答: {} Token ({} 次调用, 含在总 Token 中, 未再次付费)" "  - Reused answers: {} tokens ({} call{s}, in the total, not billed again)",
         cost "  - 实际成本: ${}" "  - Cost: ${}",

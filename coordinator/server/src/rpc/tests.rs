@@ -164,10 +164,23 @@ fn fullest_history() -> LeaseHistory {
         parallel_n: u32::MAX,
     };
     let most = u64::from(u32::MAX);
+    let estimate = LostCalls {
+        calls: u32::MAX,
+        usage: Usage {
+            input: most,
+            output: most,
+            ..Usage::NONE
+        },
+    };
     LeaseHistory {
         alias: None,
         lapsed: None,
         ended: vec![ended; ENDED_MAX],
+        partial: roundhouse_core::record::PartialAnswers {
+            broken: estimate,
+            arriving: estimate,
+            interrupted: estimate,
+        },
         lost: LostCalls {
             calls: u32::MAX,
             usage: Usage {

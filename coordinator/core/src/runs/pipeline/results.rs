@@ -122,6 +122,7 @@ impl Run {
             unaccounted_call_count: totals.calls_unaccounted_n,
             cost_may_be_incomplete: self.cost_may_be_incomplete(),
             lost: totals.lost,
+            broken: totals.broken,
             cost: self.cost(),
             active_ms: totals.active_ms,
             generation_ms: totals.generation_ms,
@@ -145,6 +146,7 @@ impl Run {
             calls_n: self.calls.answer_count,
             calls_unaccounted_n: self.unaccounted_call_count(),
             lost: self.lost,
+            broken: self.broken,
             active_ms: self.clock_ms(now),
             generation_ms: self.generation_is_over().then(|| self.times().generation_ms),
             spent_tokens: spent.tokens,
@@ -259,16 +261,21 @@ impl Run {
             .fold(from_answers, u32::saturating_add)
     }
 
-    /// Recounts the calls whose answers arrived too late to be used.
+    /// Recounts the calls whose answers arrived too late to be used, or broke off.
     pub(crate) fn count_lost_calls(&mut self) {
         self.lost = self
             .problems
             .iter()
             .map(|problem| problem.generate.history().lost)
             .fold(LostCalls::default(), LostCalls::plus);
+        self.broken = self
+            .problems
+            .iter()
+            .map(|problem| problem.generate.history().partial.broken)
+            .fold(LostCalls::default(), LostCalls::plus);
     }
 
-    /// Returns the tokens and known cost of all answers, including late ones. An answer without a token count is
+    /// Returns the tokens and known cost of all answers, even late and broken ones. An answer without a token count is
     /// assumed to have used the maximum, so that budgets also work with servers that do not report usage.
     pub(crate) fn spent(&self) -> Spending {
         if let Some(totals) = self.unloaded() {
@@ -288,8 +295,8 @@ impl Run {
         let usage = self.calls.usage.plus(self.calls.guessed).plus(late_usage);
 
         Spending {
-            tokens: usage.total(),
-            cost: self.calls.cost.plus(late_cost),
+            tokens: usage.plus(self.broken.usage).total(),
+            cost: self.calls.cost.plus(late_cost).plus(self.broken_cost()),
         }
     }
 
@@ -301,7 +308,10 @@ impl Run {
                 (BTreeMap::new(), totals.usage)
             }
             Some(totals) => return totals.unpriced.clone(),
-            None => (self.calls.unpriced.clone(), self.lost.usage),
+            None => (
+                self.calls.unpriced.clone(),
+                self.lost.usage.plus(self.broken.usage),
+            ),
         };
 
         let model = &self.spec.session.model;
@@ -314,10 +324,10 @@ impl Run {
         unpriced
     }
 
-    /// Returns the cost so far, or None if the price of any model is unknown.
+    /// Returns the cost so far without broken answers, or None if the price of any model is unknown.
     fn cost(&self) -> Option<Money> {
         let is_known = self.pays_for_calls() && self.has_all_prices();
-        is_known.then(|| self.spent().cost)
+        is_known.then(|| self.spent().cost.less(self.broken_cost()))
     }
 
     /// Whether the price of each of the run's models is known.
@@ -380,6 +390,7 @@ impl Run {
             attempts: problem.generate.attempts,
             calls_unaccounted: problem.generate.calls_unaccounted,
             lost: problem.generate.history().lost,
+            broken: problem.generate.history().partial.broken,
             rounds: self.round_summaries(spec, problem),
             examples: problem.examples(),
         }

@@ -49,7 +49,7 @@ pub fn run_to_wire(view: &RunView, dir: &str, url: Option<&CoordinatorUrl>) -> v
         calls_unaccounted_n: view.unaccounted_call_count.into(),
         calls_in_progress_n: 0,
         tokens_in_progress: 0,
-        broken_tokens: 0,
+        broken_tokens: view.broken.usage.total(),
         cost_may_be_incomplete: view.cost_may_be_incomplete,
         active_ms: view.active_ms,
         started: moment::to_the_second(view.spec.started),
