@@ -30,7 +30,7 @@ use roundhouse_proto::{Failure, GenerationMethod, SessionSettings};
 use roundhouse_results::output::pages::duration;
 use roundhouse_runtime::log::Message;
 
-pub use progress::{ProgressCounts, ProgressDisplay};
+pub use progress::{ProgressCounts, ProgressDisplay, calls_in_progress};
 use roundhouse_results::analysis::figures::{RoundedTimes, RunStatistics};
 use roundhouse_results::files::run_dir::name::ARCHIVE_FILE;
 use roundhouse_results::files::summary::SUMMARY_FILE;

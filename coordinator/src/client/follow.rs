@@ -188,6 +188,7 @@ impl From<&SeenRun> for ProgressCounts {
             errors: run.errors_n,
             tokens: run.usage.total(),
             cost: run.cost_usd,
+            in_progress: run.in_progress(),
         }
     }
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use roundhouse_core::limits::pricing::{BudgetUnit, Money};
 use roundhouse_core::record::UserPause;
-use roundhouse_core::views::status::{PauseCause, RunState};
+use roundhouse_core::views::status::{CallsInProgress, PauseCause, RunState};
 use roundhouse_core::{Owner, OwnerKind, ProgressEvent};
 use roundhouse_proto::link::EndpointOffer;
 use roundhouse_proto::wire::{FieldReader, WireError, v1};
@@ -58,6 +58,10 @@ pub struct SeenRun {
     pub usage: Usage,
     /// The number of calls whose responses were used.
     pub calls_n: u64,
+    /// The number of calls that have begun and not ended.
+    pub calls_in_progress_n: u64,
+    /// The estimated tokens that their answers have so far.
+    pub tokens_in_progress: u64,
     /// Calls that might have been billed but have no token count.
     pub calls_unaccounted_n: u64,
     /// The estimated tokens of the calls whose answers broke off. Only a budget counts them.
@@ -171,6 +175,14 @@ impl TryFrom<v1::DamagedRun> for SeenDamaged {
 }
 
 impl SeenRun {
+    /// Returns the calls that have begun and not ended.
+    pub fn in_progress(&self) -> CallsInProgress {
+        CallsInProgress {
+            calls: self.calls_in_progress_n,
+            tokens: self.tokens_in_progress,
+        }
+    }
+
     /// Returns the number of problems that have a verdict or an infrastructure error.
     pub fn settled_count(&self) -> u64 {
         self.passed_n
@@ -231,6 +243,8 @@ impl TryFrom<v1::RunStatus> for SeenRun {
             jobs_leased_n: status.jobs_leased_n,
             usage: fields.optional("usage", status.usage)?.unwrap_or_default(),
             calls_n: status.calls_n,
+            calls_in_progress_n: status.calls_in_progress_n,
+            tokens_in_progress: status.tokens_in_progress,
             calls_unaccounted_n: status.calls_unaccounted_n,
             broken_tokens: status.broken_tokens,
             cost_may_be_incomplete: status.cost_may_be_incomplete,

@@ -26,6 +26,7 @@ use crate::client::seen::{RunList, SeenDamaged, SeenRun, SeenWorker, SeenWorkerS
 use crate::client::snapshot::CoordinatorSnapshot;
 use crate::client::table::{print, print_json, print_json_or};
 use crate::client::{AccessOptions, CoordinatorConnection, local_runs};
+use crate::console::calls_in_progress;
 use crate::console::messages::{hint, note, suggestion};
 use roundhouse_text::number::thousands;
 
@@ -243,6 +244,9 @@ fn overview(runs: &[SeenRun], damaged: &[SeenDamaged], workers: &[SeenWorker]) -
 
     for run in runs {
         let name = short(run.run, chars);
+        if let Some(calls) = calls_in_progress(run.in_progress()) {
+            text += &format!("run {name} has {calls}\n");
+        }
         for warning in &run.warnings {
             text += &format!("warning: run {name} is blocked: {warning}\n");
         }
@@ -322,6 +326,9 @@ fn details(run: &SeenRun) -> String {
         "jobs",
         format!("{} waiting, {} running", run.jobs_ready_n, run.jobs_leased_n),
     );
+    if let Some(calls) = calls_in_progress(run.in_progress()) {
+        row("calls", calls);
+    }
     for wait in &run.waits {
         row("waiting", wait.clone());
     }
@@ -505,6 +512,9 @@ hint: `worker join --role eval`
         asked.state = roundhouse_proto::wire::v1::RunState::Paused.into();
         asked.reason = "no key works for `deepseek`".to_owned();
         asked.calls_unaccounted_n = 2;
+        asked.calls_in_progress_n = 2;
+        asked.tokens_in_progress = 81_000;
+        asked.broken_tokens = 40_000;
         asked.warnings = vec!["no worker has a key that works\nhint: `worker join`".to_owned()];
         let wanted = "\
 run        1b4e28ba-0000-0000-0000-000000000000
@@ -519,8 +529,10 @@ problems   4: 1 passed, 1 failed, 0 errors, 2 unfinished
 Pass@1     50.00% of 2 finished
 generated  3 of 4 samples
 jobs       1 waiting, 2 running
+calls      2 calls in progress with about 81,000 tokens so far
 tokens     1,234,567 in 12 calls (1,000,000 input, 0 of them cached; 234,567 output, 0 of them reasoning), and 2 \
 calls without a token count
+broken     about 40,000 more tokens in calls whose answers broke off
 capacity   at most 8 generation slots and 4 evaluation slots, on hosts with 16 cores
 warning: the run is blocked: no worker has a key that works
 hint: `worker join`

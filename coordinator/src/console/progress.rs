@@ -9,6 +9,7 @@ use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 use parking_lot::Mutex;
 use roundhouse_core::limits::pricing::Money;
 use roundhouse_core::run::ReportLanguage;
+use roundhouse_core::views::status::CallsInProgress;
 use roundhouse_core::views::summary::RunTimes;
 use roundhouse_proto::amounts::{counted, usd};
 use roundhouse_runtime::log::{self, Level, Message};
@@ -43,6 +44,8 @@ pub struct ProgressCounts {
     pub tokens: u64,
     /// The total cost of all calls, or `None` if any model's price is unknown.
     pub cost: Option<Money>,
+    /// The calls that `tokens` and `cost` do not include yet.
+    pub in_progress: CallsInProgress,
 }
 
 impl ProgressCounts {
@@ -67,6 +70,19 @@ impl ProgressCounts {
     }
 }
 
+/// Describes the calls in progress, if there are any. A model that streams nothing has no tokens so far.
+pub fn calls_in_progress(CallsInProgress { calls, tokens }: CallsInProgress) -> Option<String> {
+    if calls == 0 {
+        return None;
+    }
+
+    let mut text = format!("{} in progress", counted(calls, "call"));
+    if tokens > 0 {
+        text += &format!(" with about {} tokens so far", thousands(tokens));
+    }
+    Some(text)
+}
+
 /// Shows the progress of a run. Clones share the bars.
 #[derive(Clone)]
 pub struct ProgressDisplay(DisplayMode);
@@ -85,6 +101,7 @@ struct ProgressBars {
     generation: ProgressBar,
     evaluation: ProgressBar,
     results: ProgressBar,
+    calls: ProgressBar,
     pace: ProgressRate,
     /// Whether stdout goes to the same terminal as the progress bars.
     shared: bool,
@@ -103,6 +120,8 @@ impl ProgressBars {
         self.evaluation.set_message(left);
         self.evaluation.set_position(counts.settled);
         self.results.set_message(counts.results());
+        self.calls
+            .set_message(calls_in_progress(counts.in_progress).unwrap_or_default());
     }
 }
 
@@ -118,8 +137,12 @@ impl ProgressLines {
             Some(left) => format!(", {left}"),
             None => String::new(),
         };
+        let calls = match calls_in_progress(counts.in_progress) {
+            Some(calls) => format!("{calls}\n"),
+            None => String::new(),
+        };
         let text = format!(
-            "generation {}/{problems}, evaluation {}/{problems}{left}\n{}",
+            "generation {}/{problems}, evaluation {}/{problems}{left}\n{calls}{}",
             counts.generated,
             counts.settled,
             counts.results()
@@ -175,6 +198,9 @@ impl ProgressDisplay {
         let line =
             ProgressStyle::with_template("{wide_msg}").unwrap_or_else(|_| ProgressStyle::default_bar());
         let results = all.add(ProgressBar::new(pace.problems).with_style(line.clone()));
+        // Unlike a wide message, this one takes no line while it is empty.
+        let optional_line = ProgressStyle::with_template("{msg}").unwrap_or_else(|_| line.clone());
+        let calls = all.add(ProgressBar::new(pace.problems).with_style(optional_line));
 
         Self(DisplayMode::Bars(Arc::new(ProgressBars {
             all,
@@ -182,6 +208,7 @@ impl ProgressDisplay {
             generation,
             evaluation,
             results,
+            calls,
             pace,
             shared: terminal.shared,
         })))
@@ -283,7 +310,13 @@ impl ProgressDisplay {
     /// Removes the bars.
     pub fn finish(&self) {
         if let DisplayMode::Bars(bars) = &self.0 {
-            for bar in [&bars.title, &bars.generation, &bars.evaluation, &bars.results] {
+            for bar in [
+                &bars.title,
+                &bars.generation,
+                &bars.evaluation,
+                &bars.results,
+                &bars.calls,
+            ] {
                 bar.finish_and_clear();
                 bars.all.remove(bar);
             }
@@ -411,6 +444,7 @@ mod tests {
             errors,
             tokens: 1_234 * generated,
             cost: None,
+            in_progress: CallsInProgress::default(),
         }
     }
 
@@ -441,6 +475,32 @@ mod tests {
              generation 100/100, evaluation 100/100\n\
              70 passed, 30 failed, Pass@1 70.00% so far, $5.43\n\
              note: done\n"
+        );
+    }
+
+    #[test]
+    fn progress_shows_a_growing_answer() {
+        let start = Instant::now();
+        let kept = SharedBuffer::default();
+        let pace = ProgressRate::new(1, ProgressCounts::default(), start);
+        let progress = ProgressDisplay::lines_to(Box::new(kept.clone()), pace);
+
+        for (seconds, tokens) in [(10, 0), (20, 9_200)] {
+            let in_progress = CallsInProgress { calls: 1, tokens };
+            let counts = ProgressCounts {
+                in_progress,
+                ..ProgressCounts::default()
+            };
+            progress.update(counts, 1, start + Duration::from_secs(seconds));
+        }
+        assert_eq!(
+            kept.text(),
+            "generation 0/1, evaluation 0/1\n\
+             1 call in progress\n\
+             0 passed, 0 failed\n\
+             generation 0/1, evaluation 0/1\n\
+             1 call in progress with about 9,200 tokens so far\n\
+             0 passed, 0 failed\n"
         );
     }
 

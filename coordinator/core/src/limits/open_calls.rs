@@ -10,6 +10,7 @@ use roundhouse_proto::{JobId, Speaker, Usage};
 use crate::limits::limiter::{CallId, CallRequest};
 use crate::limits::waves::{self, WavePlace, Waves};
 use crate::record::LostCalls;
+use crate::views::status::CallsInProgress;
 
 /// How long a reservation waits for a message that is due: the answer of a call that has ended, or the calls of a worker
 /// that has returned. Neither is certain to come, since a worker may discard an answer, or have no call.
@@ -168,6 +169,16 @@ impl OpenCalls {
             }
         }
         self.sessions.retain(|_, calls| !calls.is_empty());
+    }
+
+    pub(crate) fn in_progress(&self) -> CallsInProgress {
+        let calls = self.sessions.values().flatten();
+        let mut total = CallsInProgress::default();
+        for call in calls.filter(|call| call.stage == CallStage::InProgress) {
+            total.calls += 1;
+            total.tokens += call.usage.output;
+        }
+        total
     }
 
     /// Returns the estimated usage of a session's calls whose answers have begun, but are not stored.

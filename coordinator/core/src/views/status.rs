@@ -238,6 +238,7 @@ pub struct RunView {
     pub usage: Usage,
     /// The number of accepted answers.
     pub call_count: u32,
+    pub in_progress: CallsInProgress,
     /// The number of possibly billed calls with unknown token usage. Always 0 for offline models.
     pub unaccounted_call_count: u32,
     /// Whether a restored backup or a failover of the database may have lost some of the run's calls and their cost.
@@ -263,6 +264,14 @@ pub struct RunView {
     pub reports_written: bool,
     /// Says why the run has asked again for samples that its sources have.
     pub asked_again: Option<String>,
+}
+
+/// The model calls that have begun and not ended.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CallsInProgress {
+    pub calls: u64,
+    /// The estimated tokens that their answers have so far.
+    pub tokens: u64,
 }
 
 impl RunView {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use roundhouse_core::limits::pricing::{Money, RunBudget};
 use roundhouse_core::run::RunSpec;
+use roundhouse_core::views::status::CallsInProgress;
 use roundhouse_core::{CoordinatorTimeouts, Event};
 use roundhouse_proto::link::{CallEnd, CallProgress, OutputVisibility, WorkerMsg};
 
@@ -153,4 +154,19 @@ fn late_answer_replaces_its_estimate() {
         answer(1, 0, Some(output(25_000)), 0),
     ));
     assert_eq!(spent(&bench), 25_000);
+}
+
+#[test]
+fn status_shows_an_answer_until_it_ends() {
+    let mut bench = streaming(CoordinatorTimeouts::default());
+    assert_eq!(
+        bench.view().in_progress,
+        CallsInProgress {
+            calls: 1,
+            tokens: 20_000
+        }
+    );
+
+    bench.on(broken_at(21_000));
+    assert_eq!(bench.view().in_progress, CallsInProgress::default());
 }

@@ -192,6 +192,13 @@ fn figures(words: &PageTexts, run: &SeenRun) -> Vec<String> {
     let counts = counts.map(|(name, count)| format!("{name}: {}", thousands(count)));
 
     let mut lines = vec![progress, counts.join(GAP)];
+    if run.calls_in_progress_n > 0 {
+        let tokens = thousands(run.tokens_in_progress);
+        lines.push(fill(
+            words.calls_in_progress,
+            &[&run.calls_in_progress_n, &tokens],
+        ));
+    }
     if !run.state.reason().is_empty() {
         lines.push(format!(
             "{}: {}",

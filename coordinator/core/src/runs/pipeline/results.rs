@@ -119,6 +119,7 @@ impl Run {
             leased_job_count: jobs.leased,
             usage: totals.usage,
             call_count: totals.calls_n,
+            in_progress: self.open_calls.in_progress(),
             unaccounted_call_count: totals.calls_unaccounted_n,
             cost_may_be_incomplete: self.cost_may_be_incomplete(),
             lost: totals.lost,

@@ -36,6 +36,7 @@ words! {
         estimated "估算" "estimated",
         cost_incomplete "成本可能不完整: 恢复备份或数据库故障转移时丢失的调用未计入。" "The cost may be incomplete: calls may have been lost when a backup was restored or the database failed over.",
         tokens "Token 数" "Tokens",
+        calls_in_progress "进行中的调用: {}, 已收到约 {} 个 Token" "Calls in progress: {}, with about {} tokens so far",
         compare "比较" "Compare",
         compare_selected "比较选中的两次运行" "Compare the two selected runs",
         select_two "请在列表中选中两次运行。" "Select two runs in the list.",

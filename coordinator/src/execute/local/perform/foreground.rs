@@ -552,6 +552,7 @@ impl From<&RunView> for ProgressCounts {
             errors,
             tokens: view.usage.total(),
             cost: view.cost,
+            in_progress: view.in_progress,
         }
     }
 }
