@@ -218,7 +218,7 @@ fn long_answers_of_a_paid_model_need_a_budget() {
     let lab = Lab::new(think);
 
     let output = lab.run("--method direct --api-key-file key", 3);
-    assert_has(&output, "the whole run would take about 125 thousand tokens");
+    assert_has(&output, "the whole run would take about 133 thousand tokens");
     let with_budget = printed_command(&output, "coordinator run --resume");
     let (without_budget, _) = with_budget.split_once("--budget-tokens").unwrap();
     output_of(lab.place.shell(without_budget), 3);

@@ -48,7 +48,7 @@ pub fn next_step(client: &CoordinatorConnection, run: &SeenRun) -> Option<String
             ..
         } => {
             let resume = client.command(&format!("resume {} {} MORE", brief(run.run), unit.flag()));
-            Some(format!("to continue, raise the budget: `{resume}`"))
+            Some(format!("{}: `{resume}`", run.state.budget_advice()))
         }
         RunState::Paused {
             cause: PauseCause::Source,

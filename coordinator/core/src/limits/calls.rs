@@ -90,6 +90,7 @@ impl Coordinator {
         let Some(job) = self.job_under(link, lease) else {
             return self.check_call_wanted(now, worker, link, lease, wanted);
         };
+        self.stop_if_unexpectedly_dear(&job, effects);
         let Some(run) = self.runs.get(&job.run) else {
             return;
         };
@@ -129,6 +130,21 @@ impl Coordinator {
 
         if has_better_replica {
             self.probe_if_due(now, &job, link, call, effects);
+        }
+    }
+
+    /// Makes a session's run wait for a budget if its answers are long, unless the session's server takes no key.
+    fn stop_if_unexpectedly_dear(&mut self, session: &JobId, effects: &mut Effects) {
+        if let Some(run) = self.runs.get_mut(&session.run)
+            && run.has_unexpected_cost()
+            && run
+                .replica_in(&self.fleet, session)
+                .is_some_and(|offer| offer.has_key)
+        {
+            run.record.needs_budget = true;
+            effects.write(StoreWrite::Run(run.record.clone()));
+            let notice = "the answers are very long, so the run starts no further call without a budget";
+            effects.notify(session.run, ProgressEvent::Notice(notice.to_owned()));
         }
     }
 

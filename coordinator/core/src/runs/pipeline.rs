@@ -8,6 +8,7 @@ mod copies;
 mod estimate;
 mod interim;
 mod lengths;
+mod long_answers;
 mod method_trial;
 mod outages;
 mod problem;
@@ -352,6 +353,10 @@ impl Run {
     /// Returns a message if the budget is exhausted, or None if some of it remains. Late and broken answers count too,
     /// because they are billed.
     pub(crate) fn budget_reached(&self) -> Option<(BudgetUnit, String)> {
+        if self.awaits_budget() {
+            return Some((BudgetUnit::Tokens, self.describe_long_answers()));
+        }
+
         let budget = self.budget();
         if budget == RunBudget::default() || !self.pays_for_calls() {
             return None;

@@ -25,7 +25,7 @@ impl Coordinator {
         self.runs.get(&run).map(Run::unpriced_usage)
     }
 
-    /// Returns a run's budget, if it is used up.
+    /// Returns a run's budget, if it is used up. It is empty if the run has stopped for the lack of one.
     pub fn exhausted_budget(&self, run: RunId) -> Option<RunBudget> {
         let run = self.runs.get(&run)?;
         run.budget_reached().map(|_| run.budget())

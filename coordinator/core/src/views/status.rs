@@ -151,6 +151,22 @@ pub enum RunState {
 impl RunState {
     /// Why a run is incomplete if its external method never reached the model.
     pub const SHUT_OUT: &str = "the method's requests were all refused";
+    /// How the reason begins if long answers have stopped a run. Older clients know that stop as an exhausted budget.
+    pub(crate) const NO_BUDGET: &str = "it has no budget";
+
+    /// Whether the run has stopped until it gets its first budget. This only chooses the words of a hint.
+    pub fn lacks_budget(&self) -> bool {
+        matches!(self, Self::Paused { cause: PauseCause::Budget(_), reason } if reason.starts_with(Self::NO_BUDGET))
+    }
+
+    /// Introduces the command that continues a run which has stopped for its cost.
+    pub fn budget_advice(&self) -> &'static str {
+        if self.lacks_budget() {
+            "to continue, set a budget"
+        } else {
+            "to continue, raise the budget"
+        }
+    }
 
     /// Whether a run with an external method has stopped without a result that could be compared. `finished` is the
     /// number of its sessions that ended without an error.

@@ -93,7 +93,7 @@ fn run_that_only_older_workers_can_begin_keeps_their_limits() {
     bench.on(submitted(&spec));
 
     bench.join_as(1, hello_offering(1, 1, &[("openai", None)]));
-    assert_eq!(granted(&bench.on(Event::Tick), 1), [generate(1)]);
+    assert_eq!(granted(&bench.on(Event::Ticked), 1), [generate(1)]);
 
     let bench = bench.restart(&spec, 0);
     assert_eq!(bench.view().spec.session.reasoning_max_tokens, None);
@@ -110,6 +110,6 @@ fn begun_run_never_goes_on_with_older_limits() {
 
     bench.on(left(1));
     bench.join_as(2, hello_offering(2, 1, &[("openai", None)]));
-    assert_eq!(granted(&bench.on(Event::Tick), 2), []);
+    assert_eq!(granted(&bench.on(Event::Ticked), 2), []);
     assert_eq!(bench.view().stuck, [StallReason::NoFeature { feature }]);
 }

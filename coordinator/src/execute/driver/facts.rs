@@ -32,6 +32,8 @@ pub(crate) struct RunStatus {
     pub(crate) has_open_sessions: bool,
     /// Whether a user has paused or cancelled the run. Repeating the command does not continue such a run.
     pub(crate) is_stopped_by_user: bool,
+    /// Whether the run has stopped until it gets its first budget.
+    pub(crate) lacks_budget: bool,
 }
 
 impl RunStatus {
@@ -40,6 +42,7 @@ impl RunStatus {
         method: MethodHealth::Broken,
         has_open_sessions: true,
         is_stopped_by_user: false,
+        lacks_budget: false,
     };
 }
 

@@ -48,6 +48,7 @@ impl StoredFacts for World {
             method,
             has_open_sessions: !self.ended.contains_key(&run),
             is_stopped_by_user: false,
+            lacks_budget: false,
         })
     }
 

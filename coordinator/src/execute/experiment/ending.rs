@@ -62,7 +62,13 @@ impl Ending<'_> {
 
         let has_conclusions = !scored.is_empty() && !plan.baselines.is_empty();
         let given_budget = options.calls.budget().unwrap_or_default();
-        let budget = given_budget.or(self.stopping_budget);
+        let status_of = |run: usize| plan.runs.get(run).and_then(|run| back_end.status(run).ok());
+        let lacks_budget = |&run: &usize| status_of(run).is_some_and(|status| status.lacks_budget);
+        let mut budget = given_budget.or(self.stopping_budget);
+        if unfinished.iter().any(lacks_budget) {
+            // The same command would make no call, so the hints must propose a budget.
+            budget.tokens = Some(0);
+        }
         let needs_spending = has_conclusions || (!unfinished.is_empty() && budget != RunBudget::default());
         let mut experiment = ConcludedExperiment {
             dir: self.dir,
@@ -86,10 +92,8 @@ impl Ending<'_> {
                 counted(tally.run_count(), "run")
             );
         }
-        let is_stopped_by_user = |&run: &usize| {
-            let status = plan.runs.get(run).and_then(|run| back_end.status(run).ok());
-            status.is_some_and(|status| status.is_stopped_by_user)
-        };
+        let is_stopped_by_user =
+            |&run: &usize| status_of(run).is_some_and(|status| status.is_stopped_by_user);
         if !unfinished.iter().all(is_stopped_by_user) {
             print_next_step(&experiment, given_budget);
         }

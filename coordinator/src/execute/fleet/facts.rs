@@ -45,6 +45,7 @@ pub(super) async fn status(client: &CoordinatorConnection, id: RunId) -> anyhow:
         method,
         has_open_sessions: seen.generated_n < seen.problems_n,
         is_stopped_by_user,
+        lacks_budget: seen.state.lacks_budget(),
     })
 }
 

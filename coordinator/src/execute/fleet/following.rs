@@ -136,7 +136,7 @@ fn way_to_continue(client: &CoordinatorConnection, request: &FleetRequest, run: 
     {
         let mut command = request.command.clone();
         command.set(unit.flag().trim_start_matches('-'), "MORE");
-        return Some(format!("to continue, raise the budget: `{command}`"));
+        return Some(format!("{}: `{command}`", run.state.budget_advice()));
     }
     next_step(client, run)
 }

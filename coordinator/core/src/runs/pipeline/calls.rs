@@ -25,6 +25,8 @@ pub(crate) struct RunCallTotals {
     pub(super) unpriced: BTreeMap<String, Usage>,
     /// The number of responses.
     pub(super) answer_count: u32,
+    /// The number of responses that were paid for, and that a method has received.
+    pub(super) paid_answers: u32,
     /// The number of responses without a token count.
     pub(super) uncounted_answers: u32,
     /// The number of failed tries that preceded a response. They have no token count, but may have been billed.
@@ -66,6 +68,9 @@ impl RunCallTotals {
         }
 
         self.answer_count += 1;
+        if !reused && !event.has_raised_limit() {
+            self.paid_answers += 1;
+        }
         self.broken_tries = self.broken_tries.saturating_add(*unaccounted);
 
         let paid = if *reused {

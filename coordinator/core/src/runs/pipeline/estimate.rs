@@ -41,20 +41,26 @@ impl Run {
 
         let so_far = self.ended_sessions();
         let extrapolate = |part: f64| part * total as f64 / ended as f64;
-        let tokens = describe_tokens(extrapolate(so_far.usage.total() as f64));
-        let cost = if self.has_all_prices() {
-            format!(" and {}", usd(extrapolate(so_far.cost.dollars())))
-        } else {
-            String::new()
-        };
+        let tokens = extrapolate(so_far.usage.total() as f64);
+        let bill = self.describe_bill(tokens, extrapolate(so_far.cost.dollars()));
 
         let busy_ms = so_far.busy_ms as f64;
         let remaining_ms = (extrapolate(busy_ms) - busy_ms) / concurrent as f64;
         let minutes = counted((remaining_ms / 60_000.0).ceil() as u64, "more minute");
 
         Some(format!(
-            "estimate after {ended} of {total} samples: the run takes about {tokens}{cost}, and {minutes} of generation"
+            "estimate after {ended} of {total} samples: the run takes about {bill}, and {minutes} of generation"
         ))
+    }
+
+    /// Rounds an estimate, and leaves out its cost unless all prices are known.
+    pub(super) fn describe_bill(&self, tokens: f64, dollars: f64) -> String {
+        let tokens = describe_tokens(tokens);
+        if self.has_all_prices() {
+            format!("{tokens} and {}", usd(dollars))
+        } else {
+            tokens
+        }
     }
 
     fn ended_sessions(&self) -> EndedSessions {
@@ -96,7 +102,7 @@ impl Run {
     }
 }
 
-fn describe_tokens(tokens: f64) -> String {
+pub(super) fn describe_tokens(tokens: f64) -> String {
     match tokens {
         0.0..1e3 => format!("{tokens:.0} tokens"),
         1e3..1e6 => format!("{:.0} thousand tokens", tokens / 1e3),

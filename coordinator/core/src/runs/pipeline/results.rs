@@ -240,7 +240,10 @@ impl Run {
                 (PauseCause::User, reason.unwrap_or_default())
             }
             IdleReason::Budget => {
-                let (unit, reason) = self.budget_reached()?;
+                let (unit, mut reason) = self.budget_reached()?;
+                if self.awaits_budget() {
+                    reason = format!("{reason}; {}", self.describe_expected_bill());
+                }
                 (PauseCause::Budget(unit), reason)
             }
         })

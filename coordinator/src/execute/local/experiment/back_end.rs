@@ -75,6 +75,7 @@ impl BackEnd for LocalBackEnd<'_> {
         Ok(RunStatus {
             method,
             has_open_sessions: status.has_open_sessions,
+            lacks_budget: status.exhausted_budget == Some(RunBudget::default()),
             is_stopped_by_user: false,
         })
     }
@@ -296,6 +297,7 @@ fn live_status(load: RunLoad) -> RunStatus {
             MethodHealth::Untried
         },
         has_open_sessions: load.open_sessions > 0,
+        lacks_budget: false,
         is_stopped_by_user: false,
     }
 }

@@ -70,9 +70,15 @@ impl<W: Write> ForegroundRun<'_, W> {
                 hint!("resume the run with `{resume}`");
             }
             PauseCause::Budget(unit) => {
-                notice!("the run has stopped: {reason}{}", self.run.budget_origin(unit));
+                let origin = if summary.status.lacks_budget() {
+                    ""
+                } else {
+                    self.run.budget_origin(unit)
+                };
+                notice!("the run has stopped: {reason}{origin}");
                 hint!(
-                    "to continue, raise the budget: `{}`; answers that are already paid for are kept",
+                    "{}: `{}`; answers that are already paid for are kept",
+                    summary.status.budget_advice(),
                     self.command_with_higher(unit)
                 );
             }

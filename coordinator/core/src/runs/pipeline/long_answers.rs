@@ -1,0 +1,73 @@
+//! Stops a run whose answers cost more than its user had reason to expect, until the user gives it a budget.
+//!
+//! This concerns only a token limit that the run has chosen itself. The stop acts like an exhausted budget, so the calls in
+//! progress finish.
+
+use roundhouse_proto::SessionEvent;
+
+use super::estimate::describe_tokens;
+use super::{ProblemState, Run};
+use crate::views::status::RunState;
+
+/// The highest mean of the answers' tokens that needs no budget. It is the most that an answer could cost in release 0.7,
+/// which repeated a call of 4,096 tokens with 32,768.
+const UNBUDGETED_MEAN_MAX: u64 = 36_864;
+
+impl Run {
+    /// Whether the run should stop now, if its calls cost money.
+    pub(crate) fn has_unexpected_cost(&self) -> bool {
+        if self.record.needs_budget || self.has_budget() || self.spec.session.long_reasoning_limit().is_none()
+        {
+            return false;
+        }
+
+        // The wave leaves out the answers from before the limit was raised, and the totals overstate those without usage.
+        let is_wave_long = self
+            .mean_answer_tokens()
+            .is_some_and(|mean| mean > UNBUDGETED_MEAN_MAX);
+        is_wave_long && self.paid_tokens_per_answer() > UNBUDGETED_MEAN_MAX
+    }
+
+    /// Whether the run has stopped for that reason, and still has no budget.
+    pub(super) fn awaits_budget(&self) -> bool {
+        self.record.needs_budget && !self.has_budget()
+    }
+
+    pub(super) fn describe_long_answers(&self) -> String {
+        let mean = describe_tokens(self.paid_tokens_per_answer() as f64);
+        format!("{}, and its answers average {mean}", RunState::NO_BUDGET)
+    }
+
+    /// Says what the whole run would cost. This takes time in proportion to the number of samples.
+    pub(super) fn describe_expected_bill(&self) -> String {
+        let (ended, open): (Vec<_>, Vec<_>) =
+            self.problems.iter().partition(|problem| problem.has_generated());
+        let ended_answers: f64 = ended.iter().copied().map(answer_count).sum();
+        let per_session = if ended.is_empty() {
+            open.iter().copied().map(answer_count).fold(0.0, f64::max) + 1.0
+        } else {
+            ended_answers / ended.len() as f64
+        };
+
+        let missing_answers = |problem| (per_session - answer_count(problem)).max(1.0);
+        let remaining: f64 = open.into_iter().map(missing_answers).sum();
+        let growth = 1.0 + remaining / f64::from(self.calls.paid_answers.max(1));
+
+        let spent = self.spent();
+        let bill = self.describe_bill(spent.tokens as f64 * growth, spent.cost.dollars() * growth);
+        let bound = if ended.is_empty() { "at least" } else { "about" };
+        format!("the whole run would take {bound} {bill}")
+    }
+
+    fn paid_tokens_per_answer(&self) -> u64 {
+        let tokens = self.calls.usage.plus(self.calls.guessed).output;
+        tokens / u64::from(self.calls.paid_answers.max(1))
+    }
+}
+
+/// Counts the answers that a session's method has received.
+fn answer_count(problem: &ProblemState) -> f64 {
+    let is_received =
+        |event: &&SessionEvent| matches!(event, SessionEvent::Said { .. }) && !event.has_raised_limit();
+    problem.events.iter().filter(is_received).count() as f64
+}
