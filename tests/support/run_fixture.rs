@@ -250,7 +250,7 @@ impl Fixture {
             generation,
             attempts: 1,
             calls_unaccounted: 0,
-            broken: LostCalls::default(),
+            broken: roundhouse_core::record::LostCalls::default(),
             lost: Default::default(),
             rounds: Vec::new(),
             examples: None,

@@ -2,7 +2,9 @@
 
 use roundhouse_core::Event;
 use roundhouse_core::record::LostCalls;
-use roundhouse_core::views::status::{ProblemState, ProblemView, RunState, RunView, WorkerView};
+use roundhouse_core::views::status::{
+    CallsInProgress, ProblemState, ProblemView, RunState, RunView, WorkerView,
+};
 use roundhouse_proto::link::EndpointOffer;
 use roundhouse_proto::{Isolation, Language, Role, SessionEvent, Usage};
 
@@ -35,6 +37,9 @@ fn new_run_has_all_sessions_queued() {
         usage: Usage::default(),
         call_count: 0,
         lost: LostCalls::default(),
+        broken: LostCalls::default(),
+        budget_hold_reported: false,
+        in_progress: CallsInProgress::default(),
         cost: None,
         unaccounted_call_count: 0,
         cost_may_be_incomplete: false,

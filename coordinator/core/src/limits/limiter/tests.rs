@@ -84,6 +84,7 @@ fn overload_triggers_backoff_and_shrinks_window() {
     want(&mut limiter, 0, ScopedLimits::default(), 0..100);
     limiter.begin(0, |_| true);
     let throttled = CallEnd {
+        answer_tokens: None,
         is_broken: false,
         tokens: None,
         throttled_ms: Some(7_000),

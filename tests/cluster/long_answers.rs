@@ -1,0 +1,147 @@
+//! Tests that the budget and the status count a long answer before it is complete, on one machine and on a fleet.
+
+use std::path::Path;
+use std::time::Duration;
+
+use roundhouse_tests::fleet::Fleet;
+use roundhouse_tests::model_server::{ModelServer, Reply, ScriptedResponse};
+use roundhouse_tests::{TestDir, json, wait_until};
+use serde_json::Value;
+
+use super::{KEY, assert_code, run_dir, write_sums};
+
+const SETTINGS: &str = "--model m --method direct --lang en --max-tokens 131072";
+const HOLD_NOTICE: &str = "the budget holds some slots back";
+const SLOTS: &str = "12";
+
+fn long_reply() -> Reply {
+    Reply::text("```python\nprint(int(input()) + 1)\n```").with_reasoning_tokens(70_000)
+}
+
+/// A stream that is closed after about 40,000 tokens.
+fn dropped_stream() -> ScriptedResponse {
+    ScriptedResponse::BreakAfter {
+        reply: long_reply(),
+        bytes: 170_000,
+    }
+}
+
+fn serve(response: ScriptedResponse) -> ModelServer {
+    let server = ModelServer::in_sequence([response]);
+    server.set_models(&["m"]);
+    server
+}
+
+fn words(line: &str) -> Vec<&str> {
+    line.split_whitespace().collect()
+}
+
+/// Returns the command that runs `place`'s problems on one machine.
+fn run_command(place: &TestDir, server: &ModelServer) -> String {
+    write_sums(place, 12);
+    format!(
+        "run --problems sums.jsonl {SETTINGS} --workers {SLOTS} --base-url {}",
+        server.url()
+    )
+}
+
+/// Starts a fleet, and returns it with the command that submits its problems.
+fn start_fleet(server: &ModelServer) -> (Fleet, String) {
+    let mut fleet = Fleet::start();
+    let endpoint = format!("openai={}", server.url());
+    fleet.join(
+        &["--role", "gen", "--slots", SLOTS, "--endpoint", &endpoint],
+        &[KEY],
+    );
+
+    let problems = write_sums(&fleet.place, 12);
+    let submit = format!("submit --problems {} {SETTINGS}", problems.display());
+    (fleet, submit)
+}
+
+fn assert_one_broken_answer(run_dir: &Path) {
+    let usage = &json(&run_dir.join("summary.json"))["summary"]["token_usage"];
+    let estimate = &usage["broken_estimate"];
+    assert_eq!(
+        [&usage["calls"], &usage["lost"]["total"], &estimate["calls"]],
+        [0, 0, 1]
+    );
+    assert!(
+        (35_000..45_000).contains(&estimate["output"].as_u64().unwrap()),
+        "{usage}"
+    );
+
+    let report = std::fs::read_to_string(run_dir.join("REPORT.txt")).unwrap();
+    assert!(report.contains("  - Broken answers: about "), "{report}");
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn many_slots_exceed_a_budget_by_less_than_one_call() {
+    let server = serve(ScriptedResponse::Reply(long_reply()));
+    let place = TestDir::new();
+    let run = run_command(&place, &server) + " --budget-tokens 300000";
+    let local = place.coordinator(&words(&run));
+    assert_eq!(server.served().answers, 5, "{}", local.stderr);
+
+    let (mut fleet, submit) = start_fleet(&server);
+    fleet.join(&["--role", "eval", "--slots", "2"], &[]);
+    let submitted = fleet.client(&words(&format!("{submit} --budget-tokens 300000 --wait")));
+    assert_eq!(server.served().answers, 10, "{}", submitted.stderr);
+
+    for ran in [local, submitted] {
+        assert_code(&ran, 3);
+        assert_eq!(ran.stderr.matches(HOLD_NOTICE).count(), 1, "{}", ran.stderr);
+    }
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn dropped_stream_uses_up_a_budget() {
+    let server = serve(dropped_stream());
+    let place = TestDir::new();
+    let run = run_command(&place, &server) + " --budget-tokens 30000";
+    assert_code(&place.coordinator(&words(&run)), 3);
+    assert_code(
+        &place.coordinator(&["run", "--resume", place.run_dir().to_str().unwrap()]),
+        3,
+    );
+    assert_eq!(server.calls_n(), 1);
+    assert_one_broken_answer(&place.run_dir());
+
+    let (fleet, submit) = start_fleet(&server);
+    assert_code(
+        &fleet.client(&words(&format!("{submit} --budget-tokens 30000 --wait"))),
+        3,
+    );
+    assert_eq!(server.calls_n(), 2);
+    assert_one_broken_answer(&run_dir(&fleet));
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn status_shows_tokens_as_they_arrive() {
+    let endless = Reply {
+        piece_chars: 16,
+        ..long_reply().with_pause(Duration::from_millis(100))
+    };
+    let server = serve(ScriptedResponse::Reply(endless));
+    let (fleet, submit) = start_fleet(&server);
+    assert_code(&fleet.client(&words(&format!("{submit} --limit 1"))), 0);
+
+    let status =
+        || -> Value { serde_json::from_str(&fleet.client(&["status", "last", "--json"]).stdout).unwrap() };
+    wait_until("tokens arrive", || {
+        status()["tokens_in_progress"].as_u64() > Some(0)
+    });
+    let overview = fleet.client(&["status"]).stdout;
+    assert!(
+        overview.contains("has 1 call in progress with about "),
+        "{overview}"
+    );
+
+    assert_code(&fleet.client(&["cancel", "last"]), 0);
+    let cancelled = status();
+    assert_eq!(cancelled["calls_in_progress_n"], 0);
+    assert!(cancelled["broken_tokens"].as_u64() > Some(0), "{cancelled}");
+}
