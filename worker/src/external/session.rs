@@ -27,8 +27,7 @@ use super::testing::{TestRun, TestRunKey};
 use crate::generate::{RoundTests, SessionPort, SessionTask};
 use crate::llm::{CallError, LanguageModel, ModelReply, SessionInterruption};
 
-/// The maximum number of calls in flight for one sample. It bounds what a crash wastes, and how far a run can exceed
-/// its budget.
+/// The maximum number of calls in flight for one sample. It bounds what a crash wastes.
 const PARALLEL_CALLS_MAX: u32 = 16;
 /// All attempts of a sample together may make this many times the calls of one. Only a method that is not deterministic
 /// can reach this limit.
