@@ -324,4 +324,9 @@ mod tests {
         assert!(!have_overlapped(&[&first, &period("21", "30")]));
         assert!(!have_overlapped(&[&first, &first]));
     }
+
+    #[test]
+    fn runs_that_began_in_the_same_second_have_overlapped() {
+        assert!(have_overlapped(&[&period("10", "20"), &period("10", "30")]));
+    }
 }

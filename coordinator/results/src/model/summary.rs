@@ -71,7 +71,8 @@ impl SummaryDocument {
 
     /// Whether the run began while `other` was in progress. Both times are local ones, in ISO 8601.
     pub fn began_during(&self, other: &Self) -> bool {
-        other.started() < self.started() && self.started() < other.timestamp.as_str()
+        // Starts are recorded in whole seconds, so two runs often have the same one.
+        self != other && other.started() <= self.started() && self.started() < other.timestamp.as_str()
     }
 
     pub(crate) fn data_set(&self) -> Option<&DataSet> {
