@@ -14,6 +14,7 @@ use crate::analysis::score_table::comparisons::{ComparedMethod, ComparisonRow};
 use crate::analysis::score_table::names::line;
 use crate::analysis::score_table::settings::ARGUMENTS;
 use crate::model::comparison::ComparisonFigures;
+use crate::model::settings;
 use crate::output::pages::address;
 use crate::output::retry::{IDENTICAL_MAX, signed, tenths};
 use crate::output::sentences::{Texts, file_list, fill};
@@ -289,7 +290,8 @@ fn notes_of(figures: &ComparisonFigures, texts: &Texts) -> Vec<String> {
         notes.push(fill(words.retried_model, &[model]));
     }
     if !figures.differing.is_empty() {
-        notes.push(fill(texts.retry.differing, &[&figures.differing.join(", ")]));
+        let names: Vec<&str> = figures.differing.iter().map(String::as_str).collect();
+        notes.push(fill(texts.retry.differing, &[&settings::listed(&names)]));
     }
     if figures.without_verdict > 0 {
         notes.push(fill(texts.retry.unfinished, &[&figures.without_verdict]));
@@ -313,4 +315,27 @@ fn number_notes(notes: Vec<String>, all: &mut Vec<String>) -> Vec<usize> {
 
     numbers.sort_unstable();
     numbers
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn note_names_differing_settings_in_words() {
+        let saved = json!({
+            "outcome": "no_difference_found", "exploratory": false, "reasons": [], "problems": 2, "position": "within",
+            "method_rate": 50, "retry_rate": 50, "difference": 0, "low": -100, "high": 100, "methods": 1,
+            "without_verdict": 0, "crashed": 0, "identical_samples": 0, "changed_files": [], "by_points": false,
+            "only_public_tests": false, "possible_caches": [], "differing": ["answered-by", "joined", "top-p"],
+        });
+        let figures = serde_json::from_value(saved).expect("these are the keys of conclusion.json");
+
+        assert_eq!(
+            notes_of(&figures, Texts::for_language(ReportLanguage::En)),
+            ["The method and the baseline also differ in: answering model, separation of tests, top-p."]
+        );
+    }
 }
