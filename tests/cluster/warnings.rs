@@ -8,9 +8,10 @@ use roundhouse_tests::{TestDir, json};
 use serde_json::json;
 
 const FLAGS: &str = "--problems problems.jsonl --method self-repair --max-tokens 100 --lang en";
-const WARNINGS: [&str; 4] = [
+const WARNINGS: [&str; 5] = [
     "1 of 2 samples the problem has no public tests, so the first program was judged",
     "1 of 2 samples has no program and counts as failed, because their answers were cut off",
+    "higher token limit could add at most 50.0 points",
     "raise the limit with `--max-tokens N`",
     "ended with the unknown reason `tired`",
 ];
@@ -108,7 +109,7 @@ fn words(line: &str) -> Vec<&str> {
 fn assert_warns(text: &str, runs: usize) {
     assert_eq!(
         WARNINGS.map(|warning| text.matches(warning).count()),
-        [runs; 4],
+        [runs; 5],
         "{text}"
     );
 }

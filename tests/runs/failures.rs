@@ -194,6 +194,27 @@ fn draft_in_unmarked_reasoning_causes_a_warning() {
 }
 
 #[test]
+fn cut_off_inline_reasoning_gets_a_bound_and_both_hints() {
+    let place = TestDir::new();
+    write_problems(&place, 2);
+    let server = ModelServer::start(|request| {
+        ScriptedResponse::Reply(match number_in(request) {
+            0 => Reply::text("Let me see.</think>print(input())"),
+            _ => Reply::text("Let me see").with_finish("length"),
+        })
+    });
+
+    let ran = run(&place, &server, "");
+    for part in [
+        "at most 50.0 points",
+        "`--reasoning-parser`",
+        "`--temperature none`",
+    ] {
+        assert_eq!(ran.stderr.matches(part).count(), 1, "{ran:#?}");
+    }
+}
+
+#[test]
 fn recording_keeps_the_extraction_of_its_release() {
     const DRAFT: &str = "<|channel>thought\n```python\nprint(input())\n```\n<channel|>I cannot solve this.";
     let place = TestDir::new();

@@ -6,6 +6,7 @@
 pub mod against_sampling;
 mod answered_by;
 pub(crate) mod categories;
+mod cut_off;
 mod departures;
 pub mod failures;
 pub mod figures;

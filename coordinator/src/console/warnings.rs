@@ -80,10 +80,7 @@ fn closing(spec: &RunSpec, figures: &RunStatistics, early: EarlyWarning) -> Vec<
     };
     for warning in EN.closing_warnings(figures, examples.as_deref()) {
         let message = Message::warning(warning.text);
-        list.push(match warning.hint {
-            Some(hint) => message.hint(hint),
-            None => message,
-        });
+        list.push(warning.hints.into_iter().fold(message, Message::hint));
     }
     list
 }

@@ -19,7 +19,7 @@ use crate::model::scores::{
 use crate::model::summary::RepeatedCalls;
 use crate::model::test_caveats::TestCaveats;
 use crate::model::unequal_workers::UnequalWorkers;
-use crate::model::warnings::SessionWarning;
+use crate::model::warnings::{CutOffLoss, SessionWarning};
 use crate::statistics::pass_at::{PassAt, SampleCounts, estimate_each_k, shown};
 use crate::statistics::score_range::ScoreRange;
 
@@ -54,6 +54,8 @@ pub struct RunStatistics {
     pub failures: FailureSummary,
     /// The warnings about how the sessions ended.
     pub warnings: Vec<SessionWarning>,
+    /// What cut-off answers may have cost.
+    pub cut_off_loss: Option<CutOffLoss>,
     /// The models that answered, according to their servers.
     pub answered_by: Vec<AnsweringModel>,
     /// Whether nearly all problems got identical answers at a high temperature.
@@ -146,6 +148,7 @@ impl RunStatistics {
             unsupported: BTreeSet::new(),
             failures: FailureSummary::default(),
             warnings: Vec::new(),
+            cut_off_loss: None,
             answered_by: super::answered_by::for_run(run),
             temperature_ignored: super::temperature::is_ignored(run),
             unknown_finish_reasons: super::requests::count_remarks(run, RemarkForm::UNKNOWN_FINISH),

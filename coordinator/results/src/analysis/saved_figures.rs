@@ -68,6 +68,7 @@ impl SummaryDocument {
             unsupported: self.judge.unsupported.clone(),
             failures: self.failures.clone(),
             warnings: self.warnings.clone(),
+            cut_off_loss: self.cut_off_loss,
             answered_by: self.answered_by.clone(),
             temperature_ignored: self.temperature_ignored,
             unknown_finish_reasons: self.unknown_finish_reasons.clone(),

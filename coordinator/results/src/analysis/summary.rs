@@ -60,6 +60,7 @@ pub(crate) fn document(
     let missing_modules = judging.imports.available_elsewhere(run, blobs);
     let mut document = summary(run, run_dir, judging, harness_idioms);
     document.unequal_workers.missing_modules = missing_modules;
+    document.cut_off_loss = super::cut_off::for_run(run, blobs);
     if let Some(rounds) = &mut document.rounds {
         rounds.set_points(round_points::by_round(run, rounds.by_round.len(), blobs)?);
     }
@@ -98,6 +99,7 @@ impl RunStatistics {
             percent_after_failures: judging.after_failures.large_percent(run),
             unsupported: judging.unsupported,
             warnings: super::warnings::for_run(run, &failures),
+            cut_off_loss: super::cut_off::for_run(run, blobs),
             failures,
             harness_idioms: HarnessIdioms::count(run, blobs).ok().flatten(),
             ..Self::compute(run)
@@ -374,6 +376,7 @@ fn summary(
         problems_joined: figures.problems_joined,
         samples_uncopied: judging.uncopied,
         warnings: super::warnings::for_run(run, &failures),
+        cut_off_loss: None,
         failures,
         started: Some(moment::iso(spec.started)),
         lang: spec.lang,

@@ -34,7 +34,7 @@ use super::scores::{
 use super::stages::FIRST_STAGE;
 use super::test_caveats::TestCaveats;
 use super::unequal_workers::UnequalWorkers;
-use super::warnings::SessionWarning;
+use super::warnings::{CutOffLoss, SessionWarning};
 use crate::statistics::pass_at::PassAt;
 use crate::statistics::score_range::ScoreRange;
 
@@ -162,6 +162,8 @@ pub struct SummaryDocument {
     pub(crate) failures: FailureSummary,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) warnings: Vec<SessionWarning>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) cut_off_loss: Option<CutOffLoss>,
     pub(crate) pass_at_k: Vec<PassAt>,
     /// Empty without several samples and public verdicts. `None` in files of older releases.
     pub(crate) retry: Option<Vec<RetryPoint>>,

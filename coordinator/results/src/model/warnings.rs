@@ -29,3 +29,32 @@ pub enum SessionWarning {
     #[serde(other)]
     Unknown,
 }
+
+impl SessionWarning {
+    pub(crate) fn is_about_token_limit(&self) -> bool {
+        matches!(
+            self,
+            Self::CutOff { .. } | Self::CutOffReasoning { .. } | Self::UnmarkedReasoning { .. }
+        )
+    }
+}
+
+/// What cut-off answers may have cost a run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct CutOffLoss {
+    /// The samples that did not pass, and have a cut-off answer whose call was not repeated with a higher limit.
+    pub(crate) samples: usize,
+    /// Whether the server seems to leave the model's reasoning in its answers.
+    pub(crate) inline_reasoning: bool,
+    /// Whether reasoning was cut off at a temperature of 0.
+    pub(crate) greedy_reasoning: bool,
+}
+
+impl CutOffLoss {
+    /// Returns the most that these samples could add to Pass@1, in points. It is rounded up to a tenth.
+    pub(crate) fn points_max(self, total: usize) -> f64 {
+        let tenths = self.samples.saturating_mul(1_000).div_ceil(total.max(1));
+        tenths as f64 / 10.0
+    }
+}

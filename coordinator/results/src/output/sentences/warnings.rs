@@ -4,6 +4,7 @@ use roundhouse_proto::amounts::plural;
 
 use super::{Texts, fill};
 use crate::analysis::figures::RunStatistics;
+use crate::model::failures::FailureRemedy;
 use crate::model::warnings::SessionWarning;
 
 words! {
@@ -25,6 +26,9 @@ words! {
         reasoning_hint "用 `--reasoning-effort none` 关闭推理, 或提高 `--max-tokens`" "turn the reasoning off with `--reasoning-effort none`, or raise `--max-tokens`",
         draft "有 {} 个样本 (共 {} 个) 被评测的可能是草稿: 回答被截断, 且缺少此模型结束推理的标记" "for {} of {} samples a draft may have been judged: their answers were cut off, and lack the mark that ends this model's reasoning",
         draft_hint "提高 `--max-tokens`, 或让服务器分离推理内容" "raise `--max-tokens`, or let the server separate the reasoning",
+        loss "提高 token 上限最多可使通过率增加 {} 个百分点: {} 个样本 (共 {} 个) 有回答被截断且未通过" "a higher token limit could add at most {} points to the pass rate: {} of {} samples had a cut-off answer and did not pass",
+        inline_hint "服务器似乎把推理留在了回答中, 因此无法识别被截断的推理; 请用 `--reasoning-parser` 启动 vLLM" "the server seems to leave the reasoning in the answer, where it cannot be recognised once it is cut off; start vLLM with `--reasoning-parser`",
+        greedy_hint "推理模型在温度为 0 时可能不断重复; `--temperature none` 会改用服务器的默认温度" "a reasoning model may repeat itself endlessly at temperature 0; `--temperature none` uses the server's default instead",
         no_public_tests "有 {} 个样本 (共 {} 个) 的题目没有公开测试, 因此评测的是第一个程序" "for {} of {} samples the problem has no public tests, so the first program was judged",
         no_usable_tests "有 {} 个样本 (共 {} 个) 的测试员没有写出可用的测试, 因此评测的是第一个程序" "for {} of {} samples the tester wrote no usable tests, so the first program was judged",
         no_usable_tests_hint "查看该题的 `round_0/tests_raw.txt`; `--tester public` 改用题目的示例, `--method direct` 则不需要测试" "see `round_0/tests_raw.txt` of the problem; `--tester public` uses the problem's examples instead, and `--method direct` needs no tests",
@@ -38,7 +42,7 @@ pub struct WordedWarning<'a> {
     /// What is wrong, in words that fit after `warning:`.
     pub text: String,
     /// What is likely to help.
-    pub hint: Option<&'a str>,
+    pub hints: Vec<&'a str>,
 }
 
 impl Texts {
@@ -87,7 +91,7 @@ impl Texts {
                 let text = fill(template, &[&count, &audit.audited]);
                 warnings.push(WordedWarning {
                     text,
-                    hint: Some(hint),
+                    hints: vec![hint],
                 });
             }
         }
@@ -95,6 +99,7 @@ impl Texts {
         for &warning in &figures.warnings {
             warnings.push(self.session_warning(warning, figures.total, examples_hint));
         }
+        warnings.extend(self.cut_off_warning(figures));
         warnings
     }
 
@@ -103,14 +108,38 @@ impl Texts {
         let mut lines = self.judging_warnings(figures);
         lines.extend(self.answer_warnings(figures));
 
-        for WordedWarning { mut text, hint } in self.closing_warnings(figures, None) {
+        for WordedWarning { mut text, hints } in self.closing_warnings(figures, None) {
             if let Some(initial) = text.get_mut(..1) {
                 initial.make_ascii_uppercase();
             }
             lines.push(text);
-            lines.extend(hint.map(|hint| fill(self.failures.hint, &[&hint])));
+            lines.extend(hints.iter().map(|hint| fill(self.failures.hint, &[&hint])));
         }
         lines
+    }
+
+    /// Says what cut-off answers may have cost. It does not repeat another warning's advice to raise the limit.
+    fn cut_off_warning(&self, figures: &RunStatistics) -> Option<WordedWarning<'static>> {
+        let words = &self.warnings;
+        let loss = figures.cut_off_loss?;
+        let early_remedy = figures.failures.warning.as_ref().map(|warning| warning.remedy);
+        let is_advised = early_remedy == Some(FailureRemedy::MoreTokens)
+            || figures.warnings.iter().any(SessionWarning::is_about_token_limit);
+
+        let mut hints = Vec::new();
+        if !is_advised {
+            hints.push(self.failures.more_tokens);
+        }
+        if loss.inline_reasoning {
+            hints.push(words.inline_hint);
+        }
+        if loss.greedy_reasoning {
+            hints.push(words.greedy_hint);
+        }
+
+        let points = format!("{:.1}", loss.points_max(figures.total));
+        let text = fill(words.loss, &[&points, &loss.samples, &figures.total]);
+        Some(WordedWarning { text, hints })
     }
 
     fn session_warning<'a>(
@@ -121,15 +150,15 @@ impl Texts {
     ) -> WordedWarning<'a> {
         let words = &self.warnings;
         let advice = &self.failures;
-        let share = |samples: usize, template, hint| WordedWarning {
+        let share = |samples: usize, template, hint: Option<&'a str>| WordedWarning {
             text: fill(template, &[&samples, &total]),
-            hint,
+            hints: Vec::from_iter(hint),
         };
         let no_program = |samples: usize, cause: &str, hint| {
             let template = plural(samples, words.one_without_program, words.without_program);
             WordedWarning {
                 text: fill(template, &[&samples, &total, &cause]),
-                hint: Some(hint),
+                hints: vec![hint],
             }
         };
 
@@ -144,7 +173,7 @@ impl Texts {
             }
             SessionWarning::CutOffReasoning { answers, max_tokens } => WordedWarning {
                 text: fill(words.reasoning, &[&max_tokens, &answers]),
-                hint: Some(words.reasoning_hint),
+                hints: vec![words.reasoning_hint],
             },
             SessionWarning::UnmarkedReasoning { samples } => {
                 share(samples, words.draft, Some(words.draft_hint))
@@ -155,7 +184,7 @@ impl Texts {
             }
             SessionWarning::Unknown => WordedWarning {
                 text: words.unknown.to_owned(),
-                hint: None,
+                hints: Vec::new(),
             },
         }
     }

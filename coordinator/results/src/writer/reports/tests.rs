@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
+mod cut_off;
 mod judging;
 mod requests;
 mod sandboxes;
