@@ -43,6 +43,12 @@ fn tests_of_e11bdce_pass() {
 }
 
 #[test]
+#[ignore = "slow tier"]
+fn tests_of_be094f8_pass() {
+    assert_only_listed_tests_fail("be094f8");
+}
+
+#[test]
 fn only_tests_with_the_same_text_and_context_are_disabled() {
     let old = [
         "N = 1",

@@ -3,6 +3,7 @@
 //! The parts of an archive are found by their files, so a new archive only needs an entry below. Its figures come from
 //! the README beside the archives.
 
+mod comparisons;
 mod fleets;
 mod reuse;
 mod unpacked;
@@ -54,6 +55,9 @@ archives! {
         fleet 0/4 0/4 0/6 0/6 1/2 1/3 incomplete (1 error) 2/4 2/4 2/4 3/5 6/12 6/12 +10, \
         grown 1/2 1/2 3/5 4/6 +3, halfway 0/4 0/6 2/4 6/12 +8, included 2/3 +2, large 25/50 +0, \
         staged 0/4 0/6 2/4 6/12 +0, versions 2/4 2/4 2/4 +6", [];
+    opens_be094f8: "cached 1/2 1/2 1/2 +2, caveats 1/2 +0, \
+        fleet 0/2 0/2 0/2 0/2 0/2 0/3 0/3 0/3 0/3 0/3 1/2 1/2 1/2 1/2 1/2 1/2 1/2 1/2 1/2 1/2 \
+        2/3 2/4 3/6 3/6 3/6 3/6 3/6 +35, large 25/50 +0, paper 1/2 1/2 1/2 2/4 +2, recording.jsonl 1/2 +0", [];
 }
 
 fn file_of(test: &str) -> String {
@@ -97,6 +101,9 @@ fn check(file: &str, outcomes: &str, flags: &[(&str, &str)]) {
             "generated" => judge_generated_runs(&archive),
             "check.json" => filter_training_set(&archive),
             "backup.tar.zst" => fleets::finish_backup(&archive),
+            _ if archive.path(comparisons::SERVER).exists() && !runs_below(&path).is_empty() => {
+                comparisons::finish(&archive, part)
+            }
             _ if archive.path("mine").exists() && !runs_below(&path).is_empty() => {
                 reuse::finish(&archive, part)
             }
@@ -134,7 +141,8 @@ fn finish_local_runs(archive: &UnpackedArchive, part: &str) -> String {
                     .retain(|key, _| key != "low" && key != "high");
             }
             fs::remove_file(&summary).unwrap();
-            archive.coordinator(&format!("report {}", run_dir.display()));
+            let in_archive = run_dir.strip_prefix(archive.place.path()).unwrap();
+            archive.coordinator(&format!("report {}", in_archive.display()));
             assert_same_summary(&before, &json(&summary));
         } else {
             archive.coordinator(&format!("run --resume {}", run_dir.display()));

@@ -22,6 +22,8 @@ pub struct Fleet {
     pub place: TestDir,
     /// The coordinator's URL, `http://127.0.0.1:PORT`. The scheme is `https` if the coordinator requires credentials.
     pub url: String,
+    /// The directory in which workers start. At first, it is the cluster's working directory.
+    pub worker_dir: PathBuf,
     coordinator: Option<LoggedProcess>,
     coordinators_n: usize,
     /// A command prefix that wraps the coordinator, such as `nsenter` with its arguments.
@@ -126,6 +128,7 @@ impl Fleet {
 
     fn without_processes(place: TestDir, prefix: &[String], flags: &[&str]) -> Self {
         Self {
+            worker_dir: place.path().to_owned(),
             place,
             url: String::new(),
             coordinator: None,
@@ -320,7 +323,7 @@ impl Fleet {
         let log = self.place.path().join(format!("worker-{n}-{start}.log"));
         let mut command = self.place.command(&worker());
         let environment = environment.iter().map(|(name, value)| (name, value));
-        command.args(args).envs(environment);
+        command.current_dir(&self.worker_dir).args(args).envs(environment);
         LoggedProcess::start(command, log)
     }
 

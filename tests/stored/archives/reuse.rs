@@ -27,7 +27,7 @@ const COMPARISON: &str = "--limit 4 --method-arg rounds=3 --against-sampling --b
 /// Finishes a part of the archive, and returns the scores of its runs.
 pub(super) fn finish(archive: &UnpackedArchive, part: &str) -> String {
     let port = if part == "fleet" { FLEET_PORT } else { LOCAL_PORT };
-    let _model = ArchivedModel::start(archive, port);
+    let _model = ArchivedModel::start(archive, "server.py", port);
     let run = format!("run {SUMS} --base-url http://127.0.0.1:{port}/v1 --output-dir {part}");
 
     match part {
@@ -47,9 +47,13 @@ pub(super) fn finish(archive: &UnpackedArchive, part: &str) -> String {
         _ => return finish_local_runs(archive, part),
     }
 
-    // The order of the directories depends on the clock and on the new runs' fingerprints.
     let run_dirs = runs_below(&archive.path(part));
-    assert_fifth_extraction(&run_dirs);
+    assert_extraction(&run_dirs, 5);
+    sorted_scores(&run_dirs)
+}
+
+/// Sorts the runs' scores, since the order of their directories depends on the clock and on new fingerprints.
+pub(super) fn sorted_scores(run_dirs: &[PathBuf]) -> String {
     let mut sorted: Vec<String> = run_dirs.iter().map(|run_dir| scores(run_dir)).collect();
     sorted.sort();
     sorted.join(" ")
@@ -122,19 +126,19 @@ fn finish_fleet(archive: &UnpackedArchive) {
         ),
         1,
     );
-    assert_fifth_extraction(&grown());
+    assert_extraction(&grown(), 5);
     // The caller compares the scores of the archive's own model.
     let new_run = grown().into_iter().find(|run| !earlier_runs.contains(run));
     drop(fleet);
     fs::remove_dir_all(new_run.unwrap()).unwrap();
 }
 
-fn assert_fifth_extraction(run_dirs: &[PathBuf]) {
+pub(super) fn assert_extraction(run_dirs: &[PathBuf], version: u32) {
     for run_dir in run_dirs {
         let summary = json(&run_dir.join("summary.json"));
         assert_eq!(
             summary["summary"]["provenance"]["extraction_version"],
-            5,
+            version,
             "{}",
             run_dir.display()
         );
@@ -191,7 +195,7 @@ fn start_fleet(archive: &UnpackedArchive) -> Fleet {
     fleet
 }
 
-fn is_finished(summary: &Path) -> bool {
+pub(super) fn is_finished(summary: &Path) -> bool {
     summary.exists()
         && matches!(
             json(summary)["summary"]["status"].as_str(),
@@ -200,7 +204,7 @@ fn is_finished(summary: &Path) -> bool {
 }
 
 /// Returns the output of a command that must make this many model calls.
-fn assert_calls(archive: &UnpackedArchive, command: &str, calls: usize) -> String {
+pub(super) fn assert_calls(archive: &UnpackedArchive, command: &str, calls: usize) -> String {
     let calls_before = archive.calls_n();
     let output = archive.coordinator(command);
 
@@ -209,7 +213,7 @@ fn assert_calls(archive: &UnpackedArchive, command: &str, calls: usize) -> Strin
 }
 
 /// Asserts the figures that the release has saved in its conclusions.
-fn assert_tie(conclusion: &str) {
+pub(super) fn assert_tie(conclusion: &str) {
     for figure in [
         "scores 50.0 % with $0.175",
         "Retrying scores 50.0 % at that cost (k = 6.0)",
@@ -226,17 +230,18 @@ fn assert_crash_is_shown(archive: &UnpackedArchive, dir: &str) {
 }
 
 /// The archive's own model server, whose token counts decide the stages of a comparison. Dropping it kills it.
-struct ArchivedModel(Child);
+pub(super) struct ArchivedModel(Child);
 
 impl ArchivedModel {
-    fn start(archive: &UnpackedArchive, port: u16) -> Self {
+    pub(super) fn start(archive: &UnpackedArchive, script: &str, port: u16) -> Self {
         let address = (Ipv4Addr::LOCALHOST, port);
         wait_until(&format!("port {port} is free"), || {
             TcpListener::bind(address).is_ok()
         });
 
         let mut python = archive.place.command(SYSTEM_PYTHON.as_ref());
-        python.args(["server.py", "mock", &port.to_string()]);
+        python.args([script, "mock", &port.to_string()]);
+        python.env("SUMS_CALLS", archive.path("calls.jsonl"));
         let model = Self(python.spawn().unwrap());
 
         wait_until("the archive's model server listens", || {
