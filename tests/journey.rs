@@ -35,7 +35,7 @@ fn whole_journey_on_plain_server() {
 #[ignore = "slow tier"]
 fn journey_with_overlapping_runs() {
     let setting = Setting {
-        concurrency: &[Remove("--sequential"), Set("--workers=8")],
+        first_changes: &[Remove("--sequential"), Set("--workers=8")],
         ..Setting::PLAIN
     };
     setting.check(overlapping_steps::journey());
@@ -150,4 +150,19 @@ fn short_form_on_sglang() {
         ..Setting::PLAIN
     };
     setting.check(short_form());
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn short_form_on_long_reasoning() {
+    for way in [Way::Run, Way::SubmitAndWait] {
+        let setting = Setting {
+            way,
+            reasoning_tokens: Some(40_000),
+            // With a key and without a budget, a run stops once its answers are this long.
+            first_changes: &[Set("--budget-tokens=100000000")],
+            ..Setting::PLAIN
+        };
+        setting.check(short_form());
+    }
 }

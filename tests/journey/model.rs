@@ -1,6 +1,7 @@
 //! The journey's mock model, which answers under a vendor's rules and keeps an account.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use roundhouse_tests::model_server::{Imitation, ModelServer, Reply, Request, ScriptedResponse};
@@ -11,6 +12,10 @@ use super::bill::Bill;
 const CHECK_PROMPT: &str = "Hi";
 /// Answers are so long that all calls cost about the same.
 const PADDING_TOKENS: usize = 1_500;
+/// The reasoning before the reply to a check, if the model reasons at length about a problem.
+const CHECK_REASONING_TOKENS: usize = 60;
+/// The pause between two pieces of long reasoning.
+const REASONING_PAUSE: Duration = Duration::from_millis(2);
 
 pub(super) struct MockModel {
     server: ModelServer,
@@ -21,6 +26,8 @@ pub(super) struct MockModel {
 #[derive(Clone, Default)]
 pub(super) struct Account {
     pub(super) bill: Bill,
+    /// The calls that it has cut off in their reasoning. They are not in `bill`.
+    pub(super) cut_off: Bill,
     /// The checks that it has answered.
     pub(super) checks: usize,
     /// The bodies of the vendor's refusals.
@@ -34,11 +41,11 @@ pub(super) struct Account {
 }
 
 impl MockModel {
-    pub(super) fn start(vendor: &'static Imitation) -> Self {
+    pub(super) fn start(vendor: &'static Imitation, reasoning_tokens: Option<usize>) -> Self {
         let account = Arc::new(Mutex::new(Account::default()));
         let server = ModelServer::start({
             let account = Arc::clone(&account);
-            move |request| account.lock().respond(vendor, request)
+            move |request| account.lock().respond(vendor, reasoning_tokens, request)
         });
         server.set_model_entries(&vendor.model_entries());
 
@@ -66,7 +73,12 @@ impl MockModel {
 }
 
 impl Account {
-    fn respond(&mut self, vendor: &Imitation, request: &Request) -> ScriptedResponse {
+    fn respond(
+        &mut self,
+        vendor: &Imitation,
+        reasoning_tokens: Option<usize>,
+        request: &Request,
+    ) -> ScriptedResponse {
         if let Some(refusal) = vendor.refusal(request) {
             if let ScriptedResponse::Status { body, .. } = &refusal {
                 self.refusals.push(body.clone());
@@ -76,7 +88,8 @@ impl Account {
 
         if request.messages() == [("user", CHECK_PROMPT)] {
             self.checks += 1;
-            return vendor.answer(request, Reply::text("Hello!"));
+            let tokens = reasoning_tokens.and(Some(CHECK_REASONING_TOKENS));
+            return vendor.answer(request, after_reasoning(Reply::text("Hello!"), tokens));
         }
 
         let is_of_method = request.body.to_string().contains("Please");
@@ -87,12 +100,26 @@ impl Account {
             return ScriptedResponse::Hang;
         }
 
-        if is_of_method {
-            self.bill.method += 1;
+        let limit = request.token_limit().unwrap_or(u64::MAX);
+        let is_cut_off = reasoning_tokens.is_some_and(|tokens| tokens as u64 >= limit);
+        let bill = if is_cut_off {
+            &mut self.cut_off
         } else {
-            self.bill.baseline += 1;
+            &mut self.bill
+        };
+        if is_of_method {
+            bill.method += 1;
+        } else {
+            bill.baseline += 1;
         }
-        vendor.answer(request, solution(request))
+        vendor.answer(request, after_reasoning(solution(request), reasoning_tokens))
+    }
+}
+
+fn after_reasoning(reply: Reply, tokens: Option<usize>) -> Reply {
+    match tokens {
+        Some(tokens) => reply.with_reasoning_tokens(tokens).with_pause(REASONING_PAUSE),
+        None => reply,
     }
 }
 

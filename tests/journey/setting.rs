@@ -12,12 +12,20 @@ use super::model::MockModel;
 use super::researcher::Researcher;
 use super::step::{Change, Conclusion, End, Step};
 
+/// A step may lose one call to a low token limit for each slot of each run. The method and both stages have one slot.
+const CUT_OFF_MAX: Bill = Bill {
+    method: 1,
+    baseline: 2,
+};
+
 /// Where the journey takes place. No setting changes an exit code, a conclusion, a warning or a bill.
 pub(super) struct Setting {
     pub(super) way: Way,
     /// How the researcher changes the command before the first step.
-    pub(super) concurrency: &'static [Change],
+    pub(super) first_changes: &'static [Change],
     pub(super) vendor: &'static Imitation,
+    /// The length of the reasoning about a problem, if the model reasons at length.
+    pub(super) reasoning_tokens: Option<usize>,
     /// The value of `--api`.
     pub(super) api: &'static str,
     /// A part of each refusal by the vendor's rules that the journey meets. It may meet no other.
@@ -49,8 +57,9 @@ struct StepResult<'a> {
 impl Setting {
     pub(super) const PLAIN: Self = Self {
         way: Way::Run,
-        concurrency: &[],
+        first_changes: &[],
         vendor: &vendors::PLAIN,
+        reasoning_tokens: None,
         api: "chat",
         refusals: &[],
         says: &[],
@@ -63,7 +72,7 @@ impl Setting {
     };
 
     pub(super) fn check(&self, steps: impl IntoIterator<Item = &'static Step>) {
-        let model = MockModel::start(self.vendor);
+        let model = MockModel::start(self.vendor, self.reasoning_tokens);
         let mut fleet = (self.way != Way::Run).then(Cluster::start);
         let start = match &fleet {
             Some(fleet) => format!("submit --wait {}", fleet.access_flag()),
@@ -71,7 +80,7 @@ impl Setting {
         };
         let command = format!("{start} --model {}", self.vendor.model);
         let mut researcher = Researcher::new(&command, "sk-of-the-journey");
-        researcher.apply(self.concurrency);
+        researcher.apply(self.first_changes);
         if let Some(fleet) = &mut fleet {
             fleet.start_workers(researcher.project(), &model.url(), self.api);
         }
@@ -85,7 +94,11 @@ impl Setting {
             Some(fleet) => fleet.recorded_bill(),
             None => researcher.recorded_bill(),
         };
-        assert_eq!(recorded, account.bill, "the ledgers have the server's bill");
+        assert_eq!(
+            recorded.since(account.cut_off),
+            account.bill,
+            "the ledgers have the server's bill"
+        );
 
         let expected = self.refusals.iter().copied().collect();
         let refusals = account.refusals.iter().map(String::as_str);
@@ -142,6 +155,12 @@ impl Setting {
             bill: after.bill.since(before.bill),
         };
         assert_eq!(found, expected, "{context}");
+
+        let cut_off = after.cut_off.since(before.cut_off);
+        assert!(
+            cut_off.method <= CUT_OFF_MAX.method && cut_off.baseline <= CUT_OFF_MAX.baseline,
+            "{cut_off:?} were cut off {context}"
+        );
 
         let checks = after.checks - before.checks;
         assert!(
