@@ -12,6 +12,7 @@ mod hostile;
 mod keys;
 mod limits;
 mod llmock;
+mod long_answers;
 mod losses;
 mod methods;
 mod operations;

@@ -425,6 +425,8 @@ pub enum CoordMsg {
     Pong {
         /// The ping's sequence number.
         seq: u64,
+        /// The worker's endpoints whose servers have just sent tokens to other callers.
+        active_endpoints: Vec<String>,
     },
     /// Sets how many programs the worker may run in parallel. Several workers may use the same cores, so this is the
     /// worker's share of them.

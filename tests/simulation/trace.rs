@@ -121,6 +121,7 @@ pub(crate) fn event(event: &Event) -> String {
         | Event::DeleteRequested { .. }
         | Event::StopRequested { .. }
         | Event::JudgingDeferred { .. }
+        | Event::ServersHeard { .. }
         | Event::SessionsLimited { .. }
         | Event::PauseRequested { .. }
         | Event::ResumeRequested { .. }

@@ -369,6 +369,7 @@ impl World {
             | ProgressEvent::Stuck(_)
             | ProgressEvent::Paused(_)
             | ProgressEvent::Drained
+            | ProgressEvent::Warning(_)
             | ProgressEvent::Done(_) => {}
         }
     }

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use strum::{AsRefStr, Display};
 
-use crate::llm::progress::AnswerProgress;
+use crate::llm::progress::{AnswerProgress, ServerActivity};
 use crate::llm::relayed::RelayedChat;
 
 pub mod answers;
@@ -381,6 +381,11 @@ pub trait CallPermit: Send {
 
     /// Returns where the try records its progress.
     fn progress(&self) -> Arc<AnswerProgress> {
+        Arc::default()
+    }
+
+    /// Returns the record that all calls to an endpoint share.
+    fn activity(&self, _endpoint: &str) -> Arc<ServerActivity> {
         Arc::default()
     }
 

@@ -19,6 +19,8 @@ use crate::job::Job;
 use crate::leases::pending_cancels::PendingCancels;
 use crate::leases::table::{Lease, LeaseTable};
 use crate::leases::take_back::AttemptEnd;
+use crate::limits::activity::ActivityTable;
+use crate::limits::call_warnings::CallWarnings;
 use crate::limits::health::HealthTable;
 use crate::limits::limiter::CallLimiter;
 use crate::queue::JobQueue;
@@ -120,6 +122,8 @@ pub struct Coordinator {
     pub(crate) pending_cancels: PendingCancels,
     pub(crate) limiter: CallLimiter,
     pub(crate) health: HealthTable,
+    pub(crate) activity: ActivityTable,
+    pub(crate) call_warnings: CallWarnings,
     /// The operator's limits on the calls to each model.
     pub(crate) fleet_limits: CallLimits,
     pub(crate) pending_files: PendingFiles,
@@ -320,6 +324,7 @@ impl Coordinator {
             Event::SamplesLoaded { spec, stored } => self.samples_loaded(now, spec, stored),
             Event::ReleaseRequested { run } => self.release_requested(now, run, effects),
             Event::CopiesStored => self.is_copying = false,
+            Event::ServersHeard { servers } => self.servers_heard(now, &servers),
             Event::Ticked => self.ticked(now, effects),
         }
 
@@ -363,7 +368,16 @@ impl Coordinator {
                 self.inventory_taken(now, worker, link, reported_leases, effects);
             }
             WorkerMsg::Credit { role, n } => self.fleet.offer(link, role, n),
-            WorkerMsg::Ping { seq } => effects.send(link, CoordMsg::Pong { seq }),
+            WorkerMsg::Ping { seq } => {
+                let active_endpoints = self.endpoints_active_elsewhere(worker);
+                effects.send(
+                    link,
+                    CoordMsg::Pong {
+                        seq,
+                        active_endpoints,
+                    },
+                );
+            }
             WorkerMsg::Started { lease } => self.job_started(now, link, lease),
             WorkerMsg::Dropped { lease } => self.lease_dropped(now, worker, link, lease, effects),
             WorkerMsg::Session {

@@ -208,6 +208,8 @@ pub enum ProgressEvent {
     Stuck(Vec<StallReason>),
     /// A message to show once.
     Notice(String),
+    /// A warning to show once.
+    Warning(String),
     /// The run is suspended, and reports on its partial results have been written.
     Paused(Box<RunSummary>),
     /// A stopping run has no leased jobs left.

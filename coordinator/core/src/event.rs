@@ -69,6 +69,8 @@ pub enum Event {
         /// The new total budget, including the amount already spent.
         budget: RunBudget,
     },
+    /// These servers have just sent tokens to the run of another coordinator. See [`crate::Coordinator::active_servers`].
+    ServersHeard { servers: Vec<u64> },
     /// The user changes the rate limits of a run. A limit that is not given stays as it is.
     LimitsRequested { run: RunId, limits: CallLimits },
     /// The run shares its slots with the runs of other coordinators, and starts no session while it holds this many.

@@ -4,6 +4,8 @@
 //! decides when a replica is faulty, and `replicas` where its sessions go. A used-up budget suspends its run in
 //! `runs::stalls`.
 
+pub(crate) mod activity;
+pub(crate) mod call_warnings;
 pub(crate) mod calls;
 pub mod endpoint;
 mod hangs;

@@ -491,6 +491,7 @@ impl TryFrom<v1::RunUpdate> for SeenUpdate {
         Ok(match update.what.ok_or_else(|| fields.missing("what"))? {
             What::Status(status) => Self::Status(Box::new(fields.part("status", status)?)),
             What::Problem(problem) => fields.part("problem", problem)?,
+            What::Notice(text) if update.is_warning => Self::Progress(ProgressEvent::Warning(reason(&text))),
             What::Notice(text) => Self::Progress(ProgressEvent::Notice(reason(&text))),
             What::GenerationDoneMs(generation_ms) => {
                 Self::Progress(ProgressEvent::GenerationDone { generation_ms })

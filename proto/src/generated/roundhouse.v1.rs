@@ -1974,7 +1974,7 @@ pub struct CallEnded {
     /// Why the call is broken; at most 4 KiB.
     #[prost(string, optional, tag = "5")]
     pub error: ::core::option::Option<::prost::alloc::string::String>,
-    /// How the tokens of the answer arrived; unset without an answer.
+    /// How the tokens of the answer arrived; unset unless an answer has begun. Older workers set it only for a whole one.
     #[prost(enumeration = "OutputVisibility", optional, tag = "6")]
     pub visibility: ::core::option::Option<i32>,
 }
@@ -2301,11 +2301,15 @@ pub struct Restarting {
     pub reason: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// The reply to a ping.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Pong {
     /// The ping's number.
     #[prost(uint64, tag = "1")]
     pub seq: u64,
+    /// The worker's endpoints whose servers have just sent tokens to other callers; at most 64. A paused answer keeps
+    /// waiting there. An older coordinator lists none.
+    #[prost(string, repeated, tag = "40")]
+    pub active_endpoints: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The worker's share of a host that several workers use.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2873,6 +2877,9 @@ pub struct WatchRunRequest {
 /// An update about a run. A watcher that reconnects may receive updates that it has already seen.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RunUpdate {
+    /// Whether the notice is a warning. An older client shows it as a note.
+    #[prost(bool, tag = "40")]
+    pub is_warning: bool,
     /// The content of the update.
     #[prost(oneof = "run_update::What", tags = "1, 2, 3, 4, 5")]
     pub what: ::core::option::Option<run_update::What>,

@@ -66,6 +66,6 @@ pub struct CallEnd {
     pub is_broken: bool,
     /// Why the call is broken. Older workers do not say.
     pub error: Option<String>,
-    /// How the tokens of the answer arrived, if there is an answer. Older workers do not say.
+    /// How the tokens of the answer arrived, if an answer has begun. Older workers do not say.
     pub visibility: Option<OutputVisibility>,
 }

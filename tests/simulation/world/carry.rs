@@ -56,6 +56,7 @@ impl World {
             | Event::DeleteRequested { .. }
             | Event::StopRequested { .. }
             | Event::JudgingDeferred { .. }
+            | Event::ServersHeard { .. }
             | Event::SessionsLimited { .. }
             | Event::PauseRequested { .. }
             | Event::ResumeRequested { .. }

@@ -294,6 +294,7 @@ impl World {
             | ProgressEvent::Retried { .. }
             | ProgressEvent::Started { .. }
             | ProgressEvent::Stuck(_)
+            | ProgressEvent::Warning(_)
             | ProgressEvent::Notice(_) => {}
         }
     }

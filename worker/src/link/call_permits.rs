@@ -14,7 +14,7 @@ use roundhouse_proto::link::{CallEnd, CallWanted, ProbeResult, WorkerMsg};
 use roundhouse_proto::wire::LEASES_MAX;
 use tokio::sync::{Notify, mpsc, oneshot};
 
-use crate::llm::progress::AnswerProgress;
+use crate::llm::progress::{AnswerProgress, ServerActivity};
 use crate::llm::{CallGate, CallOrder, CallPermit, CallWithheld, ModelCall};
 
 #[derive(Debug)]
@@ -54,6 +54,8 @@ struct PendingCalls {
 pub(crate) struct CallPermits {
     calls: Mutex<PendingCalls>,
     changed: Notify,
+    /// The activity of each endpoint that has been called.
+    servers: Mutex<BTreeMap<String, Arc<ServerActivity>>>,
 }
 
 impl Default for PendingCalls {
@@ -143,6 +145,14 @@ impl CallPermits {
         }
     }
 
+    /// Records that the servers of these endpoints have sent tokens to other callers.
+    pub(super) fn note_active(&self, endpoints: &[String]) {
+        let servers = self.servers.lock();
+        for server in endpoints.iter().filter_map(|endpoint| servers.get(endpoint)) {
+            server.note_tokens();
+        }
+    }
+
     /// Reports the calls in flight. The report replaces an earlier one that is still unsent.
     pub(super) fn report_progress(&self) {
         let mut pending = self.calls.lock();
@@ -215,6 +225,11 @@ impl CallPermit for FleetPass {
 
     fn progress(&self) -> Arc<AnswerProgress> {
         Arc::clone(&self.progress)
+    }
+
+    fn activity(&self, endpoint: &str) -> Arc<ServerActivity> {
+        let mut servers = self.permits.servers.lock();
+        Arc::clone(servers.entry(endpoint.to_owned()).or_default())
     }
 
     async fn next_order(&mut self) -> CallOrder {

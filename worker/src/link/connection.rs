@@ -497,7 +497,8 @@ impl Link {
             CoordMsg::Sandboxes { n } => {
                 self.share.send_replace(Some(n));
             }
-            CoordMsg::Pong { .. } => {
+            CoordMsg::Pong { active_endpoints, .. } => {
+                self.calls.note_active(&active_endpoints);
                 self.counters.pongs.inc();
             }
             CoordMsg::CallAllowed { call, after_ms } => self.calls.allow(call, after_ms),

@@ -27,6 +27,20 @@ struct TokenArrivals {
     last: Instant,
 }
 
+/// When a server last sent tokens to any call, as far as this worker knows.
+#[derive(Debug, Default)]
+pub struct ServerActivity(Mutex<Option<Instant>>);
+
+impl ServerActivity {
+    pub(crate) fn note_tokens(&self) {
+        *self.0.lock() = Some(Instant::now());
+    }
+
+    pub(crate) fn last_tokens(&self) -> Option<Instant> {
+        *self.0.lock()
+    }
+}
+
 impl AnswerProgress {
     /// Records that the request is sent, and until when the try waits for a token.
     pub(crate) fn begin(&self, deadline: Instant, visibility: OutputVisibility) {
@@ -49,6 +63,19 @@ impl AnswerProgress {
             state.deadline = deadline;
             state.visibility = visibility;
         }
+    }
+
+    /// Records that the try waits longer, although its answer has not grown.
+    pub(crate) fn postpone(&self, deadline: Instant) {
+        if let Some(state) = &mut *self.0.lock() {
+            state.deadline = deadline;
+        }
+    }
+
+    /// Returns how the tokens have arrived so far, or `None` if the answer has not begun.
+    pub(crate) fn visibility(&self) -> Option<OutputVisibility> {
+        let state = (*self.0.lock())?;
+        state.tokens.map(|_| state.visibility)
     }
 
     /// Returns the wait for the first token, and the time from the first to the last. `None` if none was streamed.

@@ -6,7 +6,8 @@
 //! and `tool_calls` assemble the answer, and `refusal` interprets an error response. `fault` lists the ways in which a
 //! try can fail, and `prompt_loss` detects a prompt that the server truncated. `identity` finds out which weights answer,
 //! partly from the `model_list`. `check` tests a server before a run, and `supervision` probes a silent one for the
-//! coordinator, both with a `trial` call. `visibility` says what a server's silence means.
+//! coordinator, both with a `trial` call. `visibility` says what a server's silence means, and `token_wait` how long
+//! it may last.
 //!
 //! Invariants: only complete answers are returned, and error messages never contain a key, an address or a prompt.
 
@@ -48,14 +49,15 @@ mod request;
 mod supervision;
 #[cfg(test)]
 mod tests;
+mod token_wait;
 mod tool_calls;
 mod trial;
 mod visibility;
 
 pub use calls::{EndpointMetrics, RequestOutcome};
 pub use check::{ModelCheckError, check, identify};
-pub use exchange::TryTimeouts;
 pub use request::DeliveryMode;
+pub use token_wait::TryTimeouts;
 pub use trial::{TrialError, TrialSettings};
 
 /// The maximum number of models in an endpoint's cache of request adjustments. The cache is cleared when this number is
@@ -92,13 +94,12 @@ impl CallOptions {
         }
     }
 
-    /// Applies the user's waits. However long they are, a call that times out is retried.
+    /// Applies the user's waits.
     #[must_use]
     pub fn with_timeouts(mut self, flags: TokenTimeoutFlags) -> Self {
-        let first = flags.first_token_timeout.unwrap_or(self.patience.first);
+        let first = flags.first_token_timeout.or(self.patience.first);
         let between = flags.next_token_timeout.unwrap_or(self.patience.between);
         self.patience = TryTimeouts { first, between };
-        self.retries.call_max = self.retries.call_max.max(2 * first.max(between));
         self
     }
 }

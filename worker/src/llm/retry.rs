@@ -18,7 +18,7 @@ pub struct RetryLimits {
     /// The maximum total delay between the tries of a call.
     pub waited_max: Duration,
     /// A call is no longer retried once this much time has passed since it started, not counting the time in which tokens
-    /// were arriving.
+    /// were arriving. The limit is at least twice the longest silence, so that one long wait never uses it up.
     pub call_max: Duration,
     /// The maximum delay after the first try. This maximum doubles with each further try.
     pub wait_first: Duration,
@@ -71,6 +71,8 @@ pub struct RetryState {
     pub throttled: u32,
     /// The total delay between tries.
     pub waited: Duration,
+    /// The longest time that one try has spent before its first token and after its last.
+    pub longest_silence: Duration,
 }
 
 /// The decision after a failed try.
@@ -134,7 +136,8 @@ impl RetryState {
             }
         };
 
-        if self.waited + wait > retries.waited_max || elapsed + wait > retries.call_max {
+        let call_max = retries.call_max.max(2 * self.longest_silence);
+        if self.waited + wait > retries.waited_max || elapsed + wait > call_max {
             return RetryDecision::Enough;
         }
         self.waited += wait;
@@ -250,6 +253,19 @@ mod tests {
         let next = tries.next(&RetryLimits::DEFAULT, ErrorClass::Passing, None, elapsed, 1.0);
         assert_eq!(next, RetryDecision::Enough);
         assert_eq!(tries.count, 1);
+    }
+
+    #[test]
+    fn four_silent_hours_are_retried_once() {
+        let silence = Duration::from_hours(4);
+        let mut tries = RetryState {
+            longest_silence: silence,
+            ..RetryState::default()
+        };
+        let mut after = |elapsed| tries.next(&RetryLimits::DEFAULT, ErrorClass::Passing, None, elapsed, 1.0);
+
+        assert_eq!(after(silence), RetryDecision::TryAfter(SECOND));
+        assert_eq!(after(2 * silence), RetryDecision::Enough);
     }
 
     #[test]

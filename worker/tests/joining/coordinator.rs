@@ -252,7 +252,7 @@ impl MockConnection {
             let msg = msg.await.expect("the worker sends a message")?;
             match WorkerMsg::try_from(msg).unwrap() {
                 // Ignore send errors, because the worker may have been refused or may have exited.
-                WorkerMsg::Ping { seq } => drop(self.outgoing.send(Ok(CoordMsg::Pong { seq }.into())).await),
+                WorkerMsg::Ping { seq } => drop(self.outgoing.send(Ok(pong(seq).into())).await),
                 msg => return Some(msg),
             }
         }
@@ -265,7 +265,7 @@ impl MockConnection {
         let WorkerMsg::Ping { seq } = WorkerMsg::try_from(msg).unwrap() else {
             panic!("the worker should send nothing else");
         };
-        self.send(CoordMsg::Pong { seq }).await;
+        self.send(pong(seq)).await;
     }
 
     /// Accepts a worker, which must hold no jobs, and returns its hello message.
@@ -347,5 +347,12 @@ pub(crate) fn session(seq: u64, endpoint: Option<&str>) -> JobGrant {
             reports: Vec::new(),
             prompts: None,
         }),
+    }
+}
+
+fn pong(seq: u64) -> CoordMsg {
+    CoordMsg::Pong {
+        seq,
+        active_endpoints: Vec::new(),
     }
 }

@@ -184,6 +184,12 @@ impl Coordinator {
     ) {
         let call_id = (worker, call);
         if let Some(destination) = self.destination(call_id) {
+            let reported_chunks = self.health.reported_chunks(destination.replica, call_id);
+            self.call_warnings
+                .ended(destination.session.run, end, reported_chunks, effects);
+            if end.tokens.is_some() {
+                self.note_tokens(now, worker, &destination.session);
+            }
             self.health.ended(now.monotonic_ms, call_id, destination, end);
         }
 
@@ -305,8 +311,11 @@ impl Coordinator {
         let is_in_flight = |call| self.limiter.session_of(call).is_some();
         self.health
             .retain(self.ticked_ms, &fleet.offered_replicas(), is_in_flight);
-        self.health
-            .retain_runs(|id| self.runs.get(&id).is_some_and(|run| !run.is_over()));
+        self.activity.expire(self.ticked_ms);
+
+        let is_open = |id| self.runs.get(&id).is_some_and(|run| !run.is_over());
+        self.health.retain_runs(is_open);
+        self.call_warnings.retain_runs(is_open);
     }
 }
 

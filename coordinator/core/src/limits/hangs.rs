@@ -48,6 +48,11 @@ impl Coordinator {
                 self.leases.note_advance(lease, now.monotonic_ms);
             }
 
+            if progress.chunks_n > self.health.reported_chunks(replica, call) {
+                self.note_tokens(now, worker, &session);
+            }
+            self.call_warnings.progressed(&model, progress, effects);
+
             let replica_calls = by_replica.entry(replica).or_default();
             replica_calls.reports.push((call, model, progress));
             replica_calls.sessions.push((progress.call, session));
@@ -60,6 +65,9 @@ impl Coordinator {
                 for (call, session) in sessions {
                     if self.may_abandon(now, &session) {
                         effects.send(link, CoordMsg::Abandon { call });
+                        if self.health.reported_chunks(replica, (worker, call)) > 0 {
+                            self.call_warnings.abandoned(session.run, effects);
+                        }
                     }
                 }
             } else if let Some((call, session)) = sessions.first() {

@@ -226,6 +226,22 @@ impl HealthTable {
         }
     }
 
+    /// Returns how often the answer to a call had grown at its last report.
+    pub(crate) fn reported_chunks(&self, id: ReplicaId, call: CallId) -> u64 {
+        let reported = self
+            .replicas
+            .get(&id)
+            .and_then(|replica| replica.calls.get(&call));
+        reported.map_or(0, |reported| reported.progress.chunks_n)
+    }
+
+    /// Records that a replica has sent tokens to the calls of another coordinator.
+    pub(crate) fn heard_elsewhere(&mut self, now_ms: u64, id: ReplicaId) {
+        if let Some(replica) = self.replicas.get_mut(&id) {
+            replica.heard(now_ms);
+        }
+    }
+
     /// Starts a probe if one is due, and returns how long it may take. `peers` lists the replicas of the same endpoint.
     pub(crate) fn start_probe(
         &mut self,

@@ -38,7 +38,13 @@ fn ping_is_answered() {
             msg: WorkerMsg::Ping { seq: 7 },
         },
         &[],
-        &[send(1, CoordMsg::Pong { seq: 7 })],
+        &[send(
+            1,
+            CoordMsg::Pong {
+                seq: 7,
+                active_endpoints: Vec::new(),
+            },
+        )],
     );
 }
 

@@ -23,6 +23,7 @@ mod holding;
 mod interpreters;
 mod judging;
 mod leases;
+mod long_calls;
 mod lost_calls;
 mod outages;
 mod owners;

@@ -110,7 +110,10 @@ fn large_job_batches_are_split_in_order() {
 #[test]
 fn small_messages_are_not_split() {
     for msg in [
-        CoordMsg::Pong { seq: 1 },
+        CoordMsg::Pong {
+            seq: 1,
+            active_endpoints: Vec::new(),
+        },
         CoordMsg::Jobs(vec![grant(1, Vec::new()), grant(2, Vec::new())]),
     ] {
         let messages = split(msg.clone());

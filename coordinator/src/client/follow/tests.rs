@@ -139,7 +139,10 @@ fn followed_over_time(
     let mut follower = follower(&mut out);
     let mut stderr_lines = Vec::new();
     for (after, what) in updates {
-        let update = v1::RunUpdate { what: Some(what) };
+        let update = v1::RunUpdate {
+            what: Some(what),
+            is_warning: false,
+        };
         let messages = follower.apply_update(update.try_into().unwrap(), begun + after);
         stderr_lines.extend(messages.into_iter().map(|message| message.text));
     }
@@ -272,7 +275,10 @@ fn reports_from_earlier_pause_are_ignored() {
         What::Status(complete()),
         What::ReportsWritten(true),
     ] {
-        let update = v1::RunUpdate { what: Some(what) };
+        let update = v1::RunUpdate {
+            what: Some(what),
+            is_warning: false,
+        };
         follower.apply_update(update.try_into().unwrap(), Instant::now());
         overs.push(follower.is_over());
     }
@@ -288,7 +294,10 @@ fn follower_stops_once_paused_run_has_reports() {
         What::ReportsWritten(true),
         What::Status(seen(|status| status.state = v1::RunState::Paused.into())),
     ] {
-        let update = v1::RunUpdate { what: Some(what) };
+        let update = v1::RunUpdate {
+            what: Some(what),
+            is_warning: false,
+        };
         follower.apply_update(update.try_into().unwrap(), Instant::now());
         overs.push(follower.is_over());
     }

@@ -437,9 +437,12 @@ impl Control for Service {
         self.status(&request.into_inner().run)?;
         let next = self.known().watches.pop_front();
         let Watch { updates, stays_open } = next.ok_or_else(|| Status::unavailable("it restarts"))?;
-        let updates = updates
-            .into_iter()
-            .map(|what| Ok(v1::RunUpdate { what: Some(what) }));
+        let updates = updates.into_iter().map(|what| {
+            Ok(v1::RunUpdate {
+                what: Some(what),
+                is_warning: false,
+            })
+        });
         let updates = stream::iter(updates.collect::<Vec<_>>());
         Ok(Response::new(if stays_open {
             Box::pin(updates.chain(stream::pending()))

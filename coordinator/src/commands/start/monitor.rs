@@ -10,6 +10,7 @@ use roundhouse_core::views::status::{PauseCause, RunState, RunView};
 use roundhouse_core::views::summary::RunSummary;
 use roundhouse_proto::RunId;
 use roundhouse_proto::diagnostic::{Diagnostic, Hint};
+use roundhouse_proto::wire::REASON_MAX_BYTES;
 use roundhouse_runtime::access::CredentialRole;
 use roundhouse_runtime::log::Message;
 use roundhouse_server::comparisons::ComparisonStore;
@@ -137,6 +138,10 @@ impl ServerObserver for CoordinatorMonitor {
             ProgressEvent::AllJudged(summary) => {
                 let notice = only_rounds_left(&summary);
                 SCREEN.print_message(format!("note: run {name}: {notice}"));
+            }
+            ProgressEvent::Warning(text) => {
+                let text = one_line(&text, REASON_MAX_BYTES);
+                SCREEN.print_message(Message::warning(format!("run {name}: {text}")));
             }
             ProgressEvent::Notice(notice) => {
                 let notice = one_line(&notice, MESSAGE_CHARS_MAX);

@@ -4,6 +4,7 @@
 //! group, so each run can be moved and resumed alone.
 
 pub(super) mod allocation;
+pub(super) mod server_news;
 
 use std::convert::Infallible;
 use std::path::PathBuf;
@@ -18,6 +19,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use self::allocation::{Allocation, RunDemand, RunPhase};
+use self::server_news::ServerNews;
 use crate::console::signals::was_signalled;
 
 /// How often a run that only has judging left reports its load. A report after each event would break up its batches.
@@ -33,6 +35,7 @@ pub(crate) struct SharedMachine {
     pub(crate) core_locks: PathBuf,
     /// Asks all runs to stop as they do after Ctrl-C.
     pub(crate) stop: CancellationToken,
+    pub(crate) server_news: ServerNews,
 }
 
 /// One run's part of the machine.
@@ -130,8 +133,11 @@ impl<'a> CoreLimiter<'a> {
 
     /// Keeps the limits current until `work` ends, and then updates them once more.
     pub(crate) async fn accompany<T>(mut self, work: impl Future<Output = T>) -> T {
+        let RunShare { machine, run } = self.share;
+        let news = machine.server_news.exchange(*run, self.core.clone());
         let result = tokio::select! {
             result = work => result,
+            never = news => match never {},
             never = self.keep_current() => match never {},
         };
 

@@ -11,12 +11,14 @@ const WAIT_MAX: Duration = Duration::from_hours(7 * 24);
 #[expect(missing_docs, reason = "the module's comment describes it")]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::Args)]
 pub struct TokenTimeoutFlags {
-    /// Retry a call whose answer has not begun after this time, such as `2h` [default: 30m]
+    /// Retry a call whose answer has not begun after this time, such as `2h` [default: 30m to 4h, by the token limit]
     ///
     /// The wait includes the server's queue and hidden reasoning. With `--no-stream`, it includes the whole answer.
     #[arg(long, value_name = "TIME", value_parser = wait, help_heading = "Model")]
     pub first_token_timeout: Option<Duration>,
     /// Retry a call whose answer has stopped growing for this time [default: 5m]
+    ///
+    /// The answer keeps waiting, for up to four hours, while its server sends tokens to other calls.
     #[arg(long, value_name = "TIME", value_parser = wait, help_heading = "Model")]
     pub next_token_timeout: Option<Duration>,
 }

@@ -2,7 +2,7 @@
 
 use crate::digest::Payload;
 use crate::link::{CoordMsg, JobGrant};
-use crate::wire::bounds::GRANTS_MAX;
+use crate::wire::bounds::{GRANTS_MAX, NAME_MAX_BYTES, TRAITS_MAX};
 use crate::wire::v1::test_report::Outcome;
 use crate::wire::{FieldReader, WireError, v1};
 use crate::work::{Failure, Priority};
@@ -41,7 +41,7 @@ oneof! {
     Drain(Drain { last }),
     Undrain(Undrain {}),
     Restarting(Restarting { retry_after_ms, reason: optional(reason) }),
-    Pong(Pong { seq }),
+    Pong(Pong { seq, active_endpoints: texts(TRAITS_MAX, NAME_MAX_BYTES) }),
     Cages(Cages { n: at_least(1) }) => { CoordMsg::Sandboxes { n } },
 }
 

@@ -85,7 +85,9 @@ fn recording() -> Recording {
 
 fn encoded_samples() -> Vec<Vec<u8>> {
     let worker = samples::worker_msgs().into_iter().map(v1::WorkerMsg::from);
-    let coord = samples::coord_msgs().into_iter().map(v1::CoordMsg::from);
+    let coord = samples::coordinator::messages()
+        .into_iter()
+        .map(v1::CoordMsg::from);
     let blobs = [
         samples::test_set().to_bytes().to_vec(),
         samples::reference().to_bytes().to_vec(),

@@ -1,5 +1,7 @@
 //! Sample values for each message and variant, with a distinct value in every field.
 
+pub(super) mod coordinator;
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
@@ -7,16 +9,15 @@ use strum::VariantArray;
 use uuid::Uuid;
 
 use crate::link::{
-    CallEnd, CallProgress, CallWanted, CoordMsg, EndpointOffer, Hello, JobGrant, JobResult, OutputVisibility,
+    CallEnd, CallProgress, CallWanted, EndpointOffer, Hello, JobGrant, JobResult, OutputVisibility,
     ProbeResult, RunningLease, WorkerMsg,
 };
 use crate::work::Priority;
 use crate::{
-    Case, CaseResult, CaseRules, Clip, Comparator, CoordinatorId, Digest, EvaluateWork, EvaluationReport,
-    Failure, FailureClass, FinalChoice, FinishReason, GenerateWork, GenerationOutcome, Isolation, JobId,
-    JobKind, Language, LeaseId, Limits, Payload, PromptSet, ReferenceMaterial, Role, RunId, Sampling,
-    SessionEvent, SessionSettings, Speaker, StopReason, TestSet, TesterMode, Tier, Usage, Verdict, Work,
-    WorkerId,
+    Case, CaseResult, CaseRules, Clip, Comparator, Digest, EvaluateWork, EvaluationReport, Failure,
+    FailureClass, FinalChoice, FinishReason, GenerateWork, GenerationOutcome, Isolation, JobId, JobKind,
+    Language, LeaseId, Limits, Payload, PromptSet, ReferenceMaterial, Role, RunId, Sampling, SessionEvent,
+    SessionSettings, Speaker, StopReason, TestSet, TesterMode, Tier, Usage, Verdict, Work, WorkerId,
 };
 
 fn blob(name: &str) -> Payload {
@@ -623,72 +624,6 @@ pub(super) fn grant(work: Work) -> JobGrant {
         run_priority: -100,
         work,
     }
-}
-
-pub(super) fn coord_msgs() -> Vec<CoordMsg> {
-    let (lease, reason) = (lease(), "the run was cancelled".to_owned());
-    let report = |report| CoordMsg::TestReport {
-        lease,
-        round: 2,
-        report,
-    };
-    let mut msgs = vec![
-        CoordMsg::Welcome {
-            epoch: 1,
-            lease_ms: 30_000,
-            ping_ms: 5_000,
-            coordinator: Some(CoordinatorId(Uuid::from_u128(5))),
-            watches_calls: true,
-        },
-        CoordMsg::Welcome {
-            epoch: 2,
-            lease_ms: 30_000,
-            ping_ms: 5_000,
-            coordinator: None,
-            watches_calls: true,
-        },
-        CoordMsg::Reject {
-            reason: "too old".to_owned(),
-            protocol_min: 2,
-            protocol_max: 3,
-        },
-        CoordMsg::Jobs(works().into_iter().map(grant).collect()),
-        CoordMsg::Jobs(vec![]),
-        CoordMsg::Ack { lease, seq: 0 },
-        CoordMsg::Ack { lease, seq: 9 },
-        report(Ok(blob("report"))),
-        CoordMsg::Cancel { lease, reason },
-        CoordMsg::Adopt {
-            old: lease,
-            new: LeaseId { epoch: 4, seq: 1 },
-        },
-        CoordMsg::Forget { lease },
-        CoordMsg::CallAllowed {
-            call: 7,
-            after_ms: 250,
-        },
-        CoordMsg::CallRefused { call: 7 },
-        CoordMsg::Probe {
-            call: 7,
-            wait_ms: 30_000,
-        },
-        CoordMsg::Abandon { call: 7 },
-        CoordMsg::Drain { last: true },
-        CoordMsg::Drain { last: false },
-        CoordMsg::Undrain,
-        CoordMsg::Restarting {
-            retry_after_ms: 1_000,
-            reason: None,
-        },
-        CoordMsg::Restarting {
-            retry_after_ms: 500,
-            reason: Some("another process is joined".to_owned()),
-        },
-        CoordMsg::Pong { seq: 6 },
-        CoordMsg::Sandboxes { n: 3 },
-    ];
-    msgs.extend(failures().into_iter().map(|failure| report(Err(failure))));
-    msgs
 }
 
 fn perl() -> Language {

@@ -111,7 +111,7 @@ fn needed_api_of_newer_worker_is_ignored() {
 
 #[test]
 fn coordinator_messages_survive_a_round_trip() {
-    for msg in samples::coord_msgs() {
+    for msg in samples::coordinator::messages() {
         assert_round_trips::<CoordMsg, v1::CoordMsg>(&msg);
     }
 }

@@ -111,7 +111,7 @@ impl<'a> ActiveCall<'a> {
                 self.unaccounted += 1;
             }
             let message = fault.text(&|text| model.redact(call, text));
-            permit.ended(unanswered(&fault, &message));
+            permit.ended(unanswered(&fault, &message, &progress));
             self.last_fault = Some(fault.clone());
 
             if fault.meaning() == Some(RefusalKind::Filtered) {
@@ -129,9 +129,10 @@ impl<'a> ActiveCall<'a> {
 
     /// Adds a try to the metrics, and exempts the time spent receiving its tokens from the call's time limit.
     fn record_try(&mut self, fault: Option<&RequestFailure>, sent: Instant, progress: &AnswerProgress) {
-        if let Some((_, arriving)) = progress.durations() {
-            self.began += arriving;
-        }
+        let (_, arriving) = progress.durations().unwrap_or_default();
+        self.began += arriving;
+        let silence = sent.elapsed().saturating_sub(arriving);
+        self.tries.longest_silence = self.tries.longest_silence.max(silence);
 
         let outcome = fault.map_or(RequestOutcome::Answered, RequestFailure::outcome);
         self.model.calls.record_request(outcome, sent.elapsed());
@@ -359,7 +360,7 @@ fn answered(call: &ModelCall, answer: &ServerAnswer, progress: &AnswerProgress) 
 }
 
 /// Summarizes a failed try for the gate.
-fn unanswered(fault: &RequestFailure, message: &str) -> CallEnd {
+fn unanswered(fault: &RequestFailure, message: &str, progress: &AnswerProgress) -> CallEnd {
     let class = fault.trouble();
     let wait = fault.requested_wait().unwrap_or_default();
     let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
@@ -368,6 +369,7 @@ fn unanswered(fault: &RequestFailure, message: &str) -> CallEnd {
         throttled_ms: (class == ErrorClass::Throttled).then_some(wait_ms),
         is_broken: class == ErrorClass::Passing,
         error: Some(message.to_owned()),
+        visibility: progress.visibility(),
         ..CallEnd::default()
     }
 }

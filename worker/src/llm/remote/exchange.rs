@@ -7,7 +7,7 @@ use reqwest::header::{CONTENT_TYPE, HeaderMap};
 use reqwest::{Client, Response};
 use roundhouse_proto::link::OutputVisibility;
 use serde_json::Value;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::timeout;
 
 use super::RequestFailure;
 use super::answer::{ANSWER_BYTES_MAX, AnswerBuilder, AnswerParts, ServerAnswer};
@@ -15,8 +15,9 @@ use super::events::EventReader;
 use super::format::WireFormat;
 use super::refusal::{RefusalKind, ServerRefusal};
 use super::request::{DeliveryMode, ModelRequest};
+use super::token_wait::{TokenWait, TryTimeouts};
 use super::visibility::HiddenOutput;
-use crate::llm::progress::AnswerProgress;
+use crate::llm::progress::{AnswerProgress, ServerActivity};
 use crate::llm::retry::parse_retry_after;
 
 /// The maximum body size of a non-streamed answer in bytes, including framing and escapes.
@@ -30,42 +31,15 @@ const END_TIMEOUT: Duration = Duration::from_millis(100);
 /// The final event in a completion stream.
 const DONE: &str = "[DONE]";
 
-/// The timeouts of one try.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TryTimeouts {
-    /// The timeout from sending the request to receiving the first answer text. A server may stay silent while the
-    /// request is queued or the model is reasoning, even after sending headers, comments or empty events. TCP keepalive
-    /// detects a dead host during that time.
-    pub first: Duration,
-    /// The timeout between two tokens. Only size limits bound an answer that keeps growing, because a time limit would
-    /// favour short answers.
-    pub between: Duration,
-}
-
-impl TryTimeouts {
-    /// The default timeouts.
-    pub const DEFAULT: Self = Self {
-        first: Duration::from_secs(30 * 60),
-        between: Duration::from_secs(5 * 60),
-    };
-
-    fn first_token(&self) -> ChunkDeadline {
-        ChunkDeadline::new(self.first, "--first-token-timeout")
-    }
-
-    fn next_token(&self) -> ChunkDeadline {
-        ChunkDeadline::new(self.between, "--next-token-timeout")
-    }
-}
-
 /// Sends a request once and waits for the complete answer.
 pub(super) async fn exchange(
     http: &Client,
     request: &ModelRequest<'_>,
     timeouts: &TryTimeouts,
     progress: &AnswerProgress,
+    server: &ServerActivity,
 ) -> Result<ServerAnswer, RequestFailure> {
-    receive(request.to_http(http).send(), request, timeouts, progress).await
+    receive(request.to_http(http).send(), request, timeouts, progress, server).await
 }
 
 /// Waits for the response to a request, and reads the answer from it.
@@ -74,10 +48,10 @@ pub(super) async fn receive(
     request: &ModelRequest<'_>,
     timeouts: &TryTimeouts,
     progress: &AnswerProgress,
+    server: &ServerActivity,
 ) -> Result<ServerAnswer, RequestFailure> {
-    let wait = timeouts.first_token();
     let visibility = HiddenOutput::for_request(request).after(&AnswerParts::default());
-    progress.begin(wait.by, visibility);
+    let wait = TokenWait::begin(*timeouts, request.max_tokens, visibility, progress, server);
     let response = wait.over(response).await?.map_err(send_fault)?;
 
     let status = response.status();
@@ -102,9 +76,9 @@ pub(super) async fn receive(
     // stream.
     let headers = response.headers().clone();
     let mut answer = if is_non_streamed(&headers, request) {
-        whole(response, request.format(), timeouts, wait).await?
+        whole(response, request.format(), wait).await?
     } else {
-        streamed(response, request, timeouts, wait, progress).await?
+        streamed(response, request, wait, progress).await?
     };
 
     answer.model.read_headers(&headers, &request.call.model);
@@ -187,8 +161,7 @@ async fn refusal_body(mut response: Response) -> Vec<u8> {
 async fn whole(
     mut response: Response,
     format: &dyn WireFormat,
-    timeouts: &TryTimeouts,
-    mut wait: ChunkDeadline,
+    mut wait: TokenWait<'_>,
 ) -> Result<ServerAnswer, RequestFailure> {
     let mut body = Vec::new();
     while let Some(chunk) = wait.over(response.chunk()).await?.map_err(broken)? {
@@ -198,7 +171,7 @@ async fn whole(
         }
         // Some servers send blank lines to keep the connection open.
         if !chunk.trim_ascii().is_empty() {
-            wait = timeouts.next_token();
+            wait.restart(OutputVisibility::Unknown);
         }
     }
 
@@ -206,27 +179,6 @@ async fn whole(
     let mut gathered = AnswerBuilder::default();
     gathered.add_chunk(format, &text)?;
     gathered.end(DeliveryMode::Whole)
-}
-
-/// The deadline for the next chunk of an answer.
-struct ChunkDeadline {
-    by: Instant,
-    after: Duration,
-    flag: &'static str,
-}
-
-impl ChunkDeadline {
-    fn new(after: Duration, flag: &'static str) -> Self {
-        let by = Instant::now() + after;
-        Self { by, after, flag }
-    }
-
-    async fn over<T>(&self, future: impl Future<Output = T>) -> Result<T, RequestFailure> {
-        let Self { by, after, flag } = *self;
-        timeout_at(by, future)
-            .await
-            .map_err(|_| RequestFailure::Silent { after, flag })
-    }
 }
 
 pub(super) fn broken(error: reqwest::Error) -> RequestFailure {
@@ -237,8 +189,7 @@ pub(super) fn broken(error: reqwest::Error) -> RequestFailure {
 async fn streamed(
     response: Response,
     request: &ModelRequest<'_>,
-    timeouts: &TryTimeouts,
-    mut wait: ChunkDeadline,
+    mut wait: TokenWait<'_>,
     progress: &AnswerProgress,
 ) -> Result<ServerAnswer, RequestFailure> {
     let format = request.format();
@@ -273,12 +224,8 @@ async fn streamed(
         if gathered.bytes() != seen_bytes {
             seen_bytes = gathered.bytes();
             let visibility = hidden.after(&gathered.parts);
-            wait = if visibility == OutputVisibility::Hidden && timeouts.first > timeouts.between {
-                timeouts.first_token()
-            } else {
-                timeouts.next_token()
-            };
-            progress.advance(wait.by, visibility);
+            let deadline = wait.restart(visibility);
+            progress.advance(deadline, visibility);
         }
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::RequestOutcome;
 use super::answer::ANSWER_BYTES_MAX;
 use super::refusal::{RefusalKind, ServerRefusal, tidy};
+use super::token_wait::SILENCE_MAX;
 use crate::llm::retry::ErrorClass;
 
 /// The maximum number of characters to display from an unknown finish reason.
@@ -38,6 +39,8 @@ pub(super) enum RequestFailure {
     NoReason,
     /// The answer did not grow within this time, which `flag` sets.
     Silent { after: Duration, flag: &'static str },
+    /// The answer did not grow within [`SILENCE_MAX`], while its server sent tokens to other calls.
+    Paused,
     /// The answer, or one of the events in its stream, exceeds a size limit.
     TooLong,
 }
@@ -114,7 +117,7 @@ impl RequestFailure {
             | Self::Unreadable { .. }
             | Self::BrokenOff { .. }
             | Self::NoReason => (ErrorClass::Passing, RequestOutcome::Broken),
-            Self::Silent { .. } => (ErrorClass::Passing, RequestOutcome::TimedOut),
+            Self::Silent { .. } | Self::Paused => (ErrorClass::Passing, RequestOutcome::TimedOut),
             // A retry would produce the same kind of answer and be charged again.
             Self::TooLong | Self::OtherForm => (ErrorClass::Lasting, RequestOutcome::Broken),
         }
@@ -165,6 +168,11 @@ impl RequestFailure {
             Self::Silent { after, flag } => format!(
                 "no token arrived for {} s, the limit of `{flag}`",
                 after.as_secs_f64()
+            ),
+            Self::Paused => format!(
+                "the server paused the answer for {} hours while it served other calls; lower `--max-connections`, or \
+                 set a longer `--next-token-timeout`",
+                SILENCE_MAX.as_secs() / 3_600
             ),
             Self::TooLong => {
                 format!("the answer, or one part of it, is too long; the maximum is {ANSWER_BYTES_MAX} bytes")

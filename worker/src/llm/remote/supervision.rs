@@ -37,6 +37,7 @@ impl<P: CallPermit> SupervisedTry<'_, P> {
         }
 
         let Self { model, request, .. } = self;
+        let server = self.permit.activity(model.name());
         let abandoned = async {
             while let CallOrder::Probe(wait) = self.permit.next_order().await {
                 self.probe(wait).await;
@@ -47,7 +48,7 @@ impl<P: CallPermit> SupervisedTry<'_, P> {
 
         tokio::select! {
             biased;
-            exchanged = exchange(&model.http, request, &model.options.patience, progress) => Some(exchanged),
+            exchanged = exchange(&model.http, request, &model.options.patience, progress, &server) => Some(exchanged),
             () = abandoned => None,
         }
     }

@@ -25,7 +25,7 @@ use crate::llm::{ConversationMessage, SessionInterruption};
 
 /// Timeouts short enough for a test to wait for, but long enough not to fire spuriously on a loaded machine.
 const PATIENCE: TryTimeouts = TryTimeouts {
-    first: Duration::from_secs(30),
+    first: Some(Duration::from_secs(30)),
     between: Duration::from_secs(20),
 };
 /// Three tries, with almost no delay between them.

@@ -39,8 +39,17 @@ impl Fleet {
 
     /// Returns the replicas of all connected workers.
     pub(crate) fn offered_replicas(&self) -> BTreeSet<ReplicaId> {
-        let offers = self.workers.values().flat_map(|worker| &worker.hello.endpoints);
-        offers.map(ReplicaId::from_offer).collect()
+        self.offers().map(ReplicaId::from_offer).collect()
+    }
+
+    /// Returns the endpoints of all connected workers.
+    pub(crate) fn offers(&self) -> impl Iterator<Item = &EndpointOffer> {
+        self.workers.values().flat_map(|worker| &worker.hello.endpoints)
+    }
+
+    /// Returns the endpoints of a connected or lost worker.
+    pub(crate) fn offers_of(&self, worker: WorkerId) -> &[EndpointOffer] {
+        self.known(worker).map_or(&[], |worker| &worker.hello.endpoints)
     }
 
     /// Looks up a replica of a connected or lost worker.

@@ -166,6 +166,13 @@ impl UpdateStreamer {
             }
             ProgressEvent::AllJudged(summary) => self.send_notice(only_rounds_left(summary)).await,
             ProgressEvent::Notice(notice) => self.send_notice(notice.clone()).await,
+            ProgressEvent::Warning(warning) => {
+                let update = v1::RunUpdate {
+                    what: Some(What::Notice(cut(warning.clone()))),
+                    is_warning: true,
+                };
+                self.send_update(update).await
+            }
             ProgressEvent::Drained => {
                 let notice = "all running jobs have finished; the run is waiting to be resumed";
                 self.send_notice(notice.to_owned()).await
@@ -216,7 +223,14 @@ impl UpdateStreamer {
     }
 
     async fn send(&self, what: What) -> Result<(), StreamEnd> {
-        let update = v1::RunUpdate { what: Some(what) };
+        let update = v1::RunUpdate {
+            what: Some(what),
+            is_warning: false,
+        };
+        self.send_update(update).await
+    }
+
+    async fn send_update(&self, update: v1::RunUpdate) -> Result<(), StreamEnd> {
         match tokio::time::timeout(SEND_TIMEOUT, self.updates.send(Ok(update))).await {
             Ok(Ok(())) => Ok(()),
             // The client has disconnected or stopped reading.

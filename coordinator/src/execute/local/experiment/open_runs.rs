@@ -24,6 +24,7 @@ use crate::console::messages::notice;
 use crate::console::signals::{ShutdownSignals, was_signalled};
 use crate::console::verbosity;
 use crate::execute::local::sharing::allocation::{Allocation, RunPhase};
+use crate::execute::local::sharing::server_news::ServerNews;
 use crate::execute::local::sharing::{RunShare, SharedMachine};
 
 /// How often a wait for a run checks whether the user has interrupted.
@@ -75,6 +76,7 @@ impl OpenRuns {
                 allocation,
                 core_locks: core_locks.path().to_owned(),
                 stop: CancellationToken::new(),
+                server_news: ServerNews::new(),
             },
             runs: VecDeque::new(),
             changes,

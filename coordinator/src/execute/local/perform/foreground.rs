@@ -20,6 +20,7 @@ use roundhouse_proto::amounts::counted;
 use roundhouse_proto::diagnostic::{Diagnostic, Hint};
 use roundhouse_proto::method_files::FileRecords;
 use roundhouse_proto::shell::{shell_path, shell_word};
+use roundhouse_proto::wire::REASON_MAX_BYTES;
 use roundhouse_proto::{JobKind, Language, RunId};
 use roundhouse_results::analysis::figures::RunStatistics;
 use roundhouse_results::files::results_copy::ResultsCopy;
@@ -482,6 +483,9 @@ impl<W: Write> ServerObserver for ForegroundRun<'_, W> {
                 }
             }
             ProgressEvent::Stuck(reasons) => reasons.into_iter().for_each(|reason| self.blocked(reason)),
+            ProgressEvent::Warning(warning) => {
+                printer.print_line(Message::warning(one_line(&warning, REASON_MAX_BYTES)));
+            }
             ProgressEvent::Notice(notice) => {
                 printer.print_line(kept(format!("note: {}", one_line(&notice, MESSAGE_CHARS_MAX))));
             }

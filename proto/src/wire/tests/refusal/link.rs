@@ -232,7 +232,7 @@ fn invalid_field_in_job_result_is_named() {
 fn invalid_field_in_coordinator_message_is_named() {
     use v1::coord_msg::Msg;
     use v1::test_report::Outcome;
-    refused!(CoordMsg::Pong { seq: 1 }, CoordMsg, v1::CoordMsg:
+    refused!(CoordMsg::Pong { seq: 1, active_endpoints: Vec::new() }, CoordMsg, v1::CoordMsg:
         msg = None => "field `msg` of {}: expected a value, got none",
     );
     let lease = Some(samples::lease().into());
