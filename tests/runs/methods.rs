@@ -5,6 +5,7 @@ mod edits;
 mod faults;
 mod full_output;
 mod functions;
+mod long_calls;
 mod papers;
 mod rounds;
 mod sdk;

@@ -17,6 +17,7 @@ mod earlier;
 mod fault;
 mod function;
 mod installed;
+mod keep_alive;
 mod log;
 mod offered;
 mod output;

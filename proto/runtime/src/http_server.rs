@@ -1,7 +1,9 @@
 //! Accepts HTTP/1 connections, and limits how many are open and how long they may be idle.
 
 use std::convert::Infallible;
-use std::io;
+use std::io::{self, Write as _};
+use std::os::fd::AsFd as _;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -44,6 +46,7 @@ pub struct HttpServer {
     settings: HttpSettings,
     connections: JoinSet<()>,
     drain: watch::Sender<()>,
+    has_interim_replies: bool,
 }
 
 impl HttpServer {
@@ -54,7 +57,15 @@ impl HttpServer {
             settings,
             connections: JoinSet::new(),
             drain: watch::Sender::new(()),
+            has_interim_replies: false,
         }
+    }
+
+    /// Adds [`InterimReplies`] to the extensions of each request. That takes a second descriptor for each connection.
+    #[must_use]
+    pub fn with_interim_replies(mut self) -> Self {
+        self.has_interim_replies = true;
+        self
     }
 
     /// Accepts connections, and calls `answer` for each request. If `answer` fails, the connection is closed without a
@@ -93,7 +104,17 @@ impl HttpServer {
 
             let state = state.clone();
             let mut drain = self.drain.subscribe();
-            let service = service_fn(move |request| answer(state.clone(), request));
+            let interim = if self.has_interim_replies {
+                InterimReplies::for_stream(&stream).ok()
+            } else {
+                None
+            };
+            let service = service_fn(move |mut request: Request<Incoming>| {
+                if let Some(interim) = &interim {
+                    request.extensions_mut().insert(interim.clone());
+                }
+                answer(state.clone(), request)
+            });
             let connection = http.serve_connection(TokioIo::new(stream), service);
             let serving = async move {
                 let mut connection = std::pin::pin!(connection);
@@ -120,6 +141,26 @@ impl HttpServer {
         drop(self.listener);
         self.drain.send_replace(());
         while self.connections.join_next().await.is_some() {}
+    }
+}
+
+/// Shows a client that its request is alive, without choosing the final status. It writes to the socket itself, because
+/// `hyper` lets no handler send an interim response.
+#[derive(Clone, Debug)]
+pub struct InterimReplies(Arc<std::net::TcpStream>);
+
+impl InterimReplies {
+    fn for_stream(stream: &tokio::net::TcpStream) -> io::Result<Self> {
+        let socket = stream.as_fd().try_clone_to_owned()?;
+        Ok(Self(Arc::new(socket.into())))
+    }
+
+    /// Sends `100 Continue` without blocking. The handler must have read the request, and must not have returned yet.
+    ///
+    /// # Errors
+    /// Fails if the client has left or does not read. The handler must then fail too, which closes the connection.
+    pub fn send(&self) -> io::Result<()> {
+        self.0.as_ref().write_all(b"HTTP/1.1 100 Continue\r\n\r\n")
     }
 }
 

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::{RIGHT, WRONG, lines, place_with, run, write_executable};
 
 /// Creates a directory whose method is the file at `path`. Returns `None` if Python lacks the package.
-fn place_with_sdk(path: &str) -> Option<TestDir> {
+pub(super) fn place_with_sdk(path: &str) -> Option<TestDir> {
     let python = std::env::var("ROUNDHOUSE_TEST_PYTHON").unwrap_or_else(|_| "python3".to_owned());
     let has_sdk = host::succeeds([
         &python,

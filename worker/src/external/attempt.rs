@@ -124,6 +124,14 @@ impl MethodAttempt<'_> {
                 return port.store(SessionEvent::Finished(outcome), Vec::new()).await;
             }
             Ok(Err(error)) if error.is_transient() => (FailureClass::InfraRetry, error.to_string()),
+            // Its client may have timed out. A restart helps only a method that repeats its requests: any other would
+            // pay for new calls each time.
+            Ok(Err(error))
+                if session.has_step(StepClaim::Abandoned) && !session.has_step(StepClaim::Stored) =>
+            {
+                let fault = format!("stopped waiting for a call or a test run, and {error}");
+                (FailureClass::InfraRetry, fault)
+            }
             Ok(Err(error)) => (FailureClass::Job, error.to_string()),
             Err(SessionStop::Timeout) => {
                 let seconds = self.method.timeout_ms.div_ceil(1_000);

@@ -19,6 +19,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
+use super::keep_alive;
+
 const SETTINGS: HttpSettings = HttpSettings {
     connections_max: 256,
     // This exceeds the time for which common clients keep idle connections.
@@ -140,7 +142,7 @@ impl MethodServer {
         };
 
         let mut task = JoinSet::new();
-        let mut server = HttpServer::new(listener, SETTINGS);
+        let mut server = HttpServer::new(listener, SETTINGS).with_interim_replies();
         task.spawn(async move { server.serve(handler, RequestHandler::answer).await });
 
         Ok(Self {
@@ -183,7 +185,7 @@ impl RequestHandler {
 
         // If this fails, it drops `client`, so waiting for the reply fails too.
         let _ = self.session.send(request).await;
-        let reply = reply.await.map_err(io::Error::other)?;
+        let reply = keep_alive::until(&head, reply).await?.map_err(io::Error::other)?;
         Ok(self.counted(Some(route), reply))
     }
 
