@@ -3,6 +3,7 @@
 
 mod alloc;
 mod answered_by;
+mod arriving_tokens;
 mod browsing;
 mod comparisons;
 mod equal;

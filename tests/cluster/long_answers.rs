@@ -1,147 +1,119 @@
-//! Tests that the budget and the status count a long answer before it is complete, on one machine and on a fleet.
+//! Tests that a paused answer is paid for once, and that the user hears of a discarded one.
 
-use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::{ModelServer, Reply, ScriptedResponse};
-use roundhouse_tests::{TestDir, json, wait_until};
-use serde_json::Value;
+use roundhouse_tests::{TestDir, wait_until};
 
-use super::{KEY, assert_code, run_dir, write_sums};
+use super::{assert_code, write_sums};
 
-const SETTINGS: &str = "--model m --method direct --lang en --max-tokens 131072";
-const HOLD_NOTICE: &str = "the budget holds some slots back";
-const SLOTS: &str = "12";
+const ANSWER: &str = "```python\nprint(int(input()) + 1)\n```";
+const DISCARDED: &str = "warning: an unfinished answer was discarded";
+const TIMEOUT: &str = "--next-token-timeout=8s";
 
-fn long_reply() -> Reply {
-    Reply::text("```python\nprint(int(input()) + 1)\n```").with_reasoning_tokens(70_000)
+/// Runs some problems on this machine, and returns the messages.
+fn run(server: &ModelServer, problem_count: usize, models: &[&str]) -> String {
+    let place = TestDir::new();
+    write_sums(&place, problem_count);
+    std::fs::write(place.path().join("models.toml"), format!("model = {models:?}")).unwrap();
+
+    let url = server.url();
+    let line = format!(
+        "run --config models.toml --problems sums.jsonl --method direct --workers 2 \
+         --max-tokens 131072 --base-url {url} {TIMEOUT}"
+    );
+    let ran = place.coordinator(&Vec::from_iter(line.split_whitespace()));
+    assert_code(&ran, 0);
+    ran.stderr
 }
 
-/// A stream that is closed after about 40,000 tokens.
-fn dropped_stream() -> ScriptedResponse {
-    ScriptedResponse::BreakAfter {
-        reply: long_reply(),
-        bytes: 170_000,
-    }
-}
-
-fn serve(response: ScriptedResponse) -> ModelServer {
-    let server = ModelServer::in_sequence([response]);
-    server.set_models(&["m"]);
-    server
-}
-
-fn words(line: &str) -> Vec<&str> {
-    line.split_whitespace().collect()
-}
-
-/// Returns the command that runs `place`'s problems on one machine.
-fn run_command(place: &TestDir, server: &ModelServer) -> String {
-    write_sums(place, 12);
-    format!(
-        "run --problems sums.jsonl {SETTINGS} --workers {SLOTS} --base-url {}",
-        server.url()
-    )
-}
-
-/// Starts a fleet, and returns it with the command that submits its problems.
-fn start_fleet(server: &ModelServer) -> (Fleet, String) {
+/// Submits one problem for each worker, and returns the messages. The workers join once the client is watching.
+fn submit(server: &ModelServer, worker_count: usize) -> String {
     let mut fleet = Fleet::start();
-    let endpoint = format!("openai={}", server.url());
-    fleet.join(
-        &["--role", "gen", "--slots", SLOTS, "--endpoint", &endpoint],
-        &[KEY],
-    );
+    write_sums(&fleet.place, worker_count);
 
-    let problems = write_sums(&fleet.place, 12);
-    let submit = format!("submit --problems {} {SETTINGS}", problems.display());
-    (fleet, submit)
-}
-
-fn assert_one_broken_answer(run_dir: &Path) {
-    let usage = &json(&run_dir.join("summary.json"))["summary"]["token_usage"];
-    let estimate = &usage["broken_estimate"];
-    assert_eq!(
-        [&usage["calls"], &usage["lost"]["total"], &estimate["calls"]],
-        [0, 0, 1]
-    );
-    assert!(
-        (35_000..45_000).contains(&estimate["output"].as_u64().unwrap()),
-        "{usage}"
-    );
-
-    let report = std::fs::read_to_string(run_dir.join("REPORT.txt")).unwrap();
-    assert!(report.contains("  - Broken answers: about "), "{report}");
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn many_slots_exceed_a_budget_by_less_than_one_call() {
-    let server = serve(ScriptedResponse::Reply(long_reply()));
-    let place = TestDir::new();
-    let run = run_command(&place, &server) + " --budget-tokens 300000";
-    let local = place.coordinator(&words(&run));
-    assert_eq!(server.served().answers, 5, "{}", local.stderr);
-
-    let (mut fleet, submit) = start_fleet(&server);
-    fleet.join(&["--role", "eval", "--slots", "2"], &[]);
-    let submitted = fleet.client(&words(&format!("{submit} --budget-tokens 300000 --wait")));
-    assert_eq!(server.served().answers, 10, "{}", submitted.stderr);
-
-    for ran in [local, submitted] {
-        assert_code(&ran, 3);
-        assert_eq!(ran.stderr.matches(HOLD_NOTICE).count(), 1, "{}", ran.stderr);
-    }
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn dropped_stream_uses_up_a_budget() {
-    let server = serve(dropped_stream());
-    let place = TestDir::new();
-    let run = run_command(&place, &server) + " --budget-tokens 30000";
-    assert_code(&place.coordinator(&words(&run)), 3);
-    assert_code(
-        &place.coordinator(&["run", "--resume", place.run_dir().to_str().unwrap()]),
-        3,
-    );
-    assert_eq!(server.calls_n(), 1);
-    assert_one_broken_answer(&place.run_dir());
-
-    let (fleet, submit) = start_fleet(&server);
-    assert_code(
-        &fleet.client(&words(&format!("{submit} --budget-tokens 30000 --wait"))),
-        3,
-    );
-    assert_eq!(server.calls_n(), 2);
-    assert_one_broken_answer(&run_dir(&fleet));
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn status_shows_tokens_as_they_arrive() {
-    let endless = Reply {
-        piece_chars: 16,
-        ..long_reply().with_pause(Duration::from_millis(100))
-    };
-    let server = serve(ScriptedResponse::Reply(endless));
-    let (fleet, submit) = start_fleet(&server);
-    assert_code(&fleet.client(&words(&format!("{submit} --limit 1"))), 0);
-
-    let status =
-        || -> Value { serde_json::from_str(&fleet.client(&["status", "last", "--json"]).stdout).unwrap() };
-    wait_until("tokens arrive", || {
-        status()["tokens_in_progress"].as_u64() > Some(0)
+    let line = "submit --problems sums.jsonl --method direct --max-tokens 131072 --model m --wait";
+    let mut client = fleet.spawn_client("client", &Vec::from_iter(line.split_whitespace()));
+    wait_until("the client follows the run", || {
+        super::text_of(&fleet, "client.err").contains("generation worker")
     });
-    let overview = fleet.client(&["status"]).stdout;
-    assert!(
-        overview.contains("has 1 call in progress with about "),
-        "{overview}"
-    );
 
-    assert_code(&fleet.client(&["cancel", "last"]), 0);
-    let cancelled = status();
-    assert_eq!(cancelled["calls_in_progress_n"], 0);
-    assert!(cancelled["broken_tokens"].as_u64() > Some(0), "{cancelled}");
+    let endpoint = format!("lab={}", server.url());
+    fleet.join(&["--role", "eval"], &[]);
+    for _ in 0..worker_count {
+        fleet.join(
+            &["--role", "gen", "--slots", "1", "--endpoint", &endpoint, TIMEOUT],
+            &[],
+        );
+    }
+    assert!(client.wait().unwrap().success());
+    super::text_of(&fleet, "client.err")
+}
+
+/// Starts a server that pauses its second answer for longer than [`TIMEOUT`], while its first one grows.
+fn full_server() -> ModelServer {
+    let call_count = AtomicUsize::new(0);
+    ModelServer::start(move |request| {
+        let reply = Reply::text(ANSWER);
+        if request.prompt() == "Hi" {
+            return ScriptedResponse::Reply(reply);
+        }
+
+        ScriptedResponse::Reply(match call_count.fetch_add(1, Ordering::SeqCst) {
+            0 => {
+                wait_until("both calls have begun", || call_count.load(Ordering::SeqCst) > 1);
+                reply
+                    .with_reasoning_tokens(17_000)
+                    .with_pause(Duration::from_secs(1))
+            }
+            1 => reply
+                .with_reasoning_tokens(1_000)
+                .with_pause(Duration::from_secs(9)),
+            _ => reply,
+        })
+    })
+}
+
+fn assert_pause_is_survived(measure: impl FnOnce(&ModelServer) -> String) {
+    let server = full_server();
+    server.set_models(&["m", "n"]);
+    let messages = measure(&server);
+
+    assert!(!messages.contains(DISCARDED), "{messages}");
+    let mut calls = server.requests();
+    calls.retain(|request| request.prompt() != "Hi");
+    assert_eq!(calls.len(), 2, "{messages}");
+}
+
+/// The other call belongs to the same worker, to an overlapping run, or to another worker. All three mostly wait.
+#[test]
+#[ignore = "slow tier"]
+fn paused_answer_is_paid_for_once() {
+    std::thread::scope(|scope| {
+        scope.spawn(|| assert_pause_is_survived(|server| run(server, 2, &["m"])));
+        scope.spawn(|| assert_pause_is_survived(|server| run(server, 1, &["m", "n"])));
+        scope.spawn(|| assert_pause_is_survived(|server| submit(server, 2)));
+    });
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn discarded_answer_is_reported_with_its_cause() {
+    let breaking = || {
+        let broken = ScriptedResponse::NoDone(Reply::text(ANSWER));
+        let server = ModelServer::in_sequence([broken, ScriptedResponse::text(ANSWER)]);
+        server.set_models(&["m"]);
+        server
+    };
+
+    for messages in [run(&breaking(), 1, &["m"]), submit(&breaking(), 1)] {
+        let is_warning = |line: &&str| {
+            line.starts_with(DISCARDED)
+                && line.contains("the stream ended")
+                && line.ends_with("`--max-tokens`")
+        };
+        assert_eq!(messages.lines().filter(is_warning).count(), 1, "{messages}");
+    }
 }

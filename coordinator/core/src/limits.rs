@@ -5,7 +5,9 @@
 //! `runs::stalls`. Until then, `reservations` holds back the calls that the budget may not cover, given the run's
 //! `open_calls` and the length that `waves` expects of an answer. `broken_answers` charges what arrived in vain.
 
+pub(crate) mod activity;
 mod broken_answers;
+pub(crate) mod call_warnings;
 pub(crate) mod calls;
 pub mod endpoint;
 mod hangs;

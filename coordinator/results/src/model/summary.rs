@@ -34,7 +34,7 @@ use super::scores::{
 use super::stages::FIRST_STAGE;
 use super::test_caveats::TestCaveats;
 use super::unequal_workers::UnequalWorkers;
-use super::warnings::SessionWarning;
+use super::warnings::{CutOffLoss, SessionWarning};
 use crate::statistics::pass_at::PassAt;
 use crate::statistics::score_range::ScoreRange;
 
@@ -71,7 +71,8 @@ impl SummaryDocument {
 
     /// Whether the run began while `other` was in progress. Both times are local ones, in ISO 8601.
     pub fn began_during(&self, other: &Self) -> bool {
-        other.started() < self.started() && self.started() < other.timestamp.as_str()
+        // Starts are recorded in whole seconds, so two runs often have the same one.
+        self != other && other.started() <= self.started() && self.started() < other.timestamp.as_str()
     }
 
     pub(crate) fn data_set(&self) -> Option<&DataSet> {
@@ -161,6 +162,8 @@ pub struct SummaryDocument {
     pub(crate) failures: FailureSummary,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) warnings: Vec<SessionWarning>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) cut_off_loss: Option<CutOffLoss>,
     pub(crate) pass_at_k: Vec<PassAt>,
     /// Empty without several samples and public verdicts. `None` in files of older releases.
     pub(crate) retry: Option<Vec<RetryPoint>>,
