@@ -511,6 +511,9 @@ pub enum SessionEvent {
         /// The run that made this call, if an external method got the reply of an earlier version.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         paid_by: Option<crate::RunId>,
+        /// Without `usage`, a generous estimate of the response's tokens, if its reasoning is visible.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        estimated_tokens: Option<u32>,
     },
     /// An external method has read further files.
     FilesRead {

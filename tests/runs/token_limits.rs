@@ -3,7 +3,7 @@
 use std::fs;
 
 use roundhouse_tests::fleet::Fleet;
-use roundhouse_tests::model_server::{ModelServer, Reply, Request, ScriptedResponse};
+use roundhouse_tests::model_server::{ModelServer, Reply, Request, ScriptedResponse, UsageDialect};
 use roundhouse_tests::{ProcessOutput, TestDir, assert_has, json, printed_command, wait_until};
 use serde_json::json;
 
@@ -151,6 +151,18 @@ fn check_reveals_reasoning_that_has_only_a_closing_mark() {
 
     assert_has(&lab.run("--method direct", 0), "(3/3)");
     assert_eq!(limits_sent(&lab.server), [LOW, HIGH, HIGH, HIGH]);
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn budget_counts_an_answer_without_usage_by_its_length() {
+    let lab = Lab::new(|_| {
+        let reply = Reply::text(RIGHT).with_reasoning_tokens(THOUGHT);
+        ScriptedResponse::Reply(reply.with_dialect(UsageDialect::Silent))
+    });
+
+    lab.run("--method direct --budget-tokens 80000", 3);
+    assert_eq!(limits_sent(&lab.server), [LOW, HIGH, HIGH]);
 }
 
 #[test]

@@ -152,6 +152,7 @@ impl ScriptStep {
                 exchange: None,
                 role: None,
                 paid_by: None,
+                estimated_tokens: None,
                 answered_by: None,
             },
             Self::Tests { round } => SessionEvent::TestRequest {

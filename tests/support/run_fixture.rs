@@ -358,6 +358,7 @@ pub fn reply_event(speaker: Speaker, reply: &str, usage: Option<Usage>) -> Sessi
         exchange: None,
         role: None,
         paid_by: None,
+        estimated_tokens: None,
         answered_by: None,
     }
 }

@@ -145,6 +145,7 @@ fn event(problem: u32, seq: u64) -> SessionRecord {
         exchange: None,
         role: None,
         paid_by: None,
+        estimated_tokens: None,
         answered_by: None,
     };
     SessionRecord {

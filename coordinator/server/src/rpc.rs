@@ -499,9 +499,14 @@ fn trim_session_event(event: &mut SessionEvent) -> bool {
             answered_by,
             role,
             paid_by,
+            usage,
+            estimated_tokens,
             ..
         } => {
             cut_list(remarks);
+            if usage.is_some() {
+                *estimated_tokens = None;
+            }
             role.take_if(|role| json_bytes(role) > ROLE_JSON_MAX);
             let mut parameters_max = PARAMETERS_JSON_MAX;
             if let Some(model) = answered_by {

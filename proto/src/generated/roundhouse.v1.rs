@@ -693,6 +693,9 @@ pub struct Said {
     /// The run that made this call, if the answer is one of the work's `earlier_replies`; 16 bytes.
     #[prost(bytes = "bytes", optional, tag = "40")]
     pub paid_by: ::core::option::Option<::prost::bytes::Bytes>,
+    /// Without `usage`, a generous estimate of the answer's tokens, if its reasoning is visible.
+    #[prost(uint32, optional, tag = "41")]
+    pub estimated_tokens: ::core::option::Option<u32>,
 }
 /// A model as its server describes it. Each text has at most 256 bytes, and is empty if unknown.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

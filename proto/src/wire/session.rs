@@ -289,6 +289,7 @@ oneof! {
         role: optional(name),
         answered_by: optional(boxed),
         paid_by: optional(part),
+        estimated_tokens,
     }),
     FilesRead(FilesRead { files: digest }),
     CallsInFlight(CallsInFlight { n: number }),

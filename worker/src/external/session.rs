@@ -378,6 +378,7 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
             role: request.role.clone(),
             paid_by: answer.earlier.map(|call| call.paid_by),
             answered_by: answer.answered_by.clone(),
+            estimated_tokens: answer.estimated_tokens(),
         };
 
         let next_step = if answer.has_raised_limit() {

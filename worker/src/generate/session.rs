@@ -287,6 +287,7 @@ impl GenerationSession {
             (_, reply.finish) = completion.cut(&reply.text, reply.finish);
         }
         self.is_repeating = reply.has_raised_limit();
+        let estimated_tokens = reply.estimated_tokens();
         let answer = self.without_thinking(&reply.text);
         let reasoning = reply.reasoning.or(answer.reasoning);
 
@@ -319,6 +320,7 @@ impl GenerationSession {
             role: None,
             paid_by: None,
             answered_by: reply.answered_by,
+            estimated_tokens,
         });
 
         if self.is_repeating {

@@ -21,6 +21,8 @@ use crate::llm::{CallError, CallKind, LanguageModel, ModelCall, ModelReply};
 
 /// The most pairs of a run and a model that a worker remembers.
 const FINDINGS_MAX: usize = 1_024;
+/// The bytes of a token in a text with much code and arithmetic.
+const DENSE_BYTES_PER_TOKEN: usize = 3;
 
 /// The two limits of a call for which the run, and not the user, decides how long the model may reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,6 +72,16 @@ impl ModelReply {
     /// Whether the session must set this answer aside, and make its call again.
     pub(crate) fn has_raised_limit(&self) -> bool {
         RemarkForm::RAISED_LIMIT.is_among(&self.remarks)
+    }
+
+    /// Estimates the output of a whole answer that has reasoning but no usage. A budget would otherwise count its limit.
+    pub(crate) fn estimated_tokens(&self) -> Option<u32> {
+        if self.usage.is_some() || self.finish == FinishReason::Length || !self.shows_reasoning() {
+            return None;
+        }
+
+        let bytes = self.text.len() + self.reasoning.as_ref().map_or(0, String::len);
+        u32::try_from(bytes / DENSE_BYTES_PER_TOKEN).ok()
     }
 
     /// Whether the model has reasoned. Some servers neither send nor count reasoning, which then shows only in a cut-off

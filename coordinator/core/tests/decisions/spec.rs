@@ -185,6 +185,7 @@ pub(crate) fn coder_reply(problem: u32, round: u32) -> SessionEvent {
         exchange: None,
         role: None,
         paid_by: None,
+        estimated_tokens: None,
         answered_by: None,
     }
 }

@@ -273,6 +273,7 @@ fn transcript(
             // Reusing a response does not change the session. It only affects the cost, which the ledger records.
             reused: _,
             paid_by: _,
+            estimated_tokens: _,
             // The ledger has this too, so that a transcript is the same at every replica.
             answered_by: _,
             parameters,

@@ -85,6 +85,7 @@ fn full_event() -> SessionEvent {
         exchange: None,
         role: None,
         paid_by: None,
+        estimated_tokens: None,
         answered_by: None,
     }
 }

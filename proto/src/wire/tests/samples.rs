@@ -208,6 +208,7 @@ pub(super) fn response_event() -> SessionEvent {
         exchange: Some(Digest::compute(b"exchange")),
         role: Some("planner".to_owned()),
         paid_by: Some(crate::RunId::from_digest(Digest([41; 32]))),
+        estimated_tokens: Some(70_000),
         answered_by: Some(Box::new(crate::ReportedModel {
             replica: "lab/1".to_owned(),
             model: "m".to_owned(),
@@ -275,6 +276,7 @@ pub(super) fn events() -> Vec<SessionEvent> {
             exchange: None,
             role: None,
             paid_by: None,
+            estimated_tokens: None,
             answered_by: None,
         });
     }

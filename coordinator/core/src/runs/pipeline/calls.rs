@@ -17,7 +17,7 @@ const REMARKS_MAX: usize = 100;
 pub(crate) struct RunCallTotals {
     /// The total usage of all responses that have a token count.
     pub(super) usage: Usage,
-    /// An upper bound on the usage of responses without a token count.
+    /// A generous guess at the usage of responses without a token count.
     pub(super) guessed: Usage,
     /// The total cost for models whose prices are known.
     pub(super) cost: Money,
@@ -54,6 +54,7 @@ impl RunCallTotals {
             reasoning,
             finish,
             parameters,
+            estimated_tokens,
             ..
         } = event
         else {
@@ -86,7 +87,7 @@ impl RunCallTotals {
             } else if spec.session.long_reasoning_limit().is_some()
                 && let Some(limit) = sent_limit(parameters)
             {
-                limit
+                estimated_tokens.map_or(limit, |tokens| limit.min(tokens.into()))
             } else {
                 spec.session.sampling.max_tokens.into()
             };

@@ -79,6 +79,7 @@ fn event() -> impl Strategy<Value = SessionEvent> {
             exchange: (n % 2 == 1).then(|| Digest::compute(b"exchange")),
             role: None,
             paid_by: None,
+            estimated_tokens: None,
             answered_by: name_n.map(|n| {
                 let [replica, model, root, parent, weight_version, system_fingerprint] =
                     [character; 6].map(|text| text.repeat(n));
@@ -187,6 +188,7 @@ async fn long_parameters_force_other_values_into_blobs() {
             exchange: None,
             role: None,
             paid_by: None,
+            estimated_tokens: None,
             answered_by: None,
         };
         let (job, lease) = (grant(1, Vec::new()).job, LeaseId { epoch: 1, seq: 1 });
