@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary, RunSummary};
+use roundhouse_proto::token_limit::sent_limit;
 use roundhouse_proto::{FinishReason, Payload, SessionEvent, Speaker};
 use serde_json::{Map, Value};
 
 use crate::files::blobs::{BlobReader, content, text};
-use crate::model::settings::token_limit;
 use crate::model::warnings::CutOffLoss;
 
 const END_OF_REASONING: &str = "</think>";
@@ -71,7 +71,8 @@ fn costly_answers(sample: &ProblemSummary) -> Vec<Answer<'_>> {
 }
 
 fn answers_of(sample: &ProblemSummary) -> impl Iterator<Item = Answer<'_>> {
-    sample.events.iter().filter_map(Answer::from_event)
+    let received = sample.events.iter().filter(|event| !event.has_raised_limit());
+    received.filter_map(Answer::from_event)
 }
 
 struct Answer<'a> {
@@ -120,9 +121,9 @@ impl<'a> Answer<'a> {
             return false;
         }
 
-        match (token_limit(&self.sent()), token_limit(&earlier.sent())) {
+        match (sent_limit(self.parameters), sent_limit(earlier.parameters)) {
             (Some(limit), Some(earlier_limit)) => limit > earlier_limit,
-            // Cached and recorded answers have no parameters. Within a round, only such a repeat has the same prompt.
+            // Recorded answers have no parameters. Within a round, only such a repeat has the same prompt.
             _ => self.round == earlier.round,
         }
     }
