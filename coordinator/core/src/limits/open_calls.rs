@@ -205,7 +205,9 @@ impl OpenCalls {
             let usage = match call.stage {
                 CallStage::InProgress => {
                     let expected = self.expected_tokens(call.speaker, call.limit);
-                    usage_of(call.usage.input, call.usage.output.max(expected))
+                    // An answer that is already long is no nearer to its end, so the mean is added to what has arrived.
+                    let whole = call.usage.output.saturating_add(expected).min(call.limit);
+                    usage_of(call.usage.input, whole.max(expected))
                 }
                 CallStage::Ended { .. } => call.usage,
                 CallStage::Stored => Usage::NONE,

@@ -7,9 +7,9 @@
 
 use std::collections::BTreeMap;
 
-/// The first wave has at least this many calls, unless the run has fewer sessions at a time. Otherwise, one quick answer
-/// could stand for all others.
-const FIRST_WAVE_CALLS_MIN: usize = 8;
+/// The first wave has at least this many calls, unless the run has fewer sessions at a time. Otherwise, a few short
+/// answers could stand for all others.
+const FIRST_WAVE_CALLS_MIN: usize = 16;
 
 /// The lengths of one speaker's answers at the highest token limit that it has asked for.
 #[derive(Debug, Default)]

@@ -29,7 +29,7 @@ fn streaming(timing: CoordinatorTimeouts) -> TestBench {
     bench
 }
 
-fn grown_to(answer_tokens: u64) -> Event {
+pub(crate) fn grown_to(answer_tokens: u64) -> Event {
     let calls = vec![CallProgress {
         call: 1,
         silent_ms: 0,

@@ -9,6 +9,7 @@ use roundhouse_core::{Command, Event, LinkId, ProgressEvent};
 use roundhouse_proto::link::{CallEnd, CallWanted, CoordMsg, WorkerMsg};
 use roundhouse_proto::{LeaseId, Role, Speaker};
 
+use crate::broken_answers::grown_to;
 use crate::budgets::{output, refused, tokens, with_budget};
 use crate::expected::*;
 use crate::spec::*;
@@ -128,21 +129,33 @@ fn one_call_runs_while_budget_remains() {
 
 #[test]
 fn mean_is_reserved_after_the_whole_first_wave() {
-    let mut bench = TestBench::asking(&with_budget(30, tokens(850_000)), 30);
-    assert_eq!(allowed_by(&mut bench, first_calls(30)).len(), 8);
-    for problem in 2..=8 {
+    let mut bench = TestBench::asking(&with_budget(40, tokens(1_650_000)), 40);
+    assert_eq!(allowed_by(&mut bench, first_calls(40)).len(), 16);
+    for problem in 2..=16 {
         assert_eq!(allowed_by(&mut bench, first_answer(problem, 1_000)).len(), 1);
     }
     assert_eq!(bench.coordinator.mean_answer_tokens(run()), None);
 
-    assert_eq!(allowed_by(&mut bench, first_answer(1, 73_000)).len(), 15);
-    assert_eq!(bench.coordinator.mean_answer_tokens(run()), Some(10_000));
+    assert_eq!(allowed_by(&mut bench, first_answer(1, 81_000)).len(), 9);
+    assert_eq!(bench.coordinator.mean_answer_tokens(run()), Some(6_000));
 
     // An answer counts only together with the slower ones that began before it.
-    bench.on(answered(10, 1_000));
-    assert_eq!(bench.coordinator.mean_answer_tokens(run()), Some(10_000));
-    bench.on(answered(9, 39_000));
-    assert_eq!(bench.coordinator.mean_answer_tokens(run()), Some(12_000));
+    bench.on(answered(18, 1_000));
+    assert_eq!(bench.coordinator.mean_answer_tokens(run()), Some(6_000));
+    bench.on(answered(17, 29_000));
+    assert_eq!(bench.coordinator.mean_answer_tokens(run()), Some(7_000));
+}
+
+#[test]
+fn growing_answer_reserves_the_mean_on_top() {
+    let mut bench = TestBench::asking(&with_budget(1, tokens(75_000)), 1);
+    allowed_by(
+        &mut bench,
+        [wants(1, 9), answered(9, 10_000), stored(1, 1, 10_000)],
+    );
+
+    let calls = [wants(1, 1), grown_to(40_000), wants(1, 2), wants(1, 3)];
+    assert_eq!(allowed_by(&mut bench, calls), [1, 2]);
 }
 
 #[test]
