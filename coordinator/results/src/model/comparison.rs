@@ -66,6 +66,8 @@ pub(crate) enum Reason {
     Unfinished { samples: usize },
     /// The outcome depends on how the missing samples would have ended.
     MissingSamples { samples: usize },
+    /// The method leads, but answers of the baseline were cut off at a lower limit than both sides were meant to have.
+    LowerTokenLimit,
     /// The method leads, but an older release did not record the public scores by which retrying chooses.
     UnrecordedPublicScores,
     /// The method leads at a higher cost, and further tries could remove its lead.

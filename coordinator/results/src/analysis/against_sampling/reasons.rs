@@ -2,6 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use roundhouse_proto::REASONING_MAX_TOKENS;
+use roundhouse_proto::token_limit::limit_in;
+
 use super::Outcome;
 use super::sides::{Side, Sides};
 use crate::model::answered_by::AnsweringModel;
@@ -9,6 +12,7 @@ use crate::model::comparison::Reason;
 use crate::model::measurement::{Aspect, Difference};
 use crate::model::retry::CostUnit;
 use crate::model::stages::TRIES_MAX;
+use crate::model::summary::SummaryDocument;
 use crate::statistics::retry::EqualCostTest;
 
 impl Reason {
@@ -46,6 +50,7 @@ impl Reason {
         let fewest_tries = sides.open_problems().map(|(_, tries)| tries.len()).min();
 
         match test.outcome() {
+            Outcome::Better if has_had_less_room(sides) => Some(Self::LowerTokenLimit),
             Outcome::Better | Outcome::CannotTell if lacks_public_scores => {
                 Some(Self::UnrecordedPublicScores)
             }
@@ -57,6 +62,34 @@ impl Reason {
             Outcome::Better | Outcome::Worse | Outcome::NoDifferenceFound => None,
         }
     }
+}
+
+/// Whether a stage of the baseline has cut-off answers, and calls with at most half of the method's room for long reasoning.
+/// That happens if a quota has lowered its limit, or if an older release has cached its answers.
+fn has_had_less_room(sides: &Sides<'_>) -> bool {
+    let method_limit = sides.method.summaries().flat_map(sent_limits).max().unwrap_or(0);
+    if method_limit <= REASONING_MAX_TOKENS.into() {
+        return false;
+    }
+
+    let was_meant_to_have_it = |summary: &&SummaryDocument| {
+        let provenance = summary.provenance.as_ref();
+        provenance.is_some_and(|provenance| u64::from(provenance.sampling.max_tokens) >= method_limit)
+    };
+    let is_lower = |limit: u64| 2 * limit <= method_limit;
+    sides
+        .baseline
+        .summaries()
+        .filter(was_meant_to_have_it)
+        .any(|summary| summary.answers_cut_off > 0 && sent_limits(summary).any(is_lower))
+}
+
+fn sent_limits(summary: &SummaryDocument) -> impl Iterator<Item = u64> {
+    let requests = summary
+        .provenance
+        .iter()
+        .flat_map(|provenance| &provenance.requests);
+    requests.filter_map(|group| limit_in(&group.parameters))
 }
 
 fn crashing_workers(sides: [&Side<'_>; 2]) -> Option<Reason> {

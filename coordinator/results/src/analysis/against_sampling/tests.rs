@@ -138,6 +138,24 @@ fn different_models_need_prices() {
 }
 
 #[test]
+fn lead_over_a_baseline_with_less_room_is_no_win() {
+    let sent_with = |samples, limit: u32| {
+        let mut run = run(&[samples], 100);
+        let summary = summary_of(&mut run);
+        summary.answers_cut_off = 1;
+        let provenance = summary.provenance.get_or_insert_default();
+        provenance.sampling.max_tokens = 131_072;
+        provenance.requests =
+            serde_json::from_value(json!([{"parameters": {"max_tokens": limit}, "calls": 1}])).unwrap();
+        run
+    };
+    let against = |limit| compare_at(&sent_with("ff", limit), &sent_with("P", 131_072), &Prices::new());
+
+    assert_eq!(against(130_000).outcome, Outcome::Better);
+    assert_eq!(against(32_768).reasons, [Reason::LowerTokenLimit]);
+}
+
+#[test]
 fn only_small_gaps_are_estimated() {
     let few = compare(&["uPPPPPPPPPPPPPPPPPPP"], &["P"], 100);
     assert_eq!(

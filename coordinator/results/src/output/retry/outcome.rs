@@ -106,6 +106,7 @@ impl RetryTexts {
             Reason::MissingPrices { models } => fill(self.missing_prices, &[&shown(&models.join(", "))]),
             Reason::Unfinished { samples } => fill(self.open_samples, &[samples]),
             Reason::MissingSamples { samples } => fill(self.missing_samples, &[samples]),
+            Reason::LowerTokenLimit => self.lower_token_limit.to_owned(),
             Reason::UnrecordedPublicScores => self.unrecorded_public_scores.to_owned(),
             Reason::TooFewTries | Reason::TriesExhausted { .. } => self.too_few_tries.to_owned(),
         }
@@ -144,7 +145,7 @@ impl RetryTexts {
             Some(Reason::TemperatureIgnored) => (self.fix_temperature, fresh),
             Some(Reason::UncountedAnswers) => (self.fix_calls, fresh),
             Some(Reason::MissingTokenCounts) => (self.fix_counts, fresh),
-            Some(Reason::UnrecordedPublicScores) => (self.settle, fresh),
+            Some(Reason::LowerTokenLimit | Reason::UnrecordedPublicScores) => (self.settle, fresh),
             Some(Reason::MissingPrices { models }) => {
                 let prices = models
                     .iter()
