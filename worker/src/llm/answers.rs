@@ -13,15 +13,15 @@ use roundhouse_proto::{Digest, FinishReason, REASONING_MAX_TOKENS, ReportedModel
 use serde::{Deserialize, Serialize};
 
 use crate::llm::checkpoint::CheckpointStamp;
+use crate::llm::reasoning::has_lacked_quota;
 use crate::llm::relayed::raw;
-use crate::llm::remote::is_cut_off_by_account;
 use crate::llm::{CallError, CallKind, LanguageModel, ModelCall, ModelReply};
 
 /// Version of the file format and of the cache key.
 const VERSION: u32 = 1;
 /// The note on an answer that an older release has cached.
 const FORMER_LIMIT: &str = "some cached answers were cut off at the 32,768 tokens of an earlier release; to ask for all \
-    answers again with more room, set `--max-tokens`";
+    answers again with more room, use a new directory for `--answers`, and a new `--name`";
 /// The number of keys that are tried for a call: its own, and one each for another path, version and content of the weights.
 const KEYS_MAX: u32 = 4;
 
@@ -315,15 +315,15 @@ impl<M: LanguageModel> LanguageModel for CachingModel<'_, M> {
         }
 
         let reply = self.model.call(call).await?;
-        // A content filter or a gateway may decide differently next time, and the user may increase the context or the quota.
+        // A content filter or a gateway may decide differently next time, and the user may increase the context size.
         let may_differ = reply.finish == FinishReason::ContentFilter
             || reply
                 .answered_by
                 .as_deref()
                 .is_some_and(ReportedModel::is_fallback)
-            || is_cut_off_by_account(&reply)
             || reply.was_cut_by_context(call.sampling.max_tokens);
-        if !may_differ {
+        // An answer that lacked quota has the same key as its own repeat.
+        if !may_differ && !has_lacked_quota(call, &reply) {
             let (cache_key, _) = self.look_up(call).await;
             self.answers.store(cache_key, self.entry_for(&reply)).await;
         }

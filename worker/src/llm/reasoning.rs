@@ -148,7 +148,7 @@ impl<M: LanguageModel> LanguageModel for RaisingModel<'_, M> {
         let mut reply = self.model.call(&call.with_limit(limit)).await?;
 
         let needs_repeat = if starts_high {
-            has_lacked_quota(call, range, &reply)
+            has_lacked_quota(call, &reply)
         } else {
             self.is_cut_off_reasoning(server, call, &reply).await
         };
@@ -190,9 +190,11 @@ impl<M> RaisingModel<'_, M> {
 }
 
 /// Whether an account's quota or credit has cut off a built-in method's answer below the limit that its repeat insists on.
-fn has_lacked_quota(call: &ModelCall, range: LimitRange, reply: &ModelReply) -> bool {
-    let may_repeat =
-        matches!(call.kind, CallKind::Conversation { .. }) && range.former < REASONING_MAX_TOKENS;
+pub(super) fn has_lacked_quota(call: &ModelCall, reply: &ModelReply) -> bool {
+    let is_first = call
+        .limit_range
+        .is_some_and(|range| range.former < REASONING_MAX_TOKENS);
+    let may_repeat = is_first && matches!(call.kind, CallKind::Conversation { .. });
     let was_low = || sent_limit(&reply.parameters).is_some_and(|sent| sent < REASONING_MAX_TOKENS.into());
     may_repeat && is_cut_off_by_account(reply) && was_low()
 }

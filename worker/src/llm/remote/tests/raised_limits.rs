@@ -30,6 +30,22 @@ fn allowing(tokens_max: u64, refusal: fn() -> ScriptedResponse) -> ModelServer {
     })
 }
 
+fn with_cache<'a>(model: &'a RemoteModel, answers: &'a AnswerCache) -> impl LanguageModel + 'a {
+    CachingModel {
+        model: GatedModel { model, gate: () },
+        answers,
+        origin: "lab",
+        weights: ReportedModel::default(),
+        checkpoint: None,
+        sample: 0,
+        skip_cached_answers: false,
+    }
+}
+
+fn cut_off() -> ScriptedResponse {
+    ScriptedResponse::Reply(Scripted::text("").with_finish("length"))
+}
+
 fn limits_sent(server: &ModelServer) -> Vec<u32> {
     let requests = server.requests().into_iter();
     requests
@@ -129,21 +145,11 @@ fn thinking_budget_does_not_grow_with_a_raised_limit() {
 
 #[tokio::test]
 async fn cached_repeat_under_the_former_rule_is_not_drawn_again() {
-    let server = ModelServer::start(|_| ScriptedResponse::Reply(Scripted::text("").with_finish("length")));
+    let server = ModelServer::start(|_| cut_off());
     let client = model(&server.url(), call_options());
     let dir = tempfile::tempdir().unwrap();
-    let caching = CachingModel {
-        model: GatedModel {
-            model: &client,
-            gate: (),
-        },
-        answers: &AnswerCache::open(dir.path()).unwrap(),
-        origin: "lab",
-        weights: ReportedModel::default(),
-        checkpoint: None,
-        sample: 0,
-        skip_cached_answers: false,
-    };
+    let answers = AnswerCache::open(dir.path()).unwrap();
+    let caching = with_cache(&client, &answers);
     let former_repeat = ModelCall {
         ask: 1,
         ..ask().with_limit(FORMER)
@@ -162,4 +168,20 @@ async fn cached_repeat_under_the_former_rule_is_not_drawn_again() {
     caching.call(&ask().with_limit(FORMER)).await.unwrap();
     caching.call(&raised_from(FORMER)).await.unwrap();
     assert_eq!(limits_sent(&server), [FORMER, FORMER, HIGH]);
+}
+
+#[tokio::test]
+async fn answer_that_a_quota_has_cut_off_is_not_drawn_again() {
+    let server = ModelServer::in_sequence([over_quota().with_header("Retry-After", "86400"), cut_off()]);
+    let client = model(&server.url(), call_options());
+    let dir = tempfile::tempdir().unwrap();
+    let answers = AnswerCache::open(dir.path()).unwrap();
+
+    for _ in 0..2 {
+        with_cache(&client, &answers)
+            .call(&raised_from(LOW))
+            .await
+            .unwrap();
+    }
+    assert_eq!(limits_sent(&server), [HIGH, 65_536]);
 }
