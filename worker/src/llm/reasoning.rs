@@ -21,6 +21,9 @@ use crate::llm::{CallError, CallKind, LanguageModel, ModelCall, ModelReply};
 
 /// The most pairs of a run and a model that a worker remembers.
 const FINDINGS_MAX: usize = 1_024;
+/// The note on a cut-off answer that may have been reasoning.
+const UNCHECKED: &str = "a cut-off answer is not requested again, because the check whether the model reasons has \
+    failed; if it does reason, set `--max-tokens`";
 /// The bytes of a token in a text with much code and arithmetic.
 const DENSE_BYTES_PER_TOKEN: usize = 3;
 
@@ -99,8 +102,8 @@ impl ModelReply {
     }
 }
 
-/// Whether a model reasons, once that is known.
-type Finding = Arc<OnceCell<bool>>;
+/// Whether a model reasons, once that is known. It holds `None` if the check has failed.
+type Finding = Arc<OnceCell<Option<bool>>>;
 
 /// What a worker has found out about the models of each run. Another run may have other options or weights.
 pub(crate) struct ReasoningFindings(Mutex<LruCache<(RunId, Digest), Finding>>);
@@ -114,13 +117,15 @@ impl Default for ReasoningFindings {
 impl ReasoningFindings {
     fn note_reasoning(&self, run: RunId, model: &str) {
         let key = (run, Digest::compute(model.as_bytes()));
-        self.0.lock().insert(key, Arc::new(OnceCell::from(true)), 0);
+        self.0.lock().insert(key, Arc::new(OnceCell::from(Some(true))), 0);
     }
 
+    /// Returns the finding that all sessions share. A failed check is repeated, but not by each session that waited for it.
     fn finding(&self, run: RunId, model: &str) -> Finding {
         let key = (run, Digest::compute(model.as_bytes()));
         let mut findings = self.0.lock();
-        let finding = findings.find(key).unwrap_or_default();
+        let has_not_failed = |finding: &Finding| finding.get() != Some(&None);
+        let finding = findings.find(key).filter(has_not_failed).unwrap_or_default();
         findings.insert(key, Arc::clone(&finding), 0);
         finding
     }
@@ -150,7 +155,7 @@ impl<M: LanguageModel> LanguageModel for RaisingModel<'_, M> {
         let needs_repeat = if starts_high {
             has_lacked_quota(call, &reply)
         } else {
-            self.is_cut_off_reasoning(server, call, &reply).await
+            self.is_cut_off_reasoning(server, call, &mut reply).await
         };
         if needs_repeat {
             self.raised_models.lock().insert(call.model.clone());
@@ -164,7 +169,12 @@ impl<M: LanguageModel> LanguageModel for RaisingModel<'_, M> {
 
 impl<M> RaisingModel<'_, M> {
     /// Whether a model that reasons has used up the low limit of `call`.
-    async fn is_cut_off_reasoning(&self, server: &RemoteModel, call: &ModelCall, reply: &ModelReply) -> bool {
+    async fn is_cut_off_reasoning(
+        &self,
+        server: &RemoteModel,
+        call: &ModelCall,
+        reply: &mut ModelReply,
+    ) -> bool {
         if reply.shows_reasoning() {
             self.findings.note_reasoning(self.run, &call.model);
         }
@@ -178,14 +188,20 @@ impl<M> RaisingModel<'_, M> {
 
         // Without a reasoning parser, only the end of the reasoning has a mark, so a cut-off answer looks like a loop.
         let finding = self.findings.finding(self.run, &call.model);
-        let checked = finding.get_or_try_init(|| Box::pin(server.reasons_in(call)));
-        match checked.await {
-            Ok(reasons) => *reasons,
-            Err(error) => {
-                tracing::warn!(model = call.model, %error, "the check for reasoning failed");
-                false
-            }
+        let check = || async {
+            let checked = Box::pin(server.reasons_in(call)).await;
+            checked
+                .inspect_err(|error| tracing::info!(%error, "the check for reasoning failed"))
+                .ok()
+        };
+        let checked = *finding.get_or_init(check).await;
+
+        // Another answer may have shown reasoning meanwhile.
+        let reasons = self.findings.finding(self.run, &call.model).get() == Some(&Some(true));
+        if !reasons && checked.is_none() {
+            reply.remarks.push(UNCHECKED.to_owned());
         }
+        reasons
     }
 }
 
