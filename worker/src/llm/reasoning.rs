@@ -148,7 +148,7 @@ impl<M: LanguageModel> LanguageModel for RaisingModel<'_, M> {
             return self.model.call(call).await;
         };
 
-        let starts_high = call.raised_range().is_some() || self.raised_models.lock().contains(&call.model);
+        let starts_high = self.starts_high(server, call, range);
         let limit = if starts_high { range.high } else { range.low };
         let mut reply = self.model.call(&call.with_limit(limit)).await?;
 
@@ -168,6 +168,17 @@ impl<M: LanguageModel> LanguageModel for RaisingModel<'_, M> {
 }
 
 impl<M> RaisingModel<'_, M> {
+    fn starts_high(&self, server: &RemoteModel, call: &ModelCall, range: LimitRange) -> bool {
+        if call.raised_range().is_some() || range.former > range.low {
+            return true;
+        }
+
+        // A built-in method's repeat has a larger thinking budget, which must not be only for the first samples.
+        let is_built_in = matches!(call.kind, CallKind::Conversation { .. });
+        let must_start_low = is_built_in && server.has_thinking_budget(&call.model);
+        !must_start_low && self.raised_models.lock().contains(&call.model)
+    }
+
     /// Whether a model that reasons has used up the low limit of `call`.
     async fn is_cut_off_reasoning(
         &self,

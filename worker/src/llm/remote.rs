@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use active_call::ActiveCall;
-use adaptation::RequestAdaptation;
+use adaptation::{OptionalParameter, RequestAdaptation};
 use fault::{OutageCause, RequestFailure};
 use parking_lot::Mutex;
 use reqwest::Client;
@@ -215,6 +215,12 @@ impl RemoteModel {
     pub async fn weights(&self, model: &str) -> ReportedModel {
         let expected = self.list.expected(&self.http, &self.endpoint, model).await;
         expected.reported(&self.endpoint, &identity::NamedModel::default())
+    }
+
+    /// Whether `model` is known to take its reasoning effort as a share of the token limit, as older models of Claude do.
+    pub(crate) fn has_thinking_budget(&self, model: &str) -> bool {
+        let without = self.adaptation(model).without;
+        without.contains(&OptionalParameter::AdaptiveThinking) || without.contains(&OptionalParameter::Effort)
     }
 
     fn adaptation(&self, model: &str) -> RequestAdaptation {
