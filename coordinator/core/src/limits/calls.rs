@@ -227,6 +227,12 @@ impl Coordinator {
         }
 
         self.end_open_call(now, call_id, end, effects);
+        // The waiting calls have been requested before this answer was known.
+        if let Some(session) = self.limiter.session_of(call_id)
+            && self.limiter.waiting_calls(session.run).next().is_some()
+        {
+            self.stop_if_unexpectedly_dear(&session, effects);
+        }
         if let Some((address, reduction)) = self.limiter.ended(now.monotonic_ms, call_id, end) {
             self.tally.window_decreases += 1;
             if reduction.is_notable {

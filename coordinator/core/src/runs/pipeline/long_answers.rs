@@ -12,6 +12,8 @@ use crate::views::status::RunState;
 /// The highest mean of the answers' tokens that needs no budget. It is the most that an answer could cost in release 0.7,
 /// which repeated a call of 4,096 tokens with 32,768.
 const UNBUDGETED_MEAN_MAX: u64 = 36_864;
+/// While the first wave is open, the mean needs this many answers, and two for each slot.
+const ANSWERS_MIN: u32 = 16;
 
 impl Run {
     /// Whether the run should stop now, if its calls cost money.
@@ -25,7 +27,20 @@ impl Run {
         let is_wave_long = self
             .mean_answer_tokens()
             .is_some_and(|mean| mean > UNBUDGETED_MEAN_MAX);
-        is_wave_long && self.paid_tokens_per_answer() > UNBUDGETED_MEAN_MAX
+        if is_wave_long && self.paid_tokens_per_answer() > UNBUDGETED_MEAN_MAX {
+            return true;
+        }
+
+        // A gateway that ends every long call lets no wave finish.
+        let has_broken_wave = self.broken.calls >= self.record.generation_slots.max(2);
+        if has_broken_wave && self.tokens_per_begun_answer() > UNBUDGETED_MEAN_MAX {
+            return true;
+        }
+
+        // One paused call can keep the first wave open for hours, and calls with different limits never fill it.
+        let answers = self.calls.paid_answers;
+        let has_enough = answers >= ANSWERS_MIN.max(self.record.generation_slots.saturating_mul(2));
+        has_enough && self.calls.usage.output / u64::from(answers) > UNBUDGETED_MEAN_MAX
     }
 
     /// Whether the run has stopped for that reason, and still has no budget.
@@ -34,7 +49,8 @@ impl Run {
     }
 
     pub(super) fn describe_long_answers(&self) -> String {
-        let mean = describe_tokens(self.paid_tokens_per_answer() as f64);
+        let tokens = self.paid_tokens_per_answer().max(self.tokens_per_begun_answer());
+        let mean = describe_tokens(tokens as f64);
         format!("{}, and its answers average {mean}", RunState::NO_BUDGET)
     }
 
@@ -51,12 +67,25 @@ impl Run {
 
         let missing_answers = |problem| (per_session - answer_count(problem)).max(1.0);
         let remaining: f64 = open.into_iter().map(missing_answers).sum();
-        let growth = 1.0 + remaining / f64::from(self.calls.paid_answers.max(1));
+        let growth = 1.0 + remaining / f64::from(self.begun_answers().max(1));
 
         let spent = self.spent();
         let bill = self.describe_bill(spent.tokens as f64 * growth, spent.cost.dollars() * growth);
-        let bound = if ended.is_empty() { "at least" } else { "about" };
-        format!("the whole run would take {bound} {bill}")
+        let doubt = if ended.is_empty() {
+            ", which is a guess, since no sample has finished"
+        } else {
+            ""
+        };
+        format!("the whole run would take about {bill}{doubt}")
+    }
+
+    fn begun_answers(&self) -> u32 {
+        self.calls.paid_answers.saturating_add(self.broken.calls)
+    }
+
+    fn tokens_per_begun_answer(&self) -> u64 {
+        let tokens = self.calls.usage.plus(self.broken.usage).output;
+        tokens / u64::from(self.begun_answers().max(1))
     }
 
     fn paid_tokens_per_answer(&self) -> u64 {
