@@ -15,6 +15,8 @@ use crate::views::status::CallsInProgress;
 /// How long a reservation waits for a message that is due: the answer of a call that has ended, or the calls of a worker
 /// that has returned. Neither is certain to come, since a worker may discard an answer, or have no call.
 const MESSAGE_WAIT_MS: u64 = 30_000;
+/// All later steps of a session count as this one.
+const LAST_STEP: u32 = 16;
 
 /// The calls of one run that its spending does not include yet.
 #[derive(Debug, Default)]
@@ -22,14 +24,23 @@ pub(crate) struct OpenCalls {
     sessions: BTreeMap<JobId, Vec<OpenCall>>,
     /// The sessions whose workers have yet to report their calls, and since when each worker has been back.
     unreported: BTreeMap<JobId, Option<u64>>,
-    /// Each speaker has its own waves, because a short plan says nothing about the length of a program.
-    waves: BTreeMap<Speaker, Waves>,
+    /// Each step has its own waves, because a short plan says nothing about the length of a program.
+    waves: BTreeMap<Step, Waves>,
+    /// The answers of each session that ended before their limit. A cut-off call and its repeat are the same step.
+    whole_answers: BTreeMap<(JobId, Speaker), u32>,
+}
+
+/// A call's position in its session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Step {
+    speaker: Speaker,
+    earlier_answers: u32,
 }
 
 #[derive(Debug)]
 struct OpenCall {
     id: CallId,
-    speaker: Speaker,
+    step: Step,
     limit: u64,
     place: WavePlace,
     /// The estimated tokens of the prompt, and of the answer so far.
@@ -53,20 +64,24 @@ impl OpenCalls {
     /// Notes that a session asks for a call, or reports one.
     pub(super) fn want(&mut self, session: JobId, request: &CallRequest) {
         self.unreported.remove(&session);
-        let waves = self.waves.entry(request.speaker).or_default();
+        let step = self.next_step(session, request.speaker);
+        let waves = self.waves.entry(step).or_default();
         waves.want(request.answer_tokens_max);
     }
 
     pub(super) fn begin(&mut self, session: JobId, request: &CallRequest) {
+        let step = self.next_step(session, request.speaker);
         let calls = self.sessions.entry(session).or_default();
         if calls.iter().any(|call| call.id == request.id) {
             return;
         }
 
-        let waves = self.waves.entry(request.speaker).or_default();
+        // The session may have reached another step while this call waited.
+        let waves = self.waves.entry(step).or_default();
+        waves.want(request.answer_tokens_max);
         calls.push(OpenCall {
             id: request.id,
-            speaker: request.speaker,
+            step,
             limit: request.answer_tokens_max,
             place: waves.begin(request.answer_tokens_max),
             usage: usage_of(request.prompt_tokens, 0),
@@ -94,7 +109,7 @@ impl OpenCalls {
         let calls = self.sessions.get_mut(&session)?;
         let index = calls.iter().position(|call| call.id == id)?;
         let mut call = calls.remove(index);
-        let waves = self.waves.entry(call.speaker).or_default();
+        let waves = self.waves.entry(call.step).or_default();
 
         let Some(tokens) = end.tokens else {
             waves.withdraw(call.place);
@@ -105,6 +120,13 @@ impl OpenCalls {
         let beyond_prompt = tokens.saturating_sub(call.usage.input);
         let output = end.answer_tokens.unwrap_or(beyond_prompt);
         waves.answer(call.place, output, session_count);
+        if output < call.limit {
+            *self
+                .whole_answers
+                .entry((session, call.step.speaker))
+                .or_default() += 1;
+        }
+
         if call.stage == CallStage::Stored {
             return None;
         }
@@ -144,7 +166,7 @@ impl OpenCalls {
     pub(crate) fn forget(&mut self, session: JobId) {
         self.unreported.remove(&session);
         for call in self.sessions.remove(&session).unwrap_or_default() {
-            self.waves.entry(call.speaker).or_default().withdraw(call.place);
+            self.waves.entry(call.step).or_default().withdraw(call.place);
         }
     }
 
@@ -165,7 +187,7 @@ impl OpenCalls {
                 CallStage::Ended { at_ms } => is_leased(session) && is_recent(at_ms),
             };
             for call in calls.extract_if(.., |call| !is_open(call)) {
-                self.waves.entry(call.speaker).or_default().withdraw(call.place);
+                self.waves.entry(call.step).or_default().withdraw(call.place);
             }
         }
         self.sessions.retain(|_, calls| !calls.is_empty());
@@ -195,7 +217,11 @@ impl OpenCalls {
 
     /// Returns the usage to reserve for a call that has not begun.
     pub(super) fn expected_usage(&self, request: &CallRequest) -> Usage {
-        let output = self.expected_tokens(request.speaker, request.answer_tokens_max);
+        let limit = request.answer_tokens_max;
+        let step = request
+            .session
+            .map(|session| self.next_step(session, request.speaker));
+        let output = step.map_or(limit, |step| self.expected_tokens(step, limit));
         usage_of(request.prompt_tokens, output)
     }
 
@@ -204,7 +230,7 @@ impl OpenCalls {
         let known = self.sessions.values().flatten().map(|call| {
             let usage = match call.stage {
                 CallStage::InProgress => {
-                    let expected = self.expected_tokens(call.speaker, call.limit);
+                    let expected = self.expected_tokens(call.step, call.limit);
                     // An answer that is already long is no nearer to its end, so the mean is added to what has arrived.
                     let whole = call.usage.output.saturating_add(expected).min(call.limit);
                     usage_of(call.usage.input, whole.max(expected))
@@ -212,12 +238,15 @@ impl OpenCalls {
                 CallStage::Ended { .. } => call.usage,
                 CallStage::Stored => Usage::NONE,
             };
-            (call.speaker, usage)
+            (call.step.speaker, usage)
         });
 
-        let assumed_tokens = self.expected_tokens(Speaker::Coder, self.highest_limit().max(run_limit));
-        let assumed = (Speaker::Coder, usage_of(0, assumed_tokens));
-        known.chain(std::iter::repeat_n(assumed, self.unreported.len()))
+        let limit = self.highest_limit().max(run_limit);
+        let assumed = self.unreported.keys().map(move |session| {
+            let step = self.next_step(*session, Speaker::Coder);
+            (step.speaker, usage_of(0, self.expected_tokens(step, limit)))
+        });
+        known.chain(assumed)
     }
 
     /// Returns the mean tokens of an answer at the highest limit.
@@ -230,8 +259,16 @@ impl OpenCalls {
         self.waves.values().map(Waves::limit).max().unwrap_or(0)
     }
 
-    fn expected_tokens(&self, speaker: Speaker, limit: u64) -> u64 {
-        let waves = self.waves.get(&speaker);
+    fn next_step(&self, session: JobId, speaker: Speaker) -> Step {
+        let answers = self.whole_answers.get(&(session, speaker)).copied().unwrap_or(0);
+        Step {
+            speaker,
+            earlier_answers: answers.min(LAST_STEP),
+        }
+    }
+
+    fn expected_tokens(&self, step: Step, limit: u64) -> u64 {
+        let waves = self.waves.get(&step);
         waves.map_or(limit, |waves| waves.expected_tokens(limit))
     }
 }

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 /// answers could stand for all others.
 const FIRST_WAVE_CALLS_MIN: usize = 16;
 
-/// The lengths of one speaker's answers at the highest token limit that it has asked for.
+/// The lengths of the answers in one step of a method, at the highest token limit that it has asked for.
 #[derive(Debug, Default)]
 pub(super) struct Waves {
     limit: u64,
@@ -75,7 +75,7 @@ impl Waves {
 
     /// Returns the tokens to reserve for the answer of a call with this limit.
     pub(super) fn expected_tokens(&self, limit: u64) -> u64 {
-        match mean_tokens([self]) {
+        match mean_tokens([self]).filter(|_| limit <= self.limit) {
             None => limit,
             Some(mean) if limit < self.limit => mean.min(limit),
             // This may exceed the limit, because an older worker raises it without saying so.
@@ -92,11 +92,11 @@ impl Waves {
     }
 }
 
-/// Returns the mean tokens of an answer, over the speakers whose first wave has ended.
-pub(super) fn mean_tokens<'a>(speakers: impl IntoIterator<Item = &'a Waves>) -> Option<u64> {
+/// Returns the mean tokens of an answer, over the steps whose first wave has ended.
+pub(super) fn mean_tokens<'a>(steps: impl IntoIterator<Item = &'a Waves>) -> Option<u64> {
     let mut tokens: u64 = 0;
     let mut count = 0;
-    for waves in speakers {
+    for waves in steps {
         if waves
             .first_wave_size
             .is_some_and(|size| waves.answer_count >= size)

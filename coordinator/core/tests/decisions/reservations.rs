@@ -148,14 +148,23 @@ fn mean_is_reserved_after_the_whole_first_wave() {
 
 #[test]
 fn growing_answer_reserves_the_mean_on_top() {
-    let mut bench = TestBench::asking(&with_budget(1, tokens(75_000)), 1);
-    allowed_by(
-        &mut bench,
-        [wants(1, 9), answered(9, 10_000), stored(1, 1, 10_000)],
-    );
+    let mut bench = TestBench::asking(&with_budget(2, tokens(205_000)), 2);
+    allowed_by(&mut bench, [wants(2, 8), wants(2, 9)]);
+    for (seq, call) in [(1, 8), (2, 9)] {
+        allowed_by(&mut bench, [answered(call, 40_000), stored(2, seq, 40_000)]);
+    }
 
     let calls = [wants(1, 1), grown_to(40_000), wants(1, 2), wants(1, 3)];
     assert_eq!(allowed_by(&mut bench, calls), [1, 2]);
+}
+
+#[test]
+fn short_plan_says_nothing_about_its_drafts() {
+    let mut bench = TestBench::asking(&with_budget(1, tokens(250_000)), 1);
+    allowed_by(&mut bench, first_calls(1).chain(first_answer(1, 2_000)));
+
+    let drafts = (2..=9).map(|call| wants(1, call));
+    assert_eq!(allowed_by(&mut bench, drafts), [2, 3]);
 }
 
 #[test]
