@@ -141,6 +141,7 @@ impl ConcludedExperiment<'_> {
                     command.set("answers-id", name);
                 }
             }
+            Remedy::TokenLimit(limit) => command.set("max-tokens", limit),
             Remedy::Prices(prices) => {
                 command
                     .flags

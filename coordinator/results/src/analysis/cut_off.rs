@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary, RunSummary};
 use roundhouse_proto::token_limit::sent_limit;
-use roundhouse_proto::{FinishReason, Payload, SessionEvent, Speaker};
+use roundhouse_proto::{FinishReason, Payload, REASONING_MAX_TOKENS, SessionEvent, Speaker};
 use serde_json::{Map, Value};
 
 use crate::files::blobs::{BlobReader, content, text};
@@ -13,6 +13,8 @@ use crate::model::warnings::CutOffLoss;
 const END_OF_REASONING: &str = "</think>";
 /// How many of a model's finished replies are searched for that mark.
 const SEARCHED_REPLIES_MAX: usize = 8;
+/// Cut-off answers are common if at least this percentage of the samples has failed with one.
+const COMMON_PERCENT: usize = 5;
 
 /// Returns `None` if a higher token limit cannot raise the score. A base model's limit is a part of its protocol.
 pub(super) fn for_run(run: &RunSummary, blobs: &dyn BlobReader) -> Option<CutOffLoss> {
@@ -43,8 +45,12 @@ pub(super) fn for_run(run: &RunSummary, blobs: &dyn BlobReader) -> Option<CutOff
 
         let may_loop = |answer: &Answer<'_>| (is_inline || answer.shows_reasoning()) && answer.is_greedy();
         loss.inline_reasoning |= is_inline;
+        loss.unexpected_reasoning |= is_inline || cut_off.iter().any(Answer::shows_reasoning);
         loss.greedy_reasoning |= cut_off.iter().any(may_loop);
     }
+
+    let is_common = 100 * loss.samples >= COMMON_PERCENT * run.problems.len();
+    loss.unexpected_reasoning &= is_common && session.reasoning_max_tokens == Some(REASONING_MAX_TOKENS);
 
     // The flag cannot remove a temperature that only an external method has asked for.
     loss.greedy_reasoning &= session.sampling.temperature == Some(0.0);

@@ -68,6 +68,8 @@ pub(crate) enum Reason {
     MissingSamples { samples: usize },
     /// The method leads, but answers of the baseline were cut off at a lower limit than both sides were meant to have.
     LowerTokenLimit,
+    /// The method leads, but the baseline's reasoning was cut off at the limit for a model that does not reason.
+    UnexpectedReasoning,
     /// The method leads, but an older release did not record the public scores by which retrying chooses.
     UnrecordedPublicScores,
     /// The method leads at a higher cost, and further tries could remove its lead.

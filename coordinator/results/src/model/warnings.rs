@@ -49,6 +49,9 @@ pub struct CutOffLoss {
     pub(crate) inline_reasoning: bool,
     /// Whether reasoning was cut off at a temperature of 0.
     pub(crate) greedy_reasoning: bool,
+    /// Whether a comparison has chosen the limit for a model that does not reason, and it has often cut off reasoning.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) unexpected_reasoning: bool,
 }
 
 impl CutOffLoss {

@@ -1,6 +1,6 @@
 //! Fits a raised token limit to an account whose quota or credit counts the whole limit, as at Azure and OpenRouter.
 //!
-//! A limit that the user has chosen is never lowered here. Nor does a rate limit lower one that the server has accepted
+//! The limit of `--max-tokens` is never lowered here. Nor does a rate limit lower one that the server has accepted
 //! before, because a score must not depend on the load.
 
 use std::time::Duration;

@@ -51,6 +51,7 @@ impl Reason {
 
         match test.outcome() {
             Outcome::Better if has_had_less_room(sides) => Some(Self::LowerTokenLimit),
+            Outcome::Better if has_reasoned_unexpectedly(&sides.baseline) => Some(Self::UnexpectedReasoning),
             Outcome::Better | Outcome::CannotTell if lacks_public_scores => {
                 Some(Self::UnrecordedPublicScores)
             }
@@ -64,8 +65,8 @@ impl Reason {
     }
 }
 
-/// Whether a stage of the baseline has cut-off answers, and calls with at most half of the method's room for long reasoning.
-/// That happens if a quota has lowered its limit, or if an older release has cached its answers.
+/// Whether a stage of the baseline has cut-off answers, and clearly less room for long reasoning than the method.
+/// That happens if a quota or a smaller context has lowered its limit, or if an older release has cached its answers.
 fn has_had_less_room(sides: &Sides<'_>) -> bool {
     let method_limit = sides.method.summaries().flat_map(sent_limits).max().unwrap_or(0);
     if method_limit <= REASONING_MAX_TOKENS.into() {
@@ -76,12 +77,31 @@ fn has_had_less_room(sides: &Sides<'_>) -> bool {
         let provenance = summary.provenance.as_ref();
         provenance.is_some_and(|provenance| u64::from(provenance.sampling.max_tokens) >= method_limit)
     };
-    let is_lower = |limit: u64| 2 * limit <= method_limit;
+
+    // The room in one context varies with the prompt, so a smaller gap counts only if all calls have it.
+    let is_far_lower = |limit: u64| 2 * limit <= method_limit;
+    let method_limits = sides.method.summaries().flat_map(sent_limits);
+    let method_floor = method_limits
+        .filter(|limit| !is_far_lower(*limit))
+        .min()
+        .unwrap_or(0);
+    let has_less_room = |summary: &SummaryDocument| {
+        let highest = sent_limits(summary).max();
+        highest.is_some_and(|limit| 10 * limit < 9 * method_floor) || sent_limits(summary).any(is_far_lower)
+    };
+
     sides
         .baseline
         .summaries()
         .filter(was_meant_to_have_it)
-        .any(|summary| summary.answers_cut_off > 0 && sent_limits(summary).any(is_lower))
+        .any(|summary| summary.answers_cut_off > 0 && has_less_room(summary))
+}
+
+fn has_reasoned_unexpectedly(side: &Side<'_>) -> bool {
+    let mut losses = side
+        .summaries()
+        .filter_map(|summary| summary.cut_off_loss.as_ref());
+    losses.any(|loss| loss.unexpected_reasoning)
 }
 
 fn sent_limits(summary: &SummaryDocument) -> impl Iterator<Item = u64> {

@@ -152,6 +152,7 @@ fn lead_over_a_baseline_with_less_room_is_no_win() {
     let against = |limit| compare_at(&sent_with("ff", limit), &sent_with("P", 131_072), &Prices::new());
 
     assert_eq!(against(130_000).outcome, Outcome::Better);
+    assert_eq!(against(100_000).reasons, [Reason::LowerTokenLimit]);
     assert_eq!(against(32_768).reasons, [Reason::LowerTokenLimit]);
 }
 

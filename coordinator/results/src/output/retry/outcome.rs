@@ -1,6 +1,7 @@
 //! Words the two ends of a conclusion: its outcome, and the command that would settle or confirm it.
 
 use roundhouse_proto::shell::shell_word;
+use roundhouse_proto::token_limit::LONG_REASONING_MAX_TOKENS;
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 use roundhouse_text::number::thousands;
 
@@ -24,6 +25,8 @@ pub enum Remedy {
     FreshSamples(String),
     /// It gets these values of `--price`, whose numbers the user has to fill in.
     Prices(Vec<String>),
+    /// It gets this value of `--max-tokens`.
+    TokenLimit(u32),
     /// It samples until the costs are equal.
     MoreTries {
         /// The estimated tokens of that baseline.
@@ -107,6 +110,7 @@ impl RetryTexts {
             Reason::Unfinished { samples } => fill(self.open_samples, &[samples]),
             Reason::MissingSamples { samples } => fill(self.missing_samples, &[samples]),
             Reason::LowerTokenLimit => self.lower_token_limit.to_owned(),
+            Reason::UnexpectedReasoning => self.unexpected_reasoning.to_owned(),
             Reason::UnrecordedPublicScores => self.unrecorded_public_scores.to_owned(),
             Reason::TooFewTries | Reason::TriesExhausted { .. } => self.too_few_tries.to_owned(),
         }
@@ -145,6 +149,7 @@ impl RetryTexts {
             Some(Reason::TemperatureIgnored) => (self.fix_temperature, fresh),
             Some(Reason::UncountedAnswers) => (self.fix_calls, fresh),
             Some(Reason::MissingTokenCounts) => (self.fix_counts, fresh),
+            Some(Reason::UnexpectedReasoning) => (self.settle, Remedy::TokenLimit(LONG_REASONING_MAX_TOKENS)),
             Some(Reason::LowerTokenLimit | Reason::UnrecordedPublicScores) => (self.settle, fresh),
             Some(Reason::MissingPrices { models }) => {
                 let prices = models
@@ -200,6 +205,7 @@ impl RetryTexts {
     fn changed_flags(&self, remedy: &Remedy) -> String {
         match remedy {
             Remedy::Repeat => self.repeat.to_owned(),
+            Remedy::TokenLimit(limit) => fill(self.repeat_with, &[&format!("--max-tokens {limit}")]),
             Remedy::Preparation(command) => fill(self.run_command, &[command]),
             Remedy::FreshSamples(name) => fill(self.repeat_fresh, &[&format!("--name {name}")]),
             Remedy::Prices(prices) => {

@@ -43,6 +43,7 @@ words! {
         different_models "同一名称下作答的是不同的模型（方法：{}；基线：{}）" "different models answered under one name ({} for the method, {} for the baseline)",
         crashing_workers "该方法在 {} 上总是崩溃，却能在其他 worker 上运行" "the method always crashes on {}, but works on another worker",
         temperature_ignored "服务器似乎忽略了温度" "the server seems to ignore the temperature",
+        unexpected_reasoning "检查未发现模型会推理，因此基线的推理在 32,768 个 Token 处被截断" "the check did not show that the model reasons, so the baseline's reasoning was cut off at 32,768 tokens",
         lower_token_limit "基线的部分调用 Token 上限更低，且有回答被截断" "some of the baseline's calls had a lower token limit, and answers were cut off",
         uncounted_answers "多数回答没有经过被计数的调用" "most answers came without a counted call",
         missing_token_counts "超过 5% 的调用没有 Token 数" "more than 5 % of one side's calls have no token count",
