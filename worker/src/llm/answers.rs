@@ -9,7 +9,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use roundhouse_proto::{Digest, FinishReason, REASONING_MAX_TOKENS, ReportedModel};
+use roundhouse_proto::{Digest, FinishReason, REASONING_MAX_TOKENS, RemarkForm, ReportedModel};
 use serde::{Deserialize, Serialize};
 
 use crate::llm::checkpoint::CheckpointStamp;
@@ -22,6 +22,9 @@ const VERSION: u32 = 1;
 /// The note on an answer that an older release has cached.
 const FORMER_LIMIT: &str = "some cached answers were cut off at the 32,768 tokens of an earlier release; to ask for all \
     answers again with more room, use a new directory for `--answers`, and a new `--name`";
+/// The note on a cached answer that a context or a quota has cut off. Drawing only those again would favour short ones.
+const LOWERED_LIMIT: &str = "some cached answers were cut off at a lowered limit; if the server now allows more, use a new \
+    directory for `--answers`, and a new `--name`";
 /// The number of keys that are tried for a call: its own, and one each for another path, version and content of the weights.
 const KEYS_MAX: u32 = 4;
 
@@ -181,7 +184,11 @@ impl<M> CachingModel<'_, M> {
         let (cache_key, cached) = self.look_up(call).await;
         let cached = cached.filter(is_usable)?;
 
-        let reply = cached.reply.clone();
+        let mut reply = cached.reply.clone();
+        if reply.finish == FinishReason::Length && RemarkForm::LOWERED_TO_FIT.is_among(&reply.remarks) {
+            reply.remarks.push(LOWERED_LIMIT.to_owned());
+        }
+
         self.claim(cache_key, cached).await;
         Some(reply)
     }

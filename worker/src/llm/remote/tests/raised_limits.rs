@@ -177,11 +177,12 @@ async fn answer_that_a_quota_has_cut_off_is_not_drawn_again() {
     let dir = tempfile::tempdir().unwrap();
     let answers = AnswerCache::open(dir.path()).unwrap();
 
-    for _ in 0..2 {
-        with_cache(&client, &answers)
+    for is_cached in [false, true] {
+        let reply = with_cache(&client, &answers)
             .call(&raised_from(LOW))
             .await
             .unwrap();
+        assert_eq!(reply.remarks.concat().contains("`--answers`"), is_cached);
     }
     assert_eq!(limits_sent(&server), [HIGH, 65_536]);
 }
