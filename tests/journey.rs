@@ -78,6 +78,7 @@ fn short_form_on_openai_chat() {
             "'max_tokens' is not supported",
             "'temperature' does not support",
             "'top_p' is not supported",
+            "at most 128000 completion tokens",
             // A check first asks for a few tokens, and only then for the run's limit.
             "Could not finish the message",
         ],
@@ -112,7 +113,7 @@ fn short_form_on_anthropic() {
     let setting = Setting {
         vendor: &vendors::ANTHROPIC,
         api: "messages",
-        refusals: &["32768 > 32000"],
+        refusals: &["131072 > 32000"],
         says: &[NO_TEMPERATURE],
         ..Setting::PLAIN
     };

@@ -19,7 +19,7 @@ pub(super) const BUILT_IN_JOURNEY: &[Step] = &[
         warnings: &[],
         says: &["stage 2 of the baseline", "at that cost"],
         bill: Bill { method: 2, baseline: 3 + 2 },
-        checks_max: 1,
+        checks_max: 2,
     },
     Step {
         name: "repeat",
@@ -131,7 +131,7 @@ pub(super) const BUILT_IN_JOURNEY: &[Step] = &[
         warnings: &[],
         says: &["/fresh-"],
         bill: Bill { method: 6 * 2, baseline: 6 * 5 },
-        checks_max: 1,
+        checks_max: 2,
     },
     // The method repeats its first call once, and then gives up.
     Step {

@@ -15,7 +15,7 @@ pub(super) struct Step {
     /// Further parts of the output.
     pub(super) says: &'static [&'static str],
     pub(super) bill: Bill,
-    /// How often the command may ask which model answers.
+    /// How often the command may ask which model answers, or whether it reasons.
     pub(super) checks_max: usize,
 }
 

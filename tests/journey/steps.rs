@@ -22,7 +22,7 @@ pub(super) const JOURNEY: &[Step] = &[
         warnings: &[],
         says: &["stage 2 of the baseline", "at that cost"],
         bill: Bill { method: 1 + 3, baseline: 3 + 2 },
-        checks_max: 1,
+        checks_max: 2,
     },
     Step {
         name: "repeat",
@@ -137,7 +137,7 @@ pub(super) const JOURNEY: &[Step] = &[
         warnings: &[],
         says: &["/fresh-"],
         bill: Bill { method: 6 * 5, baseline: 6 * 5 },
-        checks_max: 1,
+        checks_max: 2,
     },
 ];
 

@@ -149,7 +149,7 @@ fn method_gets_only_public_inputs() {
         &place,
         "observe([problem, 'vendor-secret' in os.environ.values()])\n\
          observe([post('/chat/completions', {}, key='guess'), chat('a', model='other'), post('/other', {})])\n\
-         ask('plan', model='planner', max_tokens=99999)\n\
+         ask('plan', model='planner', max_tokens=999999)\n\
          print(ask('code', temperature=0.5, stop=['END']))",
     );
     let server = answering(RIGHT);
@@ -166,7 +166,7 @@ fn method_gets_only_public_inputs() {
     let sent = sent
         .map(|request| json!(["model", "max_tokens", "temperature", "stop"].map(|key| &request.body[key])));
     let expected = [
-        json!(["planner", 32768, 0.0, null]),
+        json!(["planner", 131_072, 0.0, null]),
         json!(["m", 4096, 0.5, ["END"]]),
     ];
     assert_eq!(Vec::from_iter(sent), expected);
@@ -357,6 +357,7 @@ fn fixed_seed_still_varies_by_sample() {
     let seeds = server
         .requests()
         .into_iter()
+        .filter(|request| request.prompt() == "a")
         .map(|request| request.body["seed"].clone());
     assert_eq!(Vec::from_iter(seeds), [42, 43]);
     assert_eq!(summary(&place)["results"][0]["stop_reason"], "truncated");

@@ -15,7 +15,8 @@ const HIGH: u64 = 131_072;
 /// The length of an answer's reasoning, which is more than a run allows without a budget.
 const THOUGHT: usize = 40_000;
 const RIGHT: &str = "```python\nprint(2 * int(input()))\n```";
-const RAISED: &str = "now get up to 131,072 tokens";
+const RAISED: &str =
+    "the model's reasoning was cut off, so that call is repeated, and its calls now get up to 131,072 tokens";
 const FLAGS: &str = "--lang en --problems p.jsonl --model m";
 const COMPARISON: &str = "--limit 1 --method mine.py:solve --against-sampling --baseline-samples 2";
 
@@ -230,7 +231,7 @@ fn long_answers_of_a_paid_model_need_a_budget() {
     let lab = Lab::new(think);
 
     let output = lab.run("--method direct --api-key-file key", 3);
-    assert_has(&output, "the whole run would take about 133 thousand tokens");
+    assert_has(&output, "the whole run would take about 134 thousand tokens");
     let with_budget = printed_command(&output, "coordinator run --resume");
     let (without_budget, _) = with_budget.split_once("--budget-tokens").unwrap();
     output_of(lab.place.shell(without_budget), 3);

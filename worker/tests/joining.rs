@@ -188,7 +188,7 @@ async fn session_calls_endpoint_with_key_from_file() {
         unusable: None,
         server: hello.endpoints[0].server,
         command: None,
-        has_key: false,
+        has_key: true,
     };
     assert_eq!(hello.endpoints, [offer]);
     assert!(!format!("{hello:?}").contains("sk-secret"));
@@ -310,7 +310,7 @@ async fn endpoint_is_disabled_before_job_is_returned() {
         unusable: Some(reason),
         server: hello.endpoints[0].server,
         command: None,
-        has_key: false,
+        has_key: true,
     };
     assert_eq!(hello.endpoints, [offer]);
     assert_eq!(side.receive().await, credit(1));

@@ -2,6 +2,9 @@
 
 use super::*;
 
+/// The calls with which a new comparison finds out whether its model reasons.
+const REASONING_CHECK: usize = 1;
+
 #[test]
 fn draft_in_the_output_gets_a_warning() {
     let place = place_with(
@@ -99,7 +102,7 @@ fn baseline_waits_for_a_method_that_works() {
 
     let ran = run_function(&place, &server, flags, 3);
     assert!(ran.stderr.contains("the baseline is left out"), "{}", ran.stderr);
-    assert_eq!(server.calls_n(), 0);
+    assert_eq!(server.calls_n(), REASONING_CHECK);
 
     fs::write(
         place.path().join("both.toml"),
@@ -112,7 +115,7 @@ fn baseline_waits_for_a_method_that_works() {
         &format!("{flags} --limit 1 --config both.toml --trust-config"),
         3,
     );
-    assert_eq!(server.calls_n(), 3);
+    assert_eq!(server.calls_n(), 2 * REASONING_CHECK + 3);
     assert!(!ran.stdout.contains("the baseline needs"), "{}", ran.stdout);
 }
 
@@ -146,7 +149,12 @@ fn fleet_draws_no_baseline_for_a_broken_method() {
     };
 
     let broken = submit("");
-    assert_eq!((broken.code, server.calls_n()), (Some(3), 0), "{}", broken.stderr);
+    assert_eq!(
+        (broken.code, server.calls_n()),
+        (Some(3), REASONING_CHECK),
+        "{}",
+        broken.stderr
+    );
     assert!(
         broken.stderr.contains("crashed on 5 samples"),
         "{}",
@@ -154,7 +162,12 @@ fn fleet_draws_no_baseline_for_a_broken_method() {
     );
 
     let mended = submit("--method-arg text=code --limit 2");
-    assert_eq!((mended.code, server.calls_n()), (Some(0), 6), "{}", mended.stderr);
+    assert_eq!(
+        (mended.code, server.calls_n()),
+        (Some(0), REASONING_CHECK + 6),
+        "{}",
+        mended.stderr
+    );
     assert!(
         mended.stdout.contains("against plain sampling"),
         "{}",

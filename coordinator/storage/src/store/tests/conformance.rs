@@ -447,11 +447,11 @@ fn open_removes_unfinished_snapshot() {
 fn newer_store_version_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let db = sled::open(dir.path().join("db")).unwrap();
-    db.insert("Mschema", &5_u32.to_be_bytes()).unwrap();
+    db.insert("Mschema", &6_u32.to_be_bytes()).unwrap();
     drop(db);
     let error = SledStore::open(dir.path()).unwrap_err().to_string();
     assert!(
-        error.contains("has version 5, but this release supports versions up to 4; use a newer release"),
+        error.contains("has version 6, but this release supports versions up to 5; use a newer release"),
         "{error}"
     );
 }
