@@ -38,16 +38,20 @@ fn unparsed(text: String) -> ScriptedResponse {
     })
 }
 
-/// Writes three problems, and a method that asks once.
-fn write_inputs(place: &TestDir) {
-    let rows = [1, 2, 3].map(|number| {
+fn write_problems(place: &TestDir, count: u32) {
+    let rows = (1..=count).map(|number| {
         json!({
             "name": format!("p{number}"), "description": format!("{number}. Double the number."),
             "public_tests": {"input": ["2\n"], "output": ["4\n"]}, "private_tests": {"input": ["7\n"], "output": ["14\n"]},
             "generated_tests": {"input": [], "output": []},
         })
     });
-    write_rows(place, "p.jsonl", &rows);
+    write_rows(place, "p.jsonl", &Vec::from_iter(rows));
+}
+
+/// Writes three problems, and a method that asks once.
+fn write_inputs(place: &TestDir) {
+    write_problems(place, 3);
 
     let method = "def solve(problem):\n    return problem.ask(problem.statement)\n";
     fs::write(place.path().join("mine.py"), method).unwrap();
@@ -270,4 +274,29 @@ fn fleet_chooses_the_same_limits() {
         0,
     );
     assert_eq!(limits_sent(&server)[4..], [HIGH; 3]);
+}
+
+#[test]
+fn reasoning_that_the_check_has_missed_gives_no_win() {
+    let lab = Lab::new(|request| {
+        if is_check(request) || request.prompt().ends_with("Be brief.") {
+            ScriptedResponse::text(RIGHT)
+        } else {
+            think(request)
+        }
+    });
+    let method = "def solve(problem):\n    return problem.ask(problem.statement + ' Be brief.')\n";
+    fs::write(lab.place.path().join("mine.py"), method).unwrap();
+    write_problems(&lab.place, 8);
+
+    let output = lab.run(
+        "--method mine.py:solve --against-sampling --baseline-samples 2",
+        0,
+    );
+    assert_has(&output, "the check did not show that the model reasons");
+
+    let settled = lab
+        .place
+        .shell(printed_command(&output, "coordinator run --against"));
+    assert_has(&output_of(settled, 0), "No significant difference");
 }

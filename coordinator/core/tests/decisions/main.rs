@@ -24,6 +24,7 @@ mod holding;
 mod interpreters;
 mod judging;
 mod leases;
+mod long_answers;
 mod long_calls;
 mod lost_calls;
 mod outages;
