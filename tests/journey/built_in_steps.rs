@@ -139,7 +139,12 @@ pub(super) const BUILT_IN_JOURNEY: &[Step] = &[
         changes: &[Set("--subset=1"), Set("--max-tokens=100")],
         end: Exit(0),
         conclusion: Some(Conclusion { outcome: NoDifference, score: 0, problems: 1, others: 1 }),
-        warnings: &["1 of 1 samples has no program", "3 of 3 samples failed before a test"],
+        warnings: &[
+            "1 of 1 samples has no program",
+            "1 of 1 samples had a cut-off answer",
+            "3 of 3 samples failed before a test",
+            "3 of 3 samples had a cut-off answer",
+        ],
         says: &[],
         bill: Bill { method: 2, baseline: 3 },
         checks_max: 1,

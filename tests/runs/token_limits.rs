@@ -280,10 +280,13 @@ fn fleet_chooses_the_same_limits() {
 fn reasoning_that_the_check_has_missed_gives_no_win() {
     let lab = Lab::new(|request| {
         if is_check(request) || request.prompt().ends_with("Be brief.") {
-            ScriptedResponse::text(RIGHT)
-        } else {
-            think(request)
+            return ScriptedResponse::text(RIGHT);
         }
+
+        // Identical thoughts would look like a server that ignores the temperature.
+        let thoughts = format!("{} {}", request.number, "Hm. ".repeat(THOUGHT));
+        let reply = Reply::text(RIGHT).with_reasoning_tokens(THOUGHT);
+        ScriptedResponse::Reply(reply.with_reasoning(thoughts))
     });
     let method = "def solve(problem):\n    return problem.ask(problem.statement + ' Be brief.')\n";
     fs::write(lab.place.path().join("mine.py"), method).unwrap();
@@ -298,5 +301,9 @@ fn reasoning_that_the_check_has_missed_gives_no_win() {
     let settled = lab
         .place
         .shell(printed_command(&output, "coordinator run --against"));
-    assert_has(&output_of(settled, 0), "No significant difference");
+    assert_has(&output_of(settled, 0), "Pass@1: 100.00%");
+    assert_eq!(
+        limits_sent(&lab.server),
+        [[FORMER; 8 + 16], [HIGH; 8 + 16]].concat()
+    );
 }

@@ -43,7 +43,7 @@ fn with_cache<'a>(model: &'a RemoteModel, answers: &'a AnswerCache) -> impl Lang
 }
 
 fn cut_off() -> ScriptedResponse {
-    ScriptedResponse::Reply(Scripted::text("").with_finish("length"))
+    ScriptedResponse::Reply(Scripted::text("Hm. ".repeat(2_000)).with_finish("length"))
 }
 
 fn limits_sent(server: &ModelServer) -> Vec<u32> {
