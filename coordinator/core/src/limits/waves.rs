@@ -75,11 +75,11 @@ impl Waves {
 
     /// Returns the tokens to reserve for the answer of a call with this limit.
     pub(super) fn expected_tokens(&self, limit: u64) -> u64 {
-        match mean_tokens([self]).filter(|_| limit <= self.limit) {
-            None => limit,
+        match mean_tokens([self]) {
             Some(mean) if limit < self.limit => mean.min(limit),
             // This may exceed the limit, because an older worker raises it without saying so.
-            Some(mean) => mean,
+            Some(mean) if limit == self.limit => mean,
+            Some(_) | None => limit,
         }
     }
 

@@ -1,4 +1,4 @@
-//! Tests of what workers and users are told about calls that are paused, silent or broken.
+//! Tests of the messages to workers and users about calls that are paused, silent or broken.
 
 use roundhouse_core::{Command, Event, LinkId, ProgressEvent};
 use roundhouse_proto::link::{CallEnd, CallProgress, CoordMsg, OutputVisibility, WorkerMsg};
@@ -53,8 +53,8 @@ fn timed_out(link: u64, visibility: Option<OutputVisibility>) -> Event {
     }
 }
 
-/// Returns whether each worker is told that its server is active.
-fn told(bench: &mut TestBench) -> [bool; 3] {
+/// Returns whether each worker is notified that its server is active.
+fn notified(bench: &mut TestBench) -> [bool; 3] {
     [1, 2, 3].map(|link| match &bench.on(ping(link)).commands[..] {
         [
             Command::Send {
@@ -86,7 +86,7 @@ fn warnings(bench: &mut TestBench, event: Event) -> Vec<String> {
 fn new_tokens_reach_the_servers_other_workers() {
     let mut bench = calling();
     bench.on(progressed(1, 5, 0));
-    assert_eq!(told(&mut bench), [false, true, false]);
+    assert_eq!(notified(&mut bench), [false, true, false]);
     assert_eq!(bench.coordinator.active_servers(), [SERVER]);
 
     for _ in 0..3 {
@@ -94,7 +94,7 @@ fn new_tokens_reach_the_servers_other_workers() {
         bench.on(progressed(1, 5, 0));
         bench.on(Event::Ticked);
     }
-    assert_eq!(told(&mut bench), [false; 3]);
+    assert_eq!(notified(&mut bench), [false; 3]);
 }
 
 #[test]
@@ -104,7 +104,7 @@ fn news_of_another_run_is_not_echoed() {
         servers: vec![SERVER],
     });
 
-    assert_eq!(told(&mut bench), [true, true, false]);
+    assert_eq!(notified(&mut bench), [true, true, false]);
     assert!(bench.coordinator.active_servers().is_empty());
 }
 
