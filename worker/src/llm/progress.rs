@@ -6,6 +6,11 @@ use parking_lot::Mutex;
 use roundhouse_proto::link::{CallProgress, OutputVisibility};
 use tokio::time::Instant;
 
+/// A try that fails sooner than this has probably not been reasoning.
+const HIDDEN_REASONING_MIN: Duration = Duration::from_secs(30);
+/// The assumed speed of reasoning that a vendor does not stream.
+const HIDDEN_TOKENS_PER_SECOND: u64 = 50;
+
 /// The progress of one try. The try writes it, and the thread of the link reads it.
 #[derive(Debug, Default)]
 pub struct AnswerProgress(Mutex<Option<TryState>>);
@@ -94,6 +99,17 @@ impl AnswerProgress {
         }
     }
 
+    /// Raises the estimate for a failed try to what the model may have reasoned unseen.
+    pub(crate) fn assume_hidden_reasoning(&self) {
+        if let Some(state) = &mut *self.0.lock()
+            && state.visibility != OutputVisibility::Shown
+            && state.sent.elapsed() >= HIDDEN_REASONING_MIN
+        {
+            let assumed = state.sent.elapsed().as_secs() * HIDDEN_TOKENS_PER_SECOND;
+            state.answer_tokens = state.answer_tokens.max(assumed);
+        }
+    }
+
     /// Returns the estimated tokens of the answer so far, or `None` if nothing has arrived.
     pub(crate) fn answer_tokens(&self) -> Option<u64> {
         let tokens = self.0.lock().as_ref()?.answer_tokens;
@@ -114,5 +130,31 @@ impl AnswerProgress {
             answer_tokens: state.answer_tokens,
             visibility: state.visibility,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn long_silent_try_is_not_free() {
+        for (visibility, seconds, expected) in [
+            (OutputVisibility::Hidden, 600, Some(30_000)),
+            (OutputVisibility::Unknown, 600, Some(30_000)),
+            (OutputVisibility::Hidden, 5, None),
+            (OutputVisibility::Shown, 600, None),
+        ] {
+            let progress = AnswerProgress::default();
+            progress.begin(Instant::now(), visibility);
+            tokio::time::advance(Duration::from_secs(seconds)).await;
+
+            progress.assume_hidden_reasoning();
+            assert_eq!(
+                progress.answer_tokens(),
+                expected,
+                "{visibility:?} for {seconds} s"
+            );
+        }
     }
 }

@@ -141,6 +141,21 @@ impl<'a> ActiveCall<'a> {
         let silence = sent.elapsed().saturating_sub(arriving);
         self.tries.longest_silence = self.tries.longest_silence.max(silence);
 
+        // A gateway's timeout arrives as an error status, although the vendor behind it has done the work.
+        let is_billed = self
+            .model
+            .endpoint
+            .key
+            .as_ref()
+            .is_some_and(|key| !key.is_placeholder());
+        if let Some(fault) = fault
+            && is_billed
+            && fault.trouble() == ErrorClass::Passing
+            && fault.outage().is_none()
+        {
+            progress.assume_hidden_reasoning();
+        }
+
         let outcome = fault.map_or(RequestOutcome::Answered, RequestFailure::outcome);
         self.model.calls.record_request(outcome, sent.elapsed());
     }
