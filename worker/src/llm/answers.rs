@@ -25,8 +25,9 @@ const FORMER_LIMIT: &str = "some cached answers were cut off at the 32,768 token
 /// The note on a cached answer that a context or a quota has cut off. Drawing only those again would favour short ones.
 const LOWERED_LIMIT: &str = "some cached answers were cut off at a lowered limit; if the server now allows more, use a new \
     directory for `--answers`, and a new `--name`";
-/// The number of keys that are tried for a call: its own, and one each for another path, version and content of the weights.
-const KEYS_MAX: u32 = 4;
+/// The number of keys that are tried for a call: its own, one each for another path, version and content of the weights,
+/// and one for another context.
+const KEYS_MAX: u32 = 5;
 
 /// The cache directory.
 #[derive(Clone, Debug)]
@@ -45,6 +46,9 @@ struct CachedAnswer {
     /// The server's version of the weights, if it has one. Older releases left this out.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     weight_version: String,
+    /// The size of the server's context, if it has reported one. Older releases left this out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    context_tokens: Option<u64>,
     /// False if a release up to 0.7 has cached the answer, which gave every comparison [`REASONING_MAX_TOKENS`].
     #[serde(default)]
     knows_long_reasoning: bool,
@@ -124,6 +128,8 @@ pub struct CachingModel<'a, M> {
     pub weights: ReportedModel,
     /// The model's files, if they are on this machine. Responses of other files are not reused.
     pub checkpoint: Option<CheckpointStamp>,
+    /// The size of the server's context. Responses that had more or less room are not reused.
+    pub context_tokens: Option<u64>,
     /// The zero-based sample number.
     pub sample: u32,
     /// Whether cached responses are ignored and overwritten.
@@ -140,12 +146,13 @@ impl<M> CachingModel<'_, M> {
             reply: reply.clone(),
             checkpoint: self.checkpoint.map(|stamp| stamp.digest),
             weight_version: with_version.unwrap_or(&self.weights).weight_version.clone(),
+            context_tokens: self.context_tokens,
             knows_long_reasoning: true,
             written_unix_s: 0,
         }
     }
 
-    /// If `cached` comes from other weights, returns a text that tells the current ones from those.
+    /// If `cached` comes from other weights or had other room, returns a text that tells the current ones from those.
     fn distinction_from(&self, call: &ModelCall, cached: &CachedAnswer) -> Option<String> {
         let [model, root, parent, version] = self.weights.identity();
         let are_versions_known = !version.is_empty() && !cached.weight_version.is_empty();
@@ -157,8 +164,17 @@ impl<M> CachingModel<'_, M> {
         } else if self.is_of_other_checkpoint(cached) {
             self.checkpoint.map(|stamp| stamp.digest.to_string())
         } else {
-            None
+            self.other_context(call, cached)
         }
+    }
+
+    /// Names the current context, if it leaves the call more or less room than `cached` had. How that answer ended must
+    /// not matter, since drawing only the cut-off answers again would favour short ones.
+    fn other_context(&self, call: &ModelCall, cached: &CachedAnswer) -> Option<String> {
+        let wanted = call.prompt_tokens() + u64::from(call.sampling.max_tokens);
+        let room = self.context_tokens?.min(wanted);
+        let earlier_room = cached.context_tokens?.min(wanted);
+        (room != earlier_room).then(|| format!("context {room}"))
     }
 
     /// Returns the key of the call for the current weights, and its answer if there is one.
@@ -382,6 +398,30 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn context_matters_only_if_it_limits_the_call() {
+        let temp = tempfile::tempdir().unwrap();
+        let answers = AnswerCache::open(temp.path()).unwrap();
+        let model = CountingModel::default();
+
+        let mut replies = Vec::new();
+        for context_tokens in [8_000, 16_000, 40_000, 80_000, 8_000] {
+            let caching_model = CachingModel {
+                model: &model,
+                answers: &answers,
+                origin: "lab",
+                weights: ReportedModel::default(),
+                checkpoint: None,
+                context_tokens: Some(context_tokens),
+                sample: 0,
+                skip_cached_answers: false,
+            };
+            replies.push(caching_model.call(&ask().with_limit(32_768)).await.unwrap().text);
+        }
+
+        assert_eq!(replies, ["1", "2", "3", "3", "1"]);
+    }
+
+    #[tokio::test]
     async fn only_identical_calls_hit_the_cache() {
         let temp = tempfile::tempdir().unwrap();
         let answers = AnswerCache::open(&temp.path().join("answers")).unwrap();
@@ -391,6 +431,7 @@ mod tests {
                 skip_cached_answers: false,
                 weights: ReportedModel::default(),
                 checkpoint: None,
+                context_tokens: None,
                 model: &model,
                 answers: &answers,
                 origin,
@@ -492,6 +533,7 @@ mod tests {
             skip_cached_answers: false,
             weights: ReportedModel::default(),
             checkpoint: None,
+            context_tokens: None,
             model: &model,
             answers: &answers,
             origin: "a",

@@ -103,6 +103,15 @@ impl ModelClients {
         }
     }
 
+    /// Returns the context that a cached answer of `model` must have had. With `--answers-id`, any will do.
+    pub async fn required_context(&self, server: &RemoteModel, model: &str) -> Option<u64> {
+        if self.has_chosen_id(server) {
+            None
+        } else {
+            server.context_tokens(model).await
+        }
+    }
+
     /// Returns the files that a cached answer of `server` must come from, if they are on this machine.
     pub fn required_checkpoint(&self, server: &RemoteModel) -> Option<CheckpointStamp> {
         if self

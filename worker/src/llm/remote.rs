@@ -217,6 +217,12 @@ impl RemoteModel {
         expected.reported(&self.endpoint, &identity::NamedModel::default())
     }
 
+    /// Returns the size of the model's context, if the server reports it.
+    pub async fn context_tokens(&self, model: &str) -> Option<u64> {
+        let expected = self.list.expected(&self.http, &self.endpoint, model).await;
+        expected.context_tokens
+    }
+
     /// Whether `model` is known to take its reasoning effort as a share of the token limit, as older models of Claude do.
     pub(crate) fn has_thinking_budget(&self, model: &str) -> bool {
         let without = self.adaptation(model).without;

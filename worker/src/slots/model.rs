@@ -80,6 +80,7 @@ impl LanguageModel for ConnectedModel<'_> {
             origin: &models.origin(server),
             weights: models.required_weights(server, &call.model).await,
             checkpoint: models.required_checkpoint(server),
+            context_tokens: models.required_context(server, &call.model).await,
             sample: self.sample,
             skip_cached_answers: self.skip_cached_answers,
         };

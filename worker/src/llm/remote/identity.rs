@@ -70,6 +70,7 @@ pub(super) struct ListedModel {
     pub(super) root: String,
     pub(super) parent: String,
     pub(super) weight_version: String,
+    pub(super) context_tokens: Option<u64>,
     aliases: Vec<String>,
 }
 
@@ -82,6 +83,7 @@ impl ListedModel {
             root: text("root"),
             parent: text("parent"),
             weight_version: String::new(),
+            context_tokens: row["max_model_len"].as_u64(),
             aliases: serde_json::from_value(row["aliases"].clone()).unwrap_or_default(),
         })
     }
@@ -125,6 +127,7 @@ pub(super) struct ExpectedModel {
     synonyms: Vec<String>,
     /// The name to request instead of the call's. SGLang applies an adapter only if it is named as `BASE:ADAPTER`.
     pub(super) adapter: Option<String>,
+    pub(super) context_tokens: Option<u64>,
 }
 
 impl ExpectedModel {
@@ -154,6 +157,7 @@ impl ExpectedModel {
         let twins = list.iter().filter(|listed| listed.root == entry.root);
         let mut synonyms: Vec<String> = twins.map(|listed| listed.name.clone()).collect();
         synonyms.push(asked.to_owned());
+        let base = list.iter().find(|listed| listed.name == entry.parent);
 
         Self {
             listed: ReportedModel {
@@ -166,6 +170,8 @@ impl ExpectedModel {
             },
             synonyms,
             adapter,
+            // vLLM lists no context for an adapter.
+            context_tokens: entry.context_tokens.or_else(|| base?.context_tokens),
         }
     }
 

@@ -86,6 +86,8 @@ pub(super) async fn add_weights(http: &Client, endpoint: &Endpoint, list: &mut [
 
     let listed = &mut list[at];
     listed.weight_version = weight_version_in(&details);
+    let slot_context = details["default_generation_settings"]["n_ctx"].as_u64();
+    listed.context_tokens = listed.context_tokens.or(slot_context);
     // SGLang repeats the served name as `root`. The router of llama.cpp has the path `none`.
     match details["model_path"].as_str().filter(|path| *path != "none") {
         Some(path) => path.clone_into(&mut listed.root),

@@ -37,6 +37,7 @@ fn with_cache<'a>(model: &'a RemoteModel, answers: &'a AnswerCache) -> impl Lang
         origin: "lab",
         weights: ReportedModel::default(),
         checkpoint: None,
+        context_tokens: None,
         sample: 0,
         skip_cached_answers: false,
     }
