@@ -11,6 +11,7 @@ mod model;
 mod overlapping_steps;
 mod real_server;
 mod researcher;
+mod screens;
 mod setting;
 mod step;
 mod steps;

@@ -2,6 +2,7 @@
 //! happens once and all tests run in parallel.
 #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
+mod caveats;
 mod chaos;
 mod cheats;
 mod cli;

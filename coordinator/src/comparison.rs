@@ -4,6 +4,7 @@ pub(crate) mod baseline;
 mod conclusions;
 pub(crate) mod labels;
 
+use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::bail;
@@ -14,6 +15,7 @@ pub(crate) use self::conclusions::{BUDGET_MARGIN, ConcludedExperiment, write_fig
 use crate::client::table::print;
 use crate::console::exit_code::{WithHint as _, usage};
 use crate::console::messages::warning;
+use crate::saved_runs::library::RunLibrary;
 use crate::saved_runs::{self, RunPath};
 
 /// Prints the table of the runs in and below `dirs` as text.
@@ -21,30 +23,32 @@ use crate::saved_runs::{self, RunPath};
 /// # Errors
 /// Fails if a directory does not exist, or if no run has results.
 pub fn print_table(dirs: &[PathBuf], lang: ReportLanguage) -> anyhow::Result<()> {
-    print_measure(dirs, lang, CellMeasure::default())?;
+    let (_, table) = table_of(&RunLibrary::default(), dirs)?;
+    print_as_text(&table, lang)?;
 
-    let points = CellMeasure::Named(CellMeasure::POINTS.to_owned());
-    match print_measure(dirs, lang, points) {
-        Err(error) if error.is::<MissingMeasure>() => Ok(()),
-        printed => printed,
+    match table.showing(CellMeasure::Named(CellMeasure::POINTS.to_owned())) {
+        Ok(points) => print_as_text(&points, lang),
+        Err(MissingMeasure { .. }) => Ok(()),
     }
 }
 
-fn print_measure(dirs: &[PathBuf], lang: ReportLanguage, measure: CellMeasure) -> anyhow::Result<()> {
-    let (_, table) = table_of(dirs)?;
-    print(&table.showing(measure)?.text(lang))
+pub(crate) fn print_as_text(table: &ScoreTable, lang: ReportLanguage) -> anyhow::Result<()> {
+    if io::stdout().is_terminal() {
+        print(&format!("\n{}", table.screen(lang)))
+    } else {
+        print(&table.text(lang))
+    }
 }
 
 /// Finds the runs in and below `dirs`, and arranges their scores. Fails unless some run has results.
-pub(crate) fn table_of(dirs: &[PathBuf]) -> anyhow::Result<(Vec<RunPath>, ScoreTable)> {
+pub(crate) fn table_of(library: &RunLibrary, dirs: &[PathBuf]) -> anyhow::Result<(Vec<RunPath>, ScoreTable)> {
     if let Some(missing) = dirs.iter().find(|dir| !dir.is_dir()) {
         return Err(usage(format!("there is no directory `{}`", shown(missing)))
             .hint("name run directories, or directories with runs in them"));
     }
 
     let runs = saved_runs::find(dirs);
-    let scored: Vec<_> = runs.iter().map(RunPath::scored).collect();
-    let table = ScoreTable::from_runs(&scored);
+    let table = library.arrange(&runs);
     if table.is_empty() {
         for line in table.notes(ReportLanguage::En) {
             warning!("{line}");

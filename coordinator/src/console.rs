@@ -10,6 +10,7 @@ pub mod messages;
 pub mod progress;
 pub mod prompt;
 mod protocol;
+mod repeats;
 pub mod run_printer;
 pub mod sections;
 pub mod signals;
@@ -27,14 +28,15 @@ use roundhouse_core::views::status::{PauseCause, RunState};
 use roundhouse_core::views::summary::RunTimes;
 use roundhouse_proto::amounts::usd;
 use roundhouse_proto::{Failure, GenerationMethod, SessionSettings};
+use roundhouse_results::model::caveat::CaveatKind;
 use roundhouse_results::output::pages::duration;
-use roundhouse_runtime::log::Message;
+use roundhouse_runtime::log::{Message, MessageKind};
 
 pub use progress::{ProgressCounts, ProgressDisplay, calls_in_progress};
 use roundhouse_results::analysis::figures::{RoundedTimes, RunStatistics};
 use roundhouse_results::files::run_dir::name::ARCHIVE_FILE;
 use roundhouse_results::files::summary::SUMMARY_FILE;
-use roundhouse_results::output::sentences::{Texts, fill, rule};
+use roundhouse_results::sentences::{Texts, fill, rule};
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, NAME_CHARS_MAX, one_line};
 use roundhouse_text::number::{percent, seconds, seconds_per, thousands};
 pub use terminal::TerminalProperties;
@@ -183,7 +185,8 @@ impl<W: Write> RunConsole<W> {
             Ok(false) => self.fill(texts.problem_failed, &[&place, &problems, &name]),
             Err(failure) => {
                 let message = one_line(&failure.message, MESSAGE_CHARS_MAX);
-                self.warning(&fill(texts.problem_error, &[&place, &problems, &name, &message]));
+                let line = fill(texts.problem_error, &[&place, &problems, &name, &message]);
+                self.warning(&line, MessageKind::Topic(failure.message.clone()));
             }
         }
     }
@@ -229,11 +232,13 @@ impl<W: Write> RunConsole<W> {
             self.line(texts.unjudged);
         } else if figures.is_later_stage {
             self.line(texts.later_stage);
+        } else if figures.has_finished_nothing() {
+            self.line(texts.nothing_finished);
         } else {
             self.scores(figures);
         }
-        for line in texts.answer_warnings(figures) {
-            self.line(&format!("  ⚠️ {line}"));
+        if !(figures.has_finished_nothing() && verbosity::is_on_screen()) {
+            self.caveats(figures);
         }
         for line in texts.answered_by.notes(&figures.answered_by) {
             self.line(&format!("  - {line}"));
@@ -300,20 +305,17 @@ impl<W: Write> RunConsole<W> {
         }
     }
 
-    /// Prints the scores, and the reasons to doubt them.
+    /// Prints the scores.
     pub fn scores(&mut self, figures: &RunStatistics) {
         let texts = self.texts;
         let pass_at_1 = format!("{:.2}", figures.pass_at_1());
         self.fill(texts.pass_at_1, &[&pass_at_1, &figures.passed, &figures.total]);
         if let Some(range) = figures.score_range() {
-            self.line(&texts.score_range(&range, figures.problems));
+            self.warning(&texts.score_range(&range, figures.problems), MessageKind::Routine);
         }
 
         if let Some(points) = figures.points {
             self.line(&texts.packages.mean_points(points));
-        }
-        for line in texts.judging_warnings(figures) {
-            self.line(&format!("  ⚠️ {line}"));
         }
 
         for pass_at in figures.pass_at_shown() {
@@ -336,8 +338,22 @@ impl<W: Write> RunConsole<W> {
         if figures.problems_joined > 0 {
             self.fill(texts.problems_joined, &[&figures.problems_joined]);
         }
-        if figures.samples_uncopied > 0 {
-            self.warning(&fill(texts.samples_uncopied, &[&figures.samples_uncopied]));
+    }
+
+    /// Prints the caveats that stand beside the score. [`warnings::print_closing`] prints the others.
+    pub fn caveats(&mut self, figures: &RunStatistics) {
+        for caveat in figures
+            .findings
+            .iter()
+            .filter(|caveat| !warnings::follows_output(caveat.kind))
+        {
+            let mark = if caveat.kind == CaveatKind::UncopiedValues {
+                "-"
+            } else {
+                "⚠️"
+            };
+            let line = format!("  {mark} {}", caveat.text.line(self.texts.language()));
+            self.warning(&line, warnings::message_kind(caveat));
         }
     }
 
@@ -376,6 +392,11 @@ impl<W: Write> RunConsole<W> {
             self.texts.unjudged.to_owned()
         } else if figures.is_later_stage {
             self.texts.later_stage.to_owned()
+        } else if let Some(range) = figures.score_range() {
+            fill(
+                self.texts.scores.finished,
+                &[&(range.total - range.without_verdict), &range.total],
+            )
         } else {
             format!(
                 "Pass@1 {:.2}% ({}/{})",
@@ -406,7 +427,11 @@ impl<W: Write> RunConsole<W> {
 
         self.line("");
         self.rule();
-        self.line(text);
+        if text == self.texts.unfinished {
+            self.warning(text, MessageKind::Routine);
+        } else {
+            self.line(text);
+        }
         self.rule();
     }
 
@@ -457,17 +482,17 @@ impl<W: Write> RunConsole<W> {
 
     fn line(&mut self, line: &str) {
         if line.trim_start().starts_with('⚠') {
-            self.warning(line);
+            self.warning(line, MessageKind::Ordinary);
         } else {
             self.write(line);
         }
     }
 
     /// Prints a line that goes to stderr if stdout leaves it out.
-    fn warning(&mut self, line: &str) {
+    fn warning(&mut self, line: &str, kind: MessageKind) {
         if !self.is_shown() {
             let text = line.trim_start_matches([' ', '-', '⚠', '\u{fe0f}']);
-            self.progress.print_line(Message::warning(text));
+            self.progress.print_line(Message::warning(text).with_kind(kind));
         }
         self.write(line);
     }

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use roundhouse_runtime::log::{Level, Message};
+use roundhouse_runtime::log::{Level, Message, MessageKind};
 
 /// Messages and their hints, in order.
 #[derive(Clone, Debug, Default)]
@@ -75,6 +75,13 @@ impl MessageList {
     /// Adds a warning.
     pub fn warning(&mut self, text: impl Display) {
         self.push(Message::warning(text));
+    }
+
+    /// Sets the kind of the latest message.
+    pub fn set_kind(&mut self, kind: MessageKind) {
+        if let Some(Entry::Message(message)) = self.entries.last_mut() {
+            message.kind = kind;
+        }
     }
 
     /// Adds a hint about the latest message.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use roundhouse_core::ProgressEvent;
 use roundhouse_proto::RunId;
-use roundhouse_runtime::log::Message;
+use roundhouse_runtime::log::{Message, MessageKind};
 use roundhouse_server::CoordinatorServer;
 use roundhouse_server::driver::DriverHandle;
 use roundhouse_server::failure_watch::FailureWarnings;
@@ -77,7 +77,7 @@ pub(crate) async fn follow<O: ServerObserver>(
             }
             Ok(()) = server.health.changed() => {
                 let health = server.health.borrow_and_update().clone();
-                observer.print(health_message(health)?);
+                observer.print(health_message(health)?.with_kind(MessageKind::State));
             }
             Ok(()) = server.unwritten.changed() => {
                 let now = server.unwritten.borrow_and_update().clone();

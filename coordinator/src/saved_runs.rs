@@ -99,15 +99,6 @@ pub(crate) fn inside(dir: &Path) -> Vec<RunPath> {
     runs
 }
 
-/// Reads the methods that were tried in `run_dirs` and beside them.
-pub(crate) fn tried_beside(run_dirs: &[PathBuf]) -> Vec<TriedMethod> {
-    let mut seen = HashSet::new();
-    let runs = run_dirs.iter().flat_map(|dir| beside(dir));
-    runs.filter(|run| seen.insert(run.real.clone()))
-        .filter_map(|run| run.tried_method())
-        .collect()
-}
-
 /// Marks the runs that `--new` has replaced, on this machine or on a fleet.
 fn mark_superseded<'a>(runs: impl Iterator<Item = &'a mut RunPath>) {
     let mut ids_by_parent = HashMap::new();
@@ -214,7 +205,7 @@ impl RunPath {
     }
 
     /// Reads what the table of scores needs of the run.
-    pub(crate) fn scored(&self) -> Result<ScoredRun, LeftOutRun> {
+    fn scored(&self) -> Result<ScoredRun, LeftOutRun> {
         if self.is_superseded {
             return Err(LeftOutRun {
                 run: self.key.clone(),
@@ -230,7 +221,7 @@ impl RunPath {
     }
 
     /// Returns `None` for a baseline, and for a run that cannot be read.
-    pub(crate) fn tried_method(&self) -> Option<TriedMethod> {
+    fn tried_method(&self) -> Option<TriedMethod> {
         let mut tried = TriedMethod::from_run(&self.read().ok()?)?;
         tried.is_superseded = self.is_superseded;
         Some(tried)

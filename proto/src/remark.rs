@@ -17,6 +17,9 @@ impl RemarkForm {
         " tokens; to choose the limit yourself, use `--max-tokens`",
     );
 
+    /// The subject is empty. As a remark, this fact stays with copies of the answer.
+    pub const REDRAWN: Self = Self("an answer broke off, and was drawn again", "");
+
     /// Writes the remark about `subject`.
     pub fn about(self, subject: &str) -> String {
         [self.0, subject, self.1].concat()

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::{Child, Output, Stdio};
 
 use roundhouse_tests::processes::kill_9;
+use roundhouse_tests::terminal::on_terminal;
 use roundhouse_tests::{ProcessOutput, TestDir, wait_until};
 use serde_json::json;
 
@@ -39,6 +40,7 @@ pub(super) struct Researcher {
     /// The latest command line.
     line: String,
     console: Console,
+    pub(super) has_terminal: bool,
 }
 
 impl Researcher {
@@ -62,6 +64,7 @@ impl Researcher {
             key: key.to_owned(),
             line: format!("coordinator {command} {COMPARISON}"),
             console: Console::default(),
+            has_terminal: false,
         }
     }
 
@@ -178,6 +181,11 @@ impl Researcher {
     }
 
     fn start(&self, line: &str) -> Child {
+        let line = if self.has_terminal {
+            on_terminal(line)
+        } else {
+            line.to_owned()
+        };
         let mut shell = self.place.shell_command(&format!("exec {line}"));
         shell.env("OPENAI_API_KEY", &self.key);
         shell.stdout(Stdio::piped()).stderr(Stdio::piped());

@@ -1,7 +1,6 @@
 //! Tests how much the commands print, what `show` and `view` see of a run in progress, and `figures`.
 
 use std::fs;
-use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,7 +9,8 @@ use roundhouse_tests::host::has_sandbox;
 use roundhouse_tests::model_server::{ModelServer, Request, ScriptedResponse};
 use roundhouse_tests::monitoring::page;
 use roundhouse_tests::processes::terminate;
-use roundhouse_tests::{ProcessOutput, TestDir, coordinator, entries, wait_until};
+use roundhouse_tests::terminal::{on_terminal, steady_lines};
+use roundhouse_tests::{ProcessOutput, TestDir, assert_has, coordinator, entries, wait_until};
 use serde_json::json;
 
 use super::evaluating::write_rows;
@@ -50,6 +50,14 @@ fn run(place: &TestDir, server: &ModelServer, flags: &str) -> ProcessOutput {
             .output()
             .unwrap(),
     )
+}
+
+fn screen_of(place: &TestDir, server: &ModelServer, flags: &str) -> String {
+    let command = format!(
+        "coordinator run --problems p.jsonl --lang en --base-url {} {flags}",
+        server.url()
+    );
+    place.shell(&on_terminal(&command)).stdout
 }
 
 #[test]
@@ -121,14 +129,11 @@ fn experiment_on_terminal_has_one_line_per_run() {
         return;
     }
     let place = prepared("['step-1', 'step-2', 'step-3']");
-    let mut terminal = place.command(Path::new("python3"));
-    terminal
-        .args(["-c", "import pty, sys; pty.spawn(sys.argv[1:])"])
-        .arg(coordinator());
-    // Without bars, the output has no control sequences.
-    terminal.env("TERM", "dumb").stdin(Stdio::null());
-    let ran = with_run(terminal, &ModelServer::start(answer), "--config e.toml").output();
-    let screen = ProcessOutput::of(ran.unwrap()).stdout;
+    let screen = screen_of(
+        &place,
+        &ModelServer::start(answer),
+        "--config e.toml --method direct",
+    );
     let lines = screen.lines().filter(|line| line.contains(" · "));
     let lines = Vec::from_iter(lines.filter_map(|line| line.split(", ").next()));
     let expected = [(1, "0.00% (0/2)"), (2, "0.00% (0/2)"), (3, "100.00% (2/2)")]
@@ -213,4 +218,98 @@ fn run_in_progress_is_seen_only_from_its_directory() {
     may_answer.store(true, Ordering::SeqCst);
     assert!(running.wait().unwrap().success());
     assert_eq!(listed, [true, false]);
+}
+
+const STYLED_METHOD: &str =
+    "def solve(problem, style='plain'):\n    return problem.ask(problem.statement + style)\n";
+
+#[test]
+#[ignore = "slow tier"]
+fn ablation_prints_at_most_ten_messages() {
+    if !has_sandbox() {
+        return;
+    }
+    let place = prepared(
+        "['step-1', 'step-2', 'small', 'large']
+            method = ['direct', 'mine.py:solve', { name = 'mine.py:solve', method-arg = { style = 'terse' } },
+                      { name = 'mine.py:solve', method-arg = { style = 'wordy' } }]",
+    );
+    fs::write(place.path().join("mine.py"), STYLED_METHOD).unwrap();
+    let server = ModelServer::start(answer);
+
+    for (budget, expected) in [
+        (1, "0 of 2 finished"),
+        (
+            100_000_000,
+            "[16/16] large · CodeContests (p.jsonl) · mine.py:solve, style=wordy: Pass@1 100.00%",
+        ),
+        (100_000_000, "has 16 runs, and nothing left to do"),
+    ] {
+        let screen = screen_of(
+            &place,
+            &server,
+            &format!("--config e.toml --trust-config --subset 2 --budget-tokens {budget}"),
+        );
+
+        let is_message = |line: &&str| {
+            ["note: ", "warning: ", "hint: "]
+                .iter()
+                .any(|label| line.starts_with(label))
+        };
+        assert!(
+            steady_lines(&screen).into_iter().filter(is_message).count() <= 10,
+            "{screen}"
+        );
+        assert_has(&screen, expected);
+        assert_has(&screen, "this command has spent");
+    }
+}
+
+#[test]
+fn terminal_shows_each_exception_once() {
+    if !has_sandbox() {
+        return;
+    }
+    let server = ModelServer::start(|request| {
+        let program = if request.model() == "c" {
+            "undefined"
+        } else {
+            "import absent_library"
+        };
+        ScriptedResponse::text(format!("```python\n{program}\n```"))
+    });
+
+    let screen = screen_of(
+        &prepared("['a', 'b', 'c']"),
+        &server,
+        "--config e.toml --method direct --samples 2",
+    );
+    for exception in ["ModuleNotFoundError", "NameError"] {
+        let warnings = screen
+            .lines()
+            .filter(|line| line.starts_with("warning: ") && line.contains(exception));
+        assert_eq!(warnings.count(), 1, "{screen}");
+    }
+    assert_has(&screen, "these warnings occurred again:\n  - 1 more time: ");
+}
+
+#[test]
+fn runs_without_budget_print_no_score() {
+    if !has_sandbox() {
+        return;
+    }
+
+    let ran = run(
+        &prepared("['a', 'b', 'c']"),
+        &ModelServer::start(answer),
+        "--config e.toml --limit 1 --budget-tokens 1",
+    );
+    assert_eq!(ran.stdout.matches("Pass@1: ").count(), 1, "{ran:#?}");
+    assert_eq!(ran.stdout.matches("No score: no sample has finished").count(), 2);
+
+    let hints = ran
+        .stderr
+        .lines()
+        .filter(|line| line.starts_with("hint") && line.contains("budget"));
+    assert_eq!((ran.code, hints.count()), (Some(3), 1), "{ran:#?}");
 }

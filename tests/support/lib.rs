@@ -21,6 +21,7 @@ pub mod run_outcome;
 pub mod skip;
 pub mod small_disk;
 pub mod sweep;
+pub mod terminal;
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};

@@ -35,7 +35,7 @@ const WORDS: &str = "apps lcb taco";
 /// `Comparator` variant.
 const EXCEPTIONS: [&str; 4] = [
     // One hint gives an example of a benchmark with both public and hidden tests.
-    "coordinator/results/src/output/sentences/retry.rs",
+    "coordinator/results/src/sentences/retry.rs",
     // Two comparators are named after the benchmarks that define them.
     "proto/src/comparator.rs",
     "worker/judge/src/output/comparator",

@@ -56,7 +56,16 @@ const LAYERS: [(&str, &[&str]); 4] = [
     ),
     (
         "coordinator/results/src",
-        &["writer", "output", "analysis", "files", "model", "statistics"],
+        &[
+            "writer",
+            "output",
+            "analysis",
+            "caveats",
+            "sentences",
+            "files",
+            "model",
+            "statistics",
+        ],
     ),
     (
         "worker/src",

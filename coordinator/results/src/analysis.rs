@@ -1,16 +1,18 @@
 //! Scores, causes of failure, results by round, and comparisons of runs.
 //!
-//! A run's records or its parsed files enter, and figures leave. This layer never writes a file or translates a
-//! sentence.
+//! A run's records or its parsed files enter, and figures leave. This layer never writes a file, and it
+//! words nothing but caveats.
 
 pub mod against_sampling;
 mod answered_by;
 pub(crate) mod categories;
 mod cut_off;
 mod departures;
+pub mod experiment;
 pub mod failures;
 pub mod figures;
 mod harness;
+mod judges;
 mod judging_time;
 mod method_faults;
 pub(crate) mod points;

@@ -5,6 +5,7 @@
 
 pub(crate) mod answer_days;
 pub mod answered_by;
+pub mod caveat;
 pub mod comparison;
 pub mod copies;
 pub mod failures;

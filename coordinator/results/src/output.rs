@@ -9,5 +9,4 @@ pub mod readable;
 pub mod retry;
 pub mod run_pair;
 pub mod score_table;
-pub mod sentences;
 pub mod speedup;

@@ -8,7 +8,7 @@ use roundhouse_core::Coordinator;
 use roundhouse_core::views::details::FirstSamples;
 use roundhouse_proto::RunId;
 use roundhouse_results::analysis::failures::FailureTally;
-use roundhouse_results::output::sentences::EN;
+use roundhouse_results::model::caveat::Caveat;
 use roundhouse_storage::blobs::BlobStore;
 use tokio::sync::watch;
 
@@ -84,7 +84,10 @@ pub(super) async fn watch(
 
             if let Some(warning) = warning {
                 warnings.send_modify(|by_run| {
-                    by_run.insert(run, EN.failures.warning_with_hint(&warning));
+                    by_run.insert(
+                        run,
+                        Caveat::from_early_failures(&warning).diagnostic().to_string(),
+                    );
                 });
             }
         }

@@ -47,6 +47,32 @@ pub struct SeenComparison {
     pub outcome: Option<String>,
     /// The first sentence of the conclusion.
     pub sentence: Option<String>,
+    /// The caveats of that conclusion.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub caveats: Vec<SeenCaveat>,
+}
+
+/// A reason to doubt a score or a conclusion.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct SeenCaveat {
+    /// Its kind, as in summary.json.
+    pub kind: String,
+    /// What is wrong. It may have further lines of the form `hint: …`.
+    pub text: String,
+}
+
+impl From<v1::Caveat> for SeenCaveat {
+    fn from(v1::Caveat { kind, text }: v1::Caveat) -> Self {
+        let text = if text.is_empty() {
+            kind.replace('_', " ")
+        } else {
+            text
+        };
+        Self {
+            kind: one_line(&kind, MESSAGE_CHARS_MAX),
+            text: hinted_lines(&text, MESSAGE_CHARS_MAX),
+        }
+    }
 }
 
 impl ExperimentPart {
@@ -76,6 +102,7 @@ impl From<v1::ComparisonStatus> for SeenComparison {
         let reasons = status.reasons.iter().take(REASONS_MAX);
         Self {
             number: status.number,
+            caveats: status.caveats.into_iter().map(SeenCaveat::from).collect(),
             state: one_line(&status.state, NAME_CHARS_MAX),
             reasons: reasons
                 .map(|text| hinted_lines(text, MESSAGE_CHARS_MAX))

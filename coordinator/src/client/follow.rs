@@ -13,7 +13,7 @@ use bytes::Bytes;
 use roundhouse_core::ProgressEvent;
 use roundhouse_core::views::status::RunState;
 use roundhouse_proto::wire::v1;
-use roundhouse_runtime::log::Message;
+use roundhouse_runtime::log::{Message, MessageKind};
 use tonic::Streaming;
 
 use crate::client::run_files::fetch_summary;
@@ -139,7 +139,7 @@ impl<W: Write> RunFollower<W> {
         let was_printed = self.blocked.values().any(|blockage| blockage.is_printed);
         self.blocked.retain(|why, _| run.warnings.contains(why));
         if was_printed && self.blocked.is_empty() && run.state == RunState::Active {
-            lines.push("note: the run is no longer blocked".into());
+            lines.push(Message::from("note: the run is no longer blocked").with_kind(MessageKind::State));
         }
 
         for why in &run.warnings {
@@ -152,7 +152,9 @@ impl<W: Write> RunFollower<W> {
                 now.saturating_duration_since(blockage.since) >= BLOCKED_FOR || run.state.is_at_rest();
             if is_due && !blockage.is_printed {
                 blockage.is_printed = true;
-                lines.push(Message::warning(format!("the run is blocked: {why}")));
+                lines.push(
+                    Message::warning(format!("the run is blocked: {why}")).with_kind(MessageKind::State),
+                );
             }
         }
         lines
@@ -275,9 +277,10 @@ impl<W: Write> ClientWatcher<'_, W> {
             match self.client.request_once(control.watch_run(request)).await {
                 Ok(stream) => {
                     if std::mem::take(&mut self.is_lost) {
-                        self.follower
-                            .printer
-                            .print_line("note: reconnected to the coordinator");
+                        self.follower.printer.print_line(
+                            Message::from("note: reconnected to the coordinator")
+                                .with_kind(MessageKind::State),
+                        );
                     }
                     // The new stream will repeat any announcement that the reports are written.
                     self.follower.reports_written = false;
@@ -308,7 +311,9 @@ impl<W: Write> ClientWatcher<'_, W> {
                 self.client.address()
             ),
         };
-        self.follower.printer.print_line(kept(line));
+        self.follower
+            .printer
+            .print_line(kept(line).with_kind(MessageKind::State));
     }
 
     /// Applies a stream's updates until the stream ends or no more updates are expected.

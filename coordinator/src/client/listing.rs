@@ -17,6 +17,8 @@ pub enum RunScope {
     All,
     /// Every run, and the usage of the deleted ones.
     WithDeleted,
+    /// Every run, with its caveats.
+    WithCaveats,
     /// The newest [`RUNS_MAX`] runs, and all older ones that are open. This keeps polling cheap.
     Current,
 }
@@ -47,6 +49,7 @@ impl RunPages {
             after: self.next,
             open_only: self.skips_finished_runs(),
             with_deleted: self.scope == RunScope::WithDeleted,
+            with_caveats: self.scope == RunScope::WithCaveats,
             user: user_name().unwrap_or_default(),
         })
     }

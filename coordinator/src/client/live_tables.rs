@@ -5,8 +5,8 @@ use roundhouse_proto::wire::v1;
 use roundhouse_results::output::pages::duration;
 use roundhouse_results::output::pages::table::ColumnType::{Number, Text};
 use roundhouse_results::output::pages::table::DisplayTable;
-use roundhouse_results::output::sentences::fill;
-use roundhouse_results::output::sentences::pages::PageTexts;
+use roundhouse_results::sentences::fill;
+use roundhouse_results::sentences::pages::PageTexts;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 use roundhouse_text::number::thousands;
 
@@ -154,7 +154,7 @@ fn listed(items: impl Iterator<Item: Into<String>>) -> String {
 #[cfg(test)]
 mod tests {
     use roundhouse_core::run::ReportLanguage;
-    use roundhouse_results::output::sentences::Texts;
+    use roundhouse_results::sentences::Texts;
 
     use super::*;
 

@@ -15,7 +15,7 @@ use roundhouse_proto::{Digest, Isolation, Language, MethodId, Role, RunId, Usage
 use roundhouse_runtime::rpc::RUNS_MAX;
 use serde::{Serialize, Serializer};
 
-use super::experiments::ExperimentPart;
+use super::experiments::{ExperimentPart, SeenCaveat};
 use roundhouse_text::line::{NAME_CHARS_MAX, hinted_lines, one_line};
 
 /// The maximum number of warnings per run.
@@ -109,6 +109,9 @@ pub struct SeenRun {
     /// The warning, with its hint, that unusually many samples of an unfinished run have failed early.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub failure_warning: String,
+    /// The reasons to doubt the score, if they were asked for.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub caveats: Vec<SeenCaveat>,
     /// The `--name` of the run, or `None` if the coordinator is too old to report it.
     #[serde(skip)]
     pub subdirectory: Option<String>,
@@ -272,6 +275,7 @@ impl TryFrom<v1::RunStatus> for SeenRun {
                 .transpose()?,
             subdirectory: status.subdirectory,
             failure_warning: hinted_lines(&status.failure_warning, REASON_CHARS_MAX),
+            caveats: status.caveats.into_iter().map(SeenCaveat::from).collect(),
         })
     }
 }

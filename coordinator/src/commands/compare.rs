@@ -16,19 +16,21 @@ use crate::comparison::{labels, shown, write_figure};
 use crate::console::exit_code::{WithHint as _, usage};
 use crate::console::messages::{note, warning};
 use crate::flags::labels::LabelArgs;
+use crate::saved_runs::library::RunLibrary;
 use crate::saved_runs::stages;
-use crate::saved_runs::{tried_beside, with_comparison_files};
+use crate::saved_runs::with_comparison_files;
+use roundhouse_results::analysis::experiment::Experiment;
 use roundhouse_results::analysis::run_pair::RunPair;
-use roundhouse_results::analysis::score_table::CellMeasure;
-use roundhouse_results::analysis::tried_methods::count_other_tries;
+use roundhouse_results::analysis::score_table::{CellMeasure, ScoreTable};
 use roundhouse_results::files::ledger::LEDGER_FILE;
 use roundhouse_results::files::summary::SUMMARY_FILE;
 use roundhouse_results::model::run_data::RunData;
 use roundhouse_results::model::summary::SummaryDocument;
-use roundhouse_results::output::pages::{distinguish_legends, sampling_figure};
+use roundhouse_results::model::terms::ComparisonTerms;
+use roundhouse_results::output::pages::sampling_figure;
 use roundhouse_results::output::run_pair;
-use roundhouse_results::output::sentences::Texts;
 use roundhouse_results::output::speedup::speedup_line;
+use roundhouse_results::sentences::Texts;
 use roundhouse_results::statistics::score_range::ScoreRange;
 
 /// Arguments of `coordinator compare`.
@@ -96,12 +98,12 @@ pub fn run(args: &CompareArgs) -> anyhow::Result<()> {
         .iter()
         .map(|path| read(path))
         .collect::<anyhow::Result<_>>()?;
-    for (run, label) in labels::resolve(&args.labels.label, &args.runs)? {
+    let names: Vec<String> = args.runs.iter().map(|path| shown(path)).collect();
+    let table = ScoreTable::from_data(&with_names(&names, &runs));
+    for (run, label) in labels::resolve(&args.labels.label, &args.runs, &names, &table)? {
         runs[run].label = Some(label);
     }
-
-    let names: Vec<String> = args.runs.iter().map(|path| shown(path)).collect();
-    let named: Vec<(&str, &RunData)> = names.iter().map(String::as_str).zip(&runs).collect();
+    let named = with_names(&names, &runs);
     let summaries: Vec<&SummaryDocument> = runs.iter().filter_map(|run| run.summary.as_deref()).collect();
     for (name, summary) in names.iter().zip(&summaries) {
         warn_if_unfinished(name, summary);
@@ -109,10 +111,10 @@ pub fn run(args: &CompareArgs) -> anyhow::Result<()> {
 
     let baseline = *summaries.first().context("no run given")?;
     let lang = args.lang.unwrap_or(baseline.lang);
-    let pairs = compare_with(0, &named, &args.runs);
+    let pairs = compare_with(0, &named, &args.runs, &table);
     // The conclusions do not depend on the order in which the user names a method and its baseline.
     let later_baseline = runs.iter().position(|run| run.is_baseline_of(&runs[0]));
-    let reversed = later_baseline.map(|index| compare_with(index, &named, &args.runs));
+    let reversed = later_baseline.map(|index| compare_with(index, &named, &args.runs, &table));
     let concluding = reversed.as_ref().unwrap_or(&pairs);
 
     if let Some(path) = &args.figure {
@@ -122,7 +124,7 @@ pub fn run(args: &CompareArgs) -> anyhow::Result<()> {
     }
 
     let comparison: String = match args.format() {
-        ComparisonFormat::Csv => return print(&run_pair::csv(&named)),
+        ComparisonFormat::Csv => return print(&run_pair::csv(&named, &pairs)),
         ComparisonFormat::Latex => return Err(usage("`--format latex` needs `--table`")),
         ComparisonFormat::Json => {
             let concluded: Vec<_> = pairs
@@ -171,22 +173,28 @@ pub fn run(args: &CompareArgs) -> anyhow::Result<()> {
     print(&blocks.join("\n"))
 }
 
+fn with_names<'r>(names: &'r [String], runs: &'r [RunData]) -> Vec<(&'r str, &'r RunData)> {
+    names.iter().map(String::as_str).zip(runs).collect()
+}
+
 /// Compares the run at the index `baseline` with each of the others.
-fn compare_with(baseline: usize, runs: &[(&str, &RunData)], paths: &[PathBuf]) -> Vec<RunPair> {
+fn compare_with(
+    baseline: usize,
+    runs: &[(&str, &RunData)],
+    paths: &[PathBuf],
+    table: &ScoreTable,
+) -> Vec<RunPair> {
     let mut ordered = runs.to_vec();
     ordered[..=baseline].rotate_right(1);
-    let mut pairs = RunPair::with_first(&ordered);
 
-    if pairs.iter().any(RunPair::has_outcome) {
-        let mut dirs = paths.to_vec();
-        dirs.remove(baseline);
-        for path in dirs.iter_mut().filter(|path| path.ends_with(SUMMARY_FILE)) {
-            path.set_file_name(".");
-        }
-        count_other_tries(&mut pairs, &tried_beside(&dirs));
-        distinguish_legends(&mut pairs, &ordered);
+    let mut dirs = paths.to_vec();
+    dirs.remove(baseline);
+    for path in dirs.iter_mut().filter(|path| path.ends_with(SUMMARY_FILE)) {
+        path.set_file_name(".");
     }
-    pairs
+
+    let tried = &|| RunLibrary::default().tried_beside(dirs.iter().map(PathBuf::as_path));
+    Experiment { table, tried }.compare(&ordered, &ComparisonTerms::from_saved(&ordered))
 }
 
 fn have_overlapped(runs: &[&SummaryDocument]) -> bool {

@@ -19,6 +19,7 @@ use crate::client::run_files::fetch_all;
 use crate::client::seen::SeenRun;
 use crate::client::table::print;
 use crate::console::messages::{hint, note, warning};
+use crate::console::warnings;
 use crate::saved_runs::terms::{self, TERMS_FILE};
 use place::PlacementOutcome;
 use roundhouse_proto::amounts::counted;
@@ -123,6 +124,7 @@ async fn fetch_into(
         let command = client.command(&format!("fetch {}", shell_word(&part.name)));
         hint!("download its whole experiment with `{command}`");
     }
+    warnings::print_caveats(&format!("run {}", brief(run.run)), &path);
     if !run.state.is_at_rest() {
         note!("the run is still in progress; fetch it again when it has finished");
     }

@@ -8,14 +8,15 @@ use anyhow::{Context as _, bail};
 use clap::Args;
 use roundhouse_core::run::ReportLanguage;
 use roundhouse_proto::diagnostic::Diagnostic;
-use roundhouse_results::analysis::run_pair::RunPair;
-use roundhouse_results::output::pages::{figure_files, name_legends, sampling_figure};
+use roundhouse_results::output::pages::{figure_files, sampling_figure};
 
 use crate::client::table::print;
-use crate::comparison::{labels, table_of};
+use crate::comparison::{labels, shown, table_of};
 use crate::console::messages::warning;
+use crate::console::warnings;
 use crate::flags::labels::LabelArgs;
 use crate::saved_runs::RunPath;
+use crate::saved_runs::library::RunLibrary;
 
 /// Arguments of `coordinator figures`.
 #[derive(Debug, Args)]
@@ -35,9 +36,10 @@ pub struct FiguresArgs {
 
 /// Writes the files, and prints their paths.
 pub fn run(args: &FiguresArgs) -> anyhow::Result<()> {
-    let (runs, mut table) = table_of(&args.dirs)?;
-    let labels = labels::apply(&args.labels.label, &mut table, &runs)?;
-    if runs.len() == 1 && !labels.is_empty() {
+    let library = RunLibrary::default();
+    let (runs, mut table) = table_of(&library, &args.dirs)?;
+    labels::apply(&args.labels.label, &mut table, &runs)?;
+    if runs.len() == 1 && !args.labels.label.is_empty() {
         warning!("`--label` has no effect, because the figures of a single run do not name it");
     }
 
@@ -46,21 +48,16 @@ pub fn run(args: &FiguresArgs) -> anyhow::Result<()> {
         _ => figure_files::for_table(args.lang, &table),
     };
     warn_of_unfinished(&runs);
+    for run in runs.iter().filter(|run| !run.is_superseded) {
+        warnings::print_caveats(&format!("`{}`", shown(&run.path)), &run.path);
+    }
 
     for keys in table.baselines().into_iter().filter(|keys| keys.len() > 1) {
-        let mut data = Vec::new();
-        for index in keys
+        let compared: Vec<&RunPath> = keys
             .iter()
-            .filter_map(|key| runs.iter().position(|run| run.key == *key))
-        {
-            let mut run = runs[index].read()?;
-            run.label = labels.get(&index).cloned();
-            data.push(run);
-        }
-
-        let named: Vec<_> = keys.into_iter().zip(&data).collect();
-        let mut pairs = RunPair::with_first(&named);
-        name_legends(&mut pairs, &table);
+            .filter_map(|key| runs.iter().find(|run| run.key == *key))
+            .collect();
+        let pairs = library.compare(&table, &compared)?;
         figures.extend(sampling_figure(args.lang, &pairs));
     }
     if figures.is_empty() {

@@ -25,7 +25,7 @@ use roundhouse_results::files::summary::SUMMARY_FILE;
 use roundhouse_results::model::failures::FailureCause;
 use roundhouse_results::model::run_data::{RunData, SampleTableRow};
 use roundhouse_results::model::summary::SampleOutcome;
-use roundhouse_results::output::sentences::EN;
+use roundhouse_results::sentences::EN;
 use roundhouse_text::line::one_line;
 use roundhouse_text::number;
 use roundhouse_worker::generate::report_text;

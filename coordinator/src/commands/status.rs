@@ -135,7 +135,7 @@ fn print_list(args: &StatusArgs, snapshots: Vec<CoordinatorSnapshot>) -> anyhow:
         .any(|comparison| comparison.sentence.is_some())
     {
         suggestion!(
-            "`{}` prints the whole conclusion of an experiment, with its warnings",
+            "`{}` prints the whole conclusion of an experiment",
             client.command("fetch NAME")
         );
     }
@@ -173,7 +173,7 @@ fn keep_open_and_recent(runs: &mut Vec<SeenRun>) {
 
 async fn fetch_status(client: CoordinatorConnection) -> anyhow::Result<CoordinatorSnapshot> {
     Ok(CoordinatorSnapshot {
-        list: client.runs(RunScope::All).await?,
+        list: client.runs(RunScope::WithCaveats).await?,
         workers: client.workers().await?,
         client: client.into(),
     })
@@ -252,6 +252,12 @@ fn overview(runs: &[SeenRun], damaged: &[SeenDamaged], workers: &[SeenWorker]) -
         }
         if !run.failure_warning.is_empty() {
             text += &format!("warning: run {name}: {}\n", run.failure_warning);
+        }
+        if !run.caveats.is_empty() {
+            let mut kinds: Vec<&str> = run.caveats.iter().map(|caveat| caveat.kind.as_str()).collect();
+            kinds.dedup();
+            let kinds = kinds.join(", ").replace('_', " ");
+            text += &format!("warning: run {name} has caveats, which `status {name}` explains: {kinds}\n");
         }
         if !run.unwritten.is_empty() {
             text += &format!("warning: run {name}: {}\n", unwritten_text(&run.unwritten));
@@ -355,6 +361,9 @@ fn details(run: &SeenRun) -> String {
     }
     if !run.failure_warning.is_empty() {
         text += &format!("warning: {}\n", run.failure_warning);
+    }
+    for caveat in &run.caveats {
+        text += &format!("warning: {}\n", caveat.text);
     }
     if !run.unwritten.is_empty() {
         text += &format!("warning: {}\n", unwritten_text(&run.unwritten));

@@ -2,15 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use roundhouse_core::limits::pricing::PriceTable;
 use roundhouse_core::run::ReportLanguage;
+use roundhouse_results::analysis::experiment::Experiment;
 use roundhouse_results::analysis::run_pair::RunPair;
-use roundhouse_results::analysis::tried_methods::{TriedMethod, count_other_tries};
+use roundhouse_results::analysis::score_table::ScoreTable;
+use roundhouse_results::analysis::tried_methods::TriedMethod;
 use roundhouse_results::files::summary::SUMMARY_FILE;
 use roundhouse_results::model::run_data::RunData;
 use roundhouse_results::model::terms::{BaselineSampling, ComparisonTerms};
-use roundhouse_results::output::pages::{distinguish_legends, sampling_figure};
+use roundhouse_results::output::pages::sampling_figure;
 use roundhouse_server::driver::stamp;
 
 use crate::saved_runs::read_alone;
@@ -50,7 +53,7 @@ impl BaselineComparison {
         baseline: &Path,
         methods: &[Option<PathBuf>],
         command: CommandTerms,
-        tried: &[TriedMethod],
+        tried: &[Arc<TriedMethod>],
         is_stage_usable: impl Fn(&Path) -> bool,
     ) -> anyhow::Result<Option<Self>> {
         let Some((name, first)) = read_named(baseline)? else {
@@ -88,9 +91,11 @@ impl BaselineComparison {
             concluded_unix_us: stamp().unix_us,
             ..ComparisonTerms::new(&named, &command.prices)
         };
-        let mut pairs = RunPair::on_terms(&named, &terms);
-        count_other_tries(&mut pairs, tried);
-        distinguish_legends(&mut pairs, &named);
+        let experiment = Experiment {
+            table: &ScoreTable::from_data(&named),
+            tried: &|| tried.to_vec(),
+        };
+        let pairs = experiment.compare(&named, &terms);
 
         Ok(Some(Self {
             baseline_name: baseline_name.to_owned(),

@@ -3,19 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::Context as _;
 use roundhouse_core::limits::pricing::{RunBudget, Spending};
 use roundhouse_core::run::ReportLanguage;
 use roundhouse_results::analysis::tried_methods::TriedMethod;
 use roundhouse_results::output::retry::Remedy;
+use roundhouse_runtime::log::{Message, MessageKind};
 use roundhouse_storage::disk::if_found;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
 use super::baseline::{BaselineComparison, CONCLUSION_FILE, CommandTerms, FIGURE_FILE};
 use super::shown;
 use crate::client::table::print;
-use crate::console::messages::{note, warning};
+use crate::console::messages::{self, warning};
 use crate::request::command::TypedCommand;
 
 /// A suggested budget allows this multiple of the estimate, since the last stage may go beyond the method's cost.
@@ -35,8 +37,10 @@ pub(crate) struct ConcludedExperiment<'a> {
     pub(crate) seed: Option<i64>,
     pub(crate) budget: Option<RunBudget>,
     pub(crate) spent: Spending,
+    /// A higher budget should allow this multiple of what is spent.
+    pub(crate) work_left: f64,
     /// The methods of this command and of earlier ones.
-    pub(crate) tried: Vec<TriedMethod>,
+    pub(crate) tried: Vec<Arc<TriedMethod>>,
 }
 
 impl ConcludedExperiment<'_> {
@@ -98,10 +102,11 @@ impl ConcludedExperiment<'_> {
                 let path = path_of(&name);
                 fs::write(&path, content).with_context(|| format!("write `{}`", shown(&path)))?;
             }
-            note!(
-                "the conclusion is saved in `{}`",
+            let note = Message::from(format!(
+                "note: the conclusion is saved in `{}`",
                 shown(&path_of(CONCLUSION_FILE))
-            );
+            ));
+            messages::print(note.with_kind(MessageKind::Topic(CONCLUSION_FILE.to_owned())));
         }
         Ok(())
     }
@@ -115,8 +120,8 @@ impl ConcludedExperiment<'_> {
         {
             self.allow(
                 &mut command,
-                self.spent.tokens as f64,
-                Some(self.spent.cost.dollars()),
+                self.spent.tokens as f64 * self.work_left,
+                Some(self.spent.cost.dollars() * self.work_left),
             );
         }
         command.to_string()
@@ -176,6 +181,10 @@ impl ConcludedExperiment<'_> {
 
 pub(crate) fn write_figure(path: &Path, figure: &str) -> anyhow::Result<()> {
     fs::write(path, figure).with_context(|| format!("write `{}`", shown(path)))?;
-    note!("the figure of score against cost is in `{}`", shown(path));
+    let note = Message::from(format!(
+        "note: the figure of score against cost is in `{}`",
+        shown(path)
+    ));
+    messages::print(note.with_kind(MessageKind::Topic(FIGURE_FILE.to_owned())));
     Ok(())
 }

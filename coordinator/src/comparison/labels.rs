@@ -11,50 +11,66 @@ use super::shown;
 use crate::console::exit_code::{WithHint as _, usage};
 use crate::saved_runs::RunPath;
 
-/// Returns the labels, by the indices of their `runs`.
-pub(crate) fn resolve(values: &[String], runs: &[PathBuf]) -> anyhow::Result<BTreeMap<usize, String>> {
+/// Returns the labels, by the indices of their `runs`. `keys` identify the same runs in `table`.
+pub(crate) fn resolve(
+    values: &[String],
+    runs: &[PathBuf],
+    keys: &[String],
+    table: &ScoreTable,
+) -> anyhow::Result<BTreeMap<usize, String>> {
+    let with_method = |name: &str| {
+        (0..keys.len())
+            .filter(|&run| table.has_method_label(&keys[run], name))
+            .collect()
+    };
+
     let mut labels = BTreeMap::new();
     for given in values {
-        let (run, text) = parse(given, runs)?;
-        if labels.insert(run, text).is_some() {
-            return Err(usage(format!("`{}` has two labels", shown(&runs[run]))));
+        let (named, text) = parse(given, runs, with_method)?;
+        for run in named {
+            if labels.insert(run, text.clone()).is_some() {
+                return Err(usage(format!("`{}` has two labels", shown(&runs[run]))));
+            }
         }
     }
     Ok(labels)
 }
 
-/// Labels the rows of the table of `runs`, and returns the labels as [`resolve`] does.
-pub(crate) fn apply(
-    values: &[String],
-    table: &mut ScoreTable,
-    runs: &[RunPath],
-) -> anyhow::Result<BTreeMap<usize, String>> {
+/// Labels the rows of the table of `runs`.
+pub(crate) fn apply(values: &[String], table: &mut ScoreTable, runs: &[RunPath]) -> anyhow::Result<()> {
     let paths: Vec<PathBuf> = runs.iter().map(|run| run.path.clone()).collect();
-    let labels = resolve(values, &paths)?;
+    let keys: Vec<String> = runs.iter().map(|run| run.key.clone()).collect();
+    let labels = resolve(values, &paths, &keys, table)?;
 
     for (&run, text) in &labels {
         table
             .set_label(&runs[run].key, text)
             .map_err(|error| usage(format!("cannot label `{}`: {error}", shown(&paths[run]))))?;
     }
-    Ok(labels)
+    Ok(())
 }
 
-/// Both a path and a label may have `=`, so this takes the first one that follows the name of a run.
-fn parse(given: &str, runs: &[PathBuf]) -> anyhow::Result<(usize, String)> {
+/// Both a path and a label may have `=`, so this takes the first one that follows the name of a run or of a method.
+fn parse(
+    given: &str,
+    runs: &[PathBuf],
+    with_method: impl Fn(&str) -> Vec<usize>,
+) -> anyhow::Result<(Vec<usize>, String)> {
     let flag = format!("`--label {}`", plain(given, NAME_CHARS_MAX));
 
     for (sign, _) in given.match_indices('=') {
         let text = one_line(given[sign + 1..].trim(), NAME_CHARS_MAX);
+        let of_method = with_method(&given[..sign]);
         match runs_named(&given[..sign], runs)[..] {
-            [] => {}
+            [] if of_method.is_empty() => {}
             _ if text.is_empty() => return Err(usage(format!("{flag} has no text"))),
-            [run] => return Ok((run, text)),
-            [first, second, ..] => {
+            [run] => return Ok((vec![run], text)),
+            [first, second, ..] if of_method.is_empty() => {
                 let [first, second] = [first, second].map(|run| shown(&runs[run]));
                 let error = usage(format!("{flag} fits both `{first}` and `{second}`"));
                 return Err(error.hint("give the whole path of one run"));
             }
+            _ => return Ok((of_method, text)),
         }
     }
 

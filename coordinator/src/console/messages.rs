@@ -18,7 +18,7 @@ use roundhouse_results::files::recording::RecordingStats;
 use roundhouse_results::files::recording::playback::PlaybackError;
 use roundhouse_results::files::results_copy::ResultsCopy;
 use roundhouse_results::files::run_dir::error::RunDirError;
-use roundhouse_runtime::log::{self, Message};
+use roundhouse_runtime::log::{self, Message, MessageKind};
 use roundhouse_storage::store::StoreError;
 
 use super::backlog::in_turn;
@@ -75,6 +75,11 @@ pub fn kept(text: String) -> Message {
     Message::new(log::Level::Warn, text)
 }
 
+/// Prints a note that an experiment on a terminal leaves out. See [`MessageKind::Routine`].
+pub fn routine(text: impl std::fmt::Display) {
+    print(Message::from(format!("note: {text}")).with_kind(MessageKind::Routine));
+}
+
 /// Prints a line without a prefix.
 pub fn line(text: std::fmt::Arguments<'_>) {
     print(text.to_string().into());
@@ -90,11 +95,12 @@ pub fn print(message: Message) {
 }
 
 /// Like [`print()`], but an experiment prints only its first message about `topic`.
-pub fn print_once(topic: impl Into<String>, text: String) {
+pub fn print_once(topic: impl Into<String>, message: impl Into<Message>) {
     let topic = topic.into();
+    let message = message.into();
     in_turn(move || {
         if verbosity::is_new(&topic) {
-            print(text.into());
+            print(message);
         }
     });
 }

@@ -12,12 +12,13 @@ use roundhouse_core::run::ReportLanguage;
 use roundhouse_core::views::status::CallsInProgress;
 use roundhouse_core::views::summary::RunTimes;
 use roundhouse_proto::amounts::{counted, usd};
+use roundhouse_proto::diagnostic::Hint;
 use roundhouse_runtime::log::{self, Level, Message};
 
 use super::messages::MessageOutput;
 use super::terminal::{self, TerminalProperties};
 use super::{backlog, verbosity};
-use roundhouse_results::output::sentences::Texts;
+use roundhouse_results::sentences::Texts;
 use roundhouse_text::number::{percent, thousands};
 
 /// The minimum interval between progress lines. The first line also waits this long, so a short run prints none.
@@ -258,6 +259,7 @@ impl ProgressDisplay {
     /// Prints a line even if an earlier run has the console. In that case, the line names its own run.
     pub fn print_at_once(&self, line: Message) {
         match backlog::held_place() {
+            Some(_) if !verbosity::admits(&line) => {}
             Some(place) => self.write_line(verbosity::with_place(line, &place)),
             None => self.print_in_turn(line),
         }
@@ -285,7 +287,7 @@ impl ProgressDisplay {
     /// Returns a pipe for the stderr of child processes if their lines would break the bars or the order of the runs. A
     /// thread prints those lines, until all writers have closed the pipe.
     pub fn pipe_for_children(&self) -> Option<PipeWriter> {
-        if !matches!(self.0, DisplayMode::Bars(_)) && !backlog::is_held() {
+        if !matches!(self.0, DisplayMode::Bars(_)) && !backlog::is_held() && !verbosity::is_on_screen() {
             return None;
         }
 
@@ -293,8 +295,15 @@ impl ProgressDisplay {
         let inherit_backlog = backlog::inheritance();
         let forward = move || {
             inherit_backlog();
-            for mut line in BufReader::new(reader).split(b'\n').map_while(Result::ok) {
-                line.push(b'\n');
+            let mut reader = BufReader::new(reader);
+            while let Some(line) = read_message(&mut reader) {
+                // Each run has workers of its own, which repeat the messages of the last ones.
+                let text = String::from_utf8_lossy(&line);
+                let has_label = text.starts_with("note: ") || text.starts_with("warning: ");
+                if has_label && !verbosity::admits(&text.into()) {
+                    continue;
+                }
+
                 let print = move || _ = terminal::above_bars(|| io::stderr().write_all(&line));
                 if backlog::is_full() {
                     print();
@@ -408,6 +417,20 @@ impl ProgressRate {
         };
         Some(text)
     }
+}
+
+/// Reads a line, together with the hints and the indented lines that were written with it.
+fn read_message(reader: &mut BufReader<impl io::Read>) -> Option<Vec<u8>> {
+    let hint = Hint("").to_string();
+    let mut message = Vec::new();
+    while reader.read_until(b'\n', &mut message).ok()? > 0 {
+        let rest = reader.buffer();
+        let is_continued = rest.starts_with(b" ") || rest.starts_with(hint.as_bytes());
+        if !is_continued || !rest.contains(&b'\n') {
+            break;
+        }
+    }
+    (!message.is_empty()).then_some(message)
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use roundhouse_core::views::status::RunState;
 use roundhouse_core::views::summary::RunTimes;
 use roundhouse_proto::Failure;
 use roundhouse_proto::diagnostic::Diagnostic;
-use roundhouse_runtime::log::Message;
+use roundhouse_runtime::log::{Message, MessageKind};
 
 use super::backlog;
 use super::messages::{note, print_once};
@@ -23,8 +23,8 @@ use super::verbosity::{self, RunOutput};
 use super::warnings::{self, EarlyWarning};
 use super::{ConcurrencyMode, ProgressCounts, ProgressDisplay as Bars, RunConsole};
 use roundhouse_results::analysis::figures::RunStatistics;
-use roundhouse_results::model::subject::benchmark_name;
-use roundhouse_results::output::sentences::Texts;
+use roundhouse_results::model::subject::{benchmark_name, method_name};
+use roundhouse_results::sentences::Texts;
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 
 /// The slots and CPU cores available to a run.
@@ -70,12 +70,13 @@ impl<W: Write> RunPrinter<W> {
     /// Creates a printer for a run. `console` must have printed only the header so far.
     pub fn new(mut console: RunConsole<W>, bars: Bars, spec: Arc<RunSpec>, before: ProgressCounts) -> Self {
         console.progress = bars.clone();
-        backlog::in_turn(verbosity::begin_run);
 
         let title = match &console.shown {
             RunOutput::Line(place) => Some(format!("{place} {}", title_of(&spec))),
             RunOutput::Everything | RunOutput::Results | RunOutput::Warnings => None,
         };
+        let announced = title.clone();
+        backlog::in_turn(move || verbosity::begin_run(announced));
         if let Some(title) = &title {
             bars.set_title(title.clone());
         } else if let Some(place) = backlog::held_place() {
@@ -130,7 +131,11 @@ impl<W: Write> RunPrinter<W> {
             return None;
         }
         self.early_warning = EarlyWarning::Printed;
-        Some(Message::warning(warning))
+
+        // Only the text comes from the coordinator. It ends with the commonest message, which is the caveat's topic.
+        let text = warning.lines().next().unwrap_or_default();
+        let topic = text.split_once("): ").map_or(text, |(_, message)| message);
+        Some(Message::warning(warning).with_kind(MessageKind::Topic(topic.to_owned())))
     }
 
     /// Shows the current counts on standard error.
@@ -280,7 +285,10 @@ impl<W: Write> RunPrinter<W> {
         copy: Option<&str>,
         state: &RunState,
     ) {
-        if let Some(title) = &self.title {
+        let has_done_nothing = figures.has_finished_nothing() && figures.tokens.calls == 0;
+        if let Some(title) = &self.title
+            && !has_done_nothing
+        {
             self.console.run_line(title, figures);
         }
 
@@ -337,6 +345,6 @@ fn title_of(spec: &RunSpec) -> String {
         .name
         .clone()
         .unwrap_or_else(|| benchmark_name(&spec.data_set));
-    let names = [&spec.session.model, &benchmark, spec.session.method_name()];
+    let names = [&spec.session.model, &benchmark, &method_name(spec)];
     names.map(|name| one_line(name, NAME_CHARS_MAX)).join(" · ")
 }

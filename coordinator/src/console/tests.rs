@@ -7,11 +7,12 @@ use std::fs;
 use roundhouse_core::run::ReportLanguage;
 use roundhouse_core::views::summary::RunSummary;
 use roundhouse_proto::FailureClass;
+use roundhouse_results::analysis::saved_figures::RunFigures;
 
 use super::*;
 use roundhouse_results::analysis::figures::CallCost;
 use roundhouse_results::model::scores::JudgeableCounts;
-use roundhouse_results::output::sentences::ZH;
+use roundhouse_results::sentences::ZH;
 use roundhouse_tests::run_fixture::Fixture;
 
 const RUN_DIR: &str = "baseline_outputs/run_20260209_153045";
@@ -68,11 +69,12 @@ fn joined_tests_are_mentioned_only_if_present() {
 
 #[test]
 fn uncopied_samples_are_mentioned_only_if_present() {
-    let results = |samples_uncopied| {
-        let figures = RunStatistics {
-            samples_uncopied,
-            ..RunStatistics::compute(&Fixture::sample().run)
-        };
+    let results = |samples_uncopied: usize| {
+        let file =
+            serde_json::json!({"summary": {"passed": 0, "total": 2, "samples_uncopied": samples_uncopied}});
+        let figures = RunFigures::from_summary(file.to_string().as_bytes())
+            .unwrap()
+            .figures;
         printed_in(ReportLanguage::En, |console| console.results(&figures))
     };
     assert!(results(2).contains(": 2 (they count as failed but may be right; `separate = false`"));

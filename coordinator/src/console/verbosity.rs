@@ -1,14 +1,15 @@
 //! Decides how much a command prints. The state belongs to the process, like the streams that it describes.
 //!
 //! `--quiet` drops notes and progress. An experiment says each thing about its setup once, and on a terminal it prints
-//! one line for each run instead of the run's whole output.
+//! one line for each run instead of the run's whole output, and only the first message of each kind.
 
 use std::collections::BTreeSet;
 
 use parking_lot::Mutex;
-use roundhouse_runtime::log::{Level, Message};
+use roundhouse_runtime::log::{Level, Message, MessageKind};
 
 use super::backlog;
+use super::repeats::Repeats;
 use super::terminal::TerminalProperties;
 
 static VERBOSITY: Mutex<Verbosity> = Mutex::new(Verbosity::new());
@@ -37,6 +38,10 @@ struct ExperimentOutput {
     /// Whether each run prints only one line.
     is_brief: bool,
     printed: BTreeSet<String>,
+    /// Set if the user follows the experiment on a terminal.
+    repeats: Option<Repeats>,
+    /// The place and the label of the current run, once it has begun.
+    title: Option<String>,
     /// The place of the current run.
     place: Place,
     /// Whether that run has left its setup. From then on, equal messages report different events.
@@ -53,6 +58,15 @@ enum Place {
         total: usize,
     },
     Stage(usize),
+}
+
+impl ExperimentOutput {
+    fn run_name(&self) -> String {
+        match &self.title {
+            Some(title) if self.has_begun && self.repeats.is_some() => format!("{title}:"),
+            Some(_) | None => self.place.label(),
+        }
+    }
 }
 
 impl Place {
@@ -81,6 +95,33 @@ pub fn begin_experiment() {
         is_brief: TerminalProperties::detect().shared,
         ..ExperimentOutput::default()
     });
+}
+
+/// Notes that the command will follow its experiment to the table. Unlike a preview, it can then say less on a terminal.
+pub fn follow_experiment() {
+    if let Some(experiment) = &mut VERBOSITY.lock().experiment
+        && experiment.is_brief
+    {
+        experiment.repeats = Some(Repeats::default());
+    }
+}
+
+/// Whether the user follows an experiment on a terminal.
+pub fn is_on_screen() -> bool {
+    VERBOSITY.lock().repeats().is_some()
+}
+
+/// Whether to show a message that does not wait for its run's turn.
+pub(super) fn admits(message: &Message) -> bool {
+    VERBOSITY
+        .lock()
+        .repeats()
+        .is_none_or(|repeats| repeats.admit(message))
+}
+
+/// Returns the message that counts the warnings that a terminal has left out, if there were any.
+pub fn take_repeats() -> Option<Message> {
+    std::mem::take(VERBOSITY.lock().repeats()?).into_counts()
 }
 
 /// Notes that the experiment sets up run `n` of `total`, counted from 1. `None` follows the last run.
@@ -121,9 +162,10 @@ pub fn turn_to_stage(number: usize) {
 }
 
 /// Notes that the current run has left its setup.
-pub(super) fn begin_run() {
+pub(super) fn begin_run(title: Option<String>) {
     if let Some(experiment) = &mut VERBOSITY.lock().experiment {
         experiment.has_begun = true;
+        experiment.title = title;
     }
 }
 
@@ -176,20 +218,30 @@ impl Verbosity {
         }
     }
 
+    fn repeats(&mut self) -> Option<&mut Repeats> {
+        self.experiment.as_mut()?.repeats.as_mut()
+    }
+
     fn filtered(&mut self, mut message: Message) -> Option<Message> {
         let is_brief = self.run_output() != RunOutput::Everything;
         self.dropped_latest = self.is_quiet && message.level == Level::Info;
 
         if let Some(experiment) = &mut self.experiment {
+            // Before a run begins, a number may be all that tells two flags or two models apart.
+            if let Some(repeats) = &mut experiment.repeats
+                && (experiment.has_begun || message.kind != MessageKind::Ordinary)
+            {
+                self.dropped_latest |= !repeats.admit(&message);
+            }
+
             if !experiment.has_begun && message.level != Level::Error {
                 let is_repeated = !experiment.printed.insert(message.text.clone());
                 self.dropped_latest |= is_repeated;
             } else if is_brief && message.level != Level::Info && experiment.place != Place::BetweenRuns {
                 // No heading shows which run this is about.
-                message = with_place(message, &experiment.place.label());
+                message = with_place(message, &experiment.run_name());
             }
         }
-
         (!self.dropped_latest).then_some(message)
     }
 }

@@ -1,4 +1,4 @@
-//! Turns the warnings about a score into messages for stderr. `coordinator/results` finds and words them.
+//! Turns a run's caveats into messages for stderr. `coordinator/results` finds and words them.
 
 use std::fs::File;
 use std::io::BufReader;
@@ -6,11 +6,13 @@ use std::path::Path;
 
 use roundhouse_core::run::RunSpec;
 use roundhouse_dataset::Benchmark;
+use roundhouse_proto::amounts::counted;
 use roundhouse_results::analysis::figures::RunStatistics;
 use roundhouse_results::files::summary::SUMMARY_FILE;
+use roundhouse_results::model::caveat::{Caveat, CaveatKind};
 use roundhouse_results::model::summary::SummaryDocument;
-use roundhouse_results::output::sentences::{EN, fill};
-use roundhouse_runtime::log::Message;
+use roundhouse_runtime::log::{Message, MessageKind};
+use roundhouse_text::number::thousands;
 
 use super::{messages, verbosity};
 
@@ -25,62 +27,103 @@ pub enum EarlyWarning {
 
 /// Prints the messages that follow a run's results.
 pub fn print_closing(spec: &RunSpec, figures: &RunStatistics, early: EarlyWarning) {
-    print_new(spec, closing(spec, figures, early));
+    let caveats = figures
+        .findings
+        .iter()
+        .filter(|caveat| follows_output(caveat.kind));
+    print_new(spec, messages_of(spec, figures, caveats, early));
 }
 
-/// Prints all warnings of a run that had ended before this command.
+/// Prints all warnings of a run that had ended before this command, unless a table on the same screen will have them.
 pub fn print_saved(spec: &RunSpec, run_dir: &Path) {
-    verbosity::begin_run();
-    print_new(spec, saved(spec, run_dir, EarlyWarning::Due));
+    if !verbosity::is_on_screen() {
+        verbosity::begin_run(None);
+        print_new(spec, saved(spec, run_dir, EarlyWarning::Due));
+    }
+}
+
+/// Prints the caveats of the run in `run_dir`, each after its `name`.
+pub fn print_caveats(name: &str, run_dir: &Path) {
+    for caveat in read_summary(run_dir).iter().flat_map(SummaryDocument::caveats) {
+        messages::print(Message::warning(format!("{name}: {}", caveat.diagnostic())));
+    }
 }
 
 /// Returns all warnings in a run's summary.json, for a console that does not print the run's results.
 pub fn saved(spec: &RunSpec, run_dir: &Path, early: EarlyWarning) -> Vec<Message> {
-    let Some(figures) = read_figures(run_dir) else {
+    let Some(summary) = read_summary(run_dir) else {
         return Vec::new();
     };
+    let figures = summary.figures().figures;
+    messages_of(spec, &figures, figures.findings.iter(), early)
+}
 
-    let mut lines = EN.judging_warnings(&figures);
-    if figures.samples_uncopied > 0 {
-        let template = EN.samples_uncopied.trim_start_matches([' ', '-']);
-        lines.push(fill(template, &[&figures.samples_uncopied]));
+/// Whether a caveat goes to stderr after a run's output, with its hints. The others stand beside the score on stdout.
+pub(super) fn follows_output(kind: CaveatKind) -> bool {
+    use CaveatKind::{
+        AuditMismatch, CutOff, EarlyFailures, JudgedDrafts, LenientChecker, NoProgram, RedrawnAnswers,
+        Unknown, UntestedRounds,
+    };
+    matches!(
+        kind,
+        EarlyFailures
+            | AuditMismatch
+            | LenientChecker
+            | CutOff
+            | NoProgram
+            | JudgedDrafts
+            | UntestedRounds
+            | RedrawnAnswers
+            | Unknown
+    )
+}
+
+pub(super) fn message_kind(caveat: &Caveat) -> MessageKind {
+    if caveat.is_minor {
+        MessageKind::Routine
+    } else {
+        MessageKind::Topic(caveat.topic())
     }
-    lines.extend(EN.answer_warnings(&figures));
-
-    let beside_score = lines.into_iter().map(Message::warning);
-    beside_score.chain(closing(spec, &figures, early)).collect()
 }
 
 /// Returns `None` if summary.json cannot be read. The directory then has no score to warn about.
-fn read_figures(run_dir: &Path) -> Option<RunStatistics> {
+fn read_summary(run_dir: &Path) -> Option<SummaryDocument> {
     let file = File::open(run_dir.join(SUMMARY_FILE)).ok()?;
-    let summary = SummaryDocument::read(BufReader::new(file)).ok()?;
-    Some(summary.figures().figures)
+    SummaryDocument::read(BufReader::new(file)).ok()
 }
 
-fn closing(spec: &RunSpec, figures: &RunStatistics, early: EarlyWarning) -> Vec<Message> {
+fn messages_of<'c>(
+    spec: &RunSpec,
+    figures: &RunStatistics,
+    caveats: impl Iterator<Item = &'c Caveat>,
+    early: EarlyWarning,
+) -> Vec<Message> {
     let mut list = Vec::new();
-    if let Some(warning) = &figures.failures.warning
-        && early == EarlyWarning::Due
-    {
-        list.push(Message::warning(EN.failures.warning_with_hint(warning)));
-    }
     if figures.repeated.total > 0 {
         list.push(messages::kept(format!(
             "note: calls repeated after an unusable answer: {} ({} with a higher token limit)",
             figures.repeated.total, figures.repeated.with_more_tokens
         )));
     }
+    if figures.broken.calls > 0 {
+        list.push(messages::kept(format!(
+            "note: the cost leaves out about {} tokens in {} that broke off",
+            thousands(figures.broken.usage.total()),
+            counted(figures.broken.calls, "answer")
+        )));
+    }
 
-    // The hint parses all built-in benchmarks, which most runs can do without.
-    let examples = if figures.warnings.is_empty() {
-        None
-    } else {
-        examples_hint(spec)
-    };
-    for warning in EN.closing_warnings(figures, examples.as_deref()) {
-        let message = Message::warning(warning.text);
-        list.push(warning.hints.into_iter().fold(message, Message::hint));
+    for caveat in caveats {
+        if caveat.kind == CaveatKind::EarlyFailures && early == EarlyWarning::Printed {
+            continue;
+        }
+
+        let mut diagnostic = caveat.diagnostic();
+        // The records do not show how to get public tests.
+        if caveat.kind == CaveatKind::UntestedRounds && caveat.hints.is_empty() {
+            diagnostic = diagnostic.with_hints(examples_hint(spec));
+        }
+        list.push(Message::warning(diagnostic).with_kind(message_kind(caveat)));
     }
     list
 }

@@ -29,6 +29,7 @@ use std::process::ExitCode;
 use anyhow::Context as _;
 use roundhouse_core::limits::pricing::RunBudget;
 use roundhouse_core::run::RunSpec;
+use roundhouse_proto::shell::shell_word;
 use roundhouse_text::run_id::brief;
 
 use self::back_end::FleetBackEnd;
@@ -44,6 +45,8 @@ use crate::client::seen::SeenRun;
 use crate::client::table::{print, print_json_or};
 use crate::console::exit_code::{INTERRUPTED, WithHint as _, usage};
 use crate::console::messages::{note, notice, print_all, suggestion};
+use crate::console::verbosity;
+use crate::execute::experiment::announcing;
 use crate::plan::Action;
 use crate::problem_cache::ProblemCache;
 use crate::request::{FleetOutput, FleetRequest, Reuse, RunRequest};
@@ -63,7 +66,7 @@ pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> 
     let cache = &ProblemCache::default();
     let mut plan = RunPreparer::new(client, request, cache, history).await?.plan()?;
     if request.output != FleetOutput::Follow {
-        print_caveats(&mut plan.runs);
+        print_file_warnings(&mut plan.runs);
     }
     if request.output == FleetOutput::Estimate {
         print_estimate(client, request, &plan.runs).await?;
@@ -77,11 +80,12 @@ pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> 
         if request.output == FleetOutput::Follow && code != INTERRUPTED.into() {
             review_files(client, &mut plan.runs).await;
         }
-        print_caveats(&mut plan.runs);
+        print_file_warnings(&mut plan.runs);
         return Ok(code);
     }
 
-    let earlier_bill = if request.is_comparison() && request.output == FleetOutput::Follow {
+    let earlier_bill = if request.output == FleetOutput::Follow {
+        announcing::plan(&request.subdirectory, &plan.runs);
         Some(facts::bill(client, &request.subdirectory).await?)
     } else {
         None
@@ -122,32 +126,42 @@ pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> 
     if !tally.is_interrupted() {
         review_files(client, &mut plan.runs).await;
     }
-    print_caveats(&mut plan.runs);
+    print_file_warnings(&mut plan.runs);
 
+    if verbosity::is_on_screen() && !tally.is_interrupted() {
+        let fetch = client.command(&format!("fetch {}", shell_word(&request.subdirectory)));
+        note!("`{fetch}` downloads the runs");
+    }
+
+    let stopping_budget = if tally.is_interrupted() || tally.unfinished().is_empty() {
+        RunBudget::default()
+    } else {
+        facts::stopping_budget(client, &request.subdirectory).await?
+    };
     let ending = Ending {
         command: &request.command,
         dir: None,
         answers: None,
-        stopping_budget: RunBudget::default(),
+        stopping_budget,
         earlier_bill,
     };
     ending.print(&back_end, &plan, &tally)
 }
 
-/// Adds the caveats that show only once the runs have read their files.
+/// Adds the warnings that show only once the runs have read their files.
 async fn review_files(client: &CoordinatorConnection, runs: &mut [PlannedFleetRun]) {
     for run in runs {
         // This fails for a run that has not started, and on an older coordinator. Neither knows any file.
         let own = run.request.options.method.file();
-        if let Ok(caveats) = copies::review_afterwards(client, &run.setup.built.spec, &run.step, own).await {
-            run.setup.caveats.append(caveats);
+        if let Ok(warnings) = copies::review_afterwards(client, &run.setup.built.spec, &run.step, own).await {
+            run.setup.file_warnings.append(warnings);
         }
     }
 }
 
-fn print_caveats(runs: &mut [PlannedFleetRun]) {
+fn print_file_warnings(runs: &mut [PlannedFleetRun]) {
     for run in runs {
-        print_all(&mut run.setup.caveats);
+        print_all(&mut run.setup.file_warnings);
     }
 }
 

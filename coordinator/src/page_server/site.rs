@@ -23,7 +23,7 @@ use roundhouse_results::model::run_data::RunData;
 use roundhouse_results::output::pages::progress::LiveProgress;
 use roundhouse_results::output::pages::runs::ListedRun;
 use roundhouse_results::output::pages::{self, PageContext, SCRIPT, STYLE, comparison, problem};
-use roundhouse_results::output::sentences::Texts;
+use roundhouse_results::sentences::Texts;
 
 /// The maximum number of pages rendered concurrently. Further requests wait.
 const CONCURRENT_RENDERS_MAX: usize = 4;
@@ -232,7 +232,8 @@ impl SiteData {
         let is_reversed = self.library.run(b)?.is_baseline_of(&*self.library.run(a)?);
         let (a, b) = if is_reversed { (b, a) } else { (a, b) };
 
-        let pair = self.library.pair(a, b)?;
+        let table = self.library.scores(&self.library.list());
+        let pair = self.library.pair(&table, a, b)?;
         let data_a = self.library.run(a)?;
         let data_b = self.library.run(b)?;
         let readers = [a.files()?, b.files()?];

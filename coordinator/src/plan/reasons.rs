@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use roundhouse_proto::amounts::counted;
 use roundhouse_results::model::measurement::{Aspect, Difference, describe};
 use roundhouse_results::model::moment::to_the_second;
-use roundhouse_results::output::sentences::file_list;
+use roundhouse_results::sentences::file_list;
+use roundhouse_runtime::log::MessageKind;
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 
 use super::{Action, FileState, KnownRun, Reason, Step, WantedRun};
@@ -38,6 +39,7 @@ pub fn explain(wanted: &WantedRun, step: &Step, replaced: Option<&str>, messages
             messages.notice(format!(
                 "the model is asked again, because `--new` has replaced `{name}`"
             ));
+            messages.set_kind(MessageKind::Topic("replaced run".to_owned()));
             return;
         }
     }
@@ -59,6 +61,7 @@ pub fn explain(wanted: &WantedRun, step: &Step, replaced: Option<&str>, messages
                     one_line(&method.id.name, NAME_CHARS_MAX),
                     describe(differences)
                 ));
+                messages.set_kind(kind_of_change(differences));
                 if differences
                     .iter()
                     .all(|difference| difference.aspect == Aspect::Selection)
@@ -72,6 +75,7 @@ pub fn explain(wanted: &WantedRun, step: &Step, replaced: Option<&str>, messages
                     "the model is asked again, because since `{closest}`, {}",
                     describe(differences)
                 ));
+                messages.set_kind(kind_of_change(differences));
             }
         }
         Reason::New => {}
@@ -133,10 +137,10 @@ pub fn note_possible_caches(own_files: &BTreeSet<String>, messages: &mut Message
 pub fn note_earlier_replies(step: &Step, reply_sources: &[String], messages: &mut MessageList) {
     if step.is_new() && step.unpaid_count() > 0 && !reply_sources.is_empty() {
         messages.notice(format!(
-            "where a sample repeats a request from {} of the method, `{}` gets the stored reply at no cost",
-            counted(reply_sources.len(), "earlier run"),
-            step.run.name
+            "where a sample repeats a request from {} of the method, it gets the stored reply at no cost",
+            counted(reply_sources.len(), "earlier run")
         ));
+        messages.set_kind(MessageKind::Topic("earlier replies".to_owned()));
     }
 }
 
@@ -164,15 +168,30 @@ pub fn name_differences(method: &KnownRun, baseline: &KnownRun, messages: &mut M
     }
 }
 
+/// A new row of a table differs from the others in its model, its method or its arguments, which is no news.
+fn kind_of_change(differences: &[Difference]) -> MessageKind {
+    let names_row = |difference: &Difference| ["model", "method"].contains(&difference.name.as_str());
+    if differences.iter().any(names_row)
+        || differences
+            .iter()
+            .all(|difference| difference.name == "method-arg")
+    {
+        return MessageKind::Routine;
+    }
+    MessageKind::Topic(format!("asked again: {}", describe(differences)))
+}
+
 fn explain_repeat(step: &Step, differences: &[Difference], messages: &mut MessageList) {
     let run = &one_line(&step.run.name, NAME_CHARS_MAX);
     if let Some(changes) = described(differences, &[Aspect::Incidental]) {
         messages.note(format!(
             "`{run}` keeps its earlier settings, since these changes cannot affect a score: {changes}"
         ));
+        messages.set_kind(MessageKind::Routine);
     }
     if let Some(changes) = described(differences, &MACHINE) {
         messages.notice(format!("`{run}` keeps its verdicts, although {changes}"));
+        messages.set_kind(MessageKind::Topic(format!("kept verdicts: {changes}")));
         messages.hint(
             "to judge its answers again without a call, give its directory to `evaluate` with `--samples`",
         );
@@ -195,8 +214,10 @@ fn explain_reuse(step: &Step, source: &str, differences: &[Difference], messages
         } else {
             messages.note(format!("since `{source}`, {changes}"));
         }
+        messages.set_kind(MessageKind::Topic(changes));
     }
     messages.notice(reused_samples(step));
+    messages.set_kind(MessageKind::Topic("reused samples".to_owned()));
 
     let has_other_machine = step
         .sources()

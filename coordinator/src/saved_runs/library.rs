@@ -1,6 +1,7 @@
-//! Caches the contents of run directories until their files change.
+//! Reads run directories as experiments: which runs count, with their stages, versions, tries and labels. It keeps what it
+//! has read until the files change.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::convert::Infallible;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,6 +9,8 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use parking_lot::Mutex;
+use roundhouse_results::analysis::experiment::Experiment;
+use roundhouse_results::model::terms::ComparisonTerms;
 
 use roundhouse_core::run::ReportLanguage;
 use roundhouse_results::analysis::run_pair::RunPair;
@@ -15,7 +18,7 @@ use roundhouse_results::analysis::score_table::ScoreTable;
 use roundhouse_results::analysis::score_table::comparisons::ComparisonSource;
 use roundhouse_results::analysis::score_table::scored_run::LeftOutRun;
 use roundhouse_results::analysis::score_table::scored_run::ScoredRun;
-use roundhouse_results::analysis::tried_methods::{TriedMethod, count_other_tries};
+use roundhouse_results::analysis::tried_methods::TriedMethod;
 use roundhouse_results::files::summary::SUMMARY_FILE;
 use roundhouse_results::model::comparison::ComparisonFigures;
 use roundhouse_results::model::run_data::RunData;
@@ -128,6 +131,12 @@ pub(crate) struct RunLibrary {
     table: BoundedCache<Vec<RunCacheKey>, Arc<ScoreTable>>,
 }
 
+impl Default for RunLibrary {
+    fn default() -> Self {
+        Self::new(Vec::new())
+    }
+}
+
 impl RunLibrary {
     pub(crate) fn new(dirs: Vec<PathBuf>) -> Self {
         Self {
@@ -189,67 +198,61 @@ impl RunLibrary {
         (path, version)
     }
 
+    /// Arranges the scores of `runs`. The table leaves out those that do not count, and labels the others.
+    pub(crate) fn arrange(&self, runs: &[RunPath]) -> ScoreTable {
+        let score = |run: &RunPath| {
+            self.scored
+                .infallible_value(self.score_key(run), || Arc::new(run.scored()))
+        };
+        let scored: Vec<_> = runs.iter().map(score).collect();
+        ScoreTable::from_runs(scored.iter().map(Arc::as_ref))
+    }
+
     /// Returns the table that `coordinator compare --table` prints for `runs`.
     pub(crate) fn scores(&self, runs: &[RunPath]) -> Arc<ScoreTable> {
-        // A run can be superseded while its summary stays the same.
-        let score_key = |run: &RunPath| {
-            let (name, version) = self.key_with_stages(run);
-            (name, if run.is_superseded { None } else { version })
-        };
-        let scored = |run: &RunPath| {
-            self.scored
-                .infallible_value(score_key(run), || Arc::new(run.scored()))
-        };
-
-        let keys = runs.iter().map(score_key).collect();
+        let keys = runs.iter().map(|run| self.score_key(run)).collect();
         self.table.infallible_value(keys, || {
-            let scored_runs: Vec<_> = runs.iter().map(scored).collect();
-            let mut table = ScoreTable::from_runs(scored_runs.iter().map(Arc::as_ref));
+            let mut table = self.arrange(runs);
             self.add_comparisons(&mut table, runs);
             Arc::new(table)
         })
     }
 
-    /// Compares two runs as `coordinator compare` does. Returns `None` if either run has no results.
-    pub(crate) fn pair(&self, a: &RunPath, b: &RunPath) -> anyhow::Result<Arc<Option<RunPair>>> {
-        self.named_pair(a, b, None)
+    /// A run can be superseded while its summary stays the same.
+    fn score_key(&self, run: &RunPath) -> RunCacheKey {
+        let (name, version) = self.key_with_stages(run);
+        (name, if run.is_superseded { None } else { version })
     }
 
-    /// Like [`Self::pair`], but the method of `b` may get another `name`.
-    fn named_pair(
+    /// Compares each of `runs` with the first one, under the labels that they have in `table`.
+    pub(crate) fn compare(&self, table: &ScoreTable, runs: &[&RunPath]) -> anyhow::Result<Vec<RunPair>> {
+        let data: Vec<_> = runs.iter().map(|run| self.run(run)).collect::<Result<_, _>>()?;
+        let named: Vec<_> = runs
+            .iter()
+            .zip(&data)
+            .map(|(run, data)| (run.key.as_str(), &**data))
+            .collect();
+
+        let tried = &|| self.tried_beside(runs[1..].iter().map(|run| run.path.as_path()));
+        Ok(Experiment { table, tried }.compare(&named, &ComparisonTerms::from_saved(&named)))
+    }
+
+    /// Like [`Self::compare`], for two runs. Returns `None` if either has no results.
+    pub(crate) fn pair(
         &self,
+        table: &ScoreTable,
         a: &RunPath,
         b: &RunPath,
-        name: Option<String>,
     ) -> anyhow::Result<Arc<Option<RunPair>>> {
         let mut key = vec![self.key_with_stages(a), self.key_with_stages(b)];
         if key.iter().any(|(_, version)| version.is_none()) {
             return Ok(Arc::new(None));
         }
 
-        let neighbours = saved_runs::beside(&b.path);
-        key.extend(neighbours.iter().map(cache_key));
-
-        self.pairs.value((key, name.clone()), || {
-            let (data_a, data_b) = std::thread::scope(|scope| {
-                // Load the second run in parallel. The call below gets it from the cache, or hits the same error.
-                scope.spawn(|| self.run(b));
-                anyhow::Ok((self.run(a)?, self.run(b)?))
-            })?;
-
-            let mut pair = RunPair::compare((&a.key, &data_a), (&b.key, &data_b));
-            if pair.as_ref().is_some_and(RunPair::has_outcome) {
-                let tried: Vec<_> = neighbours
-                    .iter()
-                    .filter_map(|run| self.tried_method(run))
-                    .collect();
-                count_other_tries(pair.as_mut_slice(), tried.iter().map(Arc::as_ref));
-            }
-            if let Some((pair, name)) = pair.as_mut().zip(name) {
-                pair.rename_method(name);
-            }
-            Ok(Arc::new(pair))
-        })
+        key.extend(saved_runs::beside(&b.path).iter().map(cache_key));
+        let label = table.method_of(&b.key, ReportLanguage::En);
+        self.pairs
+            .value((key, label), || Ok(Arc::new(self.compare(table, &[a, b])?.pop())))
     }
 
     /// Appends the comparisons to the table of `runs`.
@@ -267,15 +270,27 @@ impl RunLibrary {
         let newest = scores.newest_comparison()?;
         let baseline = listed.find(newest.baseline.as_ref()?)?;
 
-        // The table may number the method's versions differently than its experiment has.
-        let name = scores.method_of(&newest.run, ReportLanguage::En);
-        self.named_pair(baseline, listed.find(&newest.run)?, name).ok()
+        self.pair(scores, baseline, listed.find(&newest.run)?).ok()
     }
 
-    fn tried_method(&self, run: &RunPath) -> Option<Arc<TriedMethod>> {
-        let key = (self.key_with_stages(run), run.is_superseded);
-        self.tried
-            .infallible_value(key, || run.tried_method().map(Arc::new))
+    /// Returns the methods that were tried in the experiments of these runs.
+    pub(crate) fn tried_beside<'p>(
+        &self,
+        run_dirs: impl IntoIterator<Item = &'p Path>,
+    ) -> Vec<Arc<TriedMethod>> {
+        let parent_of = |dir: &Path| Some(dir.canonicalize().ok()?.parent()?.to_owned());
+        let experiments: BTreeSet<PathBuf> = run_dirs.into_iter().filter_map(parent_of).collect();
+        experiments.iter().flat_map(|dir| self.tried_in(dir)).collect()
+    }
+
+    /// Returns the methods that were tried in the experiment whose directory is `dir`.
+    pub(crate) fn tried_in(&self, dir: &Path) -> Vec<Arc<TriedMethod>> {
+        let read = |run: &RunPath| {
+            let key = (self.key_with_stages(run), run.is_superseded);
+            self.tried
+                .infallible_value(key, || run.tried_method().map(Arc::new))
+        };
+        saved_runs::inside(dir).iter().filter_map(read).collect()
     }
 }
 
@@ -304,8 +319,7 @@ impl ComparisonSource for ListedRuns<'_> {
     }
 
     fn tried_beside(&self, method: &str) -> Vec<Arc<TriedMethod>> {
-        let neighbours = self.find(method).map(|run| saved_runs::beside(&run.path));
-        let runs = neighbours.iter().flatten();
-        runs.filter_map(|run| self.library.tried_method(run)).collect()
+        self.library
+            .tried_beside(self.find(method).map(|run| run.path.as_path()))
     }
 }

@@ -6,11 +6,10 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use roundhouse_results::model::terms::ComparisonTerms;
+pub(crate) use roundhouse_results::model::terms::TERMS_FILE;
 
 use crate::console::messages::warning;
 
-/// The file in a method's run directory. On a fleet, it is in the working directory, after the run's id and a dot.
-pub(crate) const TERMS_FILE: &str = "conclusion.json";
 /// The most that is read of that file.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 

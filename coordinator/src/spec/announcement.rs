@@ -1,7 +1,8 @@
 //! Notes for the user before a run starts: which problems it has, and how it departs from the benchmark's protocol.
 
 use roundhouse_core::run::DataSet;
-use roundhouse_results::output::sentences::EN;
+use roundhouse_results::sentences::EN;
+use roundhouse_runtime::log::MessageKind;
 
 use crate::message_list::{DepartureNote, DepartureVisibility, MessageList};
 
@@ -11,9 +12,19 @@ pub fn announce(data_set: &DataSet, messages: &mut MessageList) {
     let rules = data_set.rules();
     if let Some(window) = &rules.window {
         messages.note(uncapitalised(&EN.window(window)));
+        messages.set_kind(MessageKind::Routine);
     }
+
+    let random_subset = rules
+        .part
+        .as_ref()
+        .filter(|part| part.seed.is_some())
+        .map(|part| EN.part(part));
     for text in EN.about_problems(&rules) {
         messages.note(uncapitalised(&text));
+        if random_subset.as_ref() == Some(&text) {
+            messages.set_kind(MessageKind::Routine);
+        }
     }
 
     add_departures(data_set, DepartureVisibility::WithWholeRuns, messages);

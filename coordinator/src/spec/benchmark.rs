@@ -9,6 +9,7 @@ use roundhouse_dataset::benchmark::protocol::BenchmarkProtocol;
 use roundhouse_dataset::{Benchmark, LoadedDataset};
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::run::benchmark::BenchmarkRules;
+use roundhouse_runtime::log::MessageKind;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 use roundhouse_text::number::bytes;
 use roundhouse_text::quote::quoted;
@@ -492,7 +493,10 @@ impl BenchmarkChoice {
         match (warning_of(variant), &self.directory) {
             (Some(text), Some(_)) => messages.warning(format!("`{}:{name}`: {text}", self.name())),
             // The user cannot mend a built-in benchmark, and the reports repeat its caveat beside the score.
-            (Some(text), None) => messages.notice(format!("`{}:{name}`: {text}", self.name())),
+            (Some(text), None) => {
+                messages.notice(format!("`{}:{name}`: {text}", self.name()));
+                messages.set_kind(MessageKind::Routine);
+            }
             (None, _) => {}
         }
     }

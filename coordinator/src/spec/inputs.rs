@@ -15,7 +15,7 @@ use roundhouse_proto::run::benchmark::{BenchmarkRules, is_label};
 use roundhouse_proto::{PromptSet, SessionSettings};
 use roundhouse_results::files::recording::playback::LoadedRecording;
 use roundhouse_results::model::provenance::REFERENCE_MODEL;
-use roundhouse_results::output::sentences::EN;
+use roundhouse_results::sentences::EN;
 
 use crate::console::exit_code::{WithHint as _, usage};
 use crate::hub::Hub;

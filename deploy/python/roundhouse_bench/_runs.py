@@ -12,9 +12,11 @@ from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
+from ._errors import InfrastructureError
 from ._program import find_coordinator
 
 SCHEMA_VERSION_MAX = 1
@@ -39,13 +41,40 @@ class Run:
         return all(result.get("outcome") not in ("open", "error") for result in self.results)
 
     @property
+    def method_label(self) -> str:
+        """The method with its version and its arguments, as tables name it."""
+        return str(self._derived.get("method_label", _subject_of(self.summary)["method"]))
+
+    @property
+    def caveats(self) -> list[dict[str, Any]] | None:
+        """The reasons to doubt the score. `None` for a run of an older release, if `coordinator` is missing."""
+        return self._derived.get("caveats")
+
+    @cached_property
+    def _derived(self) -> dict[str, Any]:
+        """Has `method_label` and `caveats`. For a summary without them, they come from the run's cell in a table."""
+        if "caveats" in self.summary:
+            return self.summary
+        failures = (InfrastructureError, OSError, ValueError, LookupError, subprocess.SubprocessError)
+        with suppress(*failures), tempfile.TemporaryDirectory() as copy:
+            Path(copy, "summary.json").write_text(json.dumps({"summary": self.summary, "results": self.results[:1]}))
+            command = [find_coordinator(), "compare", "--table", "--json", copy]
+            ran = subprocess.run(command, capture_output=True, timeout=REPORT_TIMEOUT_S, check=True)
+            return dict(json.loads(ran.stdout)["cells"][0])
+        return {}
+
+    def _last_columns(self) -> dict[str, Any]:
+        kinds = None if self.caveats is None else ";".join(sorted({caveat["kind"] for caveat in self.caveats}))
+        return {"method_label": self.method_label, "caveats": kinds}
+
+    @property
     def retry(self) -> list[dict[str, Any]]:
         """The score and the cost of retrying, for each k. It needs several samples and public tests."""
         if "retry" not in self.summary and len(self.summary.get("pass_at_k", [])) > 1:
             message = f"an older release wrote `{self.path}` without `retry`; `coordinator report` adds it"
             warnings.warn(message, RuntimeWarning, stacklevel=2)
         of_run = {**_subject_of(self.summary), "copied_samples": sum(map(bool, _copies_of(self)))}
-        return [{**point, **of_run} for point in self.summary.get("retry") or []]
+        return [{**point, **of_run, **self._last_columns()} for point in self.summary.get("retry") or []]
 
     def rows(self) -> list[dict[str, Any]]:
         """Returns a row for each sample, with the columns of `coordinator export --to csv`."""
@@ -70,7 +99,8 @@ class Run:
                 copied_tokens=copy.get("tokens", 0),
                 paid_usd=copy.get("paid_usd", rows[index]["cost_usd"]),
             )
-        return rows
+        last = self._last_columns()
+        return [{**row, **last} for row in rows]
 
     def to_pandas(self) -> Any:
         """Returns `rows()` as a `pandas.DataFrame`. You must install pandas yourself."""
@@ -115,8 +145,9 @@ def load_run(path: str | os.PathLike[str]) -> Run:
 def load_runs(*directories: str | os.PathLike[str], retry: bool = False) -> Any:
     """Returns one `pandas.DataFrame` of the runs in and below the directories.
 
-    It has the columns of `Run.rows()`, then the run's directory as `run`. A run that cannot be read, is not
-    judged yet, or only retries or extends another run where that failed, is left out with a warning.
+    It has the columns of `Run.rows()`, the run's directory as `run`, and `replaced`, which is true if `--new` has
+    replaced the run. A warning names such runs. A run that cannot be read, is not judged yet, or only retries or
+    extends another run where that failed, is left out with a warning.
     With `retry=True`, the rows are those of `Run.retry`.
 
     Runs may share samples, and a warning then says so.
@@ -135,7 +166,8 @@ def load_runs(*directories: str | os.PathLike[str], retry: bool = False) -> Any:
     # The number of runs that hold calls of each payer.
     holders: Counter[str] = Counter()
     sources: set[str] = set()
-    for path in found.values():
+    replaced = {parent: _replaced_in(parent) for parent in {real.parent for real in found}}
+    for real, path in found.items():
         try:
             run = load_run(path)
             if (run.summary.get("provenance") or {}).get("parent"):
@@ -144,7 +176,11 @@ def load_runs(*directories: str | os.PathLike[str], retry: bool = False) -> Any:
                 raise ValueError("it is a later stage of a baseline, and has only problems that had failed")
             if run.summary.get("unjudged"):
                 raise ValueError("it is not judged yet")
-            rows += ({**row, "run": str(path)} for row in (run.retry if retry else run.rows()))
+            is_replaced = not replaced[real.parent].isdisjoint([real.name, run.summary.get("run_id")])
+            for row in run.retry if retry else run.rows():
+                # Older columns keep their positions.
+                newer = {name: row.pop(name) for name in ("method_label", "caveats")}
+                rows.append({**row, "run": str(path), **newer, "replaced": is_replaced})
             payers = {payer for copy in _copies_of(run) for payer in copy.get("paid_by", [])}
             sources |= payers
             holders.update(payers | {run.summary.get("run_id", "")})
@@ -156,7 +192,20 @@ def load_runs(*directories: str | os.PathLike[str], retry: bool = False) -> Any:
     if any(holders[source] > 1 for source in sources):
         advice = "see `copied_samples`" if retry else "a copy has `copied_from`, and `paid_usd` adds up to the bill"
         warnings.warn(f"some runs share samples, so they are not independent: {advice}", RuntimeWarning, stacklevel=2)
+    if old_runs := sorted({row["run"] for row in rows if row["replaced"]}):
+        names = "`, `".join(old_runs)
+        message = f"`--new` has replaced `{names}`; tables leave out such runs, and so does `frame[~frame.replaced]`"
+        warnings.warn(message, RuntimeWarning, stacklevel=2)
     return _frame_of(rows)
+
+
+def _replaced_in(experiment: Path) -> set[str]:
+    """Returns the directory names that `run --new` has replaced, and the ids that `submit --new` has."""
+    replaced: set[str] = set()
+    for file in [experiment / ".superseded.json", *experiment.glob("*/superseded.json")]:
+        with suppress(OSError, ValueError, TypeError):
+            replaced.update(json.loads(file.read_bytes()))
+    return replaced
 
 
 def _copies_of(run: Run) -> list[dict[str, Any]]:

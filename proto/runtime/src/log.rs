@@ -46,6 +46,21 @@ pub struct Message {
     pub level: Level,
     /// The whole text, including a label such as `warning: `.
     pub text: String,
+    /// What a terminal takes for a repeat of it.
+    pub kind: MessageKind,
+}
+
+/// Decides whether a terminal shows a message about a run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MessageKind {
+    /// It is shown unless a message with the same words has been.
+    Ordinary,
+    /// It is shown unless a message with this topic has been.
+    Topic(String),
+    /// It is always shown, because it says what the command is waiting for.
+    State,
+    /// It repeats the user's flags, or says that all is normal, so only logs and previews have it.
+    Routine,
 }
 
 /// The severity of a message.
@@ -61,7 +76,17 @@ pub enum Level {
 impl Message {
     /// Creates a message from a text that has its label already, or needs none.
     pub fn new(level: Level, text: String) -> Self {
-        Self { level, text }
+        Self {
+            level,
+            text,
+            kind: MessageKind::Ordinary,
+        }
+    }
+
+    /// Sets the kind.
+    #[must_use]
+    pub fn with_kind(self, kind: MessageKind) -> Self {
+        Self { kind, ..self }
     }
 
     /// Creates a warning, and adds the label `warning: ` to its text.
@@ -77,7 +102,8 @@ impl Message {
     /// Adds a hint on a line of its own. In a JSON log, it is part of the same event.
     #[must_use]
     pub fn hint(self, hint: impl Display) -> Self {
-        Self::new(self.level, Diagnostic::new(self.text).hint(hint).to_string())
+        let text = Diagnostic::new(self.text).hint(hint).to_string();
+        Self { text, ..self }
     }
 }
 
@@ -106,7 +132,7 @@ pub fn print_captured(line: &str) {
 }
 
 /// Formats a message as a JSON object with the same fields as a log event.
-fn json_of(Message { level, text }: &Message) -> String {
+fn json_of(Message { level, text, .. }: &Message) -> String {
     let mut timestamp = String::new();
     // Writing to a String cannot fail.
     let _ = SystemTime.format_time(&mut Writer::new(&mut timestamp));

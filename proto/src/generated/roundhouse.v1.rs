@@ -1294,7 +1294,7 @@ pub struct GetComparisonReply {
     pub progress: ::prost::bytes::Bytes,
 }
 /// The place of a run in its experiment.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExperimentPart {
     /// The run's method, with its version and its arguments.
     #[prost(string, tag = "1")]
@@ -1319,7 +1319,7 @@ pub struct ExperimentPart {
     pub comparison: ::core::option::Option<ComparisonStatus>,
 }
 /// How far the comparison of one method has come.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ComparisonStatus {
     /// Identifies the comparison. A later one has a higher number.
     #[prost(int64, tag = "1")]
@@ -1336,6 +1336,19 @@ pub struct ComparisonStatus {
     /// The first sentence of the conclusion, if there is one; at most 4 KiB.
     #[prost(string, optional, tag = "5")]
     pub sentence: ::core::option::Option<::prost::alloc::string::String>,
+    /// The caveats of that conclusion, if the request has `with_caveats`.
+    #[prost(message, repeated, tag = "6")]
+    pub caveats: ::prost::alloc::vec::Vec<Caveat>,
+}
+/// A reason to doubt a score or a conclusion.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Caveat {
+    /// Its `kind`, as in summary.json.
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    /// What is wrong, in English, with further lines of the form `hint: …`; at most 4 KiB. Empty if the reply has no room.
+    #[prost(string, tag = "2")]
+    pub text: ::prost::alloc::string::String,
 }
 /// The work of one job.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2466,7 +2479,7 @@ pub struct ResolveRunRequest {
     pub user: ::prost::alloc::string::String,
 }
 /// The run that an id stands for.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ResolveRunReply {
     /// The id under which the run exists, or must be submitted; 16 bytes.
     #[prost(bytes = "bytes", tag = "1")]
@@ -2547,6 +2560,9 @@ pub struct ListRunsRequest {
     /// Whether to include `deleted` in the reply.
     #[prost(bool, tag = "5")]
     pub with_deleted: bool,
+    /// Whether to include the caveats of runs and of their comparisons. An older coordinator ignores this.
+    #[prost(bool, tag = "6")]
+    pub with_caveats: bool,
 }
 /// A place in the list of runs. It is valid until the coordinator restarts.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2601,7 +2617,7 @@ pub struct GetRunRequest {
     pub run: ::prost::bytes::Bytes,
 }
 /// The status of a run.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RunStatus {
     /// The run id, 16 bytes.
     #[prost(bytes = "bytes", tag = "1")]
@@ -2731,6 +2747,9 @@ pub struct RunStatus {
     /// The estimated tokens of the calls whose answers broke off. `usage` and `cost_micros` exclude them.
     #[prost(uint64, tag = "29")]
     pub broken_tokens: u64,
+    /// The caveats of a run that is not active, if the request has `with_caveats`.
+    #[prost(message, repeated, tag = "120")]
+    pub caveats: ::prost::alloc::vec::Vec<Caveat>,
 }
 /// Asks for the details of a run.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2920,7 +2939,7 @@ pub struct WatchRunRequest {
     pub run: ::prost::bytes::Bytes,
 }
 /// An update about a run. A watcher that reconnects may receive updates that it has already seen.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RunUpdate {
     /// Whether the notice is a warning. An older client shows it as a note.
     #[prost(bool, tag = "40")]
@@ -2932,7 +2951,7 @@ pub struct RunUpdate {
 /// Nested message and enum types in `RunUpdate`.
 pub mod run_update {
     /// The content of the update.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum What {
         /// The full status. Sent at the start of every stream, whenever jobs are first assigned, and just before the stream
         /// ends.

@@ -515,6 +515,7 @@ mod tests {
                 skip_cached_answers: false,
                 weights: ReportedModel::default(),
                 checkpoint,
+                context_tokens: None,
                 model: &model,
                 answers: &answers,
                 origin: "a",

@@ -2,9 +2,11 @@
 //!
 //! Two runs and a table of prices enter. An outcome with its reasons leaves, or the baseline's next stage.
 
+pub(crate) mod caveats;
 mod costs;
 mod drift;
 mod figures;
+mod handicaps;
 mod next_stage;
 mod reasons;
 mod sides;
@@ -23,6 +25,7 @@ use serde::Serialize;
 use self::sides::{MissingAs, Sides};
 use super::retry::JudgedSamples;
 use super::run_pair::problem_id;
+use crate::model::caveat::Caveat;
 use crate::model::measurement::Difference;
 use crate::model::retry::{CostUnit, RetryPoint};
 use crate::model::run_data::{RunData, SampleTableRow};
@@ -33,7 +36,7 @@ use crate::statistics::pass_at::PassAt;
 use crate::statistics::retry::{CostPosition, EqualCostTest, SignFlips};
 
 pub use self::costs::compared_prices;
-pub(crate) use self::drift::{DifferentDays, FingerprintChange, FingerprintCounts};
+pub(crate) use self::drift::{DifferentDays, FingerprintChange};
 pub use self::next_stage::NextStage;
 pub(crate) use self::sides::SideFacts;
 pub(crate) use crate::model::comparison::Reason;
@@ -55,9 +58,6 @@ pub(crate) struct SamplingComparison {
     pub(crate) test: EqualCostTest,
     /// The number of methods among which the level of the test is divided (Bonferroni's correction).
     pub(crate) methods: usize,
-    /// The ids of their runs.
-    #[serde(skip)]
-    pub(crate) method_runs: BTreeSet<String>,
     /// The number of other methods, versions or arguments that were tried. Any makes `better` exploratory.
     pub(crate) other_tries: usize,
     /// Whether most answers of both sides come from the cache of `--answers`. That makes `better` exploratory, since they
@@ -111,6 +111,8 @@ pub(crate) struct SamplingComparison {
     pub(crate) answer_days: Option<DifferentDays>,
     /// The settings that differ, each with its value for the method and for the baseline.
     pub(crate) differing: BTreeMap<String, [String; 2]>,
+    /// Its own caveats, followed by those of both sides.
+    pub(crate) caveats: Vec<Caveat>,
     #[serde(skip)]
     pub(crate) point: RetryPoint,
     #[serde(skip)]
@@ -160,16 +162,16 @@ impl SamplingComparison {
         }
         let other_models = sides.models_of_method_only();
 
-        Some(Self {
+        let mut comparison = Self {
             outcome,
             reasons,
+            caveats: handicaps::find(&sides, outcome, flips),
             method: sides.method.facts,
             baseline: sides.baseline.facts,
             problems: baseline_samples.by_problem.len(),
             unit: sides.unit,
             test,
             methods: terms.methods,
-            method_runs: terms.method_runs.clone(),
             other_tries: 0,
             missing_stage: (stage_count < terms.later_stages).then_some(stage_count + 2),
             from_cache: is_mostly_cached(method) && is_mostly_cached(baseline),
@@ -194,21 +196,19 @@ impl SamplingComparison {
             point: *method_samples.curve().first()?,
             curve: baseline_samples.curve(),
             ceiling: baseline_samples.ceiling(),
-        })
+        };
+        comparison.add_caveats(&sides);
+
+        // The tries that a conclusion has counted stay, even if their runs are not at hand.
+        let saved = method.terms.as_ref().and_then(|terms| terms.result.as_ref());
+        comparison.count_tries(saved.map_or(0, |saved| saved.figures.other_tries));
+        Some(comparison)
     }
 
-    /// Whether both sides have system fingerprints, and share none.
-    pub(crate) fn shares_no_fingerprint(&self) -> bool {
-        self.system_fingerprints
-            .as_ref()
-            .is_some_and(|change| change.disjoint)
-    }
-
-    /// Whether the method has won, but fresh samples must confirm that.
-    pub(crate) fn is_exploratory(&self) -> bool {
-        let may_be_cached = self.from_cache || !self.possible_caches.is_empty();
-        self.outcome == Outcome::Better
-            && (self.other_tries > 0 || may_be_cached || self.shares_no_fingerprint())
+    /// Raises the number of other tries to `count`.
+    pub(super) fn count_tries(&mut self, count: usize) {
+        self.other_tries = self.other_tries.max(count);
+        caveats::set_tries(&mut self.caveats, self.other_tries, self.outcome);
     }
 }
 

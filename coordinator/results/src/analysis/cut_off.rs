@@ -57,6 +57,10 @@ pub(super) fn for_run(run: &RunSummary, blobs: &dyn BlobReader) -> Option<CutOff
     (loss.samples > 0).then_some(loss)
 }
 
+pub(super) fn has_costly_answer(sample: &ProblemSummary) -> bool {
+    !costly_answers(sample).is_empty()
+}
+
 /// Returns the cut-off answers that may have kept a sample from passing. A plan or an earlier round counts too, since
 /// everything after it depends on it. So does a sample with an error, since a method may crash on such an answer.
 fn costly_answers(sample: &ProblemSummary) -> Vec<Answer<'_>> {

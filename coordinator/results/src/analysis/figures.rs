@@ -5,21 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use roundhouse_core::record::LostCalls;
 use roundhouse_core::run::{ModelAt, RunSpec};
 use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary, RunSummary, RunTimes};
-use roundhouse_proto::run::benchmark::PackageNotes;
-use roundhouse_proto::{Audit, RemarkForm, SessionEvent, Usage};
+use roundhouse_proto::{Audit, SessionEvent, Usage};
 use roundhouse_text::number::{percent, ratio};
 
 use crate::files::ledger::{self, PaidTotals};
 use crate::model::answered_by::AnsweringModel;
+use crate::model::caveat::Caveat;
 use crate::model::failures::FailureSummary;
-use crate::model::method_faults::MethodFaults;
 use crate::model::scores::{
     CategoryScore, HarnessIdioms, JudgeableCounts, MeanPoints, RoundStatistics, SuiteScores,
 };
 use crate::model::summary::RepeatedCalls;
-use crate::model::test_caveats::TestCaveats;
-use crate::model::unequal_workers::UnequalWorkers;
-use crate::model::warnings::{CutOffLoss, SessionWarning};
 use crate::statistics::pass_at::{PassAt, SampleCounts, estimate_each_k, shown};
 use crate::statistics::score_range::ScoreRange;
 
@@ -38,36 +34,16 @@ pub struct RunStatistics {
     pub problems: usize,
     /// The number of problems whose tests run in the program's process.
     pub problems_joined: usize,
-    /// The number of samples that may have failed a test only because a value could not be copied between the processes.
-    pub samples_uncopied: usize,
-    /// What a correct program could not use in the run's sandboxes.
-    pub unsupported: BTreeSet<String>,
     /// The percentage of the judging time that went into tests after a failure, if it is a large share of a long run.
     pub percent_after_failures: Option<f64>,
     /// The mean share of the points, if some problem has points.
     pub points: Option<MeanPoints>,
-    /// The number of samples to which a checker gave a score that counts as a wrong answer.
-    pub unused_scores: usize,
-    /// The notes on the contest packages.
-    pub packages: PackageNotes,
     /// Why the samples failed.
     pub failures: FailureSummary,
-    /// The warnings about how the sessions ended.
-    pub warnings: Vec<SessionWarning>,
-    /// What cut-off answers may have cost.
-    pub cut_off_loss: Option<CutOffLoss>,
+    /// The caveats, together with the minor findings.
+    pub findings: Vec<Caveat>,
     /// The models that answered, according to their servers.
     pub answered_by: Vec<AnsweringModel>,
-    /// Whether nearly all problems got identical answers at a high temperature.
-    pub temperature_ignored: bool,
-    /// The number of answers for each finish reason that the workers did not know.
-    pub unknown_finish_reasons: BTreeMap<String, u64>,
-    /// The reasons to doubt the score of an external method.
-    pub method_faults: MethodFaults,
-    /// The tests that the score leaves out, or that the method could see.
-    pub test_caveats: TestCaveats,
-    /// The differences between the workers that may have changed the score.
-    pub unequal_workers: UnequalWorkers,
     /// pass@k for each k, starting at 1.
     pub pass_at: Vec<PassAt>,
     /// Problems without a verdict because of an infrastructure error.
@@ -144,21 +120,11 @@ impl RunStatistics {
             passed: run.passed(),
             problems: run.spec.problem_count(),
             problems_joined: problems_joined(&run.spec),
-            samples_uncopied: 0,
             points: None,
-            unused_scores: 0,
-            packages: run.spec.data_set.rules().package_notes(),
             percent_after_failures: None,
-            unsupported: BTreeSet::new(),
             failures: FailureSummary::default(),
-            warnings: Vec::new(),
-            cut_off_loss: None,
+            findings: Vec::new(),
             answered_by: super::answered_by::for_run(run),
-            temperature_ignored: super::temperature::is_ignored(run),
-            unknown_finish_reasons: super::requests::count_remarks(run, RemarkForm::UNKNOWN_FINISH),
-            method_faults: MethodFaults::count(run),
-            test_caveats: TestCaveats::for_run(run),
-            unequal_workers: UnequalWorkers::from_crashes(run),
             pass_at: pass_at(run),
             errors: count(|outcome| matches!(outcome, ProblemOutcome::Error(_))),
             open: count(|outcome| matches!(outcome, ProblemOutcome::Open)),
@@ -184,6 +150,11 @@ impl RunStatistics {
     /// Returns the percentage of samples that passed, or 0 if there are no samples.
     pub fn pass_at_1(&self) -> f64 {
         percent(self.passed as f64, self.total as f64)
+    }
+
+    /// Whether the run has stopped before any of its samples had ended.
+    pub fn has_finished_nothing(&self) -> bool {
+        self.open > 0 && self.open == self.total && !self.is_unjudged
     }
 
     /// Returns the possible range of the final score, or `None` if every sample has a verdict.

@@ -6,8 +6,10 @@ use roundhouse_proto::run::benchmark::DateWindow;
 use serde::Serialize;
 
 use super::against_sampling::{Outcome, Prices, SamplingComparison};
+use super::judges::{RunJudges, deciding_timeouts};
 use super::points::PointsComparison;
 use super::shared_samples::SampleOrigins;
+use crate::model::caveat::{Caveat, Wording};
 use crate::model::measurement::{Difference, Measurement};
 use crate::model::retry::SampleCost;
 use crate::model::run_data::{KeyedRun, RunData, SampleTableRow};
@@ -58,14 +60,16 @@ pub struct RunPair {
     pub(crate) prices_differ: bool,
     /// Each run's model, method and benchmark.
     pub(crate) measured: [RunSubject; 2],
-    /// Each run's name in a legend, if it has a label or its method's name would not tell it from the others.
+    /// The user's label for each run, or else the one that `b` has in its experiment.
     #[serde(skip)]
-    pub(crate) legends: [Option<String>; 2],
+    pub(crate) labels: [Option<String>; 2],
     /// Each run's mean cost of one sample.
     pub(crate) sample_cost: [SampleCost; 2],
     /// `b` against retrying the samples of `a`, if `a` has several samples and public verdicts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) against_sampling: Option<SamplingComparison>,
+    /// The caveats of both runs, each after the letter of its run, and those of their difference.
+    pub(crate) caveats: Vec<Caveat>,
     #[serde(skip)]
     pub(crate) has_samples: [bool; 2],
     /// Whether `a` is of an older release, and its public verdicts could not be read.
@@ -74,6 +78,9 @@ pub struct RunPair {
     /// Whether no sample of `b` has a verdict.
     #[serde(skip)]
     pub(crate) has_no_verdict: bool,
+    /// Whether `a` has open samples.
+    #[serde(skip)]
+    pub(crate) is_baseline_open: bool,
 }
 
 /// An element of `compare --json`.
@@ -105,21 +112,21 @@ impl RunPair {
     }
 
     /// Compares each run with the first one, on the terms of their saved conclusions.
-    pub fn with_first(runs: &[KeyedRun<'_>]) -> Vec<Self> {
+    pub(crate) fn with_first(runs: &[KeyedRun<'_>]) -> Vec<Self> {
         Self::on_terms(runs, &ComparisonTerms::from_saved(runs))
     }
 
     /// Like [`Self::with_first`], but on the given terms.
-    pub fn on_terms(runs: &[KeyedRun<'_>], terms: &ComparisonTerms) -> Vec<Self> {
+    pub(crate) fn on_terms(runs: &[KeyedRun<'_>], terms: &ComparisonTerms) -> Vec<Self> {
         let others = runs.iter().skip(1);
         others
             .filter_map(|other| Self::compute(runs[0], *other, terms))
             .collect()
     }
 
-    /// Gives the method of `b` another name.
-    pub fn rename_method(&mut self, name: String) {
-        self.measured[1].method_label = Some(name);
+    /// Returns the name of the method of `b`.
+    pub(crate) fn method_label(&self) -> Option<&str> {
+        self.labels[1].as_deref().or(self.measured[1].shown_method())
     }
 
     /// Whether the runs could be compared as a method and retrying.
@@ -207,14 +214,33 @@ impl RunPair {
                     .filter_map(|summary| Some(&summary.cost.as_ref()?.prices)),
             ),
             measured: runs.map(labelled_subject),
-            legends: runs.map(|run| run.label.clone()),
+            labels: runs.map(|run| run.label.clone()),
             sample_cost: runs.map(RunData::cost_of_one_sample),
             against_sampling: SamplingComparison::compute(run_a, run_b, &differences, terms),
+            caveats: caveats_of(runs),
+            is_baseline_open: !run_a.has_ended(),
             has_samples: runs.map(RunData::has_samples),
             lacks_public_verdicts: summaries[0].lacks_public_verdicts(),
             has_no_verdict: !run_b.rows.iter().any(|row| row.result.has_verdict()),
         })
     }
+}
+
+fn caveats_of(runs: [&RunData; 2]) -> Vec<Caveat> {
+    let mut caveats = Vec::new();
+    for (letter, run) in ["A", "B"].into_iter().zip(runs) {
+        for mut caveat in run.summary.iter().flat_map(|summary| summary.caveats()) {
+            caveat.text = caveat.text.about(&Wording::new(|_| letter));
+            caveats.push(caveat);
+        }
+    }
+
+    let judges = runs.map(|run| RunJudges::from_rows(&run.rows));
+    let solved = runs.map(|run| run.solved(SampleTableRow::problem_id));
+    let a = (&judges[0], &solved[0]);
+    let b = (&judges[1], &solved[1]);
+    caveats.extend(deciding_timeouts(a, b).or_else(|| deciding_timeouts(b, a)));
+    caveats
 }
 
 fn labelled_subject(run: &RunData) -> RunSubject {

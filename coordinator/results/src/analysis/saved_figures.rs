@@ -41,7 +41,6 @@ impl SummaryDocument {
         };
 
         let tokens = self.token_usage.tokens();
-        let packages = self.rules().package_notes();
         let cost_may_be_incomplete = self.cost.as_ref().is_some_and(|cost| cost.may_be_incomplete);
 
         // Prefer the exact cost, because release 0.1.0 wrote a flat-rate estimate even when the exact cost was known.
@@ -61,21 +60,11 @@ impl SummaryDocument {
             passed: self.passed,
             problems: self.problems.unwrap_or(self.total),
             problems_joined: self.problems_joined,
-            samples_uncopied: self.samples_uncopied,
             points: self.points,
-            unused_scores: self.judge.unused_scores,
-            packages,
             percent_after_failures: self.judge.percent_after_failures,
-            unsupported: self.judge.unsupported.clone(),
             failures: self.failures.clone(),
-            warnings: self.warnings.clone(),
-            cut_off_loss: self.cut_off_loss,
+            findings: self.findings(),
             answered_by: self.answered_by.clone(),
-            temperature_ignored: self.temperature_ignored,
-            unknown_finish_reasons: self.unknown_finish_reasons.clone(),
-            test_caveats: self.test_caveats.clone(),
-            method_faults: self.method_faults.clone(),
-            unequal_workers: self.unequal_workers.clone(),
             pass_at: self.pass_at_k.clone(),
             errors: self.errors,
             open: self.open,

@@ -17,6 +17,7 @@ mod versions;
 
 use std::collections::BTreeSet;
 
+use roundhouse_core::run::ReportLanguage;
 use roundhouse_proto::GenerationMethod;
 use roundhouse_proto::run::benchmark::DateWindow;
 use serde::Serialize;
@@ -24,10 +25,13 @@ use serde::Serialize;
 use self::cell::{CellValue, ScoreCell, SharedSamples};
 use self::comparisons::{ComparedMethod, ComparisonRow};
 use self::scored_run::{LeftOutRun, ScoredRun};
-use self::settings::{RunSetting, distinguishing, grouped};
+use self::settings::{RunSetting, distinguishing, grouped, listed};
+use super::judges::deciding_timeouts;
 use super::run_pair::prices_differ;
 use crate::model::measurement::Measurement;
+use crate::model::run_data::KeyedRun;
 use crate::model::settings::SettingScope;
+use crate::sentences::Texts;
 use crate::statistics::pass_at::so_far;
 
 pub use self::measure::{CellMeasure, MissingMeasure};
@@ -136,6 +140,15 @@ impl ScoreTable {
         table
     }
 
+    /// Arranges runs that are in memory.
+    pub fn from_data(runs: &[KeyedRun<'_>]) -> Self {
+        let scored: Vec<_> = runs
+            .iter()
+            .map(|(key, run)| ScoredRun::from_run(key, run))
+            .collect();
+        Self::from_runs(&scored)
+    }
+
     /// Returns each finished run of `direct` with several samples, followed by the finished runs of other methods that
     /// have its model and its column.
     pub fn baselines(&self) -> Vec<Vec<&str>> {
@@ -175,6 +188,26 @@ impl ScoreTable {
         Ok(())
     }
 
+    /// Returns the name that the method of the run in the directory `run` has in this table.
+    pub fn method_of(&self, run: &str, lang: ReportLanguage) -> Option<String> {
+        Some(self.rows[self.row_of(run)?].method(Texts::for_language(lang)))
+    }
+
+    /// Whether `name` is the label of a run's row. Unless some row has that label, the run's own one will do.
+    pub fn has_method_label(&self, run: &str, name: &str) -> bool {
+        let is_named = |row: &ScoreRow| row.method(&Texts::EN) == name;
+        let Some(cell) = self.cells.iter().find(|cell| cell.run == run) else {
+            return false;
+        };
+        is_named(&self.rows[cell.row])
+            || (!name.is_empty() && cell.method == name && !self.rows.iter().any(is_named))
+    }
+
+    /// Returns the label that the user has given the row of that run.
+    pub(crate) fn given_label(&self, run: &str) -> Option<String> {
+        self.rows[self.row_of(run)?].label.clone()
+    }
+
     pub(crate) fn row_of(&self, run: &str) -> Option<usize> {
         self.cells
             .iter()
@@ -185,6 +218,18 @@ impl ScoreTable {
     /// Whether no run has a cell.
     pub fn is_empty(&self) -> bool {
         self.cells.is_empty()
+    }
+}
+
+impl ScoreRow {
+    /// Returns the user's label, or else the method, followed by the settings.
+    pub(crate) fn method(&self, texts: &Texts) -> String {
+        if let Some(label) = &self.label {
+            return names::line(label);
+        }
+
+        let method = self.method.as_deref().unwrap_or(texts.existing_programs);
+        listed(method, &self.settings)
     }
 }
 
@@ -206,6 +251,12 @@ fn assign_columns(runs: &[&ScoredRun], cells: &mut [ScoreCell]) -> Vec<ScoreColu
         for (position, &run) in members.iter().enumerate() {
             let cell = &mut cells[run];
             cell.column = columns.len();
+            let judged = (&runs[run].judges, &runs[run].solved);
+            let decided = column_runs
+                .iter()
+                .find_map(|other| deciding_timeouts(judged, (&other.judges, &other.solved)));
+            cell.caveats.extend(decided);
+
             if let Some(ranks) = &ranks {
                 cell.rank = ranks[position].rank;
                 cell.p_value = ranks[position].p_value;

@@ -9,7 +9,7 @@ use roundhouse_proto::method_files::MethodFiles;
 use roundhouse_proto::run::judging::ProblemLimits;
 use roundhouse_proto::{
     CaseResult, EvaluationReport, EvaluationSettings, FinishReason, Isolation, LimitsRule, ProblemSpec,
-    SessionEvent, Speaker, Tier, Verdict,
+    RemarkForm, SessionEvent, Speaker, Tier, Verdict,
 };
 use roundhouse_text::number::{ratio, seconds_value};
 
@@ -29,13 +29,17 @@ use crate::files::ledger;
 use crate::files::session::{final_solution, history};
 use crate::model::answer_days::AnswerDays;
 use crate::model::failures::FailureSummary;
+use crate::model::method_faults::MethodFaults;
 use crate::model::moment;
 use crate::model::provenance::Provenance;
 use crate::model::scores::{HarnessIdioms, RoundResult};
+use crate::model::subject::RunSubject;
 use crate::model::summary::{
     BusyTimes, ConcurrencyConfig, JudgeSummary, ModelWindow, ProblemResult, ProblemTokens, RunCost,
     SCHEMA_VERSION, SampleOutcome, SummaryDocument, TestEntry, TestLimits, TierFigures, TimeCost, TokenUsage,
 };
+use crate::model::test_caveats::TestCaveats;
+use crate::model::unequal_workers::UnequalWorkers;
 
 /// Computes the statistics of a whole run.
 ///
@@ -77,51 +81,21 @@ pub(crate) fn document(
     if !document.has_score() {
         remove_scores(&mut document);
     }
+
+    let subject = RunSubject::from_summary(Some(&document));
+    document.method_label = subject.shown_method().unwrap_or_default().to_owned();
+    document.saved_caveats = document.caveats();
     Ok(document)
 }
 
 impl RunStatistics {
-    /// Computes all statistics of a run. Skips evaluation reports that cannot be read, and then has no named scores.
+    /// Computes the statistics that summary.json has. If a blob cannot be read, it leaves out those that need any.
     pub fn with_reports(run: &RunSummary, blobs: &dyn BlobReader) -> Self {
-        let mut judging = EvaluationTotals::new(&run.spec);
-        let mut has_all_reports = true;
-        for (spec, problem) in run.spec.problems.iter().zip(&run.problems) {
-            match report_of(spec, problem, blobs) {
-                Ok(report) => judging.add(&run.spec, spec, problem, report.as_ref()),
-                Err(_) => has_all_reports = false,
-            }
-        }
-
-        let failures = judging.failure_summary(run);
-        let mut statistics = Self {
-            unused_scores: judging.unused_scores,
-            samples_uncopied: judging.uncopied,
-            percent_after_failures: judging.after_failures.large_percent(run),
-            unsupported: judging.unsupported,
-            warnings: super::warnings::for_run(run, &failures),
-            cut_off_loss: super::cut_off::for_run(run, blobs),
-            failures,
-            harness_idioms: HarnessIdioms::count(run, blobs).ok().flatten(),
-            ..Self::compute(run)
-        };
-
-        let files = method_files(run, blobs);
-        let differences = FileDifferences::find(run, &files, blobs);
-        statistics.method_faults.add_own_files(run, &files, blobs);
-        statistics.method_faults.changed_files = differences.changed;
-        statistics.unequal_workers.differing_files = differences.differing;
-        statistics.unequal_workers.missing_modules = judging.imports.available_elsewhere(run, blobs);
-
-        if has_all_reports {
-            statistics.suites = judging.suites.finish(run.problems.len());
-            statistics.points = judging.points.mean();
-        }
-        if let Some(rounds) = &mut statistics.rounds
-            && let Ok(points) = round_points::by_round(run, rounds.by_round.len(), blobs)
-        {
-            rounds.set_points(points);
-        }
-        statistics
+        let document = document(run, "", blobs).unwrap_or_else(|_| SummaryDocument {
+            suites: None,
+            ..summary(run, "", EvaluationTotals::new(&run.spec), None)
+        });
+        document.figures().figures
     }
 }
 
@@ -281,6 +255,7 @@ pub(crate) fn result(
         copied: ledger::sample_copy(&run.spec, problem),
         failure_cause: None,
         failure_message: String::new(),
+        had_cut_off_answer: super::cut_off::has_costly_answer(problem),
         test_count,
         passed_tests,
         stop_reason: stop_reason.map(|reason| reason.to_string()),
@@ -414,11 +389,14 @@ fn summary(
         pass_at_k: figures.pass_at,
         answered_by: figures.answered_by,
         answer_days: AnswerDays::from_run(run),
-        temperature_ignored: figures.temperature_ignored,
-        unknown_finish_reasons: figures.unknown_finish_reasons,
-        test_caveats: figures.test_caveats,
-        method_faults: figures.method_faults,
-        unequal_workers: figures.unequal_workers,
+        temperature_ignored: super::temperature::is_ignored(run),
+        unknown_finish_reasons: super::requests::count_remarks(run, RemarkForm::UNKNOWN_FINISH),
+        test_caveats: TestCaveats::for_run(run),
+        method_faults: MethodFaults::count(run),
+        unequal_workers: UnequalWorkers::from_crashes(run),
+        samples_redrawn: count_redrawn_passes(run),
+        method_label: String::new(),
+        saved_caveats: Vec::new(),
     }
 }
 
@@ -464,6 +442,14 @@ fn count_patched_programs(run: &RunSummary) -> usize {
         .iter()
         .filter_map(|problem| problem.generation.as_ref())
         .filter(|generation| !generation.patched.is_empty())
+        .count()
+}
+
+fn count_redrawn_passes(run: &RunSummary) -> usize {
+    let is_redrawn = |event| RemarkForm::REDRAWN.is_among(run.spec.session.remarks_of(event));
+    let passed = run.problems.iter().filter(|problem| problem.outcome.is_pass());
+    passed
+        .filter(|problem| problem.events.iter().any(is_redrawn))
         .count()
 }
 

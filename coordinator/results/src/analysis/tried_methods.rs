@@ -1,11 +1,11 @@
 //! Counts what else was tried on a method's problems, since each further version is another chance to win by luck.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use roundhouse_core::run::RunSpec;
 use roundhouse_proto::GenerationMethod;
 
-use super::run_pair::RunPair;
 use super::shared_samples::SampleOrigins;
 use crate::model::measurement::{Aspect, Difference, Measurement};
 use crate::model::provenance::{ProgramOrigin, Provenance};
@@ -129,26 +129,18 @@ impl RunData {
     }
 }
 
-/// Gives each comparison the number of other tries with its model on some of its problems. The methods for which
-/// the test is corrected do not count.
-pub fn count_other_tries<'t>(pairs: &mut [RunPair], tried: impl IntoIterator<Item = &'t TriedMethod>) {
-    let tried: Vec<&TriedMethod> = tried.into_iter().collect();
-    for comparison in pairs.iter_mut().flat_map(|pair| &mut pair.against_sampling) {
-        comparison.other_tries = other_tries(&comparison.run_id, &comparison.method_runs, &tried);
-    }
-}
-
-/// Counts the other tries of the run `run_id`, apart from the `corrected` runs.
-pub(crate) fn other_tries(run_id: &str, corrected: &BTreeSet<String>, tried: &[&TriedMethod]) -> usize {
+/// Counts the other tries with the model of the run `run_id` on some of its problems. The `corrected` runs, for which its
+/// test is corrected, do not count.
+pub(crate) fn other_tries(run_id: &str, corrected: &BTreeSet<String>, tried: &[Arc<TriedMethod>]) -> usize {
     let Some(own) = tried.iter().find(|run| run.run_id == run_id) else {
         return 0;
     };
 
-    let mut distinct = tried.to_vec();
+    let mut distinct: Vec<_> = tried.iter().collect();
     distinct.retain(|run| run.run_id == run_id || corrected.contains(&run.run_id));
     let corrected_count = distinct.len();
 
-    for &other in tried {
+    for other in tried {
         let has_other_owner = own.owner.is_some() && other.owner.is_some() && own.owner != other.owner;
         let is_related =
             !has_other_owner && other.model == own.model && !other.problems.is_disjoint(&own.problems);

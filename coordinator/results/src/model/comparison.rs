@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use super::caveat::Caveat;
 use super::retry::CostUnit;
 use crate::statistics::retry::{CostPosition, Outcome};
 
@@ -11,7 +12,7 @@ use crate::statistics::retry::{CostPosition, Outcome};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ComparisonFigures {
     pub(crate) outcome: Outcome,
-    /// Whether the method has won, but fresh samples must confirm that.
+    /// Whether the method has won, but a caveat has a reservation.
     pub(crate) exploratory: bool,
     pub(crate) reasons: Vec<Reason>,
     pub(crate) problems: usize,
@@ -44,6 +45,11 @@ pub struct ComparisonFigures {
     pub(crate) retried_model: Option<String>,
     /// The settings in which the sides differ, apart from their prompts.
     pub(crate) differing: Vec<String>,
+    /// The number of other methods, versions or arguments that were tried. Releases up to 0.7 did not record it.
+    #[serde(default)]
+    pub(crate) other_tries: usize,
+    /// `None` in a conclusion of those releases.
+    pub(crate) caveats: Option<Vec<Caveat>>,
 }
 
 /// Why a comparison cannot tell.

@@ -5,6 +5,21 @@ use std::collections::BTreeMap;
 use roundhouse_proto::is_default;
 use serde::{Deserialize, Serialize};
 
+/// Parts of the messages about a missing library.
+const NO_LIBRARY: [&str; 11] = [
+    "ModuleNotFoundError",
+    "ImportError",
+    "Cannot find module",
+    "NoClassDefFoundError",
+    ".h: No such file",
+    ".hpp: No such file",
+    "error: package ",
+    "error[E0432]",
+    "no required module provides",
+    "cannot find package",
+    " in @INC",
+];
+
 /// Why a run's samples failed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -68,7 +83,7 @@ pub enum FailureCause {
     Other,
 }
 
-/// What is likely to help against an early failure. [`crate::output::sentences`] has the advice.
+/// What is likely to help against an early failure. [`crate::sentences`] has the advice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[expect(missing_docs, reason = "the advice explains each variant")]
@@ -85,4 +100,18 @@ pub enum FailureRemedy {
     CheckSamples,
     #[serde(other)]
     CompareWithAnswer,
+}
+
+/// A cause of a sample's failure that another setting or host might remove.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[expect(missing_docs, reason = "the variants are what their names say")]
+pub enum Handicap {
+    CutOff,
+    MissingLibrary,
+    Timeout,
+}
+
+pub(crate) fn names_missing_library(message: &str) -> bool {
+    NO_LIBRARY.iter().any(|part| message.contains(part))
 }

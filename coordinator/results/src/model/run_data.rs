@@ -13,7 +13,7 @@ use roundhouse_proto::{Digest, KnownFault, Verdict};
 use serde::{Deserialize, Serialize};
 
 use super::copies::SampleCopy;
-use super::failures::FailureCause;
+use super::failures::{FailureCause, Handicap};
 use super::provenance::Provenance;
 use super::retry::{ErrorCause, ModelCalls, SampleCost};
 use super::subject::RunSubject;
@@ -47,7 +47,7 @@ pub struct RunData {
     /// The terms of a method's latest conclusion.
     #[serde(skip)]
     pub terms: Option<ComparisonTerms>,
-    /// The name that the run's method has in comparisons and legends, if not its own.
+    /// The name that the user has given the run with `--label`.
     #[serde(skip)]
     pub label: Option<String>,
 }
@@ -128,8 +128,11 @@ pub struct SampleTableRow {
     pub is_joined: bool,
     /// How the program changed between rounds.
     pub changes: Vec<ProgramChange>,
-    /// The sample's workers. The overview that is made from a summary lacks them.
-    #[serde(skip)]
+    /// Why the sample failed, if the model may not be to blame.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub handicap: Option<Handicap>,
+    /// The sample's workers.
+    #[serde(default, skip_serializing_if = "roundhouse_proto::is_default")]
     pub workers: SampleWorkers,
 }
 
@@ -299,6 +302,7 @@ impl From<ProblemResult> for SampleTableRow {
             round_outcomes: result.round_outcomes(),
             round_points,
             is_joined: result.is_joined(),
+            handicap: result.handicap(),
             program,
             cost: result.sample_cost,
             share: Self::share_of(result.points, result.points_max),

@@ -22,8 +22,9 @@ use strum::IntoStaticStr;
 
 use super::answer_days::AnswerDays;
 use super::answered_by::AnsweringModel;
+use super::caveat::Caveat;
 use super::copies::{RunCopies, SampleCopy};
-use super::failures::{FailureCause, FailureSummary};
+use super::failures::{FailureCause, FailureSummary, Handicap, names_missing_library};
 use super::history::SessionHistory;
 use super::method_faults::MethodFaults;
 use super::provenance::Provenance;
@@ -232,6 +233,14 @@ pub struct SummaryDocument {
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) departures: Option<Vec<ProtocolDeparture>>,
     pub(crate) provenance: Option<Provenance>,
+    /// The number of samples that passed after an answer had broken off. Present only if there are any.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) samples_redrawn: usize,
+    /// The method with its version and its arguments, for other programs.
+    pub(crate) method_label: String,
+    /// The caveats, for other programs. [`Self::caveats`] derives them again.
+    #[serde(rename = "caveats")]
+    pub(crate) saved_caveats: Vec<Caveat>,
 }
 
 /// A run's durations, in seconds.
@@ -423,8 +432,11 @@ pub(crate) struct ProblemResult {
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) failure_cause: Option<FailureCause>,
     /// The line that explains the failure, if there is one.
-    #[serde(skip_deserializing, skip_serializing_if = "is_default")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) failure_message: String,
+    /// Whether the sample did not pass, and has a cut-off answer whose call was not repeated with a higher limit.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) had_cut_off_answer: bool,
     /// The number of tests in the problem, whether or not they ran.
     #[serde(default)]
     pub(crate) test_count: u32,
@@ -509,6 +521,23 @@ impl ProblemResult {
             Some(outcome) => outcome,
             None if self.passed => SampleOutcome::Passed,
             None => SampleOutcome::Failed,
+        }
+    }
+
+    pub(crate) fn handicap(&self) -> Option<Handicap> {
+        let verdict = self.first_failed().map(|(_, test)| test.status.as_str());
+        let is_truncated =
+            !self.passed && self.stop_reason.as_deref() == Some(StopReason::Truncated.as_ref());
+
+        if names_missing_library(&self.failure_message) {
+            Some(Handicap::MissingLibrary)
+        } else if self.had_cut_off_answer || is_truncated || self.failure_cause == Some(FailureCause::CutOff)
+        {
+            Some(Handicap::CutOff)
+        } else if verdict == Some(Verdict::TimeLimit.into()) {
+            Some(Handicap::Timeout)
+        } else {
+            None
         }
     }
 

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::failures::FailureRemedy;
 
-/// A reason to doubt a score. [`crate::output::sentences`] has the wording.
+/// A reason to doubt a score. [`crate::sentences`] has the wording.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 #[expect(missing_docs, reason = "the fields are what their names say")]

@@ -14,6 +14,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use roundhouse_core::run::ReportLanguage;
 use roundhouse_proto::Usage;
 use roundhouse_proto::amounts::{counted, plural};
 use roundhouse_proto::diagnostic::{Diagnose, Diagnostic};
@@ -26,6 +27,7 @@ use crate::files::run_dir::error::RunDirError;
 use crate::files::session::{STATEMENT_FILE, TRANSCRIPT_FILE};
 use crate::files::stage;
 use crate::files::summary::{SUMMARY_FILE, SummaryError, SummaryFile};
+use crate::model::caveat::Caveat;
 use crate::model::provenance::Provenance;
 use crate::model::run_data::RunData;
 use crate::model::subject::RunSubject;
@@ -182,6 +184,10 @@ pub fn export(run_dir: &Path, request: ExportRequest<'_>) -> Result<ExportOutput
     if let Some(warning) = run.unfinished() {
         exported.warnings.insert(0, warning);
     }
+    let caveats = run.summary.caveats();
+    exported
+        .warnings
+        .extend(caveats.iter().map(|caveat| caveat.diagnostic().to_string()));
     Ok(exported)
 }
 
@@ -268,6 +274,19 @@ impl ExportedRun {
             .as_ref()
             .map(Provenance::sent_sampling)
             .unwrap_or_default()
+    }
+
+    /// Returns the caveats in English, each after its kind, or `None` if the run has none.
+    fn caveat_text(&self) -> Option<String> {
+        let line = |caveat: &Caveat| {
+            format!(
+                "{}: {}",
+                <&str>::from(caveat.kind),
+                caveat.text.line(ReportLanguage::En)
+            )
+        };
+        let lines: Vec<String> = self.summary.caveats().iter().map(line).collect();
+        (!lines.is_empty()).then(|| lines.join("\n"))
     }
 
     fn subject(&self) -> RunSubject {

@@ -26,7 +26,7 @@ pub mod workers;
 mod tests;
 
 pub use self::plots::FigureFile;
-pub use self::plots::retry::{distinguish_legends, name_legends, sampling_figure};
+pub use self::plots::retry::sampling_figure;
 
 use std::sync::LazyLock;
 
@@ -39,7 +39,7 @@ use serde::Serialize;
 use url::form_urlencoded::Serializer;
 
 use crate::output::retry::small_usd;
-use crate::output::sentences::{LANGUAGES, Texts, fill};
+use crate::sentences::{LANGUAGES, Texts, fill};
 
 /// The style sheet.
 pub const STYLE: &str = include_str!("pages/templates/style.css");

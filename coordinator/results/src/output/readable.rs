@@ -8,10 +8,11 @@ use roundhouse_text::line::{MESSAGE_CHARS_MAX, NAME_CHARS_MAX};
 use roundhouse_text::number::{self, PassStatus, accuracy, seconds, thousands};
 
 use crate::files::summary::{SummaryError, SummaryFile};
+use crate::model::caveat::{Caveat, CaveatKind};
 use crate::model::scores::JudgeableCounts;
 use crate::model::subject::RunSubject;
 use crate::model::summary::{ProblemResult, SampleOutcome, SummaryDocument};
-use crate::output::sentences::{ReportTexts, Texts, fill, report_line, rule};
+use crate::sentences::{ReportTexts, Texts, fill, report_line, rule};
 use crate::statistics::pass_at::shown;
 
 /// The file name of the text report.
@@ -208,8 +209,12 @@ impl ReportText {
             self.line(&texts.packages.mean_points(points));
         }
 
-        for line in texts.report_warnings(&summary.figures().figures) {
-            self.line(&format!("  ⚠️ {line}"));
+        // These two kinds have their places further down.
+        let mut findings = summary.findings();
+        findings
+            .retain(|found| !matches!(found.kind, CaveatKind::UncopiedValues | CaveatKind::EarlyFailures));
+        for finding in &findings {
+            self.add_caveat(finding, summary.lang);
         }
         for line in texts.answered_by.notes(&summary.answered_by) {
             self.line(&format!("  - {line}"));
@@ -242,7 +247,10 @@ impl ReportText {
         }
 
         self.fill_positive(texts.problems_joined, summary.problems_joined as u64);
-        self.fill_positive(texts.samples_uncopied, summary.samples_uncopied as u64);
+        self.fill_positive(
+            &format!("  - {}", texts.samples_uncopied),
+            summary.samples_uncopied as u64,
+        );
     }
 
     fn add_times(&mut self, summary: &SummaryDocument, words: &ReportTexts) {
@@ -308,9 +316,13 @@ impl ReportText {
         }
 
         if let Some(warning) = &failures.warning {
-            for line in words.warning_lines(warning) {
-                self.line(&format!("  ⚠️ {line}"));
-            }
+            self.add_caveat(&Caveat::from_early_failures(warning), summary.lang);
+        }
+    }
+
+    fn add_caveat(&mut self, caveat: &Caveat, lang: ReportLanguage) {
+        for line in caveat.report_lines(lang) {
+            self.line(&format!("  ⚠️ {line}"));
         }
     }
 

@@ -1,33 +1,24 @@
 //! Words the curve of retrying, and the conclusion of a method's comparison with it.
 
-mod drift;
 mod outcome;
 
 use roundhouse_core::run::ReportLanguage;
 use roundhouse_proto::GenerationMethod;
-use roundhouse_text::line::{MESSAGE_CHARS_MAX, NAME_CHARS_MAX, one_line};
+use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 use roundhouse_text::number::thousands;
 
-use super::sentences::retry::RetryTexts;
-use super::sentences::{Texts, file_list, fill};
-use crate::analysis::against_sampling::{Outcome, SamplingComparison};
+use crate::analysis::against_sampling::SamplingComparison;
 use crate::analysis::run_pair::RunPair;
-use crate::analysis::tried_methods::is_direct;
+use crate::model::answer_days::AnswerDays;
+use crate::model::caveat::{Caveat, CaveatKind};
 use crate::model::retry::{CostUnit, RetryPoint};
 use crate::model::summary::SummaryDocument;
+use crate::sentences::retry::RetryTexts;
+use crate::sentences::{Texts, fill};
 use crate::statistics::pass_at::shown;
 use crate::statistics::retry::{CostPosition, EqualCostTest};
 
 pub use self::outcome::Remedy;
-
-/// A longer value of a setting, such as a hash, is not shown.
-const VALUE_BYTES_MAX: usize = 60;
-/// The settings whose long values are shown too, because the user's command does not have them.
-const ALWAYS_SHOWN: [&str; 2] = ["answered-by", "libraries"];
-/// The setting that has a sentence of its own.
-const TEMPERATURE: &str = "temperature";
-/// The percentage of repeated programs above which the samples are mostly identical.
-pub(super) const IDENTICAL_MAX: f64 = 50.0;
 
 impl RunPair {
     /// Returns the outcome and the details of the comparison with retrying, or why a run of several samples has none.
@@ -52,16 +43,19 @@ impl RunPair {
 
         match &self.against_sampling {
             Some(comparison) => {
-                let mut lines = words.conclusion(&self.method_name(all), retried, comparison);
-                lines.extend(texts.unequal_workers.warnings(&comparison.unequal_workers));
+                let name = self.method_name(all);
+                let mut lines = words.outcome_lines(&name, comparison, lang);
+                lines.extend(caveat_lines(comparison, lang));
+                lines.extend(words.figure_lines(&name, retried, comparison));
                 lines.extend(texts.copies.pair_line(self.shared_samples));
-                lines.extend(words.next_step(comparison, command));
+                lines.extend(words.next_step(comparison, command, lang));
                 lines
             }
             None if self.has_samples[0] && self.has_no_verdict => {
                 vec![fill(words.no_verdict, &[&self.method_name(all)])]
             }
             None if self.lacks_public_verdicts => vec![words.unrecorded.to_owned()],
+            None if self.has_samples[0] && self.is_baseline_open => vec![words.no_baseline.to_owned()],
             None if self.has_samples[0] => vec![words.no_curve.to_owned()],
             None => Vec::new(),
         }
@@ -69,11 +63,8 @@ impl RunPair {
 
     /// Names the method of `b`, or its directory if that name would not tell it from the others.
     pub(super) fn method_name(&self, all: &[Self]) -> String {
-        let method = self.measured[1].shown_method();
-        let uses = all
-            .iter()
-            .filter(|other| other.measured[1].shown_method() == method)
-            .count();
+        let method = self.method_label();
+        let uses = all.iter().filter(|other| other.method_label() == method).count();
 
         let name = match method {
             Some(method) if uses < 2 && !method.is_empty() => method,
@@ -128,7 +119,12 @@ impl RetryTexts {
     }
 
     /// `retried` is the baseline's method, unless that is plain sampling.
-    fn conclusion(&self, name: &str, retried: Option<&str>, comparison: &SamplingComparison) -> Vec<String> {
+    fn figure_lines(
+        &self,
+        name: &str,
+        retried: Option<&str>,
+        comparison: &SamplingComparison,
+    ) -> Vec<String> {
         let heading = match retried {
             Some(other) => {
                 let other = one_line(other, NAME_CHARS_MAX);
@@ -137,22 +133,11 @@ impl RetryTexts {
             None => fill(self.heading, &[&name, &comparison.problems]),
         };
 
-        let mut lines = self.outcome_lines(name, comparison);
-        lines.extend(
-            comparison
-                .missing_stage
-                .map(|stage| fill(self.missing_stage, &[&stage])),
-        );
-        lines.extend(self.drift_lines(comparison));
-        lines.extend(self.own_file_lines(comparison));
-        lines.extend(self.sample_lines(comparison));
+        let mut lines = self.sample_lines(comparison);
 
         lines.push(heading);
         if comparison.by_points {
             lines.push(self.by_points.to_owned());
-        }
-        if comparison.without_verdict > 0 {
-            lines.push(fill(self.unfinished, &[&comparison.without_verdict]));
         }
 
         lines.extend(self.score_lines(name, comparison));
@@ -161,71 +146,37 @@ impl RetryTexts {
             lines.extend(self.extra_cost_lines(name, comparison));
         }
         lines.extend(self.significance_lines(&comparison.test, comparison.methods));
-        lines.extend(self.caveats(comparison));
         lines
     }
 
-    /// Names the files that the method both reads and writes.
-    fn own_file_lines(&self, comparison: &SamplingComparison) -> Vec<String> {
-        let caches = &comparison.possible_caches;
-        let lists = [
-            (self.possible_caches, caches),
-            (self.shared_files, &(&comparison.shared_files - caches)),
-        ];
-
-        lists
-            .iter()
-            .filter(|(_, files)| !files.is_empty())
-            .map(|(template, files)| fill(template, &[&file_list(files)]))
-            .collect()
-    }
-
-    /// Says what happened to the samples, and how they were drawn.
+    /// Says how the samples were drawn.
     fn sample_lines(&self, comparison: &SamplingComparison) -> Vec<String> {
         let SamplingComparison { method, baseline, .. } = comparison;
-        let sides = [(self.the_method, method), (self.the_baseline, baseline)];
-
         let mut lines = Vec::new();
-        if !comparison.changed_files.is_empty() {
-            let names: Vec<&str> = comparison.changed_files.iter().map(String::as_str).collect();
-            let names = one_line(&names.join(", "), MESSAGE_CHARS_MAX);
-            lines.push(fill(self.changed_files, &[&names]));
-        }
 
-        for (side, facts) in sides {
-            for (template, count) in [(self.crashed, facts.crashed), (self.refused, facts.refused)] {
-                if count > 0 {
-                    lines.push(fill(template, &[&side, &count, &facts.samples]));
-                }
-            }
+        if let Some(days) = &comparison.answer_days {
+            lines.push(fill(
+                self.different_days,
+                &[&self.days(days.method), &self.days(days.baseline)],
+            ));
+        }
+        for (side, facts) in [(self.the_method, method), (self.the_baseline, baseline)] {
             if facts.answers_cut_off > 0 {
                 lines.push(fill(self.cut_off, &[&side, &facts.answers_cut_off]));
             }
         }
-
-        if let Some(values) = comparison.differing.get(TEMPERATURE) {
-            let [ours, theirs] = values.each_ref().map(|value| one_line(value, NAME_CHARS_MAX));
-            lines.push(fill(self.temperature, &[&ours, &theirs]));
-        }
         if let Some((ours, theirs)) = method.calls_per_sample.zip(baseline.calls_per_sample) {
             lines.push(fill(self.calls, &[&tenths(ours), &tenths(theirs)]));
         }
-
-        for (side, facts) in sides {
-            if facts.without_call > 0 {
-                lines.push(fill(
-                    self.without_call,
-                    &[&side, &facts.without_call, &facts.samples],
-                ));
-            }
-            if facts.estimated_calls > 0 && comparison.unit.is_some() {
-                lines.push(fill(
-                    self.estimated,
-                    &[&side, &facts.estimated_calls, &facts.calls],
-                ));
-            }
-        }
         lines
+    }
+
+    fn days(&self, AnswerDays { first, last }: AnswerDays) -> String {
+        if first == last {
+            fill(self.one_day, &[&first])
+        } else {
+            fill(self.several_days, &[&first, &last])
+        }
     }
 
     fn bill_line(&self, comparison: &SamplingComparison) -> Option<String> {
@@ -327,61 +278,22 @@ impl RetryTexts {
         lines
     }
 
-    /// Lists the reasons to doubt that the comparison is fair.
-    fn caveats(&self, comparison: &SamplingComparison) -> Vec<String> {
-        let settings: Vec<String> = comparison
-            .differing
-            .iter()
-            .filter(|(name, _)| *name != TEMPERATURE)
-            // That a method has other prompts than plain sampling is what the user compares.
-            .filter(|(name, [_, baseline])| !(*name == "prompts" && is_direct(baseline)))
-            .map(|(name, [method, baseline])| self.differing_setting(name, method, baseline))
-            .collect();
-
-        let mut lines = Vec::new();
-        if !settings.is_empty() {
-            lines.push(fill(self.differing, &[&settings.join(", ")]));
-        }
-        if !comparison.other_models.is_empty() {
-            let models = one_line(&comparison.other_models.join(", "), NAME_CHARS_MAX);
-            lines.push(fill(self.other_models, &[&models]));
-        }
-        let outcome_names_tries = comparison.outcome == Outcome::Better
-            && comparison.possible_caches.is_empty()
-            && !comparison.shares_no_fingerprint();
-        if comparison.other_tries > 0 && !outcome_names_tries {
-            lines.push(fill(self.other_tries, &[&comparison.other_tries]));
-        }
-        if comparison.from_cache {
-            lines.push(self.cached_answers.to_owned());
-        }
-        if comparison.only_public_tests {
-            lines.push(self.only_public.to_owned());
-        }
-        if comparison.identical_samples > IDENTICAL_MAX {
-            lines.push(fill(self.identical, &[&comparison.identical_samples.round()]));
-        }
-        lines
-    }
-
-    /// Names a setting, with its values for the method and the baseline if both are short.
-    fn differing_setting(&self, name: &str, method: &str, baseline: &str) -> String {
-        if method.len().max(baseline.len()) > VALUE_BYTES_MAX && !ALWAYS_SHOWN.contains(&name) {
-            return name.to_owned();
-        }
-
-        let method = if method.is_empty() { "none" } else { method };
-        let baseline = if baseline.is_empty() { "none" } else { baseline };
-        let text = fill(self.values, &[&name, &method, &baseline]);
-        one_line(&text, MESSAGE_CHARS_MAX)
-    }
-
     pub(super) fn amount(&self, unit: CostUnit, cost: Option<f64>) -> Option<String> {
         cost.map(|cost| match unit {
             CostUnit::Usd => small_usd(cost),
             CostUnit::Tokens => fill(self.tokens, &[&thousands(cost.round() as u64)]),
         })
     }
+}
+
+/// Words the caveats. The first sentence says all there is to say about other tries, if it names them.
+fn caveat_lines(comparison: &SamplingComparison, lang: ReportLanguage) -> Vec<String> {
+    let in_first_sentence = comparison.main_reservation();
+    let is_said =
+        |caveat: &Caveat| caveat.kind == CaveatKind::OtherTries && in_first_sentence == Some(caveat);
+
+    let others = comparison.caveats.iter().filter(|caveat| !is_said(caveat));
+    others.map(|caveat| caveat.text.line(lang)).collect()
 }
 
 /// Formats dollars with at least three significant digits, since a sample often costs less than a tenth of a cent.

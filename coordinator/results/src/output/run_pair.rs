@@ -9,11 +9,12 @@ use roundhouse_text::line::one_line;
 
 use super::retry::small_usd;
 use super::score_table::formats::markdown as escape_markdown;
-use super::sentences::{PairTexts, Texts, fill};
 use crate::analysis::points::PointsComparison;
 use crate::analysis::run_pair::{RunPair, problem_id};
 use crate::analysis::shared_samples::SampleOrigins;
+use crate::model::caveat::Caveat;
 use crate::model::run_data::{KeyedRun, RunData};
+use crate::sentences::{PairTexts, Texts, fill};
 use crate::statistics::detectable::DetectableDifference;
 use crate::statistics::paired::PairedComparison;
 
@@ -55,6 +56,13 @@ impl RunPair {
         lines.join("\n- ")
     }
 
+    pub(super) fn caveat_lines(&self, lang: ReportLanguage) -> Vec<String> {
+        self.caveats
+            .iter()
+            .map(|caveat| caveat.text.capitalised(lang))
+            .collect()
+    }
+
     fn written(
         &self,
         lang: ReportLanguage,
@@ -63,6 +71,7 @@ impl RunPair {
     ) -> String {
         let texts = Texts::for_language(lang);
         let mut lines = self.introduction(texts, escape);
+        lines.extend(self.caveat_lines(lang).iter().map(|line| escape(line)));
 
         if let Some(paired) = &self.paired {
             let counts = table(&contingency_table(paired, &texts.pair));
@@ -105,9 +114,6 @@ impl RunPair {
             lines.push(format!("{}: {}", texts.pair.unrecorded, self.unknown.join(", ")));
         }
         lines.extend(texts.copies.pair_line(self.shared_samples));
-        for caveat in texts.test_caveats.pair_lines(&self.test_caveats) {
-            lines.push(escape(&caveat));
-        }
         lines
     }
 
@@ -184,8 +190,9 @@ fn contingency_table(paired: &PairedComparison, words: &PairTexts) -> [[String; 
 }
 
 /// Formats a CSV table with one row per problem and one column per run. Each cell is the fraction of samples that
-/// passed, or empty if there is no verdict. The model and the benchmark of each run follow.
-pub fn csv(runs: &[KeyedRun<'_>]) -> String {
+/// passed, or empty if there is no verdict. The model and the benchmark of each run follow, and the caveats of the
+/// `pairs` that have any.
+pub fn csv(runs: &[KeyedRun<'_>], pairs: &[RunPair]) -> String {
     let (keys, runs): (Vec<&str>, Vec<&RunData>) = runs.iter().copied().unzip();
     let id = problem_id(&runs);
     let solved: Vec<_> = runs.iter().map(|run| run.solved(id)).collect();
@@ -212,6 +219,11 @@ pub fn csv(runs: &[KeyedRun<'_>]) -> String {
                 subjects.push(shared.to_string());
             }
         }
+    }
+
+    for (number, pair) in (2..).zip(pairs).filter(|(_, pair)| !pair.caveats.is_empty()) {
+        headings.push(format!("caveats_1_{number}"));
+        subjects.push(Caveat::kinds(&pair.caveats).join(";"));
     }
 
     let mut table = row(headings.iter().map(String::as_str));
@@ -387,7 +399,7 @@ mod tests {
             &ids.map(|id| json!({"instance_id": id, "passed": id == "Task/1"})),
         );
         assert_eq!(
-            csv(&[("r", &run)]),
+            csv(&[("r", &run)], &[]),
             "problem,r,model_1,benchmark_1\r\nTask/0,0,m_1,\r\nTask/1,0.5,m_1,\r\n"
         );
     }
@@ -399,7 +411,7 @@ mod tests {
             &[("=1+1", Some(true)), ("a,\"b\"", None), ("c", Some(false))],
         );
         assert_eq!(
-            csv(&[("r", &run)]),
+            csv(&[("r", &run)], &[]),
             "problem,r,model_1,benchmark_1\r\n'=1+1,1,m_1,\r\n\"a,\"\"b\"\"\",,m_1,\r\nc,0,m_1,\r\n"
         );
     }

@@ -6,6 +6,7 @@
 mod comparisons;
 pub mod formats;
 mod latex;
+mod screen;
 pub(crate) mod series;
 #[cfg(test)]
 mod tests;

@@ -2,7 +2,7 @@
 
 use roundhouse_text::number::ratio;
 
-use crate::output::sentences::{Texts, fill};
+use crate::sentences::{Texts, fill};
 
 /// Formats a duration and its speed-up, such as `⏱️  生成耗时: 900 秒 (~15 分钟) ⚡ 4x 加速`. The speed-up is omitted for the
 /// baseline run, if either duration is 0, or if the durations are about equal.
@@ -41,7 +41,7 @@ fn one_decimal(number: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::output::sentences::{EN, ZH};
+    use crate::sentences::{EN, ZH};
 
     #[test]
     fn speedup_lines_match_published_sample() {

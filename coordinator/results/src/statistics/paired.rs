@@ -29,7 +29,7 @@ pub struct SolveCounts {
 }
 
 impl SolveCounts {
-    pub(super) fn rate(self) -> f64 {
+    pub(crate) fn rate(self) -> f64 {
         f64::from(self.passed) / f64::from(self.judged)
     }
 }

@@ -6,6 +6,7 @@
 //! one run is also checked against the run's owner.
 
 mod activity;
+mod caveats;
 mod changes;
 mod checks;
 mod comparisons;
@@ -74,6 +75,7 @@ pub struct ControlService {
     registry: Arc<RunRegistry>,
     blobs: BlobStore,
     reports: Arc<details::ReportReader>,
+    caveats: Arc<caveats::CaveatReader>,
     watchers: RunWatchers,
     health: watch_channel::Receiver<StoreHealth>,
     unwritten: watch_channel::Receiver<WriteErrors>,
@@ -94,6 +96,7 @@ impl ControlService {
             registry: Arc::clone(&server.registry),
             blobs: blobs.clone(),
             reports: Arc::new(details::ReportReader::new(blobs)),
+            caveats: Arc::default(),
             watchers: server.watchers.clone(),
             health: server.health.clone(),
             unwritten: server.unwritten.clone(),

@@ -11,7 +11,7 @@ use roundhouse_proto::wire::v1::run_update::What;
 use super::*;
 use crate::client::fake::{Fake, Watch, file, status};
 use crate::console::{self, RunConsole};
-use roundhouse_results::output::sentences::ZH;
+use roundhouse_results::sentences::ZH;
 use roundhouse_tests::run_fixture::Fixture;
 
 /// The timeout for an expected update.

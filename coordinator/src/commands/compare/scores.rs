@@ -4,17 +4,18 @@ use roundhouse_core::run::ReportLanguage;
 
 use super::{CompareArgs, ComparisonFormat};
 use crate::client::table::{print, print_json};
-use crate::comparison::{labels, table_of};
+use crate::comparison::{labels, print_as_text, table_of};
 use crate::console::messages::note;
 use crate::saved_runs::RunPath;
 use crate::saved_runs::library::RunLibrary;
 
 /// Prints the scores and the comparisons. Without `--lang`, they are in the language of a run's report.
 pub(super) fn run(args: &CompareArgs) -> anyhow::Result<()> {
-    let (runs, table) = table_of(&args.runs)?;
+    let library = RunLibrary::default();
+    let (runs, table) = table_of(&library, &args.runs)?;
     let mut table = table.showing(args.cells.clone().unwrap_or_default())?;
     labels::apply(&args.labels.label, &mut table, &runs)?;
-    RunLibrary::new(args.runs.clone()).add_comparisons(&mut table, &runs);
+    library.add_comparisons(&mut table, &runs);
 
     let report_language = |run: &RunPath| Some(run.figures().ok()?.lang);
     let lang = args
@@ -23,7 +24,7 @@ pub(super) fn run(args: &CompareArgs) -> anyhow::Result<()> {
         .unwrap_or_default();
 
     match args.format() {
-        ComparisonFormat::Text => print(&table.text(lang)),
+        ComparisonFormat::Text => print_as_text(&table, lang),
         ComparisonFormat::Md => print(&table.markdown(lang)),
         ComparisonFormat::Latex => print(&table.latex()),
         ComparisonFormat::Json => print_json(&table),

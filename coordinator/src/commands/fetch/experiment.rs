@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::shell::shell_path;
+use roundhouse_results::model::terms::ComparisonTerms;
 use roundhouse_text::quote::plain;
 use roundhouse_text::run_id::brief;
 
@@ -19,6 +20,7 @@ use crate::client::table::print;
 use crate::comparison::baseline::CONCLUSION_FILE;
 use crate::console::exit_code::{WithHint as _, usage};
 use crate::console::messages::{hint, note, notice, warning};
+use crate::console::warnings;
 use crate::saved_runs::terms::{self, TERMS_FILE};
 
 /// Downloads `runs`, which have the newest first, into one directory.
@@ -80,7 +82,7 @@ async fn fetch_run(
     Ok(path)
 }
 
-/// Prints the conclusions of each owner's latest command.
+/// Prints the conclusions of each owner's latest command, and the caveats of all other runs.
 fn print_conclusions(client: &CoordinatorConnection, fetched: &[(&SeenRun, PathBuf)]) -> anyhow::Result<()> {
     let methods: Vec<_> = fetched
         .iter()
@@ -110,6 +112,8 @@ fn print_conclusions(client: &CoordinatorConnection, fetched: &[(&SeenRun, PathB
     }
 
     let mut text = String::new();
+    // The runs whose caveats the printed conclusions have.
+    let mut concluded = BTreeSet::new();
     for (run, _, path) in latest
         .iter()
         .filter(|(_, comparison, _)| comparison.sentence.is_some())
@@ -117,7 +121,12 @@ fn print_conclusions(client: &CoordinatorConnection, fetched: &[(&SeenRun, PathB
         let file = path.join(CONCLUSION_FILE);
         let conclusion = fs::read_to_string(&file).with_context(|| format!("read `{}`", file.display()))?;
         note!("the conclusion is saved in `{}`", file.display());
-        warn_of_deleted_stages(path, fetched);
+        if let Some(terms) = terms::read(&path.join(TERMS_FILE)) {
+            warn_of_deleted_stages(&terms, fetched);
+            if terms.caveats().is_some() {
+                concluded.extend([run.run.to_string(), terms.baseline]);
+            }
+        }
 
         if latest.len() > 1 {
             let owner = run.owner.as_ref().map(|owner| format!(" · {}", owner.name));
@@ -133,13 +142,22 @@ fn print_conclusions(client: &CoordinatorConnection, fetched: &[(&SeenRun, PathB
             text += &format!("{}\n", plain(line, usize::MAX));
         }
     }
+
+    for (run, path) in fetched {
+        let first_stage = run.later_stage().map_or(run.run, |stage| stage.baseline);
+        if !concluded.contains(&first_stage.to_string()) {
+            let method = run
+                .experiment
+                .as_ref()
+                .map(|part| format!(" · {}", part.method))
+                .unwrap_or_default();
+            warnings::print_caveats(&format!("run {} ({}{method})", brief(run.run), run.model), path);
+        }
+    }
     print(&text)
 }
 
-fn warn_of_deleted_stages(method_dir: &Path, fetched: &[(&SeenRun, PathBuf)]) {
-    let Some(terms) = terms::read(&method_dir.join(TERMS_FILE)) else {
-        return;
-    };
+fn warn_of_deleted_stages(terms: &ComparisonTerms, fetched: &[(&SeenRun, PathBuf)]) {
     let stages = fetched.iter().map(|(run, _)| {
         run.later_stage()
             .map_or((run.run, 1), |stage| (stage.baseline, stage.number))

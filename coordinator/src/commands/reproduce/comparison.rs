@@ -4,6 +4,7 @@
 
 use std::path::Path;
 
+use roundhouse_proto::token_limit::LONG_REASONING_MAX_TOKENS;
 use roundhouse_results::analysis::against_sampling::compared_prices;
 use roundhouse_results::model::terms::{BaselineSampling, ComparisonTerms};
 use roundhouse_text::quote::plain;
@@ -32,7 +33,11 @@ pub(super) fn explain(run_dir: &Path, run_args: &[String]) {
     hint!(
         "in an output directory that already has this comparison, add a new `--name` to draw fresh samples"
     );
-    if sampling.samples.is_none() {
+    if command.contains(&format!("--max-tokens {LONG_REASONING_MAX_TOKENS}")) {
+        hint!(
+            "add `--budget` or `--budget-tokens`, because with `--max-tokens` a run does not stop for long answers"
+        );
+    } else if sampling.samples.is_none() {
         hint!("if the method costs more than ten tries, add `--budget` or `--budget-tokens`");
     }
     if terms.methods > 1 {

@@ -87,6 +87,11 @@ fn comparison_lines(comparison: &SeenComparison, latest: Option<i64>) -> Vec<Str
         None if entries.is_empty() => entries.push(state.clone()),
         None => {}
     }
+    let texts = comparison
+        .caveats
+        .iter()
+        .filter_map(|caveat| caveat.text.lines().next());
+    entries.extend(texts.map(str::to_owned));
     if comparison.outcome.as_deref() == Some("better") && Some(comparison.number) < latest {
         entries.push(
             "if later commands have tried other methods or versions, this win is exploratory".to_owned(),

@@ -1,10 +1,15 @@
 //! Tells the user what a driver does, whether that runs in this process or in a coordinator.
 
 use roundhouse_core::comparison::{Omission, OmissionRemedy};
+use roundhouse_proto::amounts::counted;
+use roundhouse_text::number::thousands;
+use roundhouse_text::quote::quoted;
 
 use crate::console::messages::{hint, note, notice, warning};
 use crate::console::verbosity;
 use crate::execute::driver::REPEATS_MAX;
+use crate::execute::planned::PlannedRun;
+use crate::plan::Action;
 use crate::request::command::TypedCommand;
 
 /// Numbers the planned runs in the order in which they get the console.
@@ -36,6 +41,25 @@ impl Turns {
             verbosity::turn_to_run(Some((self.turn_count, self.planned_count)));
         }
     }
+}
+
+/// Says what the command will do, on a terminal. Elsewhere each run says that for itself.
+pub(in crate::execute) fn plan<Place, Setup>(name: &str, runs: &[PlannedRun<Place, Setup>]) {
+    if !verbosity::is_on_screen() {
+        return;
+    }
+
+    let open = runs
+        .iter()
+        .filter(|run| !matches!(run.step.action, Action::Finished));
+    let samples: usize = open.clone().map(|run| run.step.unpaid_count()).sum();
+    let samples = counted(thousands(samples as u64), "sample");
+    let work = match open.count() {
+        0 => "and nothing left to do".to_owned(),
+        count if count == runs.len() => format!("with {samples} to draw"),
+        count => format!("with {samples} left to draw in {count} of them"),
+    };
+    note!("{} has {}, {work}", quoted(name), counted(runs.len(), "run"));
 }
 
 pub(crate) fn stage(number: usize, description: &str) {

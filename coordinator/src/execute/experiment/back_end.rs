@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use roundhouse_core::limits::pricing::Spending;
 use roundhouse_results::analysis::tried_methods::TriedMethod;
@@ -51,7 +52,7 @@ pub(in crate::execute) trait BackEnd: Sized {
     fn earlier_files(&self, run: &RunOn<Self>) -> BTreeSet<String>;
 
     /// Returns the methods of this command and of earlier ones.
-    fn tried_methods(&self) -> anyhow::Result<Vec<TriedMethod>>;
+    fn tried_methods(&self) -> anyhow::Result<Vec<Arc<TriedMethod>>>;
 
     /// Whether the other runs would fail in the same way as the one that has had this error.
     fn affects_all_runs(&self, error: &anyhow::Error) -> bool;

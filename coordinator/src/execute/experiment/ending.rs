@@ -12,10 +12,12 @@ use super::back_end::{BackEnd, PlanOn};
 use super::bill::{self, ExperimentBill};
 use crate::comparison::baseline::CommandTerms;
 use crate::comparison::{ConcludedExperiment, print_table};
-use crate::console::messages::{hint, note, notice, printing, warning};
+use crate::console::messages::{self, hint, note, notice, printing, warning};
+use crate::console::verbosity;
 use crate::execute::tally::Tally;
 use crate::request::Stages;
 use crate::request::command::TypedCommand;
+use crate::saved_runs::read_alone;
 
 /// What the end of an experiment needs besides its runs.
 pub(crate) struct Ending<'a> {
@@ -27,7 +29,7 @@ pub(crate) struct Ending<'a> {
     pub(crate) answers: Option<&'a Path>,
     /// The stored limits at which runs have stopped. They stay in force where the command gives none.
     pub(crate) stopping_budget: RunBudget,
-    /// What the runs had paid when the command began, if it is a comparison.
+    /// What the runs had paid when the command began, if that is known.
     pub(crate) earlier_bill: Option<ExperimentBill>,
 }
 
@@ -39,6 +41,9 @@ impl Ending<'_> {
         plan: &PlanOn<B>,
         tally: &Tally,
     ) -> anyhow::Result<ExitCode> {
+        if let Some(repeats) = verbosity::take_repeats() {
+            messages::print(repeats);
+        }
         if tally.is_interrupted() {
             return Ok(tally.exit_code());
         }
@@ -65,9 +70,11 @@ impl Ending<'_> {
         let status_of = |run: usize| plan.runs.get(run).and_then(|run| back_end.status(run).ok());
         let lacks_budget = |&run: &usize| status_of(run).is_some_and(|status| status.lacks_budget);
         let mut budget = given_budget.or(self.stopping_budget);
+        let mut work_left = 1.0;
         if unfinished.iter().any(lacks_budget) {
             // The same command would make no call, so the hints must propose a budget.
             budget.tokens = Some(0);
+            work_left = ratio_left(back_end, plan).max(1.0);
         }
         let needs_spending = has_conclusions || (!unfinished.is_empty() && budget != RunBudget::default());
         let mut experiment = ConcludedExperiment {
@@ -82,12 +89,20 @@ impl Ending<'_> {
             } else {
                 Spending::default()
             },
+            work_left,
             tried: Vec::new(),
         };
 
+        if let Some(before) = &self.earlier_bill {
+            print_bill(before, back_end);
+        }
         if !unfinished.is_empty() {
+            let reached = given_budget.is_reached(experiment.spent);
+            let cause = reached
+                .map(|(_, reason)| format!("; all runs together: {reason}"))
+                .unwrap_or_default();
             notice!(
-                "{} of {} did not finish",
+                "{} of {} did not finish{cause}",
                 unfinished.len(),
                 counted(tally.run_count(), "run")
             );
@@ -95,11 +110,7 @@ impl Ending<'_> {
         let is_stopped_by_user =
             |&run: &usize| status_of(run).is_some_and(|status| status.is_stopped_by_user);
         if !unfinished.iter().all(is_stopped_by_user) {
-            print_next_step(&experiment, given_budget);
-        }
-
-        if let Some(before) = &self.earlier_bill {
-            print_bill(before, back_end);
+            print_next_step(&experiment);
         }
 
         if has_conclusions {
@@ -130,6 +141,20 @@ fn scored_dirs<B: BackEnd>(back_end: &B, plan: &PlanOn<B>) -> Vec<PathBuf> {
         .collect()
 }
 
+/// Returns how many samples are still open for each one that has begun.
+fn ratio_left<B: BackEnd>(back_end: &B, plan: &PlanOn<B>) -> f64 {
+    let results = plan
+        .runs
+        .iter()
+        .filter_map(|run| read_alone(&back_end.results_dir(run)).ok());
+    let begun = results
+        .flat_map(|run| run.rows)
+        .filter(|row| row.tokens > 0)
+        .count();
+    let all: usize = plan.runs.iter().map(|run| run.step.run.questions.count()).sum();
+    all.saturating_sub(begun) as f64 / begun.max(1) as f64
+}
+
 /// A failure must not keep the conclusion from being printed.
 fn print_bill(before: &ExperimentBill, back_end: &impl BackEnd) {
     match back_end.bill().map(|now| bill::describe(before, &now)) {
@@ -139,11 +164,7 @@ fn print_bill(before: &ExperimentBill, back_end: &impl BackEnd) {
     }
 }
 
-fn print_next_step(experiment: &ConcludedExperiment<'_>, given_budget: RunBudget) {
-    if let Some((_, reason)) = given_budget.is_reached(experiment.spent) {
-        notice!("all runs together: {reason}");
-    }
-
+fn print_next_step(experiment: &ConcludedExperiment<'_>) {
     let command = experiment.command_to_continue();
     if experiment
         .budget

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -27,7 +28,7 @@ use super::stages::StagePlanner;
 use super::{facts, history};
 use crate::client::run_files::fetch_file;
 use crate::client::{CoordinatorConnection, wait_for};
-use crate::console::messages::{note, warning};
+use crate::console::messages::{note, routine, warning};
 use crate::execute::driver::StartOrder;
 use crate::execute::driver::facts::RunStatus;
 use crate::execute::driver::next_stage::WantedStage;
@@ -80,7 +81,7 @@ impl BackEnd for FleetBackEnd<'_> {
         inspection.unwrap_or_default().earlier_files
     }
 
-    fn tried_methods(&self) -> anyhow::Result<Vec<TriedMethod>> {
+    fn tried_methods(&self) -> anyhow::Result<Vec<Arc<TriedMethod>>> {
         wait_for(history::tried_methods(
             self.client,
             &self.request.subdirectory,
@@ -165,7 +166,10 @@ impl FleetBackEnd<'_> {
     pub(super) async fn introduce(&mut self, run: &PlannedFleetRun) -> anyhow::Result<()> {
         self.submitter.note_joined_budget().await?;
         if matches!(run.step.action, Action::Finished) {
-            note!("nothing to do: run {} is already complete", run.step.run.name);
+            routine(format!(
+                "nothing to do: run {} is already complete",
+                run.step.run.name
+            ));
         }
 
         let spec = &run.setup.built.spec;

@@ -25,8 +25,8 @@ pub(super) struct Submitter<'a> {
     /// The stored run whose budget the new ones join.
     budget_owner: Option<RunId>,
     must_cancel_replaced: bool,
-    /// The runs that [`Self::note_joined_budget`] has not counted yet.
-    submitted: Vec<SubmitOutput>,
+    /// The runs so far, until [`Self::note_joined_budget`] has counted them. Later ones would find the command's own runs.
+    submitted: Option<Vec<SubmitOutput>>,
 }
 
 impl<'a> Submitter<'a> {
@@ -47,7 +47,7 @@ impl<'a> Submitter<'a> {
             request,
             budget_owner,
             must_cancel_replaced: request.is_experiment && request.reuse == Reuse::Nothing,
-            submitted: Vec::new(),
+            submitted: Some(Vec::new()),
         })
     }
 
@@ -101,13 +101,15 @@ impl<'a> Submitter<'a> {
         // The coordinator may have given the run an id of its owner's.
         run.step.run.name = brief(output.run);
         run.setup.submitted = Some(output.clone());
-        self.submitted.push(output.clone());
+        if let Some(submitted) = &mut self.submitted {
+            submitted.push(output.clone());
+        }
         Ok(output)
     }
 
     /// Tells the user if the budget also counts earlier runs, unless the command only repeats those.
     pub(super) async fn note_joined_budget(&mut self) -> anyhow::Result<()> {
-        let runs = std::mem::take(&mut self.submitted);
+        let runs = self.submitted.take().unwrap_or_default();
         let Some(first) = runs.first() else { return Ok(()) };
 
         let new_count = runs.iter().filter(|run| !run.repeated).count() as u64;

@@ -74,14 +74,14 @@ pub(super) fn review(copies: &MethodCopies, method: &MethodId, step: &Step) -> a
         ));
     }
 
-    let mut caveats = MessageList::default();
+    let mut warnings = MessageList::default();
     for files in [new, established].iter().filter(|files| !files.is_empty()) {
-        caveats.warning(describe(&name, files));
+        warnings.warning(describe(&name, files));
     }
     if !copies.runs.is_empty() {
-        warn_of_unchecked(copies, &name, step, &mut caveats);
+        warn_of_unchecked(copies, &name, step, &mut warnings);
     }
-    Ok(caveats)
+    Ok(warnings)
 }
 
 /// Returns the warnings about the files that the run `spec` has read, which may have been unknown when it was planned.
@@ -91,12 +91,12 @@ pub(super) async fn review_afterwards(
     step: &Step,
     own: Option<&InstalledMethod>,
 ) -> anyhow::Result<MessageList> {
-    let mut caveats = MessageList::default();
+    let mut warnings = MessageList::default();
     let Some(method) = &spec.session.external else {
-        return Ok(caveats);
+        return Ok(warnings);
     };
     if step.unpaid_count() == 0 && own.is_none() {
-        return Ok(caveats);
+        return Ok(warnings);
     }
 
     // The coordinator may have given the run an id of its owner's.
@@ -112,17 +112,17 @@ pub(super) async fn review_afterwards(
     let mut differing = copies.differing_files();
     differing.retain(|file| !file.is_established);
     if !differing.is_empty() && step.unpaid_count() > 0 {
-        caveats.warning(describe(&quoted(&method.id.name), &differing));
+        warnings.warning(describe(&quoted(&method.id.name), &differing));
     }
 
     if let Some(own) = own
         && let Some(files) = own_differences(own, &copies.runs[&spec.run].inspection.files)
     {
-        caveats.warning(format!(
+        warnings.warning(format!(
             "the score is not that of your copy of the method, which differs in {files}"
         ));
     }
-    Ok(caveats)
+    Ok(warnings)
 }
 
 /// Lists the files below the directory of the client's method `own` that have none of the `known` contents.
@@ -177,7 +177,7 @@ fn describe(method: &str, files: &[DifferingFile<'_>]) -> String {
     )
 }
 
-fn warn_of_unchecked(copies: &MethodCopies, method: &str, step: &Step, caveats: &mut MessageList) {
+fn warn_of_unchecked(copies: &MethodCopies, method: &str, step: &Step, warnings: &mut MessageList) {
     let silent = copies.workers.iter().filter(|worker| worker.answer.is_none());
     let silent: Vec<&String> = silent.map(|worker| &worker.worker).collect();
     let outside: Vec<String> = copies
@@ -186,17 +186,17 @@ fn warn_of_unchecked(copies: &MethodCopies, method: &str, step: &Step, caveats: 
         .collect();
 
     if copies.workers.is_empty() {
-        caveats.warning(format!(
+        warnings.warning(format!(
             "the files of {method} were not checked, because no connected worker offers it; it counts as the version \
              that was last submitted"
         ));
     } else if !silent.is_empty() {
-        caveats.warning(format!(
+        warnings.warning(format!(
             "the files of {method} were not checked on {}, which runs 0.6 or older, or did not answer within a minute",
             listed(&silent)
         ));
     } else if !outside.is_empty() {
-        caveats.warning(format!(
+        warnings.warning(format!(
             "some files of {method} were not checked, because a worker has never read them, and may find them outside the \
              method's directory: {}",
             listed(&outside)
@@ -206,6 +206,6 @@ fn warn_of_unchecked(copies: &MethodCopies, method: &str, step: &Step, caveats: 
     }
 
     if step.reused.count > 0 {
-        caveats.hint("if you have edited them, add `--new`");
+        warnings.hint("if you have edited them, add `--new`");
     }
 }

@@ -1,7 +1,7 @@
 //! Reads the driver's facts from a coordinator.
 
 use anyhow::Context as _;
-use roundhouse_core::limits::pricing::Spending;
+use roundhouse_core::limits::pricing::{BudgetUnit, RunBudget, Spending};
 use roundhouse_core::views::status::{PauseCause, RunState};
 use roundhouse_proto::RunId;
 
@@ -83,4 +83,26 @@ pub(super) async fn bill(
         .iter()
         .map(|run| (run.run.to_string(), bill_of(run)))
         .collect())
+}
+
+/// Returns a budget that is used up, in the units in which a stored one has stopped any run in `subdirectory`.
+pub(super) async fn stopping_budget(
+    client: &CoordinatorConnection,
+    subdirectory: &str,
+) -> anyhow::Result<RunBudget> {
+    let mut budget = RunBudget::default();
+    for run in list_runs(client, subdirectory).await?.runs {
+        if let RunState::Paused {
+            cause: PauseCause::Budget(unit),
+            ..
+        } = run.state
+            && !run.state.lacks_budget()
+        {
+            match unit {
+                BudgetUnit::Dollars => budget.micros = Some(0),
+                BudgetUnit::Tokens => budget.tokens = Some(0),
+            }
+        }
+    }
+    Ok(budget)
 }

@@ -10,7 +10,7 @@ use roundhouse_core::views::status::{PauseCause, RunState};
 use roundhouse_proto::SessionSettings;
 use roundhouse_results::analysis::saved_figures::RunFigures;
 use roundhouse_results::files::results_copy::ResultsCopy;
-use roundhouse_results::output::sentences::Texts;
+use roundhouse_results::sentences::Texts;
 use roundhouse_text::run_id::brief;
 
 use super::facts::seen;
@@ -100,7 +100,7 @@ async fn print_until_end(
         name_of_copy(&copy)
     };
     follower.finish(&results, copy_name);
-    if verbosity::is_new("run directory") {
+    if !verbosity::is_on_screen() && verbosity::is_new("run directory") {
         let copied = copy_name.map_or_else(String::new, |name| format!("the summary is in `{name}`, "));
         note!("{copied}the run directory is on the coordinator's host");
         hint!(
@@ -110,14 +110,8 @@ async fn print_until_end(
     }
 
     let run = follower.run();
-    let unfinished =
-        (run.state != RunState::Complete).then(|| (state(run), way_to_continue(client, request, run)));
     Ok(FollowedRun {
-        code: exit_code::for_run(
-            unfinished,
-            results.figures.pass_at_1(),
-            request.runs[0].fail_under,
-        ),
+        code: explain_end(client, request, run, results.figures.pass_at_1()),
         end: Some(FollowedEnd {
             status: run.clone(),
             summary,
@@ -125,18 +119,29 @@ async fn print_until_end(
     })
 }
 
-/// Only an experiment's own command raises the budget of all of its runs, and concludes it.
-fn way_to_continue(client: &CoordinatorConnection, request: &FleetRequest, run: &SeenRun) -> Option<String> {
-    if let RunState::Paused {
-        cause: PauseCause::Budget(unit),
-        ..
-    } = run.state
-        && request.is_experiment
-        && run.pause.is_none()
-    {
-        let mut command = request.command.clone();
-        command.set(unit.flag().trim_start_matches('-'), "MORE");
-        return Some(format!("{}: `{command}`", run.state.budget_advice()));
+/// Says why a run is unfinished, if it is, and returns the exit code.
+fn explain_end(
+    client: &CoordinatorConnection,
+    request: &FleetRequest,
+    run: &SeenRun,
+    pass_at_1: f64,
+) -> ExitCode {
+    // Only an experiment's own command raises the budget of all of its runs, and the experiment's end says so.
+    let is_over_budget = matches!(
+        run.state,
+        RunState::Paused {
+            cause: PauseCause::Budget(_),
+            ..
+        }
+    );
+    if is_over_budget && request.is_experiment && run.pause.is_none() {
+        let is_said_later = verbosity::is_on_screen() && request.runs[0].options.calls.budget().is_some();
+        if !is_said_later {
+            notice!("the run is {}", state(run));
+        }
+        return exit_code::INCOMPLETE.into();
     }
-    next_step(client, run)
+
+    let unfinished = (run.state != RunState::Complete).then(|| (state(run), next_step(client, run)));
+    exit_code::for_run(unfinished, pass_at_1, request.runs[0].fail_under)
 }

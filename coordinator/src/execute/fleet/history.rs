@@ -1,6 +1,7 @@
 //! Reads what earlier commands have done in a fleet's experiment: which runs `--new` has replaced, and what was tried.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use anyhow::Context as _;
 use roundhouse_proto::{MethodId, RunId};
@@ -83,7 +84,7 @@ pub(super) async fn tried_methods(
     client: &CoordinatorConnection,
     subdirectory: &str,
     superseded: &BTreeSet<RunId>,
-) -> anyhow::Result<Vec<TriedMethod>> {
+) -> anyhow::Result<Vec<Arc<TriedMethod>>> {
     let list = list_runs(client, subdirectory).await?;
 
     let mut tried = Vec::new();
@@ -98,7 +99,7 @@ pub(super) async fn tried_methods(
         if let Ok(results) = fetch_results(client, run.run).await {
             method.trace_samples(&results);
         }
-        tried.push(method);
+        tried.push(Arc::new(method));
     }
     Ok(tried)
 }

@@ -38,7 +38,7 @@ pub(super) struct FleetSetup {
     /// The stored runs whose version of the method the workers no longer have.
     pub(super) outdated: Vec<RunId>,
     /// The warnings about the workers' files, which belong beside the score.
-    pub(super) caveats: MessageList,
+    pub(super) file_warnings: MessageList,
     /// The coordinator's answer, once the run is submitted.
     pub(super) submitted: Option<SubmitOutput>,
 }
@@ -48,7 +48,7 @@ impl FleetSetup {
         Self {
             built,
             outdated: Vec::new(),
-            caveats: MessageList::default(),
+            file_warnings: MessageList::default(),
             submitted: None,
         }
     }

@@ -3,6 +3,7 @@
 use anyhow::bail;
 use roundhouse_core::run::{ModelAt, RunSpec};
 use roundhouse_dataset::BlobSpool;
+use roundhouse_runtime::log::MessageKind;
 use roundhouse_server::driver::stamp;
 
 use crate::console::messages::printing;
@@ -87,6 +88,7 @@ impl BuiltRun {
     pub(super) fn announce_calls(&self, messages: &mut MessageList) {
         if let Some(text) = &self.calls_note {
             messages.note(text.clone());
+            messages.set_kind(MessageKind::Routine);
         }
     }
 }

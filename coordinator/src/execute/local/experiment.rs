@@ -19,8 +19,8 @@ use self::planning::DirectoryPlanner;
 use super::preview;
 use crate::console::messages::printing;
 use crate::execute::experiment::back_end::BackEnd as _;
-use crate::execute::experiment::drive;
 use crate::execute::experiment::ending::Ending;
+use crate::execute::experiment::{announcing, drive};
 use crate::execute::planned::describe_steps;
 use crate::request::machine::Machine;
 use crate::request::{Approval, LocalExperiment, RunRequest};
@@ -67,11 +67,8 @@ pub(super) fn execute(
         open: None,
     };
     // A store that cannot be opened fails when its turn comes.
-    let earlier_bill = if plan.baselines.is_empty() {
-        None
-    } else {
-        back_end.bill().ok()
-    };
+    let earlier_bill = back_end.bill().ok();
+    announcing::plan(&dir.file_name().unwrap_or_default().to_string_lossy(), &plan.runs);
     let tally = drive(&mut back_end, &mut plan, command)?;
     back_end.stop_server();
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use roundhouse_proto::amounts::plural;
 use roundhouse_proto::link::CallEnd;
-use roundhouse_proto::{ApiFormat, Failure, FailureClass, FinishReason, Usage};
+use roundhouse_proto::{ApiFormat, Failure, FailureClass, FinishReason, RemarkForm, Usage};
 use tokio::time::Instant;
 
 use super::adaptation::OptionalParameter;
@@ -37,6 +37,8 @@ pub(super) struct ActiveCall<'a> {
     room: TokenRoom,
     account: AccountRoom<'a>,
     has_learnt_tokens: bool,
+    /// Whether a try has failed after its answer had begun.
+    is_redrawn: bool,
     outage_since: Option<Instant>,
     /// Why the latest try has failed, if it has.
     last_fault: Option<RequestFailure>,
@@ -55,6 +57,7 @@ impl<'a> ActiveCall<'a> {
             room: TokenRoom::new(call.sampling.max_tokens),
             account: AccountRoom::new(model, call),
             has_learnt_tokens: false,
+            is_redrawn: false,
             outage_since: None,
             last_fault: None,
         }
@@ -155,6 +158,7 @@ impl<'a> ActiveCall<'a> {
         {
             progress.assume_hidden_reasoning();
         }
+        self.is_redrawn |= fault.is_some() && progress.answer_tokens().is_some();
 
         let outcome = fault.map_or(RequestOutcome::Answered, RequestFailure::outcome);
         self.model.calls.record_request(outcome, sent.elapsed());
@@ -189,6 +193,9 @@ impl<'a> ActiveCall<'a> {
         remarks.extend(self.room.remark());
         remarks.extend(self.account.remark(request.max_tokens));
         remarks.extend(answer.remarks);
+        if self.is_redrawn {
+            remarks.push(RemarkForm::REDRAWN.about(""));
+        }
         remarks.extend(model.remark_on_cut_prompt(call, answer.usage));
 
         let reported = request.expected.reported(&model.endpoint, &answer.model);

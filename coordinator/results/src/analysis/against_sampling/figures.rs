@@ -3,6 +3,7 @@
 use roundhouse_proto::Digest;
 
 use crate::analysis::run_pair::RunPair;
+use crate::caveats::is_exploratory;
 use crate::model::comparison::ComparisonFigures;
 use crate::model::run_data::RunData;
 use crate::model::terms::SavedResult;
@@ -16,7 +17,7 @@ impl RunPair {
 
         Some(ComparisonFigures {
             outcome: comparison.outcome,
-            exploratory: comparison.is_exploratory(),
+            exploratory: is_exploratory(comparison.outcome, &comparison.caveats),
             reasons: comparison.reasons.clone(),
             problems: comparison.problems,
             unit: comparison.unit,
@@ -38,6 +39,8 @@ impl RunPair {
             possible_caches: comparison.possible_caches.clone(),
             retried_model: comparison.retried_model.clone(),
             differing: differing.cloned().collect(),
+            other_tries: comparison.other_tries,
+            caveats: Some(comparison.caveats.clone()),
         })
     }
 

@@ -18,6 +18,7 @@ use crate::statistics::retry::RetrySample;
 const REFUSALS_MAX: usize = 8;
 
 /// Both runs' samples of the problems that both were given.
+#[derive(Clone)]
 pub(super) struct Sides<'r> {
     pub(super) baseline: Side<'r>,
     pub(super) method: Side<'r>,
@@ -25,6 +26,7 @@ pub(super) struct Sides<'r> {
     pub(super) unit: Option<CostUnit>,
 }
 
+#[derive(Clone)]
 pub(super) struct Side<'r> {
     /// The run of each stage.
     pub(super) runs: Vec<&'r RunData>,
@@ -38,6 +40,7 @@ pub(super) struct Side<'r> {
 }
 
 /// A sample as the comparison counts it.
+#[derive(Clone)]
 pub(super) struct Try<'r> {
     pub(super) row: &'r SampleTableRow,
     pub(super) fate: Fate,

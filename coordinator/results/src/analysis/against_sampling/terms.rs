@@ -22,7 +22,7 @@ impl ComparisonTerms {
     }
 
     /// Combines the terms that the methods have saved for this baseline. All their methods count, and the latest prices.
-    pub(crate) fn from_saved(runs: &[KeyedRun<'_>]) -> Self {
+    pub fn from_saved(runs: &[KeyedRun<'_>]) -> Self {
         let mut terms = Self::new(runs, &Prices::new());
         let mut saved: Vec<&Self> = runs.iter().filter_map(|(_, run)| run.terms.as_ref()).collect();
         // These hold against any baseline.

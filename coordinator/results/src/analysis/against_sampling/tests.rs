@@ -9,6 +9,8 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::analysis::run_pair::RunPair;
+use crate::model::caveat::CaveatKind;
+use crate::model::failures::Handicap;
 use crate::model::stages::samples_of;
 use crate::model::summary::SummaryDocument;
 
@@ -359,4 +361,72 @@ fn stages_end_after_a_thousand_tries() {
         cost_percent: 40.0,
     };
     assert_eq!(compare_at(&baseline, &method, &Prices::new()).reasons, [reason]);
+}
+
+const PASSES: &str = "P";
+const FAILS: &str = "f";
+const ALWAYS_PASSES: &str = "PPP";
+const ALWAYS_FAILS: &str = "fff";
+
+/// Returns the kind of the reservation after the failures of some problems, on both sides, have been blamed on a handicap.
+fn reservation(
+    baseline: &[&str],
+    method: &[&str],
+    handicap_of: fn(usize) -> Option<Handicap>,
+) -> Option<CaveatKind> {
+    let mut runs = [run(baseline, 100), run(method, 100)];
+    for row in runs
+        .iter_mut()
+        .flat_map(|run| &mut run.rows)
+        .filter(|row| row.score() == 0.0)
+    {
+        row.handicap = handicap_of(row.problem()[1..].parse().unwrap());
+    }
+
+    let comparison = compare_at(&runs[0], &runs[1], &Prices::new());
+    assert!(comparison.outcome.is_significant());
+    comparison.main_reservation().map(|caveat| caveat.kind)
+}
+
+#[test]
+fn handicap_that_explains_an_outcome_is_a_reservation() {
+    let always = |_| Some(Handicap::CutOff);
+    assert_eq!(
+        reservation(&[ALWAYS_FAILS], &[PASSES], always),
+        Some(CaveatKind::CutOff)
+    );
+    assert_eq!(
+        reservation(&[ALWAYS_PASSES], &[FAILS], always),
+        Some(CaveatKind::CutOff)
+    );
+
+    let half_each = |problem| {
+        Some(if problem % 2 == 0 {
+            Handicap::CutOff
+        } else {
+            Handicap::MissingLibrary
+        })
+    };
+    assert_eq!(
+        reservation(&[ALWAYS_FAILS; 2], &[PASSES; 2], half_each),
+        Some(CaveatKind::CutOff)
+    );
+}
+
+#[test]
+fn other_handicaps_leave_a_win_alone() {
+    let on_one_problem = |problem| (problem == 0).then_some(Handicap::CutOff);
+    assert_eq!(reservation(&[ALWAYS_FAILS], &[PASSES], on_one_problem), None);
+
+    let where_both_fail = |problem| (problem % 2 == 1).then_some(Handicap::CutOff);
+    assert_eq!(
+        reservation(&[ALWAYS_FAILS; 2], &[PASSES, FAILS], where_both_fail),
+        None
+    );
+
+    let timeouts_on_one_judge = |_| Some(Handicap::Timeout);
+    assert_eq!(
+        reservation(&[ALWAYS_FAILS], &[PASSES], timeouts_on_one_judge),
+        None
+    );
 }

@@ -8,7 +8,7 @@ use roundhouse_proto::{
 };
 
 use super::messages;
-use crate::model::failures::{FailureCause, FailureRemedy};
+use crate::model::failures::{FailureCause, FailureRemedy, names_missing_library};
 
 /// Parts of the messages which show that a program's names or text could not be resolved.
 const UNRESOLVED: [&str; 9] = [
@@ -21,13 +21,6 @@ const UNRESOLVED: [&str; 9] = [
     "undefined function",
     "command not found",
     "does not define",
-];
-/// Parts of the messages about a missing library.
-const NO_LIBRARY: [&str; 4] = [
-    "ModuleNotFoundError",
-    "ImportError",
-    "Cannot find module",
-    "NoClassDefFoundError",
 ];
 
 impl FailureRemedy {
@@ -46,7 +39,7 @@ impl FailureRemedy {
     }
 
     fn for_message(run: &RunSpec, spec: &ProblemSpec, message: &str) -> Self {
-        if NO_LIBRARY.iter().any(|part| message.contains(part)) {
+        if names_missing_library(message) {
             Self::InstallLibrary
         } else if spec.given.is_some() {
             Self::CheckSamples
@@ -124,10 +117,8 @@ impl SampleFailure {
             }
             Verdict::RuntimeError => {
                 let message = messages::crash_message(test, run.session.language);
-                let is_early = UNRESOLVED
-                    .iter()
-                    .chain(&NO_LIBRARY)
-                    .any(|part| message.contains(part));
+                let is_early =
+                    names_missing_library(&message) || UNRESOLVED.iter().any(|part| message.contains(part));
                 Self {
                     is_early,
                     ..failure(FailureCause::Crash, &message, remedy(&message))
@@ -153,15 +144,13 @@ impl SampleFailure {
 
 /// Whether a test failed because the program, the test or the checker could not import a library.
 pub fn has_failed_import(report: &EvaluationReport) -> bool {
-    let names_library = |message: &str| NO_LIBRARY.iter().any(|part| message.contains(part));
-
     let mut failed = report
         .cases
         .iter()
         .filter(|test| test.verdict != Verdict::Accepted);
     failed.any(|test| {
         let feedback = test.assessment.as_ref().map_or("", |feedback| &feedback.message);
-        names_library(&test.stderr_tail) || names_library(feedback)
+        names_missing_library(&test.stderr_tail) || names_missing_library(feedback)
     })
 }
 

@@ -5,6 +5,7 @@ use serde::Serialize;
 
 use super::settings::RunSetting;
 use crate::model::answered_by::AnsweringModel;
+use crate::model::caveat::Caveat;
 use crate::model::method_faults::MethodFaults;
 use crate::model::retry::SampleCost;
 use crate::model::scores::{MeanPoints, SuiteScores};
@@ -52,8 +53,10 @@ pub(crate) struct ScoreCell {
     /// `None` for an unfinished run, and if a model has no price.
     pub(crate) cost_usd: Option<f64>,
     pub(crate) sample_cost: SampleCost,
+    /// Those of the run, and of its difference from a better run of its column.
+    pub(crate) caveats: Vec<Caveat>,
     /// The method's name in the run's own reports, which decides its colour.
-    #[serde(skip)]
+    #[serde(rename = "method_label")]
     pub(crate) method: String,
     /// Pass@1 by month, with the months counted from the year 0.
     #[serde(skip)]

@@ -11,8 +11,11 @@ use super::cell::ScoreCell;
 use super::changes::MethodChange;
 use super::scored_run::ScoredRun;
 use super::{ScoreTable, baselines};
-use crate::analysis::against_sampling::{Outcome, Prices};
+use crate::analysis::against_sampling::Prices;
+use crate::analysis::against_sampling::caveats::set_tries;
 use crate::analysis::tried_methods::{TriedMethod, other_tries};
+use crate::caveats::is_exploratory;
+use crate::model::caveat::Caveat;
 use crate::model::comparison::ComparisonFigures;
 
 /// Reads what the table lacks. Runs are named by their directories.
@@ -52,6 +55,8 @@ pub struct ComparedMethod {
     concluded_unix_us: Option<i64>,
     #[serde(skip)]
     saved: Option<ComparisonFigures>,
+    #[serde(skip)]
+    own_caveats: Vec<Caveat>,
 }
 
 /// A row of the table.
@@ -104,8 +109,12 @@ impl ComparedMethod {
         let concluded =
             closest.filter(|baseline| terms.is_some_and(|terms| terms.baseline == baseline.run_id));
 
+        let has_grown = concluded
+            .zip(terms)
+            .is_some_and(|(baseline, terms)| baseline.later_stage_count > terms.later_stages);
         let saved = terms.and_then(|terms| terms.result.as_ref()).filter(|saved| {
             saved.method_verdicts == run.verdicts
+                && !has_grown
                 && concluded.is_none_or(|baseline| saved.baseline_verdicts == baseline.verdicts)
         });
         let baseline = if saved.is_some() {
@@ -137,21 +146,25 @@ impl ComparedMethod {
             corrected,
             concluded_unix_us: terms.map(|terms| terms.concluded_unix_us),
             saved: saved.map(|saved| saved.figures.clone()),
+            own_caveats: run.cell.caveats.clone(),
         })
     }
 
     fn figures(&self, source: &impl ComparisonSource) -> Option<ComparisonFigures> {
-        let mut figures = match &self.saved {
-            Some(saved) => saved.clone(),
-            None => source.compare(self.baseline.as_ref()?, &self.run)?,
-        };
+        let compare = || source.compare(self.baseline.as_ref()?, &self.run);
+        let mut figures = self.saved.clone().or_else(compare)?;
+
+        // An older conclusion gets the caveats of those of its runs that are at hand.
+        let known = figures.caveats.take().or_else(|| compare()?.caveats);
+        let mut caveats = known.unwrap_or_else(|| self.own_caveats.clone());
 
         // A reader picks the best row from all tries, including those made after this conclusion.
-        if figures.outcome == Outcome::Better && !figures.exploratory {
-            let tried = source.tried_beside(&self.run);
-            let tried: Vec<&TriedMethod> = tried.iter().map(Arc::as_ref).collect();
-            figures.exploratory = other_tries(&self.run_id, &self.corrected, &tried) > 0;
-        }
+        let tries = other_tries(&self.run_id, &self.corrected, &source.tried_beside(&self.run));
+        figures.other_tries = figures.other_tries.max(tries);
+        set_tries(&mut caveats, figures.other_tries, figures.outcome);
+
+        figures.exploratory |= is_exploratory(figures.outcome, &caveats);
+        figures.caveats = Some(caveats);
         Some(figures)
     }
 }

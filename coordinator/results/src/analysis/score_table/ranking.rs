@@ -52,11 +52,12 @@ pub(super) fn rank(runs: &[&ScoredRun]) -> Option<Vec<RunRank>> {
         ranks[leader].rank = Some(ScoreRank::Best);
     }
 
+    let counts_of = |run: usize| -> Vec<_> { runs[run].solved.values().copied().collect() };
     let mut tests = Vec::new();
     for (run, _) in others {
         let p_value = leaders
             .iter()
-            .map(|&(leader, _)| p_value(&runs[leader].solved, &runs[run].solved))
+            .map(|&(leader, _)| p_value(&counts_of(leader), &counts_of(run)))
             .fold(1.0, f64::min);
         tests.push(TestAgainstBest { run, p_value });
     }

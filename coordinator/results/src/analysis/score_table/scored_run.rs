@@ -11,6 +11,7 @@ use super::cell::ScoreCell;
 use super::settings::{RunSetting, grouped};
 use crate::analysis::against_sampling::Prices;
 use crate::analysis::categories::by_month;
+use crate::analysis::judges::RunJudges;
 use crate::analysis::shared_samples::SampleOrigins;
 use crate::model::measurement::Measurement;
 use crate::model::run_data::{RunData, SampleTableRow};
@@ -33,8 +34,9 @@ pub struct ScoredRun {
     pub(super) started: String,
     /// The number that its experiment gave to the version of an external method, or else 1.
     pub(super) method_version: Option<u32>,
-    /// The counts of each problem, ordered by id. All runs of a column have the same ids.
-    pub(super) solved: Vec<SolveCounts>,
+    /// The counts of each problem, by its id. All runs of a column have the same ids.
+    pub(super) solved: BTreeMap<String, SolveCounts>,
+    pub(super) judges: RunJudges,
     /// The run's cell, without its position and rank.
     pub(super) cell: ScoreCell,
     pub(super) measurement: Measurement,
@@ -45,6 +47,7 @@ pub struct ScoredRun {
     /// Its saved conclusion.
     pub(super) terms: Option<ComparisonTerms>,
     pub(super) verdicts: Digest,
+    pub(super) later_stage_count: usize,
     /// The other files that its external method has read.
     pub(super) method_files: BTreeMap<String, Digest>,
 }
@@ -83,7 +86,7 @@ impl ScoredRun {
         let data_set_name = summary.data_set().map(|data_set| data_set.name.clone());
         let benchmark_id = rules.name.clone().or(data_set_name).unwrap_or_default();
 
-        let solved: Vec<SolveCounts> = run.solved(SampleTableRow::problem_id).into_values().collect();
+        let solved = run.solved(SampleTableRow::problem_id);
         let cell = unplaced_cell(key, run, summary, &solved);
         let external = run
             .provenance()
@@ -95,12 +98,14 @@ impl ScoredRun {
             method_version: external.map(|provenance| provenance.method_version.unwrap_or(1)),
             solved,
             measurement: Measurement::from_run(run),
+            judges: RunJudges::from_rows(&run.rows),
             origins: SampleOrigins::from_run(run),
             prices: summary.cost.as_ref().map(|cost| cost.prices.clone()),
             is_plain_baseline: run.is_plain_baseline(),
             run_id: summary.run_id.clone(),
             terms: run.terms.clone(),
             verdicts: run.verdicts_hash(),
+            later_stage_count: run.later_stages.len(),
             method_files: external
                 .map(|provenance| provenance.method_files.clone())
                 .unwrap_or_default(),
@@ -153,10 +158,15 @@ fn benchmark_title(name: &str, data_set: &DataSet) -> String {
 }
 
 /// Builds a run's cell, without its position, rank and settings. Only a finished run has scores and a total cost.
-fn unplaced_cell(key: &str, run: &RunData, summary: &SummaryDocument, solved: &[SolveCounts]) -> ScoreCell {
+fn unplaced_cell(
+    key: &str,
+    run: &RunData,
+    summary: &SummaryDocument,
+    solved: &BTreeMap<String, SolveCounts>,
+) -> ScoreCell {
     let samples = run.rows.len();
-    let passed: u32 = solved.iter().map(|counts| counts.passed).sum();
-    let judged: u32 = solved.iter().map(|counts| counts.judged).sum();
+    let passed: u32 = solved.values().map(|counts| counts.passed).sum();
+    let judged: u32 = solved.values().map(|counts| counts.judged).sum();
     let unfinished = ScoreRange::compute(passed as usize, samples - judged as usize, samples);
 
     let mut cell = ScoreCell {
@@ -180,6 +190,7 @@ fn unplaced_cell(key: &str, run: &RunData, summary: &SummaryDocument, solved: &[
         points: None,
         cost_usd: None,
         sample_cost: run.cost_of_one_sample(),
+        caveats: summary.caveats(),
         method: run.subject().shown_method().unwrap_or_default().to_owned(),
         by_month: by_month(&run.rows),
         settings: Vec::new(),

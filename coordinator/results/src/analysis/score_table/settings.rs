@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use roundhouse_proto::Digest;
 
+use super::names::line;
 use crate::model::subject::arguments_label;
 
 /// A longer value is shown as a hash.
@@ -106,6 +107,19 @@ pub(crate) fn distinguishing<'s, N: Ord>(
         labels.retain(|label| label.split('=').next() != Some(PROBLEMS));
     }
     labels
+}
+
+/// Appends labels from [`distinguishing`] to a name.
+pub(crate) fn listed(first: &str, others: &[String]) -> String {
+    let mut text = first.to_owned();
+    for other in others {
+        text = match other.split_once('=') {
+            Some((VERSION, number)) => format!("{text} ({number})"),
+            Some((ARGUMENTS, arguments)) => format!("{text}, {arguments}"),
+            _ => format!("{text}, {other}"),
+        };
+    }
+    line(&text)
 }
 
 /// Replaces the end of a long text with its hash.

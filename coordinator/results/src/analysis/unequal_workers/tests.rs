@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::analysis::figures::RunStatistics;
 use crate::analysis::summary::document;
 use crate::files::judged::report_of;
-use crate::output::sentences::EN;
+use crate::model::summary::SummaryDocument;
 
 #[test]
 fn worker_that_only_crashes_is_named() {
@@ -45,7 +45,7 @@ fn hostile_name_never_becomes_a_command() {
     ] {
         let fixture = crashing(&[name; 3].join(","), "b");
 
-        let text = EN.answer_warnings(&figures(&fixture)).concat();
+        let text = warnings(&figures(&fixture)).concat();
         assert!(text.contains(&format!("`coordinator drain {word}`")), "{text}");
         assert!(!text.contains("Pass@1") && !text.contains('\u{1b}'), "{text}");
     }
@@ -116,7 +116,7 @@ fn differing_copies_are_not_an_edit() {
 #[test]
 fn warning_names_files_and_workers() {
     assert_eq!(
-        EN.answer_warnings(&figures(&reading("a=1,b=2,c=1"))),
+        warnings(&figures(&reading("a=1,b=2,c=1"))),
         [
             "The workers have different copies of the method's files, so the score may mix several versions: .env (a, c against b)"
         ]
@@ -127,17 +127,28 @@ fn warning_names_files_and_workers() {
 fn files_of_an_abandoned_attempt_are_ignored() {
     let mut fixture = reading("a=1,b=2");
     fixture.run.problems[1].workers.generation = recorded("a");
-    assert_eq!(EN.answer_warnings(&figures(&fixture)), [""; 0]);
+    assert_eq!(warnings(&figures(&fixture)), [""; 0]);
 }
 
-fn figures(fixture: &Fixture) -> RunStatistics {
-    RunStatistics::with_reports(&fixture.run, &fixture.reader())
+fn figures(fixture: &Fixture) -> SummaryDocument {
+    document(&fixture.run, "run", &fixture.reader()).unwrap()
+}
+
+fn warnings(summary: &SummaryDocument) -> Vec<String> {
+    summary
+        .caveats()
+        .into_iter()
+        .map(|caveat| caveat.text.en)
+        .collect()
 }
 
 /// Returns what summary.json says, which must be what a console says.
 fn findings(fixture: &Fixture) -> Value {
-    let summary = document(&fixture.run, "run", &fixture.reader()).unwrap();
-    assert_eq!(summary.unequal_workers, figures(fixture).unequal_workers);
+    let summary = figures(fixture);
+    assert_eq!(
+        summary.findings(),
+        RunStatistics::with_reports(&fixture.run, &fixture.reader()).findings
+    );
     json!(summary.unequal_workers)
 }
 

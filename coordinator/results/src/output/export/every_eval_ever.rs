@@ -206,6 +206,12 @@ fn result(run: &ExportedRun, k: u32, description: &str, score: &Value) -> Value 
     if run.copied_samples() > 0 {
         details["copied_samples"] = run.copied_samples().to_string().into();
     }
+    if let Some(label) = run.subject().method_label {
+        details["method_label"] = label.into();
+    }
+    if let Some(caveats) = run.caveat_text() {
+        details["caveats"] = caveats.into();
+    }
 
     json!({
         "evaluation_name": evaluation_name(run, k),

@@ -66,6 +66,9 @@ fn header(run: &ExportedRun) -> Value {
     if run.copied_samples() > 0 {
         metadata["copied_samples"] = run.copied_samples().into();
     }
+    if let Some(caveats) = run.caveat_text() {
+        metadata["caveats"] = caveats.into();
+    }
 
     let steps = run.method().map(|method| json!({"solver": method, "params": {}}));
     let mut header = json!({

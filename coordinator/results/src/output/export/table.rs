@@ -12,6 +12,7 @@ use parquet::schema::types::Type;
 use roundhouse_text::csv::row;
 
 use super::{ExportError, ExportedRun, ProblemResult};
+use crate::model::caveat::Caveat;
 use crate::model::run_data::SampleTableRow;
 
 /// The values of a column, in the order of the samples.
@@ -39,6 +40,7 @@ fn columns(run: &ExportedRun, rows: &[SampleTableRow]) -> Vec<(&'static str, Exp
     let same = |name: String| ExportColumn::Text(vec![name; run.results.len()]);
 
     let subject = run.subject();
+    let label = subject.shown_method().unwrap_or_default().to_owned();
     let mut columns = vec![
         ("problem", text(|sample| &sample.instance_id)),
         ("id", text(ProblemResult::task)),
@@ -116,6 +118,8 @@ fn columns(run: &ExportedRun, rows: &[SampleTableRow]) -> Vec<(&'static str, Exp
     }
 
     columns.extend(copy_columns(rows));
+    columns.push(("method_label", same(label)));
+    columns.push(("caveats", same(Caveat::kinds(&run.summary.caveats()).join(";"))));
     columns
 }
 

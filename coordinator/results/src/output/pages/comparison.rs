@@ -12,7 +12,7 @@ use super::{PageContext, PageError, address, render, to_value};
 use crate::analysis::run_pair::RunPair;
 use crate::model::run_data::KeyedRun;
 use crate::model::summary::SampleOutcome;
-use crate::output::sentences::Texts;
+use crate::sentences::Texts;
 
 /// The maximum number of problems in each list.
 const IDS_MAX: usize = 500;
@@ -56,15 +56,18 @@ pub fn page(
 
     let links = [&lists.only_a, &lists.only_b, &lists.others].map(|ids| problem_links(runs, ids, chosen));
 
+    // Between two runs of plain samples, the difference in Pass@1 is the result. Otherwise it is the conclusion, which has
+    // the caveats.
+    let is_of_method = pair.has_outcome() && !runs[1].1.is_plain_baseline();
+
     let values = context! {
         conclusion => conclusion(frame, pair),
-        // Between two runs of plain samples, the difference in Pass@1 is the result.
-        is_of_method => pair.has_outcome() && !runs[1].1.is_plain_baseline(),
+        is_of_method,
         any_sample => pair.has_samples.contains(&true).then_some(texts.retry.any_sample),
         detectable => pair.detectable.map(|detectable| detectable.text(&texts.pair)),
         points => pair.points.as_ref().map(|points| points.text(frame.lang)),
         shared => texts.copies.pair_line(pair.shared_samples),
-        caveats => texts.test_caveats.pair_lines(&pair.test_caveats),
+        caveats => if is_of_method { Vec::new() } else { pair.caveat_lines(frame.lang) },
         pair => to_value(pair),
         words => context! {
             differing => texts.pair.differing,
@@ -94,7 +97,7 @@ pub(super) fn conclusion(frame: &PageContext, pair: &RunPair) -> Value {
         lines => pair.conclusion(frame.lang, &[]),
         plot => plot.map(|plot| plot.shown(frame.lang, &subject)),
         url => address("/compare", &[("run", &pair.a), ("run", &pair.b)]),
-        method => pair.measured[1].shown_method(),
+        method => pair.method_label(),
         subject,
     }
 }
@@ -112,7 +115,7 @@ pub fn without_runs(frame: &PageContext) -> Result<String, PageError> {
 /// # Errors
 /// Fails if a template cannot be rendered.
 pub fn without_results(frame: &PageContext, key: &str) -> Result<String, PageError> {
-    let text = crate::output::sentences::fill(Texts::for_language(frame.lang).pages.without_results, &[&key]);
+    let text = crate::sentences::fill(Texts::for_language(frame.lang).pages.without_results, &[&key]);
     super::message(frame, &text, "")
 }
 

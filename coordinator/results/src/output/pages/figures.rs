@@ -18,7 +18,7 @@ use crate::model::run_data::{RunData, SampleTableRow};
 use crate::model::subject::RunSubject;
 use crate::model::summary::{SampleOutcome, SummaryDocument};
 use crate::output::score_table::series::ScoreSeries;
-use crate::output::sentences::{Texts, fill};
+use crate::sentences::{Texts, fill};
 use crate::statistics::pass_at::{PassAt, shown, so_far};
 
 /// The number of bins in the histogram of time per problem.
@@ -93,17 +93,17 @@ fn totals(lang: ReportLanguage, summary: &SummaryDocument) -> Result<String, Pag
     let pass_at: Vec<&PassAt> = shown(&summary.pass_at_k).filter(|pass| pass.k > 1).collect();
     let sampling = summary.provenance.as_ref().map(Provenance::sent_sampling);
 
-    let failure_warning = summary
-        .failures
-        .warning
-        .as_ref()
-        .map(|warning| texts.failures.warning_lines(warning));
+    let findings = summary.findings();
+    let warnings: Vec<String> = findings
+        .iter()
+        .flat_map(|finding| finding.report_lines(lang))
+        .collect();
 
     let values = context! {
         s => to_value(summary),
         range => to_value(&summary.score_range()),
         window => rules.window.as_ref().map(|window| texts.window_of_run(window, problems)),
-        warnings => texts.report_warnings(&summary.figures().figures),
+        warnings,
         model_notes => texts.answered_by.notes(&summary.answered_by),
         copies => texts.copies.lines(summary),
         retry => texts.retry.lines(summary),
@@ -111,7 +111,6 @@ fn totals(lang: ReportLanguage, summary: &SummaryDocument) -> Result<String, Pag
         about_problems => texts.about_problems(&rules),
         departures => to_value(&summary.departures.as_ref().map(|all| texts.departures(all))),
         failures => to_value(&(texts.failures.heading, texts.failures.causes(&summary.failures))),
-        failure_warning => to_value(&failure_warning),
         pass_at => to_value(&pass_at),
         subject => to_value(&RunSubject::from_summary(Some(summary))),
         existing_programs => texts.existing_programs,

@@ -16,7 +16,7 @@ use minijinja::{HtmlEscape, context};
 use roundhouse_core::run::ReportLanguage;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
-use crate::output::sentences::Texts;
+use crate::sentences::Texts;
 
 /// Width of a plot.
 const WIDTH: f64 = 360.0;

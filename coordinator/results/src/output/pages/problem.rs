@@ -15,7 +15,7 @@ use super::problem_rows::sample;
 use super::{PageContext, PageError, address, render, run, syntax, to_value};
 use crate::files::evaluation::{EvaluationView, TestOutcome};
 use crate::model::run_data::{RunData, SampleTableRow};
-use crate::output::sentences::{Texts, fill};
+use crate::sentences::{Texts, fill};
 
 /// The maximum number of characters shown for each piece of text. The full text is available in the files.
 const CHARS_MAX: usize = 100_000;

@@ -12,7 +12,7 @@ use super::progress::LiveProgress;
 use super::{PageContext, PageError, address, render, to_value};
 use crate::analysis::categories::{CategoryGroup, difficulties, tags};
 use crate::model::run_data::{ProgramChange, RunData, SampleTableRow};
-use crate::output::sentences::Texts;
+use crate::sentences::Texts;
 
 /// The number of problems per page.
 const PER_PAGE: usize = 100;

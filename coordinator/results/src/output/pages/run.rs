@@ -8,7 +8,7 @@ use super::progress::LiveProgress;
 use super::{PageContext, PageError, address, figures, problems, render, to_value};
 use crate::model::run_data::RunData;
 use crate::model::subject::RunSubject;
-use crate::output::sentences::Texts;
+use crate::sentences::Texts;
 
 /// Renders a run's page. `key` identifies the run in URLs.
 ///

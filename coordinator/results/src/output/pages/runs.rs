@@ -15,7 +15,7 @@ use crate::analysis::run_pair::RunPair;
 use crate::analysis::score_table::ScoreTable;
 use crate::model::subject::RunSubject;
 use crate::model::summary::SummaryDocument;
-use crate::output::sentences::Texts;
+use crate::sentences::Texts;
 
 /// A run in the list.
 #[derive(Debug, Serialize)]

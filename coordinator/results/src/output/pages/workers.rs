@@ -4,7 +4,7 @@ use minijinja::context;
 
 use super::table::DisplayTable;
 use super::{PageContext, PageError, render};
-use crate::output::sentences::Texts;
+use crate::sentences::Texts;
 
 /// Renders the page with the table of workers. `workers` is `None` if there is no coordinator to query.
 ///

@@ -1,15 +1,17 @@
 //! Words the two ends of a conclusion: its outcome, and the command that would settle or confirm it.
 
+use roundhouse_core::run::ReportLanguage;
 use roundhouse_proto::shell::shell_word;
 use roundhouse_proto::token_limit::LONG_REASONING_MAX_TOKENS;
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 use roundhouse_text::number::thousands;
 
 use crate::analysis::against_sampling::{Outcome, Reason, SamplingComparison};
+use crate::caveats::is_exploratory;
 use crate::model::stages::FIRST_STAGE;
-use crate::output::sentences::retry::RetryTexts;
-use crate::output::sentences::workers::drain_command;
-use crate::output::sentences::{file_list, fill, report_line};
+use crate::sentences::retry::RetryTexts;
+use crate::sentences::workers::drain_command;
+use crate::sentences::{file_list, fill, report_line};
 
 /// How many characters of a run's id make the name of a fresh experiment unique.
 const ID_CHARS: usize = 8;
@@ -38,24 +40,27 @@ pub enum Remedy {
 
 impl RetryTexts {
     /// Returns the outcome as one sentence, followed by any further reasons to doubt.
-    pub(super) fn outcome_lines(&self, name: &str, comparison: &SamplingComparison) -> Vec<String> {
-        let others = comparison.other_tries;
+    pub(super) fn outcome_lines(
+        &self,
+        name: &str,
+        comparison: &SamplingComparison,
+        lang: ReportLanguage,
+    ) -> Vec<String> {
+        let reservation = comparison
+            .main_reservation()
+            .and_then(|caveat| caveat.reservation.as_ref());
+        let clause = reservation.map(|clause| clause.line(lang)).unwrap_or_default();
         let rival = self.rival(comparison);
         let template = match comparison.outcome {
-            Outcome::Better if !comparison.possible_caches.is_empty() => {
-                let files = file_list(&comparison.possible_caches);
-                return vec![fill(self.may_be_cached, &[&name, &rival, &files])];
-            }
-            Outcome::Better if comparison.shares_no_fingerprint() => self.may_be_other_model,
-            Outcome::Better if others > 0 => self.is_exploratory,
-            Outcome::Better if comparison.from_cache => self.is_from_cache,
+            Outcome::Better if reservation.is_some() => self.is_exploratory,
             Outcome::Better => self.is_better,
+            Outcome::Worse if reservation.is_some() => self.is_doubtfully_worse,
             Outcome::Worse => self.is_worse,
             Outcome::NoDifferenceFound if comparison.test.too_few_problems => self.no_difference_on_few,
             Outcome::NoDifferenceFound => self.no_difference,
             Outcome::CannotTell => return self.reason_lines(name, comparison),
         };
-        vec![fill(template, &[&name, &rival, &others])]
+        vec![fill(template, &[&name, &rival, &clause])]
     }
 
     /// Says what the method is compared with.
@@ -121,7 +126,16 @@ impl RetryTexts {
         &self,
         comparison: &SamplingComparison,
         command: &dyn Fn(&Remedy) -> Option<String>,
+        lang: ReportLanguage,
     ) -> Option<String> {
+        // Fresh samples would not remove a reservation that has its own advice.
+        if let Some(advice) = comparison
+            .main_reservation()
+            .and_then(|caveat| caveat.hints.first())
+        {
+            return Some(fill(self.settle, &[&advice.line(lang)]));
+        }
+
         let id: String = comparison
             .run_id
             .chars()
@@ -142,7 +156,7 @@ impl RetryTexts {
         }
 
         let (template, remedy) = match comparison.reasons.first() {
-            None if comparison.is_exploratory() => (self.confirm, fresh),
+            None if is_exploratory(comparison.outcome, &comparison.caveats) => (self.confirm, fresh),
             None => return None,
             Some(Reason::CrashingWorkers { workers }) => return Some(self.drain_step(workers, command)),
             Some(Reason::DifferentModels { .. }) => (self.fix_model, fresh),
@@ -172,7 +186,7 @@ impl RetryTexts {
     fn step_without_files(&self, comparison: &SamplingComparison) -> Option<&'static str> {
         if comparison.reasons.first() == Some(&Reason::UncountedAnswers) && !comparison.may_share_replies {
             Some(self.settle_without_files)
-        } else if !comparison.is_exploratory() {
+        } else if !is_exploratory(comparison.outcome, &comparison.caveats) {
             None
         } else if comparison.may_share_replies {
             Some(self.confirm_without_sharing)

@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::analysis::against_sampling::Reason;
+use crate::analysis::against_sampling::{Outcome, Reason};
 use crate::model::run_data::RunData;
 use crate::output::pages::sampling_figure;
 

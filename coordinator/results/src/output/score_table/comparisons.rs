@@ -5,19 +5,20 @@ use std::path::Path;
 use roundhouse_core::run::ReportLanguage;
 use serde::Serialize;
 
-use super::wording::listed;
+use crate::analysis::against_sampling::caveats::IDENTICAL_MAX;
 use crate::analysis::against_sampling::{Outcome, compared_prices};
 use crate::analysis::run_pair::prices_differ;
 use crate::analysis::score_table::ScoreTable;
 use crate::analysis::score_table::changes::MethodChange;
 use crate::analysis::score_table::comparisons::{ComparedMethod, ComparisonRow};
 use crate::analysis::score_table::names::line;
-use crate::analysis::score_table::settings::ARGUMENTS;
+use crate::analysis::score_table::settings::{ARGUMENTS, listed};
+use crate::model::caveat::{CaveatKind, ComparedSide};
 use crate::model::comparison::ComparisonFigures;
 use crate::model::settings;
 use crate::output::pages::address;
-use crate::output::retry::{IDENTICAL_MAX, signed, tenths};
-use crate::output::sentences::{Texts, file_list, fill};
+use crate::output::retry::{signed, tenths};
+use crate::sentences::{Texts, file_list, fill};
 use crate::statistics::retry::CostPosition;
 
 /// The content of a cell that has no value.
@@ -78,7 +79,7 @@ impl ScoreTable {
         let mut notes = Vec::new();
         let mut groups: Vec<ComparisonGroup<'_>> = Vec::new();
         for row in &self.comparisons {
-            let mut own_notes = notes_of(&row.figures, texts);
+            let mut own_notes = notes_of(&row.figures, lang);
             if has_mixed_prices && !row.method.prices.is_empty() {
                 let prices = compared_prices(&row.method.prices).join("; ");
                 own_notes.push(line(&fill(words.own_prices, &[&prices])));
@@ -221,7 +222,11 @@ impl ScoreTable {
     fn has_largest_lead(&self, row: &ComparisonRow) -> bool {
         let subject = |row: &ComparisonRow| (&self.rows[row.method.row].model, row.method.column);
         let is_sound = |row: &ComparisonRow| {
-            row.figures.outcome != Outcome::CannotTell && row.figures.possible_caches.is_empty()
+            let mut caveats = row.figures.caveats.iter().flatten();
+            let is_doubted = caveats.any(|caveat| caveat.reservation.is_some() && caveat.side.is_some());
+            row.figures.outcome != Outcome::CannotTell
+                && row.figures.possible_caches.is_empty()
+                && !is_doubted
         };
 
         let mut rivals: Vec<&ComparisonRow> = self.comparisons.iter().collect();
@@ -255,7 +260,8 @@ impl WordedComparison<'_> {
 }
 
 /// Returns what a reader must know about one row.
-fn notes_of(figures: &ComparisonFigures, texts: &Texts) -> Vec<String> {
+fn notes_of(figures: &ComparisonFigures, lang: ReportLanguage) -> Vec<String> {
+    let texts = Texts::for_language(lang);
     let words = &texts.comparisons;
     let clauses = figures.reasons.iter().map(|reason| texts.retry.clause(reason));
     let mut notes: Vec<String> = clauses.map(|clause| fill(words.because, &[&clause])).collect();
@@ -265,8 +271,6 @@ fn notes_of(figures: &ComparisonFigures, texts: &Texts) -> Vec<String> {
         (words.all_tries, figures.position == CostPosition::Beyond),
         (words.one_try, figures.position == CostPosition::Below),
         (words.by_points, figures.by_points),
-        (words.identical, figures.identical_samples > IDENTICAL_MAX),
-        (words.only_public, figures.only_public_tests),
     ];
     notes.extend(
         fixed
@@ -275,31 +279,59 @@ fn notes_of(figures: &ComparisonFigures, texts: &Texts) -> Vec<String> {
             .map(|(note, _)| note.to_owned()),
     );
 
-    if !figures.possible_caches.is_empty() {
-        let files = file_list(&figures.possible_caches).replace('`', "");
-        notes.push(fill(texts.retry.possible_caches, &[&files]));
-    }
-    if !figures.changed_files.is_empty() {
-        let files = file_list(&figures.changed_files).replace('`', "");
-        notes.push(fill(texts.retry.changed_files, &[&files]));
-    }
-    if figures.crashed > 0 {
-        notes.push(fill(words.crashed, &[&figures.crashed]));
-    }
-    if let Some(model) = &figures.retried_model {
-        notes.push(fill(words.retried_model, &[model]));
-    }
-    if !figures.differing.is_empty() {
-        let names: Vec<&str> = figures.differing.iter().map(String::as_str).collect();
-        notes.push(fill(texts.retry.differing, &[&settings::listed(&names)]));
-    }
-    if figures.without_verdict > 0 {
-        notes.push(fill(texts.retry.unfinished, &[&figures.without_verdict]));
-    }
+    let shortened = short_caveats(figures, texts);
+    notes.extend(shortened.iter().map(|(_, note)| note.clone()));
     if figures.methods > 1 {
         notes.push(fill(texts.retry.corrected, &[&figures.methods]));
     }
+
+    for caveat in figures.caveats.iter().flatten() {
+        let is_shortened = caveat.side != Some(ComparedSide::Baseline)
+            && shortened.iter().any(|(kind, _)| *kind == caveat.kind);
+        if !is_shortened {
+            notes.push(caveat.text.capitalised(lang).replace('`', ""));
+        }
+    }
     notes.iter().map(|note| line(note)).collect()
+}
+
+/// Returns the caveats that have a shorter form for a paper. They need only figures that older conclusions have too.
+fn short_caveats(figures: &ComparisonFigures, texts: &Texts) -> Vec<(CaveatKind, String)> {
+    let words = &texts.comparisons;
+    let files = |names| file_list(names).replace('`', "");
+    let mut notes = Vec::new();
+
+    if figures.identical_samples > IDENTICAL_MAX {
+        notes.push((CaveatKind::IdenticalSamples, words.identical.to_owned()));
+    }
+    if figures.only_public_tests {
+        notes.push((CaveatKind::OnlyPublicTests, words.only_public.to_owned()));
+    }
+    if !figures.possible_caches.is_empty() {
+        let note = fill(texts.retry.possible_caches, &[&files(&figures.possible_caches)]);
+        notes.push((CaveatKind::PossibleCaches, note));
+    }
+    if !figures.changed_files.is_empty() {
+        let note = fill(texts.retry.changed_files, &[&files(&figures.changed_files)]);
+        notes.push((CaveatKind::ChangedFiles, note));
+    }
+
+    if figures.crashed > 0 {
+        notes.push((CaveatKind::Crashes, fill(words.crashed, &[&figures.crashed])));
+    }
+    if let Some(model) = &figures.retried_model {
+        notes.push((CaveatKind::UnretriedModel, fill(words.retried_model, &[model])));
+    }
+    if !figures.differing.is_empty() {
+        let names: Vec<&str> = figures.differing.iter().map(String::as_str).collect();
+        let note = fill(texts.retry.differing, &[&settings::listed(&names)]);
+        notes.push((CaveatKind::DifferentSettings, note));
+    }
+    if figures.without_verdict > 0 {
+        let note = fill(texts.retry.unfinished, &[&figures.without_verdict]);
+        notes.push((CaveatKind::WithoutVerdict, note));
+    }
+    notes
 }
 
 /// Adds the new ones of a row's `notes` to `all`, and returns the numbers that its notes have there.
@@ -334,7 +366,7 @@ mod tests {
         let figures = serde_json::from_value(saved).expect("these are the keys of conclusion.json");
 
         assert_eq!(
-            notes_of(&figures, Texts::for_language(ReportLanguage::En)),
+            notes_of(&figures, ReportLanguage::En),
             ["The method and the baseline also differ in: answering model, separation of tests, top-p."]
         );
     }

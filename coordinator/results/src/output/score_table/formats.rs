@@ -9,11 +9,14 @@ use super::comparisons::{WordedComparison, WordedComparisons};
 use super::wording::{WordedCell, WordedRow, WordedTable};
 use crate::analysis::score_table::cell::{ScoreCell, ScoreRank};
 use crate::analysis::score_table::{ScoreTable, names};
-use crate::output::sentences::EN;
+use crate::model::caveat::Caveat;
+use crate::sentences::EN;
 
 /// The content of a cell without a run.
 const NO_RUN: &str = "–";
-/// The last columns of CSV, each with the key that a comparison has for it in JSON.
+/// The columns of CSV that follow those of a comparison.
+const LAST_COLUMNS: [&str; 3] = ["method_label", "caveats", "comparison_caveats"];
+/// The columns of a comparison in CSV, each with its key in JSON.
 const COMPARISON_COLUMNS: [(&str, &str); 13] = [
     ("change", "change"),
     ("baseline", "baseline"),
@@ -31,9 +34,12 @@ const COMPARISON_COLUMNS: [(&str, &str); 13] = [
 ];
 
 impl ScoreTable {
-    /// Formats the table for a terminal.
+    /// Formats the table as text, with all of its notes.
     pub fn text(&self, lang: ReportLanguage) -> String {
-        let table = self.worded(lang);
+        self.aligned(&self.worded(lang), lang)
+    }
+
+    pub(super) fn aligned(&self, table: &WordedTable, lang: ReportLanguage) -> String {
         let cell = |cell: &WordedCell| format!("{:>5} {}", cell.score, words(&[&cell.interval, &cell.marks]));
 
         let names = table.headings.iter().map(|[name, _]| name.clone());
@@ -93,11 +99,16 @@ impl ScoreTable {
             let fields = self.csv_fields(cell);
             if index == 0 {
                 let names = fields.iter().map(|(name, _)| *name);
-                text += &csv::row(names.chain(COMPARISON_COLUMNS.map(|(name, _)| name)));
+                text += &csv::row(
+                    names
+                        .chain(COMPARISON_COLUMNS.map(|(name, _)| name))
+                        .chain(LAST_COLUMNS),
+                );
             }
 
             let mut values: Vec<String> = fields.iter().map(|(_, value)| csv::cell(value)).collect();
             values.extend(self.comparison_values(cell));
+            values.extend(self.last_values(cell));
             text += &csv::escaped_row(&values);
         }
         text
@@ -152,7 +163,19 @@ impl ScoreTable {
         ]
     }
 
-    /// Returns the escaped values of the last columns. They are empty unless the cell's run was compared with retrying.
+    fn last_values(&self, cell: &ScoreCell) -> [String; LAST_COLUMNS.len()] {
+        let row = self.comparisons.iter().find(|row| row.method.run == cell.run);
+        let of_comparison = row
+            .and_then(|row| row.figures.caveats.as_deref())
+            .unwrap_or_default();
+        [
+            csv::cell(&self.rows[cell.row].method(&EN)),
+            Caveat::kinds(&cell.caveats).join(";"),
+            Caveat::kinds(of_comparison).join(";"),
+        ]
+    }
+
+    /// Returns the escaped values of a comparison. They are empty unless the cell's run was compared with retrying.
     fn comparison_values(&self, cell: &ScoreCell) -> [String; COMPARISON_COLUMNS.len()] {
         let row = self.comparisons.iter().find(|row| row.method.run == cell.run);
         let mut values = serde_json::to_value(row).unwrap_or_default();

@@ -10,8 +10,9 @@ use super::wording::{WordedCell, WordedRow};
 use crate::analysis::score_table::cell::{ScoreCell, ScoreRank};
 use crate::analysis::score_table::names::line;
 use crate::analysis::score_table::{ScoreColumn, ScoreTable};
+use crate::model::caveat::Caveat;
 use crate::model::settings;
-use crate::output::sentences::{EN, fill};
+use crate::sentences::{EN, fill};
 
 impl ScoreTable {
     /// Formats the scores and the comparisons as LaTeX floats that need no package. They are in English and ASCII, because
@@ -72,6 +73,14 @@ impl ScoreTable {
                 latex(meaning),
                 latex(&self.departing())
             ),
+            '!' => {
+                let kinds = Caveat::kinds(self.cells.iter().flat_map(|cell| &cell.caveats));
+                format!(
+                    "\\textsuperscript{{!}}{} ({})",
+                    latex(meaning),
+                    kinds.join(", ").replace('_', " ")
+                )
+            }
             mark => format!("\\textsuperscript{{{mark}}}{}", latex(meaning)),
         }
     }

@@ -3,12 +3,12 @@
 
 use std::collections::BTreeSet;
 
-use super::wording::listed;
 use crate::analysis::score_table::ScoreTable;
 use crate::analysis::score_table::cell::ScoreCell;
 use crate::analysis::score_table::names::{NamePart, parts, without_directories};
+use crate::analysis::score_table::settings::listed;
 use crate::analysis::score_table::settings::{distinguishing, grouped};
-use crate::output::sentences::Texts;
+use crate::sentences::Texts;
 use crate::statistics::pass_at::PassAt;
 
 /// What replaces the step in the name of a series.

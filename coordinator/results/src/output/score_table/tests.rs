@@ -11,7 +11,7 @@ use crate::analysis::score_table::cell::ScoreRank;
 use crate::analysis::score_table::scored_run::{LeftOutRun, ScoredRun};
 use crate::analysis::score_table::*;
 use crate::model::run_data::RunData;
-use crate::output::sentences::EN;
+use crate::sentences::EN;
 
 type FoundRun = Result<ScoredRun, LeftOutRun>;
 

@@ -11,10 +11,11 @@ use serde::Serialize;
 use crate::analysis::score_table::cell::{ScoreCell, ScoreRank};
 use crate::analysis::score_table::names::line;
 use crate::analysis::score_table::scored_run::LeftOutReason;
-use crate::analysis::score_table::settings::{ARGUMENTS, RunSetting, VERSION};
+use crate::analysis::score_table::settings::{RunSetting, listed};
 use crate::analysis::score_table::{CellMeasure, ScoreColumn, ScoreRow, ScoreTable};
+use crate::model::caveat::{Caveat, CaveatKind};
 use crate::model::settings;
-use crate::output::sentences::{EN, Texts, fill};
+use crate::sentences::{EN, Texts, fill};
 use crate::statistics::score_range::ScoreRange;
 
 /// The content of a cell whose run lacks the measure.
@@ -86,17 +87,22 @@ impl ScoreTable {
         }
     }
 
-    /// Returns the name that the method of the run in the directory `run` has in this table.
-    pub fn method_of(&self, run: &str, lang: ReportLanguage) -> Option<String> {
-        Some(self.rows[self.row_of(run)?].method(Texts::for_language(lang)))
-    }
-
     /// Returns the marks that apply to a cell, each with its meaning.
     fn marks_of(&self, cell: &ScoreCell, texts: &Texts) -> Vec<(char, &'static str)> {
         let words = &texts.scores;
-        let has_model_warning = !self.model_warnings(cell, texts).is_empty();
+        let has_model_warning = !self.twin_notes(cell, texts).is_empty()
+            || cell
+                .caveats
+                .iter()
+                .any(|caveat| caveat.kind == CaveatKind::OtherModel);
         let is_one_try =
             self.is_baseline(cell) && matches!(self.measure, CellMeasure::PassAt1 | CellMeasure::Named(_));
+        let has_own_mark = |caveat: &Caveat| match caveat.kind {
+            CaveatKind::OtherModel => true,
+            CaveatKind::MissingTests => cell.test_caveats.may_raise_score(),
+            _ => false,
+        };
+
         let marks = [
             ('*', words.best, cell.rank == Some(ScoreRank::Best)),
             ('=', words.tied, cell.rank == Some(ScoreRank::Tied)),
@@ -107,6 +113,7 @@ impl ScoreTable {
             ('s', texts.copies.mark, cell.is_dependent()),
             ('t', words.one_try, is_one_try),
             ('u', words.unfinished, self.range_of(cell).is_some()),
+            ('!', words.doubtful, !cell.caveats.iter().all(has_own_mark)),
         ];
 
         marks
@@ -206,18 +213,30 @@ impl ScoreTable {
 
     /// Returns what a reader must know beside the cells, as one line each.
     pub fn notes(&self, lang: ReportLanguage) -> Vec<String> {
+        self.notes_with(lang, settings::listed, |cell| self.notes_of(cell, lang))
+    }
+
+    /// Returns the notes on the columns, those that `of_cell` returns, and those on the whole table. `list_settings` words
+    /// the settings that differ in a column.
+    pub(super) fn notes_with(
+        &self,
+        lang: ReportLanguage,
+        list_settings: impl Fn(&[&str]) -> String,
+        of_cell: impl Fn(&ScoreCell) -> Vec<String>,
+    ) -> Vec<String> {
         let texts = Texts::for_language(lang);
         let words = &texts.scores;
 
         let mut notes = Vec::new();
         for (index, column) in self.columns.iter().enumerate() {
             let name = self.name_in_notes(column, texts);
-            notes.extend(column.notes(texts).iter().map(|note| format!("{name}: {note}")));
+            let of_column = column.notes(texts, &list_settings(&column.differing));
+            notes.extend(of_column.iter().map(|note| format!("{name}: {note}")));
             notes.extend(
                 self.price_note(column, texts)
                     .map(|note| format!("{name}: {note}")),
             );
-            notes.extend(self.cell_notes(index, &name, texts, |cell| self.notes_of(cell, texts)));
+            notes.extend(self.cell_notes(index, &name, texts, &of_cell));
         }
 
         notes.extend(self.wording_note(texts, |column| column.benchmark.clone()));
@@ -252,7 +271,7 @@ impl ScoreTable {
     }
 
     /// Returns the name of a column's benchmark, with its details if the benchmark has several columns.
-    fn name_in_notes(&self, column: &ScoreColumn, texts: &Texts) -> String {
+    pub(super) fn name_in_notes(&self, column: &ScoreColumn, texts: &Texts) -> String {
         let [name, details] = column.heading(texts);
         let column_count = self
             .columns
@@ -298,15 +317,15 @@ impl ScoreTable {
             .collect()
     }
 
-    /// Returns the reasons why a cell's score may not belong to the model of its row.
-    fn model_warnings(&self, cell: &ScoreCell, texts: &Texts) -> Vec<String> {
+    /// Names the other rows to which a cell's model has also answered.
+    fn twin_notes(&self, cell: &ScoreCell, texts: &Texts) -> Vec<String> {
         let other_models = self
             .cells
             .iter()
             .filter(|other| self.rows[other.row].model != self.rows[cell.row].model)
             .flat_map(|other| &other.answered_by);
 
-        let mut warnings = texts.answered_by.warnings(&cell.answered_by);
+        let mut warnings = Vec::new();
         for model in &cell.answered_by {
             if let Some(twin) = other_models.clone().find(|other| model.is_twin_of(other)) {
                 warnings.push(fill(texts.answered_by.twin, &[&model.reported, &twin.asked]));
@@ -315,15 +334,11 @@ impl ScoreTable {
         warnings
     }
 
-    fn notes_of(&self, cell: &ScoreCell, texts: &Texts) -> Vec<String> {
+    fn notes_of(&self, cell: &ScoreCell, lang: ReportLanguage) -> Vec<String> {
+        let texts = Texts::for_language(lang);
         let mut notes = departure_notes(cell, texts);
-        notes.extend(self.model_warnings(cell, texts));
-        if self.columns[cell.column].differing.contains(&"answered-by") {
-            notes.extend(texts.answered_by.notes(&cell.answered_by));
-        }
-        notes.extend(texts.test_caveats.warnings(&cell.test_caveats));
-        notes.extend(texts.failures.method_faults(&cell.method_faults));
-        notes.extend(texts.unequal_workers.warnings(&cell.unequal_workers));
+        notes.extend(self.identity_notes(cell, texts));
+        notes.extend(cell.caveats.iter().map(|caveat| caveat.text.capitalised(lang)));
 
         if let Some(range) = &cell.unfinished {
             notes.push(fill(
@@ -341,24 +356,21 @@ impl ScoreTable {
                 .collect();
             notes.push(fill(texts.copies.cell, &[&others.join(", ")]));
         }
+        notes
+    }
+
+    /// Says which model has answered and which run a cell shows, where its row leaves that open.
+    pub(super) fn identity_notes(&self, cell: &ScoreCell, texts: &Texts) -> Vec<String> {
+        let mut notes = self.twin_notes(cell, texts);
+        if self.columns[cell.column].differing.contains(&"answered-by") {
+            notes.extend(texts.answered_by.notes(&cell.answered_by));
+        }
 
         let labels = &self.rows[cell.row].settings;
         if labels.iter().any(|label| RunSetting::is_repetition(label)) {
             notes.push(fill(texts.scores.directory, &[&cell.run]));
         }
         notes
-    }
-}
-
-impl ScoreRow {
-    /// Returns the user's label, or else the method, followed by the settings.
-    pub(super) fn method(&self, texts: &Texts) -> String {
-        if let Some(label) = &self.label {
-            return line(label);
-        }
-
-        let method = self.method.as_deref().unwrap_or(texts.existing_programs);
-        listed(method, &self.settings)
     }
 }
 
@@ -373,7 +385,7 @@ impl ScoreColumn {
     }
 
     /// Returns the notes on the column as a whole.
-    fn notes(&self, texts: &Texts) -> Vec<String> {
+    fn notes(&self, texts: &Texts, differing: &str) -> Vec<String> {
         let words = &texts.scores;
 
         let mut notes = Vec::new();
@@ -383,8 +395,8 @@ impl ScoreColumn {
         if let Some(window) = &self.window {
             notes.push(texts.window_of_run(window, self.problems));
         }
-        if !self.differing.is_empty() {
-            notes.push(fill(words.differing, &[&settings::listed(&self.differing)]));
+        if !differing.is_empty() {
+            notes.push(fill(words.differing, &[&differing]));
         }
         if !self.unknown.is_empty() {
             notes.push(fill(words.unrecorded, &[&settings::listed(&self.unknown)]));
@@ -400,16 +412,4 @@ fn departure_notes(cell: &ScoreCell, texts: &Texts) -> Vec<String> {
     let departures: Vec<ProtocolDeparture> = cell.marked_departures().cloned().collect();
     let (_, notes) = texts.departures(&departures);
     notes
-}
-
-pub(super) fn listed(first: &str, others: &[String]) -> String {
-    let mut text = first.to_owned();
-    for other in others {
-        text = match other.split_once('=') {
-            Some((VERSION, number)) => format!("{text} ({number})"),
-            Some((ARGUMENTS, arguments)) => format!("{text}, {arguments}"),
-            _ => format!("{text}, {other}"),
-        };
-    }
-    line(&text)
 }

@@ -3,7 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
 use super::*;
-use crate::output::sentences::EN;
+use crate::sentences::EN;
 use crate::statistics::paired::p_value;
 use crate::statistics::pass_at::SeededRng;
 

@@ -23,6 +23,7 @@ pub(super) async fn page(
         after,
         open_only,
         with_deleted,
+        with_caveats,
         ..
     } = request.into_inner();
     in_range(fields, "limit", limit, 1..=RUNS_MAX).map_err(invalid)?;
@@ -73,9 +74,15 @@ pub(super) async fn page(
         Vec::new()
     };
 
+    let mut runs = control.with_comparisons(views).await?;
+    if with_caveats {
+        let reader = control.caveats.clone();
+        runs = blocking(move || Ok(reader.add_to(runs))).await?;
+    }
+
     Ok(v1::ListRunsReply {
         deleted,
-        runs: control.with_comparisons(views).await?,
+        runs,
         more: next.is_some(),
         next,
         caller: caller.as_ref().map(owners::owner_to_wire),

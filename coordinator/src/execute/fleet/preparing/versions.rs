@@ -106,10 +106,10 @@ impl RunPreparer<'_> {
         let FoundVersion {
             method, copies, own, ..
         } = version;
-        setup.caveats = copies::review(copies, &method.id, step)?;
+        setup.file_warnings = copies::review(copies, &method.id, step)?;
         // Before money is spent, the user must not have to wait for the score to see these.
         if self.request.output == FleetOutput::Follow && step.unpaid_count() > 0 {
-            messages.append(setup.caveats.clone());
+            messages.append(setup.file_warnings.clone());
         }
         setup.outdated = self.outdated_runs(version, &step.run);
 

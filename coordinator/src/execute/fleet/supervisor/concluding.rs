@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
 use roundhouse_core::comparison::{ComparedRun, ComparisonRest, MethodOutcome, Omission};
@@ -98,7 +99,7 @@ impl Mandate<'_> {
     async fn add_conclusions(
         &self,
         baseline: &ComparedRun,
-        tried: &[TriedMethod],
+        tried: &[Arc<TriedMethod>],
         rest: &mut ComparisonRest,
     ) -> anyhow::Result<()> {
         let Some(baseline_dir) = self.results_dir(baseline.run).await? else {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use roundhouse_core::limits::pricing::{RunBudget, Spending};
 use roundhouse_core::runs::load::RunLoad;
@@ -35,7 +36,7 @@ use crate::plan::ModelCheck;
 use crate::request::calls::DollarAmount;
 use crate::request::machine::Machine;
 use crate::request::{Approval, LocalExperiment, Reuse, RunPurpose, RunRequest};
-use crate::saved_runs::{self, RunPath};
+use crate::saved_runs::library::RunLibrary;
 
 /// Performs the runs of an experiment whose directory is locked.
 pub(super) struct LocalBackEnd<'a> {
@@ -107,9 +108,8 @@ impl BackEnd for LocalBackEnd<'_> {
         }
     }
 
-    fn tried_methods(&self) -> anyhow::Result<Vec<TriedMethod>> {
-        let runs = saved_runs::inside(&self.experiment.dir);
-        Ok(runs.iter().filter_map(RunPath::tried_method).collect())
+    fn tried_methods(&self) -> anyhow::Result<Vec<Arc<TriedMethod>>> {
+        Ok(RunLibrary::default().tried_in(&self.experiment.dir))
     }
 
     fn affects_all_runs(&self, error: &anyhow::Error) -> bool {

@@ -26,7 +26,7 @@ use roundhouse_results::analysis::figures::RunStatistics;
 use roundhouse_results::files::results_copy::ResultsCopy;
 use roundhouse_results::files::run_dir::RunDir;
 use roundhouse_results::model::provenance::REFERENCE_MODEL;
-use roundhouse_runtime::log::Message;
+use roundhouse_runtime::log::{Message, MessageKind};
 use roundhouse_server::driver::DriverHandle;
 use roundhouse_server::{CoordinatorServer, PersistentState, ServerPace};
 use roundhouse_storage::blobs::BlobStore;
@@ -350,7 +350,10 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
         if let Some(setup) = workers.iter().find_map(messages::setup_of)
             && std::mem::take(&mut self.owes_setup)
         {
-            messages::print_once(setup.clone(), setup);
+            messages::print_once(
+                setup.clone(),
+                Message::from(setup).with_kind(MessageKind::Routine),
+            );
         }
     }
 
@@ -380,8 +383,11 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
             self.printer.print_line(kept(note.hint(hint).to_string()));
         } else {
             self.is_blocked = true;
-            self.printer
-                .print_line(Message::warning(format!("the run is blocked: {why}")).hint(hint));
+            self.printer.print_line(
+                Message::warning(format!("the run is blocked: {why}"))
+                    .hint(hint)
+                    .with_kind(MessageKind::State),
+            );
         }
     }
 }
@@ -449,7 +455,8 @@ impl<W: Write> ServerObserver for ForegroundRun<'_, W> {
                 "stopping: waiting for {answers} from the model; press Ctrl-C again to stop now \
                  and pay again later"
             );
-            self.printer.print_at_once(kept(text));
+            self.printer
+                .print_at_once(kept(text).with_kind(MessageKind::State));
         }
         None
     }
@@ -475,11 +482,14 @@ impl<W: Write> ServerObserver for ForegroundRun<'_, W> {
             ProgressEvent::Retried { index, job, reason } => {
                 let name = printer.name(index).unwrap_or_default();
                 let reason = one_line(&reason, MESSAGE_CHARS_MAX);
-                printer.print_line(format!("note: retrying {job} of {name}: {reason}"));
+                let note = Message::from(format!("note: retrying {job} of {name}: {reason}"));
+                printer.print_line(note.with_kind(MessageKind::Topic(format!("retry: {reason}"))));
             }
             ProgressEvent::Stuck(reasons) if reasons.is_empty() => {
                 if std::mem::take(&mut self.is_blocked) {
-                    printer.print_line("note: the run is no longer blocked");
+                    printer.print_line(
+                        Message::from("note: the run is no longer blocked").with_kind(MessageKind::State),
+                    );
                 }
             }
             ProgressEvent::Stuck(reasons) => reasons.into_iter().for_each(|reason| self.blocked(reason)),

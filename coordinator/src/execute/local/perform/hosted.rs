@@ -21,7 +21,7 @@ use roundhouse_proto::{
     SessionEvent, TestSet,
 };
 use roundhouse_results::analysis::failures::SampleFailure;
-use roundhouse_results::output::sentences::EN;
+use roundhouse_results::sentences::EN;
 use roundhouse_server::driver::stamp;
 use roundhouse_worker::generate::prompts::PromptTemplates;
 use roundhouse_worker::generate::{GenerationSession, SessionStep, SessionTask};

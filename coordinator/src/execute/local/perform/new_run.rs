@@ -16,7 +16,7 @@ use roundhouse_proto::method_files::{FileHistory, FileUse};
 use roundhouse_proto::run::benchmark::LocalEnvironment;
 use roundhouse_proto::{Digest, Language, SessionSettings};
 use roundhouse_results::files::run_dir::RunDir;
-use roundhouse_results::output::sentences::Texts;
+use roundhouse_results::sentences::Texts;
 use roundhouse_server::PersistentState;
 use roundhouse_server::driver::stamp;
 use roundhouse_server::earlier_replies::ReplySources;
@@ -29,7 +29,7 @@ use roundhouse_storage::single_run;
 use super::foreground::{ForegroundRun, WorkerSetup, print_loaded};
 use crate::console::RunConsole;
 use crate::console::exit_code::{INCOMPLETE, WithHint as _, usage};
-use crate::console::messages::{self, note, notice, printing, suggestion};
+use crate::console::messages::{self, note, notice, printing, routine, suggestion};
 use crate::execute::local::answers::sources::RunSources;
 use crate::execute::local::answers::{earlier_replies, source_run};
 use crate::execute::local::host::{deferred, interpreter, observed, proof, references};
@@ -130,7 +130,7 @@ pub(super) async fn start(run: LocalRun<'_>) -> anyhow::Result<RunExit> {
     if run.source().is_none()
         && let Some(calls) = draft.calls_note()
     {
-        printing(|messages| messages.note(calls));
+        routine(calls);
     }
     if let Some(method) = options.method.file()
         && run.part.is_none()

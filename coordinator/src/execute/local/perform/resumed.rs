@@ -16,7 +16,7 @@ use roundhouse_proto::{ApiFormat, JobKind};
 use roundhouse_results::files::recording;
 use roundhouse_results::files::results_copy::ResultsCopy;
 use roundhouse_results::files::run_dir::RunDir;
-use roundhouse_results::output::sentences::Texts;
+use roundhouse_results::sentences::Texts;
 use roundhouse_runtime::endpoint::BASE_URL_ENDPOINT;
 use roundhouse_server::PersistentState;
 use roundhouse_storage::data_dir::state_dir_of;
@@ -471,7 +471,7 @@ impl ResumedRun<'_> {
         let method = method_file::resumed(&external.id, moved, &self.data_dir)?;
         method_edits::check_resumed(self.path, &self.state, &method)?;
         method_file::store(&method, &self.data_dir)?;
-        note!("running the method `{}`", method.path.display());
+        messages::routine(format!("running the method `{}`", method.path.display()));
         Ok(Some(method))
     }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use roundhouse_core::run::RunSpec;
 use roundhouse_proto::method_files::{FileHistory, FileUse};
-use roundhouse_results::output::sentences::file_list;
+use roundhouse_results::sentences::file_list;
 use roundhouse_server::PersistentState;
 use roundhouse_storage::data_dir::{STATE_DIR, state_dir_of};
 use roundhouse_storage::{private_file, single_run};

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use roundhouse_proto::Digest;
 use roundhouse_proto::method_files::{FileContent, FileRead, MethodFiles};
 use roundhouse_results::files::run_dir::name::{OMITTED_SOURCE_FILE, SOURCE_DIR};
-use roundhouse_results::output::sentences::file_list;
+use roundhouse_results::sentences::file_list;
 use roundhouse_storage::disk::if_found;
 use roundhouse_worker::external::{MethodPlace, SecretScreen};
 

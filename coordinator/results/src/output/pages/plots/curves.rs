@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use super::{LINE, Plot, WIDTH, colours, width_of};
 use crate::model::retry::CostUnit;
 use crate::output::score_table::series::ScoreSeries;
-use crate::output::sentences::fill;
-use crate::output::sentences::pages::PageTexts;
+use crate::sentences::fill;
+use crate::sentences::pages::PageTexts;
 use crate::statistics::pass_at::PassAt;
 
 /// The edges of the area in which the data is drawn.

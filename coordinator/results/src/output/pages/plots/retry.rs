@@ -1,22 +1,17 @@
 //! Draws score against cost: the curve of retrying with its band, pass@k as its ceiling, and each method as a point.
 
-use std::collections::BTreeSet;
-
 use roundhouse_core::run::ReportLanguage;
 
 use super::curves::{CurveAxis, curves};
 use super::{FigureFile, Plot};
 use crate::analysis::against_sampling::common_unit;
 use crate::analysis::run_pair::RunPair;
-use crate::analysis::score_table::ScoreTable;
 use crate::analysis::score_table::names::{line, without_directories};
-use crate::analysis::score_table::scored_run::ScoredRun;
 use crate::model::retry::RetryPoint;
-use crate::model::run_data::KeyedRun;
 use crate::model::subject::RunSubject;
 use crate::model::summary::SummaryDocument;
 use crate::output::score_table::series::ScoreSeries;
-use crate::output::sentences::{Texts, fill};
+use crate::sentences::{Texts, fill};
 use crate::statistics::pass_at::PassAt;
 
 /// Returns the SVG file for comparisons with one baseline, or `None` if none of them compares costs with retrying.
@@ -58,7 +53,7 @@ pub(crate) fn plot_comparisons(texts: &Texts, pairs: &[RunPair]) -> Option<Plot>
         name: ceiling_name(texts, widest.by_points),
         scores: &widest.ceiling,
     });
-    let label = widest_pair.legends[0].as_deref();
+    let label = widest_pair.labels[0].as_deref();
     plot(
         texts,
         &widest_pair.measured[0],
@@ -88,30 +83,6 @@ pub(crate) fn plot_run(texts: &Texts, run: &SummaryDocument) -> Option<Plot> {
     )
 }
 
-/// Gives the methods of `pairs` that have no label the names of their rows in a table of `runs`, if a method occurs
-/// twice. Its runs may be from several experiments, each of which numbers its own versions.
-pub fn distinguish_legends(pairs: &mut [RunPair], runs: &[KeyedRun<'_>]) {
-    let names: BTreeSet<_> = pairs.iter().map(|pair| &pair.measured[1].method).collect();
-    if names.len() == pairs.len() {
-        return;
-    }
-
-    let scored: Vec<_> = runs
-        .iter()
-        .map(|(key, run)| ScoredRun::from_run(key, run))
-        .collect();
-    name_legends(pairs, &ScoreTable::from_runs(&scored));
-}
-
-/// Gives the methods of `pairs` that have no label the names of their rows in `table`.
-pub fn name_legends(pairs: &mut [RunPair], table: &ScoreTable) {
-    for pair in pairs {
-        if pair.legends[1].is_none() && pair.measured[1].method.is_some() {
-            pair.legends[1] = table.method_of(&pair.b, ReportLanguage::En);
-        }
-    }
-}
-
 /// Names a method among `all`. Its model, or else a number, tells it from those with the same name.
 fn legend_of(pair: &RunPair, all: &[RunPair]) -> String {
     let models: Vec<&str> = all.iter().map(|pair| pair.measured[1].model.as_str()).collect();
@@ -119,7 +90,7 @@ fn legend_of(pair: &RunPair, all: &[RunPair]) -> String {
     let name_of = |pair: &RunPair| {
         let subject = &pair.measured[1];
         let model = without_directories(&subject.model, &models);
-        match pair.legends[1].as_deref().or(subject.shown_method()) {
+        match pair.method_label() {
             None | Some("") => model,
             Some(method) if has_one_model => method.to_owned(),
             Some(method) => format!("{model}, {method}"),

@@ -63,9 +63,10 @@ fn samples_with_uncopied_values_are_marked_and_counted() {
         value["results"][1]["test_results"][1]["uncopied"],
         "é".repeat(100)
     );
-    assert_eq!(
-        RunStatistics::with_reports(&fixture.run, &fixture.reader()).samples_uncopied,
-        1
+    let findings = RunStatistics::with_reports(&fixture.run, &fixture.reader()).findings;
+    assert!(
+        findings[0].text.en.contains(": 1 (they count as failed"),
+        "{findings:?}"
     );
     for (lang, line) in [
         (ReportLanguage::Zh, ": 1 (计为失败, 但可能是正确的"),
@@ -75,8 +76,8 @@ fn samples_with_uncopied_values_are_marked_and_counted() {
         let bytes = summary_json(&fixture);
         assert!(readable(&bytes).contains(line), "{}", readable(&bytes));
         assert_eq!(
-            RunFigures::from_summary(&bytes).unwrap().figures.samples_uncopied,
-            1
+            RunFigures::from_summary(&bytes).unwrap().figures.findings,
+            findings
         );
     }
 }

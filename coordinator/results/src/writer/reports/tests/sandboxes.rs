@@ -22,8 +22,13 @@ fn gaps_of_any_worker_are_named_beside_the_score() {
     let summary: Value = serde_json::from_slice(&bytes).unwrap();
     assert_eq!(summary["summary"]["judge"]["missing_layers"], json!(["own_proc"]));
     assert_eq!(
-        Vec::from_iter(RunStatistics::with_reports(&fixture.run, &fixture.reader()).unsupported),
-        weaker.unsupported
+        summary["summary"]["judge"]["unsupported"],
+        json!(weaker.unsupported)
+    );
+    let findings = RunStatistics::with_reports(&fixture.run, &fixture.reader()).findings;
+    assert!(
+        findings[0].text.en.contains("did not support `/dev/stdin`"),
+        "{findings:?}"
     );
     let text = readable(&bytes);
     assert!(text.contains("不支持 `/dev/stdin` Pass @1,"), "{text}");

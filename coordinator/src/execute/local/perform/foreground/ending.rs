@@ -18,7 +18,7 @@ use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
 use super::{ForegroundRun, first_failed, unfinished};
 use crate::console::messages::{hint, kept, key_hint, notice, recorded, stuck_hint, suggestion, warning};
-use crate::console::{backlog, exit_code, messages};
+use crate::console::{backlog, exit_code, messages, verbosity};
 use crate::execute::local::host::deferred;
 
 impl<W: Write> ForegroundRun<'_, W> {
@@ -69,19 +69,7 @@ impl<W: Write> ForegroundRun<'_, W> {
                 notice!("the run is paused {reason}");
                 hint!("resume the run with `{resume}`");
             }
-            PauseCause::Budget(unit) => {
-                let origin = if summary.status.lacks_budget() {
-                    ""
-                } else {
-                    self.run.budget_origin(unit)
-                };
-                notice!("the run has stopped: {reason}{origin}");
-                hint!(
-                    "{}: `{}`; answers that are already paid for are kept",
-                    summary.status.budget_advice(),
-                    self.command_with_higher(unit)
-                );
-            }
+            PauseCause::Budget(unit) => self.explain_budget(&summary.status, unit, &reason),
             PauseCause::Crashes => {
                 notice!("the run has stopped: {reason}");
                 hint!("{}", messages::crash_hint(resume));
@@ -117,15 +105,26 @@ impl<W: Write> ForegroundRun<'_, W> {
         exit_code::INCOMPLETE.into()
     }
 
-    /// Returns the command that continues the run, with a placeholder for its new budget.
-    fn command_with_higher(&self, unit: BudgetUnit) -> String {
-        let Some(part) = self.run.part else {
-            return format!("{} {} MORE", self.resume, unit.flag());
+    /// An experiment says at its end that its budget is used up, and how to go on.
+    fn explain_budget(&self, state: &RunState, unit: BudgetUnit, reason: &str) {
+        let origin = if state.lacks_budget() {
+            ""
+        } else {
+            self.run.budget_origin(unit)
         };
+        let is_said_later = verbosity::is_on_screen() && self.run.request.options.calls.budget().is_some();
+        if !is_said_later {
+            notice!("the run has stopped: {reason}{origin}");
+        }
 
-        let mut command = part.command.clone();
-        command.set(unit.flag().trim_start_matches('-'), "MORE");
-        command.to_string()
+        if self.run.part.is_none() {
+            hint!(
+                "{}: `{} {} MORE`; answers that are already paid for are kept",
+                state.budget_advice(),
+                self.resume,
+                unit.flag()
+            );
+        }
     }
 
     /// Copies the summary to the working directory. Returns the copy's name, unless writing it has already failed.

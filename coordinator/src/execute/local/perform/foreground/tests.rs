@@ -4,7 +4,7 @@
 
 use roundhouse_core::views::status::PauseCause;
 use roundhouse_results::files::run_dir::error::RunDirError;
-use roundhouse_results::output::sentences::Texts;
+use roundhouse_results::sentences::Texts;
 use roundhouse_tests::run_fixture::{Fixture, STARTED};
 
 use super::*;

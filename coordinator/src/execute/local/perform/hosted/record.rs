@@ -9,7 +9,7 @@ use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary, RunSummary
 use roundhouse_dataset::BlobSpool;
 use roundhouse_proto::{Audit, Digest, Payload, ProblemSpec, QuarantinedProblem, SessionEvent};
 use roundhouse_results::analysis::figures::RunStatistics;
-use roundhouse_results::output::sentences::EN;
+use roundhouse_results::sentences::EN;
 
 use crate::console::RunConsole;
 use crate::console::messages::{self, note, warning};
@@ -79,7 +79,9 @@ impl ResultRecord {
         let run = self.summary(spec);
         let figures = RunStatistics::with_reports(&run, &|digest: &Digest| self.blobs.read(digest));
         let mut scores = Vec::new();
-        RunConsole::new(&mut scores, &EN).scores(&figures);
+        let mut console = RunConsole::new(&mut scores, &EN);
+        console.scores(&figures);
+        console.caveats(&figures);
 
         let warnings = messages::captured(|| {
             if figures.problems < spec.problems.len() {

@@ -2,12 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_text::line::MESSAGE_CHARS_MAX;
 
-use super::{file_list, fill, report_line};
-use crate::model::failures::{FailureCause, FailureRemedy, FailureSummary, FailureWarning};
-use crate::model::method_faults::MethodFaults;
+use super::{fill, report_line};
+use crate::model::failures::{FailureCause, FailureRemedy, FailureSummary};
 
 words! {
     /// The messages about failed samples for one language. `{}` is a placeholder for a value.
@@ -44,39 +42,6 @@ words! {
 }
 
 impl FailureTexts {
-    /// Returns a warning for each reason to doubt the score of an external method.
-    pub fn method_faults(&self, faults: &MethodFaults) -> Vec<String> {
-        let mut lines = Vec::new();
-        if let Some(reason) = &faults.first_refusal {
-            let reason = report_line(reason, MESSAGE_CHARS_MAX);
-            lines.push(fill(
-                self.refused,
-                &[&faults.requests_refused, &faults.samples_refused, &reason],
-            ));
-        }
-        if !faults.changed_files.is_empty() {
-            let names: Vec<&str> = faults.changed_files.iter().map(String::as_str).collect();
-            let names = report_line(&names.join(", "), MESSAGE_CHARS_MAX);
-            lines.push(fill(self.changed_files, &[&names]));
-        }
-        if !faults.earlier_files.is_empty() {
-            lines.push(fill(self.earlier_files, &[&file_list(&faults.earlier_files)]));
-        }
-        if !faults.shared_files.is_subset(&faults.earlier_files) {
-            lines.push(fill(self.shared_files, &[&file_list(&faults.shared_files)]));
-        }
-        if faults.samples_without_call > 0 {
-            lines.push(fill(self.without_call, &[&faults.samples_without_call]));
-        }
-        if faults.samples_with_several_programs > 0 {
-            lines.push(fill(
-                self.several_programs,
-                &[&faults.samples_with_several_programs],
-            ));
-        }
-        lines
-    }
-
     /// Formats a warning for each unknown finish reason.
     pub fn unknown_finishes(&self, counts: &BTreeMap<String, u64>) -> Vec<String> {
         counts
@@ -118,33 +83,6 @@ impl FailureTexts {
             FailureCause::CutOff => self.cut_off,
             FailureCause::Other => self.other,
         }
-    }
-
-    /// Formats the warning about early failures, with its remedy as a hint.
-    pub fn warning_with_hint(&self, warning: &FailureWarning) -> String {
-        Diagnostic::new(self.warning_text(warning))
-            .hint(self.remedy(warning.remedy))
-            .to_string()
-    }
-
-    /// Formats the warning about early failures, without its remedy.
-    pub fn warning_text(&self, warning: &FailureWarning) -> String {
-        let FailureWarning {
-            early,
-            total,
-            with_message,
-            ..
-        } = warning;
-        let example = report_line(&warning.example, MESSAGE_CHARS_MAX);
-        let message = report_line(&warning.message, MESSAGE_CHARS_MAX);
-
-        fill(self.warning, &[early, total, with_message, &example, &message])
-    }
-
-    /// Formats that warning and its remedy for a report.
-    pub(crate) fn warning_lines(&self, warning: &FailureWarning) -> [String; 2] {
-        let hint = fill(self.hint, &[&self.remedy(warning.remedy)]);
-        [self.warning_text(warning), hint]
     }
 
     /// Returns the advice for a remedy.

@@ -138,7 +138,6 @@ words! {
         returned "返回值" "Returned",
         ran_joined "测试与程序在同一进程中运行，因此程序可以伪造判定结果。" "The tests ran in the program's process, so the program could forge its verdict.",
         problems_joined "测试与程序在同一进程中运行的题目：{}。这样的程序可以伪造判定结果。" "Problems whose tests ran in the program's process: {}. Such a program can forge its verdict.",
-        samples_uncopied "有值无法在程序与测试之间精确复制的样本：{}。它们计为失败，但可能是正确的。在基准中设置 `separate = false` 可在同一进程中评测。" "Samples with a value that could not be copied exactly between program and tests: {}. They count as failed but may be right. `separate = false` in the benchmark judges them in one process.",
         input "输入" "Input",
         traceback "标准错误" "Standard error",
         checker "检查器" "Checker",

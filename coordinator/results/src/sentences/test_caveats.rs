@@ -50,15 +50,6 @@ impl TestCaveatTexts {
         lines
     }
 
-    /// Returns the warnings about two compared runs, each after the letter of its run.
-    pub(crate) fn pair_lines(&self, caveats: &[TestCaveats; 2]) -> Vec<String> {
-        let mut lines = Vec::new();
-        for (run, caveats) in ["A", "B"].iter().zip(caveats) {
-            lines.extend(self.warnings(caveats).iter().map(|line| format!("{run}: {line}")));
-        }
-        lines
-    }
-
     fn only_public(&self, found: OnlyPublicTests) -> Vec<String> {
         let fact = if found.samples == found.of {
             self.all_public.to_owned()

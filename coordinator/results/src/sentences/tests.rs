@@ -8,19 +8,19 @@ use super::*;
 
 /// The files that may contain Chinese text.
 const TABLES: [&str; 13] = [
-    "results/src/output/sentences/test_caveats.rs",
-    "results/src/output/sentences/warnings.rs",
-    "results/src/output/sentences/workers.rs",
-    "results/src/output/sentences/packages.rs",
-    "results/src/output/sentences/rounds.rs",
-    "results/src/output/sentences/retry.rs",
-    "results/src/output/sentences/answered_by.rs",
-    "results/src/output/sentences/comparisons.rs",
-    "results/src/output/sentences/copies.rs",
-    "results/src/output/sentences.rs",
-    "results/src/output/sentences/failures.rs",
-    "results/src/output/sentences/scores.rs",
-    "results/src/output/sentences/pages.rs",
+    "results/src/sentences/test_caveats.rs",
+    "results/src/sentences/warnings.rs",
+    "results/src/sentences/workers.rs",
+    "results/src/sentences/packages.rs",
+    "results/src/sentences/rounds.rs",
+    "results/src/sentences/retry.rs",
+    "results/src/sentences/answered_by.rs",
+    "results/src/sentences/comparisons.rs",
+    "results/src/sentences/copies.rs",
+    "results/src/sentences.rs",
+    "results/src/sentences/failures.rs",
+    "results/src/sentences/scores.rs",
+    "results/src/sentences/pages.rs",
 ];
 
 /// Whether `c` is a Chinese character or punctuation mark.
@@ -147,7 +147,7 @@ fn chinese_text_appears_only_in_tables() {
             let is_comment = line.trim_start().starts_with("//");
             assert!(
                 is_comment || !line.contains(is_chinese),
-                "{}:{}: user-facing text belongs in `results/src/output/sentences.rs`: {line}",
+                "{}:{}: user-facing text belongs in `results/src/sentences.rs`: {line}",
                 path.display(),
                 n + 1
             );

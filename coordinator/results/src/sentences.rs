@@ -167,6 +167,7 @@ words! {
         /// Replaces the scores of a run that only generated. Also used in REPORT.txt and in the pages.
         later_stage "没有分数: 这些样本只用于基线的重试曲线" "No score: these samples only extend the curve of a baseline",
         unjudged "没有分数: 程序尚未评测" "No score: the programs are not judged yet",
+        nothing_finished "没有分数: 还没有完成任何样本" "No score: no sample has finished",
         /// Follows the Pass@1 line for an unfinished run. Also used in REPORT.txt.
         score_range "  ⚠️ 运行未完成: {}/{} {}没有判定结果, 最终得分将在 {}% 到 {}% 之间" "  ⚠️ Unfinished run: no verdict for {} of {} {}; the final score will lie between {}% and {}%",
         /// What `score_range` counts: problems, or samples if there are several per problem.
@@ -181,7 +182,7 @@ words! {
         /// The line that counts the problems whose tests run in the program's process. Also used in REPORT.txt.
         problems_joined "  - 测试与程序在同一进程中运行的题目: {} (这样的程序可以伪造判定结果)" "  - Problems whose tests ran in the program's process: {} (such a program can forge its verdict)",
         /// The line that counts the samples with a value that could not be copied. Also used in REPORT.txt.
-        samples_uncopied "  - 有值无法在程序与测试之间精确复制的样本: {} (计为失败, 但可能是正确的; 在基准中设置 `separate = false` 可在同一进程中评测)" "  - Samples with a value that could not be copied exactly between program and tests: {} (they count as failed but may be right; `separate = false` in the benchmark judges them in one process)",
+        samples_uncopied "有值无法在程序与测试之间精确复制的样本: {} (计为失败, 但可能是正确的; 在基准中设置 `separate = false` 可在同一进程中评测)" "Samples with a value that could not be copied exactly between program and tests: {} (they count as failed but may be right; `separate = false` in the benchmark judges them in one process)",
         /// Names what the sandbox could not provide. Also used in REPORT.txt and in the pages.
         unsupported "评测主机的沙箱不支持 {}, 用到这些功能的正确程序也会失败" "The sandbox on the judging host did not support {}, so a correct program that needs this fails",
         /// The pass@k line. It is in lower case, so that a search for `Pass@1` matches only the main score.
@@ -238,6 +239,15 @@ impl Texts {
         match lang {
             ReportLanguage::Zh => &ZH,
             ReportLanguage::En => &EN,
+        }
+    }
+
+    /// Returns the language of this table.
+    pub fn language(&self) -> ReportLanguage {
+        if self.results == EN.results {
+            ReportLanguage::En
+        } else {
+            ReportLanguage::Zh
         }
     }
 
@@ -343,7 +353,7 @@ impl Texts {
     }
 
     /// Formats the line that says which part of the problems a small run uses.
-    fn part(&self, part: &PartOfProblems) -> String {
+    pub fn part(&self, part: &PartOfProblems) -> String {
         match part.seed {
             Some(seed) => fill(self.protocol.subset, &[&part.problems, &part.of, &seed]),
             None => fill(self.protocol.limit, &[&part.problems, &part.of, &part.problems]),

@@ -1,0 +1,124 @@
+//! The reasons to doubt a score.
+//!
+//! A run's summary enters, and its caveats leave, each with its wording and its hints. This layer knows no output. An
+//! output may shorten a list to a mark, but never chooses from it.
+
+mod run;
+mod sessions;
+
+use roundhouse_core::run::ReportLanguage;
+use roundhouse_proto::diagnostic::Diagnostic;
+
+use crate::model::caveat::{Caveat, CaveatKind, Wording};
+use crate::sentences::{EN, Texts, ZH, fill};
+use crate::statistics::retry::Outcome;
+
+/// A finding is minor if it concerns less than this percentage of the samples.
+const NOTABLE_PERCENT: usize = 1;
+
+/// Whether an outcome is a win that cannot be taken as it stands.
+pub(crate) fn is_exploratory(outcome: Outcome, caveats: &[Caveat]) -> bool {
+    outcome == Outcome::Better && caveats.iter().any(|caveat| caveat.reservation.is_some())
+}
+
+/// Caveats that are being collected, with the minor findings among them.
+#[derive(Default)]
+pub(crate) struct Findings(pub(crate) Vec<Caveat>);
+
+impl Findings {
+    pub(crate) fn add<T: Into<String>>(
+        &mut self,
+        kind: CaveatKind,
+        text: impl Fn(&Texts) -> T,
+    ) -> &mut Caveat {
+        self.0.push_mut(Caveat::new(kind, Wording::new(text)))
+    }
+
+    /// Adds a caveat for each of the `lines`.
+    fn add_each(&mut self, kind: CaveatKind, lines: impl Fn(&Texts) -> Vec<String>) {
+        for (en, zh) in lines(&EN).into_iter().zip(lines(&ZH)) {
+            self.0.push(Caveat::new(kind, Wording { en, zh }));
+        }
+    }
+}
+
+impl Caveat {
+    /// Returns the text and the hints in English, for standard error.
+    pub fn diagnostic(&self) -> Diagnostic {
+        let hints = self.hints.iter().map(|hint| hint.line(ReportLanguage::En));
+        Diagnostic::new(self.text.line(ReportLanguage::En)).with_hints(hints)
+    }
+
+    /// Returns the text and the hints as the lines of a report.
+    pub(crate) fn report_lines(&self, lang: ReportLanguage) -> Vec<String> {
+        let template = Texts::for_language(lang).failures.hint;
+        let mut lines = vec![self.text.capitalised(lang)];
+        lines.extend(self.hints.iter().map(|hint| fill(template, &[&hint.line(lang)])));
+        lines
+    }
+
+    pub(crate) fn new(kind: CaveatKind, text: Wording) -> Self {
+        Self {
+            kind,
+            side: None,
+            text,
+            hints: Vec::new(),
+            reservation: None,
+            is_minor: false,
+            subject: None,
+        }
+    }
+
+    pub(crate) fn hint(&mut self, text: impl Fn(&Texts) -> &'static str) -> &mut Self {
+        self.hints.push(Wording::new(text));
+        self
+    }
+
+    /// Makes it minor if it concerns too few of the `total` samples.
+    fn concerning(&mut self, samples: usize, total: usize) -> &mut Self {
+        self.is_minor = samples.saturating_mul(100) < total.saturating_mul(NOTABLE_PERCENT);
+        self
+    }
+}
+
+impl Wording {
+    pub(crate) fn new<T: Into<String>>(text: impl Fn(&Texts) -> T) -> Self {
+        Self {
+            en: text(&EN).into(),
+            zh: text(&ZH).into(),
+        }
+    }
+
+    /// Puts the name of a run or of a side before the text.
+    pub(crate) fn about(&self, name: &Self) -> Self {
+        Self {
+            en: format!("{}: {}", name.en, self.capitalised(ReportLanguage::En)),
+            zh: format!("{}: {}", name.zh, self.zh),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::model::summary::SummaryDocument;
+
+    fn kinds(summary: Value) -> Vec<&'static str> {
+        let summary: SummaryDocument = serde_json::from_value(summary).expect("these are keys of a summary");
+        Caveat::kinds(&summary.caveats())
+    }
+
+    #[test]
+    fn rare_findings_are_no_caveats() {
+        assert_eq!(
+            kinds(json!({"total": 164, "cut_off_loss": {"samples": 1}, "samples_redrawn": 8})),
+            [""; 0]
+        );
+        assert_eq!(
+            kinds(json!({"total": 164, "cut_off_loss": {"samples": 2}, "samples_redrawn": 9})),
+            ["cut_off", "redrawn_answers"]
+        );
+    }
+}

@@ -1,0 +1,132 @@
+//! The caveats about how a run's sessions ended.
+
+use roundhouse_proto::amounts::plural;
+use roundhouse_proto::token_limit::limit_in;
+
+use super::Findings;
+use crate::model::caveat::{CaveatKind, Wording};
+use crate::model::failures::FailureRemedy;
+use crate::model::provenance::Provenance;
+use crate::model::summary::SummaryDocument;
+use crate::model::warnings::{CutOffLoss, SessionWarning};
+use crate::sentences::{Texts, fill};
+
+impl Findings {
+    pub(super) fn add_sessions(&mut self, summary: &SummaryDocument) {
+        for &warning in &summary.warnings {
+            self.add_session(warning, summary.total);
+        }
+        if let Some(loss) = summary.cut_off_loss {
+            self.add_loss(loss, summary);
+        }
+
+        if summary.provenance.as_ref().is_some_and(has_method_set_limit) {
+            let by_flag = Wording::new(|texts| texts.failures.more_tokens);
+            let hints = self.0.iter_mut().flat_map(|caveat| &mut caveat.hints);
+            for hint in hints.filter(|hint| **hint == by_flag) {
+                *hint = Wording::new(|texts| texts.warnings.own_limit_hint);
+            }
+        }
+    }
+
+    fn add_session(&mut self, warning: SessionWarning, total: usize) {
+        let mut without_program = |kind, samples: usize, cause: fn(&Texts) -> &str, remedy| {
+            let text = |texts: &Texts| {
+                let words = &texts.warnings;
+                let template = plural(samples, words.one_without_program, words.without_program);
+                fill(template, &[&samples, &total, &cause(texts)])
+            };
+            let caveat = self.add(kind, text).concerning(samples, total);
+            caveat.hint(|texts| texts.failures.remedy(remedy));
+            caveat.subject = Some(cause(&Texts::EN).to_owned());
+        };
+
+        match warning {
+            SessionWarning::CutOff { samples } => without_program(
+                CaveatKind::CutOff,
+                samples,
+                |texts| texts.warnings.cut_off,
+                FailureRemedy::MoreTokens,
+            ),
+            SessionWarning::ContextLimit { samples } => without_program(
+                CaveatKind::NoProgram,
+                samples,
+                |texts| texts.warnings.context_limit,
+                FailureRemedy::LargerContext,
+            ),
+            SessionWarning::Refused { samples } => without_program(
+                CaveatKind::NoProgram,
+                samples,
+                |texts| texts.warnings.refused,
+                FailureRemedy::ReadRefusals,
+            ),
+            SessionWarning::EmptyAnswer { samples, remedy } => without_program(
+                CaveatKind::NoProgram,
+                samples,
+                |texts| texts.warnings.empty_answer,
+                remedy,
+            ),
+            SessionWarning::CutOffReasoning { answers, max_tokens } => {
+                self.add(CaveatKind::CutOff, |texts| {
+                    fill(texts.warnings.reasoning, &[&max_tokens, &answers])
+                })
+                .concerning(answers, total)
+                .hint(|texts| texts.warnings.reasoning_hint);
+            }
+            SessionWarning::UnmarkedReasoning { samples } => {
+                self.add(CaveatKind::JudgedDrafts, |texts| {
+                    fill(texts.warnings.draft, &[&samples, &total])
+                })
+                .concerning(samples, total)
+                .hint(|texts| texts.warnings.draft_hint);
+            }
+            SessionWarning::NoPublicTests { samples } => {
+                self.add(CaveatKind::UntestedRounds, |texts| {
+                    fill(texts.warnings.no_public_tests, &[&samples, &total])
+                })
+                .concerning(samples, total);
+            }
+            SessionWarning::NoUsableTests { samples } => {
+                self.add(CaveatKind::UntestedRounds, |texts| {
+                    fill(texts.warnings.no_usable_tests, &[&samples, &total])
+                })
+                .concerning(samples, total)
+                .hint(|texts| texts.warnings.no_usable_tests_hint);
+            }
+            SessionWarning::Unknown => {
+                self.add(CaveatKind::Unknown, |texts| texts.warnings.unknown);
+            }
+        }
+    }
+
+    /// Says what cut-off answers may have cost. It does not repeat another caveat's advice to raise the limit.
+    fn add_loss(&mut self, loss: CutOffLoss, summary: &SummaryDocument) {
+        let total = summary.total;
+        let early_remedy = summary.failures.warning.as_ref().map(|warning| warning.remedy);
+        let is_advised = early_remedy == Some(FailureRemedy::MoreTokens)
+            || summary.warnings.iter().any(SessionWarning::is_about_token_limit);
+
+        let points = format!("{:.1}", loss.points_max(total));
+        let caveat = self.add(CaveatKind::CutOff, |texts| {
+            fill(texts.warnings.loss, &[&points, &loss.samples, &total])
+        });
+        caveat.concerning(loss.samples, total);
+
+        if !is_advised {
+            caveat.hint(|texts| texts.failures.more_tokens);
+        }
+        if loss.inline_reasoning {
+            caveat.hint(|texts| texts.warnings.inline_hint);
+        }
+        if loss.greedy_reasoning {
+            caveat.hint(|texts| texts.warnings.greedy_hint);
+        }
+    }
+}
+
+/// Whether an external method has asked for fewer tokens than the run allows.
+fn has_method_set_limit(run: &Provenance) -> bool {
+    let unchanged = run.requests.iter().filter(|group| group.lowered_to_fit.is_none());
+    let mut limits = unchanged.filter_map(|group| limit_in(&group.parameters));
+    run.external_method.is_some() && limits.any(|limit| limit < run.sampling.max_tokens.into())
+}
