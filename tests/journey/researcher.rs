@@ -79,7 +79,6 @@ impl Researcher {
                 Change::Remove(flag) => self.line = self.line.replace(flag, ""),
                 Change::EditPrompt(old, new) => self.edit_prompt(old, new),
                 Change::Follow(words) => self.follow(words),
-                Change::FillIn(placeholder, value) => self.line = self.line.replace(placeholder, value),
             }
         }
     }

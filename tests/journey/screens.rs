@@ -1,5 +1,6 @@
 //! Keeps what the journey shows on a terminal. docs/contributing/tests.md says how to review a change.
 
+use roundhouse_tests::TestDir;
 use roundhouse_tests::model_server::vendors;
 use roundhouse_tests::terminal::steady_lines;
 
@@ -8,15 +9,16 @@ use super::researcher::Researcher;
 use super::step::End;
 use super::steps::JOURNEY;
 
-/// The patterns of what differs between two journeys, each with its placeholder.
-const MASKS: [(&str, &str); 6] = [
-    (r"127\.0\.0\.1:\d+", "[server]"),
-    (r"_[0-9a-f]{12}", "_[id]"),
-    (r"fresh-[0-9a-f]{8}", "fresh-[id]"),
-    (r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d", "[date]"),
-    (r", [\d.]+ (ms|s|min)\b", ", [time]"),
-    (r"estimate after .*", "[estimate]"),
-];
+/// A script for `sed` that masks what differs between two journeys.
+const MASKS: &str = r"
+s/127\.0\.0\.1:[0-9]+/[server]/g
+s/_[0-9a-f]{12}/_[id]/g
+s/fresh-[0-9a-f]{8}/fresh-[id]/g
+s/[0-9-]{10} [0-9:]{8}/[date]/g
+s/, [0-9.]+ (ms|s|min)\b/, [time]/g
+s/ and 1 call without a token count//
+/estimate after /d
+";
 
 #[test]
 #[ignore = "slow tier"]
@@ -41,7 +43,10 @@ fn journey_on_a_terminal() {
         }
     }
 
-    insta::with_settings!({ filters => MASKS.to_vec(), prepend_module_to_snapshot => false }, {
+    let place = TestDir::new();
+    std::fs::write(place.path().join("screens"), screens).unwrap();
+    let screens = place.shell(&format!("sed -E '{MASKS}' screens")).stdout;
+    insta::with_settings!({ prepend_module_to_snapshot => false }, {
         insta::assert_snapshot!(screens);
     });
 }

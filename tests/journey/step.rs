@@ -29,8 +29,6 @@ pub(super) enum Change {
     EditPrompt(&'static str, &'static str),
     /// Follows the hint of the previous command that has these words. The hint gives a command, or a flag to add.
     Follow(&'static str),
-    /// Replaces a hint's placeholder with a value.
-    FillIn(&'static str, &'static str),
 }
 
 /// How a command ends.

@@ -89,7 +89,7 @@ pub(super) const JOURNEY: &[Step] = &[
     },
     Step {
         name: "raise the budget too little",
-        changes: &[Follow("to continue, raise the budget"), FillIn("MORE", "0.563")],
+        changes: &[Follow("with a higher budget"), Set("--budget=0.563")],
         end: Exit(3),
         conclusion: Some(Conclusion { outcome: Unfinished, score: 100, problems: 2, others: 2 }),
         warnings: &[],

@@ -290,7 +290,10 @@ fn terminal_shows_each_exception_once() {
             .filter(|line| line.starts_with("warning: ") && line.contains(exception));
         assert_eq!(warnings.count(), 1, "{screen}");
     }
-    assert_has(&screen, "these warnings occurred again:\n  - 1 more time: ");
+    assert_has(
+        &screen,
+        "occurred again, perhaps with other numbers:\n  - 1 more time: ",
+    );
 }
 
 #[test]

@@ -111,6 +111,17 @@ mod tests {
     }
 
     #[test]
+    fn several_failed_imports_are_a_caveat() {
+        let failing = |samples: usize| {
+            kinds(
+                json!({"total": 24, "failures": {"exceptions": [{"name": "ModuleNotFoundError", "samples": samples}]}}),
+            )
+        };
+        assert_eq!(failing(1), [""; 0]);
+        assert_eq!(failing(6), ["missing_libraries"]);
+    }
+
+    #[test]
     fn rare_findings_are_no_caveats() {
         assert_eq!(
             kinds(json!({"total": 164, "cut_off_loss": {"samples": 1}, "samples_redrawn": 8})),

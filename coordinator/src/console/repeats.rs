@@ -58,7 +58,11 @@ impl Repeats {
                 );
             }
         }
-        (!lines.is_empty()).then(|| Message::warning(format!("these warnings occurred again:{lines}")))
+        (!lines.is_empty()).then(|| {
+            Message::warning(format!(
+                "warnings like these occurred again, perhaps with other numbers:{lines}"
+            ))
+        })
     }
 }
 

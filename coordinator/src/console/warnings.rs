@@ -61,14 +61,15 @@ pub fn saved(spec: &RunSpec, run_dir: &Path, early: EarlyWarning) -> Vec<Message
 /// Whether a caveat goes to stderr after a run's output, with its hints. The others stand beside the score on stdout.
 pub(super) fn follows_output(kind: CaveatKind) -> bool {
     use CaveatKind::{
-        AuditMismatch, CutOff, EarlyFailures, JudgedDrafts, LenientChecker, NoProgram, RedrawnAnswers,
-        Unknown, UntestedRounds,
+        AuditMismatch, CutOff, EarlyFailures, JudgedDrafts, LenientChecker, MissingLibraries, NoProgram,
+        RedrawnAnswers, Unknown, UntestedRounds,
     };
     matches!(
         kind,
         EarlyFailures
             | AuditMismatch
             | LenientChecker
+            | MissingLibraries
             | CutOff
             | NoProgram
             | JudgedDrafts

@@ -44,7 +44,7 @@ impl RunJudges {
                 .iter()
                 .filter(|(name, _)| !theirs.programs.contains_key(*name));
             let own_count: usize = own.map(|(_, count)| count).sum();
-            own_count > 0 && 4 * own_count >= ours.programs.values().sum()
+            own_count > 0 && !theirs.programs.is_empty() && 4 * own_count >= ours.programs.values().sum()
         };
         has_own_judges(self, other) || has_own_judges(other, self)
     }

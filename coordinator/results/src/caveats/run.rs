@@ -6,7 +6,7 @@ use roundhouse_text::number::percent;
 
 use super::Findings;
 use crate::model::caveat::{Caveat, CaveatKind, Wording};
-use crate::model::failures::FailureWarning;
+use crate::model::failures::{ExceptionCount, FailureWarning};
 use crate::model::method_faults::MethodFaults;
 use crate::model::summary::{JudgeSummary, SummaryDocument};
 use crate::sentences::{file_list, fill, report_line};
@@ -131,6 +131,9 @@ impl SummaryDocument {
         found
             .0
             .extend(failures.warning.as_ref().map(Caveat::from_early_failures));
+        if failures.warning.is_none() && unequal_workers.missing_modules.is_empty() {
+            found.add_missing_modules(&failures.exceptions, *total);
+        }
         found.add_audit(*audit);
         found.add_sessions(self);
         found.add_redrawn(*samples_redrawn, *total);
@@ -220,6 +223,24 @@ impl Findings {
             self.add(CaveatKind::SeveralPrograms, |texts| {
                 fill(texts.failures.several_programs, &[samples_with_several_programs])
             });
+        }
+    }
+
+    /// A single sample may have made up its module.
+    fn add_missing_modules(&mut self, exceptions: &[ExceptionCount], total: usize) {
+        let missing = exceptions
+            .iter()
+            .find(|exception| exception.name == "ModuleNotFoundError");
+        if let Some(&ExceptionCount {
+            samples: samples @ 2..,
+            ..
+        }) = missing
+        {
+            self.add(CaveatKind::MissingLibraries, |texts| {
+                fill(texts.warnings.missing_modules, &[&samples, &total])
+            })
+            .concerning(samples, total)
+            .hint(|texts| texts.failures.install_library);
         }
     }
 

@@ -58,8 +58,9 @@ pub enum CaveatKind {
     UntestedRounds,
     RedrawnAnswers,
 
-    // Only comparisons have these.
     MissingLibraries,
+
+    // Only comparisons have these.
     DifferentJudges,
     ChangedFingerprints,
     OtherTries,

@@ -15,6 +15,7 @@ words! {
         better "更好" "better",
         exploratory "更好（探索性）" "better, exploratory",
         worse "更差" "worse",
+        doubtfully_worse "更差（存疑）" "worse, in doubt",
         no_difference "无显著差异" "no significant difference",
         cannot_tell "无法判断" "cannot tell",
         needs_confirming "探索性的结果需要用新的样本确认。" "An exploratory result has to be confirmed with fresh samples.",

@@ -22,6 +22,7 @@ words! {
         loss "提高 token 上限最多可使通过率增加 {} 个百分点: {} 个样本 (共 {} 个) 有回答被截断且未通过" "a higher token limit could add at most {} points to the pass rate: {} of {} samples had a cut-off answer and did not pass",
         inline_hint "服务器似乎把推理留在了回答中, 因此无法识别被截断的推理; 请用 `--reasoning-parser` 启动 vLLM" "the server seems to leave the reasoning in the answer, where it cannot be recognised once it is cut off; start vLLM with `--reasoning-parser`",
         greedy_hint "推理模型在温度为 0 时可能不断重复; `--temperature none` 会改用服务器的默认温度" "a reasoning model may repeat itself endlessly at temperature 0; `--temperature none` uses the server's default instead",
+        missing_modules "得分可能偏低: {} 个样本 (共 {} 个) 因 `ModuleNotFoundError` 而失败" "the score may be too low: {} of {} samples failed with `ModuleNotFoundError`",
         own_limit_hint "如果该方法自己设置了 `max_tokens`, 请提高它; 否则请提高 `--max-tokens` 或增大服务器的上下文" "if the method sets `max_tokens` itself, raise that; otherwise raise `--max-tokens` or the server's context",
         redrawn "得分最多可能偏高 {} 个百分点: {} 个样本 (共 {} 个) 在回答中断并重新生成之后才通过, 而中断的往往是较长的回答" "the score may be up to {} points too high: {} of {} samples passed after an answer broke off and was drawn again, which favours short answers",
         redrawn_hint "如果多个调用共用服务器的上下文, 请用 `-np 1` 启动 llama.cpp, 或降低 `--max-connections`; 如果网关会中断较长的调用, 请提高其时间限制" "if calls share the server's context, start llama.cpp with `-np 1`, or lower `--max-connections`; if a gateway ends long calls, raise its time limit",

@@ -307,11 +307,13 @@ async fn broken_answers_are_retried_and_counted() {
     ] {
         let good = Scripted::text("whole").with_dialect(UsageDialect::Silent);
         let called = call([broken.clone(), broken.clone(), ScriptedResponse::Reply(good)]).await;
+        let mut found = called.reply(3).clone();
+        found.remarks.retain(|remark| !remark.ends_with("drawn again"));
         let expected = ModelReply {
             unaccounted: 2,
             ..reply("whole")
         };
-        assert_eq!(called.reply(3), &expected, "{broken:?}");
+        assert_eq!(found, expected, "{broken:?}");
 
         let called = call([broken]).await;
         let (message, unaccounted) = called.failure();

@@ -11,6 +11,7 @@ use super::{Outcome, SamplingComparison};
 use crate::analysis::tried_methods::is_direct;
 use crate::caveats::Findings;
 use crate::model::caveat::{Caveat, CaveatKind, ComparedSide, Wording};
+use crate::sentences::workers::drain_command;
 use crate::sentences::{Texts, file_list, fill};
 
 /// A longer value of a setting, such as a hash, is not shown.
@@ -32,6 +33,11 @@ impl SamplingComparison {
 
     /// Adds all caveats but those about handicaps and other tries. The weightiest reservation comes first.
     pub(super) fn add_caveats(&mut self, sides: &Sides<'_>) {
+        self.caveats.extend(self.own_caveats());
+        self.add_those_of_sides(sides);
+    }
+
+    pub(crate) fn own_caveats(&self) -> Vec<Caveat> {
         let mut found = Findings::default();
         self.find_in_files(&mut found);
         self.find_in_answers(&mut found);
@@ -39,13 +45,12 @@ impl SamplingComparison {
         self.find_in_samples(ComparedSide::Baseline, self.baseline, &mut found);
         self.find_in_settings(&mut found);
 
-        for mut caveat in found.0 {
-            if self.outcome != Outcome::Better {
+        if self.outcome != Outcome::Better {
+            for caveat in &mut found.0 {
                 caveat.reservation = None;
             }
-            self.caveats.push(caveat);
         }
-        self.add_those_of_sides(sides);
+        found.0
     }
 
     fn find_in_files(&self, found: &mut Findings) {
@@ -218,7 +223,10 @@ impl SamplingComparison {
                     .iter()
                     .any(|own| own.kind == caveat.kind && own.side == caveat.side);
                 let is_new = earlier_topics.insert(caveat.topic()) || summary.stage.is_none();
-                if is_new && !has_own {
+                // A crashing worker is a reason of the outcome, whose next step has the whole command.
+                let mut crashing = summary.unequal_workers.crashing.keys();
+                let is_reason = crashing.any(|worker| caveat.text.en.contains(&drain_command(worker)));
+                if is_new && !has_own && !is_reason {
                     unsaid.push((name.clone(), caveat));
                 }
             }

@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use crate::analysis::figures::RunStatistics;
 use crate::analysis::summary::document;
 use crate::files::judged::report_of;
+use crate::model::caveat::CaveatKind;
 use crate::model::summary::SummaryDocument;
 
 #[test]
@@ -134,10 +135,12 @@ fn figures(fixture: &Fixture) -> SummaryDocument {
     document(&fixture.run, "run", &fixture.reader()).unwrap()
 }
 
+/// Leaves out that the samples of these fixtures have no programs.
 fn warnings(summary: &SummaryDocument) -> Vec<String> {
     summary
         .caveats()
         .into_iter()
+        .filter(|caveat| caveat.kind != CaveatKind::EarlyFailures)
         .map(|caveat| caveat.text.en)
         .collect()
 }

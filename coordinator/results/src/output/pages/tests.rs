@@ -249,7 +249,7 @@ fn page_counts_samples_with_uncopied_values() {
         let run = RunData::parse(file.to_string().as_bytes(), b"").unwrap();
         let page = report::html(ReportLanguage::En, &run, &[], &hostile_statement).unwrap();
         assert_eq!(
-            page.contains(&format!(": {count}. They count as failed")),
+            page.contains(&format!(": {count} (they count as failed")),
             count > 0
         );
     }

@@ -263,14 +263,15 @@ fn facts_follow_the_outcome_in_order() {
         comparison.method.billed_usd = Some(0.5);
         comparison.baseline.calls_per_sample = Some(1.0);
         comparison.baseline.estimated_calls = 1;
+        comparison.caveats = comparison.own_caveats();
     });
 
     let parts = [
         "too few problems",
         "timed out in 2 of 20",
+        "is estimated",
         "temperature differs",
         "2.5 for the method",
-        "is estimated",
         "against plain sampling",
         "scores 100.0 %",
         "at that cost",

@@ -209,6 +209,7 @@ impl ScoreTable {
             outcome: match figures.outcome {
                 Outcome::Better if figures.exploratory => words.exploratory,
                 Outcome::Better => words.better,
+                Outcome::Worse if has_handicap(figures) => words.doubtfully_worse,
                 Outcome::Worse => words.worse,
                 Outcome::NoDifferenceFound => words.no_difference,
                 Outcome::CannotTell => words.cannot_tell,
@@ -259,6 +260,12 @@ impl WordedComparison<'_> {
     }
 }
 
+/// Whether a reservation has its own advice, because fresh samples would not remove it.
+fn has_handicap(figures: &ComparisonFigures) -> bool {
+    let mut caveats = figures.caveats.iter().flatten();
+    caveats.any(|caveat| caveat.reservation.is_some() && !caveat.hints.is_empty())
+}
+
 /// Returns what a reader must know about one row.
 fn notes_of(figures: &ComparisonFigures, lang: ReportLanguage) -> Vec<String> {
     let texts = Texts::for_language(lang);
@@ -267,7 +274,10 @@ fn notes_of(figures: &ComparisonFigures, lang: ReportLanguage) -> Vec<String> {
     let mut notes: Vec<String> = clauses.map(|clause| fill(words.because, &[&clause])).collect();
 
     let fixed = [
-        (words.needs_confirming, figures.exploratory),
+        (
+            words.needs_confirming,
+            figures.exploratory && !has_handicap(figures),
+        ),
         (words.all_tries, figures.position == CostPosition::Beyond),
         (words.one_try, figures.position == CostPosition::Below),
         (words.by_points, figures.by_points),

@@ -415,7 +415,7 @@ fn runs_that_share_samples_are_marked_everywhere() {
             .concat()
             .contains("run=1: shares samples with out/0011")
     );
-    assert!(table.csv().contains(",out/0011,,,,,,,,,,,,,,\r\n"));
+    assert!(table.csv().contains(",out/0011,,,,,,,,,,,,,,,\"direct, run="));
 }
 
 #[test]
@@ -477,7 +477,7 @@ fn cells_show_the_chosen_measure() {
     assert!(cost.latex().contains(r"a & direct & \$1.50 \\"));
     assert!(
         cost.csv()
-            .contains(",2,2,1.5,,,,,true,,false,out/10,cost,,,,,,,,,,,,,,,,\r\n")
+            .contains(",2,2,1.5,,,,,true,,false,out/10,cost,,,,,,,,,,,,,,,,,direct,,\r\n")
     );
     assert_eq!(
         showing("plus").unwrap_err().to_string(),
