@@ -75,14 +75,14 @@ pub enum ReasoningCheck {
 }
 
 impl ReasoningCheck {
-    /// Combines what each server has answered for each model.
+    /// Combines the answers about several models. One whose check has failed may be the one that reasons.
     pub fn from_answers(answers: &[Result<bool, String>]) -> Self {
         if answers.contains(&Ok(true)) {
             return Self::Reasons;
         }
         match answers.iter().find_map(|answer| answer.as_ref().err()) {
-            Some(error) if !answers.contains(&Ok(false)) => Self::Failed(error.clone()),
-            Some(_) | None => Self::AnswersAtOnce,
+            Some(error) => Self::Failed(error.clone()),
+            None => Self::AnswersAtOnce,
         }
     }
 }

@@ -127,18 +127,16 @@ pub(super) async fn check_reasoning(
         };
         let progress = ask(client, spec, question, WaitPolicy::for_command(output)).await?;
 
-        for answer in progress.answers.into_iter().filter_map(|part| part.answer) {
-            answers.extend(answer.model_reasons.map(Ok));
-            answers.extend(answer.error.map(Err));
-        }
-        answers.extend(progress.refusal.map(Err));
+        let of_servers = || progress.answers.iter().filter_map(|part| part.answer.as_ref());
+        let reasons = of_servers().filter_map(|answer| answer.model_reasons).max();
+        let error = of_servers()
+            .find_map(|answer| answer.error.clone())
+            .or(progress.refusal);
+        answers.push(
+            reasons.ok_or_else(|| error.unwrap_or_else(|| "no connected worker can check that".to_owned())),
+        );
     }
 
-    if answers.is_empty() {
-        return Ok(ReasoningCheck::Failed(
-            "no connected worker can check that".to_owned(),
-        ));
-    }
     Ok(ReasoningCheck::from_answers(&answers))
 }
 
