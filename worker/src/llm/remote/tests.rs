@@ -307,13 +307,15 @@ async fn broken_answers_are_retried_and_counted() {
     ] {
         let good = Scripted::text("whole").with_dialect(UsageDialect::Silent);
         let called = call([broken.clone(), broken.clone(), ScriptedResponse::Reply(good)]).await;
-        let mut found = called.reply(3).clone();
-        found.remarks.retain(|remark| !remark.ends_with("drawn again"));
-        let expected = ModelReply {
-            unaccounted: 2,
-            ..reply("whole")
-        };
-        assert_eq!(found, expected, "{broken:?}");
+        let mut expected = reply("whole");
+        expected.unaccounted = 2;
+        // The raw responses fail before any text has arrived.
+        if !matches!(broken, ScriptedResponse::Raw { .. }) {
+            expected
+                .remarks
+                .push(roundhouse_proto::RemarkForm::REDRAWN.about(""));
+        }
+        assert_eq!(called.reply(3), &expected, "{broken:?}");
 
         let called = call([broken]).await;
         let (message, unaccounted) = called.failure();
