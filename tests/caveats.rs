@@ -35,10 +35,9 @@ fn overnight_win_names_the_missing_library() {
     }
 
     let row_without_baseline = format!("coordinator compare --table {}", outputs::run_dirs(&fleet).method);
-    assert_has(
-        &fleet.place.shell(&row_without_baseline).stdout,
-        "The baseline: 48 of 48 samples failed before",
-    );
+    let table = fleet.place.shell(&row_without_baseline).stdout;
+    assert_has(&table, "The baseline: 48 of 48 samples failed before");
+    assert!(!table.contains("confirmed with fresh samples"), "{table}");
 }
 
 #[test]
@@ -47,30 +46,64 @@ fn split_thinking_is_no_plain_win() {
     if !has_sandbox() {
         return;
     }
-    let place = with_problems();
-    fs::write(
-        place.path().join("mine.py"),
-        "def solve(problem):\n    return problem.ask('In parts: ' + problem.statement)\n",
-    )
-    .unwrap();
-    let server = ModelServer::start(|request| {
-        if request.body.to_string().contains("In parts") {
-            program(RIGHT)
-        } else {
-            ScriptedResponse::Reply(Reply::text(format!("Hm {}", serial())).with_finish("length"))
-        }
-    });
 
-    let ran = run(
-        &place,
-        &server,
-        &format!("{COMPARISON} --method mine.py:solve --max-tokens 100"),
-    );
+    let cut_off = || ScriptedResponse::Reply(Reply::text(format!("Hm {}", serial())).with_finish("length"));
+    let conclusion = compare_placebo(&with_problems(), || program(RIGHT), cut_off);
+
     assert_has(
-        &ran.stdout,
+        &conclusion,
         "is exploratory, because cut-off answers could explain the difference.",
     );
-    assert_has(&ran.stdout, "To settle this, give both sides more room");
+    assert_has(&conclusion, "To settle this, give both sides more room");
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn empty_or_refused_answers_give_no_plain_win() {
+    if !has_sandbox() {
+        return;
+    }
+
+    let empty = || ScriptedResponse::text("");
+    let filtered = || ScriptedResponse::Reply(Reply::text("").with_finish("content_filter"));
+    for baseline in [empty, filtered] {
+        let conclusion = compare_placebo(&with_problems(), || program(RIGHT), baseline);
+        assert_has(
+            &conclusion,
+            "is exploratory, because answers without a program could explain",
+        );
+    }
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn import_in_a_thread_puts_a_loss_in_doubt() {
+    if !has_sandbox() {
+        return;
+    }
+
+    let place = with_problems();
+    let threaded = || {
+        program(
+            "import threading\ndef main():\n    import absent_library\nthreading.Thread(target=main).start()",
+        )
+    };
+    let conclusion = compare_placebo(&place, threaded, || program(RIGHT));
+    assert_has(
+        &conclusion,
+        "is in doubt, because missing libraries could explain",
+    );
+    assert_has(&conclusion, "8 of 8 samples failed to import a library");
+
+    let table = |format: &str| {
+        place
+            .shell(&format!(
+                "coordinator compare --table baseline_outputs --format {format}"
+            ))
+            .stdout
+    };
+    assert_has(&table("text"), "worse, in doubt");
+    assert_has(&table("csv").replace('\r', ""), ",missing_libraries\n");
 }
 
 #[test]
@@ -194,6 +227,31 @@ fn repairing(first: &'static str) -> ModelServer {
             first
         })
     })
+}
+
+/// Compares a method that only rewords the prompt, on a model that gives each side these answers. Returns standard output.
+fn compare_placebo(
+    place: &TestDir,
+    method: fn() -> ScriptedResponse,
+    baseline: fn() -> ScriptedResponse,
+) -> String {
+    // The prompt costs about as much as that of the baseline.
+    let source = "def solve(problem):\n    return problem.ask('In parts: ' + problem.statement * 25)\n";
+    fs::write(place.path().join("mine.py"), source).unwrap();
+    let server = ModelServer::start(move |request| {
+        if request.body.to_string().contains("In parts") {
+            method()
+        } else {
+            baseline()
+        }
+    });
+
+    run(
+        place,
+        &server,
+        &format!("{COMPARISON} --method mine.py:solve --max-tokens 100"),
+    )
+    .stdout
 }
 
 /// Submits a comparison without waiting, and returns once the fleet has concluded it.

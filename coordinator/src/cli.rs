@@ -13,7 +13,7 @@ use roundhouse_core::run::ReportLanguage;
 use roundhouse_worker::cli::ShortHelp as _;
 use roundhouse_worker::commands::completions::{self, CompletionsArgs};
 
-use crate::client::block_on;
+use crate::client::{block_on, serve_until_exit};
 use crate::commands::{
     alloc, backup, cancel, cert, compact, compare, credential, dataset, drain, evaluate, explain, export,
     fetch, figures, health, pause, priority, prompts, repair, report, reproduce, resume, retry, runs, show,
@@ -171,6 +171,7 @@ pub fn main() -> ExitCode {
     };
 
     result.unwrap_or_else(|error| {
+        messages::print_repeats();
         messages::error(&error);
         exit_code::for_error(&error).into()
     })
@@ -316,7 +317,7 @@ fn run(command: CoordinatorCommand, typed: &FlagValues) -> anyhow::Result<ExitCo
         CoordinatorCommand::Cancel(args) => block_on(cancel::run(&args)),
         CoordinatorCommand::Retry(args) => block_on(retry::run(&args)),
         CoordinatorCommand::Runs(command) => block_on(runs::run(&command)),
-        CoordinatorCommand::Start(args) => block_on(start::run(&args, typed)),
+        CoordinatorCommand::Start(args) => serve_until_exit(start::run(&args, typed)),
         CoordinatorCommand::Alloc(command) => block_on(alloc::run(&command)).map(success),
         CoordinatorCommand::Credential(command) => credential::run(&command).map(success),
         CoordinatorCommand::Cert(command) => cert::run(&command).map(success),
@@ -324,7 +325,7 @@ fn run(command: CoordinatorCommand, typed: &FlagValues) -> anyhow::Result<ExitCo
         CoordinatorCommand::Prompts(command) => prompts::run(&command).map(success),
         CoordinatorCommand::Show(args) => show::run(&args).map(success),
         CoordinatorCommand::Watch(args) => block_on(watch::run(&args)).map(success),
-        CoordinatorCommand::View(args) => block_on(view::run(&args)).map(success),
+        CoordinatorCommand::View(args) => serve_until_exit(view::run(&args)).map(success),
         CoordinatorCommand::Report(args) => report::run(&args).map(success),
         CoordinatorCommand::Export(args) => export::run(&args).map(success),
         CoordinatorCommand::Figures(args) => figures::run(&args).map(success),

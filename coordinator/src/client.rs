@@ -432,6 +432,17 @@ pub fn block_on<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Res
     block_on_with(tokio::runtime::Runtime::new(), work)
 }
 
+/// Like [`block_on`], for a server after which the process exits.
+///
+/// The runtime is never shut down. Its blocking threads may still wait for a timer, and would panic without it.
+///
+/// # Errors
+/// Fails if the runtime cannot be started or the future fails.
+pub fn serve_until_exit<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+    let runtime = tokio::runtime::Runtime::new().context("start the runtime")?;
+    std::mem::ManuallyDrop::new(runtime).block_on(work)
+}
+
 /// Waits for `work` in a synchronous function that runs within [`block_on`].
 pub fn wait_for<T>(work: impl Future<Output = T>) -> T {
     tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(work))

@@ -16,6 +16,8 @@ pub(super) struct Records {
 /// Where a caveat belongs, and words that each of its wordings has.
 pub(super) enum Expected {
     Run(&'static str),
+    /// It shows wherever a saved conclusion is not computed again.
+    SavedConclusion(&'static str),
     /// It concerns the difference between any two runs.
     Pair(&'static str),
     Comparison(&'static str),
@@ -60,7 +62,9 @@ impl Records {
             Kind::RedrawnAnswers => (json!({"samples_redrawn": 2}), "drawn again"),
             Kind::Unknown => (json!({"warnings": [{"kind": "of_the_future"}]}), "newer release"),
 
-            Kind::MissingLibraries | Kind::DifferentJudges | Kind::ChangedFingerprints | Kind::OtherTries
+            Kind::MissingLibraries => (json!({"failures": {"failed_imports": 2}}), "failed to import"),
+            Kind::UncheckedOutcome => return Expected::SavedConclusion("An older release saved this outcome"),
+            Kind::DifferentJudges | Kind::ChangedFingerprints | Kind::OtherTries
             | Kind::CachedAnswers | Kind::MissingStage | Kind::Crashes | Kind::RefusedPrompts | Kind::EstimatedCosts
             | Kind::WithoutVerdict | Kind::DifferentSettings | Kind::UnretriedModel | Kind::OnlyPublicTests => {
                 return self.cause_in_comparison(kind);
@@ -79,10 +83,7 @@ impl Records {
                 );
                 return Expected::Pair("oldhost");
             }
-            CaveatKind::MissingLibraries => {
-                self.change_baseline(&json!({"failure_message": "ModuleNotFoundError"}));
-                "missing libraries"
-            }
+
             CaveatKind::ChangedFingerprints => {
                 for (run, fingerprint) in [(&mut self.method, "new"), (&mut self.baseline, "old")] {
                     let model = json!({"asked": "m", "model": "m", "system_fingerprints": {fingerprint: 8}});

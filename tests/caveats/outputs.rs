@@ -49,20 +49,20 @@ fn every_output_has_every_caveat() {
         outputs.write(&records);
 
         let name: &str = kind.into();
-        let (Expected::Run(words) | Expected::Pair(words) | Expected::Comparison(words)) = expected;
         assert_has(&manual, &format!("| `{name}` |"));
-        if matches!(expected, Expected::Run(_)) {
-            outputs.check_run(name, words);
+        match expected {
+            Expected::Run(words) => {
+                outputs.check_run(name, words);
+                outputs.check_pair(name, words);
+                outputs.check_comparison(name, words, records);
+            }
+            Expected::Pair(words) => {
+                outputs.check_pair(name, words);
+                outputs.check_comparison(name, words, records);
+            }
+            Expected::Comparison(words) => outputs.check_comparison(name, words, records),
+            Expected::SavedConclusion(words) => outputs.check_saved_conclusion(name, words),
         }
-        if !matches!(expected, Expected::Comparison(_)) {
-            assert_has(&outputs.of_both("compare --format csv"), name);
-            assert_has(&outputs.json_of_both("compare")[0]["caveats"].to_string(), words);
-            assert_has(
-                &outputs.json_of_both("compare --table")["cells"].to_string(),
-                words,
-            );
-        }
-        outputs.check_comparison(name, words, records);
     }
 }
 
@@ -134,6 +134,21 @@ impl Outputs {
         assert_has(&python(&self.fleet.place, &script).stdout, name);
     }
 
+    fn check_pair(&self, name: &str, words: &str) {
+        assert_has(&self.of_both("compare --format csv"), name);
+        assert_has(&self.json_of_both("compare")[0]["caveats"].to_string(), words);
+        assert_has(&self.json_of_both("compare --table")["cells"].to_string(), words);
+    }
+
+    fn check_saved_conclusion(&self, name: &str, words: &str) {
+        self.check_tables(&self.dirs.method, name, words);
+        for command in ["status", "fetch"] {
+            assert_has(&self.fleet.client(&[command, "paper"]).stdout, words);
+        }
+
+        assert!(!self.of_both("compare --table").contains(words));
+    }
+
     fn check_comparison(&self, name: &str, words: &str, mut records: Records) {
         let RunDirs { method, baseline } = &self.dirs;
         for command in ["compare", "compare --format md"] {
@@ -146,6 +161,11 @@ impl Outputs {
             words,
         );
         assert_has(&self.page("/"), words);
+        let figures = self
+            .fleet
+            .place
+            .shell(&format!("coordinator figures {baseline} {method}"));
+        assert_has(&figures.stderr, words);
 
         let row = &self.json_of_both("compare --table")["comparisons"][0];
         assert_eq!(

@@ -5,6 +5,7 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::host::has_sandbox;
 use roundhouse_tests::model_server::{ModelServer, Request, ScriptedResponse};
 use roundhouse_tests::monitoring::page;
@@ -134,7 +135,7 @@ fn experiment_on_terminal_has_one_line_per_run() {
         &ModelServer::start(answer),
         "--config e.toml --method direct",
     );
-    let lines = screen.lines().filter(|line| line.contains(" · "));
+    let lines = screen.lines().filter(|line| line.starts_with('['));
     let lines = Vec::from_iter(lines.filter_map(|line| line.split(", ").next()));
     let expected = [(1, "0.00% (0/2)"), (2, "0.00% (0/2)"), (3, "100.00% (2/2)")]
         .map(|(n, score)| format!("[{n}/3] step-{n} · CodeContests (p.jsonl) · direct: Pass@1 {score}"));
@@ -229,14 +230,59 @@ fn ablation_prints_at_most_ten_messages() {
     if !has_sandbox() {
         return;
     }
+
+    let place = with_ablation();
+    let server = ModelServer::start(answer);
+    assert_quiet_ablation(|flags| screen_of(&place, &server, flags));
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn submitted_ablation_prints_at_most_ten_messages() {
+    if !has_sandbox() {
+        return;
+    }
+
+    let server = ModelServer::start(answer);
+    let mut fleet = Fleet::start_in(with_ablation(), &[], &[]);
+    let endpoint = format!("lab={}", server.url());
+    fleet.join(
+        &[
+            "--role",
+            "gen,eval",
+            "--endpoint",
+            &endpoint,
+            "--method",
+            "mine.py:solve",
+            "--allow-method-args",
+        ],
+        &[],
+    );
+
+    let submit = format!(
+        "timeout 300 coordinator submit --coordinator {} --wait --problems p.jsonl --endpoint lab --lang en",
+        fleet.url
+    );
+    assert_quiet_ablation(|flags| {
+        fleet
+            .place
+            .shell(&on_terminal(&format!("{submit} {flags}")))
+            .stdout
+    });
+}
+
+fn with_ablation() -> TestDir {
     let place = prepared(
         "['step-1', 'step-2', 'small', 'large']
             method = ['direct', 'mine.py:solve', { name = 'mine.py:solve', method-arg = { style = 'terse' } },
                       { name = 'mine.py:solve', method-arg = { style = 'wordy' } }]",
     );
     fs::write(place.path().join("mine.py"), STYLED_METHOD).unwrap();
-    let server = ModelServer::start(answer);
+    place
+}
 
+/// Lets the ablation run out of budget, finishes it, and repeats it.
+fn assert_quiet_ablation(screen_with: impl Fn(&str) -> String) {
     for (budget, expected) in [
         (1, "0 of 2 finished"),
         (
@@ -245,11 +291,9 @@ fn ablation_prints_at_most_ten_messages() {
         ),
         (100_000_000, "has 16 runs, and nothing left to do"),
     ] {
-        let screen = screen_of(
-            &place,
-            &server,
-            &format!("--config e.toml --trust-config --subset 2 --budget-tokens {budget}"),
-        );
+        let screen = screen_with(&format!(
+            "--config e.toml --trust-config --subset 2 --budget-tokens {budget}"
+        ));
 
         let is_message = |line: &&str| {
             ["note: ", "warning: ", "hint: "]
@@ -315,4 +359,26 @@ fn runs_without_budget_print_no_score() {
         .lines()
         .filter(|line| line.starts_with("hint") && line.contains("budget"));
     assert_eq!((ran.code, hints.count()), (Some(3), 1), "{ran:#?}");
+}
+
+#[test]
+fn terminal_names_an_earlier_commands_budget() {
+    if !has_sandbox() {
+        return;
+    }
+
+    let place = prepared("['a', 'b']");
+    let server = ModelServer::start(answer);
+    screen_of(
+        &place,
+        &server,
+        "--config e.toml --method direct --price 1,1 --budget-tokens 1",
+    );
+
+    let screen = screen_of(
+        &place,
+        &server,
+        "--config e.toml --method direct --price 1,1 --budget 5",
+    );
+    assert_has(&screen, "in an earlier command, and it stays in force");
 }

@@ -10,15 +10,51 @@ use roundhouse_core::run::ReportLanguage;
 use roundhouse_proto::diagnostic::Diagnostic;
 
 use crate::model::caveat::{Caveat, CaveatKind, Wording};
+use crate::model::terms::ComparisonTerms;
 use crate::sentences::{EN, Texts, ZH, fill};
 use crate::statistics::retry::Outcome;
 
 /// A finding is minor if it concerns less than this percentage of the samples.
 const NOTABLE_PERCENT: usize = 1;
+/// What also happens now and then in an ordinary run is a caveat only from this percentage on.
+const FREQUENT_PERCENT: usize = 5;
 
 /// Whether an outcome is a win that cannot be taken as it stands.
 pub(crate) fn is_exploratory(outcome: Outcome, caveats: &[Caveat]) -> bool {
     outcome == Outcome::Better && caveats.iter().any(|caveat| caveat.reservation.is_some())
+}
+
+fn is_frequent(samples: usize, total: usize) -> bool {
+    samples > 1 && samples.saturating_mul(100) >= total.saturating_mul(FREQUENT_PERCENT)
+}
+
+impl ComparisonTerms {
+    /// Whether the conclusion was saved with its caveats. Releases up to 0.7 saved none.
+    pub fn has_saved_caveats(&self) -> bool {
+        self.result
+            .as_ref()
+            .is_some_and(|result| result.figures.caveats.is_some())
+    }
+
+    /// Returns the caveats of the saved conclusion.
+    pub fn caveats(&self) -> Vec<Caveat> {
+        let Some(result) = &self.result else {
+            return Vec::new();
+        };
+        let saved = result.figures.caveats.clone();
+        saved.unwrap_or_else(|| of_unchecked(result.figures.outcome))
+    }
+}
+
+/// Returns what stands in for the caveats of a conclusion that was saved without any.
+pub(crate) fn of_unchecked(outcome: Outcome) -> Vec<Caveat> {
+    let mut found = Findings::default();
+    if outcome.is_significant() {
+        found.add(CaveatKind::UncheckedOutcome, |texts| {
+            texts.retry.unchecked_outcome
+        });
+    }
+    found.0
 }
 
 /// Caveats that are being collected, with the minor findings among them.
@@ -89,6 +125,11 @@ impl Wording {
         }
     }
 
+    /// Whether this is `other`, perhaps after a name.
+    pub(crate) fn quotes(&self, other: &Self) -> bool {
+        self == other || self.en.ends_with(&other.capitalised(ReportLanguage::En))
+    }
+
     /// Puts the name of a run or of a side before the text.
     pub(crate) fn about(&self, name: &Self) -> Self {
         Self {
@@ -119,6 +160,22 @@ mod tests {
         };
         assert_eq!(failing(1), [""; 0]);
         assert_eq!(failing(6), ["missing_libraries"]);
+    }
+
+    #[test]
+    fn frequent_samples_without_a_program_are_one_caveat() {
+        let lacking = |samples: usize, warnings: Value| {
+            let failures = json!({"causes": {"no_program": samples}});
+            let summary = json!({"total": 100, "failures": failures, "warnings": warnings});
+            let summary: SummaryDocument =
+                serde_json::from_value(summary).expect("these are keys of a summary");
+            summary.caveats().len()
+        };
+
+        assert_eq!(lacking(4, json!([])), 0);
+        assert_eq!(lacking(25, json!([])), 1);
+        assert_eq!(lacking(25, json!([{"kind": "refused", "samples": 25}])), 1);
+        assert_eq!(lacking(25, json!([{"kind": "refused", "samples": 5}])), 2);
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use clap::Args;
@@ -13,7 +13,7 @@ use roundhouse_results::output::pages::{figure_files, sampling_figure};
 use crate::client::table::print;
 use crate::comparison::{labels, shown, table_of};
 use crate::console::messages::warning;
-use crate::console::warnings;
+
 use crate::flags::labels::LabelArgs;
 use crate::saved_runs::RunPath;
 use crate::saved_runs::library::RunLibrary;
@@ -48,8 +48,9 @@ pub fn run(args: &FiguresArgs) -> anyhow::Result<()> {
         _ => figure_files::for_table(args.lang, &table),
     };
     warn_of_unfinished(&runs);
-    for run in runs.iter().filter(|run| !run.is_superseded) {
-        warnings::print_caveats(&format!("`{}`", shown(&run.path)), &run.path);
+    library.add_comparisons(&mut table, &runs);
+    for (run, caveat) in table.caveats() {
+        warning!("`{}`: {}", shown(Path::new(run)), caveat.diagnostic());
     }
 
     for keys in table.baselines().into_iter().filter(|keys| keys.len() > 1) {

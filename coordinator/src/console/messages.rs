@@ -105,6 +105,13 @@ pub fn print_once(topic: impl Into<String>, message: impl Into<Message>) {
     });
 }
 
+/// Counts the warnings that a terminal has left out since the last call.
+pub fn print_repeats() {
+    if let Some(repeats) = verbosity::take_repeats() {
+        print(repeats);
+    }
+}
+
 /// Prints the messages in `list`, and empties it.
 pub fn print_all(list: &mut MessageList) {
     for entry in list.take() {

@@ -3,20 +3,26 @@
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_runtime::log::{Level, Message, MessageKind};
+use roundhouse_text::number::without_amounts;
 
 /// Beyond this many kinds, every message is shown.
 const KINDS_MAX: usize = 1_000;
 /// A count recalls its warning with at most this many words from each end.
 const RECALLED_WORDS: usize = 8;
+/// A repeat is shown if it names at least this many dollars, and twice as many as before. So a cheap run's estimate does
+/// not hide that of an expensive one.
+const NOTABLE_DOLLARS: f64 = 1.0;
 
 /// The kinds that have been shown, in order.
 #[derive(Default)]
 pub(super) struct Repeats(Vec<ShownKind>);
 
 struct ShownKind {
-    /// The letters of its topic, since counts and amounts vary.
-    letters: String,
+    /// Its topic, without the amounts.
+    topic: String,
     first_text: String,
+    /// The largest sum that a shown message has named.
+    dollars: f64,
     repeats: usize,
 }
 
@@ -30,16 +36,22 @@ impl Repeats {
             MessageKind::Ordinary => &message.text,
             MessageKind::Topic(topic) => topic,
         };
-        let letters = topic.replace(|sign: char| !sign.is_alphabetic(), "");
+        let topic = without_amounts(topic);
+        let dollars = largest_sum(&message.text);
 
-        if let Some(known) = self.0.iter_mut().find(|known| known.letters == letters) {
+        if let Some(known) = self.0.iter_mut().find(|known| known.topic == topic) {
+            if dollars >= NOTABLE_DOLLARS.max(2.0 * known.dollars) {
+                known.dollars = dollars;
+                return true;
+            }
             known.repeats += 1;
             return false;
         }
         if self.0.len() < KINDS_MAX {
             self.0.push(ShownKind {
-                letters,
+                topic,
                 first_text: message.text.clone(),
+                dollars,
                 repeats: 0,
             });
         }
@@ -66,6 +78,13 @@ impl Repeats {
     }
 }
 
+/// Returns the largest number of dollars in a text, or 0.
+fn largest_sum(text: &str) -> f64 {
+    let sums = text.split_whitespace().filter_map(|word| word.strip_prefix('$'));
+    sums.filter_map(|sum| sum.replace(',', "").parse().ok())
+        .fold(0.0, f64::max)
+}
+
 /// Keeps both ends of a warning, since an exception comes last.
 fn recalled(warning: &str) -> String {
     let (text, _) = Diagnostic::from_peer(warning).into_parts();
@@ -74,4 +93,34 @@ fn recalled(warning: &str) -> String {
         words.splice(RECALLED_WORDS..words.len() - RECALLED_WORDS, ["…"]);
     }
     words.join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn much_higher_cost_is_shown_again() {
+        let mut repeats = Repeats::default();
+        let mut admit = |dollars: f64| {
+            let cost = roundhouse_proto::amounts::usd(dollars);
+            repeats.admit(&format!("note: the run takes about {cost}, and 3 more minutes").into())
+        };
+
+        assert!(admit(0.05));
+        assert!(!admit(0.5));
+        assert!(admit(40.0));
+        assert!(!admit(60.0));
+        assert!(admit(1_500.0));
+    }
+
+    #[test]
+    fn names_make_a_new_kind_but_amounts_do_not() {
+        let mut repeats = Repeats::default();
+        let mut admit = |text: &str| repeats.admit(&Message::warning(text));
+
+        assert!(admit("3 samples ($0.25) read `prompt1.txt` for 5s"));
+        assert!(!admit("1,200 samples ($0.90) read `prompt1.txt` for 20s"));
+        assert!(admit("3 samples ($0.25) read `prompt2.txt` for 5s"));
+    }
 }

@@ -23,7 +23,7 @@ use super::verbosity::{self, RunOutput};
 use super::warnings::{self, EarlyWarning};
 use super::{ConcurrencyMode, ProgressCounts, ProgressDisplay as Bars, RunConsole};
 use roundhouse_results::analysis::figures::RunStatistics;
-use roundhouse_results::model::subject::{benchmark_name, method_name};
+use roundhouse_results::model::subject::run_label;
 use roundhouse_results::sentences::Texts;
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 
@@ -72,7 +72,7 @@ impl<W: Write> RunPrinter<W> {
         console.progress = bars.clone();
 
         let title = match &console.shown {
-            RunOutput::Line(place) => Some(format!("{place} {}", title_of(&spec))),
+            RunOutput::Line(place) => Some(format!("{place} {}", run_label(&spec))),
             RunOutput::Everything | RunOutput::Results | RunOutput::Warnings => None,
         };
         let announced = title.clone();
@@ -80,7 +80,7 @@ impl<W: Write> RunPrinter<W> {
         if let Some(title) = &title {
             bars.set_title(title.clone());
         } else if let Some(place) = backlog::held_place() {
-            bars.set_title(format!("{place} {}", title_of(&spec)));
+            bars.set_title(format!("{place} {}", run_label(&spec)));
         }
 
         Self {
@@ -336,15 +336,4 @@ fn explain(topic: &str, note: String) {
     if verbosity::prints_whole_runs() {
         print_once(topic, note);
     }
-}
-
-/// Returns a run's model, benchmark and method.
-fn title_of(spec: &RunSpec) -> String {
-    let rules = spec.data_set.rules();
-    let benchmark = rules
-        .name
-        .clone()
-        .unwrap_or_else(|| benchmark_name(&spec.data_set));
-    let names = [&spec.session.model, &benchmark, &method_name(spec)];
-    names.map(|name| one_line(name, NAME_CHARS_MAX)).join(" · ")
 }

@@ -120,7 +120,7 @@ pub(super) fn admits(message: &Message) -> bool {
 }
 
 /// Returns the message that counts the warnings that a terminal has left out, if there were any.
-pub fn take_repeats() -> Option<Message> {
+pub(super) fn take_repeats() -> Option<Message> {
     std::mem::take(VERBOSITY.lock().repeats()?).into_counts()
 }
 

@@ -136,7 +136,8 @@ pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> 
     let stopping_budget = if tally.is_interrupted() || tally.unfinished().is_empty() {
         RunBudget::default()
     } else {
-        facts::stopping_budget(client, &request.subdirectory).await?
+        let planned: Vec<_> = plan.runs.iter().map(|run| run.setup.built.spec.run).collect();
+        facts::stopping_budget(client, &request.subdirectory, &planned).await?
     };
     let ending = Ending {
         command: &request.command,

@@ -7,6 +7,7 @@ use roundhouse_core::run::{KeptSettings, ModelAt, RunSource, RunSpec};
 use roundhouse_core::runs::sources::{Answerers, SessionProgress};
 use roundhouse_proto::{ExtractionVersion, GenerationMethod, RunId};
 use roundhouse_results::model::measurement::{Aspect, Difference, Measurement};
+use roundhouse_results::model::subject::run_label;
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 
 use super::KnownMethod;
@@ -20,6 +21,8 @@ use crate::request::RunPurpose;
 pub struct KnownRun {
     /// The run's name in messages: its short id on a fleet, or the name of its directory.
     pub name: String,
+    /// Its model, benchmark and method.
+    pub(super) label: String,
     /// The run's id.
     pub id: RunId,
     /// The run's fingerprints.
@@ -140,6 +143,7 @@ impl KnownRun {
 
         Self {
             name: name.to_owned(),
+            label: run_label(spec),
             id: spec.run,
             measurement: Measurement::with_fingerprints(spec, fingerprints.clone()),
             fingerprints,

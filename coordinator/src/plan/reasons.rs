@@ -254,8 +254,8 @@ fn reused_samples(step: &Step) -> String {
     };
 
     format!(
-        "`{}` reuses {at_least}{reused} of {}, drawn since {}, and asks for {at_most}{}{condition}",
-        one_line(&step.run.name, NAME_CHARS_MAX),
+        "the new run of {} reuses {at_least}{reused} of {}, drawn since {}, and asks for {at_most}{}{condition}",
+        step.run.label,
         counted(total, "sample"),
         to_the_second(step.reused.since),
         total - reused

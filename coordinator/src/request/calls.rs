@@ -4,7 +4,7 @@ use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use roundhouse_core::limits::pricing::{MICROS, ModelPrice, RunBudget};
+use roundhouse_core::limits::pricing::{BudgetUnit, MICROS, ModelPrice, RunBudget};
 use roundhouse_core::run::CallLimits;
 
 /// The largest dollar amount accepted in a flag or a file.
@@ -31,6 +31,14 @@ impl CallOptions {
             tokens: self.budget_tokens,
         };
         (budget != RunBudget::default()).then_some(budget)
+    }
+
+    /// Whether a flag sets a budget in this unit.
+    pub fn has_budget_in(&self, unit: BudgetUnit) -> bool {
+        match unit {
+            BudgetUnit::Dollars => self.budget.is_some(),
+            BudgetUnit::Tokens => self.budget_tokens.is_some(),
+        }
     }
 
     /// Returns the call limits, if a flag sets any.

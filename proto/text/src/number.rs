@@ -7,6 +7,13 @@ pub fn seconds(centiseconds: u64) -> String {
     format!("{}.{:02}", centiseconds / 100, centiseconds % 100)
 }
 
+/// Removes the words that are counts or amounts, such as `12`, `$0.50` or `30s`. A name such as `prompt2.txt` stays.
+pub fn without_amounts(text: &str) -> String {
+    let is_amount = |word: &str| word.starts_with(char::is_numeric) || !word.contains(char::is_alphabetic);
+    let words: Vec<&str> = text.split_whitespace().filter(|word| !is_amount(word)).collect();
+    words.join(" ")
+}
+
 /// Converts centiseconds to seconds.
 pub fn seconds_value(centiseconds: u64) -> f64 {
     centiseconds as f64 / 100.0

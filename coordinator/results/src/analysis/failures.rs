@@ -38,6 +38,7 @@ pub struct FailureTally {
     total: usize,
     causes: BTreeMap<FailureCause, usize>,
     exceptions: BTreeMap<String, usize>,
+    failed_imports: usize,
     /// The failures that may be early, keyed by the form of their message.
     groups: BTreeMap<String, FailureGroup>,
 }
@@ -83,6 +84,7 @@ impl FailureTally {
         };
 
         *self.causes.entry(failure.cause).or_default() += 1;
+        self.failed_imports += usize::from(report.is_some_and(has_failed_import));
         if failure.cause == FailureCause::Crash {
             let name = messages::exception_name(&failure.message);
             *self.exceptions.entry(name.to_owned()).or_default() += 1;
@@ -119,6 +121,7 @@ impl FailureTally {
             causes: self.causes.clone(),
             exceptions,
             early,
+            failed_imports: self.failed_imports,
             warning: self.warning(run, percent(early as f64, self.total as f64)),
         }
     }

@@ -255,6 +255,7 @@ pub(crate) fn result(
         copied: ledger::sample_copy(&run.spec, problem),
         failure_cause: None,
         failure_message: String::new(),
+        had_failed_import: false,
         had_cut_off_answer: super::cut_off::has_costly_answer(problem),
         test_count,
         passed_tests,

@@ -28,16 +28,13 @@ fn without_program(
     reason: StopReason,
 ) -> Option<SessionWarning> {
     let remedy = FailureRemedy::for_missing_program(&run.spec, reason)?;
-    let is_covered = failures
-        .warning
-        .as_ref()
-        .is_some_and(|warning| warning.remedy == remedy);
+
     let samples = run
         .problems
         .iter()
         .filter(|problem| problem.outcome == ProblemOutcome::NoProgram(reason))
         .count();
-    if samples == 0 || is_covered {
+    if samples == 0 || failures.advises(remedy) {
         return None;
     }
 

@@ -4,17 +4,12 @@ use roundhouse_proto::Audit;
 use roundhouse_text::line::MESSAGE_CHARS_MAX;
 use roundhouse_text::number::percent;
 
-use super::Findings;
+use super::{Findings, is_frequent};
 use crate::model::caveat::{Caveat, CaveatKind, Wording};
-use crate::model::failures::{ExceptionCount, FailureWarning};
+use crate::model::failures::{FailureRemedy, FailureSummary, FailureWarning};
 use crate::model::method_faults::MethodFaults;
 use crate::model::summary::{JudgeSummary, SummaryDocument};
 use crate::sentences::{file_list, fill, report_line};
-
-/// Answers that were drawn again are a caveat if so many samples have passed with one. An occasional lost connection
-/// stays below that.
-const REDRAWN_PERCENT_MIN: f64 = 5.0;
-const REDRAWN_SAMPLES_MIN: usize = 2;
 
 impl SummaryDocument {
     /// Returns the reasons to doubt the run's score.
@@ -131,8 +126,8 @@ impl SummaryDocument {
         found
             .0
             .extend(failures.warning.as_ref().map(Caveat::from_early_failures));
-        if failures.warning.is_none() && unequal_workers.missing_modules.is_empty() {
-            found.add_missing_modules(&failures.exceptions, *total);
+        if unequal_workers.missing_modules.is_empty() {
+            found.add_failed_imports(failures, *total);
         }
         found.add_audit(*audit);
         found.add_sessions(self);
@@ -226,18 +221,20 @@ impl Findings {
         }
     }
 
-    /// A single sample may have made up its module.
-    fn add_missing_modules(&mut self, exceptions: &[ExceptionCount], total: usize) {
-        let missing = exceptions
+    fn add_failed_imports(&mut self, failures: &FailureSummary, total: usize) {
+        // Older releases have counted only the exceptions.
+        let crashes = failures
+            .exceptions
             .iter()
             .find(|exception| exception.name == "ModuleNotFoundError");
-        if let Some(&ExceptionCount {
-            samples: samples @ 2..,
-            ..
-        }) = missing
-        {
+        let samples = failures
+            .failed_imports
+            .max(crashes.map_or(0, |crashes| crashes.samples));
+
+        // A single sample may have made up its library.
+        if samples > 1 && !failures.advises(FailureRemedy::InstallLibrary) {
             self.add(CaveatKind::MissingLibraries, |texts| {
-                fill(texts.warnings.missing_modules, &[&samples, &total])
+                fill(texts.warnings.failed_imports, &[&samples, &total])
             })
             .concerning(samples, total)
             .hint(|texts| texts.failures.install_library);
@@ -273,9 +270,8 @@ impl Findings {
     }
 
     fn add_redrawn(&mut self, samples: usize, total: usize) {
-        let points = percent(samples as f64, total as f64);
-        if samples >= REDRAWN_SAMPLES_MIN && points >= REDRAWN_PERCENT_MIN {
-            let points = format!("{points:.1}");
+        if is_frequent(samples, total) {
+            let points = format!("{:.1}", percent(samples as f64, total as f64));
             self.add(CaveatKind::RedrawnAnswers, |texts| {
                 fill(texts.warnings.redrawn, &[&points, &samples, &total])
             })

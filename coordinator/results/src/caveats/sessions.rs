@@ -3,9 +3,9 @@
 use roundhouse_proto::amounts::plural;
 use roundhouse_proto::token_limit::limit_in;
 
-use super::Findings;
+use super::{Findings, is_frequent};
 use crate::model::caveat::{CaveatKind, Wording};
-use crate::model::failures::FailureRemedy;
+use crate::model::failures::{FailureCause, FailureRemedy, NO_PROGRAM};
 use crate::model::provenance::Provenance;
 use crate::model::summary::SummaryDocument;
 use crate::model::warnings::{CutOffLoss, SessionWarning};
@@ -16,6 +16,7 @@ impl Findings {
         for &warning in &summary.warnings {
             self.add_session(warning, summary.total);
         }
+        self.add_other_missing_programs(summary);
         if let Some(loss) = summary.cut_off_loss {
             self.add_loss(loss, summary);
         }
@@ -99,11 +100,43 @@ impl Findings {
         }
     }
 
+    /// Counts the samples without a program that no warning explains, such as a chat model's empty answers.
+    fn add_other_missing_programs(&mut self, summary: &SummaryDocument) {
+        let failures = &summary.failures;
+        let mut samples = failures
+            .causes
+            .get(&FailureCause::NoProgram)
+            .copied()
+            .unwrap_or(0);
+
+        for &warning in &summary.warnings {
+            if let SessionWarning::ContextLimit { samples: explained }
+            | SessionWarning::Refused { samples: explained }
+            | SessionWarning::EmptyAnswer {
+                samples: explained, ..
+            } = warning
+            {
+                samples = samples.saturating_sub(explained);
+            }
+        }
+        if let Some(early) = &failures.warning
+            && early.message.starts_with(NO_PROGRAM)
+        {
+            samples = samples.saturating_sub(early.with_message);
+        }
+
+        if is_frequent(samples, summary.total) {
+            self.add(CaveatKind::NoProgram, |texts| {
+                fill(texts.warnings.no_program, &[&samples, &summary.total])
+            })
+            .hint(|texts| texts.warnings.no_program_hint);
+        }
+    }
+
     /// Says what cut-off answers may have cost. It does not repeat another caveat's advice to raise the limit.
     fn add_loss(&mut self, loss: CutOffLoss, summary: &SummaryDocument) {
         let total = summary.total;
-        let early_remedy = summary.failures.warning.as_ref().map(|warning| warning.remedy);
-        let is_advised = early_remedy == Some(FailureRemedy::MoreTokens)
+        let is_advised = summary.failures.advises(FailureRemedy::MoreTokens)
             || summary.warnings.iter().any(SessionWarning::is_about_token_limit);
 
         let points = format!("{:.1}", loss.points_max(total));

@@ -2,6 +2,7 @@
 
 use roundhouse_core::run::ReportLanguage;
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
+use roundhouse_text::number::without_amounts;
 use serde::{Deserialize, Serialize};
 
 /// A caveat. It is saved with its wording, so that Python and other releases can show any kind.
@@ -57,7 +58,6 @@ pub enum CaveatKind {
     JudgedDrafts,
     UntestedRounds,
     RedrawnAnswers,
-
     MissingLibraries,
 
     // Only comparisons have these.
@@ -73,6 +73,7 @@ pub enum CaveatKind {
     DifferentSettings,
     UnretriedModel,
     OnlyPublicTests,
+    UncheckedOutcome,
 
     /// A kind of a newer release.
     #[serde(other)]
@@ -96,8 +97,7 @@ pub struct Wording {
 impl Caveat {
     /// Returns a text that is equal for caveats that differ only in their counts.
     pub fn topic(&self) -> String {
-        let subject = self.subject.as_ref().unwrap_or(&self.text.en);
-        subject.replace(|sign: char| sign.is_ascii_digit(), "")
+        without_amounts(self.subject.as_ref().unwrap_or(&self.text.en))
     }
 
     /// Returns the names of the kinds in a list, each once.

@@ -52,6 +52,12 @@ pub struct ComparisonFigures {
     pub(crate) caveats: Option<Vec<Caveat>>,
 }
 
+impl ComparisonFigures {
+    pub(crate) fn caveats(&self) -> &[Caveat] {
+        self.caveats.as_deref().unwrap_or_default()
+    }
+}
+
 /// Why a comparison cannot tell.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "reason", rename_all = "snake_case")]

@@ -5,6 +5,9 @@ use std::collections::BTreeMap;
 use roundhouse_proto::is_default;
 use serde::{Deserialize, Serialize};
 
+/// How the message about a sample without a program begins.
+pub(crate) const NO_PROGRAM: &str = "no program";
+
 /// Parts of the messages about a missing library.
 const NO_LIBRARY: [&str; 11] = [
     "ModuleNotFoundError",
@@ -30,9 +33,21 @@ pub struct FailureSummary {
     pub exceptions: Vec<ExceptionCount>,
     /// The number of early failures.
     pub early: usize,
+    /// The number of samples that could not import a library. Releases up to 0.7 did not record it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub failed_imports: usize,
     /// Present if there are unusually many of them.
     #[serde(skip_serializing_if = "is_default")]
     pub warning: Option<FailureWarning>,
+}
+
+impl FailureSummary {
+    /// Whether the warning about early failures already gives this advice.
+    pub(crate) fn advises(&self, remedy: FailureRemedy) -> bool {
+        self.warning
+            .as_ref()
+            .is_some_and(|warning| warning.remedy == remedy)
+    }
 }
 
 /// How many samples crashed with one exception.
@@ -109,6 +124,7 @@ pub enum FailureRemedy {
 pub enum Handicap {
     CutOff,
     MissingLibrary,
+    NoProgram,
     Timeout,
 }
 

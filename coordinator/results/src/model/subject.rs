@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use roundhouse_core::run::{DataSet, RunSpec};
+use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -84,6 +85,17 @@ pub(crate) fn arguments_label(arguments: &BTreeMap<String, Value>) -> String {
         });
     }
     pairs.join(", ")
+}
+
+/// Returns a run's model, benchmark and method as one line.
+pub fn run_label(spec: &RunSpec) -> String {
+    let rules = spec.data_set.rules();
+    let benchmark = rules
+        .name
+        .clone()
+        .unwrap_or_else(|| benchmark_name(&spec.data_set));
+    let names = [&spec.session.model, &benchmark, &method_name(spec)];
+    names.map(|name| one_line(name, NAME_CHARS_MAX)).join(" · ")
 }
 
 /// Names the method of a run, with its version and its arguments.

@@ -437,6 +437,9 @@ pub(crate) struct ProblemResult {
     /// Whether the sample did not pass, and has a cut-off answer whose call was not repeated with a higher limit.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) had_cut_off_answer: bool,
+    /// Whether a test failed on an import. The sample need not have crashed, since the import may be in a thread.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) had_failed_import: bool,
     /// The number of tests in the problem, whether or not they ran.
     #[serde(default)]
     pub(crate) test_count: u32,
@@ -529,11 +532,13 @@ impl ProblemResult {
         let is_truncated =
             !self.passed && self.stop_reason.as_deref() == Some(StopReason::Truncated.as_ref());
 
-        if names_missing_library(&self.failure_message) {
+        if self.had_failed_import || names_missing_library(&self.failure_message) {
             Some(Handicap::MissingLibrary)
         } else if self.had_cut_off_answer || is_truncated || self.failure_cause == Some(FailureCause::CutOff)
         {
             Some(Handicap::CutOff)
+        } else if self.failure_cause == Some(FailureCause::NoProgram) {
+            Some(Handicap::NoProgram)
         } else if verdict == Some(Verdict::TimeLimit.into()) {
             Some(Handicap::Timeout)
         } else {

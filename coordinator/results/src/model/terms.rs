@@ -6,7 +6,6 @@ use roundhouse_core::limits::pricing::PriceTable;
 use roundhouse_proto::Digest;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::caveat::Caveat;
 use super::comparison::ComparisonFigures;
 
 /// The file in a method's run directory. A waiting client saves it in the working directory, after the run's id and a dot.
@@ -45,13 +44,6 @@ pub struct ComparisonTerms {
         deserialize_with = "if_readable"
     )]
     pub result: Option<SavedResult>,
-}
-
-impl ComparisonTerms {
-    /// Returns the caveats of the saved conclusion, unless an older release has saved it.
-    pub fn caveats(&self) -> Option<&[Caveat]> {
-        self.result.as_ref()?.figures.caveats.as_deref()
-    }
 }
 
 /// The values of `--baseline-samples` and `--baseline-temperature`.

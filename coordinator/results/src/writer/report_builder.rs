@@ -8,7 +8,7 @@ use roundhouse_core::views::summary::{ProblemSummary, RunSummary};
 use roundhouse_proto::{ProblemSpec, QuarantineReason};
 use serde::de::DeserializeOwned;
 
-use crate::analysis::failures::SampleFailure;
+use crate::analysis::failures::{SampleFailure, has_failed_import};
 use crate::analysis::points::points_of;
 use crate::analysis::retry::{passed_public, public_score};
 use crate::analysis::summary::{document, result};
@@ -102,6 +102,7 @@ impl<'a> ReportBuilder<'a> {
         let run = &self.run.spec;
         let report = report_of(spec, problem, self.blobs)?;
         let failure = SampleFailure::classify(run, spec, problem, report.as_ref());
+        let had_failed_import = failure.is_some() && report.as_ref().is_some_and(has_failed_import);
         let points = points_of(spec, problem, report.as_ref());
 
         let examples = examples_of(spec, problem, self.blobs)?;
@@ -124,6 +125,7 @@ impl<'a> ReportBuilder<'a> {
             groups: groups.unwrap_or_default(),
             passed_public,
             public_score,
+            had_failed_import,
             failure_cause: failure.as_ref().map(|failure| failure.cause),
             failure_message: failure.map(|failure| failure.message).unwrap_or_default(),
             ..result(self.run, self.run_dir, spec, problem, entries, self.blobs)?

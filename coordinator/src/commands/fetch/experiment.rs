@@ -119,12 +119,20 @@ fn print_conclusions(client: &CoordinatorConnection, fetched: &[(&SeenRun, PathB
         .filter(|(_, comparison, _)| comparison.sentence.is_some())
     {
         let file = path.join(CONCLUSION_FILE);
-        let conclusion = fs::read_to_string(&file).with_context(|| format!("read `{}`", file.display()))?;
+        let mut conclusion =
+            fs::read_to_string(&file).with_context(|| format!("read `{}`", file.display()))?;
         note!("the conclusion is saved in `{}`", file.display());
         if let Some(terms) = terms::read(&path.join(TERMS_FILE)) {
             warn_of_deleted_stages(&terms, fetched);
-            if terms.caveats().is_some() {
+            if terms.has_saved_caveats() {
                 concluded.extend([run.run.to_string(), terms.baseline]);
+            } else {
+                conclusion.extend(
+                    terms
+                        .caveats()
+                        .iter()
+                        .map(|caveat| format!("  {}\n", caveat.diagnostic())),
+                );
             }
         }
 

@@ -22,7 +22,7 @@ pub(crate) struct RunBill {
 }
 
 /// What several runs have paid in some period.
-#[derive(Default)]
+#[derive(Default, PartialEq)]
 struct Amount {
     tokens: u64,
     micros: u64,
@@ -36,6 +36,9 @@ pub(super) fn describe(before: &ExperimentBill, now: &ExperimentBill) -> Option<
     let total = Amount::between(&ExperimentBill::new(), now);
     if total.is_nothing() {
         return None;
+    }
+    if paid == total {
+        return Some(format!("this command has spent {paid}"));
     }
 
     Some(format!(

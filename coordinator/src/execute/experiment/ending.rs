@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use roundhouse_core::limits::pricing::{RunBudget, Spending};
+use roundhouse_core::limits::pricing::{BudgetUnit, RunBudget, Spending};
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::shell::shell_path;
 use roundhouse_results::files::summary::SUMMARY_FILE;
@@ -16,6 +16,7 @@ use crate::console::messages::{self, hint, note, notice, printing, warning};
 use crate::console::verbosity;
 use crate::execute::tally::Tally;
 use crate::request::Stages;
+use crate::request::calls::CallOptions;
 use crate::request::command::TypedCommand;
 use crate::saved_runs::read_alone;
 
@@ -41,9 +42,7 @@ impl Ending<'_> {
         plan: &PlanOn<B>,
         tally: &Tally,
     ) -> anyhow::Result<ExitCode> {
-        if let Some(repeats) = verbosity::take_repeats() {
-            messages::print(repeats);
-        }
+        messages::print_repeats();
         if tally.is_interrupted() {
             return Ok(tally.exit_code());
         }
@@ -129,6 +128,11 @@ impl Ending<'_> {
         }
         Ok(tally.exit_code())
     }
+}
+
+/// Whether a run may leave it to the end to say that this budget is used up. The end knows only the command's own limits.
+pub(in crate::execute) fn reports_budget(calls: &CallOptions, unit: BudgetUnit) -> bool {
+    verbosity::is_on_screen() && calls.has_budget_in(unit)
 }
 
 /// Returns the directories of the runs that have a score.

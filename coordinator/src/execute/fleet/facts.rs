@@ -85,18 +85,22 @@ pub(super) async fn bill(
         .collect())
 }
 
-/// Returns a budget that is used up, in the units in which a stored one has stopped any run in `subdirectory`.
+/// Returns a budget that is used up, in the units in which a stored one has stopped any of the `planned` runs or of their
+/// later stages.
 pub(super) async fn stopping_budget(
     client: &CoordinatorConnection,
     subdirectory: &str,
+    planned: &[RunId],
 ) -> anyhow::Result<RunBudget> {
     let mut budget = RunBudget::default();
     for run in list_runs(client, subdirectory).await?.runs {
+        let first_stage = run.later_stage().map_or(run.run, |stage| stage.baseline);
         if let RunState::Paused {
             cause: PauseCause::Budget(unit),
             ..
         } = run.state
             && !run.state.lacks_budget()
+            && planned.contains(&first_stage)
         {
             match unit {
                 BudgetUnit::Dollars => budget.micros = Some(0),

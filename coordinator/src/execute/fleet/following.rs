@@ -23,6 +23,7 @@ use crate::console::messages::{hint, name_of_copy, note, notice};
 use crate::console::run_printer::RunPrinter;
 use crate::console::signals::ShutdownSignals;
 use crate::console::{ProgressCounts, ProgressDisplay, RunConsole, verbosity};
+use crate::execute::experiment::ending::reports_budget;
 use crate::request::{FleetRequest, Reuse};
 
 /// How following a run has ended.
@@ -127,16 +128,14 @@ fn explain_end(
     pass_at_1: f64,
 ) -> ExitCode {
     // Only an experiment's own command raises the budget of all of its runs, and the experiment's end says so.
-    let is_over_budget = matches!(
-        run.state,
-        RunState::Paused {
-            cause: PauseCause::Budget(_),
-            ..
-        }
-    );
-    if is_over_budget && request.is_experiment && run.pause.is_none() {
-        let is_said_later = verbosity::is_on_screen() && request.runs[0].options.calls.budget().is_some();
-        if !is_said_later {
+    if let RunState::Paused {
+        cause: PauseCause::Budget(unit),
+        ..
+    } = run.state
+        && request.is_experiment
+        && run.pause.is_none()
+    {
+        if !reports_budget(&request.runs[0].options.calls, unit) {
             notice!("the run is {}", state(run));
         }
         return exit_code::INCOMPLETE.into();

@@ -215,11 +215,7 @@ impl<'a> LocalRun<'a> {
 
     /// Returns a clause that says where the run's limit in `unit` comes from. It is empty outside an experiment.
     pub(crate) fn budget_origin(self, unit: BudgetUnit) -> &'static str {
-        let calls = &self.request.options.calls;
-        let is_given = match unit {
-            BudgetUnit::Dollars => calls.budget.is_some(),
-            BudgetUnit::Tokens => calls.budget_tokens.is_some(),
-        };
+        let is_given = self.request.options.calls.has_budget_in(unit);
 
         match self.part {
             None => "",

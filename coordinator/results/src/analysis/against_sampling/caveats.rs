@@ -33,8 +33,10 @@ impl SamplingComparison {
 
     /// Adds all caveats but those about handicaps and other tries. The weightiest reservation comes first.
     pub(super) fn add_caveats(&mut self, sides: &Sides<'_>) {
-        self.caveats.extend(self.own_caveats());
-        self.add_those_of_sides(sides);
+        let own = self.own_caveats();
+        let of_sides = caveats_of_sides(sides, &own);
+        self.caveats.extend(own);
+        self.caveats.extend(of_sides);
     }
 
     pub(crate) fn own_caveats(&self) -> Vec<Caveat> {
@@ -181,58 +183,61 @@ impl SamplingComparison {
             found.add(CaveatKind::OnlyPublicTests, |texts| texts.retry.only_public);
         }
     }
+}
 
-    fn add_those_of_sides(&mut self, sides: &Sides<'_>) {
-        let of_method = self.unsaid(ComparedSide::Method, &sides.method);
-        let mut of_baseline = self.unsaid(ComparedSide::Baseline, &sides.baseline);
+fn caveats_of_sides(sides: &Sides<'_>, own: &[Caveat]) -> Vec<Caveat> {
+    let of_method = unsaid(ComparedSide::Method, &sides.method, own);
+    let mut of_baseline = unsaid(ComparedSide::Baseline, &sides.baseline, own);
 
-        let mut named = Vec::new();
-        for (mut name, mut caveat) in of_method {
-            if let Some(twin) = of_baseline
+    let mut named = Vec::new();
+    for (mut name, mut caveat) in of_method {
+        if let Some(twin) = of_baseline
+            .iter()
+            .position(|(_, other)| other.text == caveat.text)
+        {
+            of_baseline.remove(twin);
+            name = Wording::new(|texts| texts.retry.both_sides);
+            caveat.side = None;
+        }
+        named.push((name, caveat));
+    }
+
+    named.extend(of_baseline);
+    named
+        .into_iter()
+        .map(|(name, caveat)| Caveat {
+            text: caveat.text.about(&name),
+            ..caveat
+        })
+        .collect()
+}
+
+/// Returns the caveats of a side's runs, each after the name of its run. It leaves out what the comparison's `own`
+/// caveats or an earlier stage already say.
+fn unsaid(side: ComparedSide, runs: &Side<'_>, own: &[Caveat]) -> Vec<(Wording, Caveat)> {
+    let mut earlier_topics = BTreeSet::new();
+    let mut unsaid = Vec::new();
+
+    for summary in runs.summaries() {
+        let name = match summary.stage {
+            Some(stage) => Wording::new(|texts| fill(texts.retry.stage, &[&stage.number])),
+            None => Wording::new(|texts| side.name(texts)),
+        };
+        for mut caveat in summary.caveats() {
+            caveat.side = Some(side);
+            let has_own = own
                 .iter()
-                .position(|(_, other)| other.text == caveat.text)
-            {
-                of_baseline.remove(twin);
-                name = Wording::new(|texts| texts.retry.both_sides);
-                caveat.side = None;
-            }
-            named.push((name, caveat));
-        }
-
-        for (name, mut caveat) in named.into_iter().chain(of_baseline) {
-            caveat.text = caveat.text.about(&name);
-            self.caveats.push(caveat);
-        }
-    }
-
-    /// Returns the caveats of a side's runs, each after the name of its run. It leaves out what the comparison or an
-    /// earlier stage already says.
-    fn unsaid(&self, side: ComparedSide, runs: &Side<'_>) -> Vec<(Wording, Caveat)> {
-        let mut earlier_topics = BTreeSet::new();
-        let mut unsaid = Vec::new();
-
-        for summary in runs.summaries() {
-            let name = match summary.stage {
-                Some(stage) => Wording::new(|texts| fill(texts.retry.stage, &[&stage.number])),
-                None => Wording::new(|texts| side.name(texts)),
-            };
-            for mut caveat in summary.caveats() {
-                caveat.side = Some(side);
-                let has_own = self
-                    .caveats
-                    .iter()
-                    .any(|own| own.kind == caveat.kind && own.side == caveat.side);
-                let is_new = earlier_topics.insert(caveat.topic()) || summary.stage.is_none();
-                // A crashing worker is a reason of the outcome, whose next step has the whole command.
-                let mut crashing = summary.unequal_workers.crashing.keys();
-                let is_reason = crashing.any(|worker| caveat.text.en.contains(&drain_command(worker)));
-                if is_new && !has_own && !is_reason {
-                    unsaid.push((name.clone(), caveat));
-                }
+                .any(|own| own.kind == caveat.kind && own.side == caveat.side);
+            let is_new = earlier_topics.insert(caveat.topic()) || summary.stage.is_none();
+            // A crashing worker is a reason of the outcome, whose next step has the whole command.
+            let mut crashing = summary.unequal_workers.crashing.keys();
+            let is_reason = crashing.any(|worker| caveat.text.en.contains(&drain_command(worker)));
+            if is_new && !has_own && !is_reason {
+                unsaid.push((name.clone(), caveat));
             }
         }
-        unsaid
     }
+    unsaid
 }
 
 /// Replaces the caveat about other tries, whose number grows with the experiment.

@@ -1,10 +1,10 @@
-//! Finds out whether the losing side's cut-off answers, missing libraries or slower judges could explain an outcome.
+//! Finds out whether the losing side's handicaps, such as cut-off answers or missing libraries, could explain an outcome.
 //!
 //! Each such sample gets the best score that the winner has on its problem, and the test is repeated. So a problem that
 //! both sides fail explains nothing.
 
 use super::Outcome;
-use super::sides::{MissingAs, Side, Sides};
+use super::sides::{Fate, MissingAs, Side, Sides, Try};
 use crate::analysis::judges::RunJudges;
 use crate::model::caveat::{Caveat, CaveatKind, ComparedSide, Wording};
 use crate::model::failures::Handicap;
@@ -23,11 +23,11 @@ pub(super) fn find(sides: &Sides<'_>, outcome: Outcome, flips: SignFlips) -> Vec
     let count = |handicap| {
         loser
             .tries()
-            .filter(|one| one.row.handicap == Some(handicap))
+            .filter(|one| one.handicap() == Some(handicap))
             .count()
     };
 
-    let mut handicaps = vec![Handicap::CutOff, Handicap::MissingLibrary];
+    let mut handicaps = vec![Handicap::CutOff, Handicap::MissingLibrary, Handicap::NoProgram];
     if judges.differ_from(&winners_judges) {
         handicaps.push(Handicap::Timeout);
     }
@@ -52,6 +52,7 @@ pub(super) fn find(sides: &Sides<'_>, outcome: Outcome, flips: SignFlips) -> Vec
         let cause = |texts: &Texts| match handicap {
             Handicap::CutOff => texts.retry.cut_off_answers.to_owned(),
             Handicap::MissingLibrary => texts.retry.missing_libraries.to_owned(),
+            Handicap::NoProgram => texts.retry.missing_programs.to_owned(),
             Handicap::Timeout => fill(
                 texts.retry.timeouts,
                 &[&judges.names(texts), &winners_judges.names(texts)],
@@ -62,6 +63,10 @@ pub(super) fn find(sides: &Sides<'_>, outcome: Outcome, flips: SignFlips) -> Vec
             Handicap::MissingLibrary => (
                 CaveatKind::MissingLibraries,
                 Wording::new(|texts| texts.retry.install_libraries),
+            ),
+            Handicap::NoProgram => (
+                CaveatKind::NoProgram,
+                Wording::new(|texts| texts.retry.restore_programs),
             ),
             Handicap::Timeout => (
                 CaveatKind::DifferentJudges,
@@ -91,6 +96,16 @@ pub(super) fn find(sides: &Sides<'_>, outcome: Outcome, flips: SignFlips) -> Vec
     deciding.into_iter().map(describe).collect()
 }
 
+impl Try<'_> {
+    fn handicap(&self) -> Option<Handicap> {
+        if self.fate == Fate::Refused {
+            Some(Handicap::NoProgram)
+        } else {
+            self.row.handicap
+        }
+    }
+}
+
 impl Side<'_> {
     fn overcome(&mut self, handicaps: &[Handicap], winner: &Side<'_>) {
         for (problem, tries) in &mut self.problems {
@@ -99,8 +114,7 @@ impl Side<'_> {
 
             for one in tries {
                 let is_handicapped = one
-                    .row
-                    .handicap
+                    .handicap()
                     .is_some_and(|handicap| handicaps.contains(&handicap));
                 if is_handicapped && one.sample.score < best {
                     one.sample.score = best;

@@ -14,7 +14,7 @@ use super::{ScoreTable, baselines};
 use crate::analysis::against_sampling::Prices;
 use crate::analysis::against_sampling::caveats::set_tries;
 use crate::analysis::tried_methods::{TriedMethod, other_tries};
-use crate::caveats::is_exploratory;
+use crate::caveats::{is_exploratory, of_unchecked};
 use crate::model::caveat::Caveat;
 use crate::model::comparison::ComparisonFigures;
 
@@ -78,6 +78,37 @@ impl ScoreTable {
             })
         };
         self.comparisons = self.compared.iter().filter_map(row_of).collect();
+    }
+
+    /// Returns the caveats of all scores and comparisons, each after the directory of its run. A run's own caveat is left
+    /// out if one of its comparisons quotes it.
+    pub fn caveats(&self) -> Vec<(&str, &Caveat)> {
+        let mut all = Vec::new();
+        for cell in &self.cells {
+            let involves_run = |row: &&ComparisonRow| {
+                row.method.run == cell.run || row.method.baseline.as_ref() == Some(&cell.run)
+            };
+            let compared = self
+                .comparisons
+                .iter()
+                .filter(involves_run)
+                .flat_map(|row| row.figures.caveats());
+            let unquoted = cell
+                .caveats
+                .iter()
+                .filter(|own| !compared.clone().any(|other| other.text.quotes(&own.text)));
+            all.extend(unquoted.map(|caveat| (cell.run.as_str(), caveat)));
+        }
+
+        for row in &self.comparisons {
+            all.extend(
+                row.figures
+                    .caveats()
+                    .iter()
+                    .map(|caveat| (row.method.run.as_str(), caveat)),
+            );
+        }
+        all
     }
 
     /// Returns the method with the newest conclusion, of those whose baseline is in the table.
@@ -156,7 +187,8 @@ impl ComparedMethod {
 
         // An older conclusion gets the caveats of those of its runs that are at hand.
         let known = figures.caveats.take().or_else(|| compare()?.caveats);
-        let mut caveats = known.unwrap_or_else(|| self.own_caveats.clone());
+        let mut caveats =
+            known.unwrap_or_else(|| [of_unchecked(figures.outcome), self.own_caveats.clone()].concat());
 
         // A reader picks the best row from all tries, including those made after this conclusion.
         let tries = other_tries(&self.run_id, &self.corrected, &source.tried_beside(&self.run));

@@ -223,7 +223,7 @@ impl ScoreTable {
     fn has_largest_lead(&self, row: &ComparisonRow) -> bool {
         let subject = |row: &ComparisonRow| (&self.rows[row.method.row].model, row.method.column);
         let is_sound = |row: &ComparisonRow| {
-            let mut caveats = row.figures.caveats.iter().flatten();
+            let mut caveats = row.figures.caveats().iter();
             let is_doubted = caveats.any(|caveat| caveat.reservation.is_some() && caveat.side.is_some());
             row.figures.outcome != Outcome::CannotTell
                 && row.figures.possible_caches.is_empty()
@@ -262,7 +262,7 @@ impl WordedComparison<'_> {
 
 /// Whether a reservation has its own advice, because fresh samples would not remove it.
 fn has_handicap(figures: &ComparisonFigures) -> bool {
-    let mut caveats = figures.caveats.iter().flatten();
+    let mut caveats = figures.caveats().iter();
     caveats.any(|caveat| caveat.reservation.is_some() && !caveat.hints.is_empty())
 }
 
@@ -295,7 +295,7 @@ fn notes_of(figures: &ComparisonFigures, lang: ReportLanguage) -> Vec<String> {
         notes.push(fill(texts.retry.corrected, &[&figures.methods]));
     }
 
-    for caveat in figures.caveats.iter().flatten() {
+    for caveat in figures.caveats() {
         let is_shortened = caveat.side != Some(ComparedSide::Baseline)
             && shortened.iter().any(|(kind, _)| *kind == caveat.kind);
         if !is_shortened {

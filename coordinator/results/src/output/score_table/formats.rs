@@ -15,7 +15,7 @@ use crate::sentences::EN;
 /// The content of a cell without a run.
 const NO_RUN: &str = "–";
 /// The columns of CSV that follow those of a comparison.
-const LAST_COLUMNS: [&str; 3] = ["method_label", "caveats", "comparison_caveats"];
+const LAST_COLUMNS: [&str; 4] = ["method_label", "caveats", "comparison_caveats", "reservations"];
 /// The columns of a comparison in CSV, each with its key in JSON.
 const COMPARISON_COLUMNS: [(&str, &str); 13] = [
     ("change", "change"),
@@ -165,13 +165,13 @@ impl ScoreTable {
 
     fn last_values(&self, cell: &ScoreCell) -> [String; LAST_COLUMNS.len()] {
         let row = self.comparisons.iter().find(|row| row.method.run == cell.run);
-        let of_comparison = row
-            .and_then(|row| row.figures.caveats.as_deref())
-            .unwrap_or_default();
+        let of_comparison = row.map(|row| row.figures.caveats()).unwrap_or_default();
+        let reservations = of_comparison.iter().filter(|caveat| caveat.reservation.is_some());
         [
             csv::cell(&self.rows[cell.row].method(&EN)),
             Caveat::kinds(&cell.caveats).join(";"),
             Caveat::kinds(of_comparison).join(";"),
+            Caveat::kinds(reservations).join(";"),
         ]
     }
 

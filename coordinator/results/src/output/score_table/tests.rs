@@ -477,7 +477,7 @@ fn cells_show_the_chosen_measure() {
     assert!(cost.latex().contains(r"a & direct & \$1.50 \\"));
     assert!(
         cost.csv()
-            .contains(",2,2,1.5,,,,,true,,false,out/10,cost,,,,,,,,,,,,,,,,,direct,,\r\n")
+            .contains(",2,2,1.5,,,,,true,,false,out/10,cost,,,,,,,,,,,,,,,,,direct,,,\r\n")
     );
     assert_eq!(
         showing("plus").unwrap_err().to_string(),

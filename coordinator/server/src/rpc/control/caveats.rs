@@ -86,7 +86,7 @@ fn parse_summary(file: BufReader<File>) -> Option<Vec<Caveat>> {
 
 fn parse_conclusion(file: BufReader<File>) -> Option<Vec<Caveat>> {
     let terms: ComparisonTerms = serde_json::from_reader(file).ok()?;
-    Some(terms.caveats().unwrap_or_default().to_vec())
+    Some(terms.caveats())
 }
 
 fn to_wire(caveat: &Caveat) -> v1::Caveat {

@@ -18,7 +18,8 @@ use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
 use super::{ForegroundRun, first_failed, unfinished};
 use crate::console::messages::{hint, kept, key_hint, notice, recorded, stuck_hint, suggestion, warning};
-use crate::console::{backlog, exit_code, messages, verbosity};
+use crate::console::{backlog, exit_code, messages};
+use crate::execute::experiment::ending::reports_budget;
 use crate::execute::local::host::deferred;
 
 impl<W: Write> ForegroundRun<'_, W> {
@@ -112,8 +113,7 @@ impl<W: Write> ForegroundRun<'_, W> {
         } else {
             self.run.budget_origin(unit)
         };
-        let is_said_later = verbosity::is_on_screen() && self.run.request.options.calls.budget().is_some();
-        if !is_said_later {
+        if !reports_budget(&self.run.request.options.calls, unit) {
             notice!("the run has stopped: {reason}{origin}");
         }
 
