@@ -9,6 +9,7 @@ mod cli;
 mod cluster;
 mod deploy;
 mod differential;
+mod experiments;
 mod fitting;
 mod hosts;
 mod journey;

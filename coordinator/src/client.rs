@@ -13,6 +13,7 @@ pub mod listing;
 pub(crate) mod live;
 pub(crate) mod live_tables;
 pub mod local_runs;
+pub(crate) mod own_experiment;
 pub mod owner;
 pub mod run_files;
 pub mod run_status;

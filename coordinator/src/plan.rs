@@ -12,6 +12,7 @@ pub mod copies;
 mod current_models;
 pub mod directory;
 mod known;
+pub mod neighbours;
 pub mod older_releases;
 pub mod reasons;
 pub mod renewal;

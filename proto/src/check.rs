@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::method_files::FileContent;
-use crate::{MethodId, ReportedModel};
+use crate::{Digest, MethodId, ReportedModel};
 
 /// The most files in one check.
 pub const CHECKED_FILES_MAX: usize = 20_000;
@@ -59,6 +59,8 @@ pub struct CheckAnswer {
     pub error: Option<String>,
     /// Whether the model reasons, if that was the question.
     pub model_reasons: Option<bool>,
+    /// The source and prompt files below the method's directory. Clients never see them.
+    pub sources: BTreeMap<String, FileContent>,
 }
 
 /// One worker's part in a check.
@@ -81,6 +83,8 @@ pub struct CheckProgress {
     pub refusal: Option<String>,
     /// In the first reply to a question about files: those that stored runs show the method to both read and write.
     pub own_files: Vec<String>,
+    /// In the last reply to such a question: stands for the source that the workers have now.
+    pub source_ticket: Option<Digest>,
 }
 
 /// A model that answers to a name.

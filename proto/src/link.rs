@@ -99,16 +99,23 @@ pub struct EndpointOffer {
     pub unusable: Option<String>,
     /// A hash that is equal among the workers that call the same server. `None` for older releases.
     pub server: Option<u64>,
-    /// For a server of `--serve`, a hash of its command and checkpoint.
+    /// For a server of `--serve`, a hash of its command and checkpoint. For another server on the loopback, a hash of its
+    /// address and its host's name.
     pub command: Option<u64>,
     /// Whether the worker sends a key, so that calls may cost money. Older releases do not say.
     pub has_key: bool,
 }
 
 impl EndpointOffer {
-    /// Identifies the server from one run to the next. The address of `--serve` changes with every start.
+    /// Identifies the server from one run to the next. The address of `--serve` changes with every start, and a loopback
+    /// interface with every reboot.
     pub fn lasting_id(&self) -> Option<u64> {
         self.command.or(self.server)
+    }
+
+    /// Returns the ids that stored answers of this server may have. Release 0.7 has stored `server` for the loopback.
+    pub fn known_ids(&self) -> impl Iterator<Item = u64> + use<> {
+        self.command.into_iter().chain(self.server)
     }
 }
 
@@ -297,6 +304,8 @@ pub enum WorkerMsg {
         is_outage: bool,
         /// For an outage, the API that the model needs instead of the one that was called. Older workers never set it.
         needed_api: Option<ApiFormat>,
+        /// The file in which the worker's copy of the method differs from the one that was submitted.
+        edited_file: Option<String>,
     },
     /// The worker has stopped the job that it held under this lease, and has discarded all of the job's data. Sent in
     /// reply to [`CoordMsg::Cancel`] and [`CoordMsg::Forget`], even if the lease is unknown.

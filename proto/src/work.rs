@@ -67,6 +67,12 @@ pub struct GenerateWork {
     pub skip_cached_answers: bool,
     /// Whether the files that an external method reads are recorded.
     pub records_files: bool,
+    /// The blob of the [`crate::method_files::SourceSnapshot`] to which that method must keep.
+    pub source: Option<Digest>,
+    /// The run's latest records of files, which show what the method writes itself.
+    pub file_records: Vec<Digest>,
+    /// What the next call had used up when the session gave up its slot.
+    pub failed_tries: Option<FailedTries>,
     /// The blob with the replies that earlier versions of that method got for this sample.
     pub earlier_replies: Option<Digest>,
     /// Whether the problem's package has the entry point, and calls the answer's functions.
@@ -87,6 +93,19 @@ pub struct GenerateWork {
     pub prompts: Option<Digest>,
     /// The base model's input. Set only together with [`SessionSettings::completion`].
     pub completion: Option<CompletionPrompt>,
+}
+
+/// How much of its limits a call has used without getting an answer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct FailedTries {
+    /// The number of tries.
+    pub count: u32,
+    /// How many of them hit a rate limit or an overloaded server.
+    pub throttled: u32,
+    /// The total delay between the tries.
+    pub waited_ms: u64,
+    /// The time that counts towards the call's time limit.
+    pub elapsed_ms: u64,
 }
 
 /// Prompt templates that override the built-in ones. The set is stored as a separate blob.

@@ -152,6 +152,7 @@ impl Lab {
                     self.runs.get_mut(&job.run).unwrap().queued_n += 1;
                     let (reason, unaccounted, is_outage, needed_api) = (String::new(), 0, false, None);
                     replies.push(WorkerMsg::Nack {
+                        edited_file: None,
                         lease,
                         reason,
                         unaccounted,

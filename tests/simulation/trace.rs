@@ -131,6 +131,9 @@ pub(crate) fn event(event: &Event) -> String {
         | Event::LimitsRequested { .. }
         | Event::CheckRequested { .. }
         | Event::Repeated { .. }
+        | Event::SourceHashed { .. }
+        | Event::SourceChosen { .. }
+        | Event::SharedBudgetRequested { .. }
         | Event::HoldEnded { .. }
         | Event::HoldsReviewed { .. }
         | Event::ComparisonsChanged { .. }

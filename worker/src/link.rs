@@ -72,6 +72,8 @@ pub struct JobReturn {
     pub is_outage: bool,
     /// For an outage, the API that the model needs instead of the one that was called.
     pub needed_api: Option<ApiFormat>,
+    /// The file in which the method differs from the one that was submitted.
+    pub edited_file: Option<String>,
 }
 
 impl JobReturn {
@@ -81,6 +83,7 @@ impl JobReturn {
             reason,
             unaccounted,
             is_outage: false,
+            edited_file: None,
             needed_api: None,
         }
     }
@@ -93,6 +96,7 @@ impl JobReturn {
             unaccounted: self.unaccounted,
             is_outage: self.is_outage,
             needed_api: self.needed_api,
+            edited_file: self.edited_file,
         }
     }
 }

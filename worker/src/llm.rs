@@ -9,13 +9,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roundhouse_proto::link::{CallEnd, ProbeResult};
+use roundhouse_proto::work::FailedTries;
 use roundhouse_proto::{
     ApiFormat, Failure, FinishReason, RemarkForm, ReportedModel, Sampling, Speaker, Usage,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use strum::{AsRefStr, Display};
+use tokio::sync::oneshot;
 
+use crate::external::EditedFile;
 use crate::llm::progress::{AnswerProgress, ServerActivity};
 use crate::llm::reasoning::LimitRange;
 use crate::llm::relayed::RelayedChat;
@@ -327,6 +330,14 @@ pub enum SessionInterruption {
         /// The number of tries that may have been charged.
         unaccounted: u32,
     },
+    /// The external method is no longer the one that was submitted. This does not count as a failed attempt at the job.
+    #[error("the method's file `{}` was edited", file.name)]
+    Edited {
+        /// The first edited file that the method has read.
+        file: Box<EditedFile>,
+        /// The number of tries that may have been charged.
+        unaccounted: u32,
+    },
     /// The session failed. If the failure is transient, the job is attempted again.
     #[error("{failure}")]
     Failed {
@@ -344,6 +355,7 @@ impl SessionInterruption {
             Self::Withheld { unaccounted }
             | Self::KeyRefused { unaccounted, .. }
             | Self::Outage { unaccounted, .. }
+            | Self::Edited { unaccounted, .. }
             | Self::Failed { unaccounted, .. } => unaccounted,
         }
     }
@@ -377,12 +389,23 @@ pub trait CallGate: Sync {
     /// # Cancel safety
     /// Dropping the future withdraws the request.
     fn enter(&self, call: &ModelCall) -> impl Future<Output = Result<Self::CallPermit, CallWithheld>> + Send;
+
+    /// Returns what a new call had used up before its session gave up its slot.
+    fn take_failed_tries(&self) -> Option<FailedTries> {
+        None
+    }
 }
 
 /// Permission for one try. Dropping it without calling [`CallPermit::ended`] means that the try was cancelled.
 pub trait CallPermit: Send {
     /// Reports how the try ended.
     fn ended(self, end: CallEnd);
+
+    /// Returns a channel that gets a message if the session must give up its slot before the next try.
+    fn dismissal(&self) -> oneshot::Receiver<()> {
+        let (_, closed) = oneshot::channel();
+        closed
+    }
 
     /// Returns where the try records its progress.
     fn progress(&self) -> Arc<AnswerProgress> {

@@ -36,7 +36,8 @@ use self::no_judging::JobPriority;
 #[cfg(not(feature = "judge"))]
 pub(crate) use self::no_judging::JudgingResources;
 use crate::external::{
-    EarlierReplies, InstalledMethod, MethodAttempt, OfferedMethods, ReusingModel, StoredSteps,
+    EarlierReplies, EditedFile, InstalledMethod, MethodAttempt, OfferedMethods, ReusingModel, StoredSteps,
+    SubmittedSource,
 };
 use crate::generate::prompts::PromptTemplates;
 use crate::generate::reference::ReferenceModel;
@@ -81,6 +82,8 @@ enum JobStop {
     Returned(JobReturn),
     /// The endpoint rejected the API key, so the job is returned to the coordinator.
     KeyRefused(JobReturn),
+    /// The method was edited, so the job is returned until the edit is undone.
+    Edited(JobReturn, Box<EditedFile>),
     /// The job failed. Includes the number of calls that returned no reply but may have been billed.
     Failed(Failure, u32),
 }
@@ -105,10 +108,21 @@ impl From<SessionInterruption> for JobStop {
                 reason,
                 unaccounted,
                 is_outage: true,
+                edited_file: None,
                 needed_api,
             }),
             SessionInterruption::Withheld { unaccounted } => {
                 Self::Returned(JobReturn::new(interruption.to_string(), unaccounted))
+            }
+            SessionInterruption::Edited {
+                ref file,
+                unaccounted,
+            } => {
+                let returned = JobReturn {
+                    edited_file: Some(file.name.clone()),
+                    ..JobReturn::new(interruption.to_string(), unaccounted)
+                };
+                Self::Edited(returned, file.clone())
             }
             SessionInterruption::Failed { failure, unaccounted } => Self::Failed(failure, unaccounted),
         }
@@ -127,6 +141,7 @@ impl JobResources {
     pub(crate) async fn run(self: Arc<Self>, mut grants: mpsc::Receiver<JobGrant>) {
         let mut checks = JoinSet::new();
         checks.spawn(Arc::clone(&self).answer_checks());
+        checks.spawn(Arc::clone(&self).report_undone_edits());
 
         while let Some(grant) = grants.recv().await {
             tokio::spawn(Arc::clone(&self).run_in_slot(grant));
@@ -190,6 +205,11 @@ impl JobResources {
             Err(JobStop::Returned(returned) | JobStop::KeyRefused(returned)) => {
                 tracing::info!(reason = returned.reason, "job returned");
                 self.link.return_job(lease, returned).await;
+            }
+            Err(JobStop::Edited(returned, file)) => {
+                tracing::info!(reason = returned.reason, "job returned");
+                self.link.return_job(lease, returned).await;
+                self.methods.watch(*file);
             }
             Err(JobStop::Failed(mut failure, unaccounted)) => {
                 tracing::warn!(error = %failure, "job failed");
@@ -265,6 +285,7 @@ impl JobResources {
             sample: work.sample,
             skip_cached_answers: work.skip_cached_answers,
             has_ended: has_ended.subscribe(),
+            failed_tries: Mutex::new(work.failed_tries),
         };
         let raising = RaisingModel {
             model: connected,
@@ -287,6 +308,7 @@ impl JobResources {
                 .await?;
                 let reusing = ReusingModel::new(&raising, settings, earlier);
 
+                let source = SubmittedSource::load(&work, &self.blobs).await?;
                 let attempt = MethodAttempt {
                     task: &task,
                     method,
@@ -295,6 +317,7 @@ impl JobResources {
                     sample: work.sample,
                     stored: StoredSteps::load(&work.resume, &reports, &self.blobs).await?,
                     records_files: work.records_files,
+                    source: source.as_ref(),
                     has_ended: &has_ended,
                 };
                 attempt.run(&reusing, port).await

@@ -279,6 +279,7 @@ async fn endpoint_is_disabled_before_job_is_returned() {
             reason: reason.to_owned(),
             unaccounted: 0,
             is_outage: false,
+            edited_file: None,
             needed_api: None,
         })
     };
@@ -367,6 +368,7 @@ async fn interrupted_worker_finishes_call_and_returns_jobs() {
         reason: "the worker leaves and takes nothing new".to_owned(),
         unaccounted: 0,
         is_outage: false,
+        edited_file: None,
         needed_api: None,
     };
     assert_eq!(side.receive().await, Some(nack));
@@ -379,6 +381,7 @@ async fn interrupted_worker_finishes_call_and_returns_jobs() {
         reason: "its worker stops".to_owned(),
         unaccounted: 0,
         is_outage: false,
+        edited_file: None,
         needed_api: None,
     };
     assert_eq!(next, Some(returned));
@@ -526,6 +529,7 @@ async fn child_worker_ignores_sigint_and_exits_with_parent() {
         reason: "this worker has no endpoint called `nowhere`".to_owned(),
         unaccounted: 0,
         is_outage: false,
+        edited_file: None,
         needed_api: None,
     };
     assert_eq!(side.receive().await, Some(nack));

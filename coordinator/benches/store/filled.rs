@@ -167,6 +167,8 @@ fn run_record(spec: Digest) -> RunRecord {
         awaits_source: false,
         asked_again: None,
         has_former_limits: false,
+        source: None,
+        shared_budget: None,
         needs_budget: false,
         repeated_unix_us: None,
         comparisons: None,

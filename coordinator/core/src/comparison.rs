@@ -180,30 +180,10 @@ impl Comparison {
         }
     }
 
-    /// Keeps its further runs within the budget of a `later` command for the same experiment.
-    pub fn obey_budget_of(&mut self, later: &Self) {
-        if !self.is_open() || self.experiment != later.experiment || !self.belongs_to(later.owner.as_ref()) {
-            return;
-        }
-
-        // A run of an offline model has no budget.
-        let limit = later
-            .runs
-            .iter()
-            .map(|run| run.settings.calls.budget)
-            .fold(RunBudget::default(), RunBudget::or);
-        let least = |own: Option<u64>, other: Option<u64>| own.into_iter().chain(other).min();
-
-        for ComparedRun { settings, .. } in &mut self.runs {
-            let own = settings.calls.budget;
-            settings.calls.budget = RunBudget {
-                micros: least(own.micros, limit.micros),
-                tokens: least(own.tokens, limit.tokens),
-            };
-            if settings.calls.budget != own {
-                self.revision += 1;
-            }
-        }
+    /// Returns the budget that its command gives. A run of an offline model has none.
+    pub fn budget(&self) -> RunBudget {
+        let budgets = self.runs.iter().map(|run| run.settings.calls.budget);
+        budgets.fold(RunBudget::default(), RunBudget::or)
     }
 
     /// Whether it is time to ask a server again that has not answered the check before a stage.

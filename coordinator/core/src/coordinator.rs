@@ -5,12 +5,12 @@
 
 mod invariants;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use roundhouse_proto::link::{CoordMsg, WorkerMsg};
 use roundhouse_proto::method_files::FileRecords;
-use roundhouse_proto::{JobId, LeaseId, Role, RunId, SessionEvent, WorkerId};
+use roundhouse_proto::{Digest, JobId, LeaseId, Role, RunId, SessionEvent, WorkerId};
 
 use crate::clock::EventTime;
 use crate::effects::Effects;
@@ -112,6 +112,8 @@ pub struct Coordinator {
     pub(crate) queue: JobQueue,
     pub(crate) fleet: Fleet,
     pub(crate) checks: BTreeMap<CheckId, WorkerCheck>,
+    /// The blobs of [`Event::SourceHashed`], the newest first.
+    pub(crate) snapshots: VecDeque<Digest>,
     /// When each draining worker that has a deadline loses its jobs.
     pub(crate) drain_deadlines: BTreeMap<WorkerId, u64>,
     pub(crate) leases: LeaseTable,
@@ -285,6 +287,11 @@ impl Coordinator {
                 owner,
             } => self.submitted(now, spec, spec_blob, owner, effects),
             Event::Repeated { run, unix_us } => self.repeated(run, unix_us, effects),
+            Event::SourceHashed { blob } => self.source_hashed(blob),
+            Event::SourceChosen { run, ticket } => self.source_chosen(now, run, ticket, effects),
+            Event::SharedBudgetRequested { run, budget, caller } => {
+                self.set_shared_budget(run, budget, caller.as_ref(), effects);
+            }
             Event::HoldEnded { spec, spec_blob } => self.hold_ended(now, spec, spec_blob, effects),
             Event::HoldsReviewed { unattended } => self.holds_reviewed(now, &unattended, effects),
             Event::ComparisonsChanged { run, blob } => self.comparisons_changed(run, blob, effects),
@@ -413,7 +420,10 @@ impl Coordinator {
                 self.calls_progressed(now, worker, link, calls, effects);
             }
             WorkerMsg::Checked { lease, answer } => self.check_answered(link, lease, answer),
-            WorkerMsg::MethodsOffered { methods } => self.fleet.offer_methods(link, methods),
+            WorkerMsg::MethodsOffered { methods } => {
+                self.fleet.offer_methods(link, methods);
+                self.forget_edits_on(link);
+            }
             WorkerMsg::Probed { call, result } => self.probed(now, (worker, call), result, effects),
             WorkerMsg::Nack {
                 lease,
@@ -421,6 +431,7 @@ impl Coordinator {
                 unaccounted,
                 is_outage,
                 needed_api,
+                edited_file,
             } => {
                 let Some(id) = self.job_under(link, lease) else {
                     effects.send(link, CoordMsg::Forget { lease });
@@ -429,6 +440,9 @@ impl Coordinator {
 
                 if is_outage {
                     self.note_outage(now, &id, &reason, needed_api);
+                }
+                if let Some(file) = edited_file {
+                    self.note_edit(link, &id, file);
                 }
                 self.job_returned(now, id, lease, reason, unaccounted, effects);
             }

@@ -39,6 +39,16 @@ pub enum Event {
     },
     /// A repeated command has chosen this run, at the given time of its client.
     Repeated { run: RunId, unix_us: i64 },
+    /// This blob has a new snapshot of some method's source, to which a command may refer by its ticket.
+    SourceHashed { blob: Digest },
+    /// A command continues a run with this snapshot. Its planner has checked that no stored sample has read anything else.
+    SourceChosen { run: RunId, ticket: Digest },
+    /// A command sets the budget of a run's experiment. Ignored unless the caller may change all of that experiment's runs.
+    SharedBudgetRequested {
+        run: RunId,
+        budget: RunBudget,
+        caller: Option<Owner>,
+    },
     /// A held run may start. `spec` is not held, and has whatever could only be known now. Ignored for any other run.
     HoldEnded { spec: Arc<RunSpec>, spec_blob: Digest },
     /// No driver is working towards the release of these held runs, but one is for each of the others.

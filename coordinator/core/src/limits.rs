@@ -6,13 +6,14 @@
 //! `open_calls` and the length that `waves` expects of an answer. `broken_answers` charges what arrived in vain.
 
 pub(crate) mod activity;
+pub(crate) mod backoffs;
 mod broken_answers;
 pub(crate) mod call_warnings;
 pub(crate) mod calls;
 pub mod endpoint;
 mod hangs;
 pub(crate) mod health;
-mod limited_slots;
+pub(crate) mod limited_slots;
 pub(crate) mod limiter;
 pub(crate) mod open_calls;
 mod pace;

@@ -112,6 +112,12 @@ pub struct RunRecord {
     /// The budget group of the earlier run that this run adds to. It replaces the group of this run's owner.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub continued_group: Option<BudgetGroup>,
+    /// The budget of the run's group. Every run of the group has a copy, so that any of them can be deleted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shared_budget: Option<SharedBudget>,
+    /// The blob of the [`roundhouse_proto::method_files::SourceSnapshot`] to which the run's method must keep.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<Digest>,
     /// The totals of a run that has ended. They may be outdated while the run has pending files. Older releases ignore
     /// them, and drop them when they reopen the run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -146,6 +152,17 @@ pub struct RunTotals {
     pub unpriced: BTreeMap<String, Usage>,
     pub active_ms: u64,
     pub generation_ms: Option<u64>,
+}
+
+/// What the runs of a group store about their budget.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SharedBudget {
+    /// The limit for all of the group's runs.
+    pub limit: RunBudget,
+    /// The tokens that its deleted runs have spent.
+    pub deleted_tokens: u64,
+    /// Their cost, in microdollars.
+    pub deleted_micros: u64,
 }
 
 /// Identifies the runs that share a budget.

@@ -3,6 +3,7 @@
 
 pub(crate) mod cancel;
 pub(crate) mod delete;
+pub(crate) mod edits;
 mod former_limits;
 pub(crate) mod hold;
 mod identity;

@@ -174,8 +174,6 @@ impl LockedComparisons<'_> {
         for old in earlier {
             if new.replaces(&old) {
                 self.replace(&old, None).await?;
-            } else if old.is_open() {
-                self.update(old.number, |old| old.obey_budget_of(&new)).await?;
             }
         }
         Ok(())

@@ -158,6 +158,16 @@ impl SeenRun {
             .as_ref()
             .is_some_and(|part| part.pauses_comparison)
     }
+
+    /// Returns the baseline that a later stage extends, or else the run itself.
+    pub fn first_stage(&self) -> RunId {
+        self.later_stage().map_or(self.run, |stage| stage.baseline)
+    }
+
+    /// Whether the run or its comparison may still call a model.
+    pub fn may_spend(&self) -> bool {
+        !self.state.is_over() || self.is_in_open_comparison()
+    }
 }
 
 impl RunList {

@@ -1,7 +1,7 @@
 //! The client as an owner of runs: its user name, and the runs that are its own.
 
 use roundhouse_core::Owner;
-use roundhouse_core::limits::pricing::Money;
+use roundhouse_core::limits::pricing::{Money, Spending};
 use roundhouse_proto::RunId;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::wire::{FieldReader, v1};
@@ -24,6 +24,8 @@ pub struct ResolvedRun {
     pub memory_bytes: Option<u64>,
     /// What counts against the run's shared budget. An older coordinator reports nothing.
     pub budget_spent: Money,
+    /// What deleted runs have taken from that budget.
+    pub deleted: Spending,
 }
 
 /// What a coordinator can do that older releases cannot.
@@ -91,6 +93,10 @@ impl CoordinatorConnection {
                 budget_run_count: Some(reply.budget_runs_n),
                 memory_bytes: reply.memory_bytes,
                 budget_spent: Money::from_micros(reply.budget_spent_micros),
+                deleted: Spending {
+                    tokens: reply.deleted_tokens,
+                    cost: Money::from_micros(reply.deleted_micros),
+                },
             }),
             Err(ClientError::Unknown { .. }) => Ok(ResolvedRun {
                 run: asked,
@@ -98,6 +104,7 @@ impl CoordinatorConnection {
                 budget_run_count: None,
                 memory_bytes: None,
                 budget_spent: Money::default(),
+                deleted: Spending::default(),
             }),
             Err(error) => Err(error),
         }

@@ -1,8 +1,9 @@
 //! Describes the runs that a coordinator reports: their states, and what the user can do next.
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 
-use roundhouse_core::views::status::{PauseCause, RunState};
+use roundhouse_core::views::status::{PauseCause, RunState, StallReason};
 use roundhouse_proto::RunId;
 use roundhouse_text::number::percent;
 use roundhouse_text::run_id::{brief, short};
@@ -61,6 +62,7 @@ pub fn next_step(client: &CoordinatorConnection, run: &SeenRun) -> Option<String
             cause: PauseCause::Crashes,
             ..
         } => Some(crash_hint(&command("retry"))),
+        state if state.has_edited_method() => Some(StallReason::EDIT_HINT.to_owned()),
         // The warnings already explain what is wrong with the model or its key.
         RunState::Paused { .. } => Some(format!(
             "the run resumes automatically when a generation worker can use its model again; list the \
@@ -90,16 +92,41 @@ pub fn note_other_comparisons(client: &CoordinatorConnection, runs: &[SeenRun], 
         run.is_in_open_comparison() && run.comparison().is_some_and(SeenComparison::is_working)
     };
 
-    for run in runs
+    let number_of = |run: &SeenRun| run.comparison().map(|comparison| comparison.number);
+    let baseline_of = |run: &&SeenRun| run.experiment.as_ref()?.baseline;
+    let methods: Vec<&SeenRun> = runs
         .iter()
         .filter(goes_on)
         .filter(|run| !known.contains(&run.run))
-    {
-        let name = brief(run.run);
-        notice!("another comparison of this experiment, that of run {name}, still goes on");
+        .collect();
+    let numbers: BTreeSet<_> = methods.iter().map(|run| number_of(run)).collect();
+
+    for number in numbers {
+        let (own, others): (Vec<&SeenRun>, Vec<&SeenRun>) =
+            methods.iter().partition(|run| number_of(run) == number);
+
+        // Cancelling a baseline would also stop the other comparisons that have it.
+        let mut baselines: Vec<RunId> = own.iter().filter_map(baseline_of).collect();
+        baselines.retain(|baseline| {
+            !known.contains(baseline) && others.iter().all(|other| baseline_of(other) != Some(*baseline))
+        });
+        let stages = runs
+            .iter()
+            .filter(|run| !run.state.is_over() && baselines.contains(&run.first_stage()));
+
+        let names: Vec<String> = own
+            .iter()
+            .copied()
+            .chain(stages)
+            .map(|run| brief(run.run))
+            .collect();
+        notice!(
+            "another comparison of this experiment, that of run {}, still goes on",
+            names[0]
+        );
         hint!(
             "if you no longer need it, stop it with `{}`",
-            client.command(&format!("cancel {name}"))
+            client.command(&format!("cancel {}", names.join(" ")))
         );
     }
 }

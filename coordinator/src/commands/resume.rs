@@ -9,21 +9,23 @@ use roundhouse_core::views::status::RunState;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::wire::v1;
 
-use crate::client::ControlClient;
+use crate::client::own_experiment::{OwnExperiment, Target, print_changed};
 use crate::client::run_status::{already_over, hint_next_step, hint_status, state};
 use crate::client::seen::SeenRun;
+use crate::client::{ControlClient, CoordinatorConnection};
 use crate::console::exit_code::{NOTHING_TO_DO, nothing_to_do};
-use crate::console::messages::note;
-use crate::flags::run_at::RunAt;
+use crate::console::messages::{note, suggestion};
+use crate::flags::run_at::{RUN_OR_EXPERIMENT, RunAt};
 use crate::request::calls::{DollarAmount, dollars};
 
 /// Arguments of `coordinator resume`.
 #[derive(Debug, Args)]
+#[command(mut_arg("run", |run| run.help(RUN_OR_EXPERIMENT)))]
 pub struct ResumeArgs {
-    /// New total budget in dollars, including what the run has already spent
+    /// New total budget in dollars, including what the run or its experiment has already spent
     #[arg(long, value_name = "DOLLARS", value_parser = dollars)]
     pub budget: Option<DollarAmount>,
-    /// New total budget in tokens, including what the run has already used
+    /// New total budget in tokens, including what the run or its experiment has already used
     #[arg(long, value_name = "N")]
     pub budget_tokens: Option<u64>,
     /// New maximum of requests per minute to each model
@@ -39,36 +41,29 @@ pub struct ResumeArgs {
     of: RunAt,
 }
 
+impl ResumeArgs {
+    fn has_new_limits(&self) -> bool {
+        self.rpm.is_some() || self.tpm.is_some() || self.max_connections.is_some()
+    }
+
+    fn changes_settings(&self) -> bool {
+        self.budget.is_some() || self.budget_tokens.is_some() || self.has_new_limits()
+    }
+}
+
 /// Resumes the run if a user paused it, or if a new budget lets it continue.
 pub async fn run(args: &ResumeArgs) -> anyhow::Result<ExitCode> {
-    let (client, before) = args.of.find().await?;
-
-    let or_zero = |limit: Option<NonZeroU32>| limit.map_or(0, |limit| limit.get().into());
-    let request = v1::ResumeRequest {
-        run: before.run.into(),
-        budget_micros: args.budget.map(|DollarAmount(micros)| micros),
-        budget_tokens: args.budget_tokens,
-        requests_per_minute: or_zero(args.rpm),
-        tokens_per_minute: or_zero(args.tpm),
-        connections: or_zero(args.max_connections),
+    let client = CoordinatorConnection::new(&args.of.at.options())?;
+    let before = match Target::find(&client, &args.of.run).await? {
+        Target::Run(run) => run,
+        Target::Experiment(experiment) => return resume_all(&client, &experiment, args).await,
     };
-    let status = client.call(ControlClient::resume, request).await?;
 
-    let has_new_limits = args.rpm.is_some() || args.tpm.is_some() || args.max_connections.is_some();
-    if has_new_limits && !status.limits_changed {
-        bail!(
-            Diagnostic::new(
-                "the run keeps its rate limits, because the coordinator is too old to change them"
-            )
-            .hint("use the same release for client and coordinator")
-        );
-    }
-    let after = SeenRun::try_from(status)?;
+    let after = resume(&client, &before, args).await?;
     args.of.print(&after)?;
 
-    let is_changed = args.budget.is_some() || args.budget_tokens.is_some() || has_new_limits;
     let goes_on = after.state == RunState::Active || (after.state.is_over() && after.is_in_open_comparison());
-    if before.pause.is_some() || before.pauses_comparison() || (is_changed && goes_on) {
+    if before.pause.is_some() || before.pauses_comparison() || (args.changes_settings() && goes_on) {
         hint_status(&client, after.run);
         return Ok(ExitCode::SUCCESS);
     }
@@ -83,5 +78,53 @@ pub async fn run(args: &ResumeArgs) -> anyhow::Result<ExitCode> {
         RunState::Complete | RunState::Incomplete { .. } | RunState::Cancelled { .. } => already_over(&after),
     };
     hint_next_step(&client, &after);
+    Ok(code)
+}
+
+async fn resume(client: &CoordinatorConnection, run: &SeenRun, args: &ResumeArgs) -> anyhow::Result<SeenRun> {
+    let or_zero = |limit: Option<NonZeroU32>| limit.map_or(0, |limit| limit.get().into());
+    let request = v1::ResumeRequest {
+        run: run.run.into(),
+        budget_micros: args.budget.map(|DollarAmount(micros)| micros),
+        budget_tokens: args.budget_tokens,
+        requests_per_minute: or_zero(args.rpm),
+        tokens_per_minute: or_zero(args.tpm),
+        connections: or_zero(args.max_connections),
+    };
+    let status = client.call(ControlClient::resume, request).await?;
+
+    if args.has_new_limits() && !status.limits_changed {
+        bail!(
+            Diagnostic::new(
+                "the run keeps its rate limits, because the coordinator is too old to change them"
+            )
+            .hint("use the same release for client and coordinator")
+        );
+    }
+    Ok(SeenRun::try_from(status)?)
+}
+
+async fn resume_all(
+    client: &CoordinatorConnection,
+    experiment: &OwnExperiment<'_>,
+    args: &ResumeArgs,
+) -> anyhow::Result<ExitCode> {
+    let is_affected = |run: &SeenRun| {
+        run.pause.is_some() || run.pauses_comparison() || (args.changes_settings() && run.may_spend())
+    };
+    let resumed = experiment
+        .change(is_affected, async |run| resume(client, run, args).await)
+        .await?;
+    print_changed(args.of.json, &resumed)?;
+
+    let code = if resumed.is_empty() {
+        experiment.nothing_to("resume")
+    } else {
+        ExitCode::SUCCESS
+    };
+    suggestion!(
+        "see the state of its runs with `{}`",
+        experiment.command("status")
+    );
     Ok(code)
 }

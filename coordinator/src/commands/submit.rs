@@ -24,8 +24,8 @@ Repeating the same command does not start a second run: it finds the existing ru
 if `--wait` is given. If only the judging has changed, a new run judges the same answers. To ask the model \
 again, use `--new`.
 
-The coordinator finishes a comparison by itself, with all stages of its baseline. To stop that, pause or cancel any of \
-its runs.
+The coordinator finishes a comparison by itself, with all stages of its baseline. To stop that, give the experiment's \
+name to `pause` or `cancel`.
 
 
 Exit codes: 0 done · 1 error · 2 usage · 3 finished, but some problems have no verdict (with --wait) · 100 \
@@ -68,6 +68,7 @@ pub struct SubmitArgs {
     pub priority: Option<i8>,
     /// Subdirectory of the coordinator's output directory; with `--config` or `--against-sampling`, the experiment's name
     ///
+    /// Runs under one name reuse each other's samples.
     /// Experiments with different names share neither runs nor a budget. An experiment's default name is that of its
     /// file, or `against-sampling_MODEL`.
     #[arg(long, value_name = "NAME", value_parser = directory_name, help_heading = "Output")]

@@ -338,6 +338,11 @@ pub fn stuck_hint(stuck: &StallReason, resume: &str) -> String {
         StallReason::NoMethod { .. } => {
             format!("press Ctrl-C, restore the method's file, then resume with `{resume}`")
         }
+        StallReason::EditedMethod { .. } => {
+            format!(
+                "to finish this run, undo the edit and run `{resume}`; to measure the new version, keep it and repeat your command"
+            )
+        }
         StallReason::NoCheckers => format!("press Ctrl-C, install `g++`, then resume with `{resume}`"),
         StallReason::OtherInterpreters { bound, .. } => {
             format!("press Ctrl-C, then choose a {bound} interpreter: `{resume} --python PATH`")

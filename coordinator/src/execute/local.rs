@@ -16,8 +16,10 @@ mod run;
 mod sharing;
 mod stored;
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use anyhow::Context;
 use roundhouse_core::views::status::RunState;
@@ -47,8 +49,15 @@ pub fn execute(request: &LocalRequest) -> anyhow::Result<ExitCode> {
     }
 
     let problem_cache = ProblemCache::for_output_dir(&runs[0].place.output_dir);
+    let mut sources = BTreeMap::new();
     for run in &mut runs {
         run.place.problem_cache = problem_cache.clone();
+        if let Some(method) = run.options.method.file() {
+            let source = sources
+                .entry(method.path.clone())
+                .or_insert_with(|| Arc::new(stored::method_edits::snapshot(method)));
+            run.place.method_source = Some(Arc::clone(source));
+        }
     }
 
     match (&request.experiment, &runs[..]) {

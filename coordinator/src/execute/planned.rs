@@ -5,11 +5,13 @@ use std::path::Path;
 
 use roundhouse_core::limits::pricing::PriceTable;
 use roundhouse_core::run::{ModelAt, RunSpec};
+use roundhouse_proto::GenerationMethod;
 
 use super::driver::facts::{GrowthTerms, RunOutline};
 use crate::message_list::MessageList;
 use crate::plan::older_releases::protocol;
 use crate::plan::{Action, Reason, Step, reasons};
+use crate::request::method::MethodChoice;
 use crate::request::{RunPurpose, RunRequest};
 use crate::spec::estimate::RunEstimate;
 
@@ -154,7 +156,7 @@ impl<Place, Setup> PlannedRun<Place, Setup> {
 /// Plans each request and its baseline with `add`, and returns the distinct runs. Planning them all before the first one
 /// starts shows a mistake in the last one before it has cost anything.
 pub(super) fn plan_with_baselines<Place: Clone, Setup>(
-    requests: Vec<RunRequest<Place>>,
+    requests: &[RunRequest<Place>],
     messages: &mut MessageList,
     mut add: impl FnMut(
         RunRequest<Place>,
@@ -163,15 +165,19 @@ pub(super) fn plan_with_baselines<Place: Clone, Setup>(
     ) -> anyhow::Result<PlannedRun<Place, Setup>>,
 ) -> anyhow::Result<Vec<PlannedRun<Place, Setup>>> {
     let mut runs = Vec::new();
-    for mut request in requests {
+    for mut request in requests.iter().cloned() {
+        let companion = companion_of(&request, requests);
         request.prepare_for_baseline();
         let measured = add(request, RunPurpose::Measured, messages)?;
         messages.flush();
 
-        let Some(request) = measured.request.baseline_run() else {
+        let Some(mut request) = measured.request.baseline_run() else {
             runs.push(measured);
             continue;
         };
+        if let Some(companion) = companion {
+            request.options.method.baseline_of = Some(Box::new(companion.options.method.clone()));
+        }
         let baseline = add(request, RunPurpose::Baseline, messages)?;
         reasons::name_differences(&measured.step.run, &baseline.step.run, messages);
         runs.extend([measured, baseline]);
@@ -179,6 +185,31 @@ pub(super) fn plan_with_baselines<Place: Clone, Setup>(
 
     runs.retain(|planned| !matches!(planned.step.action, Action::Shared));
     Ok(runs)
+}
+
+/// Returns the row whose baseline a row of `direct` shares. A baseline's programs are patched like those of its method, so
+/// `direct` would otherwise get a second one, only to be compared with itself.
+fn companion_of<'r, Place>(
+    row: &RunRequest<Place>,
+    all: &'r [RunRequest<Place>],
+) -> Option<&'r RunRequest<Place>> {
+    let is_direct = |run: &RunRequest<Place>| {
+        matches!(
+            run.options.method.choice,
+            Some(MethodChoice::BuiltIn(GenerationMethod::Direct))
+        )
+    };
+    if !is_direct(row) {
+        return None;
+    }
+
+    let own = &row.options;
+    all.iter().find(|other| {
+        let theirs = &other.options;
+        let has_same_subject =
+            theirs.model == own.model && theirs.benchmark == own.benchmark && theirs.problems == own.problems;
+        has_same_subject && other.baseline.is_some() && !is_direct(other)
+    })
 }
 
 /// Estimates the samples that `step` has to ask for, `width` at a time. `statements` has the length of each sample's

@@ -143,6 +143,7 @@ impl RunArgs {
     pub fn into_request(self, serve_dir: Option<&Path>) -> RunRequest<Machine> {
         let place = Machine {
             problem_cache: ProblemCache::default(),
+            method_source: None,
             endpoints: self.endpoints.into(),
             serve: self.serve.options(serve_dir.map(Path::to_owned)),
             host: self.host.into(),

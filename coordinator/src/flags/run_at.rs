@@ -8,6 +8,9 @@ use crate::client::find::find;
 use crate::client::seen::SeenRun;
 use crate::client::table::print_json_or;
 
+/// The help of `RUN` in a command that also takes an experiment.
+pub(crate) const RUN_OR_EXPERIMENT: &str = "The run: an id, an id prefix, a run directory, or `last`; or an experiment's name, for all of your runs in it";
+
 /// Arguments that select one of a coordinator's runs and the output format.
 #[derive(Debug, Args)]
 pub struct RunAt {

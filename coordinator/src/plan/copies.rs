@@ -5,9 +5,9 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roundhouse_proto::RunId;
 use roundhouse_proto::check::WorkerAnswer;
 use roundhouse_proto::method_files::FileContent;
+use roundhouse_proto::{Digest, RunId};
 
 use super::{FileState, KnownRun};
 use crate::client::checks::RunInspection;
@@ -21,6 +21,8 @@ pub struct MethodCopies {
     pub runs: BTreeMap<RunId, RecordedRun>,
     /// The files that the coordinator's runs show the method to both read and write.
     pub own_files: BTreeSet<String>,
+    /// Stands for the source that the workers have now. An older coordinator gives none.
+    pub source_ticket: Option<Digest>,
 }
 
 /// A stored run of the method.

@@ -84,7 +84,8 @@ pub struct RunProgress {
     /// The models that have answered, as far as they are known.
     pub answerers: Answerers,
     /// Whether a program has failed on an import.
-    pub has_failed_import: bool,
+    /// `None` if the back end has not looked.
+    pub has_failed_import: Option<bool>,
 }
 
 /// A stored or a planned run.

@@ -115,10 +115,12 @@ fn is_replaced(
 
 /// Whether another interpreter or compiler has judged the run, or other libraries have made an import fail.
 fn has_outdated_verdicts(same: Candidate<'_>, wanted: &KnownRun) -> bool {
-    let has_failed_import = same.progress.is_some_and(|progress| progress.has_failed_import);
+    let may_lack_library = same
+        .progress
+        .is_some_and(|progress| progress.has_failed_import != Some(false));
 
     same.run.differs_in(wanted, &[Aspect::Toolchain])
-        || (has_failed_import && same.run.differs_in(wanted, &[Aspect::Libraries]))
+        || (may_lack_library && same.run.differs_in(wanted, &[Aspect::Libraries]))
 }
 
 /// Whether another run has paid for samples that the `same` one still lacks.

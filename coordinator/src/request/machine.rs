@@ -1,7 +1,9 @@
 //! The options that configure this machine for a run. They are not stored with the run.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
+use roundhouse_proto::method_files::SourceSnapshot;
 use roundhouse_runtime::endpoint::{BaseUrl, EndpointFlag, KeyFileFlag, TokenTimeouts};
 use roundhouse_worker::llm::served::ServeOptions;
 
@@ -28,6 +30,8 @@ pub struct Machine {
     pub record: Option<PathBuf>,
     /// The problems that have been read. The executor gives all runs of a command the same cache.
     pub problem_cache: ProblemCache,
+    /// What the source of the run's method contained when the command began.
+    pub method_source: Option<Arc<SourceSnapshot>>,
 }
 
 impl Machine {

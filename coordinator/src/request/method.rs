@@ -59,6 +59,11 @@ impl FromStr for MethodChoice {
 }
 
 impl MethodOptions {
+    /// Whether the method is external, even if the workers have yet to say which one its name stands for.
+    pub fn is_external(&self) -> bool {
+        !matches!(self.choice, None | Some(MethodChoice::BuiltIn(_)))
+    }
+
     /// Returns the built-in method that the flag selects. An external method takes the other settings of `direct`.
     pub fn built_in(&self) -> Option<GenerationMethod> {
         match self.choice.as_ref()? {

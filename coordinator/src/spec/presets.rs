@@ -228,7 +228,7 @@ fn apply_protocol(settings: &mut SessionSettings, options: &RunOptions, protocol
     // only if the run uses the protocol's method.
     let measured = options.method.baseline_of.as_deref().unwrap_or(&options.method);
     let is_protocol_method =
-        measured.built_in().unwrap_or(settings.method) == protocol.method && measured.external().is_none();
+        measured.built_in().unwrap_or(settings.method) == protocol.method && !measured.is_external();
     if is_protocol_method || is_base_model {
         settings.patch = protocol.patch;
     } else {

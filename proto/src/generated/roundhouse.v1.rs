@@ -1235,6 +1235,9 @@ pub struct CheckAnswer {
     /// Whether the model reasons, if that was the question.
     #[prost(bool, optional, tag = "4")]
     pub model_reasons: ::core::option::Option<bool>,
+    /// For a question about files, the source and prompt files below the method's directory. Clients never see them.
+    #[prost(message, repeated, tag = "5")]
+    pub sources: ::prost::alloc::vec::Vec<FileHash>,
 }
 /// The content of one of a method's files.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1435,6 +1438,15 @@ pub struct GenerateWork {
     /// The models whose calls start at `reasoning_max_tokens`, because the run has raised their limit; at most three.
     #[prost(string, repeated, tag = "43")]
     pub raised_models: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The digest of a JSON blob with the hashes that the method's source had when the run was submitted.
+    #[prost(bytes = "bytes", optional, tag = "44")]
+    pub source: ::core::option::Option<::prost::bytes::Bytes>,
+    /// The digests of the run's latest records of files, which show what the method writes itself.
+    #[prost(bytes = "bytes", repeated, tag = "45")]
+    pub file_records: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// What the session's next call had used up when the session gave up its slot.
+    #[prost(message, optional, tag = "46")]
+    pub failed_tries: ::core::option::Option<FailedTries>,
 }
 /// The prompt for a base model on one problem.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1592,6 +1604,22 @@ pub struct Execution {
     /// Whether the report of an identical program under identical conditions may be reused.
     #[prost(bool, tag = "3")]
     pub reuse: bool,
+}
+/// How much of its limits a call has used without getting an answer.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FailedTries {
+    /// The number of tries.
+    #[prost(uint32, tag = "1")]
+    pub count: u32,
+    /// How many of them hit a rate limit or an overloaded server.
+    #[prost(uint32, tag = "2")]
+    pub throttled: u32,
+    /// The total delay between the tries, in milliseconds.
+    #[prost(uint64, tag = "3")]
+    pub waited_ms: u64,
+    /// The time that counts towards the call's time limit, in milliseconds.
+    #[prost(uint64, tag = "4")]
+    pub elapsed_ms: u64,
 }
 /// A message from a worker to the coordinator.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1783,7 +1811,8 @@ pub struct EndpointOffer {
     /// never see it.
     #[prost(fixed64, optional, tag = "3")]
     pub server: ::core::option::Option<u64>,
-    /// For a server of `--serve`, a hash of its command and checkpoint. Clients never see it.
+    /// For a server of `--serve`, a hash of its command and checkpoint. For another server on the loopback, a hash of its
+    /// address and its host's name. Clients never see it.
     #[prost(fixed64, optional, tag = "4")]
     pub command: ::core::option::Option<u64>,
     /// Whether the worker sends a key, so that calls may cost money; false from an older worker. Clients never see it.
@@ -2017,6 +2046,9 @@ pub struct CallEnded {
     /// answer broke off. Unset if nothing arrived, and from an older worker.
     #[prost(uint64, optional, tag = "7")]
     pub answer_tokens: ::core::option::Option<u64>,
+    /// Set if the call will be tried again, and a CallRefused with this number makes the worker hand its session back.
+    #[prost(message, optional, tag = "8")]
+    pub failed_tries: ::core::option::Option<FailedTries>,
 }
 /// Sent every two seconds while calls are in flight.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2074,6 +2106,9 @@ pub struct Nack {
     /// there is none, and from an older worker. Readers ignore a value that they do not know.
     #[prost(string, optional, tag = "5")]
     pub needed_api: ::core::option::Option<::prost::alloc::string::String>,
+    /// The file in which the worker's copy of the method differs from `GenerateWork.source`; at most 4 KiB.
+    #[prost(string, optional, tag = "6")]
+    pub edited_file: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// The reply to Cancel and Forget: the worker has stopped all work under a lease, and its spool holds nothing for it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2508,6 +2543,12 @@ pub struct ResolveRunReply {
     /// Whether the coordinator and all connected generation workers obey `reasoning_max_tokens`.
     #[prost(bool, tag = "30")]
     pub allows_long_reasoning: bool,
+    /// The tokens that deleted runs have taken from the run's shared budget.
+    #[prost(uint64, tag = "31")]
+    pub deleted_tokens: u64,
+    /// Their cost, in millionths of a dollar.
+    #[prost(uint64, tag = "32")]
+    pub deleted_micros: u64,
 }
 /// Submits a run.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3352,6 +3393,9 @@ pub struct CheckWorkersReply {
     /// In the first reply to a question about files: those that stored runs show the method to both read and write.
     #[prost(string, repeated, tag = "4")]
     pub own_files: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// In the last reply to a question about files: stands for the source that the workers have now; 32 bytes.
+    #[prost(bytes = "bytes", optional, tag = "5")]
+    pub source_ticket: ::core::option::Option<::prost::bytes::Bytes>,
 }
 /// One worker's part in a check.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3401,6 +3445,9 @@ pub struct NoteRepeatRequest {
     /// When the command began, in microseconds since the Unix epoch. Like the start of a run, this is the client's time.
     #[prost(int64, tag = "2")]
     pub unix_us: i64,
+    /// The source with which the run goes on, from `CheckWorkersReply`. If it is unset, the run keeps its own.
+    #[prost(bytes = "bytes", optional, tag = "3")]
+    pub source_ticket: ::core::option::Option<::prost::bytes::Bytes>,
 }
 /// The state of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

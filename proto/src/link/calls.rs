@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::session::Speaker;
+use crate::work::FailedTries;
 
 /// The interval between a worker's reports on its calls in flight.
 pub const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
@@ -75,4 +76,6 @@ pub struct CallEnd {
     pub error: Option<String>,
     /// How the tokens of the answer arrived, if an answer has begun. Older workers do not say.
     pub visibility: Option<OutputVisibility>,
+    /// Set if the call backs off, and its session can give up its slot meanwhile.
+    pub failed_tries: Option<FailedTries>,
 }

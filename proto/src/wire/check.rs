@@ -22,7 +22,13 @@ message! {
 }
 
 message! {
-    CheckAnswer { files: map(CHECKED_FILES_MAX), model: if_present, error: optional(reason), model_reasons }
+    CheckAnswer {
+        files: map(CHECKED_FILES_MAX),
+        model: if_present,
+        error: optional(reason),
+        model_reasons,
+        sources: map(CHECKED_FILES_MAX),
+    }
 }
 
 message! {
@@ -30,8 +36,9 @@ message! {
 }
 
 message! {
-    CheckWorkersReply { answers: each(LEASES_MAX), is_pending, refusal: optional(reason), own_files: texts(CHECKED_FILES_MAX, REASON_MAX_BYTES) }
-    as CheckProgress => { CheckProgress { answers, is_pending, refusal, own_files } }
+    CheckWorkersReply { answers: each(LEASES_MAX), is_pending, refusal: optional(reason), own_files: texts(CHECKED_FILES_MAX, REASON_MAX_BYTES),
+        source_ticket: optional(digest) }
+    as CheckProgress => { CheckProgress { answers, is_pending, refusal, own_files, source_ticket } }
 }
 
 message! {

@@ -7,6 +7,7 @@ use super::{FieldReader, WireError, v1};
 use crate::CaseRules;
 use crate::digest::{Digest, Payload};
 use crate::task::TestSeparation;
+use crate::work::FailedTries;
 use crate::work::{EvaluateWork, Execution, GenerateWork, PromptSet, StartMode, Work};
 
 same_words!(StartMode { Fast, Natural, Fresh });
@@ -16,6 +17,8 @@ message!(Work { kind: oneof } as Work => { kind });
 oneof! {
     Work as work::Kind, wrapping Generate, wrapping Evaluate;
 }
+
+message! { FailedTries { count, throttled, waited_ms, elapsed_ms } }
 
 impl From<GenerateWork> for v1::GenerateWork {
     fn from(work: GenerateWork) -> Self {
@@ -39,6 +42,9 @@ impl From<GenerateWork> for v1::GenerateWork {
             records_files: work.records_files,
             has_driver: work.has_driver,
             earlier_replies: work.earlier_replies.map(Into::into),
+            source: work.source.map(Into::into),
+            file_records: work.file_records.into_iter().map(Into::into).collect(),
+            failed_tries: work.failed_tries.map(Into::into),
             completion: work.completion.map(Into::into),
         }
     }
@@ -72,6 +78,9 @@ impl TryFrom<v1::GenerateWork> for GenerateWork {
             records_files: work.records_files,
             has_driver: work.has_driver,
             earlier_replies: fields.optional_digest("earlier_replies", work.earlier_replies.as_ref())?,
+            source: fields.optional_digest("source", work.source.as_ref())?,
+            file_records: fields.digests("file_records", &work.file_records)?,
+            failed_tries: work.failed_tries.map(TryInto::try_into).transpose()?,
             completion: fields.optional("completion", work.completion)?,
         })
     }

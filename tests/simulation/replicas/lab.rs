@@ -346,6 +346,7 @@ impl Lab {
         self.send(
             link,
             WorkerMsg::Nack {
+                edited_file: None,
                 lease,
                 reason,
                 unaccounted,

@@ -66,6 +66,9 @@ impl World {
             | Event::LimitsRequested { .. }
             | Event::CheckRequested { .. }
             | Event::Repeated { .. }
+            | Event::SourceHashed { .. }
+            | Event::SourceChosen { .. }
+            | Event::SharedBudgetRequested { .. }
             | Event::HoldEnded { .. }
             | Event::HoldsReviewed { .. }
             | Event::ComparisonsChanged { .. }

@@ -191,6 +191,7 @@ impl World {
                 reason,
                 unaccounted,
                 is_outage: false,
+                edited_file: None,
                 needed_api: None,
             },
         });

@@ -16,7 +16,7 @@ use super::installed::InstalledMethod;
 use super::offered::OfferedMethods;
 use super::output::has_several_programs;
 use super::process::{MethodProcess, withheld_variables};
-use super::reads::FileRecorder;
+use super::reads::{EditedFile, FileRecorder, SubmittedSource};
 use super::server::{MethodServer, RequestCounts};
 use super::session::{MethodSession, SessionStop};
 use super::stored::StoredSteps;
@@ -45,11 +45,12 @@ pub(crate) struct MethodAttempt<'a> {
     pub(crate) stored: StoredSteps,
     /// Whether the files that the method reads are recorded.
     pub(crate) records_files: bool,
+    pub(crate) source: Option<&'a SubmittedSource<'a>>,
     /// Set once the method has ended. The model must then refuse the calls that have not been sent yet.
     pub(crate) has_ended: &'a watch::Sender<bool>,
 }
 
-impl MethodAttempt<'_> {
+impl<'a> MethodAttempt<'a> {
     /// Runs the method to its end. The last stored event contains the outcome.
     ///
     /// # Errors
@@ -62,7 +63,15 @@ impl MethodAttempt<'_> {
         model: &impl LanguageModel,
         mut port: P,
     ) -> Result<(), P::Error> {
-        let (mut server, mut process, mut recorder) = match self.start().await {
+        let started = match self.reopen().await {
+            Ok(current) => self.start(&current).await,
+            Err(failure) if failure.class == FailureClass::Job && self.source.is_some() => {
+                let file = Box::new(EditedFile::main_file_of(self.installed));
+                return Err(SessionInterruption::Edited { file, unaccounted: 0 }.into());
+            }
+            Err(failure) => Err(failure),
+        };
+        let (mut server, mut process, mut recorder) = match started {
             Ok(started) => started,
             Err(failure) => {
                 let ending = ending_of(&RequestCounts::default(), Some(crash_of(&failure.message, "")));
@@ -198,14 +207,12 @@ impl MethodAttempt<'_> {
         notes
     }
 
-    /// Starts the method, unless its file has changed. A run must not mix two versions of its method.
-    async fn start(&self) -> Result<(MethodServer, MethodProcess, Option<FileRecorder>), Failure> {
-        let not_started = |error: std::io::Error| self.start_failure(&error);
-
+    /// Opens the main file, unless it has changed. A run must not mix two versions of its method.
+    async fn reopen(&self) -> Result<InstalledMethod, Failure> {
         let InstalledMethod { id, path } = self.installed.clone();
         let reopened = tokio::task::spawn_blocking(move || InstalledMethod::reopen(&id, &path))
             .await
-            .map_err(|error| not_started(error.into()))?;
+            .map_err(|error| self.start_failure(&error.into()))?;
         let current = reopened.map_err(|error| Failure::new(FailureClass::Job, error.to_string()))?;
         if current.id.sha256 != self.method.id.sha256 {
             let message = format!(
@@ -215,9 +222,18 @@ impl MethodAttempt<'_> {
             return Err(Failure::new(FailureClass::Job, message));
         }
 
+        Ok(current)
+    }
+
+    async fn start(
+        &self,
+        current: &InstalledMethod,
+    ) -> Result<(MethodServer, MethodProcess, Option<FileRecorder<'a>>), Failure> {
+        let not_started = |error: std::io::Error| self.start_failure(&error);
+
         let recorder = self
             .records_files
-            .then(|| FileRecorder::create(&current.path, Arc::clone(self.methods)));
+            .then(|| FileRecorder::create(&current.path, Arc::clone(self.methods), self.source));
         let recorder = recorder
             .transpose()
             .map_err(std::io::Error::other)
@@ -226,7 +242,7 @@ impl MethodAttempt<'_> {
         let server = MethodServer::start().await.map_err(not_started)?;
         let model = self.task.settings.model_of(Speaker::Coder);
         let process =
-            MethodProcess::start(&current, &server, model, recorder.as_ref()).map_err(not_started)?;
+            MethodProcess::start(current, &server, model, recorder.as_ref()).map_err(not_started)?;
         Ok((server, process, recorder))
     }
 

@@ -10,9 +10,12 @@ use roundhouse_runtime::log::Message;
 
 use super::function::missing_interpreter;
 use super::installed::{InstalledMethod, MethodFileError};
-use super::reads::MethodPlace;
+use super::reads::{EditedFile, MethodPlace, OwnWrites};
 use super::traced::TracedFiles;
 use crate::log::print_message;
+
+/// The most edits whose undoing a worker looks for.
+const WATCHED_MAX: usize = 64;
 
 /// The methods that the operator has installed on this worker.
 pub(crate) struct OfferedMethods {
@@ -22,6 +25,9 @@ pub(crate) struct OfferedMethods {
     /// The main files that were below the working directory when the worker started.
     began_in_working_dir: BTreeSet<PathBuf>,
     traced: Mutex<TracedFiles>,
+    pub(super) own_writes: Mutex<OwnWrites>,
+    /// The edits for which runs may be waiting, the oldest first.
+    watched: Mutex<Vec<EditedFile>>,
 }
 
 impl OfferedMethods {
@@ -32,6 +38,8 @@ impl OfferedMethods {
             current: Mutex::new(installed.to_vec()),
             began_in_working_dir: BTreeSet::new(),
             traced: Mutex::default(),
+            own_writes: Mutex::default(),
+            watched: Mutex::default(),
         }
     }
 
@@ -74,7 +82,37 @@ impl OfferedMethods {
                 Err(_) => {}
             }
         }
-        *self.current.lock() = current;
+        let before = std::mem::replace(&mut *self.current.lock(), current.clone());
+        for edited in before.iter().filter(|method| !current.contains(method)) {
+            self.watch(EditedFile::main_file_of(edited));
+        }
+    }
+
+    /// Begins to look whether an edit is undone.
+    pub(crate) fn watch(&self, edit: EditedFile) {
+        let mut watched = self.watched.lock();
+        watched.retain(|other| *other != edit);
+        watched.push(edit);
+        if watched.len() > WATCHED_MAX {
+            watched.remove(0);
+        }
+    }
+
+    /// Forgets the edits that are undone, and returns whether there were any.
+    pub(crate) fn forget_undone_edits(&self) -> bool {
+        let mut undone = self.watched.lock().clone();
+        undone.retain(EditedFile::is_undone);
+
+        self.watched.lock().retain(|edit| !undone.contains(edit));
+        !undone.is_empty()
+    }
+
+    /// Hashes the source and the prompts below a method's directory.
+    pub(crate) fn hash_sources(&self, wanted: &MethodId) -> BTreeMap<String, FileContent> {
+        let place = self
+            .find(wanted)
+            .and_then(|method| MethodPlace::new(&method.path).ok());
+        place.map(|place| place.hash_sources()).unwrap_or_default()
     }
 
     /// Finds the method that runs the sessions of `wanted`. Two directories may have the same main file beside different

@@ -73,7 +73,7 @@ impl MethodProcess {
         installed: &InstalledMethod,
         server: &MethodServer,
         model: &str,
-        recorder: Option<&FileRecorder>,
+        recorder: Option<&FileRecorder<'_>>,
     ) -> io::Result<Self> {
         let mut variables = environment(std::env::vars_os(), &server.url, &server.token, model);
         let (mut command, runner) = match &installed.id.function {

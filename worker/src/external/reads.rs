@@ -3,8 +3,13 @@
 //! An audit hook in the method's interpreter (`reads/sitecustomize.py`) lists them in a file. `trace` reads that list,
 //! and `content` hashes the files. They are stored before the method's next request is served, so a run that is killed
 //! still knows the files behind each of its calls. Nothing here decides whether a run is reused.
+//!
+//! `sources` hashes the files before a run begins. A sample that reads an edited one stops at once (`edits`), and that read
+//! is not stored.
 
 mod content;
+mod edits;
+mod sources;
 mod trace;
 
 use std::ffi::OsString;
@@ -21,6 +26,9 @@ use tempfile::TempDir;
 use tokio::process::Command;
 
 pub use self::content::MethodPlace;
+pub use self::edits::EditedFile;
+pub(super) use self::edits::OwnWrites;
+pub(crate) use self::edits::SubmittedSource;
 use self::trace::TraceReader;
 use super::function::interpreter_of;
 use super::installed::InstalledMethod;
@@ -34,7 +42,12 @@ const HOOK_FILE: &str = "sitecustomize.py";
 const INTERIM_EVENTS_MAX: usize = 8;
 
 /// The recorder of one attempt. Dropping it removes its temporary directory.
-pub(super) struct FileRecorder {
+pub(super) struct FileRecorder<'a> {
+    source: Option<&'a SubmittedSource<'a>>,
+    /// What has been read and checked, but not stored.
+    unstored: MethodFiles,
+    /// Once this is set, nothing more is stored, since another version has chosen the files.
+    edited: Option<EditedFile>,
     directory: TempDir,
     reader: Arc<Mutex<TraceReader>>,
     main_file: PathBuf,
@@ -44,8 +57,12 @@ pub(super) struct FileRecorder {
     is_partial: bool,
 }
 
-impl FileRecorder {
-    pub(super) fn create(main_file: &Path, methods: Arc<OfferedMethods>) -> io::Result<Self> {
+impl<'a> FileRecorder<'a> {
+    pub(super) fn create(
+        main_file: &Path,
+        methods: Arc<OfferedMethods>,
+        source: Option<&'a SubmittedSource<'a>>,
+    ) -> io::Result<Self> {
         let place = MethodPlace::new(main_file)?;
         let directory = tempfile::Builder::new()
             .prefix("roundhouse-reads-")
@@ -56,9 +73,15 @@ impl FileRecorder {
         symlink(place.dir(), directory.path().join("method"))?;
         let trace = File::create_new(directory.path().join("trace"))?;
 
+        let reader = Arc::new(Mutex::new(TraceReader::new(place, trace)));
+        methods.own_writes.lock().follow(&reader);
+
         Ok(Self {
+            source,
+            unstored: MethodFiles::default(),
+            edited: None,
             directory,
-            reader: Arc::new(Mutex::new(TraceReader::new(place, trace))),
+            reader,
             main_file: main_file.to_owned(),
             methods,
             event_count: 0,
@@ -117,21 +140,22 @@ impl FileRecorder {
 
     /// Stores the files that the running method has read since the last call.
     pub(super) async fn store_news<P: SessionPort>(&mut self, port: &mut P) -> Result<(), P::Error> {
+        self.read(|_| {}).await?;
         if self.event_count >= INTERIM_EVENTS_MAX {
             return Ok(());
         }
-
-        let news = self.read(|_| {}).await?;
-        self.store(&news, port).await
+        self.store(port).await
     }
 
     /// Stores the rest, once the method has ended in any way.
     pub(super) async fn finish<P: SessionPort>(mut self, port: &mut P) -> Result<(), P::Error> {
-        let news = self.read(TraceReader::finish).await?;
-        self.store(&news, port).await
+        let read = self.read(TraceReader::finish).await;
+        self.methods.own_writes.lock().remember(&self.reader);
+        read?;
+        self.store(port).await
     }
 
-    async fn read(&self, then: fn(&mut TraceReader)) -> Result<MethodFiles, SessionInterruption> {
+    async fn read(&mut self, then: fn(&mut TraceReader)) -> Result<(), SessionInterruption> {
         let reader = Arc::clone(&self.reader);
         let methods = Arc::clone(&self.methods);
         let main_file = self.main_file.clone();
@@ -147,24 +171,69 @@ impl FileRecorder {
         });
 
         let news: io::Result<MethodFiles> = reading.await.unwrap_or_else(|error| Err(error.into()));
-        news.map_err(|error| {
-            let message = format!("read the list of the method's files: {error}");
-            Failure::new(FailureClass::InfraRetry, message).into()
-        })
+        let mut news = news.map_err(unreadable)?;
+
+        if let Some(source) = self.source {
+            self.refuse_edits(source, &news).await?;
+            // The sample has read the submitted content, whatever has become of the file since.
+            let reader = self.reader.lock();
+            news.edited
+                .retain(|path| !source.snapshot.files.contains_key(&reader.name_of(path)));
+        }
+
+        self.unstored.is_partial = news.is_partial;
+        self.unstored.merge(news);
+        Ok(())
     }
 
-    async fn store<P: SessionPort>(&mut self, news: &MethodFiles, port: &mut P) -> Result<(), P::Error> {
+    async fn refuse_edits(
+        &mut self,
+        source: &SubmittedSource<'_>,
+        news: &MethodFiles,
+    ) -> Result<(), SessionInterruption> {
+        let changed: Vec<_> = news
+            .read
+            .iter()
+            .filter(|file| source.snapshot.contradicts(file))
+            .cloned()
+            .collect();
+        if self.edited.is_none() && !changed.is_empty() {
+            let methods = Arc::clone(&self.methods);
+            let reading = tokio::task::spawn_blocking(move || methods.own_writes.lock().so_far());
+            self.edited = source
+                .first_edit(changed, reading.await.map_err(unreadable)?)
+                .await?;
+        }
+
+        match self.edited.clone() {
+            Some(file) => Err(SessionInterruption::Edited {
+                file: Box::new(file),
+                unaccounted: 0,
+            }),
+            None => Ok(()),
+        }
+    }
+
+    async fn store<P: SessionPort>(&mut self, port: &mut P) -> Result<(), P::Error> {
+        let news = std::mem::take(&mut self.unstored);
         if news.is_empty() && news.is_partial == self.is_partial {
             return Ok(());
         }
 
         self.event_count += 1;
         self.is_partial = news.is_partial;
-        let blob = serde_json::to_vec(news).expect("its keys are texts");
+        let blob = serde_json::to_vec(&news).expect("its keys are texts");
         let files = Digest::compute(&blob);
         port.store(SessionEvent::FilesRead { files }, vec![blob.into()])
             .await
     }
+}
+
+fn unreadable(error: impl std::fmt::Display) -> Failure {
+    Failure::new(
+        FailureClass::InfraRetry,
+        format!("read the list of the method's files: {error}"),
+    )
 }
 
 /// Whether `interpreter` is a Python with `-E`, `-I` or `-S`.

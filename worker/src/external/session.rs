@@ -146,7 +146,7 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
     pub(super) async fn serve<T>(
         &mut self,
         requests: &mut mpsc::Receiver<MethodRequest>,
-        mut recorder: Option<&mut FileRecorder>,
+        mut recorder: Option<&mut FileRecorder<'_>>,
         end: impl Future<Output = T>,
     ) -> Result<T, SessionStop<P::Error>> {
         let mut end = std::pin::pin!(end);

@@ -49,6 +49,8 @@ struct PendingCalls {
     /// an earlier process.
     last_number: u64,
     unsent: VecDeque<WorkerMsg>,
+    /// The calls that back off, by the numbers of their failed tries.
+    backing_off: BTreeMap<u64, oneshot::Sender<()>>,
 }
 
 /// Tracks a worker's model calls and their permits.
@@ -67,6 +69,7 @@ impl Default for PendingCalls {
             broken: BTreeMap::new(),
             last_number: uuid::Uuid::new_v4().as_u64_pair().0,
             unsent: VecDeque::new(),
+            backing_off: BTreeMap::new(),
         }
     }
 }
@@ -143,6 +146,9 @@ impl CallPermits {
 
     pub(super) fn refuse(&self, call: u64) {
         drop(self.take_permit(call));
+        if let Some(dismissal) = self.calls.lock().backing_off.remove(&call) {
+            let _ = dismissal.send(());
+        }
     }
 
     /// Passes on an order, unless an earlier one is still waiting. The coordinator repeats an order that has no effect.
@@ -248,6 +254,14 @@ impl Drop for FleetPass {
 impl CallPermit for FleetPass {
     fn ended(mut self, end: CallEnd) {
         self.end = end;
+    }
+
+    fn dismissal(&self) -> oneshot::Receiver<()> {
+        let (sender, receiver) = oneshot::channel();
+        let backing_off = &mut self.permits.calls.lock().backing_off;
+        backing_off.retain(|_, other| !other.is_closed());
+        backing_off.insert(self.call, sender);
+        receiver
     }
 
     fn progress(&self) -> Arc<AnswerProgress> {

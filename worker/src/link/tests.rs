@@ -468,6 +468,7 @@ fn nack(seq: u64) -> WorkerMsg {
         reason: "401".to_owned(),
         unaccounted: 2,
         is_outage: false,
+        edited_file: None,
         needed_api: None,
     }
 }

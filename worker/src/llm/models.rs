@@ -152,10 +152,10 @@ impl ModelClients {
     }
 
     /// Describes the endpoints for the coordinator, sorted by name. `loopback_id` identifies this worker's loopback interface.
-    pub fn offers(&self, loopback_id: &str) -> Vec<EndpointOffer> {
+    pub fn offers(&self, loopback_id: &str, host: &str) -> Vec<EndpointOffer> {
         self.by_endpoint
             .values()
-            .map(|model| model.offer(loopback_id))
+            .map(|model| model.offer(loopback_id, host))
             .collect()
     }
 }

@@ -145,17 +145,18 @@ impl RemoteModel {
         self.endpoint.name.as_str()
     }
 
-    /// Describes the endpoint for the coordinator. A loopback address names another server for each `loopback_id`.
-    pub fn offer(&self, loopback_id: &str) -> EndpointOffer {
+    /// Describes the endpoint for the coordinator. A loopback address names another replica for each `loopback_id`, but
+    /// its stored answers stay valid for as long as the `host` keeps its name.
+    pub fn offer(&self, loopback_id: &str, host: &str) -> EndpointOffer {
         let url = &self.endpoint.url;
         let scope = if url.is_loopback() { loopback_id } else { "" };
-        let digest = Digest::compute(format!("{url} {scope}").as_bytes());
+        let id_within = |scope: &str| Digest::compute(format!("{url} {scope}").as_bytes()).truncated();
 
         EndpointOffer {
             name: self.name().to_owned(),
             unusable: None,
-            server: Some(digest.truncated()),
-            command: None,
+            server: Some(id_within(scope)),
+            command: url.is_loopback().then(|| id_within(host)),
             has_key: self.endpoint.key.is_some(),
         }
     }

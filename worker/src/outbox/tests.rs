@@ -80,6 +80,7 @@ fn restarted(lease: LeaseId) -> WorkerMsg {
         reason: "its worker was restarted".to_owned(),
         unaccounted: 1,
         is_outage: false,
+        edited_file: None,
         needed_api: None,
     }
 }
@@ -425,6 +426,7 @@ async fn job_is_returned_after_last_ack() {
         reason: "401".to_owned(),
         unaccounted: 3,
         is_outage: false,
+        edited_file: None,
         needed_api: None,
     };
     assert!(outbox.change(|messages| messages.close(lease(1), Some(&nack))));

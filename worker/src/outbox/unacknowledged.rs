@@ -178,6 +178,7 @@ impl PendingMessages {
                 // A model call may have been in flight, and may have been billed.
                 unaccounted: 1,
                 is_outage: false,
+                edited_file: None,
                 needed_api: None,
             });
             lease_messages.file = Some(StoredFile {

@@ -14,6 +14,9 @@ use super::JobResources;
 /// that it has forgotten.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
+/// How often a worker looks whether an edit is undone.
+const UNDO_POLL_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Keeps an older list of methods from overtaking a newer one.
 static OFFERING: Mutex<()> = Mutex::const_new(());
 
@@ -32,20 +35,41 @@ impl JobResources {
         }
     }
 
+    /// Offers the methods again whenever an edit is undone, which wakes the runs that have waited for that.
+    pub(super) async fn report_undone_edits(self: Arc<Self>) {
+        loop {
+            let methods = Arc::clone(&self.methods);
+            let is_undone = spawn_blocking(move || methods.forget_undone_edits()).await;
+
+            // The pause comes first, so that the offer follows the return of the session that has found the edit.
+            tokio::time::sleep(UNDO_POLL_INTERVAL).await;
+            if is_undone.unwrap_or(false) {
+                self.offer_methods_again().await;
+            }
+        }
+    }
+
+    async fn offer_methods_again(&self) {
+        let methods = Arc::clone(&self.methods);
+        let _offering = OFFERING.lock().await;
+        if spawn_blocking(move || methods.reopen()).await.is_ok() {
+            self.link.offer_methods(self.methods.ids()).await;
+        }
+    }
+
     async fn answer(&self, lease: LeaseId, question: CheckQuestion) -> CheckAnswer {
         let methods = Arc::clone(&self.methods);
         let mut answer = CheckAnswer::default();
 
         match question {
-            CheckQuestion::Methods => {
-                let _offering = OFFERING.lock().await;
-                if spawn_blocking(move || methods.reopen()).await.is_ok() {
-                    self.link.offer_methods(self.methods.ids()).await;
-                }
-            }
+            CheckQuestion::Methods => self.offer_methods_again().await,
             CheckQuestion::Files { method, names, .. } => {
-                let hashing = spawn_blocking(move || methods.hash_files(&method, names));
-                answer.files = hashing.await.unwrap_or_default();
+                let hashing = spawn_blocking(move || CheckAnswer {
+                    files: methods.hash_files(&method, names),
+                    sources: methods.hash_sources(&method),
+                    ..CheckAnswer::default()
+                });
+                answer = hashing.await.unwrap_or_default();
             }
             CheckQuestion::Model(question) => match self.check_model(lease, &question).await {
                 Ok(found) => answer = found,

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use parking_lot::Mutex;
+use roundhouse_proto::work::FailedTries;
 use roundhouse_proto::{LeaseId, Recording, SessionSettings};
 use tokio::sync::watch;
 
@@ -43,6 +45,8 @@ pub(super) struct ConnectedModel<'a> {
     pub(super) skip_cached_answers: bool,
     /// Whether the session needs no further answers.
     pub(super) has_ended: watch::Receiver<bool>,
+    /// See [`CallGate::take_failed_tries`].
+    pub(super) failed_tries: Mutex<Option<FailedTries>>,
 }
 
 impl<'a> ConnectedModel<'a> {
@@ -65,6 +69,7 @@ impl LanguageModel for ConnectedModel<'_> {
 
         let gate = SessionGate {
             fleet: self.slots.link.gate(self.lease),
+            failed_tries: &self.failed_tries,
             has_ended: self.has_ended.clone(),
         };
         let gated = GatedModel { model: server, gate };
@@ -89,13 +94,18 @@ impl LanguageModel for ConnectedModel<'_> {
 }
 
 /// Waits for the coordinator's permit, unless the session ends first.
-struct SessionGate {
+struct SessionGate<'a> {
     fleet: FleetGate,
+    failed_tries: &'a Mutex<Option<FailedTries>>,
     has_ended: watch::Receiver<bool>,
 }
 
-impl CallGate for SessionGate {
+impl CallGate for SessionGate<'_> {
     type CallPermit = FleetPass;
+
+    fn take_failed_tries(&self) -> Option<FailedTries> {
+        self.failed_tries.lock().take()
+    }
 
     async fn enter(&self, call: &ModelCall) -> Result<FleetPass, CallWithheld> {
         let mut has_ended = self.has_ended.clone();

@@ -330,6 +330,9 @@ pub(crate) fn session(seq: u64, endpoint: Option<&str>) -> JobGrant {
         work: Work::Generate(GenerateWork {
             skip_cached_answers: false,
             records_files: false,
+            source: None,
+            file_records: Vec::new(),
+            failed_tries: None,
             raised_models: Vec::new(),
             has_driver: false,
             earlier_replies: None,

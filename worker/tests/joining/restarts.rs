@@ -129,6 +129,7 @@ async fn unacknowledged_reply_survives_when_worker_is_killed() {
         reason: "its worker was restarted".to_owned(),
         unaccounted: 1,
         is_outage: false,
+        edited_file: None,
         needed_api: None,
     };
     assert_eq!(side.receive().await, Some(nack));

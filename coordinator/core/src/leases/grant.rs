@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use roundhouse_proto::link::{CoordMsg, JobGrant};
 use roundhouse_proto::work::Priority;
-use roundhouse_proto::{JobId, JobKind, Language, LeaseId, MethodSelector, Role, RunId, WorkerId};
+use roundhouse_proto::{JobId, JobKind, Language, LeaseId, MethodSelector, Role, RunId, Work, WorkerId};
 
 use crate::clock::EventTime;
 use crate::coordinator::Coordinator;
@@ -116,8 +116,8 @@ impl Coordinator {
             return;
         }
 
-        // A session that would only wait for its owner's rate limit or its budget gets a slot that no other run
-        // wants. So the first pass defers such sessions, and a second pass defers nothing.
+        // A session that would only wait for its owner's rate limit, its budget or its model gets a slot that no other
+        // run wants. So the first pass defers such sessions, and a second pass defers nothing.
         let backlogs = match role {
             Role::Gen => self.backlogs(now),
             Role::Eval => Vec::new(),
@@ -423,7 +423,10 @@ impl Coordinator {
         let capacity = self.fleet.capacity();
         let at_ms = run.clock_ms(now);
         let is_record_changed = run.note_grant(role_of(&id), at_ms, choice, capacity);
-        let work = run.work(&id)?;
+        let mut work = run.work(&id)?;
+        if let Work::Generate(work) = &mut work {
+            work.failed_tries = run.backoffs.carry_over(now.monotonic_ms, &id);
+        }
 
         let job = run.job_mut(&id)?;
         job.attempts += 1;

@@ -207,8 +207,11 @@ impl Coordinator {
             run.note_failed_at(id, worker);
         }
 
-        let gave_way =
-            matches!(attempt, AttemptEnd::Returned(_)) && self.is_limited(&self.backlogs(now), &id);
+        let gave_way = matches!(attempt, AttemptEnd::Returned(_))
+            && (self.is_limited(&self.backlogs(now), &id)
+                || self
+                    .workers_with_edits(&self.runs[&id.run])
+                    .any(|edited| edited == worker));
         // Jobs of a paused or stopping run are not retried automatically.
         if !is_abandoned && !gave_way && self.may_start(&id) {
             let retried = ProgressEvent::Retried {

@@ -226,6 +226,11 @@ impl Coordinator {
             self.leases.note_answer(lease, AnswerState::Received);
         }
 
+        if let Some(session) = self.limiter.session_of(call_id)
+            && let Some(run) = self.runs.get_mut(&session.run)
+        {
+            run.backoffs.call_ended(now.monotonic_ms, session, call_id, end);
+        }
         self.end_open_call(now, call_id, end, effects);
         // The waiting calls have been requested before this answer was known.
         if let Some(session) = self.limiter.session_of(call_id)

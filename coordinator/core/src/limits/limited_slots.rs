@@ -1,29 +1,36 @@
-//! Keeps sessions that wait for their owner's rate limit or their budget from occupying slots that other runs could use.
+//! Keeps sessions that wait for their owner's rate limit, their budget or a failing model from occupying slots that other
+//! runs could use.
 
 use std::collections::BTreeSet;
 
-use roundhouse_proto::{JobId, JobKind, Role, SessionEvent};
+use roundhouse_proto::link::CoordMsg;
+use roundhouse_proto::{JobId, JobKind, Role, SessionEvent, WorkerId};
 
 use crate::clock::EventTime;
 use crate::coordinator::Coordinator;
 use crate::effects::Effects;
+use crate::limits::backoffs::PATIENCE_MS;
 use crate::limits::limiter::{BacklogCause, CallBacklog};
 use crate::run::CallLimits;
+use crate::runs::pipeline::Run;
 use crate::runs::shared_budget::budget_key;
 use crate::workers::needs::JobRequirements;
 
 /// A session that was assigned this many times keeps its slot, so that giving way never uses up its assignments.
-const ASSIGNMENTS_MAX: u32 = 20;
+pub(crate) const ASSIGNMENTS_MAX: u32 = 20;
+/// The same for a session that backs off. It is higher, because a throttled call has 60 tries.
+const BACKOFF_ASSIGNMENTS_MAX: u32 = 80;
 
 /// The queued sessions of a run that no limit delays.
 struct SlotDemand<'a> {
+    run: &'a Run,
     needs: JobRequirements<'a>,
     length_ms: u64,
     slots: usize,
 }
 
 impl Coordinator {
-    /// Returns the calls that wait for their owner's limits or for their budget.
+    /// Returns the calls that wait for their owner's limits, their budget or a failing model.
     pub(crate) fn backlogs(&self, now: EventTime) -> Vec<CallBacklog> {
         let mut backlogs = self.limiter.backlogs(now.monotonic_ms);
         for run in &self.held_by_budget {
@@ -34,6 +41,14 @@ impl Coordinator {
             }
         }
 
+        let failing = self
+            .runs
+            .values()
+            .filter(|run| run.backoffs.is_failing(now.monotonic_ms));
+        backlogs.extend(failing.map(|run| CallBacklog {
+            cause: BacklogCause::FailingModel(run.spec.run),
+            calls: self.limiter.waiting_calls(run.spec.run).cloned().collect(),
+        }));
         backlogs
     }
 
@@ -44,13 +59,14 @@ impl Coordinator {
             run.is_some_and(|run| match &backlog.cause {
                 BacklogCause::OwnLimit { address, owner } => run.record.owner == *owner && run.calls(address),
                 BacklogCause::Budget(held) => self.runs.get(held).map(budget_key) == Some(budget_key(run)),
+                BacklogCause::FailingModel(failing) => *failing == job.run,
             })
         };
         job.kind == JobKind::Generate && backlogs.iter().any(delays)
     }
 
     /// Refuses the calls of a backlog while other runs wait for a slot. Their workers hand the
-    /// sessions back, which later continue from their stored answers. The oldest call stays, to use the limit in full.
+    /// sessions back, which later continue from their stored answers.
     pub(crate) fn free_limited_slots(&mut self, now: EventTime, effects: &mut Effects) {
         let backlogs = self.backlogs(now);
         if backlogs.is_empty() {
@@ -59,21 +75,17 @@ impl Coordinator {
 
         let mut demands = self.slot_demands(now, &backlogs);
         let mut refused = BTreeSet::new();
-        for CallBacklog { calls, .. } in &backlogs {
-            // A backlog is never empty.
-            let oldest_session = calls[0].session;
-            for call in calls.iter().rev().filter(|call| call.session != oldest_session) {
-                let (worker, _) = call.id;
+        for backlog in &backlogs {
+            for (session, worker) in self.yielding_sessions(now, backlog) {
                 let fitting_demand = demands.iter_mut().find(|demand| {
                     demand.slots > 0
                         && self
                             .fleet
                             .would_take(worker, demand.needs, now.monotonic_ms, demand.length_ms)
+                        && !self.shares_failure(demand.run, backlog)
                 });
-
                 if let Some(demand) = fitting_demand
-                    && let Some(session) = call.session
-                    && self.may_give_way(&session)
+                    && self.may_give_way(&session, backlog)
                     && refused.insert(session)
                 {
                     demand.slots -= 1;
@@ -82,6 +94,49 @@ impl Coordinator {
         }
 
         self.refuse_waiting_calls(|session| refused.contains(session), effects);
+        for session in &refused {
+            if let Some(run) = self.runs.get_mut(&session.run)
+                && let Some((worker, call)) = run.backoffs.dismiss(session)
+                && let Some(link) = self.fleet.link_of(worker)
+            {
+                effects.send(link, CoordMsg::CallRefused { call });
+            }
+        }
+    }
+
+    /// Returns the sessions of a backlog that need not keep their slots, with their workers.
+    fn yielding_sessions(&self, now: EventTime, backlog: &CallBacklog) -> Vec<(JobId, WorkerId)> {
+        let calls = &backlog.calls;
+        let BacklogCause::FailingModel(id) = backlog.cause else {
+            // The oldest call stays, to use the limit in full.
+            let newer = calls.iter().rev().filter(|call| call.session != calls[0].session);
+            return newer
+                .filter_map(|call| Some((call.session?, call.id.0)))
+                .collect();
+        };
+
+        let run = &self.runs[&id];
+        let calling = self.sessions_awaiting_answers(id);
+        let is_yielding = |session: &JobId| {
+            let is_waiting =
+                run.backoffs.has(session) || calls.iter().any(|call| call.session == Some(*session));
+            let held_ms = run.job(session).and_then(|job| job.held_ms(now.monotonic_ms));
+            is_waiting && !calling.contains(session) && held_ms >= Some(PATIENCE_MS)
+        };
+        let leased = self
+            .leases
+            .for_run(id)
+            .map(|(_, lease)| (lease.job, lease.worker));
+        leased.filter(|(session, _)| is_yielding(session)).collect()
+    }
+
+    /// Whether `run` would only call the model for which a backlog waits.
+    fn shares_failure(&self, run: &Run, backlog: &CallBacklog) -> bool {
+        let BacklogCause::FailingModel(id) = backlog.cause else {
+            return false;
+        };
+        let failing = &self.runs[&id].spec;
+        failing.session.models() == run.spec.session.models() && failing.model_at == run.spec.model_at
     }
 
     /// Returns what the runs could use right now. An owner who has limits asks for one slot at a time, because their own
@@ -117,6 +172,7 @@ impl Coordinator {
 
             if let Some(needs) = self.needs_of_sessions(run) {
                 demands.push(SlotDemand {
+                    run,
                     needs,
                     length_ms: run.expected_ms(&first),
                     slots,
@@ -129,11 +185,15 @@ impl Coordinator {
 
     /// Whether a session can be interrupted at no cost. An external method starts over and may then make other calls,
     /// so it gives way only before it has paid for any.
-    fn may_give_way(&self, session: &JobId) -> bool {
+    fn may_give_way(&self, session: &JobId, backlog: &CallBacklog) -> bool {
+        let assignments_max = match backlog.cause {
+            BacklogCause::FailingModel(_) => BACKOFF_ASSIGNMENTS_MAX,
+            BacklogCause::OwnLimit { .. } | BacklogCause::Budget(_) => ASSIGNMENTS_MAX,
+        };
         let Some(run) = self.runs.get(&session.run) else {
             return false;
         };
-        if run.job(session).is_none_or(|job| job.attempts >= ASSIGNMENTS_MAX) {
+        if run.job(session).is_none_or(|job| job.attempts >= assignments_max) {
             return false;
         }
         if run.spec.session.external.is_none() {

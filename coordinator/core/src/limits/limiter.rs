@@ -76,7 +76,7 @@ pub(crate) struct ScopedLimits {
 #[derive(Debug)]
 pub(crate) struct CallBacklog {
     pub(super) cause: BacklogCause,
-    /// The calls, oldest first. There is at least one.
+    /// The calls, oldest first. There is at least one, except for a failing model.
     pub(super) calls: Vec<CallRequest>,
 }
 
@@ -90,6 +90,8 @@ pub(super) enum BacklogCause {
     },
     /// The budget of a run.
     Budget(RunId),
+    /// The model of a run, which has only been failing of late.
+    FailingModel(RunId),
 }
 
 /// A reduction of an overloaded endpoint's concurrency limit.

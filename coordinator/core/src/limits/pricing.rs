@@ -247,6 +247,16 @@ impl RunBudget {
         }
     }
 
+    /// Returns the lower limit in each unit.
+    #[must_use]
+    pub fn within(self, other: Self) -> Self {
+        let lower = |own: Option<u64>, other: Option<u64>| own.into_iter().chain(other).min();
+        Self {
+            micros: lower(self.micros, other.micros),
+            tokens: lower(self.tokens, other.tokens),
+        }
+    }
+
     /// Returns what is left of this budget after `spent`.
     #[must_use]
     pub fn less(self, spent: Spending) -> Self {

@@ -108,7 +108,8 @@ impl Coordinator {
         }
     }
 
-    /// Returns the workers that must not get a session, because another worker has a replica in a better condition.
+    /// Returns the workers that must not get a session, because their copy of its method is edited, or because another
+    /// worker has a replica in a better condition.
     pub(crate) fn avoided_workers(&self, now: EventTime, run: &Run, id: &JobId) -> BTreeSet<WorkerId> {
         if id.kind != JobKind::Generate {
             return BTreeSet::new();
@@ -117,14 +118,15 @@ impl Coordinator {
         let has_faults = self.health.has_faults()
             || !run.outages.is_empty()
             || self.limiter.long_backoffs(now.monotonic_ms).next().is_some();
+        let mut avoided: BTreeSet<WorkerId> = self.workers_with_edits(run).collect();
         if !has_faults {
-            return BTreeSet::new();
+            return avoided;
         }
 
         let replicas = || self.replicas_for(now, run, id);
         let best = replicas().map(|(_, offer)| self.condition(now, run, offer)).min();
 
-        let mut avoided: BTreeSet<WorkerId> = replicas().map(|(worker, _)| worker).collect();
+        avoided.extend(replicas().map(|(worker, _)| worker));
         for (worker, offer) in replicas() {
             if Some(self.condition_for_new(now, run, id, offer)) <= best {
                 avoided.remove(&worker);
@@ -303,6 +305,7 @@ impl Coordinator {
             .flat_map(|endpoint| self.fleet.servers(endpoint));
         servers.filter(move |(worker, _)| {
             needs.is_some_and(|needs| self.fleet.would_take(*worker, needs, now.monotonic_ms, length_ms))
+                && !self.workers_with_edits(run).any(|edited| edited == *worker)
         })
     }
 

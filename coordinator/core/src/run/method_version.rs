@@ -28,6 +28,9 @@ pub struct MethodVersion {
     /// The files that the other runs of the output directory had written when this run began.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub earlier_outputs: BTreeSet<String>,
+    /// Stands for the source that a fleet's workers had when the run was submitted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source_ticket: Option<Digest>,
 }
 
 impl RunSpec {
@@ -48,6 +51,7 @@ impl Default for MethodVersion {
             reply_sources: Vec::new(),
             earlier_replies: BTreeMap::new(),
             earlier_outputs: BTreeSet::new(),
+            source_ticket: None,
         }
     }
 }

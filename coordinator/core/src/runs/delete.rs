@@ -25,6 +25,7 @@ impl Coordinator {
             self.send_cancel(now, worker, lease, job, "its run was deleted", effects);
         }
 
+        self.leave_budget(id, effects);
         if let Some(run) = self.runs.remove(&id) {
             for job in run.jobs() {
                 self.queue.remove(run.order, job.id);

@@ -80,7 +80,7 @@ impl Coordinator {
         effects: &mut Effects,
     ) {
         let Some(run) = self.runs.get_mut(&id) else { return };
-        let budget = budget.or(run.budget());
+        let budget = budget.or(run.own_budget());
         if run.record.budget == Some(budget) {
             return;
         }

@@ -37,10 +37,12 @@ use self::stall::RunStall;
 use crate::clock::EventTime;
 use crate::job::{Job, JobState};
 use crate::leases::table::PoisonSuspicion;
+use crate::limits::backoffs::RunBackoffs;
 use crate::limits::open_calls::OpenCalls;
 use crate::limits::pricing::{BudgetUnit, RunBudget, Spending};
 use crate::record::{AnswerOrigin, JobOutcome, JobRecord, LostCalls, RunRecord, SessionRecord};
 use crate::run::{ModelAt, RunSpec};
+use crate::runs::edits::MethodEdits;
 use crate::runs::sources::CopyStage;
 use crate::workers::fleet::FleetCapacity;
 use crate::workers::needs::{JudgeNeeds, newest_feature};
@@ -119,6 +121,8 @@ pub(crate) struct Run {
     pub(crate) broken: LostCalls,
     pub(crate) stall: RunStall,
     pub(crate) outages: OutageTracker,
+    pub(crate) backoffs: RunBackoffs,
+    pub(crate) edits: MethodEdits,
     /// Whether a staged run has started judging early because none of its unfinished sessions can continue.
     pub(crate) judges_early: bool,
     /// Set while the run is suspended.
@@ -197,6 +201,8 @@ impl Run {
             broken: LostCalls::default(),
             stall: RunStall::default(),
             outages: OutageTracker::default(),
+            backoffs: RunBackoffs::default(),
+            edits: MethodEdits::default(),
             judges_early: false,
             idle: None,
             reports_written: false,
@@ -293,6 +299,9 @@ impl Run {
         } else if event.depends_on_host() {
             problem.senders.push(sender);
         }
+        if let SessionEvent::FilesRead { files } = event {
+            self.edits.add_record(files);
+        }
         problem.events.push(event);
 
         new_remarks
@@ -344,11 +353,6 @@ impl Run {
             self.reports_written = false;
             self.clock.start(now.monotonic_ms);
         }
-    }
-
-    /// The current budget.
-    pub(crate) fn budget(&self) -> RunBudget {
-        self.record.budget.unwrap_or_default().or(self.spec.calls.budget)
     }
 
     /// Returns a message if the budget is exhausted, or None if some of it remains. Late and broken answers count too,
@@ -652,7 +656,10 @@ impl Run {
         }
 
         match id.kind {
-            JobKind::Generate => self.generation_open -= 1,
+            JobKind::Generate => {
+                self.generation_open -= 1;
+                self.backoffs.forget(id);
+            }
             JobKind::EvaluateRound { .. } => self.rounds_open -= 1,
             JobKind::RoundTests { .. } | JobKind::Evaluate => {}
         }

@@ -1,16 +1,18 @@
 //! Budgets that several runs share, such as those of one experiment.
 //!
-//! Each run keeps its own limit, and counts the spending of its whole group against it. Nothing is stored for a group,
-//! because its spending follows from the stored calls. Each owner has their own groups.
+//! A run counts the spending of its whole group, including deleted runs, against the group's limit and against its own.
+//! Its own limit is lower if its owner may not set the group's, or if the run had stopped before that was raised. Each
+//! owner has their own groups.
 
 use std::collections::BTreeMap;
 
 use roundhouse_proto::{RunId, Usage};
 
 use crate::coordinator::Coordinator;
-use crate::limits::pricing::{RunBudget, Spending};
-use crate::owner::Owner;
-use crate::record::BudgetGroup;
+use crate::effects::Effects;
+use crate::limits::pricing::{Money, RunBudget, Spending};
+use crate::owner::{Owner, OwnerKind, RunAction};
+use crate::record::{BudgetGroup, SharedBudget, StoreWrite};
 use crate::run::RunSpec;
 use crate::runs::pipeline::Run;
 
@@ -36,16 +38,126 @@ impl Coordinator {
         self.runs.get(&run)?.group_spent
     }
 
+    /// Returns what the deleted runs of a run's group have spent.
+    pub fn deleted_spent(&self, run: RunId) -> Spending {
+        self.runs.get(&run).map(Run::deleted_spent).unwrap_or_default()
+    }
+
     /// Returns the number of runs in a run's group, including that run, or 0 if it has no group.
     pub fn budget_run_count(&self, run: RunId) -> usize {
-        let Some(group) = self.runs.get(&run).and_then(group_of) else {
-            return 0;
-        };
+        self.group_members(run).len()
+    }
 
+    /// Sets the given units of the limit of a run's group. A run that has reached its budget keeps that, so that raising
+    /// the limit wakes only the runs that a command continues.
+    pub(crate) fn set_shared_budget(
+        &mut self,
+        id: RunId,
+        budget: RunBudget,
+        caller: Option<&Owner>,
+        effects: &mut Effects,
+    ) {
+        let may_change = |run: &&Run| {
+            caller.is_none_or(|caller| {
+                caller.kind == OwnerKind::Unverified
+                    || caller.may(RunAction::Control, run.record.owner.as_ref())
+            })
+        };
+        if budget == RunBudget::default() || !self.group_members(id).iter().all(may_change) {
+            return;
+        }
+
+        self.change_group(id, effects, |run| {
+            let shared = run.record.shared_budget.unwrap_or_default();
+            let limit = budget.or(shared.limit);
+            if limit == shared.limit {
+                return;
+            }
+
+            let own = if run.group_spent.is_some() && run.budget_reached().is_some() {
+                run.budget()
+            } else {
+                budget.or(run.own_budget())
+            };
+            run.record.budget = Some(own);
+            run.record.shared_budget = Some(SharedBudget { limit, ..shared });
+        });
+    }
+
+    /// Puts a new run under its group's budget. If it comes from a command that gives a budget, that becomes the group's.
+    pub(crate) fn join_budget(&mut self, id: RunId, effects: &mut Effects) {
+        let shared = self
+            .group_members(id)
+            .iter()
+            .find_map(|run| run.record.shared_budget);
+        let Run { spec, record, .. } = &self.runs[&id];
+        let given = spec.calls.budget;
+        let owner = record.owner.clone();
+        let is_from_command = spec.stage.is_none() && spec.parent.is_none();
+
+        // The budget may have been raised while the stage's comparison was under way.
+        let first_stage = spec.stage.and_then(|stage| self.runs.get(&stage.baseline));
+        let raised = first_stage
+            .and_then(|first| first.record.budget)
+            .map(|first| RunBudget {
+                micros: given.micros.and(given.micros.max(first.micros)),
+                tokens: given.tokens.and(given.tokens.max(first.tokens)),
+            });
+
+        if shared.is_some()
+            && let Some(run) = self.runs.get_mut(&id)
+        {
+            run.record.shared_budget = shared;
+            run.record.budget = raised;
+            effects.write(StoreWrite::Run(run.record.clone()));
+        }
+
+        // The new run does not know its group's spending yet, so it does not count as having reached the old limit.
+        if is_from_command {
+            self.set_shared_budget(id, given, owner.as_ref(), effects);
+        }
+        self.share_spending();
+    }
+
+    /// Leaves the spending of a run that is about to be deleted with the rest of its group.
+    pub(crate) fn leave_budget(&mut self, id: RunId, effects: &mut Effects) {
+        let mut members = self.group_members(id);
+        let total = spent_by(&members).plus(deleted_from(&members));
+        members.retain(|run| run.spec.run != id);
+        let deleted = total.less(spent_by(&members));
+
+        self.change_group(id, effects, |run| {
+            if run.spec.run != id {
+                let shared = run.record.shared_budget.get_or_insert_default();
+                shared.deleted_tokens = deleted.tokens;
+                shared.deleted_micros = deleted.cost.micros();
+            }
+        });
+    }
+
+    fn group_members(&self, id: RunId) -> Vec<&Run> {
+        let Some(group) = self.runs.get(&id).and_then(group_of) else {
+            return Vec::new();
+        };
         self.runs
             .values()
             .filter(|run| group_of(run) == Some(group))
-            .count()
+            .collect()
+    }
+
+    /// Applies `change` to each run in a run's group, and stores the records that it has changed.
+    fn change_group(&mut self, id: RunId, effects: &mut Effects, change: impl Fn(&mut Run)) {
+        let members: Vec<RunId> = self.group_members(id).iter().map(|run| run.spec.run).collect();
+        for member in members {
+            let Some(run) = self.runs.get_mut(&member) else {
+                continue;
+            };
+            let before = run.record.clone();
+            change(run);
+            if run.record != before {
+                effects.write(StoreWrite::Run(run.record.clone()));
+            }
+        }
     }
 
     /// Returns the group of the earlier run that a new run adds to, if `owner` continues all runs of that group.
@@ -82,7 +194,7 @@ impl Coordinator {
         }
         let totals: BTreeMap<_, Spending> = groups
             .into_iter()
-            .map(|(group, runs)| (group, spent_by(&runs)))
+            .map(|(group, runs)| (group, spent_by(&runs).plus(deleted_from(&runs))))
             .collect();
 
         // The keys of `totals` borrow the runs, so all totals are looked up before any run changes.
@@ -95,6 +207,33 @@ impl Coordinator {
             run.group_spent = total;
         }
     }
+}
+
+impl Run {
+    /// Returns the budget that the run obeys now.
+    pub(crate) fn budget(&self) -> RunBudget {
+        self.own_budget()
+            .within(self.record.shared_budget.unwrap_or_default().limit)
+    }
+
+    pub(crate) fn own_budget(&self) -> RunBudget {
+        self.record.budget.unwrap_or_default().or(self.spec.calls.budget)
+    }
+
+    fn deleted_spent(&self) -> Spending {
+        let shared = self.record.shared_budget.unwrap_or_default();
+        Spending {
+            tokens: shared.deleted_tokens,
+            cost: Money::from_micros(shared.deleted_micros),
+        }
+    }
+}
+
+/// All copies agree, unless an older release has dropped some.
+fn deleted_from(runs: &[&Run]) -> Spending {
+    runs.iter()
+        .map(|run| run.deleted_spent())
+        .fold(Spending::default(), Spending::at_least)
 }
 
 /// Adds up a group's spending. Calls that had no price get that of the newest run which has one for their model.

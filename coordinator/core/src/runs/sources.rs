@@ -244,7 +244,7 @@ impl Coordinator {
             let replicas = self.fleet.servers(endpoint);
             answerers
                 .servers
-                .extend(replicas.filter_map(|(_, offer)| offer.lasting_id()));
+                .extend(replicas.flat_map(|(_, offer)| offer.known_ids()));
         }
         Some(answerers)
     }

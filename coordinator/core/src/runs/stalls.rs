@@ -47,7 +47,10 @@ impl Coordinator {
         }
 
         let missing = match role {
-            Role::Gen => self.endpoint_missing(run).or_else(|| self.feature_missing(run)),
+            Role::Gen => self
+                .endpoint_missing(run)
+                .or_else(|| self.source_missing(now, run))
+                .or_else(|| self.feature_missing(run)),
             Role::Eval => self.interpreter_missing(run),
         };
         if missing.is_some() {

@@ -36,6 +36,8 @@ impl Coordinator {
             awaits_source: spec.source.is_some(),
             asked_again: None,
             has_former_limits: false,
+            source: self.source_for(&spec),
+            shared_budget: None,
             needs_budget: false,
             repeated_unix_us: None,
             comparisons: None,
@@ -76,8 +78,7 @@ impl Coordinator {
         let mut run = Run::new(spec, record, order, now);
         run.generation_end_reported = run.spec.only_judges();
         self.runs.insert(id, run);
-
-        self.share_spending();
+        self.join_budget(id, effects);
         self.write_files(PendingFile::Statements { run: id }, effects);
         self.update_readiness(id);
         self.after_settling(id, now, effects);

@@ -69,6 +69,12 @@ pub enum StallReason {
         method.sha256
     )]
     NoMethod { method: MethodId },
+    /// The workers no longer have the version of the method that was submitted.
+    #[error("{}: {} has changed", RunState::EDITED, file.as_ref().map_or("its main file".to_owned(), |name| format!("`{name}`")))]
+    EditedMethod {
+        /// The path from the method's directory, if a sample has found the edit.
+        file: Option<String>,
+    },
     /// Generation workers have the run's external method, but none of them accepts arguments for it.
     #[error("no generation worker that has the run's method allows `--method-arg`")]
     NoArguments,
@@ -100,11 +106,18 @@ pub enum StallReason {
 }
 
 impl StallReason {
-    /// Whether this reason suspends the run until an API key works or a server responds.
+    /// What to do about [`Self::EditedMethod`] on a fleet.
+    pub const EDIT_HINT: &str =
+        "undo the edit, and the run goes on by itself; or repeat its command to measure the new version";
+
+    /// Whether this reason suspends the run until an API key works, a server responds, or an edit is undone.
     pub fn is_pause(&self) -> bool {
         matches!(
             self,
-            Self::NoKey { .. } | Self::NoAnswer { .. } | Self::RepeatedFailure { .. }
+            Self::NoKey { .. }
+                | Self::NoAnswer { .. }
+                | Self::RepeatedFailure { .. }
+                | Self::EditedMethod { .. }
         )
     }
 }
@@ -153,6 +166,14 @@ impl RunState {
     pub const SHUT_OUT: &str = "the method's requests were all refused";
     /// How the reason begins if long answers have stopped a run. Older clients know that stop as an exhausted budget.
     pub(crate) const NO_BUDGET: &str = "it has no budget";
+
+    /// How the reason begins if an edit has stopped a run. Older clients know that stop as an unavailable model.
+    const EDITED: &str = "the method was edited while the run was open";
+
+    /// Whether the run waits until an edit is undone. This only chooses the words of a hint.
+    pub fn has_edited_method(&self) -> bool {
+        matches!(self, Self::Paused { cause: PauseCause::NoModel, reason } if reason.starts_with(Self::EDITED))
+    }
 
     /// Whether the run has stopped until it gets its first budget. This only chooses the words of a hint.
     pub fn lacks_budget(&self) -> bool {

@@ -95,6 +95,7 @@ impl Coordinator {
             is_pending: may_return || check.asked.values().any(is_awaited),
             refusal: refusal.map(|reason| reason.to_string()),
             own_files: Vec::new(),
+            source_ticket: None,
         })
     }
 

@@ -133,6 +133,7 @@ fn unaccounted_calls_of_returned_session_are_counted() {
             reason: "the key is refused".to_owned(),
             unaccounted: 3,
             is_outage: false,
+            edited_file: None,
             needed_api: None,
         },
     };

@@ -242,6 +242,8 @@ pub(crate) fn run_record(spec: &RunSpec) -> RunRecord {
         awaits_source: false,
         asked_again: None,
         has_former_limits: false,
+        source: None,
+        shared_budget: None,
         needs_budget: false,
         repeated_unix_us: None,
         comparisons: None,
@@ -478,6 +480,9 @@ pub(crate) fn session_work(spec: &RunSpec, problem: u32) -> GenerateWork {
     GenerateWork {
         skip_cached_answers: false,
         records_files: false,
+        source: None,
+        file_records: Vec::new(),
+        failed_tries: None,
         raised_models: Vec::new(),
         has_driver: false,
         earlier_replies: None,

@@ -34,6 +34,7 @@ fn outage_because(of: LeaseId, reason: &str, needed_api: Option<ApiFormat>) -> E
             reason: reason.to_owned(),
             unaccounted: 0,
             is_outage: true,
+            edited_file: None,
             needed_api,
         },
     }

@@ -79,6 +79,7 @@ fn sessions_are_spread_across_replicas() {
 #[test]
 fn session_leaves_unresponsive_replica() {
     const BROKEN: CallEnd = CallEnd {
+        failed_tries: None,
         answer_tokens: None,
         tokens: None,
         throttled_ms: None,

@@ -363,6 +363,7 @@ pub(crate) fn given_back(link: u64, lease: LeaseId, reason: &str) -> Event {
             reason,
             unaccounted,
             is_outage: false,
+            edited_file: None,
             needed_api: None,
         },
     }

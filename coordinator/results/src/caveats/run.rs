@@ -222,14 +222,7 @@ impl Findings {
     }
 
     fn add_failed_imports(&mut self, failures: &FailureSummary, total: usize) {
-        // Older releases have counted only the exceptions.
-        let crashes = failures
-            .exceptions
-            .iter()
-            .find(|exception| exception.name == "ModuleNotFoundError");
-        let samples = failures
-            .failed_imports
-            .max(crashes.map_or(0, |crashes| crashes.samples));
+        let samples = failures.failed_import_count();
 
         // A single sample may have made up its library.
         if samples > 1 && !failures.advises(FailureRemedy::InstallLibrary) {

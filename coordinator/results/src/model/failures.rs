@@ -42,6 +42,16 @@ pub struct FailureSummary {
 }
 
 impl FailureSummary {
+    /// Returns the number of samples that could not import a library. Older releases have counted only the exceptions.
+    pub fn failed_import_count(&self) -> usize {
+        let crashes = self
+            .exceptions
+            .iter()
+            .find(|exception| exception.name == "ModuleNotFoundError");
+        self.failed_imports
+            .max(crashes.map_or(0, |crashes| crashes.samples))
+    }
+
     /// Whether the warning about early failures already gives this advice.
     pub(crate) fn advises(&self, remedy: FailureRemedy) -> bool {
         self.warning

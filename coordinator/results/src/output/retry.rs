@@ -18,7 +18,7 @@ use crate::sentences::{Texts, fill};
 use crate::statistics::pass_at::shown;
 use crate::statistics::retry::{CostPosition, EqualCostTest};
 
-pub use self::outcome::Remedy;
+pub use self::outcome::{FRESH_PREFIX, Remedy};
 
 impl RunPair {
     /// Returns the outcome and the details of the comparison with retrying, or why a run of several samples has none.

@@ -208,6 +208,8 @@ fn backlog() -> (Arc<RunSpec>, Vec<StoreWrite>) {
         awaits_source: false,
         asked_again: None,
         has_former_limits: false,
+        source: None,
+        shared_budget: None,
         needs_budget: false,
         repeated_unix_us: None,
         comparisons: None,

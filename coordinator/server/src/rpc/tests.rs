@@ -40,6 +40,9 @@ fn grant(seq: u64, resume: Vec<SessionEvent>) -> JobGrant {
         work: Work::Generate(GenerateWork {
             skip_cached_answers: false,
             records_files: false,
+            source: None,
+            file_records: Vec::new(),
+            failed_tries: None,
             raised_models: Vec::new(),
             has_driver: false,
             earlier_replies: None,
@@ -272,6 +275,7 @@ async fn worker_messages_fit_in_records() {
             reason: hostile,
             unaccounted: 0,
             is_outage: false,
+            edited_file: None,
             needed_api: None,
         },
     ] {

@@ -152,7 +152,7 @@ fn print_conclusions(client: &CoordinatorConnection, fetched: &[(&SeenRun, PathB
     }
 
     for (run, path) in fetched {
-        let first_stage = run.later_stage().map_or(run.run, |stage| stage.baseline);
+        let first_stage = run.first_stage();
         if !concluded.contains(&first_stage.to_string()) {
             let method = run
                 .experiment

@@ -84,10 +84,13 @@ impl<'a> Submitter<'a> {
 
         let parts = std::mem::take(&mut built.parts);
         let output = upload_and_submit(self.client, spec, &self.request.subdirectory, parts).await?;
-        if output.repeated && spec.method_version.is_some() {
+        if output.repeated
+            && let Some(version) = &spec.method_version
+        {
             let request = v1::NoteRepeatRequest {
                 run: spec.run.into(),
                 unix_us: spec.started.unix_us,
+                source_ticket: version.source_ticket.map(Into::into),
             };
             let status = self.client.call(ControlClient::note_repeat, request).await?;
             reopen_if_outdated(self.client, &status.try_into()?).await?;

@@ -53,6 +53,7 @@ pub(super) async fn gather(
         workers,
         runs,
         own_files: checked.own_files.into_iter().collect(),
+        source_ticket: checked.source_ticket,
     })
 }
 

@@ -60,9 +60,11 @@ pub(super) async fn spent(client: &CoordinatorConnection, subdirectory: &str) ->
         });
     }
 
-    // The budget also counts the calls that had no price.
+    // The budget also counts deleted runs, and the calls that had no price.
     if let Some(newest) = runs.first() {
-        total.cost = total.cost.max(client.resolve(newest.run).await?.budget_spent);
+        let resolved = client.resolve(newest.run).await?;
+        total = total.plus(resolved.deleted);
+        total.cost = total.cost.max(resolved.budget_spent);
     }
     Ok(total)
 }
@@ -79,10 +81,24 @@ pub(super) async fn bill(
     };
 
     let runs = list_runs(client, subdirectory).await?.runs;
-    Ok(runs
+    let mut bill: ExperimentBill = runs
         .iter()
         .map(|run| (run.run.to_string(), bill_of(run)))
-        .collect())
+        .collect();
+
+    if let Some(newest) = runs.first() {
+        let Spending { tokens, cost } = client.resolve(newest.run).await?.deleted;
+        let cost = (cost.micros() > 0).then_some(cost);
+        bill.insert(
+            "deleted runs".to_owned(),
+            RunBill {
+                tokens,
+                cost,
+                uncounted_calls: 0,
+            },
+        );
+    }
+    Ok(bill)
 }
 
 /// Returns a budget that is used up, in the units in which a stored one has stopped any of the `planned` runs or of their
@@ -94,7 +110,7 @@ pub(super) async fn stopping_budget(
 ) -> anyhow::Result<RunBudget> {
     let mut budget = RunBudget::default();
     for run in list_runs(client, subdirectory).await?.runs {
-        let first_stage = run.later_stage().map_or(run.run, |stage| stage.baseline);
+        let first_stage = run.first_stage();
         if let RunState::Paused {
             cause: PauseCause::Budget(unit),
             ..

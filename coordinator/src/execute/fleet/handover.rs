@@ -74,7 +74,7 @@ pub(super) async fn submit<'a>(
     let runs = list.named(&request.subdirectory);
     note_other_comparisons(client, &runs, &own);
 
-    let is_own = |run: &SeenRun| own.contains(&run.later_stage().map_or(run.run, |stage| stage.baseline));
+    let is_own = |run: &SeenRun| own.contains(&run.first_stage());
     if let Some(paused) = runs.iter().find(|run| run.pauses_comparison() && is_own(run)) {
         notice!(
             "the comparison gets no further stages or repeats while run {} is paused",
@@ -86,7 +86,7 @@ pub(super) async fn submit<'a>(
     Ok(Handover {
         client,
         request,
-        first_run: own[0],
+        runs: own,
         caller: list.caller.map(|caller| caller.kind),
     })
 }
@@ -113,7 +113,7 @@ async fn await_start(client: &CoordinatorConnection, runs: &[RunId]) -> anyhow::
 pub(super) struct Handover<'a> {
     client: &'a CoordinatorConnection,
     request: &'a FleetRequest,
-    first_run: RunId,
+    runs: Vec<RunId>,
     caller: Option<OwnerKind>,
 }
 
@@ -128,15 +128,17 @@ impl Handover<'_> {
             notice!("the coordinator finishes the comparison by itself");
         }
 
-        let cancel = format!("cancel {}", brief(self.first_run));
-        let (who, command) = match self.caller {
-            Some(OwnerKind::Shared) => ("only an admin", format!("coordinator {cancel}")),
-            Some(OwnerKind::Personal | OwnerKind::Admin) => ("you or an admin", self.client.command(&cancel)),
-            Some(OwnerKind::Unverified) | None => ("anyone", self.client.command(&cancel)),
-        };
-        hint!("{who} can stop that by pausing or cancelling any of its runs, as in `{command}`");
-
         let name = shell_word(&self.request.subdirectory);
+        let cancel = format!("cancel {name}");
+        // The name means only the caller's own runs.
+        let ids: Vec<String> = self.runs.iter().copied().map(brief).collect();
+        let (who, command) = match self.caller {
+            Some(OwnerKind::Shared) => ("only an admin", format!("coordinator cancel {}", ids.join(" "))),
+            Some(OwnerKind::Personal | OwnerKind::Admin | OwnerKind::Unverified) | None => {
+                ("you", self.client.command(&cancel))
+            }
+        };
+        hint!("{who} can stop that with `{command}`");
         hint!(
             "see its progress with `{}`, and get its conclusion with `{}`",
             self.client.command(&format!("status {name}")),

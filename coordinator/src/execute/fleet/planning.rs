@@ -37,6 +37,7 @@ pub(crate) struct FleetPlanner {
     /// The ids of the runs that `--new` has replaced, even if they have been deleted since.
     superseded: BTreeSet<RunId>,
     reuse: Reuse,
+    combines_samples: bool,
     /// The runs whose settings cannot be read.
     damaged: Vec<RunId>,
     /// See [`OlderRuns::has_older_fleet`].
@@ -58,9 +59,10 @@ impl FleetPlanner {
         Self::default()
     }
 
-    /// Lets the runs of an experiment take single samples from each other.
+    /// Lets the runs under one name take single samples from each other.
     pub(super) fn combine_samples(&mut self) {
         self.planner = Planner::new(ReuseScope::Samples);
+        self.combines_samples = true;
     }
 
     /// Says which runs of the experiment `--new` has replaced so far, and whether this command replaces more.
@@ -90,15 +92,21 @@ impl FleetPlanner {
         }
 
         let unread = self.unread.get_or_insert_default();
+        // An experiment compares itself with runs of other sizes, even if it cannot take their samples.
+        let is_experiment = wanted.calls.budget_group.is_some();
+        let resembles = |run: &SeenRun| {
+            let has_useful_size =
+                is_experiment || self.combines_samples || run.problems_n == wanted.problems.len() as u64;
+            has_useful_size && run.model == one_line(&wanted.session.model, NAME_CHARS_MAX)
+        };
         let related: Vec<SeenRun> = unread
-            .extract_if(.., |run| resembles(run, wanted) || versions.contains(&run.run))
+            .extract_if(.., |run| resembles(run) || versions.contains(&run.run))
             .collect();
         for run in &related {
             self.read_run(client, run).await?;
         }
 
         // A new model takes the version of the extraction from the experiment's other runs.
-        let is_experiment = wanted.calls.budget_group.is_some();
         while is_experiment
             && self
                 .stored()
@@ -325,11 +333,4 @@ fn is_in(run: &SeenRun, subdirectory: &str) -> bool {
             .parent()
             .is_some_and(|dir| dir.ends_with(subdirectory)),
     }
-}
-
-/// Whether `run` has the model and the size of `spec`. An experiment also compares itself with runs of other sizes.
-fn resembles(run: &SeenRun, spec: &RunSpec) -> bool {
-    let is_experiment = spec.calls.budget_group.is_some();
-    one_line(&spec.session.model, NAME_CHARS_MAX) == run.model
-        && (is_experiment || spec.problems.len() as u64 == run.problems_n)
 }

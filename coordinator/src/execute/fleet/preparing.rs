@@ -1,5 +1,6 @@
 //! Builds and plans the runs of a request. Nothing here changes a stored run.
 
+mod advice;
 mod versions;
 
 use roundhouse_core::run::RunSpec;
@@ -97,6 +98,8 @@ impl<'a> RunPreparer<'a> {
             if !is_coordinator_old {
                 planner.combine_samples();
             }
+        } else if !request.subdirectory.is_empty() && client.abilities().await?.combines_samples {
+            planner.combine_samples();
         }
 
         let generation_slots = match request.output {
@@ -122,7 +125,7 @@ impl<'a> RunPreparer<'a> {
 
     /// Plans the request's runs and their baselines, and prints the reasons.
     pub(super) fn plan(mut self) -> anyhow::Result<CommandPlan<Fleet, FleetSetup>> {
-        let requests = self.request.runs.clone();
+        let requests = &self.request.runs;
         let add = |request, purpose, messages: &mut MessageList| self.add(request, purpose, messages);
         let mut runs = printing(|messages| plan_with_baselines(requests, messages, add))?;
         self.unused.warn();
@@ -173,6 +176,8 @@ impl<'a> RunPreparer<'a> {
         if step.is_new() && step.reused.count == 0 {
             built.announce_calls(messages);
         }
+
+        wait_for(self.advise(&run, &step, messages));
 
         let mut setup = FleetSetup::new(built);
         let mut reply_sources = Vec::new();

@@ -151,5 +151,5 @@ fn is_old_kind(spec: &RunSpec) -> bool {
 /// tokens. Unless such a baseline is stored, it must get the shared defaults.
 fn may_have_lower_limit<Place>(request: &RunRequest<Place>) -> bool {
     let method = request.options.method.baseline_of.as_ref();
-    request.options.baseline_temperature.is_none() && method.is_some_and(|method| method.external().is_some())
+    request.options.baseline_temperature.is_none() && method.is_some_and(|method| method.is_external())
 }

@@ -42,6 +42,7 @@ pub fn named(
     for record in &stored.runs {
         named.extend(&record.library_lists);
         named.extend(record.comparisons);
+        named.extend(record.source);
     }
 
     let recorded_specs = stored.runs.iter().map(|record| record.spec);
@@ -132,6 +133,8 @@ mod tests {
                 awaits_source: false,
                 asked_again: None,
                 has_former_limits: false,
+                source: None,
+                shared_budget: None,
                 needs_budget: false,
                 repeated_unix_us: None,
                 comparisons: None,

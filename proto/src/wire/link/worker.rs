@@ -57,8 +57,12 @@ oneof! {
         is_broken,
         error: optional(reason),
         visibility: optional(choice(OutputVisibility)),
+        failed_tries: if_present,
     }) => {
-        WorkerMsg::CallEnded { call, end: CallEnd { tokens, answer_tokens, throttled_ms, is_broken, error, visibility } }
+        WorkerMsg::CallEnded {
+            call,
+            end: CallEnd { tokens, answer_tokens, throttled_ms, is_broken, error, visibility, failed_tries },
+        }
     },
     CallsProgressed(CallsProgressed { calls: each(LEASES_MAX) }),
     Probed(Probed { call, result: choice(ProbeResult) }),
@@ -70,7 +74,8 @@ oneof! {
         unaccounted: number,
         outage,
         needed_api: known_name,
-    }) => { WorkerMsg::Nack { lease, reason, unaccounted, is_outage: outage, needed_api } },
+        edited_file: optional(reason),
+    }) => { WorkerMsg::Nack { lease, reason, unaccounted, is_outage: outage, needed_api, edited_file } },
     Dropped(Dropped { lease: required }),
     Goodbye(Goodbye { reason: reason }),
 }

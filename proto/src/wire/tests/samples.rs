@@ -12,12 +12,20 @@ use crate::link::{
     CallEnd, CallProgress, CallWanted, EndpointOffer, Hello, JobGrant, JobResult, OutputVisibility,
     ProbeResult, RunningLease, WorkerMsg,
 };
+use crate::work::FailedTries;
 use crate::work::Priority;
 use crate::{
     Case, CaseResult, CaseRules, Clip, Comparator, Digest, EvaluateWork, EvaluationReport, Failure,
     FailureClass, FinalChoice, FinishReason, GenerateWork, GenerationOutcome, Isolation, JobId, JobKind,
     Language, LeaseId, Limits, Payload, PromptSet, ReferenceMaterial, Role, RunId, Sampling, SessionEvent,
     SessionSettings, Speaker, StopReason, TestSet, TesterMode, Tier, Usage, Verdict, Work, WorkerId,
+};
+
+const FAILED_TRIES: FailedTries = FailedTries {
+    count: 3,
+    throttled: 2,
+    waited_ms: 4_000,
+    elapsed_ms: 5_000,
 };
 
 fn blob(name: &str) -> Payload {
@@ -331,6 +339,9 @@ pub(super) fn generate() -> GenerateWork {
         sample: u32::MAX,
         skip_cached_answers: true,
         records_files: true,
+        source: Some(Digest([41; 32])),
+        file_records: vec![Digest([42; 32])],
+        failed_tries: Some(FAILED_TRIES),
         raised_models: vec!["m".to_owned()],
         has_driver: true,
         earlier_replies: Some(Digest([40; 32])),
@@ -562,6 +573,7 @@ pub(super) fn worker_msgs() -> Vec<WorkerMsg> {
             reason: reason.clone(),
             unaccounted: 5,
             is_outage: true,
+            edited_file: Some("prompt.txt".to_owned()),
             needed_api: Some(crate::ApiFormat::Responses),
         },
         WorkerMsg::Dropped { lease },
@@ -591,6 +603,7 @@ pub(super) fn worker_msgs() -> Vec<WorkerMsg> {
         WorkerMsg::CallEnded {
             call: 7,
             end: CallEnd {
+                failed_tries: Some(FAILED_TRIES),
                 is_broken: true,
                 tokens: Some(9),
                 answer_tokens: Some(6),

@@ -82,6 +82,7 @@ fn checks_survive_a_round_trip() {
         FileContent::Sha256(Digest([5; 32])),
     ];
     let answer = CheckAnswer {
+        sources: [("prompt.txt".to_owned(), FileContent::Absent)].into(),
         model_reasons: Some(true),
         files: names.into_iter().zip(contents).collect(),
         model: Some(ReportedModel::default()),

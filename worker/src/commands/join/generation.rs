@@ -7,7 +7,7 @@ use roundhouse_proto::{Digest, Role};
 use roundhouse_runtime::endpoint::{NamedUrl, gather};
 use roundhouse_runtime::log::Message;
 
-use super::{JoinArgs, boot_id};
+use super::{JoinArgs, boot_id, host_name};
 use crate::external::OfferedMethods;
 use crate::link::notices::StderrSharing;
 use crate::llm::answers::AnswerCache;
@@ -95,7 +95,7 @@ pub(super) fn models(
 }
 
 pub(super) fn endpoint_offers(args: &JoinArgs, models: &ModelClients) -> Vec<EndpointOffer> {
-    let mut offers = models.offers(&loopback_id());
+    let mut offers = models.offers(&loopback_id(), &host_name());
 
     if let Some(options) = args.serve.options(None)
         && let Some((name, _)) = &models.served

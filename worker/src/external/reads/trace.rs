@@ -144,6 +144,25 @@ impl TraceReader {
         news
     }
 
+    /// Returns the paths that the attempt has written, or has opened for writing.
+    pub(super) fn own_files(&self) -> BTreeSet<String> {
+        let writable = self
+            .opened
+            .iter()
+            .filter(|(_, file)| file.is_writable)
+            .map(|(path, _)| path);
+        writable
+            .chain(&self.replaced)
+            .chain(self.appended.keys())
+            .cloned()
+            .collect()
+    }
+
+    /// Returns a path as seen from the method's directory.
+    pub(super) fn name_of(&self, path: &str) -> String {
+        self.place.describe(path, FileContent::Absent).name
+    }
+
     fn add_read(&mut self, path: &str, stamp: &str) {
         let is_known = self
             .opened

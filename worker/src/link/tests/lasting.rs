@@ -131,6 +131,7 @@ async fn request_to_adopt_unknown_job_is_refused() {
         reason: "nothing of it is here any more".to_owned(),
         unaccounted: 0,
         is_outage: false,
+        edited_file: None,
         needed_api: None,
     };
     assert_eq!(side.receive().await, Some(nack));
@@ -195,6 +196,7 @@ async fn restarted_worker_resends_messages_then_returns_job() {
         reason: "its worker was restarted".to_owned(),
         unaccounted: 1,
         is_outage: false,
+        edited_file: None,
         needed_api: None,
     };
     assert_eq!(side.receive().await, Some(nack));

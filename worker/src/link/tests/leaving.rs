@@ -145,6 +145,9 @@ fn session(seq: u64) -> JobGrant {
         work: Work::Generate(roundhouse_proto::GenerateWork {
             skip_cached_answers: false,
             records_files: false,
+            source: None,
+            file_records: Vec::new(),
+            failed_tries: None,
             raised_models: Vec::new(),
             has_driver: false,
             earlier_replies: None,

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use roundhouse_proto::amounts::plural;
 use roundhouse_proto::link::CallEnd;
+use roundhouse_proto::work::FailedTries;
 use roundhouse_proto::{ApiFormat, Failure, FailureClass, FinishReason, RemarkForm, Usage};
 use tokio::time::Instant;
 
@@ -31,6 +32,8 @@ pub(super) struct ActiveCall<'a> {
     /// The call's start time, moved forward by any time spent waiting for the gate's permission or receiving tokens.
     /// That time does not count towards the call's time limit.
     began: Instant,
+    /// The time that the call had used before its session gave up its slot.
+    earlier: Duration,
     tries: RetryState,
     /// The number of tries that may have been charged.
     unaccounted: u32,
@@ -52,6 +55,7 @@ impl<'a> ActiveCall<'a> {
             model,
             request,
             began: Instant::now(),
+            earlier: Duration::ZERO,
             tries: RetryState::default(),
             unaccounted: 0,
             room: TokenRoom::new(call.sampling.max_tokens),
@@ -67,6 +71,10 @@ impl<'a> ActiveCall<'a> {
     pub(super) async fn run(&mut self, gate: &impl CallGate) -> Result<ModelReply, CallError> {
         let model = self.model;
         let call = self.request.call;
+
+        if let Some(failed) = gate.take_failed_tries() {
+            self.continue_after(failed);
+        }
 
         loop {
             let unaccounted = self.unaccounted;
@@ -120,7 +128,11 @@ impl<'a> ActiveCall<'a> {
                 self.unaccounted += 1;
             }
             let message = fault.text(&|text| model.redact(call, text));
-            permit.ended(unanswered(&fault, &message, &progress));
+            let dismissal = permit.dismissal();
+            permit.ended(CallEnd {
+                failed_tries: self.failed_tries(&fault),
+                ..unanswered(&fault, &message, &progress)
+            });
             self.last_fault = Some(fault.clone());
 
             if fault.meaning() == Some(RefusalKind::Filtered) {
@@ -128,13 +140,42 @@ impl<'a> ActiveCall<'a> {
             }
             if !self.adapt(&fault, &message)? {
                 let message = quota::with_advice(&fault, max_tokens, message);
-                self.back_off(&fault, message, sent).await?;
+                let unaccounted = self.unaccounted;
+                tokio::select! {
+                    biased;
+                    waited = self.back_off(&fault, message, sent) => waited?,
+                    Ok(()) = dismissal => return Err(SessionInterruption::Withheld { unaccounted }.into()),
+                }
             }
         }
     }
 
     pub(super) fn into_last_fault(self) -> Option<RequestFailure> {
         self.last_fault
+    }
+
+    fn continue_after(&mut self, failed: FailedTries) {
+        self.tries.count = failed.count;
+        self.tries.throttled = failed.throttled.min(failed.count);
+        self.tries.waited = Duration::from_millis(failed.waited_ms);
+        self.earlier = Duration::from_millis(failed.elapsed_ms);
+    }
+
+    /// Returns what the call has used up, including the try that has just failed. A call whose answer has broken off keeps
+    /// its slot, because its reply has to say that it was drawn again.
+    fn failed_tries(&self, fault: &RequestFailure) -> Option<FailedTries> {
+        let class = fault.trouble();
+        if self.is_redrawn || (class == ErrorClass::Lasting && fault.outage().is_none()) {
+            return None;
+        }
+
+        let milliseconds = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        Some(FailedTries {
+            count: self.tries.count + 1,
+            throttled: self.tries.throttled + u32::from(class == ErrorClass::Throttled),
+            waited_ms: milliseconds(self.tries.waited),
+            elapsed_ms: milliseconds(self.earlier + self.began.elapsed()),
+        })
     }
 
     /// Adds a try to the metrics, and exempts the time spent receiving its tokens from the call's time limit.
@@ -318,7 +359,7 @@ impl<'a> ActiveCall<'a> {
             // The server may come back with other weights.
             model.list.expire();
             let outage_since = self.outage_since.get_or_insert(sent);
-            if outage_since.elapsed() >= model.outage_max(outage) {
+            if self.earlier + outage_since.elapsed() >= model.outage_max(outage) {
                 let (reason, needed_api) = explain_outage(&self.request, fault.meaning(), message);
                 return Err(CallError::Interrupted(SessionInterruption::Outage {
                     reason,
@@ -334,7 +375,7 @@ impl<'a> ActiveCall<'a> {
         }
 
         self.outage_since = None;
-        let elapsed = self.began.elapsed();
+        let elapsed = self.earlier + self.began.elapsed();
         let decision = self
             .tries
             .next(retries, fault.trouble(), fault.requested_wait(), elapsed, roll());

@@ -54,6 +54,7 @@ fn limits(requests: u32, tokens: u32, connections: u32) -> ScopedLimits {
 }
 
 const ANSWERED: CallEnd = CallEnd {
+    failed_tries: None,
     is_broken: false,
     tokens: Some(200),
     answer_tokens: None,
@@ -84,6 +85,7 @@ fn overload_triggers_backoff_and_shrinks_window() {
     want(&mut limiter, 0, ScopedLimits::default(), 0..100);
     limiter.begin(0, |_| true);
     let throttled = CallEnd {
+        failed_tries: None,
         answer_tokens: None,
         is_broken: false,
         tokens: None,

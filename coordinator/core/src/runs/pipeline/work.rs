@@ -47,6 +47,9 @@ impl RunSpec {
             records_files: self.method_version.is_some(),
             raised_models: Vec::new(),
             earlier_replies: None,
+            source: None,
+            file_records: Vec::new(),
+            failed_tries: None,
             has_driver: spec.package.as_ref().is_some_and(|package| package.has_driver),
             completion: spec.completion.clone(),
         }
@@ -80,6 +83,8 @@ impl Run {
             resume: problem.events.clone(),
             reports,
             endpoint: self.server_of(id),
+            source: self.record.source,
+            file_records: self.edits.records(),
             raised_models: self.calls.raised_models.iter().cloned().collect(),
             earlier_replies: version.and_then(|version| version.earlier_replies.get(&id.problem).copied()),
             ..self.spec.session_work(spec)

@@ -44,7 +44,7 @@ impl Coordinator {
         let servers = self.fleet.servers(endpoint);
         answerers
             .servers
-            .extend(servers.filter_map(|(_, offer)| offer.lasting_id()));
+            .extend(servers.flat_map(|(_, offer)| offer.known_ids()));
         answerers.endpoint = Some(endpoint.to_owned());
         Some(answerers)
     }

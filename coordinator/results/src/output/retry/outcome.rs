@@ -13,6 +13,8 @@ use crate::sentences::retry::RetryTexts;
 use crate::sentences::workers::drain_command;
 use crate::sentences::{file_list, fill, report_line};
 
+/// How the suggested name of a confirming experiment begins.
+pub const FRESH_PREFIX: &str = "fresh-";
 /// How many characters of a run's id make the name of a fresh experiment unique.
 const ID_CHARS: usize = 8;
 
@@ -142,7 +144,7 @@ impl RetryTexts {
             .filter(char::is_ascii_hexdigit)
             .take(ID_CHARS)
             .collect();
-        let fresh = Remedy::FreshSamples(format!("fresh-{id}"));
+        let fresh = Remedy::FreshSamples(format!("{FRESH_PREFIX}{id}"));
 
         // What the samples have shared would be left over for the next run.
         let own_files = &comparison.possible_caches | &comparison.shared_files;

@@ -105,6 +105,7 @@ pub(super) async fn resume(
 ) -> Result<v1::RunStatus, Status> {
     let run = parse_run_id(FieldReader::new("ResumeRequest"), &request.get_ref().run)?;
     control.authorize(&request, run, RunAction::Control)?;
+    let caller = owners::authenticated(&request);
     let is_from_driver = request.extensions().get::<OnBehalfOf>().is_some();
     let request = request.into_inner();
     control.status(run).await?;
@@ -117,6 +118,11 @@ pub(super) async fn resume(
         let runs = if is_from_driver {
             [run].into()
         } else {
+            send(
+                &control.events,
+                Event::SharedBudgetRequested { run, budget, caller },
+            )
+            .await?;
             control.runs_compared_with(run)
         };
         for run in runs {
@@ -170,10 +176,22 @@ pub(super) async fn note_repeat(
     control: &ControlService,
     request: Request<v1::NoteRepeatRequest>,
 ) -> Result<v1::RunStatus, Status> {
-    let run = parse_run_id(FieldReader::new("NoteRepeatRequest"), &request.get_ref().run)?;
+    let fields = FieldReader::new("NoteRepeatRequest");
+    let run = parse_run_id(fields, &request.get_ref().run)?;
     control.authorize(&request, run, RunAction::Retry)?;
 
-    let unix_us = request.into_inner().unix_us;
+    let v1::NoteRepeatRequest {
+        unix_us,
+        source_ticket,
+        ..
+    } = request.into_inner();
+
+    if let Some(ticket) = fields
+        .optional_digest("source_ticket", source_ticket.as_ref())
+        .map_err(invalid)?
+    {
+        send(&control.events, Event::SourceChosen { run, ticket }).await?;
+    }
     control.stop_outdated_comparisons(run).await?;
     change(control, run, Event::Repeated { run, unix_us }).await
 }

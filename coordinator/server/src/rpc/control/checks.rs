@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use roundhouse_core::Event;
 use roundhouse_core::workers::checks::CheckId;
-use roundhouse_proto::RunId;
 use roundhouse_proto::check::{CHECKED_FILES_MAX, CheckQuestion};
-use roundhouse_proto::method_files::{FileHistory, MethodFiles};
+use roundhouse_proto::method_files::{FileHistory, MethodFiles, SourceSnapshot};
 use roundhouse_proto::wire::{FieldReader, REASON_MAX_BYTES, v1};
+use roundhouse_proto::{Digest, RunId};
 use roundhouse_runtime::rpc::invalid;
 use roundhouse_storage::blobs::BlobStore;
 use tonic::{Request, Status};
@@ -37,8 +37,10 @@ pub(super) async fn check_workers(
     // A client must not learn of files that no method has read.
     let mut question: CheckQuestion = REQUEST.required("question", request.question).map_err(invalid)?;
     let mut own_files = BTreeSet::new();
+    let mut method_name = None;
     if let CheckQuestion::Files { names, method, .. } = &mut question {
         names.clear();
+        method_name = Some(method.name.clone());
         if progress(id.clone()).await?.is_none() {
             let history = file_history(control).await?;
             let outputs = history.outputs_for(&method.name);
@@ -58,15 +60,42 @@ pub(super) async fn check_workers(
     };
     send(&control.events, event).await?;
 
-    match progress(id).await? {
-        Some(progress) => Ok(v1::CheckWorkersReply {
-            own_files: own_files.into_iter().collect(),
-            ..progress.into()
-        }),
-        None => Err(Status::resource_exhausted(
+    let Some(mut progress) = progress(id).await? else {
+        return Err(Status::resource_exhausted(
             "the workers have too many checks in progress",
-        )),
+        ));
+    };
+    progress.own_files = own_files.into_iter().collect();
+
+    let mut snapshot = SourceSnapshot::default();
+    for answer in progress
+        .answers
+        .iter_mut()
+        .filter_map(|part| part.answer.as_mut())
+    {
+        snapshot.add(std::mem::take(&mut answer.sources));
     }
+    if let Some(name) = method_name
+        && !progress.is_pending
+    {
+        snapshot.outputs = file_history(control).await?.outputs_for(&name);
+        progress.source_ticket = Some(store_snapshot(control, snapshot).await?);
+    }
+    Ok(progress.into())
+}
+
+/// Stores the snapshot for the run that the client is about to submit, and returns its ticket.
+async fn store_snapshot(control: &ControlService, snapshot: SourceSnapshot) -> Result<Digest, Status> {
+    let blobs = control.blobs.clone();
+    let failed = |error| {
+        Status::unavailable(format!(
+            "failed to store the hashes of the method's files: {error}"
+        ))
+    };
+    let blob = blocking(move || blobs.put(&snapshot.to_bytes()).map_err(failed)).await?;
+
+    send(&control.events, Event::SourceHashed { blob }).await?;
+    Ok(SourceSnapshot::ticket(blob))
 }
 
 /// Returns the files that a run's samples have read, and the models that have answered them.

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use roundhouse_core::Owner;
 use roundhouse_core::comparison::{ComparedRun, Comparison, ComparisonProgress, RunChange};
 use roundhouse_core::run::RunSpec;
+use roundhouse_core::{Event, Owner};
 use roundhouse_proto::RunId;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::wire::{FieldReader, v1};
@@ -14,7 +14,7 @@ use roundhouse_text::run_id::brief;
 use tonic::{Request, Status};
 
 use super::submission::priority_max;
-use super::{ControlService, owners, parse_run_id, query, unknown};
+use super::{ControlService, owners, parse_run_id, query, send, unknown};
 use crate::auth::AuthenticatedCaller;
 
 const SUBMIT: FieldReader = FieldReader::new("SubmitComparisonRequest");
@@ -39,6 +39,13 @@ pub(super) async fn submit(
         runs,
         ..Comparison::default()
     };
+
+    let event = Event::SharedBudgetRequested {
+        run: new.holding_run(),
+        budget: new.budget(),
+        caller: new.owner.clone(),
+    };
+    send(&control.events, event).await?;
 
     let same = control
         .comparisons

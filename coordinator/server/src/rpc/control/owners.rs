@@ -95,10 +95,13 @@ pub(super) async fn resolve(
         let view = core
             .run_view(now, run)
             .filter(|view| is_continued(view.owner.as_ref()));
+        let deleted = core.deleted_spent(run);
         let reply = v1::ResolveRunReply {
             run: run.into(),
             budget_runs_n: core.budget_run_count(run) as u64,
             budget_spent_micros: core.group_spent(run).unwrap_or_default().cost.micros(),
+            deleted_tokens: deleted.tokens,
+            deleted_micros: deleted.cost.micros(),
             combines_samples: true,
             checks_workers: true,
             drives_comparisons: true,

@@ -203,6 +203,7 @@ fn hint(stuck: &StallReason, url: &CoordinatorUrl) -> String {
                  PATH{function} {flags}`; if the file was edited, cancel this run, or undo the edit and repeat `submit`"
             )
         }
+        StallReason::EditedMethod { .. } => StallReason::EDIT_HINT.to_owned(),
         StallReason::NoArguments => "start such a worker with `--allow-method-args`".to_owned(),
         StallReason::NoCheckers => format!(
             "start a worker of this release on a host with `g++`: `worker join --role eval --slots 8 {flags}`"

@@ -348,6 +348,8 @@ fn run_record(name: &str, cancelled: Option<String>, pause: Option<UserPause>) -
         awaits_source: false,
         asked_again: None,
         has_former_limits: false,
+        source: None,
+        shared_budget: None,
         needs_budget: false,
         repeated_unix_us: Some(i64::MAX),
         comparisons: Some(Digest::compute(b"comparisons")),

@@ -134,11 +134,18 @@ impl RunPreparer<'_> {
         let reply_sources = self.usable_reply_sources(version.reply_sources.clone(), step, messages);
         reasons::note_earlier_replies(step, &reply_sources, messages);
 
+        // Without a worker the snapshot is empty, and must not replace that of a stored run.
+        let source_ticket = if step.is_new() || copies.is_checked() {
+            copies.source_ticket
+        } else {
+            None
+        };
         setup.built.spec.method_version = Some(MethodVersion {
             number: method.number,
             is_named: own.is_none(),
             renewed_unix_us: method.renewed_unix_us,
             reply_sources: self.planner.ids_of(&reply_sources),
+            source_ticket,
             ..MethodVersion::default()
         });
         Ok(reply_sources)

@@ -30,7 +30,7 @@ use crate::plan::older_releases::packages::InheritanceScope;
 use crate::plan::older_releases::protocol::EarlierSettings;
 use crate::plan::renewal::{CurrentModel, note_kept_baseline};
 use crate::plan::token_limit::{ComparisonLimits, ReasoningCheck};
-use crate::plan::{KnownRun, Planner, ReuseScope, StoredRun, StoredRuns, WantedRun, reasons};
+use crate::plan::{KnownRun, Planner, ReuseScope, StoredRun, StoredRuns, WantedRun, neighbours, reasons};
 use crate::request::machine::Machine;
 use crate::request::{Approval, Reuse, RunPurpose, RunRequest, Stages};
 use crate::spec::build::RunDraft;
@@ -55,8 +55,6 @@ pub(super) struct DirectoryPlanner<'a> {
     reuse: Reuse,
     stored: StoredRuns,
     files: StoredFiles,
-    /// The names of the runs whose verdicts have been searched for a failed import.
-    searched_for_imports: BTreeSet<String>,
     started_unix_us: i64,
     /// The baseline's first stage, if a later one is planned.
     first_stage: Option<StoredRun>,
@@ -94,7 +92,7 @@ impl<'a> DirectoryPlanner<'a> {
             reuse,
             stored: directory::read_runs(dir)?,
             files: StoredFiles::default(),
-            searched_for_imports: BTreeSet::new(),
+
             started_unix_us: stamp().unix_us,
             first_stage: None,
             planner: Planner::new(ReuseScope::SamplesAlsoForStoredRuns),
@@ -116,7 +114,7 @@ impl<'a> DirectoryPlanner<'a> {
         }
 
         let add = |request, purpose, messages: &mut MessageList| self.add(request, purpose, messages);
-        let runs = printing(|messages| plan_with_baselines(requests, messages, add))?;
+        let runs = printing(|messages| plan_with_baselines(&requests, messages, add))?;
         self.unused.warn();
 
         Ok(CommandPlan {
@@ -216,6 +214,14 @@ impl<'a> DirectoryPlanner<'a> {
         reasons::note_earlier_replies(&step, &reply_sources, messages);
         note_kept_baseline(&wanted, &step, &self.stored.runs, messages);
 
+        let name = self.dir.file_name().unwrap_or_default().to_string_lossy();
+        if self.stored.runs.is_empty()
+            && neighbours::may_help(&name, self.reuse, &step)
+            && let Some(neighbour) = directory::neighbour_with(self.dir, &step.run.name)
+        {
+            neighbours::point_to(&neighbour, messages);
+        }
+
         let mut facts = run.facts(&spec).with_step(&step, &self.stored.runs);
         facts.is_experiment = true;
         self.unused.add(&facts);
@@ -290,9 +296,9 @@ impl<'a> DirectoryPlanner<'a> {
             }
             if let Some(progress) = &mut stored.progress
                 && stored.run.differs_in(&wanted.run, &[Aspect::Libraries])
-                && self.searched_for_imports.insert(stored.run.name.clone())
+                && progress.has_failed_import.is_none()
             {
-                progress.has_failed_import = observations::has_failed_import(&run_dir);
+                progress.has_failed_import = Some(observations::has_failed_import(&run_dir));
             }
         }
     }

@@ -19,6 +19,7 @@ use roundhouse_judge::isolation::IsolationFlags;
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::diagnostic::{Diagnostic, Hint};
 use roundhouse_proto::method_files::FileRecords;
+use roundhouse_proto::method_files::SourceSnapshot;
 use roundhouse_proto::shell::{shell_path, shell_word};
 use roundhouse_proto::wire::REASON_MAX_BYTES;
 use roundhouse_proto::{JobKind, Language, RunId};
@@ -46,6 +47,7 @@ use crate::console::{self, ProgressCounts, RunConsole, messages};
 use crate::execute::local::host::{deferred, observed};
 use crate::execute::local::run::LocalRun;
 use crate::execute::local::sharing::CoreLimiter;
+use crate::execute::local::stored::{file_history, method_edits};
 use crate::observer::{ServerObserver, follow};
 use crate::request::Stages;
 use crate::spec::model_servers::ModelServers;
@@ -228,6 +230,7 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
 
         let (mut server, socket) = CoordinatorServer::start(state, &self.run_dir, pace).await?;
         server.events.send(first).await;
+        self.choose_source(&server.events).await?;
         if self.setup.stages == Stages::Generate {
             let deferred = Event::JudgingDeferred { run: self.spec.run };
             server.events.send(deferred).await;
@@ -343,6 +346,32 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
             method: self.setup.method.clone(),
             stderr: self.printer.pipe_for_children(),
         }
+    }
+
+    /// Keeps an external method to the source that it had when the command began.
+    async fn choose_source(&self, events: &DriverHandle) -> anyhow::Result<()> {
+        let Some(method) = &self.setup.method else {
+            return Ok(());
+        };
+
+        // With `--resume`, the method was not known yet.
+        let known = self.run.machine().method_source.as_deref().cloned();
+        let mut snapshot = known.unwrap_or_else(|| method_edits::snapshot(method));
+        snapshot.outputs = file_history::around_run(self.run_dir.path()).outputs_for(&method.id.name);
+        let blob = self
+            .blobs
+            .put(&snapshot.to_bytes())
+            .context("store the hashes of the method's files")?;
+
+        let ticket = SourceSnapshot::ticket(blob);
+        events.send(Event::SourceHashed { blob }).await;
+        events
+            .send(Event::SourceChosen {
+                run: self.spec.run,
+                ticket,
+            })
+            .await;
+        Ok(())
     }
 
     /// Prints the line about the interpreter and the sandbox, once the evaluation worker has joined.

@@ -450,6 +450,7 @@ impl<'a> NewRun<'a> {
                 number: planned.map_or(1, |method| method.number),
                 renewed_unix_us: planned.and_then(|method| method.renewed_unix_us),
                 is_named: false,
+                source_ticket: None,
                 reply_sources: Vec::new(),
                 earlier_replies: earlier_replies::collect(&self.replies, &spec, &mut parts)?,
                 earlier_outputs: self.history.outputs_for(spec.session.method_name()),

@@ -9,6 +9,8 @@ use roundhouse_core::limits::pricing::{RunBudget, Spending};
 use roundhouse_core::runs::sources::{LocalSource, SessionProgress};
 use roundhouse_core::views::status::RunState;
 use roundhouse_proto::{Digest, Usage};
+use roundhouse_results::files::summary::SUMMARY_FILE;
+use roundhouse_results::model::summary::SummaryDocument;
 use roundhouse_server::PersistentState;
 use roundhouse_server::driver::CoreClock;
 use roundhouse_storage::blobs::BLOBS_DIR;
@@ -116,6 +118,23 @@ pub(crate) fn read_status(run_dir: &Path) -> anyhow::Result<Option<StoredStatus>
             unpriced,
         })
     }))
+}
+
+/// Returns the name of an experiment beside `dir` that has finished a run with this name, and so with the same settings.
+pub(crate) fn neighbour_with(dir: &Path, run: &str) -> Option<String> {
+    let has_finished = |experiment: &Path| {
+        let summary = std::fs::File::open(experiment.join(run).join(SUMMARY_FILE)).ok()?;
+        Some(
+            SummaryDocument::read(std::io::BufReader::new(summary))
+                .ok()?
+                .score_range()
+                .is_none(),
+        )
+    };
+
+    let mut entries = dir.parent()?.read_dir().ok()?.flatten();
+    let neighbour = entries.find(|entry| entry.path() != dir && has_finished(&entry.path()) == Some(true))?;
+    neighbour.file_name().into_string().ok()
 }
 
 /// Reads a blob of a run without opening its store. Returns `None` if the blob is missing or damaged.

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use roundhouse_proto::SessionEvent;
-use roundhouse_proto::method_files::{FileHistory, MethodFiles};
+use roundhouse_proto::method_files::{FileHistory, MethodFiles, SourceSnapshot};
 use roundhouse_results::model::measurement::Difference;
 use roundhouse_server::PersistentState;
 use roundhouse_storage::data_dir::STATE_DIR;
@@ -73,6 +73,15 @@ impl StoredFiles {
         reasons::explain_method(step, files.hashes().len(), &state, messages);
         reasons::note_uncompared_files(step, &files.own_files(), messages);
     }
+}
+
+/// Hashes the source of `method` as it is now.
+pub(crate) fn snapshot(method: &InstalledMethod) -> SourceSnapshot {
+    let mut snapshot = SourceSnapshot::default();
+    if let Ok(place) = place_of(method) {
+        snapshot.add(place.hash_sources());
+    }
+    snapshot
 }
 
 /// Checks that the remaining samples of a resumed run would read what its finished samples have read.

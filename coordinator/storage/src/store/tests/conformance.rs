@@ -75,6 +75,8 @@ pub(in crate::store) fn run_record(n: u128, slots: u32) -> RunRecord {
         awaits_source: false,
         asked_again: None,
         has_former_limits: false,
+        source: None,
+        shared_budget: None,
         needs_budget: false,
         repeated_unix_us: None,
         comparisons: None,

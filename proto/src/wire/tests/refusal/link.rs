@@ -167,6 +167,7 @@ fn invalid_field_in_worker_message_is_named() {
         ),
         (
             Msg::Nack(v1::Nack {
+                edited_file: None,
                 lease: None,
                 reason: String::new(),
                 unaccounted: 0,
@@ -177,6 +178,7 @@ fn invalid_field_in_worker_message_is_named() {
         ),
         (
             Msg::Nack(v1::Nack {
+                edited_file: None,
                 lease,
                 reason: long(REASON_MAX_BYTES),
                 unaccounted: 0,
@@ -187,6 +189,7 @@ fn invalid_field_in_worker_message_is_named() {
         ),
         (
             Msg::Nack(v1::Nack {
+                edited_file: None,
                 lease,
                 reason: String::new(),
                 unaccounted: 1 << 32,

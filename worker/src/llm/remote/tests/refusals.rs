@@ -2,15 +2,16 @@
 //! reported to the gate that decides when tries may start.
 
 use roundhouse_proto::link::CallEnd;
+use roundhouse_proto::work::FailedTries;
 
 use super::super::adaptation::OptionalParameter;
 use super::super::refusal::{DOCUMENTED, RefusalKind};
 use super::*;
 use crate::llm::{CallPermit, CallWithheld};
 
-/// A gate that records how each try of a call ended.
+/// A gate that records how each try of a call ended, and may know of earlier tries.
 #[derive(Default)]
-struct RecordingGate(Mutex<Vec<CallEnd>>);
+struct RecordingGate(Mutex<Vec<CallEnd>>, Option<FailedTries>);
 
 struct RecordingPass<'a>(&'a RecordingGate);
 
@@ -19,6 +20,10 @@ impl<'a> CallGate for &'a RecordingGate {
 
     async fn enter(&self, _call: &ModelCall) -> Result<Self::CallPermit, CallWithheld> {
         Ok(RecordingPass(self))
+    }
+
+    fn take_failed_tries(&self) -> Option<FailedTries> {
+        self.1
     }
 }
 
@@ -55,9 +60,10 @@ async fn outcome(status: u16, body: &str, headers: &[(&str, &str)]) -> (&'static
         Err(CallError::Interrupted(SessionInterruption::Failed { .. })) => "failed",
         Err(CallError::Interrupted(SessionInterruption::Outage { .. })) => "outage",
         Ok(_) => "answered",
-        Err(CallError::BudgetReached | CallError::Interrupted(SessionInterruption::Withheld { .. })) => {
-            "something else"
-        }
+        Err(
+            CallError::BudgetReached
+            | CallError::Interrupted(SessionInterruption::Withheld { .. } | SessionInterruption::Edited { .. }),
+        ) => "something else",
     };
     let slows_down = ends
         .0
@@ -144,4 +150,50 @@ async fn flex_shortage_in_a_stream_is_a_free_rate_limit() {
     let called = call([shortage(), shortage(), shortage(), ScriptedResponse::text("done")]).await;
     let reply = called.reply(4);
     assert_eq!((reply.text.as_str(), reply.unaccounted), ("done", 0));
+}
+
+#[tokio::test]
+async fn tries_and_deadlines_go_on_counting_in_a_new_slot() {
+    let none = FailedTries::default();
+    let day_ms = 24 * 3_600_000;
+
+    for (earlier, expected_counts) in [
+        (none, vec![1, 2, 3]),
+        (FailedTries { count: 1, ..none }, vec![2, 3]),
+        (
+            FailedTries {
+                waited_ms: day_ms,
+                ..none
+            },
+            vec![1],
+        ),
+        (
+            FailedTries {
+                elapsed_ms: day_ms,
+                ..none
+            },
+            vec![1],
+        ),
+    ] {
+        let server = ModelServer::in_sequence([ScriptedResponse::Status {
+            code: 500,
+            headers: Vec::new(),
+            body: String::new(),
+        }]);
+        let gate = RecordingGate(Mutex::default(), Some(earlier));
+        let gated = GatedModel {
+            model: &model(&server.url(), call_options()),
+            gate: &gate,
+        };
+
+        assert!(gated.call(&ask()).await.is_err());
+
+        let counts: Vec<u32> = gate
+            .0
+            .lock()
+            .iter()
+            .filter_map(|end| Some(end.failed_tries?.count))
+            .collect();
+        assert_eq!(counts, expected_counts, "{earlier:?}");
+    }
 }

@@ -224,3 +224,22 @@ async fn early_disconnect_counts_as_possibly_charged() {
     assert!(failure.message.starts_with(begin), "{}", failure.message);
     assert_eq!(unaccounted, 3);
 }
+
+#[tokio::test]
+async fn loopback_server_outlasts_a_reboot() {
+    let model = model("http://127.0.0.1:9/v1", call_options());
+    let before = model.offer("first boot", "lab");
+
+    assert_eq!(
+        model.offer("second boot", "lab").lasting_id(),
+        before.lasting_id()
+    );
+    assert_ne!(
+        model.offer("second boot", "office").lasting_id(),
+        before.lasting_id()
+    );
+    assert!(
+        before.known_ids().any(|id| Some(id) == before.server),
+        "release 0.7 has stored that id"
+    );
+}

@@ -1,0 +1,95 @@
+//! Points to stored work that a fleet's planner cannot use by itself. A failed request only leaves the advice out.
+
+use std::collections::BTreeSet;
+
+use roundhouse_core::views::status::RunState;
+use roundhouse_proto::shell::{shell_path, shell_word};
+use roundhouse_results::model::summary::SummaryDocument;
+use roundhouse_runtime::log::MessageKind;
+
+use super::RunPreparer;
+use crate::client::listing::RunScope;
+use crate::client::run_files::fetch_summary;
+use crate::message_list::MessageList;
+use crate::plan::{Action, Step, neighbours, renewal};
+use crate::request::{Fleet, RunRequest};
+
+impl RunPreparer<'_> {
+    pub(super) async fn advise(&self, run: &RunRequest<Fleet>, step: &Step, messages: &mut MessageList) {
+        let name = &self.request.subdirectory;
+        let is_new_experiment = self.request.is_experiment && self.planner.stored().is_empty();
+        if is_new_experiment
+            && neighbours::may_help(name, self.request.reuse, step)
+            && let Ok(Some(neighbour)) = self.neighbour_with(step).await
+        {
+            neighbours::point_to(&neighbour, messages);
+        }
+
+        if matches!(step.action, Action::Finished) && self.has_failed_import(step).await.unwrap_or(false) {
+            self.suggest_judging(run, &step.run.name, messages);
+        }
+    }
+
+    /// Returns the name of another experiment of the caller's that has finished the run of `step`.
+    async fn neighbour_with(&self, step: &Step) -> anyhow::Result<Option<String>> {
+        let list = self.client.runs(RunScope::All).await?;
+        let is_own = |owner| list.caller.as_ref().is_none_or(|caller| caller.continues(owner));
+        let finished = list
+            .runs
+            .iter()
+            .filter(|run| run.state == RunState::Complete && is_own(run.owner.as_ref()));
+
+        let mut seen = BTreeSet::new();
+        let names = finished.filter_map(|run| Some(&run.experiment.as_ref()?.name));
+        for name in names
+            .filter(|name| seen.insert(*name))
+            .take(neighbours::SEARCHED_MAX)
+        {
+            let id = renewal::fleet_run_id(&step.run, name, &BTreeSet::new());
+            if self
+                .client
+                .resolve(id)
+                .await?
+                .known
+                .is_some_and(|run| run.state == RunState::Complete)
+            {
+                return Ok(Some(name.clone()));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn has_failed_import(&self, step: &Step) -> anyhow::Result<bool> {
+        let summary = fetch_summary(self.client, step.run.id).await?;
+        Ok(SummaryDocument::read(&*summary)?
+            .figures()
+            .figures
+            .failures
+            .failed_import_count()
+            > 0)
+    }
+
+    /// The planner does not know which libraries the judges have now.
+    fn suggest_judging(&self, run: &RunRequest<Fleet>, name: &str, messages: &mut MessageList) {
+        let mut evaluate = "evaluate".to_owned();
+        if let Some(benchmark) = &run.options.benchmark {
+            evaluate += &format!(" --benchmark {}", shell_word(benchmark));
+        }
+        for file in &run.options.problems {
+            evaluate += &format!(" --problems {}", shell_path(file));
+        }
+        evaluate += &format!(
+            " --samples \"$({})\" --partial",
+            self.client.command(&format!("fetch {name}"))
+        );
+
+        messages.notice(format!(
+            "run {name} keeps its failed imports, even if the judges have those libraries by now"
+        ));
+        messages.set_kind(MessageKind::Topic("kept imports".to_owned()));
+        messages.hint(format!(
+            "to judge its answers again without a call, run `{}`",
+            self.client.command(&evaluate)
+        ));
+    }
+}

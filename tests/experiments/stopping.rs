@@ -1,0 +1,119 @@
+//! An experiment has one budget and one way to stop, and a failing model stops no other.
+
+use roundhouse_tests::assert_has;
+use roundhouse_tests::host::has_sandbox;
+
+use super::Lab;
+
+const PAPER: &str = "--method self-repair --against-sampling --baseline-samples 3 --name paper";
+
+#[test]
+fn name_stands_for_the_callers_runs() {
+    if !has_sandbox() {
+        return;
+    }
+
+    let lab = Lab::start();
+    lab.model.hold();
+    lab.submit(PAPER);
+    lab.model.await_first_call();
+    lab.client_of(
+        "bob",
+        "submit --problems p.jsonl --model m --method direct --limit 1 --name paper",
+    );
+
+    assert_has(
+        &lab.client_of("carl", "cancel paper").stderr,
+        "none of the runs in `paper` is yours",
+    );
+    assert_eq!(lab.client("pause paper").stdout.matches(" paus").count(), 2);
+    assert_eq!(lab.client("resume paper").stdout.matches(" active").count(), 2);
+    let cancelled = lab.client("cancel paper");
+    assert_eq!(cancelled.stdout.matches(" cancelled").count(), 2);
+    assert_has(&cancelled.stderr, "`pause` keeps them");
+    assert_eq!(lab.client_of("anna", "cancel paper").code, Some(4));
+
+    lab.model.release();
+    lab.fleet.wait_for_rest();
+    assert_has(&lab.client_of("bob", "status paper").stdout, "complete");
+    assert_eq!(lab.model.calls("Double"), 2);
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn hint_stops_the_whole_earlier_comparison() {
+    if !has_sandbox() {
+        return;
+    }
+
+    let lab = Lab::start();
+    lab.model.hold();
+    lab.submit(PAPER);
+    lab.model.await_first_call();
+
+    let corrected = lab.submit(&format!("{PAPER} --limit 1"));
+    let cancelled = lab.follow(&corrected, "no longer need");
+    lab.model.release();
+    lab.fleet.wait_for_rest();
+
+    assert_eq!(cancelled.stdout.matches(" cancelled").count(), 2);
+    assert_eq!(lab.model.calls("Double"), 1 + 4);
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn later_budget_covers_earlier_and_deleted_runs() {
+    if !has_sandbox() {
+        return;
+    }
+
+    let mut lab = Lab::start();
+    lab.model.hold();
+    lab.submit(PAPER);
+    lab.model.await_first_call();
+    lab.submit(&format!("{PAPER} --temperature 0.5 --budget-tokens 1"));
+    lab.model.release();
+    lab.fleet.wait_for_rest();
+    assert_eq!(lab.model.calls("Double"), 1);
+
+    let runs = lab.fleet.runs();
+    let payer = runs.iter().find(|run| run["calls_n"] == 1).unwrap();
+    lab.client(&format!("runs delete --force {}", payer["run"]));
+    lab.fleet.kill_coordinator();
+    lab.fleet.restart_coordinator();
+
+    let later = lab.client_of(
+        "anna",
+        &format!("submit --problems p.jsonl --model m {PAPER} --temperature 0.7 --wait"),
+    );
+    assert_eq!(
+        (later.code, lab.model.calls("Double")),
+        (Some(3), 1),
+        "{later:#?}"
+    );
+    assert_has(
+        &later.stderr,
+        "spent nothing; with all versions and stages, the experiment has cost",
+    );
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn failing_model_leaves_its_slot_to_another() {
+    if !has_sandbox() {
+        return;
+    }
+
+    let lab = Lab::start();
+    lab.client_of(
+        "bob",
+        "submit --problems p.jsonl --model down --method direct --name outage",
+    );
+    lab.model.await_first_call();
+
+    assert_has(
+        &lab.submit("--method direct --wait").stdout,
+        "Pass@1: 100.00% (4/4)",
+    );
+    assert!(lab.fleet.runs().iter().all(|run| run["errors_n"] == 0));
+}
