@@ -7,6 +7,7 @@ mod bill;
 mod built_in_steps;
 mod cluster;
 mod console;
+mod interruptions;
 mod model;
 mod overlapping_steps;
 mod real_server;

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::history::{FileHistory, FileUse};
 use self::memory::without_hashes;
-pub use self::snapshot::SourceSnapshot;
+pub use self::snapshot::{EditedFile, SourceSnapshot};
 use crate::{Digest, SessionEvent};
 
 /// What is known of a method's files, apart from its main file. It is the JSON blob of a

@@ -22,7 +22,7 @@ fn one_fetch_brings_all_stages_and_the_conclusion() {
     let study = Study::on(Fleet::start_with(&["--view", &view]));
     study.allow(0);
     let submitted = study.submit("--priority=-5", 0);
-    assert_has(&submitted, "anyone can stop that");
+    assert_has(&submitted, "you can stop that with `coordinator cancel ");
 
     study.wait_for_call(1);
     let baseline = &study.fleet.runs()[1];
@@ -35,7 +35,7 @@ fn one_fetch_brings_all_stages_and_the_conclusion() {
 
     assert_eq!(study.finish(), ALL_CALLS);
     assert!(study.fleet.runs().iter().all(|run| run["priority"] == -5));
-    assert_has(&study.command("cancel paper", 1), "`paper` is an experiment");
+    assert_has(&study.command("retry paper", 1), "`paper` is an experiment");
     let status = study.command("status paper", 0);
     assert_has(&status, "mine.py:solve, calls=7 against the baseline");
     assert_has(&status, "concluded: No significant difference");
@@ -159,7 +159,7 @@ fn held_baseline_gets_the_settings_of_the_command_that_releases_it() {
         3,
     );
 
-    study.submit("--priority=-3", 0);
+    study.submit("--priority=-3 --budget-tokens 100000000", 0);
     assert_eq!(study.finish(), ALL_CALLS);
     assert_eq!(study.fleet.runs()[1]["priority"], -3);
 }

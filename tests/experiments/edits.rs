@@ -1,6 +1,6 @@
 //! A run keeps to the version of its method that was submitted.
 
-use std::thread;
+use std::{fs, thread};
 
 use roundhouse_tests::host::has_sandbox;
 use roundhouse_tests::{ProcessOutput, TestDir, assert_has};
@@ -205,6 +205,36 @@ fn new_worker_knows_what_the_method_writes() {
     lab.client("resume last --budget-tokens 1000000");
 
     lab.await_status("last", "complete");
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn removed_prompt_stops_a_method_that_could_do_without_it() {
+    if !has_sandbox() {
+        return;
+    }
+
+    let place = project();
+    let model = GatedModel::start();
+    write(&place, "style.txt", "well");
+    write(
+        &place,
+        "wording.py",
+        "import glob\nHOW = [open(name).read() for name in glob.glob('*.txt')]",
+    );
+
+    let remove = || fs::remove_file(place.path().join("style.txt")).unwrap();
+    let stopped = run_with_edit(&model, &place, "--model m --method mine.py:solve", remove);
+    assert_has(&stopped.stderr, "`style.txt` has changed");
+    assert_eq!((stopped.code, model.calls("Double")), (Some(3), 1));
+
+    write(&place, "style.txt", "well");
+    let resumed = place.shell("timeout 200 coordinator run --resume baseline_outputs/run_*");
+    assert_eq!(
+        (resumed.code, model.calls("Double")),
+        (Some(0), 4),
+        "{resumed:#?}"
+    );
 }
 
 /// Runs a local command, and makes the `edit` during its first call.

@@ -117,3 +117,29 @@ fn failing_model_leaves_its_slot_to_another() {
     );
     assert!(lab.fleet.runs().iter().all(|run| run["errors_n"] == 0));
 }
+
+#[test]
+#[ignore = "slow tier"]
+fn runs_outside_the_budget_say_so() {
+    if !has_sandbox() {
+        return;
+    }
+
+    let lab = Lab::start();
+    lab.submit(&format!("{PAPER} --limit 1 --price 1,1 --budget 5 --wait"));
+    lab.model.hold();
+
+    let unpriced = lab.client(&format!(
+        "submit --problems p.jsonl --model other {PAPER} --limit 1"
+    ));
+    assert_has(
+        &unpriced.stderr,
+        "budget in dollars does not limit the runs of `other`",
+    );
+    assert_has(
+        &lab.submit("--method direct --name paper").stderr,
+        "does not share the budget of the experiment `paper`",
+    );
+    assert_eq!(lab.client_of("anna", "resume paper --budget 9").code, Some(2));
+    lab.model.release();
+}

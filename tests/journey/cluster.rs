@@ -1,7 +1,7 @@
 //! The journey's fleet: a secure one, whose two generation workers each have a copy of the method.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::wait_until;
@@ -52,13 +52,16 @@ impl Cluster {
 
     /// Copies the researcher's files to both hosts, whose workers keep running.
     pub(super) fn copy_method(&self, project: &Path) {
-        for host in HOSTS {
-            let dir = self.fleet.place.path().join(host);
+        for dir in self.method_dirs() {
             fs::create_dir_all(&dir).unwrap();
             for name in ["mine.py", "prompts.py"] {
                 fs::copy(project.join(name), dir.join(name)).unwrap();
             }
         }
+    }
+
+    pub(super) fn method_dirs(&self) -> [PathBuf; 2] {
+        HOSTS.map(|host| self.fleet.place.path().join(host))
     }
 
     /// Kills the generation workers, since one of them still waits for a call that the server has held.

@@ -38,6 +38,8 @@ pub(super) struct Account {
     hold_at: Option<usize>,
     /// Whether it holds the method's next call.
     holds_method: bool,
+    /// What happens during the method's next call.
+    interruption: Option<Arc<dyn Fn() + Send + Sync>>,
 }
 
 impl MockModel {
@@ -63,6 +65,10 @@ impl MockModel {
     /// Leaves the method's next call without an answer.
     pub(super) fn hold_method(&self) {
         self.account.lock().holds_method = true;
+    }
+
+    pub(super) fn during_next_call(&self, action: impl Fn() + Send + Sync + 'static) {
+        self.account.lock().interruption = Some(Arc::new(action));
     }
 
     /// Answers this many further calls, and then leaves one without an answer.
@@ -93,6 +99,9 @@ impl Account {
         }
 
         let is_of_method = request.body.to_string().contains("Please");
+        if is_of_method && let Some(action) = self.interruption.take() {
+            action();
+        }
         if self.hold_at == Some(self.bill.total()) || (self.holds_method && is_of_method) {
             self.holds_method = false;
             self.hold_at = None;

@@ -143,7 +143,7 @@ impl Researcher {
         Bill::from_ledgers(&self.place)
     }
 
-    fn succeed(&mut self, line: &str) -> Console {
+    pub(super) fn succeed(&mut self, line: &str) -> Console {
         let console = self.read(self.start(line).wait_with_output().unwrap());
         assert_eq!(console.code, Some(0), "{}", console.text);
         console

@@ -91,6 +91,23 @@ fn raising_reaches_a_run_that_is_still_going() {
 }
 
 #[test]
+fn retried_run_gets_the_raised_budget() {
+    let mut lab = Lab::new();
+    let run = lab.submit(OwnerKind::Personal, |spec| spec.calls.budget = tokens(20));
+    lab.answer_all();
+    lab.handle(Event::CancelRequested {
+        run,
+        reason: String::new(),
+    });
+    lab.submit(OwnerKind::Personal, |spec| spec.calls.budget = tokens(1_000));
+
+    lab.handle(Event::RetryRequested { run });
+    lab.answer_all();
+
+    assert_eq!(lab.spent_by(run), 50);
+}
+
+#[test]
 fn dollars_leave_the_tokens_alone() {
     let mut lab = Lab::new();
     lab.submit(OwnerKind::Personal, |spec| spec.calls.budget = tokens(20));

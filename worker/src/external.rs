@@ -38,7 +38,7 @@ pub use earlier::{EarlierReplies, EarlierSession};
 pub use installed::{InstalledMethod, MethodFileError, split_function};
 pub(crate) use offered::OfferedMethods;
 pub use process::WITHHELD_VARIABLE;
+pub use reads::MethodPlace;
 pub(crate) use reads::SubmittedSource;
-pub use reads::{EditedFile, MethodPlace};
 pub use secrets::SecretScreen;
 pub(crate) use stored::StoredSteps;

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roundhouse_proto::link::{CallEnd, ProbeResult};
+use roundhouse_proto::method_files::EditedFile;
 use roundhouse_proto::work::FailedTries;
 use roundhouse_proto::{
     ApiFormat, Failure, FinishReason, RemarkForm, ReportedModel, Sampling, Speaker, Usage,
@@ -18,7 +19,6 @@ use serde_json::{Map, Value};
 use strum::{AsRefStr, Display};
 use tokio::sync::oneshot;
 
-use crate::external::EditedFile;
 use crate::llm::progress::{AnswerProgress, ServerActivity};
 use crate::llm::reasoning::LimitRange;
 use crate::llm::relayed::RelayedChat;

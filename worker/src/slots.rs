@@ -16,6 +16,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use roundhouse_proto::link::{JobGrant, JobResult, WorkerMsg};
+use roundhouse_proto::method_files::EditedFile;
 use roundhouse_proto::wire::{EVENTS_MAX, WIRE_INLINE_MAX};
 use roundhouse_proto::{
     Digest, EvaluationReport, ExternalMethod, Failure, FailureClass, GenerateWork, JobId, LeaseId, Payload,
@@ -36,7 +37,7 @@ use self::no_judging::JobPriority;
 #[cfg(not(feature = "judge"))]
 pub(crate) use self::no_judging::JudgingResources;
 use crate::external::{
-    EarlierReplies, EditedFile, InstalledMethod, MethodAttempt, OfferedMethods, ReusingModel, StoredSteps,
+    EarlierReplies, InstalledMethod, MethodAttempt, OfferedMethods, ReusingModel, StoredSteps,
     SubmittedSource,
 };
 use crate::generate::prompts::PromptTemplates;
@@ -141,7 +142,9 @@ impl JobResources {
     pub(crate) async fn run(self: Arc<Self>, mut grants: mpsc::Receiver<JobGrant>) {
         let mut checks = JoinSet::new();
         checks.spawn(Arc::clone(&self).answer_checks());
-        checks.spawn(Arc::clone(&self).report_undone_edits());
+        if !self.methods.is_empty() {
+            checks.spawn(Arc::clone(&self).report_undone_edits());
+        }
 
         while let Some(grant) = grants.recv().await {
             tokio::spawn(Arc::clone(&self).run_in_slot(grant));

@@ -187,7 +187,7 @@ async fn session_calls_endpoint_with_key_from_file() {
         name: "far".to_owned(),
         unusable: None,
         server: hello.endpoints[0].server,
-        command: None,
+        command: hello.endpoints[0].lasting_id(),
         has_key: true,
     };
     assert_eq!(hello.endpoints, [offer]);
@@ -310,7 +310,7 @@ async fn endpoint_is_disabled_before_job_is_returned() {
         name: "openai".to_owned(),
         unusable: Some(reason),
         server: hello.endpoints[0].server,
-        command: None,
+        command: hello.endpoints[0].lasting_id(),
         has_key: true,
     };
     assert_eq!(hello.endpoints, [offer]);

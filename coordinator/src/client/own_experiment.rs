@@ -61,13 +61,17 @@ impl OwnExperiment<'_> {
 
         // The second pass finds a stage that a comparison drew just before it was stopped.
         for _ in 0..2 {
-            for run in self.runs_in(&self.client.runs(RunScope::All).await?) {
+            for run in self.runs().await? {
                 if needs_change(&run) && changed.iter().all(|other| other.run != run.run) {
                     changed.push(change(&run).await?);
                 }
             }
         }
         Ok(changed)
+    }
+
+    pub(crate) async fn runs(&self) -> anyhow::Result<Vec<SeenRun>> {
+        Ok(self.runs_in(&self.client.runs(RunScope::All).await?))
     }
 
     /// Returns the command `verb` for this experiment.

@@ -26,6 +26,8 @@ pub struct ResolvedRun {
     pub budget_spent: Money,
     /// What deleted runs have taken from that budget.
     pub deleted: Spending,
+    /// Whether that budget has a limit in dollars, but no price for one of the run's models.
+    pub escapes_dollar_budget: bool,
 }
 
 /// What a coordinator can do that older releases cannot.
@@ -93,6 +95,7 @@ impl CoordinatorConnection {
                 budget_run_count: Some(reply.budget_runs_n),
                 memory_bytes: reply.memory_bytes,
                 budget_spent: Money::from_micros(reply.budget_spent_micros),
+                escapes_dollar_budget: reply.escapes_dollar_budget,
                 deleted: Spending {
                     tokens: reply.deleted_tokens,
                     cost: Money::from_micros(reply.deleted_micros),
@@ -105,6 +108,7 @@ impl CoordinatorConnection {
                 memory_bytes: None,
                 budget_spent: Money::default(),
                 deleted: Spending::default(),
+                escapes_dollar_budget: false,
             }),
             Err(error) => Err(error),
         }

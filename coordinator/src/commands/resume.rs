@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use anyhow::bail;
 use clap::Args;
-use roundhouse_core::views::status::RunState;
+use roundhouse_core::views::status::{PauseCause, RunState};
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::wire::v1;
 
@@ -13,7 +13,7 @@ use crate::client::own_experiment::{OwnExperiment, Target, print_changed};
 use crate::client::run_status::{already_over, hint_next_step, hint_status, state};
 use crate::client::seen::SeenRun;
 use crate::client::{ControlClient, CoordinatorConnection};
-use crate::console::exit_code::{NOTHING_TO_DO, nothing_to_do};
+use crate::console::exit_code::{NOTHING_TO_DO, WithHint as _, nothing_to_do, usage};
 use crate::console::messages::{note, suggestion};
 use crate::flags::run_at::{RUN_OR_EXPERIMENT, RunAt};
 use crate::request::calls::{DollarAmount, dollars};
@@ -46,8 +46,12 @@ impl ResumeArgs {
         self.rpm.is_some() || self.tpm.is_some() || self.max_connections.is_some()
     }
 
+    fn has_new_budget(&self) -> bool {
+        self.budget.is_some() || self.budget_tokens.is_some()
+    }
+
     fn changes_settings(&self) -> bool {
-        self.budget.is_some() || self.budget_tokens.is_some() || self.has_new_limits()
+        self.has_new_budget() || self.has_new_limits()
     }
 }
 
@@ -109,6 +113,17 @@ async fn resume_all(
     experiment: &OwnExperiment<'_>,
     args: &ResumeArgs,
 ) -> anyhow::Result<ExitCode> {
+    let mut open = experiment.runs().await?;
+    open.retain(SeenRun::may_spend);
+    if args.has_new_budget() && open.len() > 1 && open.iter().any(|run| run.experiment.is_none()) {
+        return Err(
+            usage("some runs with this name have budgets of their own").hint(format!(
+                "resume each by its id, which `{}` shows",
+                experiment.command("status")
+            )),
+        );
+    }
+
     let is_affected = |run: &SeenRun| {
         run.pause.is_some() || run.pauses_comparison() || (args.changes_settings() && run.may_spend())
     };
@@ -122,9 +137,23 @@ async fn resume_all(
     } else {
         ExitCode::SUCCESS
     };
-    suggestion!(
-        "see the state of its runs with `{}`",
-        experiment.command("status")
-    );
+    let stopping_unit = |run: &SeenRun| match run.state {
+        RunState::Paused {
+            cause: PauseCause::Budget(unit),
+            ..
+        } => Some(unit),
+        _ => None,
+    };
+    match experiment.runs().await?.iter().find_map(stopping_unit) {
+        Some(unit) => suggestion!(
+            "to continue the runs that have reached their budget, run `{} {} MORE`",
+            experiment.command("resume"),
+            unit.flag()
+        ),
+        None => suggestion!(
+            "see the state of its runs with `{}`",
+            experiment.command("status")
+        ),
+    }
     Ok(code)
 }

@@ -2549,6 +2549,9 @@ pub struct ResolveRunReply {
     /// Their cost, in millionths of a dollar.
     #[prost(uint64, tag = "32")]
     pub deleted_micros: u64,
+    /// Whether that budget has a limit in dollars, but no price for one of the run's models.
+    #[prost(bool, tag = "33")]
+    pub escapes_dollar_budget: bool,
 }
 /// Submits a run.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -69,7 +69,7 @@ fn stages_have_the_submitters_rights_until_those_are_revoked() {
     wait_until("the credential is valid", is_valid);
     study.allow(BEFORE_STAGES);
     let submitted = shell(&Study::submit_line(&format!("{access} --rpm 6000")));
-    assert_has(&submitted.stderr, "you or an admin can stop that");
+    assert_has(&submitted.stderr, "you can stop that with `coordinator cancel ");
     study.wait_for_call(BEFORE_STAGES + 1);
 
     assert_code(&shell("credential revoke anna"), 0);

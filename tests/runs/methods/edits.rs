@@ -358,9 +358,26 @@ fn function_keeps_its_samples_in_a_copied_project() {
 
 #[test]
 #[ignore = "slow tier"]
-fn edit_during_a_run_is_reported() {
+fn edit_during_a_run_stops_it() {
     // The shell stands for the user's editor.
     let project = Project::new(&format!("{TWO_STEPS}\nos.system('cp next.py wording.py')"));
+    project.write("next.py", "HINT = 'my careful'");
+
+    project
+        .repeat_with_code("--limit 2", 3)
+        .says("`wording.py` has changed");
+
+    project.repeat("--limit 2").says("Pass@1: 100.00% (2/2)");
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn edit_of_a_file_without_a_hash_is_reported() {
+    let project = Project::new(&format!("{TWO_STEPS}\nos.system('cp next.py wording.py')"));
+    project.write(
+        "wording.py",
+        &format!("HINT = 'my hurried'\n#{}", " ".repeat(1 << 20)),
+    );
     project.write("next.py", "HINT = 'my careful'");
     let warning = "changed during the run, so the score may mix several versions: wording.py";
 

@@ -16,7 +16,7 @@ use super::installed::InstalledMethod;
 use super::offered::OfferedMethods;
 use super::output::has_several_programs;
 use super::process::{MethodProcess, withheld_variables};
-use super::reads::{EditedFile, FileRecorder, SubmittedSource};
+use super::reads::{FileRecorder, SubmittedSource, edited_main_file};
 use super::server::{MethodServer, RequestCounts};
 use super::session::{MethodSession, SessionStop};
 use super::stored::StoredSteps;
@@ -66,7 +66,7 @@ impl<'a> MethodAttempt<'a> {
         let started = match self.reopen().await {
             Ok(current) => self.start(&current).await,
             Err(failure) if failure.class == FailureClass::Job && self.source.is_some() => {
-                let file = Box::new(EditedFile::main_file_of(self.installed));
+                let file = Box::new(edited_main_file(self.installed));
                 return Err(SessionInterruption::Edited { file, unaccounted: 0 }.into());
             }
             Err(failure) => Err(failure),

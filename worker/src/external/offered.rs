@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
 use roundhouse_proto::MethodId;
-use roundhouse_proto::method_files::{FileContent, MethodFiles};
+use roundhouse_proto::method_files::{EditedFile, FileContent, MethodFiles};
 use roundhouse_runtime::log::Message;
 
 use super::function::missing_interpreter;
 use super::installed::{InstalledMethod, MethodFileError};
-use super::reads::{EditedFile, MethodPlace, OwnWrites};
+use super::reads::{MethodPlace, OwnWrites, edited_main_file, is_undone};
 use super::traced::TracedFiles;
 use crate::log::print_message;
 
@@ -56,6 +56,10 @@ impl OfferedMethods {
         methods
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.installed.is_empty()
+    }
+
     pub(crate) fn ids(&self) -> Vec<MethodId> {
         self.current
             .lock()
@@ -84,7 +88,7 @@ impl OfferedMethods {
         }
         let before = std::mem::replace(&mut *self.current.lock(), current.clone());
         for edited in before.iter().filter(|method| !current.contains(method)) {
-            self.watch(EditedFile::main_file_of(edited));
+            self.watch(edited_main_file(edited));
         }
     }
 
@@ -101,7 +105,7 @@ impl OfferedMethods {
     /// Forgets the edits that are undone, and returns whether there were any.
     pub(crate) fn forget_undone_edits(&self) -> bool {
         let mut undone = self.watched.lock().clone();
-        undone.retain(EditedFile::is_undone);
+        undone.retain(is_undone);
 
         self.watched.lock().retain(|edit| !undone.contains(edit));
         !undone.is_empty()

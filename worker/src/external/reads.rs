@@ -20,15 +20,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use roundhouse_proto::method_files::MethodFiles;
+use roundhouse_proto::method_files::{EditedFile, FileRead, MethodFiles};
 use roundhouse_proto::{Digest, Failure, FailureClass, SessionEvent};
 use tempfile::TempDir;
 use tokio::process::Command;
 
 pub use self::content::MethodPlace;
-pub use self::edits::EditedFile;
-pub(super) use self::edits::OwnWrites;
+
 pub(crate) use self::edits::SubmittedSource;
+pub(super) use self::edits::{OwnWrites, edited_main_file, is_undone};
 use self::trace::TraceReader;
 use super::function::interpreter_of;
 use super::installed::InstalledMethod;
@@ -159,6 +159,10 @@ impl<'a> FileRecorder<'a> {
         let reader = Arc::clone(&self.reader);
         let methods = Arc::clone(&self.methods);
         let main_file = self.main_file.clone();
+        let used_files = self
+            .source
+            .map(|source| Arc::clone(&source.used_files))
+            .unwrap_or_default();
 
         let reading = tokio::task::spawn_blocking(move || {
             let mut reader = reader.lock();
@@ -167,14 +171,19 @@ impl<'a> FileRecorder<'a> {
 
             let news = reader.take_news();
             methods.add_traced(&main_file, &news);
-            Ok(news)
+            io::Result::Ok((news, reader.missing_among(&used_files)))
         });
 
-        let news: io::Result<MethodFiles> = reading.await.unwrap_or_else(|error| Err(error.into()));
-        let mut news = news.map_err(unreadable)?;
+        let (mut news, missing) = reading.await.map_err(unreadable)?.map_err(unreadable)?;
 
         if let Some(source) = self.source {
-            self.refuse_edits(source, &news).await?;
+            let found = news.read.iter().chain(&missing);
+            let changed = found
+                .filter(|file| source.snapshot.contradicts(file))
+                .cloned()
+                .collect();
+            self.refuse_edits(source, changed).await?;
+
             // The sample has read the submitted content, whatever has become of the file since.
             let reader = self.reader.lock();
             news.edited
@@ -189,14 +198,8 @@ impl<'a> FileRecorder<'a> {
     async fn refuse_edits(
         &mut self,
         source: &SubmittedSource<'_>,
-        news: &MethodFiles,
+        changed: Vec<FileRead>,
     ) -> Result<(), SessionInterruption> {
-        let changed: Vec<_> = news
-            .read
-            .iter()
-            .filter(|file| source.snapshot.contradicts(file))
-            .cloned()
-            .collect();
         if self.edited.is_none() && !changed.is_empty() {
             let methods = Arc::clone(&self.methods);
             let reading = tokio::task::spawn_blocking(move || methods.own_writes.lock().so_far());

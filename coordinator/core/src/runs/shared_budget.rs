@@ -38,6 +38,24 @@ impl Coordinator {
         self.runs.get(&run)?.group_spent
     }
 
+    /// Whether a run's group has a limit in dollars, but no price for one of the run's models.
+    pub fn escapes_dollar_budget(&self, id: RunId) -> bool {
+        let Some(run) = self.runs.get(&id) else {
+            return false;
+        };
+        let members = self.group_members(id);
+        let has_price = |model: &str| {
+            members
+                .iter()
+                .any(|member| member.spec.calls.prices.contains_key(model))
+        };
+
+        let limit = run.record.shared_budget.unwrap_or_default().limit;
+        limit.micros.is_some()
+            && run.pays_for_calls()
+            && !run.spec.session.models().into_iter().all(has_price)
+    }
+
     /// Returns what the deleted runs of a run's group have spent.
     pub fn deleted_spent(&self, run: RunId) -> Spending {
         self.runs.get(&run).map(Run::deleted_spent).unwrap_or_default()
@@ -74,7 +92,9 @@ impl Coordinator {
                 return;
             }
 
-            let own = if run.group_spent.is_some() && run.budget_reached().is_some() {
+            // A new run does not know what its group has spent yet, and only `retry` wakes a run that is over.
+            let is_stopped = run.group_spent.is_some() && !run.is_over() && run.budget_reached().is_some();
+            let own = if is_stopped {
                 run.budget()
             } else {
                 budget.or(run.own_budget())
@@ -112,7 +132,6 @@ impl Coordinator {
             effects.write(StoreWrite::Run(run.record.clone()));
         }
 
-        // The new run does not know its group's spending yet, so it does not count as having reached the old limit.
         if is_from_command {
             self.set_shared_budget(id, given, owner.as_ref(), effects);
         }

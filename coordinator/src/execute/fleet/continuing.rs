@@ -6,6 +6,7 @@ use roundhouse_core::views::status::{PauseCause, RunState};
 use roundhouse_proto::RunId;
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::wire::v1;
+use roundhouse_text::quote::quoted;
 use roundhouse_text::run_id::brief;
 
 use super::model_check::{self, SampleMix, WaitPolicy};
@@ -94,6 +95,17 @@ impl<'a> Submitter<'a> {
             };
             let status = self.client.call(ControlClient::note_repeat, request).await?;
             reopen_if_outdated(self.client, &status.try_into()?).await?;
+        }
+
+        if self.request.is_experiment
+            && run.step.unpaid_count() > 0
+            && self.client.resolve(output.run).await?.escapes_dollar_budget
+        {
+            warning!(
+                "the experiment's budget in dollars does not limit the runs of {}, because a price is missing",
+                quoted(&spec.session.model)
+            );
+            hint!("to limit them, repeat the command with `--budget-tokens N`");
         }
 
         // The runs count as replaced only now that a new one names them.

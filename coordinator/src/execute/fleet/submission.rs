@@ -183,7 +183,7 @@ pub(super) fn explain_repeated(client: &CoordinatorConnection, request: &RunRequ
 /// Returns the note and the hint for a run that was already submitted.
 fn resubmission_messages(client: &CoordinatorConnection, known: &SeenRun) -> (String, String) {
     let before = format!("run {} was submitted before", brief(known.run));
-    let another = "start another run with `--new`";
+    let another = "start another run with `submit --new`";
     if !known.state.is_at_rest() {
         return (before, another.to_owned());
     }
@@ -310,7 +310,7 @@ mod tests {
             let before = format!("run {run} was submitted before");
             assert_eq!(
                 messages,
-                (before + &note, hint + "start another run with `--new`")
+                (before + &note, hint + "start another run with `submit --new`")
             );
         }
     }

@@ -168,14 +168,7 @@ impl MethodPlace {
 /// Hashes a file, or the names of the files that match a path such as `prompts/*.txt`.
 pub(super) fn content_of(path: &Path) -> FileContent {
     if path.file_stem().is_some_and(|stem| stem == "*") {
-        let files = files_like(path);
-        if files.is_empty() {
-            return FileContent::Absent;
-        }
-
-        let names = files.iter().filter_map(|file| file.file_name());
-        let names: Vec<&[u8]> = names.map(OsStr::as_encoded_bytes).collect();
-        return FileContent::Sha256(Digest::compute(&names.join(&0)));
+        return content_of_listing(&files_like(path));
     }
 
     match path.metadata() {
@@ -184,6 +177,16 @@ pub(super) fn content_of(path: &Path) -> FileContent {
         }
         Ok(_) | Err(_) => FileContent::Absent,
     }
+}
+
+pub(super) fn content_of_listing(files: &BTreeSet<PathBuf>) -> FileContent {
+    if files.is_empty() {
+        return FileContent::Absent;
+    }
+
+    let names = files.iter().filter_map(|file| file.file_name());
+    let names: Vec<&[u8]> = names.map(OsStr::as_encoded_bytes).collect();
+    FileContent::Sha256(Digest::compute(&names.join(&0)))
 }
 
 /// Lists the visible files that have the directory and the extension of `path`.

@@ -1,11 +1,11 @@
 //! Tells a user's edit of a method from the changes that the method makes itself.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
-use roundhouse_proto::method_files::{FileContent, FileRead, MethodFiles, SourceSnapshot};
+use roundhouse_proto::method_files::{EditedFile, FileContent, FileRead, MethodFiles, SourceSnapshot};
 use roundhouse_proto::{Digest, Failure, FailureClass, GenerateWork};
 use serde::de::DeserializeOwned;
 
@@ -17,39 +17,32 @@ use crate::link::blob_client::BlobClient;
 
 /// The most paths that [`OwnWrites`] remembers.
 const WRITTEN_MAX: usize = 10_000;
+/// How many records of other samples show which files the method reads.
+const RECALLED_RECORDS_MAX: usize = 8;
 
-/// A file that differs from the version with which a run was submitted.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct EditedFile {
-    /// The path from the method's directory.
-    pub(crate) name: String,
-    path: PathBuf,
-    submitted: BTreeSet<FileContent>,
+/// Describes an edit of the main file of `method`.
+pub(in crate::external) fn edited_main_file(method: &InstalledMethod) -> EditedFile {
+    EditedFile {
+        name: method
+            .path
+            .file_name()
+            .unwrap_or_default()
+            .to_string_lossy()
+            .into_owned(),
+        path: method.path.clone(),
+        submitted: [FileContent::Sha256(method.id.sha256)].into(),
+    }
 }
 
-impl EditedFile {
-    /// Describes an edit of the main file of `method`.
-    pub(in crate::external) fn main_file_of(method: &InstalledMethod) -> Self {
-        Self {
-            name: method
-                .path
-                .file_name()
-                .unwrap_or_default()
-                .to_string_lossy()
-                .into_owned(),
-            path: method.path.clone(),
-            submitted: [FileContent::Sha256(method.id.sha256)].into(),
-        }
-    }
-
-    pub(in crate::external) fn is_undone(&self) -> bool {
-        self.submitted.contains(&content_of(&self.path))
-    }
+pub(in crate::external) fn is_undone(edit: &EditedFile) -> bool {
+    edit.submitted.contains(&content_of(&edit.path))
 }
 
 /// The version to which the samples of a run must keep.
 pub(crate) struct SubmittedSource<'a> {
     pub(super) snapshot: SourceSnapshot,
+    /// Those of its files that other samples have read. A method that first looks whether one exists would just do without it.
+    pub(super) used_files: Arc<BTreeSet<String>>,
     /// The blobs in which other samples have recorded their files.
     records: &'a [Digest],
     blobs: &'a BlobClient,
@@ -59,8 +52,18 @@ impl<'a> SubmittedSource<'a> {
     /// Returns `None` for the run of an older release.
     pub(crate) async fn load(work: &'a GenerateWork, blobs: &'a BlobClient) -> Result<Option<Self>, Failure> {
         let Some(blob) = work.source else { return Ok(None) };
+        let snapshot: SourceSnapshot = fetch_json(blob, blobs).await?;
+
+        let mut used_files = BTreeSet::new();
+        for &record in work.file_records.iter().take(RECALLED_RECORDS_MAX) {
+            let record: MethodFiles = fetch_json(record, blobs).await?;
+            used_files.extend(record.read.into_iter().map(|file| file.name));
+        }
+        used_files.retain(|name| snapshot.files.contains_key(name));
+
         Ok(Some(Self {
-            snapshot: fetch_json(blob, blobs).await?,
+            snapshot,
+            used_files: Arc::new(used_files),
             records: &work.file_records,
             blobs,
         }))

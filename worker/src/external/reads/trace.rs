@@ -6,9 +6,9 @@ use std::io::{self, Read as _, Take};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use roundhouse_proto::method_files::{FileContent, MethodFiles};
+use roundhouse_proto::method_files::{FileContent, FileRead, MethodFiles};
 
-use super::content::{MethodPlace, content_of, files_like};
+use super::content::{MethodPlace, content_of, content_of_listing, files_like};
 
 /// How much of a trace is read. That is enough for tens of thousands of files.
 const TRACE_BYTES_MAX: u64 = 4 << 20;
@@ -163,6 +163,17 @@ impl TraceReader {
         self.place.describe(path, FileContent::Absent).name
     }
 
+    /// Describes those of these files that are gone, unless the attempt has read them before that.
+    pub(super) fn missing_among(&self, names: &BTreeSet<String>) -> Vec<FileRead> {
+        let paths = names
+            .iter()
+            .map(|name| self.place.dir().join(name).to_string_lossy().into_owned());
+        paths
+            .filter(|path| !self.opened.contains_key(path) && !Path::new(path).exists())
+            .map(|path| self.place.describe(&path, FileContent::Absent))
+            .collect()
+    }
+
     fn add_read(&mut self, path: &str, stamp: &str) {
         let is_known = self
             .opened
@@ -266,7 +277,8 @@ impl TraceReader {
 
     /// If the method has listed a directory and read a file there, it might also choose a further one of that type.
     fn add_patterns(&mut self) {
-        let mut patterns = BTreeSet::new();
+        // Each has the files that were removed after the method had read them, since those were in its list too.
+        let mut patterns = BTreeMap::<PathBuf, BTreeSet<PathBuf>>::new();
         for (path, file) in &self.opened {
             let is_input = file.content != FileContent::Absent && !self.is_output(path);
             let path = Path::new(path);
@@ -274,19 +286,24 @@ impl TraceReader {
                 && is_input
                 && self.listed_dirs.contains(dir)
             {
-                patterns.insert(dir.join("*").with_extension(extension));
+                let removed = patterns
+                    .entry(dir.join("*").with_extension(extension))
+                    .or_default();
+                if !path.exists() {
+                    removed.insert(path.to_owned());
+                }
             }
         }
 
-        for pattern in patterns {
+        for (pattern, removed) in patterns {
             let path = pattern.to_string_lossy();
-            let files = files_like(&pattern);
+            let files = &files_like(&pattern) | &removed;
 
             if files.iter().any(|file| self.is_output(&file.to_string_lossy())) {
                 // The method changes this list itself, also for its samples that write nothing.
                 self.add_write(&path);
             } else {
-                let listing = self.place.describe(&path, content_of(&pattern));
+                let listing = self.place.describe(&path, content_of_listing(&files));
                 self.news.read.insert(listing);
             }
         }

@@ -140,7 +140,7 @@ fn warnings(summary: &SummaryDocument) -> Vec<String> {
     summary
         .caveats()
         .into_iter()
-        .filter(|caveat| caveat.kind != CaveatKind::EarlyFailures)
+        .filter(|caveat| !matches!(caveat.kind, CaveatKind::EarlyFailures | CaveatKind::NoProgram))
         .map(|caveat| caveat.text.en)
         .collect()
 }

@@ -67,17 +67,19 @@ pub(super) async fn check_workers(
     };
     progress.own_files = own_files.into_iter().collect();
 
-    let mut snapshot = SourceSnapshot::default();
-    for answer in progress
+    // The client must not see these.
+    let answers = progress
         .answers
         .iter_mut()
-        .filter_map(|part| part.answer.as_mut())
-    {
-        snapshot.add(std::mem::take(&mut answer.sources));
-    }
+        .filter_map(|part| part.answer.as_mut());
+    let copies = answers
+        .map(|answer| std::mem::take(&mut answer.sources))
+        .collect();
+
     if let Some(name) = method_name
         && !progress.is_pending
     {
+        let mut snapshot = SourceSnapshot::from_copies(copies);
         snapshot.outputs = file_history(control).await?.outputs_for(&name);
         progress.source_ticket = Some(store_snapshot(control, snapshot).await?);
     }

@@ -102,6 +102,7 @@ pub(super) async fn resolve(
             budget_spent_micros: core.group_spent(run).unwrap_or_default().cost.micros(),
             deleted_tokens: deleted.tokens,
             deleted_micros: deleted.cost.micros(),
+            escapes_dollar_budget: core.escapes_dollar_budget(run),
             combines_samples: true,
             checks_workers: true,
             drives_comparisons: true,

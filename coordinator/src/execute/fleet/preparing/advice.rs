@@ -10,6 +10,7 @@ use roundhouse_runtime::log::MessageKind;
 use super::RunPreparer;
 use crate::client::listing::RunScope;
 use crate::client::run_files::fetch_summary;
+use crate::execute::fleet::planning::list_runs;
 use crate::message_list::MessageList;
 use crate::plan::{Action, Step, neighbours, renewal};
 use crate::request::{Fleet, RunRequest};
@@ -25,7 +26,19 @@ impl RunPreparer<'_> {
             neighbours::point_to(&neighbour, messages);
         }
 
-        if matches!(step.action, Action::Finished) && self.has_failed_import(step).await.unwrap_or(false) {
+        if !self.request.is_experiment
+            && !name.is_empty()
+            && step.unpaid_count() > 0
+            && let Ok(list) = list_runs(self.client, name).await
+            && list.runs.iter().any(|run| run.experiment.is_some())
+        {
+            messages.notice(format!(
+                "this run does not share the budget of the experiment `{name}`"
+            ));
+            messages.hint("to make it a part of that experiment, submit it with `--config`");
+        }
+
+        if matches!(step.action, Action::Finished) && self.lacked_libraries(step).await.unwrap_or(false) {
             self.suggest_judging(run, &step.run.name, messages);
         }
     }
@@ -59,14 +72,15 @@ impl RunPreparer<'_> {
         Ok(None)
     }
 
-    async fn has_failed_import(&self, step: &Step) -> anyhow::Result<bool> {
+    /// A single sample may have made up its library.
+    async fn lacked_libraries(&self, step: &Step) -> anyhow::Result<bool> {
         let summary = fetch_summary(self.client, step.run.id).await?;
         Ok(SummaryDocument::read(&*summary)?
             .figures()
             .figures
             .failures
             .failed_import_count()
-            > 0)
+            > 1)
     }
 
     /// The planner does not know which libraries the judges have now.
@@ -79,7 +93,7 @@ impl RunPreparer<'_> {
             evaluate += &format!(" --problems {}", shell_path(file));
         }
         evaluate += &format!(
-            " --samples \"$({})\" --partial",
+            " --samples \"$({})\" --partial --no-cache",
             self.client.command(&format!("fetch {name}"))
         );
 
@@ -88,7 +102,7 @@ impl RunPreparer<'_> {
         ));
         messages.set_kind(MessageKind::Topic("kept imports".to_owned()));
         messages.hint(format!(
-            "to judge its answers again without a call, run `{}`",
+            "to judge its answers again without a call, restart those workers and run `{}`",
             self.client.command(&evaluate)
         ));
     }

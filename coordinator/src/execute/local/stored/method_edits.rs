@@ -77,11 +77,10 @@ impl StoredFiles {
 
 /// Hashes the source of `method` as it is now.
 pub(crate) fn snapshot(method: &InstalledMethod) -> SourceSnapshot {
-    let mut snapshot = SourceSnapshot::default();
-    if let Ok(place) = place_of(method) {
-        snapshot.add(place.hash_sources());
-    }
-    snapshot
+    let copy = place_of(method)
+        .map(|place| place.hash_sources())
+        .unwrap_or_default();
+    SourceSnapshot::from_copies(vec![copy])
 }
 
 /// Checks that the remaining samples of a resumed run would read what its finished samples have read.
