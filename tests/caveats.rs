@@ -192,6 +192,10 @@ print(sorted((row['method_label'], row['replaced']) for row in roundhouse_bench.
 }
 
 fn with_problems() -> TestDir {
+    with_doubling_problems(8)
+}
+
+pub(crate) fn with_doubling_problems(count: usize) -> TestDir {
     let row = |number| {
         let row = json!({
             "name": format!("p{number}"),
@@ -201,7 +205,7 @@ fn with_problems() -> TestDir {
         });
         format!("{row}\n")
     };
-    let rows: String = (0..8).map(row).collect();
+    let rows: String = (0..count).map(row).collect();
 
     let place = TestDir::new();
     fs::write(place.path().join("p.jsonl"), rows).unwrap();

@@ -11,7 +11,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::{ModelServer, Request, ScriptedResponse};
 use roundhouse_tests::{ProcessOutput, TestDir, wait_until};
-use serde_json::json;
+
+use crate::caveats::with_doubling_problems;
 
 const METHOD: &str = "\
 from wording import HOW
@@ -161,19 +162,7 @@ impl Lab {
 }
 
 fn project() -> TestDir {
-    let row = |number| {
-        let row = json!({
-            "name": format!("p{number}"),
-            "description": format!("Double the number. This is task {number}."),
-            "public_tests": {"input": ["2"], "output": ["4"]},
-            "private_tests": {"input": ["7"], "output": ["14"]},
-        });
-        format!("{row}\n")
-    };
-    let rows: String = (0..4).map(row).collect();
-
-    let place = TestDir::new();
-    write(&place, "p.jsonl", &rows);
+    let place = with_doubling_problems(4);
     write(&place, "mine.py", METHOD);
     set_wording(&place, "carelessly");
     place
