@@ -237,6 +237,34 @@ fn removed_prompt_stops_a_method_that_could_do_without_it() {
     );
 }
 
+#[test]
+#[ignore = "slow tier"]
+fn sample_in_progress_follows_the_repeated_command() {
+    if !has_sandbox() {
+        return;
+    }
+
+    let lab = Lab::start();
+    let reading_late = METHOD.replace("from wording import HOW", "").replace(
+        "    return",
+        "    problem.ask('Double it.')\n    from wording import HOW\n    return",
+    );
+    write(&lab.fleet.place, "mine.py", &reading_late);
+    lab.model.hold();
+    lab.submit("--method mine --limit 1 --name paper");
+    lab.model.await_first_call();
+
+    set_wording(&lab.fleet.place, "well");
+    lab.submit("--method mine --limit 1 --name paper");
+    lab.model.release();
+
+    lab.await_status("paper", "complete");
+    assert_eq!(
+        (lab.model.calls("Double it."), lab.model.calls("Work well")),
+        (1, 1)
+    );
+}
+
 /// Runs a local command, and makes the `edit` during its first call.
 fn run_with_edit(model: &GatedModel, place: &TestDir, flags: &str, edit: impl Fn()) -> ProcessOutput {
     model.hold();

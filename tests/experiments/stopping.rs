@@ -3,7 +3,7 @@
 use roundhouse_tests::assert_has;
 use roundhouse_tests::host::has_sandbox;
 
-use super::Lab;
+use super::{Lab, write};
 
 const PAPER: &str = "--method self-repair --against-sampling --baseline-samples 3 --name paper";
 
@@ -142,4 +142,27 @@ fn runs_outside_the_budget_say_so() {
     );
     assert_eq!(lab.client_of("anna", "resume paper --budget 9").code, Some(2));
     lab.model.release();
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn only_the_experiments_own_commands_set_its_budget() {
+    if !has_sandbox() {
+        return;
+    }
+
+    let lab = Lab::start();
+    write(&lab.fleet.place, "paper.toml", "method = 'direct'");
+    lab.model.hold();
+    lab.submit("--config paper.toml --budget-tokens 1000000");
+    lab.model.await_first_call();
+    lab.client("pause paper");
+
+    lab.submit("--config paper.toml --budget-tokens 1");
+    lab.client("resume paper");
+    lab.submit("--method direct --name paper --time-limit 7s --budget-tokens 1000000");
+    lab.model.release();
+    lab.fleet.wait_for_rest();
+
+    assert_eq!(lab.fleet.runs()[0]["calls_n"], 1);
 }

@@ -3451,6 +3451,12 @@ pub struct NoteRepeatRequest {
     /// The source with which the run goes on, from `CheckWorkersReply`. If it is unset, the run keeps its own.
     #[prost(bytes = "bytes", optional, tag = "3")]
     pub source_ticket: ::core::option::Option<::prost::bytes::Bytes>,
+    /// The command's budget for the run's experiment, in millionths of a dollar. Ignored unless the caller may set that.
+    #[prost(uint64, optional, tag = "4")]
+    pub budget_micros: ::core::option::Option<u64>,
+    /// The same in tokens.
+    #[prost(uint64, optional, tag = "5")]
+    pub budget_tokens: ::core::option::Option<u64>,
 }
 /// The state of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

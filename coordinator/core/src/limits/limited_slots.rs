@@ -24,6 +24,7 @@ const BACKOFF_ASSIGNMENTS_MAX: u32 = 80;
 /// The queued sessions of a run that no limit delays.
 struct SlotDemand<'a> {
     run: &'a Run,
+    avoided: BTreeSet<WorkerId>,
     needs: JobRequirements<'a>,
     length_ms: u64,
     slots: usize,
@@ -79,6 +80,7 @@ impl Coordinator {
             for (session, worker) in self.yielding_sessions(now, backlog) {
                 let fitting_demand = demands.iter_mut().find(|demand| {
                     demand.slots > 0
+                        && !demand.avoided.contains(&worker)
                         && self
                             .fleet
                             .would_take(worker, demand.needs, now.monotonic_ms, demand.length_ms)
@@ -173,6 +175,7 @@ impl Coordinator {
             if let Some(needs) = self.needs_of_sessions(run) {
                 demands.push(SlotDemand {
                     run,
+                    avoided: self.avoided_workers(now, run, &first),
                     needs,
                     length_ms: run.expected_ms(&first),
                     slots,

@@ -4,7 +4,7 @@
 //! again, which it does when the edit is undone. If that leaves no worker, the run is suspended. Only the snapshot is
 //! stored, so after a restart the workers find the edit again.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use roundhouse_proto::method_files::SourceSnapshot;
 use roundhouse_proto::{Digest, JobId, RunId, WorkerId};
@@ -31,6 +31,8 @@ pub(crate) struct MethodEdits {
     by_link: BTreeMap<LinkId, String>,
     /// The distinct records of files, the newest first.
     records: VecDeque<Digest>,
+    /// The sessions that began under an earlier snapshot. What they take for an edit may be the current version.
+    outdated: BTreeSet<JobId>,
 }
 
 impl MethodEdits {
@@ -69,8 +71,10 @@ impl Coordinator {
         };
         let Some(run) = self.runs.get_mut(&id) else { return };
 
-        run.record.source = Some(blob);
-        effects.write(StoreWrite::Run(run.record.clone()));
+        if run.record.source.replace(blob) != Some(blob) {
+            run.edits.outdated = self.leases.for_run(id).map(|(_, lease)| lease.job).collect();
+            effects.write(StoreWrite::Run(run.record.clone()));
+        }
 
         if !std::mem::take(&mut run.edits.by_link).is_empty() {
             self.check_stalls(now, effects);
@@ -82,6 +86,10 @@ impl Coordinator {
         let Some(run) = self.runs.get_mut(&session.run) else {
             return;
         };
+        if run.edits.outdated.remove(session) {
+            return;
+        }
+
         run.edits
             .by_link
             .retain(|link, _| self.fleet.worker_on(*link).is_some());

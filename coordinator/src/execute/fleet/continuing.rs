@@ -85,16 +85,8 @@ impl<'a> Submitter<'a> {
 
         let parts = std::mem::take(&mut built.parts);
         let output = upload_and_submit(self.client, spec, &self.request.subdirectory, parts).await?;
-        if output.repeated
-            && let Some(version) = &spec.method_version
-        {
-            let request = v1::NoteRepeatRequest {
-                run: spec.run.into(),
-                unix_us: spec.started.unix_us,
-                source_ticket: version.source_ticket.map(Into::into),
-            };
-            let status = self.client.call(ControlClient::note_repeat, request).await?;
-            reopen_if_outdated(self.client, &status.try_into()?).await?;
+        if output.repeated {
+            note_repeat(self.client, spec).await?;
         }
 
         if self.request.is_experiment
@@ -218,6 +210,35 @@ async fn cancel_outdated(client: &CoordinatorConnection, outdated: &[RunId]) -> 
     Ok(())
 }
 
+/// Gives a stored run today's source, and its experiment the command's budget. That also works for a paused run.
+async fn note_repeat(client: &CoordinatorConnection, spec: &RunSpec) -> anyhow::Result<()> {
+    let budget = shared_budget_of(spec);
+    let version = spec.method_version.as_ref();
+    let has_news = version.is_some() || budget != RunBudget::default();
+    if !has_news || !client.abilities().await?.checks_workers {
+        return Ok(());
+    }
+
+    let request = v1::NoteRepeatRequest {
+        run: spec.run.into(),
+        unix_us: spec.started.unix_us,
+        source_ticket: version.and_then(|version| version.source_ticket).map(Into::into),
+        budget_micros: budget.micros,
+        budget_tokens: budget.tokens,
+    };
+    let status = client.call(ControlClient::note_repeat, request).await?;
+    reopen_if_outdated(client, &status.try_into()?).await
+}
+
+/// Returns the budget that `spec` gives to an experiment. A plain run gives none, even under that experiment's name.
+fn shared_budget_of(spec: &RunSpec) -> RunBudget {
+    if spec.calls.budget_group.is_some() {
+        spec.calls.budget
+    } else {
+        RunBudget::default()
+    }
+}
+
 /// Reopens a run that was cancelled for an edit. The planner chooses such a run only once the edit is undone.
 async fn reopen_if_outdated(client: &CoordinatorConnection, known: &SeenRun) -> anyhow::Result<()> {
     if matches!(&known.state, RunState::Cancelled { reason } if reason.contains(OUTDATED)) {
@@ -259,7 +280,12 @@ pub(super) async fn continue_source(client: &CoordinatorConnection, spec: &RunSp
         && let Some(known) = client.run(source.run).await?
         && known.problems_n == spec.problems.len() as u64
     {
-        continue_run(client, source.run, spec.calls.budget).await?;
+        let budget = if known.experiment.is_some() {
+            shared_budget_of(spec)
+        } else {
+            spec.calls.budget
+        };
+        continue_run(client, source.run, budget).await?;
     }
     Ok(())
 }

@@ -180,11 +180,24 @@ pub(super) async fn note_repeat(
     let run = parse_run_id(fields, &request.get_ref().run)?;
     control.authorize(&request, run, RunAction::Retry)?;
 
+    let caller = owners::authenticated(&request);
     let v1::NoteRepeatRequest {
         unix_us,
         source_ticket,
+        budget_micros,
+        budget_tokens,
         ..
     } = request.into_inner();
+
+    let budget = RunBudget {
+        micros: budget_micros,
+        tokens: budget_tokens,
+    };
+    send(
+        &control.events,
+        Event::SharedBudgetRequested { run, budget, caller },
+    )
+    .await?;
 
     if let Some(ticket) = fields
         .optional_digest("source_ticket", source_ticket.as_ref())

@@ -1,6 +1,6 @@
 //! Tells a client what stored samples have depended on, and has the workers check what those things are now.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use roundhouse_core::Event;
@@ -72,12 +72,14 @@ pub(super) async fn check_workers(
         .answers
         .iter_mut()
         .filter_map(|part| part.answer.as_mut());
-    let copies = answers
+    let copies: Vec<_> = answers
         .map(|answer| std::mem::take(&mut answer.sources))
         .collect();
+    let are_workers_old = !copies.is_empty() && copies.iter().all(BTreeMap::is_empty);
 
     if let Some(name) = method_name
         && !progress.is_pending
+        && !are_workers_old
     {
         let mut snapshot = SourceSnapshot::from_copies(copies);
         snapshot.outputs = file_history(control).await?.outputs_for(&name);

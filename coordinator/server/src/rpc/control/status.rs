@@ -203,7 +203,11 @@ fn hint(stuck: &StallReason, url: &CoordinatorUrl) -> String {
                  PATH{function} {flags}`; if the file was edited, cancel this run, or undo the edit and repeat `submit`"
             )
         }
-        StallReason::EditedMethod { .. } => StallReason::EDIT_HINT.to_owned(),
+        StallReason::EditedMethod { file: Some(_) } => StallReason::EDIT_HINT.to_owned(),
+        // A worker that started after the edit does not know the earlier main file.
+        StallReason::EditedMethod { file: None } => {
+            "repeat the run's command to measure the new version; to finish this one, undo the edit first".to_owned()
+        }
         StallReason::NoArguments => "start such a worker with `--allow-method-args`".to_owned(),
         StallReason::NoCheckers => format!(
             "start a worker of this release on a host with `g++`: `worker join --role eval --slots 8 {flags}`"
