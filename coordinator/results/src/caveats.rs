@@ -101,6 +101,7 @@ impl Caveat {
             hints: Vec::new(),
             reservation: None,
             is_minor: false,
+            extent: 0,
             subject: None,
         }
     }
@@ -110,9 +111,10 @@ impl Caveat {
         self
     }
 
-    /// Makes it minor if it concerns too few of the `total` samples.
+    /// Notes how many of the `total` samples it concerns. Too few make it minor.
     fn concerning(&mut self, samples: usize, total: usize) -> &mut Self {
         self.is_minor = samples.saturating_mul(100) < total.saturating_mul(NOTABLE_PERCENT);
+        self.extent = samples.saturating_mul(1_000) / total.max(1);
         self
     }
 }

@@ -199,8 +199,13 @@ impl SamplingComparison {
         };
         comparison.add_caveats(&sides);
 
-        // The tries that a conclusion has counted stay, even if their runs are not at hand.
+        // What a conclusion has found stays, even if its stages or the other tries are not at hand.
         let saved = method.terms.as_ref().and_then(|terms| terms.result.as_ref());
+        if let Some(saved) = saved
+            && comparison.missing_stage.is_some()
+        {
+            comparison.keep_reservations(saved.figures.caveats());
+        }
         comparison.count_tries(saved.map_or(0, |saved| saved.figures.other_tries));
         Some(comparison)
     }

@@ -38,15 +38,17 @@ impl RunJudges {
     /// Whether a quarter of either run's programs had a judge that the other run never had. Runs that merely share one
     /// pool stay below that.
     pub(crate) fn differ_from(&self, other: &Self) -> bool {
-        let has_own_judges = |ours: &Self, theirs: &Self| {
-            let own = ours
-                .programs
-                .iter()
-                .filter(|(name, _)| !theirs.programs.contains_key(*name));
-            let own_count: usize = own.map(|(_, count)| count).sum();
-            own_count > 0 && !theirs.programs.is_empty() && 4 * own_count >= ours.programs.values().sum()
-        };
-        has_own_judges(self, other) || has_own_judges(other, self)
+        self.are_foreign_to(other) || other.are_foreign_to(self)
+    }
+
+    /// Whether a quarter of this run's programs had a judge that the other run never had.
+    pub(crate) fn are_foreign_to(&self, other: &Self) -> bool {
+        let own = self
+            .programs
+            .iter()
+            .filter(|(name, _)| !other.programs.contains_key(*name));
+        let own_count: usize = own.map(|(_, count)| count).sum();
+        own_count > 0 && !other.programs.is_empty() && 4 * own_count >= self.programs.values().sum()
     }
 
     pub(crate) fn names(&self, texts: &Texts) -> String {

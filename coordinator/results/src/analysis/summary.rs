@@ -256,6 +256,8 @@ pub(crate) fn result(
         failure_cause: None,
         failure_message: String::new(),
         had_failed_import: false,
+        had_unknown_finish: has_remark(run, problem, RemarkForm::UNKNOWN_FINISH),
+        had_redrawn_answer: has_remark(run, problem, RemarkForm::REDRAWN),
         had_cut_off_answer: super::cut_off::has_costly_answer(problem),
         test_count,
         passed_tests,
@@ -447,11 +449,18 @@ fn count_patched_programs(run: &RunSummary) -> usize {
 }
 
 fn count_redrawn_passes(run: &RunSummary) -> usize {
-    let is_redrawn = |event| RemarkForm::REDRAWN.is_among(run.spec.session.remarks_of(event));
     let passed = run.problems.iter().filter(|problem| problem.outcome.is_pass());
     passed
-        .filter(|problem| problem.events.iter().any(is_redrawn))
+        .filter(|problem| has_remark(run, problem, RemarkForm::REDRAWN))
         .count()
+}
+
+fn has_remark(run: &RunSummary, problem: &ProblemSummary, form: RemarkForm) -> bool {
+    let session = &run.spec.session;
+    problem
+        .events
+        .iter()
+        .any(|event| form.is_among(session.remarks_of(event)))
 }
 
 fn count_cut_off_answers(run: &RunSummary) -> usize {

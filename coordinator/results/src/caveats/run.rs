@@ -162,7 +162,9 @@ impl Caveat {
         });
 
         let mut caveat = Self::new(CaveatKind::EarlyFailures, text);
-        caveat.hint(|texts| texts.failures.remedy(*remedy));
+        caveat
+            .concerning(*early, *total)
+            .hint(|texts| texts.failures.remedy(*remedy));
         caveat.subject = Some(message);
         caveat
     }
@@ -268,6 +270,7 @@ impl Findings {
             self.add(CaveatKind::RedrawnAnswers, |texts| {
                 fill(texts.warnings.redrawn, &[&points, &samples, &total])
             })
+            .concerning(samples, total)
             .hint(|texts| texts.warnings.redrawn_hint);
         }
     }

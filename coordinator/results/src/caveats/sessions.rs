@@ -129,6 +129,7 @@ impl Findings {
             self.add(CaveatKind::NoProgram, |texts| {
                 fill(texts.warnings.no_program, &[&samples, &summary.total])
             })
+            .concerning(samples, summary.total)
             .hint(|texts| texts.warnings.no_program_hint);
         }
     }

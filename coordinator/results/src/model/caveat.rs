@@ -24,6 +24,9 @@ pub struct Caveat {
     /// Whether it stays below its threshold. It is then no caveat, and only the full reports mention it.
     #[serde(skip)]
     pub is_minor: bool,
+    /// The share of the samples that it concerns, in thousandths, or 0 if that is unknown.
+    #[serde(skip)]
+    pub(crate) extent: usize,
     /// What tells it from others of its kind, if its text varies in more than that.
     #[serde(skip)]
     pub(crate) subject: Option<String>,

@@ -127,15 +127,19 @@ pub enum FailureRemedy {
     CompareWithAnswer,
 }
 
-/// A cause of a sample's failure that another setting or host might remove.
+/// What may have decided a sample, and might not with another setting or host. The weightiest comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(strum::VariantArray)]
 #[serde(rename_all = "snake_case")]
-#[expect(missing_docs, reason = "the variants are what their names say")]
+#[expect(missing_docs, reason = "the other variants are what their names say")]
 pub enum Handicap {
     CutOff,
     MissingLibrary,
     NoProgram,
+    UnknownFinish,
     Timeout,
+    /// It has passed after an answer broke off and was drawn again. That is a handicap of the other side.
+    Redrawn,
 }
 
 pub(crate) fn names_missing_library(message: &str) -> bool {

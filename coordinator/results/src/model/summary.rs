@@ -440,6 +440,12 @@ pub(crate) struct ProblemResult {
     /// Whether a test failed on an import. The sample need not have crashed, since the import may be in a thread.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) had_failed_import: bool,
+    /// Whether one of its answers ended for an unknown reason.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) had_unknown_finish: bool,
+    /// Whether one of its answers broke off, and was drawn again.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) had_redrawn_answer: bool,
     /// The number of tests in the problem, whether or not they ran.
     #[serde(default)]
     pub(crate) test_count: u32,
@@ -528,9 +534,12 @@ impl ProblemResult {
     }
 
     pub(crate) fn handicap(&self) -> Option<Handicap> {
+        if self.passed {
+            return self.had_redrawn_answer.then_some(Handicap::Redrawn);
+        }
+
         let verdict = self.first_failed().map(|(_, test)| test.status.as_str());
-        let is_truncated =
-            !self.passed && self.stop_reason.as_deref() == Some(StopReason::Truncated.as_ref());
+        let is_truncated = self.stop_reason.as_deref() == Some(StopReason::Truncated.as_ref());
 
         if self.had_failed_import || names_missing_library(&self.failure_message) {
             Some(Handicap::MissingLibrary)
@@ -539,6 +548,8 @@ impl ProblemResult {
             Some(Handicap::CutOff)
         } else if self.failure_cause == Some(FailureCause::NoProgram) {
             Some(Handicap::NoProgram)
+        } else if self.had_unknown_finish {
+            Some(Handicap::UnknownFinish)
         } else if verdict == Some(Verdict::TimeLimit.into()) {
             Some(Handicap::Timeout)
         } else {

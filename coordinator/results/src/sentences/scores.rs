@@ -17,7 +17,7 @@ words! {
         departs "与基准协议有差异" "departs from the benchmark's protocol",
         doubtful "有理由怀疑此得分" "there is reason to doubt this score",
         not_comparable "不能与已发表的得分比较；每次运行的 REPORT.txt 列出了它与基准协议的差异" "Not comparable with published scores; each run's REPORT.txt says how it departs from the benchmark's protocol",
-        similar_runs "{} (另有 {} 次运行情况类似)" "{} (similarly in {} more run{s})",
+        similar_runs "{} (另有 {} 次运行也受影响)" "{} (this also affects {} more run{s})",
         finished "{} 个已完成 (共 {} 个)" "{} of {} finished",
         offline "未调用模型：参考解答、录制的回答或已有程序" "no model was called: reference solutions, recorded answers or existing programs",
         unfinished "运行未完成：最终得分将在此范围内" "unfinished: the final score will lie in this range",

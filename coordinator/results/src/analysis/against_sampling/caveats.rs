@@ -39,6 +39,24 @@ impl SamplingComparison {
         self.caveats.extend(of_sides);
     }
 
+    /// Adds those of the `saved` reservations that were not found again.
+    pub(super) fn keep_reservations(&mut self, saved: &[Caveat]) {
+        let is_found = |kind| {
+            self.caveats
+                .iter()
+                .any(|own| own.kind == kind && own.reservation.is_some())
+        };
+        let lost: Vec<Caveat> = saved
+            .iter()
+            .filter(|caveat| caveat.reservation.is_some() && !is_found(caveat.kind))
+            .cloned()
+            .collect();
+
+        if self.outcome.is_significant() {
+            self.caveats.splice(..0, lost);
+        }
+    }
+
     pub(crate) fn own_caveats(&self) -> Vec<Caveat> {
         let mut found = Findings::default();
         self.find_in_files(&mut found);

@@ -1,121 +1,150 @@
-//! Finds out whether the losing side's handicaps, such as cut-off answers or missing libraries, could explain an outcome.
+//! Finds out whether handicaps, such as the losing side's cut-off answers or missing libraries, could explain an outcome.
 //!
 //! Each such sample gets the best score that the winner has on its problem, and the test is repeated. So a problem that
-//! both sides fail explains nothing.
+//! both sides fail explains nothing. An answer that runs on until it is cut off also takes the place of many tries, so
+//! it gets an ordinary cost.
+
+mod wording;
+
+use strum::VariantArray as _;
 
 use super::Outcome;
 use super::sides::{Fate, MissingAs, Side, Sides, Try};
 use crate::analysis::judges::RunJudges;
-use crate::model::caveat::{Caveat, CaveatKind, ComparedSide, Wording};
+use crate::model::caveat::{Caveat, ComparedSide};
 use crate::model::failures::Handicap;
-use crate::sentences::{Texts, fill};
+use crate::model::retry::{CostUnit, SampleCost};
 use crate::statistics::retry::{EqualCostTest, SignFlips};
+
+/// The sides of a significant outcome.
+struct Contest<'s, 'r> {
+    sides: &'s Sides<'r>,
+    outcome: Outcome,
+    loser: &'s Side<'r>,
+    winner: &'s Side<'r>,
+}
 
 /// Returns a caveat for each handicap that could explain the outcome alone, or else for all if they could together.
 pub(super) fn find(sides: &Sides<'_>, outcome: Outcome, flips: SignFlips) -> Vec<Caveat> {
-    let (side, loser, winner) = match outcome {
-        Outcome::Better => (ComparedSide::Baseline, &sides.baseline, &sides.method),
-        Outcome::Worse => (ComparedSide::Method, &sides.method, &sides.baseline),
+    let (loser, winner) = match outcome {
+        Outcome::Better => (&sides.baseline, &sides.method),
+        Outcome::Worse => (&sides.method, &sides.baseline),
         Outcome::NoDifferenceFound | Outcome::CannotTell => return Vec::new(),
     };
-    let [judges, winners_judges] =
-        [loser, winner].map(|side| RunJudges::from_rows(side.tries().map(|one| one.row)));
-    let count = |handicap| {
-        loser
-            .tries()
-            .filter(|one| one.handicap() == Some(handicap))
-            .count()
+    let contest = Contest {
+        sides,
+        outcome,
+        loser,
+        winner,
     };
 
-    let mut handicaps = vec![Handicap::CutOff, Handicap::MissingLibrary, Handicap::NoProgram];
-    if judges.differ_from(&winners_judges) {
-        handicaps.push(Handicap::Timeout);
-    }
-    handicaps.retain(|&handicap| count(handicap) > 0);
+    let mut suspects = Handicap::VARIANTS.to_vec();
+    suspects.retain(|&handicap| contest.is_suspect(handicap));
 
-    let could_explain = |handicaps: &[Handicap]| {
-        let mut imagined = sides.clone();
-        match side {
-            ComparedSide::Baseline => imagined.baseline.overcome(handicaps, winner),
-            ComparedSide::Method => imagined.method.overcome(handicaps, winner),
+    let mut deciding = suspects.clone();
+    deciding.retain(|&handicap| contest.outcome_without(&[handicap], flips) != outcome);
+    if deciding.is_empty() && suspects.len() > 1 && contest.outcome_without(&suspects, flips) != outcome {
+        deciding = suspects;
+    }
+
+    deciding
+        .into_iter()
+        .map(|handicap| contest.describe(handicap))
+        .collect()
+}
+
+impl<'r> Contest<'_, 'r> {
+    /// Returns the side whose samples have the handicap.
+    fn affected(&self, handicap: Handicap) -> (ComparedSide, &Side<'r>) {
+        let is_winner = handicap == Handicap::Redrawn;
+        if is_winner == (self.outcome == Outcome::Better) {
+            (ComparedSide::Method, &self.sides.method)
+        } else {
+            (ComparedSide::Baseline, &self.sides.baseline)
         }
+    }
+
+    /// Whether the handicap occurs, and is more than an ordinary part of sampling.
+    fn is_suspect(&self, handicap: Handicap) -> bool {
+        let (_, side) = self.affected(handicap);
+        if side.count(handicap) == 0 {
+            return false;
+        }
+
+        match handicap {
+            Handicap::CutOff | Handicap::MissingLibrary | Handicap::NoProgram | Handicap::Redrawn => true,
+            // A server may have a word of its own for every finished answer.
+            Handicap::UnknownFinish => side.unknown_finish_rate() > 2.0 * self.winner.unknown_finish_rate(),
+            Handicap::Timeout => side.has_other_judges_than(&self.winner.judges()),
+        }
+    }
+
+    fn outcome_without(&self, handicaps: &[Handicap], flips: SignFlips) -> Outcome {
+        let mut imagined = self.sides.clone();
+        let (loser, winner) = if self.outcome == Outcome::Better {
+            (&mut imagined.baseline, &mut imagined.method)
+        } else {
+            (&mut imagined.method, &mut imagined.baseline)
+        };
+
+        loser.overcome(handicaps, self.winner);
+        if handicaps.contains(&Handicap::Redrawn) {
+            winner.undo_redraws(self.loser);
+        }
+        if let Some(unit) = self.sides.unit
+            && handicaps.contains(&Handicap::CutOff)
+        {
+            loser.shorten_cut_off_samples(unit);
+            winner.shorten_cut_off_samples(unit);
+        }
+
         let [baseline, method] = imagined.tries(MissingAs::LeftOut);
-        EqualCostTest::compute(&baseline, &method, flips).outcome() != outcome
-    };
-    let mut deciding = handicaps.clone();
-    deciding.retain(|&handicap| could_explain(&[handicap]));
-    if deciding.is_empty() && handicaps.len() > 1 && could_explain(&handicaps) {
-        deciding = handicaps;
+        EqualCostTest::compute(&baseline, &method, flips).outcome()
     }
-
-    let describe = |handicap| {
-        let cause = |texts: &Texts| match handicap {
-            Handicap::CutOff => texts.retry.cut_off_answers.to_owned(),
-            Handicap::MissingLibrary => texts.retry.missing_libraries.to_owned(),
-            Handicap::NoProgram => texts.retry.missing_programs.to_owned(),
-            Handicap::Timeout => fill(
-                texts.retry.timeouts,
-                &[&judges.names(texts), &winners_judges.names(texts)],
-            ),
-        };
-        let (kind, hint) = match handicap {
-            Handicap::CutOff => (CaveatKind::CutOff, Wording::new(|texts| texts.retry.more_room)),
-            Handicap::MissingLibrary => (
-                CaveatKind::MissingLibraries,
-                Wording::new(|texts| texts.retry.install_libraries),
-            ),
-            Handicap::NoProgram => (
-                CaveatKind::NoProgram,
-                Wording::new(|texts| texts.retry.restore_programs),
-            ),
-            Handicap::Timeout => (
-                CaveatKind::DifferentJudges,
-                Wording::new(|texts| texts.retry.same_judges),
-            ),
-        };
-        let text = Wording::new(|texts| {
-            fill(
-                texts.retry.handicap,
-                &[
-                    &side.name(texts),
-                    &count(handicap),
-                    &loser.facts.samples,
-                    &cause(texts),
-                ],
-            )
-        });
-        let reservation = Wording::new(|texts| fill(texts.retry.because_of_handicap, &[&cause(texts)]));
-
-        Caveat {
-            side: Some(side),
-            hints: vec![hint],
-            reservation: Some(reservation),
-            ..Caveat::new(kind, text)
-        }
-    };
-    deciding.into_iter().map(describe).collect()
 }
 
 impl Try<'_> {
-    fn handicap(&self) -> Option<Handicap> {
-        if self.fate == Fate::Refused {
-            Some(Handicap::NoProgram)
-        } else {
-            self.row.handicap
-        }
+    fn has(&self, handicap: Handicap) -> bool {
+        self.handicap == Some(handicap)
     }
 }
 
 impl Side<'_> {
+    fn count(&self, handicap: Handicap) -> usize {
+        self.tries().filter(|one| one.has(handicap)).count()
+    }
+
+    fn judges(&self) -> RunJudges {
+        RunJudges::from_rows(self.tries().map(|one| one.row))
+    }
+
+    /// A later stage is small, and may have been judged long after the others.
+    fn has_other_judges_than(&self, others: &RunJudges) -> bool {
+        let stage_has_others = |stage| {
+            let tries = self.tries().filter(|one| one.sample.stage == stage);
+            RunJudges::from_rows(tries.map(|one| one.row)).are_foreign_to(others)
+        };
+        self.judges().differ_from(others) || (1..self.runs.len()).any(stage_has_others)
+    }
+
+    fn unknown_finish_rate(&self) -> f64 {
+        let answers: u64 = self
+            .summaries()
+            .flat_map(|summary| summary.unknown_finish_reasons.values())
+            .sum();
+        answers as f64 / self.facts.calls.max(1) as f64
+    }
+
+    fn scores_on(&self, problem: &str) -> impl Iterator<Item = f64> {
+        self.problems[problem].iter().map(|one| one.sample.score)
+    }
+
     fn overcome(&mut self, handicaps: &[Handicap], winner: &Side<'_>) {
         for (problem, tries) in &mut self.problems {
-            let scores = winner.problems[problem].iter().map(|one| one.sample.score);
-            let best = scores.fold(0.0, f64::max);
+            let best = winner.scores_on(problem).fold(0.0, f64::max);
 
             for one in tries {
-                let is_handicapped = one
-                    .handicap()
-                    .is_some_and(|handicap| handicaps.contains(&handicap));
+                let is_handicapped = handicaps.iter().any(|&handicap| one.has(handicap));
                 if is_handicapped && one.sample.score < best {
                     one.sample.score = best;
                     one.sample.public_score = Some(1.0);
@@ -123,4 +152,37 @@ impl Side<'_> {
             }
         }
     }
+
+    /// Gives each sample that has passed at a second draw the worst score that the loser has on its problem.
+    fn undo_redraws(&mut self, loser: &Side<'_>) {
+        for (problem, tries) in &mut self.problems {
+            for one in tries.iter_mut().filter(|one| one.has(Handicap::Redrawn)) {
+                one.sample.score = loser.scores_on(problem).fold(one.sample.score, f64::min);
+            }
+        }
+    }
+
+    /// Lets no cut-off sample cost more than the dearest other sample of its problem, or else of the whole side.
+    fn shorten_cut_off_samples(&mut self, unit: CostUnit) {
+        let Some(of_side) = highest_ordinary_cost(self.tries(), unit) else {
+            return;
+        };
+
+        for tries in self.problems.values_mut() {
+            let ordinary = highest_ordinary_cost(tries.iter(), unit).unwrap_or(of_side);
+            for one in tries.iter_mut().filter(|one| one.has(Handicap::CutOff)) {
+                if unit.measure(one.sample.cost) > unit.measure(ordinary) {
+                    one.sample.cost = ordinary;
+                }
+            }
+        }
+    }
+}
+
+fn highest_ordinary_cost<'t>(tries: impl Iterator<Item = &'t Try<'t>>, unit: CostUnit) -> Option<SampleCost> {
+    let amount = |cost: &SampleCost| unit.measure(*cost).unwrap_or(0.0);
+    tries
+        .filter(|one| one.fate == Fate::Judged && !one.has(Handicap::CutOff))
+        .map(|one| one.sample.cost)
+        .max_by(|a, b| amount(a).total_cmp(&amount(b)))
 }

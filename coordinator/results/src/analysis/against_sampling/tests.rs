@@ -383,7 +383,11 @@ fn reservation(
         row.handicap = handicap_of(row.problem()[1..].parse().unwrap());
     }
 
-    let comparison = compare_at(&runs[0], &runs[1], &Prices::new());
+    reservation_of(&runs[0], &runs[1])
+}
+
+fn reservation_of(baseline: &RunData, method: &RunData) -> Option<CaveatKind> {
+    let comparison = compare_at(baseline, method, &Prices::new());
     assert!(comparison.outcome.is_significant());
     comparison.main_reservation().map(|caveat| caveat.kind)
 }
@@ -410,6 +414,72 @@ fn handicap_that_explains_an_outcome_is_a_reservation() {
     assert_eq!(
         reservation(&[ALWAYS_FAILS; 2], &[PASSES; 2], half_each),
         Some(CaveatKind::CutOff)
+    );
+}
+
+#[test]
+fn cost_of_endless_answers_is_a_reservation() {
+    let mut baseline = run(&["fffP"; 4], 100);
+    for row in baseline.rows.iter_mut().step_by(16) {
+        row.handicap = Some(Handicap::CutOff);
+        row.calls[0].output = 30_000;
+    }
+    let placebo = run(&[PASSES; 4], 250);
+
+    assert_eq!(reservation_of(&baseline, &placebo), Some(CaveatKind::CutOff));
+}
+
+#[test]
+fn redrawn_answers_of_the_winner_are_a_reservation() {
+    let with_redrawn = |count| {
+        let mut method = run(&[PASSES], 100);
+        for row in &mut method.rows[..count] {
+            row.handicap = Some(Handicap::Redrawn);
+        }
+        reservation_of(&run(&[ALWAYS_FAILS], 100), &method)
+    };
+
+    assert_eq!(with_redrawn(1), None);
+    assert_eq!(with_redrawn(8), Some(CaveatKind::RedrawnAnswers));
+}
+
+#[test]
+fn unknown_finish_counts_unless_both_sides_have_it() {
+    let mut baseline = run(&[ALWAYS_FAILS], 100);
+    let mut method = run(&[PASSES], 100);
+    for row in &mut baseline.rows {
+        row.handicap = Some(Handicap::UnknownFinish);
+    }
+
+    summary_of(&mut baseline).unknown_finish_reasons = [("overload".to_owned(), 30)].into();
+    assert_eq!(
+        reservation_of(&baseline, &method),
+        Some(CaveatKind::UnknownFinish)
+    );
+
+    summary_of(&mut method).unknown_finish_reasons = [("overload".to_owned(), 10)].into();
+    assert_eq!(reservation_of(&baseline, &method), None);
+}
+
+#[test]
+fn slow_judge_of_a_small_stage_is_a_reservation() {
+    let mut baseline = staged(&[&["ffff"], &["f"]]);
+    let mut method = run(&[PASSES], 500);
+    for row in baseline.rows.iter_mut().chain(&mut method.rows) {
+        row.workers.evaluation = Some("fast".to_owned());
+    }
+    for row in &mut baseline.later_stages[0].rows {
+        row.workers.evaluation = Some("slow".to_owned());
+        row.handicap = Some(Handicap::Timeout);
+    }
+    let stage = baseline.later_stages.iter_mut().flat_map(|stage| &mut stage.rows);
+    for row in baseline.rows.iter_mut().chain(&mut method.rows).chain(stage) {
+        row.verdict = "judged".into();
+    }
+
+    assert_eq!(
+        reservation_of(&baseline, &method),
+        Some(CaveatKind::DifferentJudges)
     );
 }
 

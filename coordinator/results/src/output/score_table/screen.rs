@@ -1,5 +1,7 @@
 //! Shortens the table of scores for a terminal: its departures take one line, and so does each kind of caveat.
 
+use std::cmp::Reverse;
+
 use roundhouse_core::run::ReportLanguage;
 
 use crate::analysis::score_table::ScoreTable;
@@ -58,7 +60,7 @@ impl ScoreTable {
         self.aligned(&table, lang)
     }
 
-    /// Words the first caveat of each topic, and counts the other runs that have one.
+    /// Words the gravest caveat of each topic, and counts the other runs that have one.
     fn caveats_by_topic(&self, lang: ReportLanguage) -> Vec<String> {
         let texts = Texts::for_language(lang);
         let all: Vec<_> = self
@@ -70,6 +72,7 @@ impl ScoreTable {
         let mut notes = Vec::new();
         for mut members in grouped(0..all.len(), |index| all[index].1.topic()).into_values() {
             members.dedup_by_key(|index| &all[*index].0.run);
+            members.sort_by_key(|index| Reverse(all[*index].1.extent));
             let (cell, caveat) = all[members[0]];
             let row = &self.rows[cell.row];
             let column = self.name_in_notes(&self.columns[cell.column], texts);
