@@ -23,7 +23,7 @@ use super::verbosity::{self, RunOutput};
 use super::warnings::{self, EarlyWarning};
 use super::{ConcurrencyMode, ProgressCounts, ProgressDisplay as Bars, RunConsole};
 use roundhouse_results::analysis::figures::RunStatistics;
-use roundhouse_results::model::subject::run_label;
+use roundhouse_results::model::subject::RunLabel;
 use roundhouse_results::sentences::Texts;
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 
@@ -72,7 +72,7 @@ impl<W: Write> RunPrinter<W> {
         console.progress = bars.clone();
 
         let title = match &console.shown {
-            RunOutput::Line(place) => Some(format!("{place} {}", run_label(&spec))),
+            RunOutput::Line(place) => Some(format!("{place} {}", RunLabel::from_spec(&spec))),
             RunOutput::Everything | RunOutput::Results | RunOutput::Warnings => None,
         };
         let announced = title.clone();
@@ -80,7 +80,7 @@ impl<W: Write> RunPrinter<W> {
         if let Some(title) = &title {
             bars.set_title(title.clone());
         } else if let Some(place) = backlog::held_place() {
-            bars.set_title(format!("{place} {}", run_label(&spec)));
+            bars.set_title(format!("{place} {}", RunLabel::from_spec(&spec)));
         }
 
         Self {

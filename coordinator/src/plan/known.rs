@@ -7,7 +7,7 @@ use roundhouse_core::run::{KeptSettings, ModelAt, RunSource, RunSpec};
 use roundhouse_core::runs::sources::{Answerers, SessionProgress};
 use roundhouse_proto::{ExtractionVersion, GenerationMethod, RunId};
 use roundhouse_results::model::measurement::{Aspect, Difference, Measurement};
-use roundhouse_results::model::subject::run_label;
+use roundhouse_results::model::subject::RunLabel;
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 
 use super::KnownMethod;
@@ -22,7 +22,7 @@ pub struct KnownRun {
     /// The run's name in messages: its short id on a fleet, or the name of its directory.
     pub name: String,
     /// Its model, benchmark and method.
-    pub(super) label: String,
+    pub(super) label: RunLabel,
     /// The run's id.
     pub id: RunId,
     /// The run's fingerprints.
@@ -83,8 +83,7 @@ pub struct RunProgress {
     pub sessions: Option<Vec<SessionProgress>>,
     /// The models that have answered, as far as they are known.
     pub answerers: Answerers,
-    /// Whether a program has failed on an import.
-    /// `None` if the back end has not looked.
+    /// Whether a program has failed on an import, or `None` if the back end has not looked.
     pub has_failed_import: Option<bool>,
 }
 
@@ -144,7 +143,7 @@ impl KnownRun {
 
         Self {
             name: name.to_owned(),
-            label: run_label(spec),
+            label: RunLabel::from_spec(spec),
             id: spec.run,
             measurement: Measurement::with_fingerprints(spec, fingerprints.clone()),
             fingerprints,

@@ -27,6 +27,15 @@ pub(super) fn choose(
     stored: &[StoredRun],
     scope: ReuseScope,
 ) -> Step {
+    // A run that has drawn nothing would show today's method under the number of another version.
+    let is_misnumbered = |candidate: &Candidate<'_>| {
+        let is_empty = candidate.progress.is_some_and(|progress| progress.answers == 0);
+        is_empty && version_of(candidate.run) != version_of(&wanted.run)
+    };
+    let mut candidates = candidates.to_vec();
+    candidates.retain(|candidate| !is_misnumbered(candidate));
+    let candidates = candidates.as_slice();
+
     let same = find_same(&wanted.run, candidates);
     if let Some(same) = same
         && !is_replaced(same, wanted, candidates, scope)
@@ -76,7 +85,6 @@ fn find_same<'a>(wanted: &KnownRun, candidates: &[Candidate<'a>]) -> Option<Cand
     let distance = |candidate: &Candidate<'a>| {
         let run = candidate.run;
         let differs_in = |aspect| run.differs_in(wanted, &[aspect]);
-        let version = run.method.as_ref().map(|method| method.number);
         // Of the runs that have replaced another, the newest counts.
         let replaced_unix_us = (!run.sources.is_empty()).then_some(run.started.unix_us);
 
@@ -89,11 +97,15 @@ fn find_same<'a>(wanted: &KnownRun, candidates: &[Candidate<'a>]) -> Option<Cand
             differs_in(Aspect::Incidental),
             Reverse(candidate.answers()),
             Reverse(replaced_unix_us),
-            Reverse(version),
+            Reverse(version_of(run)),
         )
     };
 
     candidates.iter().copied().filter(is_same).min_by_key(distance)
+}
+
+fn version_of(run: &KnownRun) -> Option<u32> {
+    run.method.as_ref().map(|method| method.number)
 }
 
 /// Whether a new run takes the place of the `same` one.

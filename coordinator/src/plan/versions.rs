@@ -64,6 +64,7 @@ impl Planner {
 
         if let Some(method) = &mut wanted.run.method {
             method.number = number;
+            wanted.run.label.version = Some(number);
             method.renewed_unix_us = wanted.is_renewed.then_some(started_unix_us);
         }
         reply_sources

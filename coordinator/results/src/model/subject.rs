@@ -1,6 +1,7 @@
 //! Names what a run measured. The console, the reports, the pages and the exports all use these names.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::path::Path;
 
 use roundhouse_core::run::{DataSet, RunSpec};
@@ -87,24 +88,43 @@ pub(crate) fn arguments_label(arguments: &BTreeMap<String, Value>) -> String {
     pairs.join(", ")
 }
 
-/// Returns a run's model, benchmark and method as one line.
-pub fn run_label(spec: &RunSpec) -> String {
-    let rules = spec.data_set.rules();
-    let benchmark = rules
-        .name
-        .clone()
-        .unwrap_or_else(|| benchmark_name(&spec.data_set));
-    let names = [&spec.session.model, &benchmark, &method_name(spec)];
-    names.map(|name| one_line(name, NAME_CHARS_MAX)).join(" · ")
+/// A run's model, benchmark and method. It is displayed as one line.
+#[derive(Clone, Debug)]
+pub struct RunLabel {
+    model: String,
+    benchmark: String,
+    method: String,
+    arguments: BTreeMap<String, Value>,
+    /// The version of an external method. A new run has none until the planner has numbered it.
+    pub version: Option<u32>,
 }
 
-/// Names the method of a run, with its version and its arguments.
-pub fn method_name(spec: &RunSpec) -> String {
-    let name = spec.session.method_name();
-    let version = spec.method_version.as_ref().map(|version| version.number);
-    match &spec.session.external {
-        Some(method) => full_name(name, version, &method.arguments),
-        None => name.to_owned(),
+impl RunLabel {
+    /// Labels a run.
+    pub fn from_spec(spec: &RunSpec) -> Self {
+        let given_name = spec.data_set.rules().name.clone();
+        let external = spec.session.external.as_ref();
+        Self {
+            model: spec.session.model.clone(),
+            benchmark: given_name.unwrap_or_else(|| benchmark_name(&spec.data_set)),
+            method: spec.session.method_name().to_owned(),
+            arguments: external
+                .map(|method| method.arguments.clone())
+                .unwrap_or_default(),
+            version: spec.method_version.as_ref().map(|version| version.number),
+        }
+    }
+
+    /// Names the method, with its version and its arguments.
+    pub fn method(&self) -> String {
+        full_name(&self.method, self.version, &self.arguments)
+    }
+}
+
+impl fmt::Display for RunLabel {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let names = [&self.model, &self.benchmark, &self.method()];
+        formatter.write_str(&names.map(|name| one_line(name, NAME_CHARS_MAX)).join(" · "))
     }
 }
 
