@@ -76,7 +76,9 @@ impl Coordinator {
             effects.write(StoreWrite::Run(run.record.clone()));
         }
 
-        if !std::mem::take(&mut run.edits.by_link).is_empty() {
+        // A client that follows the run next must not find it suspended.
+        run.edits.by_link.clear();
+        if run.idle.is_some() {
             self.check_stalls(now, effects);
         }
     }

@@ -1,11 +1,13 @@
 //! Performs the driver's decisions for one submitted comparison, until nothing is left to do.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use anyhow::anyhow;
-use roundhouse_core::comparison::{ComparisonRest, Omission, OmissionRemedy, RunOutline, StopReason};
+use roundhouse_core::comparison::{
+    ComparisonRest, Omission, OmissionRemedy, RunMark, RunOutline, StopReason,
+};
 use roundhouse_core::views::status::RunState;
 use roundhouse_proto::RunId;
 use roundhouse_results::model::run_data::RunData;
@@ -40,6 +42,8 @@ struct Attempt<'a> {
     /// The later stages. In the driver's numbering, they follow the planned runs.
     stages: Vec<DerivedStage>,
     rest: ComparisonRest,
+    /// How far the methods had come when their baseline was left out. If one goes on after all, the driver begins again.
+    marks_at_skip: BTreeMap<RunId, RunMark>,
 }
 
 /// Drives the comparison with this number. Blocks until it is at rest, or until a user changes it.
@@ -112,6 +116,7 @@ impl<'a> Attempt<'a> {
             superseded: wait_for(mandate.superseded_runs())?,
             stages: Vec::new(),
             rest: ComparisonRest::default(),
+            marks_at_skip: BTreeMap::new(),
         };
 
         let mut driver = Driver::new(wait_for(attempt.outlines())?, StartOrder::Together);
@@ -125,7 +130,10 @@ impl<'a> Attempt<'a> {
                     }
                 }
                 Decision::GiveUp(_, error) => return Err(error),
-                Decision::Conclude => return wait_for(mandate.conclude(attempt.rest, &attempt.superseded)),
+                Decision::Conclude => {
+                    attempt.rest.marks.extend(attempt.marks_at_skip);
+                    return wait_for(mandate.conclude(attempt.rest, &attempt.superseded));
+                }
             }
         }
     }
@@ -180,6 +188,8 @@ impl<'a> Attempt<'a> {
                 driver.record_model(run, check);
             }
             Command::Skip(obstacle) => {
+                wait_for(self.mark_methods_of(run))?;
+
                 let spent = || wait_for(facts::spent(&mandate.client, &mandate.comparison.experiment));
                 let is_unanswered = matches!(obstacle, Obstacle::UnknownModel { .. });
                 let mut omission = obstacle.explain(run, |run| brief(self.id(run)), spent)?;
@@ -190,6 +200,18 @@ impl<'a> Attempt<'a> {
                 }
                 self.omit(omission);
             }
+        }
+        Ok(())
+    }
+
+    async fn mark_methods_of(&mut self, baseline: usize) -> anyhow::Result<()> {
+        let mandate = self.mandate;
+        let planned = mandate.comparison.runs.get(baseline);
+
+        for &method in planned.iter().flat_map(|run| &run.outline.methods) {
+            let id = self.id(method);
+            let mark = mandate.query(move |core, _| core.run_mark(id)).await?;
+            self.marks_at_skip.extend(mark.map(|mark| (id, mark)));
         }
         Ok(())
     }
