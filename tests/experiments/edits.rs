@@ -168,6 +168,11 @@ fn later_run_of_a_local_experiment_stops_too() {
             (Some(3), 1),
             "{stopped:#?}"
         );
+
+        let repeated = model.run(&place, flags);
+        let rows = repeated.stdout.lines().filter(|line| line.contains("100.0 ["));
+        let versions: Vec<bool> = rows.map(|row| row.contains("mine.py:solve (2)")).collect();
+        assert_eq!(versions, [true, true], "{repeated:#?}");
     }
 }
 
@@ -245,11 +250,7 @@ fn sample_in_progress_follows_the_repeated_command() {
     }
 
     let lab = Lab::start();
-    let reading_late = METHOD.replace("from wording import HOW", "").replace(
-        "    return",
-        "    problem.ask('Double it.')\n    from wording import HOW\n    return",
-    );
-    write(&lab.fleet.place, "mine.py", &reading_late);
+    write(&lab.fleet.place, "mine.py", &reading_late());
     lab.model.hold();
     lab.submit("--method mine --limit 1 --name paper");
     lab.model.await_first_call();
@@ -263,6 +264,39 @@ fn sample_in_progress_follows_the_repeated_command() {
         (lab.model.calls("Double it."), lab.model.calls("Work well")),
         (1, 1)
     );
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn enlarged_run_and_its_source_get_one_version() {
+    if !has_sandbox() {
+        return;
+    }
+
+    let lab = Lab::start();
+    write(&lab.fleet.place, "mine.py", &reading_late());
+    lab.model.hold();
+    lab.submit("--method mine --limit 2 --name paper");
+    lab.model.await_first_call();
+
+    set_wording(&lab.fleet.place, "well");
+    lab.submit("--method mine --limit 3 --name paper");
+    lab.model.release();
+    lab.fleet.wait_for_rest();
+
+    assert!(lab.fleet.runs().iter().all(|run| run["state"] == "complete"));
+    assert_eq!(
+        (lab.model.calls("Work carelessly"), lab.model.calls("Work well")),
+        (0, 3)
+    );
+}
+
+/// Returns a method that reads its wording only after its first call.
+fn reading_late() -> String {
+    METHOD.replace("from wording import HOW", "").replace(
+        "    return",
+        "    problem.ask('Double it.')\n    from wording import HOW\n    return",
+    )
 }
 
 /// Runs a local command, and makes the `edit` during its first call.

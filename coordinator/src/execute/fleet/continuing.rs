@@ -3,9 +3,9 @@
 use roundhouse_core::limits::pricing::RunBudget;
 use roundhouse_core::run::{RunSource, RunSpec};
 use roundhouse_core::views::status::{PauseCause, RunState};
-use roundhouse_proto::RunId;
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::wire::v1;
+use roundhouse_proto::{Digest, RunId};
 use roundhouse_text::quote::quoted;
 use roundhouse_text::run_id::brief;
 
@@ -74,6 +74,9 @@ impl<'a> Submitter<'a> {
         let spec = &mut built.spec;
         spec.continues = spec.continues.or(self.budget_owner);
         resolve_sources(self.client, spec).await?;
+        if let Some(ticket) = run.setup.checked_source {
+            share_snapshot(self.client, spec, ticket).await?;
+        }
 
         if run.step.is_new() && !spec.is_held {
             continue_source(self.client, spec).await?;
@@ -228,6 +231,28 @@ async fn note_repeat(client: &CoordinatorConnection, spec: &RunSpec) -> anyhow::
     };
     let status = client.call(ControlClient::note_repeat, request).await?;
     reopen_if_outdated(client, &status.try_into()?).await
+}
+
+/// Gives today's snapshot to the open runs whose samples `spec` takes. They have read nothing that has changed since. With
+/// their own snapshots they could wait for an edit to be undone, and then mix two versions in this run.
+async fn share_snapshot(
+    client: &CoordinatorConnection,
+    spec: &RunSpec,
+    ticket: Digest,
+) -> anyhow::Result<()> {
+    for source in spec.sources() {
+        let known = client.run(source.run).await?;
+        if known.is_some_and(|known| !known.state.is_over()) {
+            let request = v1::NoteRepeatRequest {
+                run: source.run.into(),
+                unix_us: spec.started.unix_us,
+                source_ticket: Some(ticket.into()),
+                ..Default::default()
+            };
+            client.call(ControlClient::note_repeat, request).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the budget that `spec` gives to an experiment. A plain run gives none, even under that experiment's name.

@@ -4,7 +4,7 @@ mod advice;
 mod versions;
 
 use roundhouse_core::run::RunSpec;
-use roundhouse_proto::{Role, RunId};
+use roundhouse_proto::{Digest, Role, RunId};
 use roundhouse_server::driver::stamp;
 use roundhouse_text::run_id::brief;
 use uuid::Uuid;
@@ -38,6 +38,8 @@ pub(super) struct FleetSetup {
     pub(super) built: BuiltRun,
     /// The stored runs whose version of the method the workers no longer have.
     pub(super) outdated: Vec<RunId>,
+    /// Stands for the source that the workers have now, if any of them has reported its files.
+    pub(super) checked_source: Option<Digest>,
     /// The warnings about the workers' files, which belong beside the score.
     pub(super) file_warnings: MessageList,
     /// The coordinator's answer, once the run is submitted.
@@ -49,6 +51,7 @@ impl FleetSetup {
         Self {
             built,
             outdated: Vec::new(),
+            checked_source: None,
             file_warnings: MessageList::default(),
             submitted: None,
         }

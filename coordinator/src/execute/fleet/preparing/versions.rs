@@ -135,10 +135,13 @@ impl RunPreparer<'_> {
         reasons::note_earlier_replies(step, &reply_sources, messages);
 
         // Without a worker the snapshot is empty, and must not replace that of a stored run.
-        let source_ticket = if step.is_new() || copies.is_checked() {
+        if copies.is_checked() {
+            setup.checked_source = copies.source_ticket;
+        }
+        let source_ticket = if step.is_new() {
             copies.source_ticket
         } else {
-            None
+            setup.checked_source
         };
         setup.built.spec.method_version = Some(MethodVersion {
             number: method.number,
