@@ -99,6 +99,51 @@ fn later_budget_covers_earlier_and_deleted_runs() {
 
 #[test]
 #[ignore = "slow tier"]
+fn higher_budget_leaves_enlarged_runs_paused() {
+    if !has_sandbox() {
+        return;
+    }
+
+    let lab = Lab::start();
+    for (flags, calls) in [
+        ("--limit 2 --budget-tokens 1", 1),
+        ("--limit 3 --budget-tokens 2", 1),
+    ] {
+        lab.submit(&format!(
+            "--method mine --against-sampling --baseline-samples 2 --name paper {flags}"
+        ));
+        lab.fleet.wait_for_rest();
+        assert_eq!(lab.model.calls("Double"), calls, "{flags}");
+    }
+
+    let resumed = lab.client("resume paper --budget-tokens 1000000");
+    lab.await_status("paper", "concluded");
+    lab.fleet.wait_for_rest();
+
+    assert_has(&resumed.stderr, "these runs stay paused");
+    assert_eq!(lab.model.calls("Double"), 3 + 3 * 2);
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn finished_experiment_takes_a_new_budget() {
+    if !has_sandbox() {
+        return;
+    }
+
+    let lab = Lab::start();
+    write(&lab.fleet.place, "paper.toml", "method = 'direct'");
+    lab.submit("--config paper.toml --limit 1 --wait");
+
+    lab.client("resume paper --budget-tokens 1");
+    lab.submit("--config paper.toml --limit 2");
+    lab.fleet.wait_for_rest();
+
+    assert_eq!(lab.model.calls("Double"), 1);
+}
+
+#[test]
+#[ignore = "slow tier"]
 fn failing_model_leaves_its_slot_to_another() {
     if !has_sandbox() {
         return;

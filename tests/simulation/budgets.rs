@@ -131,6 +131,22 @@ fn shared_credential_limits_only_its_new_runs() {
     assert_eq!([earlier, limited].map(|run| lab.spent_by(run)), [50, 0]);
 }
 
+#[test]
+fn shared_credential_keeps_its_latest_limit() {
+    let mut lab = Lab::new();
+    lab.submit(OwnerKind::Shared, |spec| spec.calls.budget = tokens(20));
+    lab.answer_all();
+
+    lab.submit(OwnerKind::Shared, |_| {});
+    lab.answer_all();
+    assert_eq!(lab.spent, 20);
+
+    lab.submit(OwnerKind::Shared, |spec| spec.calls.budget = tokens(40));
+    lab.submit(OwnerKind::Shared, |_| {});
+    lab.answer_all();
+    assert_eq!(lab.spent, 40);
+}
+
 impl Lab {
     fn new() -> Self {
         let mut lab = Self::default();

@@ -11,16 +11,15 @@ use roundhouse_proto::wire::v1;
 use roundhouse_runtime::access::CoordinatorArgs;
 use roundhouse_text::run_id::brief;
 
-use crate::client::own_experiment::{OwnExperiment, Target, print_changed};
-use crate::flags::run_at::RUN_OR_EXPERIMENT;
-
 use crate::client::listing::RunScope;
+use crate::client::own_experiment::{OwnExperiment, Target, print_changed};
 use crate::client::run_status::{hint_next_step, note_other_comparisons};
 use crate::client::seen::SeenRun;
 use crate::client::table::print;
 use crate::client::{ControlClient, CoordinatorConnection};
 use crate::console::exit_code::{NOTHING_TO_DO, nothing_to_do};
 use crate::console::messages::{hint, note, notice};
+use crate::flags::run_at::RUN_OR_EXPERIMENT;
 
 /// Arguments of `coordinator cancel`.
 #[derive(Debug, Args)]
@@ -44,6 +43,9 @@ pub async fn run(args: &CancelArgs) -> anyhow::Result<ExitCode> {
         targets.push(Target::find(&client, name).await?);
     }
 
+    // A queued run would otherwise start its calls in the slots that a cancelled one leaves.
+    targets.sort_by_key(|target| matches!(target, Target::Run(run) if run.jobs_leased_n > 0));
+
     let mut code = ExitCode::from(NOTHING_TO_DO);
     let cancellation = Cancellation {
         client: &client,
@@ -65,9 +67,11 @@ pub async fn run(args: &CancelArgs) -> anyhow::Result<ExitCode> {
             "any calls in progress are dropped, and may still be billed; unlike `cancel`, `pause` keeps them"
         );
     }
-    if let Some(Target::Run(run)) = targets.first()
-        && run.is_in_open_comparison()
-    {
+    let compared = targets.iter().find_map(|target| match target {
+        Target::Run(run) if run.is_in_open_comparison() => Some(run),
+        Target::Run(_) | Target::Experiment(_) => None,
+    });
+    if let Some(run) = compared {
         name_remaining_runs(&client, run).await?;
     }
     Ok(code)

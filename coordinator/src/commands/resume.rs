@@ -1,22 +1,28 @@
 //! `coordinator resume RUN`: resumes a run that was paused by a user or has reached its budget, or changes its limits.
 
+use std::collections::BTreeSet;
 use std::num::NonZeroU32;
 use std::process::ExitCode;
 
 use anyhow::bail;
 use clap::Args;
+use roundhouse_core::limits::pricing::RunBudget;
 use roundhouse_core::views::status::{PauseCause, RunState};
+use roundhouse_proto::RunId;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::wire::v1;
+use roundhouse_text::run_id::brief;
 
-use crate::client::own_experiment::{OwnExperiment, Target, print_changed};
+use crate::client::own_experiment::{OwnExperiment, Target, enlarged_runs, print_changed};
 use crate::client::run_status::{already_over, hint_next_step, hint_status, state};
 use crate::client::seen::SeenRun;
 use crate::client::{ControlClient, CoordinatorConnection};
 use crate::console::exit_code::{NOTHING_TO_DO, WithHint as _, nothing_to_do, usage};
-use crate::console::messages::{note, suggestion};
+use crate::console::messages::{note, notice, suggestion};
 use crate::flags::run_at::{RUN_OR_EXPERIMENT, RunAt};
 use crate::request::calls::{DollarAmount, dollars};
+
+const LATER_RUNS: &str = "the new budget applies to the experiment's later runs";
 
 /// Arguments of `coordinator resume`.
 #[derive(Debug, Args)]
@@ -46,8 +52,15 @@ impl ResumeArgs {
         self.rpm.is_some() || self.tpm.is_some() || self.max_connections.is_some()
     }
 
+    fn new_budget(&self) -> RunBudget {
+        RunBudget {
+            micros: self.budget.map(|DollarAmount(micros)| micros),
+            tokens: self.budget_tokens,
+        }
+    }
+
     fn has_new_budget(&self) -> bool {
-        self.budget.is_some() || self.budget_tokens.is_some()
+        self.new_budget() != RunBudget::default()
     }
 
     fn changes_settings(&self) -> bool {
@@ -63,7 +76,7 @@ pub async fn run(args: &ResumeArgs) -> anyhow::Result<ExitCode> {
         Target::Experiment(experiment) => return resume_all(&client, &experiment, args).await,
     };
 
-    let after = resume(&client, &before, args).await?;
+    let after = resume(&client, &before, args, args.new_budget()).await?;
     args.of.print(&after)?;
 
     let goes_on = after.state == RunState::Active || (after.state.is_over() && after.is_in_open_comparison());
@@ -72,6 +85,9 @@ pub async fn run(args: &ResumeArgs) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
 
+    if args.has_new_budget() && after.state.is_over() && after.experiment.is_some() {
+        notice!("{LATER_RUNS}");
+    }
     let code = match after.state {
         RunState::Active => nothing_to_do("the run is not paused"),
         // The run is waiting for a working API key.
@@ -85,12 +101,17 @@ pub async fn run(args: &ResumeArgs) -> anyhow::Result<ExitCode> {
     Ok(code)
 }
 
-async fn resume(client: &CoordinatorConnection, run: &SeenRun, args: &ResumeArgs) -> anyhow::Result<SeenRun> {
+async fn resume(
+    client: &CoordinatorConnection,
+    run: &SeenRun,
+    args: &ResumeArgs,
+    budget: RunBudget,
+) -> anyhow::Result<SeenRun> {
     let or_zero = |limit: Option<NonZeroU32>| limit.map_or(0, |limit| limit.get().into());
     let request = v1::ResumeRequest {
         run: run.run.into(),
-        budget_micros: args.budget.map(|DollarAmount(micros)| micros),
-        budget_tokens: args.budget_tokens,
+        budget_micros: budget.micros,
+        budget_tokens: budget.tokens,
         requests_per_minute: or_zero(args.rpm),
         tokens_per_minute: or_zero(args.tpm),
         connections: or_zero(args.max_connections),
@@ -113,8 +134,8 @@ async fn resume_all(
     experiment: &OwnExperiment<'_>,
     args: &ResumeArgs,
 ) -> anyhow::Result<ExitCode> {
-    let mut open = experiment.runs().await?;
-    open.retain(SeenRun::may_spend);
+    let runs = experiment.runs().await?;
+    let open: Vec<&SeenRun> = runs.iter().filter(|run| run.may_spend()).collect();
     if args.has_new_budget() && open.len() > 1 && open.iter().any(|run| run.experiment.is_none()) {
         return Err(
             usage("some runs with this name have budgets of their own").hint(format!(
@@ -124,27 +145,71 @@ async fn resume_all(
         );
     }
 
+    let enlarged = enlarged_runs(&runs);
+    let budget_for = |run: &SeenRun| {
+        if enlarged.contains(&run.run) {
+            RunBudget::default()
+        } else {
+            args.new_budget()
+        }
+    };
     let is_affected = |run: &SeenRun| {
-        run.pause.is_some() || run.pauses_comparison() || (args.changes_settings() && run.may_spend())
+        let has_news = args.has_new_limits() || budget_for(run) != RunBudget::default();
+        run.pause.is_some() || run.pauses_comparison() || (has_news && run.may_spend())
     };
     let resumed = experiment
-        .change(is_affected, async |run| resume(client, run, args).await)
+        .change(is_affected, async |run| {
+            resume(client, run, args, budget_for(run)).await
+        })
         .await?;
     print_changed(args.of.json, &resumed)?;
 
-    let code = if resumed.is_empty() {
-        experiment.nothing_to("resume")
-    } else {
-        ExitCode::SUCCESS
-    };
-    let stopping_unit = |run: &SeenRun| match run.state {
-        RunState::Paused {
+    let has_taken_budget = resumed
+        .iter()
+        .any(|run| run.experiment.is_some() && !enlarged.contains(&run.run));
+    let mut code = ExitCode::SUCCESS;
+    if args.has_new_budget()
+        && !has_taken_budget
+        && open.iter().all(|run| run.experiment.is_some())
+        && let Some(newest) = runs.iter().find(|run| run.experiment.is_some())
+    {
+        resume(client, newest, args, args.new_budget()).await?;
+        notice!("{LATER_RUNS}");
+    } else if resumed.is_empty() {
+        code = experiment.nothing_to("resume");
+    }
+
+    explain_budget_stops(experiment, &enlarged).await?;
+    Ok(code)
+}
+
+async fn explain_budget_stops(
+    experiment: &OwnExperiment<'_>,
+    enlarged: &BTreeSet<RunId>,
+) -> anyhow::Result<()> {
+    let mut left_paused = Vec::new();
+    let mut stopping_unit = None;
+    for run in experiment.runs().await? {
+        if let RunState::Paused {
             cause: PauseCause::Budget(unit),
             ..
-        } => Some(unit),
-        _ => None,
-    };
-    match experiment.runs().await?.iter().find_map(stopping_unit) {
+        } = run.state
+        {
+            if enlarged.contains(&run.run) {
+                left_paused.push(brief(run.run));
+            } else {
+                stopping_unit = Some(unit);
+            }
+        }
+    }
+
+    if !left_paused.is_empty() {
+        notice!(
+            "these runs stay paused, because a later command measures their methods on more problems: {}",
+            left_paused.join(", ")
+        );
+    }
+    match stopping_unit {
         Some(unit) => suggestion!(
             "to continue the runs that have reached their budget, run `{} {} MORE`",
             experiment.command("resume"),
@@ -155,5 +220,5 @@ async fn resume_all(
             experiment.command("status")
         ),
     }
-    Ok(code)
+    Ok(())
 }

@@ -4,6 +4,7 @@
 //! Its own limit is lower if its owner may not set the group's, or if the run had stopped before that was raised. Each
 //! owner has their own groups.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use roundhouse_proto::{RunId, Usage};
@@ -132,10 +133,37 @@ impl Coordinator {
             effects.write(StoreWrite::Run(run.record.clone()));
         }
 
+        let has_limit = shared.is_some_and(|shared| shared.limit != RunBudget::default());
+        if !has_limit
+            && owner
+                .as_ref()
+                .is_some_and(|owner| owner.kind == OwnerKind::Shared)
+        {
+            self.inherit_latest_budget(id, effects);
+        }
+
         if is_from_command {
             self.set_shared_budget(id, given, owner.as_ref(), effects);
         }
         self.share_spending();
+    }
+
+    /// Gives a new run the latest limits in its group, where it has none. A shared credential cannot store them for the
+    /// group, and its next command would otherwise be unlimited.
+    fn inherit_latest_budget(&mut self, id: RunId, effects: &mut Effects) {
+        let mut members = self.group_members(id);
+        members.sort_by_key(|run| Reverse(run.order));
+        let latest = members
+            .iter()
+            .map(|run| run.own_budget())
+            .fold(RunBudget::default(), RunBudget::or);
+
+        if let Some(run) = self.runs.get_mut(&id)
+            && run.own_budget().or(latest) != run.own_budget()
+        {
+            run.record.budget = Some(run.own_budget().or(latest));
+            effects.write(StoreWrite::Run(run.record.clone()));
+        }
     }
 
     /// Leaves the spending of a run that is about to be deleted with the rest of its group.
