@@ -9,10 +9,8 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use parking_lot::Mutex;
-use roundhouse_results::analysis::experiment::Experiment;
-use roundhouse_results::model::terms::ComparisonTerms;
-
 use roundhouse_core::run::ReportLanguage;
+use roundhouse_results::analysis::experiment::Experiment;
 use roundhouse_results::analysis::run_pair::RunPair;
 use roundhouse_results::analysis::score_table::ScoreTable;
 use roundhouse_results::analysis::score_table::comparisons::ComparisonSource;
@@ -23,6 +21,7 @@ use roundhouse_results::files::summary::SUMMARY_FILE;
 use roundhouse_results::model::comparison::ComparisonFigures;
 use roundhouse_results::model::run_data::RunData;
 use roundhouse_results::model::summary::SummaryDocument;
+use roundhouse_results::model::terms::ComparisonTerms;
 use roundhouse_storage::data_dir::STATE_DIR;
 
 use crate::saved_runs::terms::TERMS_FILE;

@@ -7,8 +7,7 @@ use super::{FieldReader, WireError, v1};
 use crate::CaseRules;
 use crate::digest::{Digest, Payload};
 use crate::task::TestSeparation;
-use crate::work::FailedTries;
-use crate::work::{EvaluateWork, Execution, GenerateWork, PromptSet, StartMode, Work};
+use crate::work::{EvaluateWork, Execution, FailedTries, GenerateWork, PromptSet, StartMode, Work};
 
 same_words!(StartMode { Fast, Natural, Fresh });
 

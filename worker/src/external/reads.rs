@@ -26,7 +26,6 @@ use tempfile::TempDir;
 use tokio::process::Command;
 
 pub use self::content::MethodPlace;
-
 pub(crate) use self::edits::SubmittedSource;
 pub(super) use self::edits::{OwnWrites, edited_main_file, is_undone};
 use self::trace::TraceReader;

@@ -92,7 +92,6 @@ impl<'a> DirectoryPlanner<'a> {
             reuse,
             stored: directory::read_runs(dir)?,
             files: StoredFiles::default(),
-
             started_unix_us: stamp().unix_us,
             first_stage: None,
             planner: Planner::new(ReuseScope::SamplesAlsoForStoredRuns),
