@@ -164,14 +164,13 @@ async fn resume_all(
         .await?;
     print_changed(args.of.json, &resumed)?;
 
-    let has_taken_budget = resumed
-        .iter()
-        .any(|run| run.experiment.is_some() && !enlarged.contains(&run.run));
+    // The experiment gets its budget even if it has no run to continue.
+    let carries_budget = |run: &SeenRun| run.experiment.is_some() && !enlarged.contains(&run.run);
     let mut code = ExitCode::SUCCESS;
     if args.has_new_budget()
-        && !has_taken_budget
+        && !resumed.iter().any(carries_budget)
         && open.iter().all(|run| run.experiment.is_some())
-        && let Some(newest) = runs.iter().find(|run| run.experiment.is_some())
+        && let Some(newest) = runs.iter().find(|run| carries_budget(run))
     {
         resume(client, newest, args, args.new_budget()).await?;
         notice!("{LATER_RUNS}");
