@@ -105,7 +105,11 @@ impl<'r> Contest<'_, 'r> {
 
 impl Try<'_> {
     fn has(&self, handicap: Handicap) -> bool {
-        self.handicap == Some(handicap)
+        if self.fate == Fate::Refused {
+            handicap == Handicap::NoProgram
+        } else {
+            self.row.handicap == Some(handicap)
+        }
     }
 }
 

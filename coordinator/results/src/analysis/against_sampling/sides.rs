@@ -8,7 +8,6 @@ use serde::Serialize;
 use super::{Prices, costs};
 use crate::analysis::retry::{JudgedSample, JudgedSamples};
 use crate::analysis::run_pair::problem_id;
-use crate::model::failures::Handicap;
 use crate::model::retry::{CostUnit, ErrorCause};
 use crate::model::run_data::{RunData, SampleTableRow};
 use crate::model::summary::{SampleOutcome, SummaryDocument};
@@ -45,7 +44,6 @@ pub(super) struct Side<'r> {
 pub(super) struct Try<'r> {
     pub(super) row: &'r SampleTableRow,
     pub(super) fate: Fate,
-    pub(super) handicap: Option<Handicap>,
     pub(super) sample: JudgedSample,
 }
 
@@ -274,7 +272,6 @@ fn mark_refused_prompt(tries: &mut [Try<'_>]) {
     let gives_up = tries.len() >= REFUSALS_MAX;
     for one in tries {
         one.fate = Fate::Refused;
-        one.handicap = Some(Handicap::NoProgram);
         if gives_up {
             one.sample.public_score = Some(1.0);
         }
@@ -300,18 +297,7 @@ impl<'r> Try<'r> {
             sample.passed_public = Some(false);
             sample.public_score = None;
         }
-
-        let handicap = if fate == Fate::Refused {
-            Some(Handicap::NoProgram)
-        } else {
-            row.handicap
-        };
-        Self {
-            row,
-            fate,
-            handicap,
-            sample,
-        }
+        Self { row, fate, sample }
     }
 
     pub(super) fn ends_retrying(&self) -> bool {
