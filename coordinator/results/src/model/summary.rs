@@ -548,10 +548,10 @@ impl ProblemResult {
             Some(Handicap::CutOff)
         } else if self.failure_cause == Some(FailureCause::NoProgram) {
             Some(Handicap::NoProgram)
-        } else if self.had_unknown_finish {
-            Some(Handicap::UnknownFinish)
         } else if verdict == Some(Verdict::TimeLimit.into()) {
             Some(Handicap::Timeout)
+        } else if self.had_unknown_finish {
+            Some(Handicap::UnknownFinish)
         } else {
             None
         }

@@ -462,6 +462,22 @@ fn unknown_finish_counts_unless_both_sides_have_it() {
 }
 
 #[test]
+fn unknown_finish_hides_no_timeout() {
+    let results = ["TLE", "WA"].map(|status| {
+        json!({"instance_id": status, "passed": false, "had_unknown_finish": true, "test_results": [{"status": status}]})
+    });
+    let file = json!({"summary": {"passed": 0, "total": 2}, "results": results});
+
+    let run = RunData::parse(file.to_string().as_bytes(), b"").unwrap();
+
+    let handicaps: Vec<_> = run.rows.iter().map(|row| row.handicap).collect();
+    assert_eq!(
+        handicaps,
+        [Some(Handicap::Timeout), Some(Handicap::UnknownFinish)]
+    );
+}
+
+#[test]
 fn slow_judge_of_a_small_stage_is_a_reservation() {
     let mut baseline = staged(&[&["ffff"], &["f"]]);
     let mut method = run(&[PASSES], 500);
