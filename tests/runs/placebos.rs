@@ -186,3 +186,24 @@ fn identical_long_samples_show_an_ignored_temperature() {
     let found = versus(&place, &greedy, flags, 0);
     assert_eq!(found["reasons"], json!([{"reason": "temperature_ignored"}]));
 }
+
+#[test]
+#[ignore = "slow tier"]
+fn many_identical_short_samples_give_no_win() {
+    let caching = ModelServer::start(|request| {
+        let program = if request.prompt().contains("Mine:") {
+            RIGHT
+        } else {
+            WRONG
+        };
+        ScriptedResponse::text(format!("{}\n{program}", "Here it is. ".repeat(8)))
+    });
+    let place = with_problems(20);
+    let method = "def solve(problem): return problem.ask('Mine: ' + problem.statement)";
+    fs::write(place.path().join("mine.py"), method).unwrap();
+
+    let flags = "--problems p.jsonl --method mine.py:solve --baseline-samples 2";
+    let found = versus(&place, &caching, flags, 0);
+
+    assert_eq!(found["reasons"], json!([{"reason": "temperature_ignored"}]));
+}

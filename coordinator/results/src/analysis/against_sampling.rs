@@ -203,6 +203,7 @@ impl SamplingComparison {
         let saved = method.terms.as_ref().and_then(|terms| terms.result.as_ref());
         if let Some(saved) = saved
             && comparison.missing_stage.is_some()
+            && comparison.outcome == saved.figures.outcome
         {
             comparison.keep_reservations(saved.figures.caveats());
         }

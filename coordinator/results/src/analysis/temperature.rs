@@ -12,6 +12,9 @@ const HIGH_TEMPERATURE: f64 = 0.5;
 const LONG_ANSWER_BYTES: usize = 400;
 /// The number of problems with identical long answers that chance does not explain.
 const LONG_PROBLEMS_MIN: usize = 5;
+/// The same two bounds for answers that are little more than a short program, such as a gateway's cache may repeat.
+const PROGRAM_BYTES: usize = 100;
+const PROGRAM_PROBLEMS_MIN: usize = 20;
 /// The percentage of problems that counts as nearly all. Batching makes even greedy answers differ at times.
 const NEARLY_ALL_PERCENT: usize = 80;
 
@@ -33,9 +36,11 @@ pub(super) fn is_ignored(run: &RunSummary) -> bool {
         .filter(|answers| answers.iter().all(|answer| *answer == answers[0]))
         .map(|answers| answers[0])
         .collect();
-    let long_count = repeated.iter().filter(|answer| is_long(answer)).count();
+    let count = |bytes| repeated.iter().filter(|answer| has_length(answer, bytes)).count();
+    let is_beyond_chance =
+        count(LONG_ANSWER_BYTES) >= LONG_PROBLEMS_MIN || count(PROGRAM_BYTES) >= PROGRAM_PROBLEMS_MIN;
 
-    long_count >= LONG_PROBLEMS_MIN && 100 * repeated.len() >= NEARLY_ALL_PERCENT * by_problem.len()
+    is_beyond_chance && 100 * repeated.len() >= NEARLY_ALL_PERCENT * by_problem.len()
 }
 
 /// Returns a sample's first answer at a high temperature. Its reasoning stands for it, since different thoughts often
@@ -54,14 +59,16 @@ fn first_sampled_answer(sample: &ProblemSummary) -> Option<&Payload> {
 
         let sent: Value = serde_json::from_str(parameters).ok()?;
         let is_sampled = sent["temperature"].as_f64()? >= HIGH_TEMPERATURE;
-        let long_reasoning = reasoning.as_ref().filter(|text| is_long(text));
+        let long_reasoning = reasoning
+            .as_ref()
+            .filter(|text| has_length(text, LONG_ANSWER_BYTES));
         is_sampled.then_some(long_reasoning.unwrap_or(reply))
     })
 }
 
-fn is_long(answer: &Payload) -> bool {
+fn has_length(answer: &Payload, bytes_min: usize) -> bool {
     match answer {
-        Payload::Inline(bytes) => bytes.len() >= LONG_ANSWER_BYTES,
+        Payload::Inline(bytes) => bytes.len() >= bytes_min,
         Payload::Blob(_) => true,
     }
 }

@@ -148,8 +148,9 @@ fn calls_of<'r>(one: &Try<'r>, run: &'r RunData, prices: &Prices) -> Vec<PricedC
             .collect()
     };
 
-    // A prompt that is always refused has no tokens to count.
-    all.retain(|calls| calls.counted > 0 || (calls.uncounted > 0 && one.fate != Fate::Refused));
+    // A refused prompt has no tokens to count.
+    let is_refused = one.fate == Fate::Refused || one.is_refusal();
+    all.retain(|calls| calls.counted > 0 || (calls.uncounted > 0 && !is_refused));
     all
 }
 
@@ -233,7 +234,8 @@ impl<'r> Side<'r> {
                 continue;
             }
 
-            facts.without_call += usize::from(one.fate == Fate::Judged && of_sample.is_empty());
+            let has_asked = !of_sample.is_empty() || one.is_refusal();
+            facts.without_call += usize::from(one.fate == Fate::Judged && !has_asked);
             for calls in of_sample {
                 facts.calls += calls.counted + calls.uncounted;
                 uncounted += calls.uncounted;

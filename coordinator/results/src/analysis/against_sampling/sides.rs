@@ -309,7 +309,7 @@ impl<'r> Try<'r> {
     }
 
     /// Whether the server turned the sample's first prompt away.
-    fn is_refusal(&self) -> bool {
+    pub(super) fn is_refusal(&self) -> bool {
         let has_stopped_for = |reason: StopReason| self.row.reason == reason.to_string();
         self.row.tokens == 0
             && (self.row.error_cause == Some(ErrorCause::Refusal)

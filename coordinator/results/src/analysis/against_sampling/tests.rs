@@ -17,7 +17,8 @@ use crate::model::summary::SummaryDocument;
 /// Makes a run in which each of `problems` occurs ten times, and each sample makes one call of `tokens` input tokens.
 ///
 /// A letter is a sample. `P` passes, `h` fails only a hidden test, and `f` fails a public test. `C` crashes, `R` is
-/// refused, `L` is lost and `O` is open. `u` passes without a token count, and `n` without a call.
+/// refused, `L` is lost and `O` is open. `u` passes without a token count, and `n` without a call. `F` is stopped by a
+/// content filter, whose call has no token count.
 fn run(problems: &[&str], tokens: u64) -> RunData {
     let mut results = Vec::new();
     let mut ledger = Vec::new();
@@ -29,7 +30,7 @@ fn run(problems: &[&str], tokens: u64) -> RunData {
             if !"RLOn".contains(letter) {
                 let cached = if sample > 0 { tokens } else { 0 };
                 let usage = json!({"input": tokens, "cached_input": cached, "output": 0, "reasoning": 0});
-                let usage = (letter != 'u').then_some(usage);
+                let usage = (!"uF".contains(letter)).then_some(usage);
                 ledger.push(json!({"problem": id, "model": "m", "calls": 1, "usage": usage}).to_string());
             }
         }
@@ -48,6 +49,7 @@ fn result(id: &str, letter: char) -> Value {
             "model",
             "endpoint `e`, model `m`: 500 Internal Server Error: `a`: 400 (5 tries)",
         ),
+        'F' => json!({"passed_public": false, "stop_reason": "refused"}),
         'O' => json!({"outcome": "open"}),
         _ => json!({"passed_public": letter != 'f'}),
     };
@@ -194,6 +196,24 @@ fn crashes_and_refusals_are_failures() {
             refused.baseline.missing
         ),
         (20, 30, 10)
+    );
+}
+
+#[test]
+fn refusal_in_a_later_stage_is_free() {
+    let baseline = staged(&[&["ff"], &["FFP"]]);
+
+    let comparison = compare_at(&baseline, &run(&["P"], 200), &Prices::new());
+
+    assert_eq!(
+        comparison.unit,
+        Some(CostUnit::Tokens),
+        "{:?}",
+        comparison.reasons
+    );
+    assert_eq!(
+        (comparison.baseline.calls, comparison.baseline.without_call),
+        (30, 0)
     );
 }
 
