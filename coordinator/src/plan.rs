@@ -101,10 +101,11 @@ pub enum ReuseScope {
     /// Only those of a run with exactly the same questions.
     #[default]
     WholeRuns,
-    /// Any that match. This is the scope of an experiment on a fleet.
+    /// Any that match. A new run replaces one that waits for a budget, if a later run may have samples that it lacks.
+    /// This is the scope of an experiment on a fleet.
     Samples,
-    /// The same, and a new run replaces an unfinished one if other runs have samples that it lacks. That needs a second
-    /// run with the same fingerprints, which only a local experiment can have.
+    /// Any that match. A new run replaces any unfinished one, if other runs have samples that it lacks. That needs the
+    /// progress of each sample, which only a local experiment has.
     SamplesAlsoForStoredRuns,
 }
 

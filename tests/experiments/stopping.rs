@@ -126,6 +126,31 @@ fn higher_budget_leaves_enlarged_runs_paused() {
 
 #[test]
 #[ignore = "slow tier"]
+fn stopped_run_takes_the_samples_of_a_larger_one() {
+    if !has_sandbox() {
+        return;
+    }
+
+    let lab = Lab::start();
+    for (flags, calls) in [
+        ("--limit 2 --budget-tokens 1", 1),
+        ("--limit 3 --budget-tokens 1000000 --wait", 3 + 3 * 2),
+        ("--limit 2 --budget-tokens 1000000 --wait", 3 + 3 * 2),
+    ] {
+        lab.submit(&format!(
+            "--method mine --against-sampling --baseline-samples 2 --name paper {flags}"
+        ));
+        lab.fleet.wait_for_rest();
+        assert_eq!(lab.model.calls("Double"), calls, "{flags}");
+    }
+
+    let run_count = lab.fleet.runs().len();
+    lab.submit("--method mine --against-sampling --baseline-samples 2 --name paper --limit 2 --wait");
+    assert_eq!(lab.fleet.runs().len(), run_count);
+}
+
+#[test]
+#[ignore = "slow tier"]
 fn finished_experiment_takes_a_new_budget() {
     if !has_sandbox() {
         return;

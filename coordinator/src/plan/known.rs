@@ -79,6 +79,8 @@ pub struct RunProgress {
     pub is_complete: bool,
     /// Whether a fleet is working on it.
     pub is_active: bool,
+    /// Whether a fleet has stopped it at its budget, and no user has paused it.
+    pub awaits_budget: bool,
     /// The progress of each sample. A fleet does not report that.
     pub sessions: Option<Vec<SessionProgress>>,
     /// The models that have answered, as far as they are known.

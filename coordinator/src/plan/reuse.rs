@@ -7,6 +7,7 @@ use roundhouse_core::WallTimestamp;
 use roundhouse_core::run::fingerprint::RunRelation;
 use roundhouse_proto::RunId;
 use roundhouse_results::model::measurement::{Aspect, Difference};
+use roundhouse_text::run_id::brief;
 
 use super::known::Candidate;
 use super::samples::{self, Offer};
@@ -67,10 +68,19 @@ pub(super) fn choose(
 
     let offers = samples::find_sources(wanted, candidates, scope);
     if offers.is_empty() {
-        ask(&wanted.run, reason_to_ask(&wanted.run, stored))
-    } else {
-        reuse(&wanted.run, &offers, candidates)
+        return ask(&wanted.run, reason_to_ask(&wanted.run, stored));
     }
+
+    let mut step = reuse(&wanted.run, &offers, candidates);
+    // On a fleet, the id follows from the settings, so the replaced run or one before it has that id already.
+    if let Some(replaced) = same
+        && stored.iter().any(|stored| stored.run.id == wanted.run.id)
+    {
+        let origin = format!("after {}", replaced.run.id);
+        step.run.id = wanted.run.fingerprints.run_id(&origin);
+        step.run.name = brief(step.run.id);
+    }
+    step
 }
 
 /// Finds the run that asks and judges the same as `wanted`, and that is the most similar in everything else.
@@ -120,9 +130,18 @@ fn is_replaced(
         return false;
     }
 
-    let may_be_overtaken = scope == ReuseScope::SamplesAlsoForStoredRuns && wanted.is_paid;
-    has_outdated_verdicts(same, &wanted.run)
-        || (may_be_overtaken && is_overtaken(same, &wanted.run, candidates))
+    let mut rivals = candidates.to_vec();
+    match scope {
+        ReuseScope::SamplesAlsoForStoredRuns => {}
+        // A fleet does not say which samples a run has. But a run has already taken those of the runs before it.
+        ReuseScope::Samples if same.progress.is_some_and(|progress| progress.awaits_budget) => {
+            rivals
+                .retain(|rival| rival.run.started.unix_us > same.run.started.unix_us && rival.answers() > 0);
+        }
+        ReuseScope::Samples | ReuseScope::WholeRuns => rivals.clear(),
+    }
+
+    has_outdated_verdicts(same, &wanted.run) || (wanted.is_paid && is_overtaken(same, &wanted.run, &rivals))
 }
 
 /// Whether another interpreter or compiler has judged the run, or other libraries have made an import fail.
