@@ -5,6 +5,7 @@
 
 pub mod backlog;
 pub mod count;
+pub mod crashes;
 pub mod exit_code;
 pub mod messages;
 pub mod progress;
@@ -68,6 +69,7 @@ pub struct RunConsole<W: Write> {
     shown: RunOutput,
     /// Whether the current lines are results.
     is_result: bool,
+    has_external_method: bool,
 }
 
 enum ConsoleLog {
@@ -88,6 +90,7 @@ impl<W: Write> RunConsole<W> {
             progress: ProgressDisplay::hidden(),
             shown: verbosity::run_output(),
             is_result: false,
+            has_external_method: false,
         }
     }
 
@@ -182,6 +185,9 @@ impl<W: Write> RunConsole<W> {
         let texts = self.texts;
         match program {
             Ok(true) => self.fill(texts.problem_generated, &[&place, &problems, &name]),
+            Ok(false) if self.has_external_method => {
+                self.fill(texts.method_failed, &[&place, &problems, &name]);
+            }
             Ok(false) => self.fill(texts.problem_failed, &[&place, &problems, &name]),
             Err(failure) => {
                 let message = one_line(&failure.message, MESSAGE_CHARS_MAX);

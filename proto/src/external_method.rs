@@ -89,9 +89,18 @@ pub struct MethodEnding {
     pub is_shut_out: bool,
     /// Set if the method crashed or hung.
     pub crash: Option<MethodCrash>,
+    /// Set if the method was interrupted: the end of what it had printed. Its calls may still be in flight.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub interrupted_log: Option<Payload>,
 }
 
 impl MethodEnding {
+    /// Returns the log of a method that has crashed or was interrupted.
+    pub fn log(&self) -> Option<&Payload> {
+        let crash_log = self.crash.as_ref().map(|crash| &crash.log);
+        crash_log.or(self.interrupted_log.as_ref())
+    }
+
     /// Returns the ending that counts for a session. A method starts from its beginning each time, so that is the last.
     pub fn last_in(events: &[SessionEvent]) -> Option<&Self> {
         events.iter().rev().find_map(|event| match event {

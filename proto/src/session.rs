@@ -601,7 +601,7 @@ impl SessionEvent {
                 .collect(),
             Self::MethodEnded(ending) => match &mut ending.crash {
                 Some(crash) => vec![&mut crash.log, &mut crash.tests],
-                None => Vec::new(),
+                None => ending.interrupted_log.iter_mut().collect(),
             },
             Self::Finished(outcome) => outcome.program.iter_mut().collect(),
         }

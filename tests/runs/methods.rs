@@ -1,6 +1,7 @@
 //! Tests of external methods: what they get, what they may do, and how they fail.
 
 mod crashes;
+mod debugging;
 mod edits;
 mod faults;
 mod full_output;
@@ -9,6 +10,7 @@ mod long_calls;
 mod papers;
 mod rounds;
 mod sdk;
+mod secrets;
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;

@@ -8,6 +8,8 @@
 //! `reads` records the files that the method reads, `offered` says what they contain later, and `earlier` gives the
 //! method the replies of its earlier versions.
 //!
+//! For debugging, `fault` and `traceback` say where a method has failed, and `terminal` connects it to the user.
+//!
 //! This module never passes an infrastructure error to the method, which might catch it and print a wrong answer.
 
 mod attempt;
@@ -16,6 +18,7 @@ mod chat;
 mod earlier;
 mod fault;
 mod function;
+mod host;
 mod installed;
 mod keep_alive;
 mod log;
@@ -29,16 +32,21 @@ mod secrets;
 mod server;
 mod session;
 mod stored;
+mod terminal;
 mod testing;
+mod traceback;
 mod traced;
 
 pub(crate) use attempt::MethodAttempt;
 pub(crate) use earlier::ReusingModel;
 pub use earlier::{EarlierReplies, EarlierSession};
+pub use function::NO_DEBUGGER;
+pub(crate) use host::MethodHost;
 pub use installed::{InstalledMethod, MethodFileError, split_function};
 pub(crate) use offered::OfferedMethods;
 pub use process::WITHHELD_VARIABLE;
 pub use reads::MethodPlace;
 pub(crate) use reads::SubmittedSource;
-pub use secrets::SecretScreen;
+pub use rounds::LOG_HEADING;
+pub use secrets::{SecretScreen, has_url_with_password, sets_secret};
 pub(crate) use stored::StoredSteps;

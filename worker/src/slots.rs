@@ -37,7 +37,7 @@ use self::no_judging::JobPriority;
 #[cfg(not(feature = "judge"))]
 pub(crate) use self::no_judging::JudgingResources;
 use crate::external::{
-    EarlierReplies, InstalledMethod, MethodAttempt, OfferedMethods, ReusingModel, StoredSteps,
+    EarlierReplies, InstalledMethod, MethodAttempt, MethodHost, OfferedMethods, ReusingModel, StoredSteps,
     SubmittedSource,
 };
 use crate::generate::prompts::PromptTemplates;
@@ -71,6 +71,7 @@ pub(crate) struct JobResources {
     pub(crate) reasoning: ReasoningFindings,
     /// The external methods that this worker may run.
     pub(crate) methods: Arc<OfferedMethods>,
+    pub(crate) method_host: Arc<MethodHost>,
     /// Whether runs may pass arguments to them.
     pub(crate) allows_method_arguments: bool,
 }
@@ -317,6 +318,7 @@ impl JobResources {
                     method,
                     installed: &self.installed(method)?,
                     methods: &self.methods,
+                    host: &self.method_host,
                     sample: work.sample,
                     stored: StoredSteps::load(&work.resume, &reports, &self.blobs).await?,
                     records_files: work.records_files,

@@ -40,13 +40,13 @@ fn files(spec: &Arc<RunSpec>, problem: u32) -> [Box<RunFiles>; 2] {
         spec: Arc::clone(spec),
         problem,
         events: Vec::new(),
-        outcome: Ok(GenerationOutcome {
+        outcome: Some(Ok(GenerationOutcome {
             program: Some(program(problem)),
             stop_reason: StopReason::Passed,
             patched: Vec::new(),
             notes: Vec::new(),
             unaccounted: 0,
-        }),
+        })),
     };
     [Box::new(round), Box::new(session)]
 }

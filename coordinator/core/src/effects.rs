@@ -144,7 +144,8 @@ pub enum RunFiles {
         spec: Arc<RunSpec>,
         problem: u32,
         events: Vec<SessionEvent>,
-        outcome: Result<GenerationOutcome, Failure>,
+        /// `None` if the session is open, and its external method was interrupted.
+        outcome: Option<Result<GenerationOutcome, Failure>>,
     },
     /// The reports of the whole run.
     Reports { summary: RunSummary },

@@ -153,6 +153,7 @@ words! {
         problem_started "[{}/{}] 开始处理: {}" "[{}/{}] Started: {}",
         problem_generated "[{}/{}] ✅ {} 生成成功" "[{}/{}] ✅ {} generated, not judged yet",
         problem_failed "[{}/{}] ❌ {} 生成失败" "[{}/{}] ❌ {} got no complete program from the model",
+        method_failed "[{}/{}] ❌ {} 生成失败" "[{}/{}] ❌ {} got no complete program from the method",
         problem_error "[{}/{}] ❌ {} 异常: {}" "[{}/{}] ❌ {} error: {}",
         generation_done "✅ 代码生成完成！" "✅ Code generation finished!",
         generation_time "⏱️  生成耗时: {} 秒" "⏱️  Generation time: {} s",

@@ -28,7 +28,7 @@ use tokio::sync::{mpsc, watch};
 use self::backlog::{RETRY_PAUSE_MIN, RunBacklog, WriteBacklog};
 use crate::files::run_dir::RunDir;
 use crate::files::run_dir::error::RunDirError;
-use crate::files::session::{round_files, session_files};
+use crate::files::session::{log_files, round_files, session_files};
 
 /// The runs whose files currently cannot be written, each with its latest error.
 pub type WriteErrors = BTreeMap<RunId, String>;
@@ -272,6 +272,10 @@ fn write(run_dir: &RunDir, requests: &[Box<RunFiles>], blobs: &BlobStore) -> Res
                 outcome,
             } => {
                 let Some(problem) = problem_at(spec, *problem) else {
+                    continue;
+                };
+                let Some(outcome) = outcome else {
+                    batch.add_files(problem, log_files(&spec.session, &problem.name, events, blobs)?)?;
                     continue;
                 };
 

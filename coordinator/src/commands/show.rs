@@ -28,6 +28,7 @@ use roundhouse_results::model::summary::SampleOutcome;
 use roundhouse_results::sentences::EN;
 use roundhouse_text::line::one_line;
 use roundhouse_text::number;
+use roundhouse_worker::external::LOG_HEADING;
 use roundhouse_worker::generate::report_text;
 
 /// The maximum number of lines to show from an input, a round's test report, or stderr.
@@ -74,9 +75,20 @@ struct ProblemDetails {
     /// The problem's result, if the run has a summary yet.
     #[serde(skip)]
     row: Option<SampleTableRow>,
+    #[serde(skip)]
+    finished_method: Option<FinishedMethod>,
 }
 
-/// What an external method did before it crashed.
+/// What an external method did before it gave its answer.
+#[derive(Debug)]
+struct FinishedMethod {
+    /// The lines of the transcript.
+    calls: Vec<Value>,
+    /// Its program, or its whole answer if that has none.
+    answer: String,
+}
+
+/// What an external method did before it crashed or was interrupted.
 #[derive(Debug, Serialize)]
 struct CrashDetails {
     /// The lines of the transcript.
@@ -87,18 +99,7 @@ struct CrashDetails {
 
 impl CrashDetails {
     fn text(&self) -> String {
-        let mut page = String::new();
-        for (number, call) in (1_usize..).zip(&self.calls) {
-            let text = |key: &str| call[key].as_str().unwrap_or_default();
-            let role = one_line(text("speaker"), LINE_CHARS_MAX);
-            for part in ["prompt", "reply"] {
-                page += &section(
-                    &format!("call {number} ({role}): {part}"),
-                    &first_lines(text(part), LINES_MAX),
-                );
-            }
-        }
-
+        let mut page = calls_text(&self.calls);
         for (title, text) in [
             ("the method's test runs", &self.tests),
             ("the method's log", &self.log),
@@ -110,6 +111,22 @@ impl CrashDetails {
         }
         page
     }
+}
+
+/// Formats the beginning of each prompt and reply in the lines of a transcript.
+fn calls_text(calls: &[Value]) -> String {
+    let mut page = String::new();
+    for (number, call) in (1_usize..).zip(calls) {
+        let text = |key: &str| call[key].as_str().unwrap_or_default();
+        let role = one_line(text("speaker"), LINE_CHARS_MAX);
+        for part in ["prompt", "reply"] {
+            page += &section(
+                &format!("call {number} ({role}): {part}"),
+                &first_lines(text(part), LINES_MAX),
+            );
+        }
+    }
+    page
 }
 
 /// Shows a problem.
@@ -199,8 +216,19 @@ impl ProblemDetails {
             })
         };
 
+        let finished_method = match files.rounds.last() {
+            Some(last) if crash.is_none() && summary.is_some_and(RunData::has_external_method) => {
+                Some(FinishedMethod {
+                    calls: problem_files::transcript(run, problem)?,
+                    answer: last.program.clone(),
+                })
+            }
+            Some(_) | None => None,
+        };
+
         Ok(Self {
             crash,
+            finished_method,
             problem: problem.to_owned(),
             input: input.map(str::to_owned),
             statement: files.statement,
@@ -220,7 +248,17 @@ impl ProblemDetails {
         let statement: Vec<String> = self.statement.lines().map(str::to_owned).collect();
         let mut page = section(&format!("{}: statement", self.problem), &statement);
 
+        if let Some(method) = &self.finished_method {
+            page += &calls_text(&method.calls);
+        }
+
         for (round, report) in self.rounds.iter().enumerate() {
+            if let Some(log) = report.strip_prefix(LOG_HEADING) {
+                let lines: Vec<String> = log.lines().map(str::to_owned).collect();
+                page += &section("the method's log", &lines);
+                continue;
+            }
+
             let report = report.strip_prefix(report_text::PREFIX).unwrap_or(report);
             let title = format!("round {round}: test report");
             page += &section(&title, &first_lines(report, LINES_MAX));
@@ -235,6 +273,12 @@ impl ProblemDetails {
             page += &section("rounds, judged like the final program", &lines);
         }
 
+        if let Some(method) = &self.finished_method
+            && self.row.as_ref().is_some_and(lacks_program)
+            && !method.answer.is_empty()
+        {
+            page += &section("the method's answer", &first_lines(&method.answer, LINES_MAX));
+        }
         page += &match &self.crash {
             Some(crash) => crash.text(),
             None => section("final program", &numbered(&self.program)),
@@ -329,10 +373,10 @@ impl ProblemDetails {
 
     /// Explains why the problem has no test results. Returns a title and a sentence.
     fn without_evaluation(&self) -> (&'static str, String) {
-        let lacks_program = |row: &SampleTableRow| match row.cause {
-            Some(cause) => matches!(cause, FailureCause::NoProgram | FailureCause::CutOff),
-            // The summaries of older releases have only a stop reason.
-            None => row.result == SampleOutcome::Failed && !row.reason.is_empty(),
+        let author = if self.finished_method.is_some() {
+            "method"
+        } else {
+            "model"
         };
 
         match &self.row {
@@ -342,17 +386,26 @@ impl ProblemDetails {
             }
             Some(row) if lacks_program(row) => (
                 "failed",
-                format!("the model gave no complete program; stop reason: {}", row.reason),
+                format!("the {author} gave no complete program; stop reason: {}", row.reason),
             ),
             Some(row) if row.result == SampleOutcome::Open => {
                 ("no test results", "the sample is not finished".to_owned())
             }
+            None if self.crash.is_some() => ("no test results", "the sample is not finished".to_owned()),
             _ => (
                 "no test results",
                 "the run is unfinished or of an older release; `coordinator report RUN_DIR` writes the results that it has"
                     .to_owned(),
             ),
         }
+    }
+}
+
+fn lacks_program(row: &SampleTableRow) -> bool {
+    match row.cause {
+        Some(cause) => matches!(cause, FailureCause::NoProgram | FailureCause::CutOff),
+        // The summaries of older releases have only a stop reason.
+        None => row.result == SampleOutcome::Failed && !row.reason.is_empty(),
     }
 }
 

@@ -10,13 +10,14 @@ use std::time::Instant;
 
 use roundhouse_core::ProgressEvent;
 use roundhouse_core::run::RunSpec;
-use roundhouse_core::views::status::RunState;
+use roundhouse_core::views::status::{PauseCause, RunState};
 use roundhouse_core::views::summary::RunTimes;
 use roundhouse_proto::Failure;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_runtime::log::{Message, MessageKind};
 
 use super::backlog;
+use super::crashes::SampleCrash;
 use super::messages::{note, print_once};
 use super::progress::tail_note;
 use super::verbosity::{self, RunOutput};
@@ -61,6 +62,7 @@ pub struct RunPrinter<W: Write> {
     early_warning: EarlyWarning,
     /// Whether the line for a problem without a program has been explained.
     has_explained: bool,
+    first_crash: Option<SampleCrash>,
     started: BTreeSet<u32>,
     generated: BTreeSet<u32>,
     judged: BTreeSet<u32>,
@@ -70,6 +72,7 @@ impl<W: Write> RunPrinter<W> {
     /// Creates a printer for a run. `console` must have printed only the header so far.
     pub fn new(mut console: RunConsole<W>, bars: Bars, spec: Arc<RunSpec>, before: ProgressCounts) -> Self {
         console.progress = bars.clone();
+        console.has_external_method = spec.session.external.is_some();
 
         let title = match &console.shown {
             RunOutput::Line(place) => Some(format!("{place} {}", RunLabel::from_spec(&spec))),
@@ -98,6 +101,7 @@ impl<W: Write> RunPrinter<W> {
             only_generates: false,
             early_warning: EarlyWarning::Due,
             has_explained: false,
+            first_crash: None,
             started: BTreeSet::new(),
             generated: BTreeSet::new(),
             judged: BTreeSet::new(),
@@ -170,6 +174,20 @@ impl<W: Write> RunPrinter<W> {
         Some(&problem.name)
     }
 
+    /// Returns the first crash of an external method that this printer has shown, if the run ends with errors.
+    pub fn first_crash(&self, state: &RunState) -> Option<&SampleCrash> {
+        match state {
+            RunState::Incomplete { .. }
+            | RunState::Paused {
+                cause: PauseCause::Crashes,
+                ..
+            } => self.first_crash.as_ref(),
+            RunState::Active | RunState::Paused { .. } | RunState::Complete | RunState::Cancelled { .. } => {
+                None
+            }
+        }
+    }
+
     /// Prints the settings and the first heading.
     pub fn begin(&mut self) {
         if self.has_begun {
@@ -236,6 +254,9 @@ impl<W: Write> RunPrinter<W> {
         let total = self.spec.problems.len();
         self.console
             .problem_generated(index as usize, total, &name, program);
+        if let (None, Err(failure)) = (&self.first_crash, program) {
+            self.first_crash = SampleCrash::from_failure(&self.spec.problems[index as usize - 1], failure);
+        }
 
         // The wording of the Chinese line is fixed, and it reads like an infrastructure error.
         if *program == Ok(false) && !self.has_explained {

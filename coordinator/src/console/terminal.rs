@@ -24,6 +24,13 @@ pub(super) fn above_bars<R>(print: impl FnOnce() -> R) -> R {
     }
 }
 
+/// Whether standard input and standard error are a terminal, and this process is in its foreground.
+#[cfg(feature = "local")]
+pub fn is_in_foreground() -> bool {
+    let foreground = rustix::termios::tcgetpgrp(io::stdin());
+    io::stderr().is_terminal() && foreground == Ok(rustix::process::getpgrp())
+}
+
 /// Properties of the standard streams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TerminalProperties {

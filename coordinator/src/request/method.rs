@@ -5,8 +5,10 @@ use std::path::Path;
 use std::str::FromStr;
 use std::time::Duration;
 
+use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::names::UnknownName;
 use roundhouse_proto::{ExternalMethod, GenerationMethod, MethodId};
+use roundhouse_text::secrets::find_keys;
 use roundhouse_worker::external::{InstalledMethod, MethodFileError, split_function};
 use serde_json::Value;
 
@@ -145,6 +147,16 @@ impl MethodOptions {
                 messages.warning(format!(
                     "`--method-arg {name}={text}` passes a text; JSON has `true`, `false` and `null`"
                 ));
+            }
+
+            let is_key = find_keys(&value.to_string()).next().is_some();
+            if is_key {
+                let warning = Diagnostic::new(format!(
+                    "`--method-arg {name}` looks like a key, and will be stored in the run directory and its reports"
+                ));
+                messages.warning(
+                    warning.hint("if it is a secret, let the method read it from a file, such as `.env`"),
+                );
             }
         }
 

@@ -804,6 +804,9 @@ pub struct MethodEnding {
     /// Set if the method crashed or hung.
     #[prost(message, optional, tag = "4")]
     pub crash: ::core::option::Option<MethodCrash>,
+    /// Set if the method was interrupted: the end of what it had printed.
+    #[prost(message, optional, tag = "5")]
+    pub interrupted_log: ::core::option::Option<Payload>,
 }
 /// What remains of a method that crashed or hung.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

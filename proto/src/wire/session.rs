@@ -226,7 +226,9 @@ impl TryFrom<v1::ExternalMethod> for ExternalMethod {
 }
 
 message! {
-    MethodEnding { refused: number, refusal: reason, is_shut_out, crash: optional(part) }
+    MethodEnding {
+        refused: number, refusal: reason, is_shut_out, crash: optional(part), interrupted_log: optional(part),
+    }
 }
 
 message! {

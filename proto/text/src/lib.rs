@@ -13,3 +13,4 @@ pub mod number;
 pub mod or_none;
 pub mod quote;
 pub mod run_id;
+pub mod secrets;

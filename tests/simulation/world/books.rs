@@ -460,8 +460,8 @@ impl World {
             } => {
                 let stored = self.disk.outcome(&session(summary.spec.run, *problem));
                 let is_that = match (outcome, stored) {
-                    (Ok(written), Some(JobOutcome::Generated(stored))) => written == stored,
-                    (Err(written), Some(JobOutcome::Error(stored))) => written == stored,
+                    (Some(Ok(written)), Some(JobOutcome::Generated(stored))) => written == stored,
+                    (Some(Err(written)), Some(JobOutcome::Error(stored))) => written == stored,
                     (_, Some(_) | None) => false,
                 };
                 assert!(

@@ -25,7 +25,7 @@ use tokio::task::JoinSet;
 use uuid::Uuid;
 
 use super::labels;
-use crate::external::{InstalledMethod, OfferedMethods};
+use crate::external::{InstalledMethod, MethodHost, OfferedMethods};
 use crate::generate::prompts::PromptTemplates;
 use crate::link::blob_client::BlobClient;
 use crate::link::leaving::StopSignals;
@@ -170,6 +170,9 @@ pub struct JoinArgs {
     /// Exit when standard input closes, that is, when the process that started this worker has ended
     #[arg(long, hide = true)]
     pub with_parent: bool,
+    /// Show the methods' logs on the terminal, and let their debuggers read it
+    #[arg(long, hide = true, requires = "with_parent")]
+    pub with_terminal: bool,
     /// The directory with the blobs of a coordinator on this host, which are then read from there
     #[arg(long, hide = true, value_name = "DIR")]
     pub blobs: Option<PathBuf>,
@@ -262,6 +265,7 @@ async fn join(
     let models = generation::models(args, served.as_ref(), console)?;
     let data_dir = data_dir(args, &access, known).await?;
     let methods = generation::methods(args, &data_dir);
+    let method_host = Arc::new(generation::method_host(args, &models));
 
     // Check the host first, because the server may take minutes to load its model.
     let judging = match slots.get(&Role::Eval) {
@@ -306,6 +310,7 @@ async fn join(
         models,
         reasoning: ReasoningFindings::default(),
         methods: Arc::new(methods),
+        method_host: Arc::clone(&method_host),
         allows_method_arguments: args.allow_method_args,
     });
 
@@ -321,7 +326,7 @@ async fn join(
         tasks.spawn(async move { match metrics.serve(resources).await {} });
     }
     tasks.spawn(resources.run(grants));
-    spawn_exit_conditions(&mut tasks, args, &link, signals, end);
+    spawn_exit_conditions(&mut tasks, args, &link, method_host, signals, end);
 
     let silence = if access.is_local() {
         SilencePolicy::IsBorne
@@ -414,6 +419,7 @@ fn spawn_exit_conditions(
     tasks: &mut JoinSet<()>,
     args: &JoinArgs,
     link: &Arc<Link>,
+    method_host: Arc<MethodHost>,
     signals: StopSignals,
     end: Option<Instant>,
 ) {
@@ -424,7 +430,12 @@ fn spawn_exit_conditions(
     };
     let stop_timeout = args.stop_timeout.unwrap_or(default_timeout);
 
-    tasks.spawn(leaving::on_signal(Arc::clone(link), signals, stop_timeout));
+    tasks.spawn(leaving::on_signal(
+        Arc::clone(link),
+        method_host,
+        signals,
+        stop_timeout,
+    ));
     tasks.spawn(leaving::when_unreachable(
         Arc::clone(link),
         leaving::UNREACHABLE_MAX,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use roundhouse_proto::text::last_chars;
 use roundhouse_proto::{
     ExternalMethod, Failure, FailureClass, FinishReason, GenerationOutcome, MethodCrash, MethodEnding,
     Payload, SessionEvent, Speaker, StopReason,
@@ -11,12 +12,14 @@ use tokio::sync::watch;
 
 use super::call_table::StepClaim;
 use super::chat::SPEAKERS;
-use super::fault::MethodFault;
+use super::fault::{MethodFault, joined_output};
+use super::host::MethodHost;
 use super::installed::InstalledMethod;
 use super::offered::OfferedMethods;
 use super::output::has_several_programs;
-use super::process::{MethodProcess, withheld_variables};
+use super::process::{MethodProcess, ProcessError, withheld_variables};
 use super::reads::{FileRecorder, SubmittedSource, edited_main_file};
+use super::rounds::LOG_CHARS_MAX;
 use super::server::{MethodServer, RequestCounts};
 use super::session::{MethodSession, SessionStop};
 use super::stored::StoredSteps;
@@ -33,6 +36,9 @@ const ABANDONED: &str = "the method stopped waiting for a call or a test run; if
 /// The note on a sample whose method asked for tests and got none.
 const NO_TESTS: &str = "the method asked to test a program, but the problem has no public tests and the method \
                         supplied none";
+/// The note on a sample whose function gave no answer.
+const RETURNED_NONE: &str =
+    "the method returned `None`, which counts as no answer; did you forget a `return`?";
 
 /// The inputs of an attempt.
 pub(crate) struct MethodAttempt<'a> {
@@ -40,6 +46,7 @@ pub(crate) struct MethodAttempt<'a> {
     pub(crate) method: &'a ExternalMethod,
     pub(crate) installed: &'a InstalledMethod,
     pub(crate) methods: &'a Arc<OfferedMethods>,
+    pub(crate) host: &'a MethodHost,
     /// The zero-based sample number.
     pub(crate) sample: u32,
     pub(crate) stored: StoredSteps,
@@ -48,6 +55,35 @@ pub(crate) struct MethodAttempt<'a> {
     pub(crate) source: Option<&'a SubmittedSource<'a>>,
     /// Set once the method has ended. The model must then refuse the calls that have not been sent yet.
     pub(crate) has_ended: &'a watch::Sender<bool>,
+}
+
+/// What is known of a method once its process has ended.
+struct MethodRemains {
+    stdout: String,
+    stderr: String,
+    has_returned_none: bool,
+    counts: RequestCounts,
+    /// Whether an earlier attempt has stored an ending. That would count for this attempt too, unless another follows.
+    had_ending: bool,
+}
+
+impl MethodRemains {
+    /// Returns the event that keeps the log of an interrupted method, if one is needed.
+    fn after_interruption(&self) -> Option<SessionEvent> {
+        let output = joined_output(&self.stdout, &self.stderr);
+        if output.is_empty() && !self.had_ending {
+            return None;
+        }
+
+        let log = format!(
+            "{}\n[the method was interrupted]\n",
+            last_chars(&output, LOG_CHARS_MAX)
+        );
+        Some(SessionEvent::MethodEnded(MethodEnding {
+            interrupted_log: Some(Payload::text(&log)),
+            ..counted_ending(&self.counts)
+        }))
+    }
 }
 
 impl<'a> MethodAttempt<'a> {
@@ -80,81 +116,109 @@ impl<'a> MethodAttempt<'a> {
             }
         };
 
-        let had_ending = self.stored.has_ending;
         let stored = std::mem::take(&mut self.stored);
+        let had_ending = stored.has_ending;
         let mut session =
             MethodSession::new(self.task, self.method, self.sample, stored, model, port.clone());
+        session.terminal = self.host.terminal.as_ref();
+
         let input = self.input();
         let answer = process.answer(input.as_bytes());
+        let mut is_exiting = self.host.is_exiting.subscribe();
         let ended = session
-            .serve(&mut server.requests, recorder.as_mut(), answer)
+            .serve(&mut server.requests, recorder.as_mut(), &mut is_exiting, answer)
             .await;
+        if matches!(ended, Err(SessionStop::Timeout | SessionStop::WorkerExit)) {
+            process.stop().await;
+        }
 
-        let stdout = process.stdout();
-        let stderr = process.stderr();
-        let counts = server.counts.borrow().clone();
-        drop(process);
-        drop(server);
+        let remains = self.remains(process, server, had_ending);
         if let Some(recorder) = &recorder {
             recorder.remove_directory();
         }
         self.has_ended.send_replace(true);
+
+        // The calls in flight may take longer than an exiting worker waits, so the log goes first.
+        let is_interrupted = matches!(
+            ended,
+            Err(SessionStop::WorkerExit | SessionStop::Interrupted(_) | SessionStop::Port(_))
+        );
+        if is_interrupted && let Some(ending) = remains.after_interruption() {
+            // The cause of the interruption matters more than a failure to store this.
+            let _ = port.store(ending, Vec::new()).await;
+        }
+        drop(is_exiting);
         session.drain().await;
 
         if let Some(recorder) = recorder {
             let stored = recorder.finish(&mut port).await;
-            // The cause of an interruption matters more, and the next attempt reads the files again.
-            if !matches!(ended, Err(SessionStop::Interrupted(_) | SessionStop::Port(_))) {
+            // After an interruption, the next attempt reads the files again.
+            if !is_interrupted {
                 stored?;
             }
         }
+        self.conclude(ended, session, &remains, port).await
+    }
 
-        let (class, fault) = match ended {
+    /// Kills what is left of the method, and keeps its output without the secrets in it.
+    fn remains(&self, process: MethodProcess<'_>, server: MethodServer, had_ending: bool) -> MethodRemains {
+        let stdout = process.stdout();
+        let stderr = process.stderr();
+        let has_returned_none = process.has_returned_none();
+        let counts = server.counts.borrow().clone();
+        drop(process);
+        drop(server);
+
+        let mask = self.host.mask.with_keys_in(&self.method.arguments_json());
+        MethodRemains {
+            stdout: mask.apply(&stdout),
+            stderr: mask.apply(&stderr),
+            has_returned_none,
+            counts,
+            had_ending,
+        }
+    }
+
+    /// Stores the method's answer or its crash, or passes on what has interrupted it.
+    async fn conclude<'s, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 's>(
+        &self,
+        ended: Result<Result<String, ProcessError>, SessionStop<P::Error>>,
+        session: MethodSession<'s, M, P>,
+        remains: &MethodRemains,
+        mut port: P,
+    ) -> Result<(), P::Error> {
+        let status = match &ended {
+            Ok(Err(error)) => error.status(),
+            Ok(Ok(_)) | Err(_) => None,
+        };
+
+        let (class, event) = match ended {
             // The method may have given up because of a rate limit. The next attempt gets the stored replies at once.
             Ok(Ok(answer))
                 if session.has_step(StepClaim::Abandoned) && code_of(&answer, self.task).is_none() =>
             {
-                let fault = "stopped waiting for a call or a test run, and printed no program";
-                (FailureClass::InfraRetry, fault.to_owned())
+                let event = "stopped waiting for a call or a test run, and printed no program";
+                (FailureClass::InfraRetry, event.to_owned())
             }
-            Ok(Ok(answer)) => {
-                let mut outcome = self.outcome(&answer, session.last_finish);
-                outcome.notes = self.notes(&answer, &session, &counts);
-                outcome.unaccounted = session.unaccounted;
-
-                if had_ending || counts.refused > 0 {
-                    port.store(ending_of(&counts, None), Vec::new()).await?;
-                }
-
-                // An earlier attempt may have been interrupted between these two events.
-                if let Some(round_end) = session.rounds.finish(&answer, &stderr, self.task) {
-                    port.store(round_end, Vec::new()).await?;
-                }
-                return port.store(SessionEvent::Finished(outcome), Vec::new()).await;
-            }
+            Ok(Ok(answer)) => return self.finish(&answer, session, remains, port).await,
             Ok(Err(error)) if error.is_transient() => (FailureClass::InfraRetry, error.to_string()),
             // Its client may have timed out. A restart helps only a method that repeats its requests: any other would
             // pay for new calls each time.
             Ok(Err(error))
                 if session.has_step(StepClaim::Abandoned) && !session.has_step(StepClaim::Stored) =>
             {
-                let fault = format!("stopped waiting for a call or a test run, and {error}");
-                (FailureClass::InfraRetry, fault)
+                let event = format!("stopped waiting for a call or a test run, and {error}");
+                (FailureClass::InfraRetry, event)
             }
             Ok(Err(error)) => (FailureClass::Job, error.to_string()),
             Err(SessionStop::Timeout) => {
                 let seconds = self.method.timeout_ms.div_ceil(1_000);
-                (
-                    FailureClass::Job,
-                    format!("did not end within {seconds} s (`--method-timeout`)"),
-                )
+                let event = format!("did not end within {seconds} s (`--method-timeout`)");
+                (FailureClass::Job, event)
             }
+            // The worker's goodbye returns the job. If it were returned earlier, this worker might get it again.
+            Err(SessionStop::WorkerExit) => return std::future::pending().await,
             Err(SessionStop::Interrupted(mut interruption)) => {
-                // An earlier crash is not the cause of this interruption, which matters more than a failure to say so.
-                if had_ending {
-                    let _ = port.store(ending_of(&counts, None), Vec::new()).await;
-                }
-
                 *interruption.unaccounted_mut() += session.unaccounted;
                 return Err(interruption.into());
             }
@@ -163,18 +227,54 @@ impl<'a> MethodAttempt<'a> {
 
         let fault = MethodFault {
             class,
-            summary: format!("the method `{}` {fault}", self.method.id.name),
-            stdout: &stdout,
-            stderr: &stderr,
+            name: &self.method.id.name,
+            event,
+            status,
+            stdout: &remains.stdout,
+            stderr: &remains.stderr,
             withheld: withheld_variables(),
+            slots_flag: self.host.slots_flag,
         };
-        fault.print_once();
+        if self.host.terminal.is_none() {
+            fault.print_once();
+        }
         let crash = crash_of(&fault.log(), &session.test_log.text());
-        port.store(ending_of(&counts, Some(crash)), Vec::new()).await?;
+        port.store(ending_of(&remains.counts, Some(crash)), Vec::new())
+            .await?;
 
         let mut interruption = SessionInterruption::from(fault.failure());
         *interruption.unaccounted_mut() += session.unaccounted;
         Err(interruption.into())
+    }
+
+    /// Stores the last round and the outcome.
+    async fn finish<'s, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 's>(
+        &self,
+        answer: &str,
+        mut session: MethodSession<'s, M, P>,
+        remains: &MethodRemains,
+        mut port: P,
+    ) -> Result<(), P::Error> {
+        let mut outcome = self.outcome(answer, session.last_finish);
+        outcome.notes = self.notes(answer, &session, &remains.counts);
+        outcome.unaccounted = session.unaccounted;
+        // A method may well give up after a reply that was cut off or refused.
+        if remains.has_returned_none && outcome.stop_reason == StopReason::NoCode {
+            outcome.notes.push(RETURNED_NONE.to_owned());
+        }
+
+        if remains.had_ending || remains.counts.refused > 0 {
+            port.store(ending_of(&remains.counts, None), Vec::new()).await?;
+        }
+
+        // The round keeps an output without a program as it is, so that output is a log too.
+        let is_log = outcome.program.is_none() && self.method.id.function.is_none();
+        let answer = if is_log { &remains.stdout } else { answer };
+        // An earlier attempt may have been interrupted between these two events.
+        if let Some(round_end) = session.rounds.finish(answer, &remains.stderr, self.task) {
+            port.store(round_end, Vec::new()).await?;
+        }
+        port.store(SessionEvent::Finished(outcome), Vec::new()).await
     }
 
     /// Returns the reasons to doubt the score of a finished sample.
@@ -228,7 +328,7 @@ impl<'a> MethodAttempt<'a> {
     async fn start(
         &self,
         current: &InstalledMethod,
-    ) -> Result<(MethodServer, MethodProcess, Option<FileRecorder<'a>>), Failure> {
+    ) -> Result<(MethodServer, MethodProcess<'a>, Option<FileRecorder<'a>>), Failure> {
         let not_started = |error: std::io::Error| self.start_failure(&error);
 
         let recorder = self
@@ -241,8 +341,9 @@ impl<'a> MethodAttempt<'a> {
 
         let server = MethodServer::start().await.map_err(not_started)?;
         let model = self.task.settings.model_of(Speaker::Coder);
-        let process =
-            MethodProcess::start(current, &server, model, recorder.as_ref()).map_err(not_started)?;
+        let terminal = self.host.terminal.as_ref();
+        let process = MethodProcess::start(current, &server, model, recorder.as_ref(), terminal)
+            .map_err(not_started)?;
         Ok((server, process, recorder))
     }
 
@@ -313,16 +414,23 @@ impl<'a> MethodAttempt<'a> {
 }
 
 fn ending_of(counts: &RequestCounts, crash: Option<MethodCrash>) -> SessionEvent {
+    SessionEvent::MethodEnded(MethodEnding {
+        crash,
+        ..counted_ending(counts)
+    })
+}
+
+fn counted_ending(counts: &RequestCounts) -> MethodEnding {
     let refusal = counts
         .first_refusal
         .as_ref()
         .map(|refusal| refusal.message.clone());
-    SessionEvent::MethodEnded(MethodEnding {
+    MethodEnding {
         refused: counts.refused,
         refusal: refusal.unwrap_or_default(),
         is_shut_out: counts.is_shut_out(),
-        crash,
-    })
+        ..MethodEnding::default()
+    }
 }
 
 fn crash_of(log: &str, tests: &str) -> MethodCrash {

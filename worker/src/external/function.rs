@@ -16,6 +16,9 @@ use tokio::process::Command;
 
 use super::installed::InstalledMethod;
 
+/// How the runner's last line begins if a function reaches a breakpoint without a terminal.
+pub const NO_DEBUGGER: &str = "NoDebugger: ";
+
 const RUNNER: &str = include_str!("roundhouse_method.py");
 const RUNNER_FILE: &str = "roundhouse_method.py";
 /// How much of a file's first line is read to find its interpreter.
@@ -56,6 +59,11 @@ impl FunctionRunner {
             .arg(path)
             .arg(function);
         Ok(command)
+    }
+
+    /// Whether the function has returned `None`. Its answer is empty then.
+    pub(super) fn has_returned_none(&self) -> bool {
+        self.directory().join("none").symlink_metadata().is_ok()
     }
 
     /// Reads what the function returned, up to one byte more than an answer may have. `None` means that it never returned.

@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use roundhouse_proto::wire::TEXT_MAX_BYTES;
 use rustix::process::{Pid, Signal, kill_process_group};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
-use tokio::process::{Child, Command};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::process::{Child, ChildStderr, Command};
+use tokio::time::timeout;
 
 use super::function::FunctionRunner;
 use super::installed::InstalledMethod;
@@ -17,6 +18,7 @@ use super::log::MethodLog;
 use super::reads::FileRecorder;
 use super::secrets::is_withheld;
 use super::server::MethodServer;
+use super::terminal::DebugTerminal;
 
 /// The variable in which a local run names the variables that it has kept from its worker, separated by spaces.
 pub const WITHHELD_VARIABLE: &str = "ROUNDHOUSE_WITHHELD";
@@ -27,17 +29,30 @@ const WATCHDOG: &str = r#"trap '' HUP INT TERM; read -r line; [ -z "$1" ] || rm 
 /// How long the pipes may stay open after the method has ended. Only a process that left the method's process group can
 /// still hold them.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The signals at which the runner of a function prints its stack, in the order in which they are tried.
+const STACK_SIGNALS: [Signal; 2] = [Signal::URG, Signal::WINCH];
+/// How long the runner may take after each of them.
+const STACK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A running method. Dropping it kills the method and the processes that it started.
-pub(super) struct MethodProcess {
+pub(super) struct MethodProcess<'a> {
     /// The leader of the method's process group. It kills the group when its standard input closes, which also happens
     /// if the worker is killed.
     watchdog: Child,
     method: Child,
     stdout: Vec<u8>,
-    stderr: MethodLog,
+    stderr: LogReader<'a>,
     /// Set if the method is a function.
     runner: Option<FunctionRunner>,
+}
+
+/// Reads a method's standard error.
+struct LogReader<'a> {
+    pipe: ChildStderr,
+    log: MethodLog,
+    terminal: Option<&'a DebugTerminal>,
+    /// The bytes that the terminal has not got yet.
+    unshown: Vec<u8>,
 }
 
 /// Why a method gave no answer.
@@ -56,6 +71,13 @@ pub(super) enum ProcessError {
 }
 
 impl ProcessError {
+    pub(super) fn status(&self) -> Option<ExitStatus> {
+        match self {
+            Self::Status(status) => Some(*status),
+            Self::Io(_) | Self::TooLong | Self::ReturnedTooMuch | Self::NotReturned => None,
+        }
+    }
+
     /// Whether the cause probably lies outside the method, so that another attempt may succeed.
     pub(super) fn is_transient(&self) -> bool {
         let killed_by = [Signal::KILL, Signal::TERM, Signal::HUP].map(|signal| Some(signal.as_raw()));
@@ -67,13 +89,14 @@ impl ProcessError {
     }
 }
 
-impl MethodProcess {
+impl<'a> MethodProcess<'a> {
     /// Starts the method in the worker's working directory.
     pub(super) fn start(
         installed: &InstalledMethod,
         server: &MethodServer,
         model: &str,
         recorder: Option<&FileRecorder<'_>>,
+        terminal: Option<&'a DebugTerminal>,
     ) -> io::Result<Self> {
         let mut variables = environment(std::env::vars_os(), &server.url, &server.token, model);
         let (mut command, runner) = match &installed.id.function {
@@ -107,7 +130,7 @@ impl MethodProcess {
             .spawn()?;
         let group = group_of(&watchdog).ok_or(io::ErrorKind::NotFound)?;
 
-        let method = command
+        let mut method = command
             .env_clear()
             .envs(variables)
             .stdin(Stdio::piped())
@@ -116,12 +139,18 @@ impl MethodProcess {
             .process_group(group.as_raw_pid())
             .kill_on_drop(true)
             .spawn()?;
+        let stderr = LogReader {
+            pipe: method.stderr.take().ok_or(io::ErrorKind::BrokenPipe)?,
+            log: MethodLog::default(),
+            terminal,
+            unshown: Vec::new(),
+        };
 
         Ok(Self {
             watchdog,
             method,
             stdout: Vec::new(),
-            stderr: MethodLog::default(),
+            stderr,
             runner,
         })
     }
@@ -129,11 +158,10 @@ impl MethodProcess {
     /// Writes `input` to the method, and returns its answer once it has exited with 0.
     ///
     /// # Cancel safety
-    /// After the future is dropped, only [`Self::stdout`] and [`Self::stderr`] are of use.
+    /// After the future is dropped, only [`Self::stop`], [`Self::stdout`] and [`Self::stderr`] are of use.
     pub(super) async fn answer(&mut self, input: &[u8]) -> Result<String, ProcessError> {
         let method = &mut self.method;
-        let pipes = (method.stdin.take(), method.stdout.take(), method.stderr.take());
-        let (Some(mut stdin), Some(stdout), Some(stderr)) = pipes else {
+        let (Some(mut stdin), Some(stdout)) = (method.stdin.take(), method.stdout.take()) else {
             return Err(io::Error::from(io::ErrorKind::BrokenPipe).into());
         };
 
@@ -152,7 +180,7 @@ impl MethodProcess {
         };
 
         let status = {
-            let pipes = async { tokio::try_join!(write, read, read_log(stderr, &mut self.stderr)) };
+            let pipes = async { tokio::try_join!(write, read, self.stderr.read_to_end()) };
             let mut pipes = std::pin::pin!(pipes);
             tokio::select! {
                 closed = &mut pipes => {
@@ -160,8 +188,8 @@ impl MethodProcess {
                     method.wait().await?
                 }
                 status = method.wait() => {
-                    kill_group(&self.watchdog);
-                    if let Ok(closed) = tokio::time::timeout(CLOSE_TIMEOUT, pipes).await {
+                    signal_group(&self.watchdog, Signal::KILL);
+                    if let Ok(closed) = timeout(CLOSE_TIMEOUT, pipes).await {
                         closed?;
                     }
                     status?
@@ -183,19 +211,73 @@ impl MethodProcess {
         Ok(String::from_utf8_lossy(&answer).into_owned())
     }
 
+    /// Kills a method that has not ended, and reads the rest of its log. A function first prints where it is.
+    pub(super) async fn stop(&mut self) {
+        let mut rest = std::pin::pin!(self.stderr.read_to_end());
+
+        if self.runner.is_some() {
+            for signal in STACK_SIGNALS {
+                signal_group(&self.watchdog, signal);
+                tokio::select! {
+                    _ = &mut rest => return,
+                    _ = timeout(STACK_TIMEOUT, self.method.wait()) => {}
+                }
+            }
+        }
+
+        signal_group(&self.watchdog, Signal::KILL);
+        let _ = timeout(CLOSE_TIMEOUT, rest).await;
+    }
+
+    pub(super) fn has_returned_none(&self) -> bool {
+        self.runner
+            .as_ref()
+            .is_some_and(FunctionRunner::has_returned_none)
+    }
+
     pub(super) fn stdout(&self) -> String {
         String::from_utf8_lossy(&self.stdout).into_owned()
     }
 
     /// Returns the method's standard error, which has everything that a function prints.
     pub(super) fn stderr(&self) -> String {
-        self.stderr.text()
+        self.stderr.log.text()
     }
 }
 
-impl Drop for MethodProcess {
+impl Drop for MethodProcess<'_> {
     fn drop(&mut self) {
-        kill_group(&self.watchdog);
+        signal_group(&self.watchdog, Signal::KILL);
+    }
+}
+
+impl LogReader<'_> {
+    /// # Cancel safety
+    /// The log loses nothing if the future is dropped.
+    async fn read_to_end(&mut self) -> Result<(), ProcessError> {
+        let mut chunk = Vec::with_capacity(CHUNK_BYTES);
+        while self.pipe.read_buf(&mut chunk).await? > 0 {
+            self.log.push(&chunk);
+            self.show(&chunk).await;
+            chunk.clear();
+        }
+        Ok(())
+    }
+
+    async fn show(&mut self, chunk: &[u8]) {
+        let Some(terminal) = self.terminal else { return };
+        self.unshown.extend(chunk);
+
+        // A chunk may end in the middle of a character.
+        let last_part = self.unshown.utf8_chunks().last();
+        let incomplete_bytes = last_part.map_or(0, |part| part.invalid().len());
+        let complete: Vec<u8> = self
+            .unshown
+            .drain(..self.unshown.len() - incomplete_bytes)
+            .collect();
+
+        // The method goes on without a terminal that has been closed.
+        let _ = terminal.show(&String::from_utf8_lossy(&complete)).await;
     }
 }
 
@@ -204,20 +286,11 @@ fn group_of(watchdog: &Child) -> Option<Pid> {
     Pid::from_raw(watchdog.id()?.try_into().ok()?)
 }
 
-fn kill_group(watchdog: &Child) {
+fn signal_group(watchdog: &Child, signal: Signal) {
     if let Some(group) = group_of(watchdog) {
         // This fails only if the group is already empty.
-        let _ = kill_process_group(group, Signal::KILL);
+        let _ = kill_process_group(group, signal);
     }
-}
-
-async fn read_log(mut pipe: impl AsyncRead + Unpin, log: &mut MethodLog) -> Result<(), ProcessError> {
-    let mut chunk = Vec::with_capacity(CHUNK_BYTES);
-    while pipe.read_buf(&mut chunk).await? > 0 {
-        log.push(&chunk);
-        chunk.clear();
-    }
-    Ok(())
 }
 
 /// Returns the names of the user's variables that a method does not get, apart from Roundhouse's own.

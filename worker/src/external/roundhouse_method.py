@@ -1,7 +1,8 @@
 """Calls a method that is a Python function, and gives it helpers for the endpoint.
 
 A worker copies this file into a sample's temporary directory, and starts it with the method's file and function as its
-arguments. It reads the problem from standard input, and writes the file `answer` beside itself. It needs only Python 3.8.
+arguments. It reads the problem from standard input, and writes the file `answer` beside itself, and the file `none` if
+the function has returned None. It needs only Python 3.8.
 """
 
 from __future__ import annotations
@@ -17,13 +18,16 @@ _EARLIER_IMPORTS = set(sys.modules)
 _path = sys.path
 sys.path = [os.path.dirname(os.__file__), *_path]
 try:
+    import faulthandler
     import http.client
+    import io
     import json
+    import signal
     import traceback
-    from collections.abc import Awaitable, Mapping, Sequence
+    from collections.abc import Awaitable, Iterator, Mapping, Sequence
     from dataclasses import dataclass, fields
     from pathlib import Path
-    from types import ModuleType
+    from types import FrameType, ModuleType
     from typing import Any, NoReturn
     from urllib.parse import urlsplit
 finally:
@@ -33,6 +37,8 @@ _OWN_IMPORTS = set(sys.modules) - _EARLIER_IMPORTS
 # The method's module. Under the name of its file, it could hide a module that it wants to import.
 _MODULE = "__method__"
 _HERE = Path(__file__).parent
+# The modules through which Python's debuggers read their commands.
+_DEBUGGERS = ("bdb", "pdb")
 
 
 class RequestRefused(Exception):
@@ -219,8 +225,8 @@ def _load(path: str) -> ModuleType:
     return module
 
 
-def _call(path: str, name: str, problem: Problem) -> str:
-    """Returns the function's answer, which is empty if it has none."""
+def _call(path: str, name: str, problem: Problem) -> str | None:
+    """Returns the function's answer."""
     function = getattr(_load(path), name, None)
     if not callable(function):
         raise TypeError(f"{os.path.basename(path)} has no function `{name}`")
@@ -236,7 +242,7 @@ def _call(path: str, name: str, problem: Problem) -> str:
 
     if answer is not None and not isinstance(answer, str):
         raise TypeError(f"`{name}` must return a str or None, not {type(answer).__name__}")
-    return answer or ""
+    return answer
 
 
 def _describe(error: BaseException) -> str:
@@ -245,6 +251,81 @@ def _describe(error: BaseException) -> str:
     while frames and frames.tb_frame.f_globals is globals():
         frames = frames.tb_next
     return "".join(traceback.format_exception(type(error), error, frames))
+
+
+class _DebuggerInput(io.TextIOWrapper):
+    """Standard input, which is at its end unless a debugger reads it. The worker then relays what the user types."""
+
+    def __init__(self, problem: Problem, log: int) -> None:
+        super().__init__(sys.stdin.buffer)
+        self._problem = problem
+        self._log = log
+
+    def readline(self, size: int = -1, /) -> str:  # type: ignore[override]
+        frames = [frame for frame, _ in traceback.walk_stack(sys._getframe())]
+        debugger = [frame for frame in frames if frame.f_globals.get("__name__") in _DEBUGGERS]
+        if not debugger:
+            return ""
+
+        line: str | None = self._problem.post("/debugger")["line"]
+        if line is not None:
+            return line
+
+        # An exception would not do, because a method that catches it would be scored as if it had run to its end.
+        stack = _format_stack(debugger[-1].f_back)
+        reason = "NoDebugger: a breakpoint works only in a terminal, with `coordinator run` and one sample"
+        os.write(self._log, f"\nTraceback (most recent call last):\n{stack}{reason}\n".encode(errors="replace"))
+        _exit(1)
+
+
+def _format_stack(innermost: FrameType | None) -> str:
+    """Formats a stack that begins in the method's own code."""
+    frames = list(traceback.walk_stack(innermost)) if innermost else []
+    while frames and frames[-1][0].f_globals is globals():
+        frames.pop()
+    return "".join(traceback.StackSummary.extract(reversed(frames)).format())
+
+
+def _awaited_frames(coroutine: object) -> Iterator[tuple[FrameType, int]]:
+    """Follows a suspended coroutine to what it awaits. No thread's stack has those frames."""
+    while frame := getattr(coroutine, "cr_frame", None):
+        yield frame, frame.f_lineno
+        coroutine = getattr(coroutine, "cr_await", None)
+
+
+def _describe_stacks(main: FrameType | None) -> str:
+    """Says where the main thread is, and then the threads and tasks for which it may be waiting."""
+    own_frame = sys._getframe()
+    others = [_format_stack(frame) for frame in sys._current_frames().values() if frame is not own_frame]
+
+    asyncio = sys.modules.get("asyncio")
+    loop = asyncio and asyncio._get_running_loop()
+    if asyncio and loop:
+        for task in asyncio.all_tasks(loop) - {asyncio.current_task(loop)}:
+            others.append("".join(traceback.StackSummary.extract(_awaited_frames(task.get_coro())).format()))
+
+    text = f"\nThe method was stopped here (most recent call last):\n{_format_stack(main)}"
+    for stack in dict.fromkeys(others):
+        text += f"Another thread or task was here:\n{stack}"
+    return text
+
+
+def _report_stops(log: int) -> None:
+    """Lets the log end with the method's place if the worker stops it, or if the interpreter dies.
+
+    The worker signals the whole process group, so both signals are ones that other programs ignore. It sends the second
+    one if native code keeps the first one's handler from running.
+    """
+    process = os.getpid()
+
+    def stop(_signal: int, frame: FrameType | None) -> None:
+        if os.getpid() == process:
+            os.write(log, _describe_stacks(frame).encode(errors="replace"))
+            os._exit(1)
+
+    signal.signal(signal.SIGURG, stop)
+    faulthandler.register(signal.SIGWINCH, log, all_threads=False)
+    faulthandler.enable(log, all_threads=False)
 
 
 def _main() -> NoReturn:
@@ -256,13 +337,17 @@ def _main() -> NoReturn:
     # The method may close or replace the standard streams, so a traceback gets a descriptor of its own.
     os.dup2(2, 1)
     log = os.dup(2)
+    _report_stops(log)
+    sys.stdin = _DebuggerInput(problem, log)
 
     status = 1
     try:
         _prepare_imports(path)
         answer = _call(path, name, problem)
         if os.getpid() == process:
-            (_HERE / "answer").write_bytes(answer.encode(errors="replace"))
+            if answer is None:
+                (_HERE / "none").touch()
+            (_HERE / "answer").write_bytes((answer or "").encode(errors="replace"))
         status = 0
     except BaseException as error:  # noqa: BLE001
         os.write(log, _describe(error).encode(errors="replace"))

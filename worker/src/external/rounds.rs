@@ -11,8 +11,10 @@ use crate::generate::SessionTask;
 
 /// The maximum number of programs that a method may report for one sample.
 const REPORTED_MAX: usize = 50;
-/// How much of the end of its log a finished sample keeps, in characters.
-const LOG_CHARS_MAX: usize = 64 << 10;
+/// How much of the end of its log a sample keeps unless it has crashed, in characters.
+pub(super) const LOG_CHARS_MAX: usize = 64 << 10;
+/// How the report of a method's last round begins, if the method has a log.
+pub const LOG_HEADING: &str = "The method's standard error:\n";
 
 /// The rounds of one sample, from this attempt and earlier ones.
 #[derive(Debug, Default)]
@@ -60,10 +62,7 @@ impl MethodRounds {
         let report = if stderr.is_empty() {
             "The method wrote nothing to standard error.".to_owned()
         } else {
-            format!(
-                "The method's standard error:\n{}",
-                last_chars(stderr, LOG_CHARS_MAX)
-            )
+            format!("{LOG_HEADING}{}", last_chars(stderr, LOG_CHARS_MAX))
         };
         self.end(answer, &report, None, task)
     }

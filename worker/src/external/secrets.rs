@@ -1,36 +1,21 @@
-//! Recognises secrets, which a method does not get in its variables, and which the copy of its source leaves out.
+//! Keeps secrets from a method's variables, from the copy of its source, and from its log.
 
 use std::ffi::OsStr;
+use std::ops::Range;
 
 use roundhouse_runtime::endpoint::KeySource;
+use roundhouse_text::secrets::{
+    BARE_KEY_CHARS_MIN, MASK, SECRET_WORDS, find_keys, has_vendor_key, is_secret_name, mask,
+};
 
 use crate::llm::key::{ApiKey, KeyFile};
 
-/// A variable is withheld from the method if its name has one of these words.
-const SECRET_WORDS: [&str; 6] = ["KEY", "APIKEY", "TOKEN", "SECRET", "PASSWORD", "CREDENTIALS"];
 /// A shorter value, such as `EMPTY`, would be found in harmless files.
 const SECRET_CHARS_MIN: usize = 16;
-/// How the keys of vendors begin. Many share `sk-`, among them OpenAI, Anthropic, DeepSeek and OpenRouter.
-const KEY_PREFIXES: [&str; 14] = [
-    "sk-",
-    "sk_",
-    "AIza",
-    "gsk_",
-    "xai-",
-    "hf_",
-    "pplx-",
-    "nvapi-",
-    "csk-",
-    "fw_",
-    "tgp_",
-    "AKIA",
-    "ghp_",
-    "github_pat_",
-];
-/// The length of the keys of Azure and Mistral, which have no prefix.
-const BARE_KEY_CHARS_MIN: usize = 32;
 /// The end of the first line of a private key in the PEM format.
 const PRIVATE_KEY_MARK: &str = "PRIVATE KEY-----";
+/// The values of a setting that hold no secret.
+const EMPTY_VALUES: [&str; 7] = ["true", "false", "null", "~", "\"\"", "''", "[]"];
 
 /// Searches files for the secrets of this process, and for anything that looks like a vendor's key.
 pub struct SecretScreen {
@@ -40,53 +25,125 @@ pub struct SecretScreen {
 impl SecretScreen {
     /// Collects the values of the withheld variables, and the run's `keys`.
     pub fn new<'a>(keys: impl Iterator<Item = &'a KeySource>) -> Self {
-        let mut values: Vec<String> = std::env::vars_os()
-            .filter(|(name, _)| is_withheld(name))
-            .map(|(_, value)| value.to_string_lossy().trim().to_owned())
-            .collect();
-        values.extend(keys.filter_map(read_key).map(ApiKey::into_text));
+        let mut values = values_of(is_withheld);
+        let keys = keys.filter_map(read_key).map(ApiKey::into_text);
+        values.extend(keys.filter(|key| key.len() >= SECRET_CHARS_MIN));
 
-        values.retain(|value| value.chars().count() >= SECRET_CHARS_MIN);
         Self { values }
     }
 
-    /// Whether a path has a word for which a variable would be withheld, in the singular or the plural.
-    pub fn is_secret_name(path: &str) -> bool {
-        let mut spaced = String::new();
-        for letter in path.chars() {
-            if letter.is_ascii_uppercase() && spaced.ends_with(|last: char| last.is_ascii_lowercase()) {
-                spaced.push(' ');
-            }
-            spaced.push(letter);
-        }
-
-        let singular = |word: &str| word.trim_end_matches(['s', 'S']).to_ascii_uppercase();
-        let secret_words = SECRET_WORDS.map(singular);
-        spaced
-            .split(|c: char| !c.is_ascii_alphabetic())
-            .any(|word| secret_words.contains(&singular(word)))
-    }
-
-    /// Whether a file holds a secret.
-    pub fn finds_secret_in(&self, content: &[u8]) -> bool {
-        // Without its zero bytes, UTF-16 reads like ASCII.
-        let text = String::from_utf8_lossy(content).replace('\0', "");
-        let mut words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '-' && c != '_');
-
+    /// Whether a text holds a secret.
+    pub fn finds_secret_in(&self, text: &str) -> bool {
         self.values.iter().any(|value| text.contains(value))
             || text.contains(PRIVATE_KEY_MARK)
-            || words.any(is_vendor_key)
+            || has_vendor_key(text)
             || text.lines().any(assigns_key)
     }
 }
 
+/// Masks the secrets in a method's log.
+#[derive(Clone)]
+pub(super) struct LogMask {
+    values: Vec<String>,
+}
+
+impl LogMask {
+    /// Collects the values of the variables whose names suggest a secret, and the worker's `keys`.
+    pub(super) fn new(keys: impl Iterator<Item = String>) -> Self {
+        let mut values = values_of(has_secret_word);
+        values.extend(keys);
+        Self { values }
+    }
+
+    /// Also masks the words of `text` that look like keys.
+    pub(super) fn with_keys_in(&self, text: &str) -> Self {
+        let mut extended = self.clone();
+        let keys = find_keys(text).map(|key| text[key].to_owned());
+        extended.values.extend(keys);
+        extended
+    }
+
+    pub(super) fn apply(&self, log: &str) -> String {
+        let mut log = log.to_owned();
+        for value in &self.values {
+            log = log.replace(value, MASK);
+        }
+
+        log.split_inclusive('\n')
+            .map(|line| mask(line, secrets_in_line(line)))
+            .collect()
+    }
+}
+
+/// Finds the keys with a vendor's prefix, and the random words that follow a secret's name. A hash alone stays readable.
+fn secrets_in_line(line: &str) -> impl Iterator<Item = Range<usize>> {
+    let mut searched_to = 0;
+    let mut has_name = false;
+
+    find_keys(line).filter(move |key| {
+        let before = &line[searched_to..key.start];
+        has_name = has_name || is_secret_name(before) || before.contains("Bearer ");
+        searched_to = key.end;
+        has_name || has_vendor_key(&line[key.clone()])
+    })
+}
+
+/// Whether a URL in the text has a password, as in `postgres://me:secret@host`.
+pub fn has_url_with_password(text: &str) -> bool {
+    text.split("://").skip(1).any(|url| {
+        let mut parts = url.split(|c: char| c == '/' || c.is_whitespace());
+        let user = parts.next().and_then(|authority| authority.rsplit_once('@'));
+        user.is_some_and(|(user, _)| user.contains(':'))
+    })
+}
+
+/// Whether a YAML or TOML file gives a text to a secret's name. It reads lines, since a parser would skip the comments.
+pub fn sets_secret(settings: &str) -> bool {
+    settings.lines().any(|line| {
+        let is_secret_table = line.starts_with('[') && !line.contains(' ') && is_secret_name(line);
+        let mut separators = line.match_indices([':', '=']);
+        is_secret_table || separators.any(|(at, _)| is_secret_setting(&line[..at], &line[at + 1..]))
+    })
+}
+
+/// `before` and `after` are the two sides of a `:` or a `=`. A value that is missing there follows on the next lines.
+fn is_secret_setting(before: &str, after: &str) -> bool {
+    let is_in_name = |c: char| c.is_ascii_alphanumeric() || "_-.".contains(c);
+    let before = before.trim_end_matches([' ', '\t', '"', '\'']);
+    let name = before.rsplit(|c| !is_in_name(c)).next().unwrap_or_default();
+    if !is_secret_name(name) && !name.eq_ignore_ascii_case("authorization") {
+        return false;
+    }
+
+    let value = after.split([',', '}', '#']).next().unwrap_or_default().trim();
+    let is_empty = EMPTY_VALUES.iter().any(|empty| value.eq_ignore_ascii_case(empty));
+    // `max_tokens` is a count, but a password may be all digits.
+    let is_count =
+        value.replace('_', "").parse::<f64>().is_ok() && !name.to_ascii_lowercase().contains("password");
+    !is_empty && !is_count
+}
+
 /// Whether a variable may hold a secret, or lead a client to a model server or to the coordinator.
 pub(super) fn is_withheld(name: &OsStr) -> bool {
-    let name = name.to_string_lossy().to_ascii_uppercase();
-    name.split('_').any(|word| SECRET_WORDS.contains(&word))
-        || name.ends_with("_BASE_URL")
-        || name.ends_with("_API_BASE")
-        || roundhouse_runtime::access::VARIABLES.contains(&name.as_str())
+    let capitals = name.to_string_lossy().to_ascii_uppercase();
+    has_secret_word(name)
+        || capitals.ends_with("_BASE_URL")
+        || capitals.ends_with("_API_BASE")
+        || roundhouse_runtime::access::VARIABLES.contains(&capitals.as_str())
+}
+
+fn has_secret_word(variable: &OsStr) -> bool {
+    let capitals = variable.to_string_lossy().to_ascii_uppercase();
+    capitals.split('_').any(|word| SECRET_WORDS.contains(&word))
+}
+
+/// Returns the values of the variables whose names match, unless they are short.
+fn values_of(matches: fn(&OsStr) -> bool) -> Vec<String> {
+    std::env::vars_os()
+        .filter(|(name, _)| matches(name))
+        .map(|(_, value)| value.to_string_lossy().trim().to_owned())
+        .filter(|value| value.chars().count() >= SECRET_CHARS_MIN)
+        .collect()
 }
 
 fn read_key(source: &KeySource) -> Option<ApiKey> {
@@ -101,17 +158,7 @@ fn read_key(source: &KeySource) -> Option<ApiKey> {
 /// Whether a line such as `api_key = "..."` has a key without a prefix.
 fn assigns_key(line: &str) -> bool {
     let is_key = |word: &str| word.len() >= BARE_KEY_CHARS_MIN && word.contains(|c: char| c.is_ascii_digit());
-    line.split(|c: char| !c.is_ascii_alphanumeric()).any(is_key) && SecretScreen::is_secret_name(line)
-}
-
-fn is_vendor_key(word: &str) -> bool {
-    KEY_PREFIXES.iter().any(|prefix| {
-        let rest = word.strip_prefix(prefix).unwrap_or_default();
-        // A name such as `hf_model_name_or_path` consists of short words.
-        let is_identifier =
-            prefix.ends_with('_') && rest.split('_').all(|part| part.len() < SECRET_CHARS_MIN);
-        rest.len() >= SECRET_CHARS_MIN && !is_identifier
-    })
+    line.split(|c: char| !c.is_ascii_alphanumeric()).any(is_key) && is_secret_name(line)
 }
 
 #[cfg(test)]
@@ -131,24 +178,60 @@ mod tests {
             (format!("task-{random}"), false),
             ("hf_model_name_or_path = 'sk-...'".to_owned(), false),
         ] {
-            let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
-            assert_eq!(screen.finds_secret_in(text.as_bytes()), is_secret, "{text}");
-            assert_eq!(screen.finds_secret_in(&utf16), is_secret, "{text}");
+            assert_eq!(screen.finds_secret_in(&text), is_secret, "{text}");
         }
     }
 
     #[test]
-    fn only_whole_words_make_a_name_secret() {
-        let names = [
-            "api-keys.txt",
-            "Secrets/a.py",
-            "openaiKey2.txt",
-            "tokenizer.py",
-            "monkey.md",
-        ];
-        assert_eq!(
-            names.map(SecretScreen::is_secret_name),
-            [true, true, true, false, false]
-        );
+    fn log_loses_only_its_secrets() {
+        let random = "a1B2".repeat(6);
+        let known = vec!["our-own-key".to_owned()];
+        let mask = LogMask { values: known };
+
+        for (line, masked) in [
+            ("using our-own-key now", "using *** now"),
+            ("sk-RANDOM", "***"),
+            (
+                "{'api_keys': ['RANDOM', 'RANDOM']}",
+                "{'api_keys': ['***', '***']}",
+            ),
+            ("Authorization: Bearer RANDOM", "Authorization: Bearer ***"),
+            ("max_tokens=9\ncommit RANDOM\n", "max_tokens=9\ncommit RANDOM\n"),
+        ] {
+            let line = line.replace("RANDOM", &random);
+            assert_eq!(mask.apply(&line), masked.replace("RANDOM", &random));
+        }
+    }
+
+    #[test]
+    fn only_texts_of_secret_names_count() {
+        for harmful in [
+            "api_key: abc",
+            "db:\n  - {user: me, \"dbPassword\": 'x'}",
+            "# token = \"old\"",
+            "password = 123456",
+            "api_keys:\n  - abc",
+            "[model.credentials]\nuser = 'me'",
+            "Authorization: Bearer abc",
+            "env: [MY_KEY=abc]",
+        ] {
+            assert!(sets_secret(harmful), "{harmful}");
+        }
+
+        for harmless in [
+            "max_tokens: 4096  # for the plan",
+            "max_tokens = 4_096\napi_key = \"\"",
+            "{api_key: null, count_tokens: true}",
+            "prompt: |\n  Key points: find the key idea: then write it.",
+            "tokenizer: gpt2",
+        ] {
+            assert!(!sets_secret(harmless), "{harmless}");
+        }
+    }
+
+    #[test]
+    fn password_is_told_from_a_port() {
+        assert!(has_url_with_password("cache: redis://:hunter2@host/0"));
+        assert!(!has_url_with_password("http://host:80/@me ssh://git@host:22"));
     }
 }

@@ -88,6 +88,8 @@ pub(super) enum MethodRoute {
     Tests,
     Rounds,
     Models,
+    /// The runner of a function asks for the next command of its debugger.
+    Debugger,
 }
 
 /// Why a request is refused. OpenAI's clients do not resend a request after any of these statuses.
@@ -214,6 +216,7 @@ impl RequestHandler {
             ("POST", "/v1/responses") => MethodRoute::Responses,
             ("POST", "/v1/run_tests") => MethodRoute::Tests,
             ("POST", "/v1/rounds") => MethodRoute::Rounds,
+            ("POST", "/v1/debugger") => MethodRoute::Debugger,
             ("GET", "/v1/models") => MethodRoute::Models,
             _ => {
                 let message = "expected POST /v1/chat/completions, POST /v1/responses, POST /v1/run_tests, POST /v1/rounds or GET /v1/models";

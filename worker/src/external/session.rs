@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, OptionFuture};
 use futures_util::stream::FuturesUnordered;
 use hyper::StatusCode;
 use roundhouse_proto::{
     Digest, EvaluationReport, ExternalMethod, Failure, FailureClass, FinishReason, Payload, SessionEvent,
 };
 use roundhouse_runtime::http_server::HttpReply;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
 use super::call_table::{CallId, CallTable, StepClaim};
@@ -23,6 +23,7 @@ use super::responses;
 use super::rounds::MethodRounds;
 use super::server::{MethodRequest, MethodRoute, RequestRefusal, json_reply};
 use super::stored::{MethodExchange, StoredSteps, StoredTestRun};
+use super::terminal::DebugTerminal;
 use super::testing::{TestRun, TestRunKey};
 use crate::generate::{RoundTests, SessionPort, SessionTask};
 use crate::llm::{CallError, LanguageModel, ModelReply, SessionInterruption};
@@ -72,6 +73,10 @@ pub(super) struct MethodSession<'a, M, P: SessionPort> {
     /// The first request is in progress unless `test_step` is empty.
     test_queue: VecDeque<(TestRun, Client)>,
     test_step: FuturesUnordered<BoxFuture<'a, Result<EvaluationReport, P::Error>>>,
+
+    pub(super) terminal: Option<&'a DebugTerminal>,
+    /// The debuggers that wait for the user.
+    debuggers: FuturesUnordered<BoxFuture<'a, ()>>,
 }
 
 struct WaitingChat {
@@ -103,6 +108,8 @@ enum CallStep {
 pub(super) enum SessionStop<E> {
     /// The method has used up its time.
     Timeout,
+    /// The worker is about to exit.
+    WorkerExit,
     Interrupted(SessionInterruption),
     Port(E),
 }
@@ -139,6 +146,8 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
             test_runs: stored.test_runs,
             test_queue: VecDeque::new(),
             test_step: FuturesUnordered::new(),
+            terminal: None,
+            debuggers: FuturesUnordered::new(),
         }
     }
 
@@ -147,21 +156,24 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
         &mut self,
         requests: &mut mpsc::Receiver<MethodRequest>,
         mut recorder: Option<&mut FileRecorder<'_>>,
+        is_exiting: &mut watch::Receiver<bool>,
         end: impl Future<Output = T>,
     ) -> Result<T, SessionStop<P::Error>> {
         let mut end = std::pin::pin!(end);
         let mut time_left = Duration::from_millis(self.method.timeout_ms);
 
         loop {
-            // Rate limits and busy sandboxes are not the method's fault, so its clock stops while it waits for them.
-            let is_own_time =
-                self.calls_in_flight == 0 && self.call_steps.is_empty() && self.test_step.is_empty();
+            // The method's clock stops while it waits for rate limits, for busy sandboxes, or for the user of a debugger.
+            let awaits_call = self.calls_in_flight > 0 || !self.call_steps.is_empty();
+            let is_own_time = !awaits_call && self.test_step.is_empty() && self.debuggers.is_empty();
             let mut since = Instant::now();
             tokio::select! {
                 biased;
                 Some(step) = self.call_steps.next() => self.advance_call(step.map_err(SessionStop::Port)?)?,
                 Some(report) = self.test_step.next() => self.finish_test(report.map_err(SessionStop::Port)?)?,
+                Some(()) = self.debuggers.next() => {}
                 output = &mut end => return Ok(output),
+                () = until_true(is_exiting) => return Err(SessionStop::WorkerExit),
                 () = tokio::time::sleep(time_left), if is_own_time => {}
                 Some(request) = requests.recv() => {
                     if let Some(recorder) = &mut recorder {
@@ -219,6 +231,7 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
 
         match route {
             MethodRoute::Models => drop(client.send(model_list(settings))),
+            MethodRoute::Debugger => self.read_command(client),
             MethodRoute::Tests => match TestRun::parse(&body, self.task) {
                 Ok(run) => self.test_queue.push_back((run, client)),
                 Err(refusal) => refuse(client, &refusal),
@@ -232,6 +245,20 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
                 self.accept_chat(responses::parse(&body, settings, self.sample), client);
             }
         }
+    }
+
+    /// Replies with the next line that the user types, or with null if there is no terminal.
+    fn read_command(&mut self, mut client: Client) {
+        let line = OptionFuture::from(self.terminal.map(DebugTerminal::read_line));
+        self.debuggers.push(Box::pin(async move {
+            tokio::select! {
+                line = line => {
+                    let reply = serde_json::json!({"line": line.and_then(Result::ok)});
+                    drop(client.send(json_reply(&reply)));
+                }
+                () = client.closed() => {}
+            }
+        }));
     }
 
     /// Stores the end of a reported round before the client gets its reply. `event` is `None` if it is stored already.
@@ -582,6 +609,11 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
         }
         Ok(())
     }
+}
+
+async fn until_true(flag: &mut watch::Receiver<bool>) {
+    // The sender outlives every session.
+    let _ = flag.wait_for(|is_set| *is_set).await;
 }
 
 /// Sends a refusal, unless the client has disconnected.

@@ -11,6 +11,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use crate::external::MethodHost;
 use crate::link::{Link, LinkState};
 use crate::log::print_message;
 
@@ -21,6 +22,8 @@ const LAST_JOB_BEFORE_END: Duration = Duration::from_secs(10);
 /// How long before its time limit a worker returns its remaining jobs. This leaves time to send a goodbye and to write
 /// to disk.
 const RETURN_BEFORE_END: Duration = Duration::from_secs(4);
+/// How long a stopped worker waits until the logs of its external methods are stored. A local run waits longer for it.
+const LOGS_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The signals that stop a worker.
 pub(crate) struct StopSignals {
@@ -54,8 +57,13 @@ impl StopSignals {
 /// stored. After a second signal, all jobs are returned immediately.
 ///
 /// A worker that runs as a child process exits immediately when its parent exits or when it receives SIGTERM. It
-/// ignores Ctrl-C, which is meant for the parent.
-pub(crate) async fn on_signal(link: Arc<Link>, mut signals: StopSignals, limit: Duration) {
+/// ignores Ctrl-C, which is meant for the parent. Any worker first stores the logs of the methods that it stops.
+pub(crate) async fn on_signal(
+    link: Arc<Link>,
+    methods: Arc<MethodHost>,
+    mut signals: StopSignals,
+    limit: Duration,
+) {
     if let Some(parent_ended) = signals.parent_ended.take() {
         tokio::select! {
             _ = parent_ended => {}
@@ -76,6 +84,12 @@ pub(crate) async fn on_signal(link: Arc<Link>, mut signals: StopSignals, limit: 
         report_returned(&link);
     }
 
+    let mut state = link.state();
+    tokio::select! {
+        biased;
+        _ = state.wait_for(|state| *state != LinkState::Up) => {}
+        _ = tokio::time::timeout(LOGS_TIMEOUT, methods.stop_methods()) => {}
+    }
     link.leave();
 }
 

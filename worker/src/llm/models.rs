@@ -77,6 +77,11 @@ impl ModelClients {
         })
     }
 
+    /// Returns the keys of all endpoints, so that logs can be searched for them.
+    pub(crate) fn keys(&self) -> impl Iterator<Item = String> {
+        self.by_endpoint.values().filter_map(|model| model.secret_key())
+    }
+
     /// Returns the string that identifies an endpoint in the answer cache. The string is based on the endpoint's
     /// `--answers-id` if one is set, and otherwise on the addresses of all its replicas.
     pub fn origin(&self, model: &RemoteModel) -> String {

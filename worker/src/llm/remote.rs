@@ -140,6 +140,12 @@ impl RemoteModel {
         }
     }
 
+    /// Returns the endpoint's key, unless it is a placeholder.
+    pub(super) fn secret_key(&self) -> Option<String> {
+        let key = self.endpoint.key.clone()?;
+        (!key.is_placeholder()).then(|| key.into_text())
+    }
+
     /// The endpoint's name.
     pub fn name(&self) -> &str {
         self.endpoint.name.as_str()

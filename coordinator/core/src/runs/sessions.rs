@@ -148,6 +148,13 @@ impl Coordinator {
         effects: &mut Effects,
     ) {
         match event {
+            SessionEvent::MethodEnded(ending) if ending.interrupted_log.is_some() => {
+                let pending = PendingFile::Session {
+                    run: id.run,
+                    problem: id.problem,
+                };
+                self.write_files(pending, effects);
+            }
             SessionEvent::Said { .. }
             | SessionEvent::CallsInFlight { .. }
             | SessionEvent::FilesRead { .. }

@@ -649,7 +649,7 @@ pub(crate) fn session_files(
         spec: Arc::clone(spec),
         problem,
         events: events.to_vec(),
-        outcome,
+        outcome: Some(outcome),
     }))
 }
 

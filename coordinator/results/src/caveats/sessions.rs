@@ -125,12 +125,18 @@ impl Findings {
             samples = samples.saturating_sub(early.with_message);
         }
 
+        let provenance = summary.provenance.as_ref();
+        let hint = if provenance.is_some_and(|run| run.external_method.is_some()) {
+            |texts: &Texts| texts.failures.check_return
+        } else {
+            |texts: &Texts| texts.warnings.no_program_hint
+        };
         if is_frequent(samples, summary.total) {
             self.add(CaveatKind::NoProgram, |texts| {
                 fill(texts.warnings.no_program, &[&samples, &summary.total])
             })
             .concerning(samples, summary.total)
-            .hint(|texts| texts.warnings.no_program_hint);
+            .hint(hint);
         }
     }
 

@@ -24,7 +24,7 @@ pub const HISTORY_FILE: &str = "session_history.json";
 pub const TRANSCRIPT_FILE: &str = "transcript.jsonl";
 /// The file name of the problem statement.
 pub const STATEMENT_FILE: &str = "problem_statement.txt";
-/// The file name of what a crashed method printed.
+/// The file name of what a crashed or interrupted method printed.
 pub const CRASH_LOG_FILE: &str = "crash_log.txt";
 /// The file name of the test runs of a crashed method.
 pub const CRASH_TESTS_FILE: &str = "crash_tests.txt";
@@ -94,40 +94,42 @@ pub fn session_files(
     blobs: &dyn BlobReader,
 ) -> Result<Vec<NamedFile>, ReportError> {
     let history = json(HISTORY_FILE, &history(name, &problem.events, blobs)?)?;
-    let transcript = transcript(settings, name, &problem.events, blobs)?;
     let program = final_solution(settings.language, name, problem, blobs)?;
 
-    let mut files = vec![
-        (HISTORY_FILE.to_owned(), history),
-        (TRANSCRIPT_FILE.to_owned(), transcript),
-        (final_solution_file(settings.language), program),
-    ];
-    files.extend(crash_files(name, &problem.events, blobs)?);
+    let mut files = vec![(HISTORY_FILE.to_owned(), history)];
+    files.extend(log_files(settings, name, &problem.events, blobs)?);
+    files.push((final_solution_file(settings.language), program));
     Ok(files)
 }
 
-/// Returns the files of an external method's crash. After a start without a crash, empty files replace them.
-fn crash_files(
+/// Returns the files that say what a session has done so far: its transcript, and the log of an external method that
+/// has crashed or was interrupted. Once that method has finished, empty files replace its log and its test runs.
+pub(crate) fn log_files(
+    settings: &SessionSettings,
     name: &str,
     events: &[SessionEvent],
     blobs: &dyn BlobReader,
 ) -> Result<Vec<NamedFile>, ReportError> {
-    let is_crash =
-        |event: &SessionEvent| matches!(event, SessionEvent::MethodEnded(ending) if ending.crash.is_some());
-    if !events.iter().any(is_crash) {
-        return Ok(Vec::new());
+    let transcript = transcript(settings, name, events, blobs)?;
+    let mut files = vec![(TRANSCRIPT_FILE.to_owned(), transcript)];
+
+    let has_log =
+        |event: &SessionEvent| matches!(event, SessionEvent::MethodEnded(ending) if ending.log().is_some());
+    if !events.iter().any(has_log) {
+        return Ok(files);
     }
 
-    let mut log = Bytes::new();
-    let mut tests = Bytes::new();
-    if let Some(crash) = MethodEnding::last_in(events).and_then(|ending| ending.crash.as_ref()) {
-        log = content_or_note(&crash.log, name, "log", blobs)?;
-        tests = content_or_note(&crash.tests, name, "test runs", blobs)?;
-    }
-    Ok(vec![
-        (CRASH_LOG_FILE.to_owned(), log),
-        (CRASH_TESTS_FILE.to_owned(), tests),
-    ])
+    let content = |payload: Option<&Payload>, what| match payload {
+        Some(payload) => content_or_note(payload, name, what, blobs),
+        None => Ok(Bytes::new()),
+    };
+    let ending = MethodEnding::last_in(events);
+    let log = ending.and_then(MethodEnding::log);
+    let tests = ending.and_then(|ending| Some(&ending.crash.as_ref()?.tests));
+
+    files.push((CRASH_LOG_FILE.to_owned(), content(log, "log")?));
+    files.push((CRASH_TESTS_FILE.to_owned(), content(tests, "test runs")?));
+    Ok(files)
 }
 
 /// Returns the files of a round. Their names begin with the round's directory, `round_K`.

@@ -122,6 +122,7 @@ pub enum FailureRemedy {
     UseStandardStreams,
     AskForTags,
     AskForCode,
+    CheckReturn,
     CheckSamples,
     #[serde(other)]
     CompareWithAnswer,

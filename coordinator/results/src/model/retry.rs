@@ -6,7 +6,13 @@ use serde::{Deserialize, Serialize};
 use crate::statistics::pass_at::PassAt;
 
 /// How a worker's message goes on after the name of a method that failed by itself.
-const CRASHES: [&str; 3] = ["ended with ", "did not end within ", "printed more than "];
+const CRASHES: [&str; 5] = [
+    "ended with ",
+    "did not end within ",
+    "printed more than ",
+    "returned more than ",
+    "exited before ",
+];
 /// The HTTP statuses with which a server rejects a request for its content.
 const REFUSALS: [&str; 4] = ["400 ", "413 ", "422 ", "451 "];
 

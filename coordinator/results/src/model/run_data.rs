@@ -223,6 +223,11 @@ impl RunData {
         self.summary.as_deref().filter(|summary| summary.has_score())
     }
 
+    /// Whether the run's method is a user's function or executable.
+    pub fn has_external_method(&self) -> bool {
+        self.provenance().is_some_and(|run| run.external_method.is_some())
+    }
+
     pub(crate) fn provenance(&self) -> Option<&Provenance> {
         self.summary.as_ref()?.provenance.as_ref()
     }

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use roundhouse_core::run::{DataSet, RunSpec};
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
+use roundhouse_text::secrets::mask_label;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -76,7 +77,7 @@ pub fn benchmark_name(data_set: &DataSet) -> String {
     }
 }
 
-/// Formats the arguments of a method as `--method-arg` takes them.
+/// Formats the arguments of a method as `--method-arg` takes them, but masks what looks like a key.
 pub(crate) fn arguments_label(arguments: &BTreeMap<String, Value>) -> String {
     let mut pairs = Vec::new();
     for (name, value) in arguments {
@@ -85,7 +86,7 @@ pub(crate) fn arguments_label(arguments: &BTreeMap<String, Value>) -> String {
             _ => format!("{name}={value}"),
         });
     }
-    pairs.join(", ")
+    mask_label(&pairs.join(", "))
 }
 
 /// A run's model, benchmark and method. It is displayed as one line.

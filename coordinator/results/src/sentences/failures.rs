@@ -36,6 +36,7 @@ words! {
         use_standard_streams "这些题目需要读取标准输入并打印结果的程序; 请检查提示词是否这样要求, 以及程序是否调用了其主函数" "these problems need a program that reads standard input and prints its result; check that the prompt asks for that, and that the programs call their main function",
         ask_for_tags "只评判 `[ANSWER]` 与 `[/ANSWER]` 之间的文本, 且按原样评判; 如果 transcript.jsonl 中的回答格式不同, 请用 `--prompts` 提供更明确的提示词" "the text between `[ANSWER]` and `[/ANSWER]` is judged exactly as it is; if the answers in transcript.jsonl have another form, ask more clearly with `--prompts`",
         ask_for_code "查看 transcript.jsonl: 基座模型需要 `--api completions`; 回答为空时, 请检查服务器的聊天模板和推理解析器" "see transcript.jsonl: a base model needs `--api completions`, and empty answers point to the server's chat template or reasoning parser",
+        check_return "`coordinator show RUN_DIR PROBLEM` 会显示该方法的调用及其返回的内容; 如果它返回了 `None`, 请检查是否漏写了 `return`" "`coordinator show RUN_DIR PROBLEM` prints the method's calls and its answer; if it returned `None`, look for a forgotten `return`",
         check_samples "每个样本都必须是纯代码, 不含说明文字、代码围栏或结束标记, 并且是同一基准、同一语言的解答" "each sample must be plain code for this benchmark and language, without prose, fences or end tokens",
         compare_with_answer "比较该样本 transcript.jsonl 中的回答与被评判的程序; `--extraction`、`--prompts` 和 `--api` 决定如何提问以及评判哪一部分" "compare that sample's answer in transcript.jsonl with the program that was judged; `--extraction`, `--prompts` and `--api` decide how the model is asked and which part is judged",
     }
@@ -97,6 +98,7 @@ impl FailureTexts {
             FailureRemedy::UseStandardStreams => self.use_standard_streams,
             FailureRemedy::AskForTags => self.ask_for_tags,
             FailureRemedy::AskForCode => self.ask_for_code,
+            FailureRemedy::CheckReturn => self.check_return,
             FailureRemedy::CheckSamples => self.check_samples,
             FailureRemedy::CompareWithAnswer => self.compare_with_answer,
         }

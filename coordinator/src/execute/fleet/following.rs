@@ -18,6 +18,7 @@ use crate::client::CoordinatorConnection;
 use crate::client::follow::{RunFollower, to_the_end};
 use crate::client::run_status::{next_step, state};
 use crate::client::seen::SeenRun;
+use crate::console::crashes::CrashedRun;
 use crate::console::exit_code::{self, INTERRUPTED};
 use crate::console::messages::{hint, name_of_copy, note, notice};
 use crate::console::run_printer::RunPrinter;
@@ -111,8 +112,20 @@ async fn print_until_end(
     }
 
     let run = follower.run();
+    let code = match follower.printer.first_crash(&run.state) {
+        Some(crash) => {
+            crash.explain(&CrashedRun {
+                state: &run.state,
+                dir: "RUN_DIR",
+                keeps_replies: !request.subdirectory.is_empty(),
+                retry: &client.command(&format!("retry {}", brief(id))),
+            });
+            exit_code::INCOMPLETE.into()
+        }
+        None => explain_end(client, request, run, results.figures.pass_at_1()),
+    };
     Ok(FollowedRun {
-        code: explain_end(client, request, run, results.figures.pass_at_1()),
+        code,
         end: Some(FollowedEnd {
             status: run.clone(),
             summary,

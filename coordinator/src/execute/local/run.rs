@@ -63,6 +63,8 @@ pub(crate) struct ExperimentPart {
     pub(crate) command: TypedCommand,
     /// How the experiment's cost was approved. A run that turns out to cost more is approved in the same way.
     pub(crate) approval: Approval,
+    /// Whether the command has no other run.
+    pub(crate) is_only_run: bool,
     /// Set if other runs may overlap with it.
     pub(crate) share: Option<RunShare>,
 }

@@ -314,6 +314,7 @@ pub(super) fn events() -> Vec<SessionEvent> {
         refused: 2,
         refusal: "no such model".to_owned(),
         is_shut_out: true,
+        interrupted_log: Some(Payload::text("so far")),
         crash: Some(crate::MethodCrash {
             log: Payload::text("log"),
             tests: Payload::text("tests"),

@@ -132,7 +132,7 @@ fn secrets_are_only_listed() {
             "link.txt: it is hidden",
             "login.md: it holds a key, or the value of a withheld variable",
             "own.txt: it holds a key, or the value of a withheld variable",
-            "settings.json: it is not a Python, text, Markdown or Jinja file",
+            "settings.json: it is not a Python, text, Markdown, Jinja, YAML or TOML file",
         ]
     );
 
@@ -143,6 +143,54 @@ fn secrets_are_only_listed() {
         shown.code != Some(0) && !shown.stdout.contains("EMPTY"),
         "{}",
         shown.stdout
+    );
+}
+
+#[test]
+fn settings_are_copied_unless_they_may_hold_a_secret() {
+    let project = Project::new(READS_ALL);
+    let files = [
+        ("cache.toml", "url = 'redis://me:hunter2@host'"),
+        ("dashed.py", "ID = '0a1b2c3d-4e5f-4a6b-8c7d-9e0f1a2b3c4d'"),
+        (
+            "header.py",
+            "HEADERS = {'Authorization': 'Bearer 0a1b2c3dQw5fZa6b8cXd9e0fLa2b3cTd'}",
+        ),
+        ("limits.toml", "max_tokens = 100"),
+        ("login.yml", "db:\n  password: hunter2"),
+        ("pool.py", "POOL = [\n'0a1b2c3d4e5f4a6b8c7d9e0f1a2b3c4d',\n]"),
+        (
+            "prompts.yaml",
+            "prompt: |\n  Find the key idea.\nmodel: Qwen/Qwen3-235B-A22B",
+        ),
+    ];
+    for (name, text) in files {
+        project.write(name, text);
+    }
+    let utf16: Vec<u8> = files[1].1.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    fs::write(project.place.path().join("wide.txt"), utf16).unwrap();
+    project.write(
+        "list.md",
+        &format!("wide.txt {}", files.map(|(name, _)| name).join(" ")),
+    );
+
+    project.repeat("");
+
+    let run = &project.runs_of("mine")[0];
+    assert_eq!(
+        entries(&run.join("method_source")),
+        ["limits.toml", "list.md", "mine.py", "prompts.yaml"]
+    );
+    assert_eq!(
+        omissions(run),
+        [
+            "cache.toml: it holds a URL with a password",
+            "dashed.py: it holds a long random-looking string, which may be a key",
+            "header.py: it holds a long random-looking string, which may be a key",
+            "login.yml: it gives a value to a name that suggests a secret",
+            "pool.py: it holds a long random-looking string, which may be a key",
+            "wide.txt: it holds a long random-looking string, which may be a key",
+        ]
     );
 }
 

@@ -8,7 +8,7 @@ use roundhouse_runtime::endpoint::{NamedUrl, gather};
 use roundhouse_runtime::log::Message;
 
 use super::{JoinArgs, boot_id, host_name};
-use crate::external::OfferedMethods;
+use crate::external::{MethodHost, OfferedMethods};
 use crate::link::notices::StderrSharing;
 use crate::llm::answers::AnswerCache;
 use crate::llm::checkpoint::CheckpointPaths;
@@ -26,6 +26,20 @@ pub(super) fn methods(args: &JoinArgs, data_dir: &DataDir) -> OfferedMethods {
     } else {
         OfferedMethods::for_fleet(&args.methods, &data_dir.path)
     }
+}
+
+pub(super) fn method_host(args: &JoinArgs, models: &ModelClients) -> MethodHost {
+    let slots_flag = if args.with_parent { "--workers" } else { "--slots" };
+    let mut host = MethodHost::new(models.keys(), slots_flag);
+
+    if args.with_terminal
+        && let Err(error) = host.attach_terminal()
+    {
+        print_message(Message::warning(format!(
+            "the method cannot use the terminal: {error}"
+        )));
+    }
+    host
 }
 
 /// Sets up the models for generation jobs. The result is empty if this is not a generation worker.

@@ -47,9 +47,10 @@ impl Run {
         for event in events {
             match event {
                 SessionEvent::CallsInFlight { n } => announced = *n,
-                SessionEvent::MethodEnded(_) => announced = 0,
+                SessionEvent::MethodEnded(ending) if ending.interrupted_log.is_none() => announced = 0,
                 SessionEvent::Said { .. } => announced = announced.saturating_sub(1),
-                SessionEvent::FilesRead { .. }
+                SessionEvent::MethodEnded(_)
+                | SessionEvent::FilesRead { .. }
                 | SessionEvent::TestRequest { .. }
                 | SessionEvent::RoundEnd { .. }
                 | SessionEvent::Finished(_) => {}

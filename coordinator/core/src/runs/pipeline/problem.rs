@@ -1,6 +1,8 @@
 //! One problem of a run: its session, round tests, evaluations, and overall outcome.
 
-use roundhouse_proto::{Failure, GenerationOutcome, JobId, JobKind, ProblemSpec, RunId, SessionEvent};
+use roundhouse_proto::{
+    Failure, GenerationOutcome, JobId, JobKind, MethodEnding, ProblemSpec, RunId, SessionEvent,
+};
 
 use crate::job::Job;
 use crate::record::{AnswerOrigin, JobOutcome};
@@ -113,6 +115,11 @@ impl ProblemState {
     /// Whether the session has ended without an infrastructure error.
     pub(crate) fn has_generated(&self) -> bool {
         matches!(self.generation(), Some(Ok(_)))
+    }
+
+    /// Whether its external method has left a log at its latest interruption.
+    pub(super) fn was_interrupted(&self) -> bool {
+        MethodEnding::last_in(&self.events).is_some_and(|ending| ending.interrupted_log.is_some())
     }
 
     /// Whether the session has anything that is worth copying.

@@ -58,11 +58,12 @@ impl Run {
             }
             PendingFile::Session { problem, .. } => {
                 let (_, state) = self.problem(problem)?;
-                Some(RunFiles::Session {
+                let outcome = state.generation().map(Result::<&_, _>::cloned);
+                (outcome.is_some() || state.was_interrupted()).then(|| RunFiles::Session {
                     spec: spec(),
                     problem,
                     events: state.events.clone(),
-                    outcome: state.generation()?.cloned(),
+                    outcome,
                 })
             }
             PendingFile::Reports { .. } => Some(RunFiles::Reports {
@@ -359,7 +360,7 @@ impl Run {
             for round in state.rounds_ended().map(|ended| ended.round) {
                 files.push(PendingFile::Round { run, problem, round });
             }
-            if state.generate.is_settled() && spec.given.is_none() {
+            if (state.generate.is_settled() || state.was_interrupted()) && spec.given.is_none() {
                 files.push(PendingFile::Session { run, problem });
             }
         }

@@ -33,6 +33,7 @@ impl FailureRemedy {
             (StopReason::Refused, _) => Self::ReadRefusals,
             (_, Some(completion)) if !completion.trim_prompt => Self::TrimPrompt,
             (_, Some(_)) => Self::CompareWithAnswer,
+            (_, None) if run.session.external.is_some() => Self::CheckReturn,
             (_, None) if run.session.extraction == ExtractionRule::Tagged => Self::AskForTags,
             (_, None) => Self::AskForCode,
         })

@@ -128,6 +128,7 @@ fn event() -> impl Strategy<Value = SessionEvent> {
             refusal,
             is_shut_out: false,
             crash: Some(MethodCrash { log, tests }),
+            interrupted_log: None,
         })
     });
     prop_oneof![test_request, round_end, finished, answer, method_ended]

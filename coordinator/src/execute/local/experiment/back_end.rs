@@ -263,6 +263,7 @@ impl LocalBackEnd<'_> {
             servers: setup.servers_with(server.as_deref()),
             command: self.experiment.command.clone(),
             approval: self.approval,
+            is_only_run: !self.has_several_runs,
             share,
         };
         Ok(RunTask {

@@ -79,6 +79,8 @@ pub(super) struct ForegroundRun<'a, W: Write> {
     has_signal: bool,
     /// Set if the run has an external method.
     trace: Option<TraceFollower>,
+    /// Whether that method prints to the terminal, and may start a debugger there.
+    shares_terminal: bool,
 }
 
 /// What the checks before a run have settled about its workers.
@@ -159,7 +161,14 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
         console: RunConsole<W>,
     ) -> Self {
         let before = counts_of(&spec, state);
-        let bars = console::ProgressDisplay::new(spec.problems.len(), before);
+        let has_one_sample = spec.problems.len() == 1 && run.part.is_none_or(|part| part.is_only_run);
+        let shares_terminal =
+            setup.method.is_some() && has_one_sample && console::terminal::is_in_foreground();
+        let bars = if shares_terminal {
+            console::ProgressDisplay::hidden()
+        } else {
+            console::ProgressDisplay::new(spec.problems.len(), before)
+        };
         let mut printer = RunPrinter::new(console, bars, Arc::clone(&spec), before);
         printer.capacity = RunCapacity {
             generation_slots: match run.machine().workers {
@@ -193,6 +202,7 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
         Self {
             run,
             trace,
+            shares_terminal,
             owes_setup: setup.stages != Stages::Generate,
             setup,
             resume,
@@ -343,6 +353,7 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
             endpoints: self.run.endpoints(),
             checkpoint: observed::checkpoint_for_cache(self.run, &self.spec),
             method: self.setup.method.clone(),
+            shares_terminal: self.shares_terminal,
             stderr: self.printer.pipe_for_children(),
         }
     }

@@ -56,6 +56,8 @@ pub(super) struct LocalWorkers {
     pub(super) checkpoint: Option<CheckpointStamp>,
     /// The external method that the generation worker runs.
     pub(super) method: Option<InstalledMethod>,
+    /// Whether that method may use the terminal.
+    pub(super) shares_terminal: bool,
     /// Where the workers write their messages, if not to this process's stderr.
     pub(super) stderr: Option<PipeWriter>,
 }
@@ -152,10 +154,16 @@ impl LocalWorkers {
             .args(["--languages", &languages.join(",")])
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
+            .kill_on_drop(true);
+
+        if role == Role::Gen && self.shares_terminal {
+            // Only the foreground process group may read the terminal. The worker ignores the Ctrl-C that it gets there.
+            command.arg("--with-terminal");
+        } else {
             // Use a separate process group, so that Ctrl-C reaches only the coordinator and the workers can finish
             // their jobs.
-            .process_group(0)
-            .kill_on_drop(true);
+            command.process_group(0);
+        }
 
         if let Some(python) = &self.python {
             command.arg("--python").arg(python);
@@ -301,6 +309,7 @@ mod tests {
             servers: ModelServers::default(),
             method: None,
             checkpoint: None,
+            shares_terminal: false,
             stderr: None,
             endpoints: EndpointOptions::default(),
         };
@@ -336,6 +345,7 @@ mod tests {
         let workers = LocalWorkers {
             method: None,
             checkpoint: None,
+            shares_terminal: false,
             stderr: None,
             socket: "s".into(),
             data_dir: "d".into(),

@@ -14,13 +14,16 @@ use roundhouse_proto::method_files::{FileContent, FileRead, MethodFiles};
 use roundhouse_results::files::run_dir::name::{OMITTED_SOURCE_FILE, SOURCE_DIR};
 use roundhouse_results::sentences::file_list;
 use roundhouse_storage::disk::if_found;
-use roundhouse_worker::external::{MethodPlace, SecretScreen};
+use roundhouse_text::secrets::{find_keys, is_secret_name};
+use roundhouse_worker::external::{MethodPlace, SecretScreen, has_url_with_password, sets_secret};
 
 use crate::message_list::MessageList;
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
 const TOTAL_BYTES_MAX: u64 = 16 << 20;
-const EXTENSIONS: [&str; 6] = ["py", "txt", "md", "j2", "jinja", "jinja2"];
+const SOURCE_EXTENSIONS: [&str; 6] = ["py", "txt", "md", "j2", "jinja", "jinja2"];
+/// Such files often hold passwords, so they have to pass a further check.
+const SETTINGS_EXTENSIONS: [&str; 3] = ["yaml", "yml", "toml"];
 
 /// The copy of one run's method.
 pub(crate) struct SourceCopy {
@@ -46,7 +49,7 @@ enum Omission {
     Hidden,
     #[error("its name suggests a secret")]
     SecretName,
-    #[error("it is not a Python, text, Markdown or Jinja file")]
+    #[error("it is not a Python, text, Markdown, Jinja, YAML or TOML file")]
     OtherType,
     #[error("it is larger than {} MiB", FILE_BYTES_MAX >> 20)]
     TooLarge,
@@ -56,6 +59,12 @@ enum Omission {
     Changed,
     #[error("it holds a key, or the value of a withheld variable")]
     SecretContent,
+    #[error("it holds a long random-looking string, which may be a key")]
+    RandomString,
+    #[error("it holds a URL with a password")]
+    UrlWithPassword,
+    #[error("it gives a value to a name that suggests a secret")]
+    SecretSetting,
 }
 
 /// A file that may be copied.
@@ -205,10 +214,7 @@ impl SourceCopy {
             return Err(Omission::SecretContent);
         }
 
-        let extension = path.extension().unwrap_or_default();
-        let is_source = EXTENSIONS
-            .iter()
-            .any(|known| extension.eq_ignore_ascii_case(known));
+        let is_source = has_extension(path, &SOURCE_EXTENSIONS) || has_extension(path, &SETTINGS_EXTENSIONS);
         if !is_source && path != self.place.main_file() {
             return Err(Omission::OtherType);
         }
@@ -224,7 +230,7 @@ impl SourceCopy {
 
         if name.split('/').any(|part| part.starts_with('.')) {
             Err(Omission::Hidden)
-        } else if SecretScreen::is_secret_name(&name) {
+        } else if is_secret_name(&name) {
             Err(Omission::SecretName)
         } else {
             Ok(())
@@ -241,10 +247,25 @@ impl SourceCopy {
             Err(Omission::Changed)
         } else if self.copied_bytes + bytes > TOTAL_BYTES_MAX {
             Err(Omission::NoRoom)
-        } else if self.secrets.finds_secret_in(&source.content) {
-            Err(Omission::SecretContent)
         } else {
-            Ok(source)
+            self.check_content(path, &source.content).map(|()| source)
+        }
+    }
+
+    fn check_content(&self, path: &Path, content: &[u8]) -> Result<(), Omission> {
+        // Without its zero bytes, UTF-16 reads like ASCII.
+        let text = String::from_utf8_lossy(content).replace('\0', "");
+
+        if self.secrets.finds_secret_in(&text) {
+            Err(Omission::SecretContent)
+        } else if find_keys(&text).next().is_some() {
+            Err(Omission::RandomString)
+        } else if has_url_with_password(&text) {
+            Err(Omission::UrlWithPassword)
+        } else if has_extension(path, &SETTINGS_EXTENSIONS) && sets_secret(&text) {
+            Err(Omission::SecretSetting)
+        } else {
+            Ok(())
         }
     }
 
@@ -301,6 +322,13 @@ impl SourceFile {
         file.persist(target)?;
         Ok(())
     }
+}
+
+fn has_extension(path: &Path, extensions: &[&str]) -> bool {
+    let extension = path.extension().unwrap_or_default();
+    extensions
+        .iter()
+        .any(|known| extension.eq_ignore_ascii_case(known))
 }
 
 fn list_line(name: &str, reason: Omission) -> String {

@@ -14,9 +14,11 @@ use roundhouse_proto::shell::shell_word;
 use roundhouse_results::analysis::figures::RunStatistics;
 use roundhouse_results::files::recording::{self, RecordingError};
 use roundhouse_results::files::results_copy::ResultsCopy;
+use roundhouse_results::files::session::CRASH_LOG_FILE;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
 use super::{ForegroundRun, first_failed, unfinished};
+use crate::console::crashes::CrashedRun;
 use crate::console::messages::{hint, kept, key_hint, notice, recorded, stuck_hint, suggestion, warning};
 use crate::console::{backlog, exit_code, messages};
 use crate::execute::experiment::ending::reports_budget;
@@ -34,8 +36,45 @@ impl<W: Write> ForegroundRun<'_, W> {
         } else {
             notice!("interrupted: results that could not be saved in time will be computed again");
         }
+        if let Some(problem) = self.first_with_log() {
+            let dir = shell_word(&self.run_dir.shown());
+            hint!("`coordinator show {dir} {problem}` prints the method's log");
+        }
         hint!("resume the run with `{}`", self.resume);
         exit_code::INTERRUPTED.into()
+    }
+
+    /// Names the first sample whose method has crashed or was interrupted.
+    fn first_with_log(&self) -> Option<&str> {
+        self.setup.method.as_ref()?;
+
+        let has_log = |name: &&str| {
+            let log = self.run_dir.path().join(name).join(CRASH_LOG_FILE);
+            log.metadata().is_ok_and(|file| file.len() > 0)
+        };
+        self.spec
+            .problems
+            .iter()
+            .map(|problem| problem.name.as_str())
+            .find(has_log)
+    }
+
+    /// Says how to go on after the method has crashed. Returns false if this command has seen no crash.
+    fn explain_crash(&self, state: &RunState) -> bool {
+        let Some(crash) = self.printer.first_crash(state) else {
+            return false;
+        };
+
+        crash.explain(&CrashedRun {
+            state,
+            dir: &shell_word(&self.run_dir.shown()),
+            keeps_replies: self.run.part.is_some(),
+            retry: &self.resume,
+        });
+        if let Some(command) = crash.debugging_command(&self.run.request.options.given_flags) {
+            hint!("to use the debugger, run that sample alone in a terminal: `{command}`");
+        }
+        true
     }
 
     /// Writes the recording requested by `--record`.
@@ -71,6 +110,7 @@ impl<W: Write> ForegroundRun<'_, W> {
                 hint!("resume the run with `{resume}`");
             }
             PauseCause::Budget(unit) => self.explain_budget(&summary.status, unit, &reason),
+            PauseCause::Crashes if self.explain_crash(&summary.status) => {}
             PauseCause::Crashes => {
                 notice!("the run has stopped: {reason}");
                 hint!("{}", messages::crash_hint(resume));
@@ -170,6 +210,10 @@ impl<W: Write> ForegroundRun<'_, W> {
                 "`coordinator show {} {name}` shows why the first failed problem failed",
                 shell_word(&self.run_dir.shown())
             );
+        }
+
+        if self.explain_crash(&summary.status) {
+            return Ok(exit_code::INCOMPLETE.into());
         }
 
         // A retry may need the model, which `evaluate` never calls.
