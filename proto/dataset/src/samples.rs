@@ -69,6 +69,17 @@ pub enum SamplesError {
         place: String,
         why: String,
     },
+    /// Some answers are null. `place` is the row of the first one.
+    #[error(
+        "read samples from `{}`, {place}: an answer is null; found {} in all",
+        path.display(),
+        counted(count, "null answer")
+    )]
+    NullAnswers {
+        path: PathBuf,
+        place: String,
+        count: usize,
+    },
     /// A samples file has no problem ids, and it covers a different number of problems than the data set has.
     #[error(
         "read samples from `{}`: it has programs for {} and no ids, but the data set has {}",
@@ -169,6 +180,10 @@ impl SamplesError {
             Self::File(error) => return error.hint(),
             Self::Directory { .. } => "`--language` names the language of the programs in a directory",
             Self::OtherStatement { .. } => "give the same `--benchmark` and `--problems` as for that run",
+            Self::NullAnswers { .. } => {
+                "a null may be a failed call, so ask the model again; if the model gave no answer, write `\"\"`, which \
+                 scores as a failure"
+            }
             Self::Missing { .. } => {
                 "`--partial` judges only the problems that have samples; `--ids` and `--limit` choose problems"
             }
@@ -237,6 +252,14 @@ impl SampleSet {
         }
 
         let fields = AnswerFields::classify(&mut matched, loaded, options)?;
+        if let Some(first) = matched.iter().find(|matched| fields.null_count(matched.row) > 0) {
+            return Err(SamplesError::NullAnswers {
+                path,
+                place: first.row.place.clone(),
+                count: matched.iter().map(|matched| fields.null_count(matched.row)).sum(),
+            });
+        }
+
         for row in &matched {
             samples.add(row, &fields, default_language, &path)?;
         }

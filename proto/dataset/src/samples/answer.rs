@@ -291,11 +291,7 @@ impl<'a> AnswerFields<'a> {
             return self.listed_answers(row, name, list);
         }
 
-        let program = PROGRAM_FIELDS
-            .into_iter()
-            .filter(|name| !self.references.contains(name))
-            .find_map(|name| Some((name, row.fields.text(name)?)));
-        let Some((name, text)) = program else {
+        let Some((name, text)) = self.program_in(&row.fields) else {
             return self.replies(row);
         };
         if row.origin == RowOrigin::Samples {
@@ -315,6 +311,56 @@ impl<'a> AnswerFields<'a> {
             text
         };
         Ok(vec![self.answer(row, text.to_owned(), form)])
+    }
+
+    /// Counts the samples in a row whose answer is null. A null beside an answer is only an unused column.
+    pub(super) fn null_count(&self, row: &SampleRow) -> usize {
+        let fields = &row.fields;
+        if let Some((_, list)) = list_in(fields) {
+            return null_items(list);
+        }
+        if is_not_generated(row) || self.program_in(fields).is_some() || self.replies_in(fields).is_some() {
+            return 0;
+        }
+
+        let in_lists: usize = self
+            .reply_values(fields)
+            .map(|(_, value)| null_items(value))
+            .sum();
+        if in_lists > 0 {
+            return in_lists;
+        }
+
+        // A null may come from the data set's row, if the answer is in a field of an unknown name.
+        let is_answer = |name: &str| !self.data_set.has_name(name) || self.rivals(fields, name).is_empty();
+        let mut names = PROGRAM_FIELDS
+            .into_iter()
+            .chain(REPLY_FIELDS)
+            .chain([LIST_FIELD, COMPLETIONS_FIELD]);
+        usize::from(names.any(|name| fields.get(name).is_some_and(RowValue::is_null) && is_answer(name)))
+    }
+
+    /// Returns the name and the text of the field that has the row's single program.
+    fn program_in<'r>(&self, row: &'r JsonObject) -> Option<(&'static str, &'r str)> {
+        PROGRAM_FIELDS
+            .into_iter()
+            .filter(|name| !self.references.contains(name))
+            .find_map(|name| Some((name, row.text(name)?)))
+    }
+
+    fn replies_in(&self, row: &JsonObject) -> Option<Vec<String>> {
+        self.reply_values(row).find_map(|(_, value)| match value {
+            RowValue::Text(reply) => Some(vec![reply.clone()]),
+            list => list.texts(),
+        })
+    }
+
+    /// Returns the row's fields for replies. A data set's own `response` is its reference solution.
+    fn reply_values<'r>(&self, row: &'r JsonObject) -> impl Iterator<Item = (&'static str, &'r RowValue)> {
+        REPLY_FIELDS
+            .into_iter()
+            .filter(|name| !self.data_set.has_name(name))
+            .filter_map(|name| Some((name, row.get(name)?)))
     }
 
     /// Reads the answers in `list`, which is the row's field `name`.
@@ -343,13 +389,7 @@ impl<'a> AnswerFields<'a> {
 
     /// Reads the whole replies in a row that has no program.
     fn replies(&self, row: &SampleRow) -> Result<Vec<RowAnswer>, String> {
-        // A data set's own `response` is its reference solution.
-        let mut names = REPLY_FIELDS.iter().filter(|name| !self.data_set.has_name(name));
-        let replies = names.find_map(|name| match row.fields.get(name)? {
-            RowValue::Text(reply) => Some(vec![reply.clone()]),
-            list => list.texts(),
-        });
-        let Some(replies) = replies else {
+        let Some(replies) = self.replies_in(&row.fields) else {
             return Err(self.without_answer(&row.fields));
         };
 
@@ -400,6 +440,10 @@ impl<'a> AnswerFields<'a> {
     }
 
     fn without_answer(&self, row: &JsonObject) -> String {
+        if let Some((name, _)) = self.reply_values(row).next() {
+            return format!("expected a text or a list of texts in `{name}`");
+        }
+
         let mut why =
             "expected a program in `completion` or `solution`, or several in `code_list`".to_owned();
         let reference = self.references.iter().find(|name| row.has(name));
@@ -462,6 +506,13 @@ pub(super) fn count(row: &SampleRow) -> usize {
     match list_in(&row.fields) {
         Some((_, RowValue::List(programs))) => programs.len(),
         _ => 1,
+    }
+}
+
+fn null_items(value: &RowValue) -> usize {
+    match value {
+        RowValue::List(items) => items.iter().filter(|item| item.is_null()).count(),
+        _ => 0,
     }
 }
 

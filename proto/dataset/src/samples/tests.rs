@@ -144,12 +144,6 @@ fn error_for_ambiguous_row_lists_its_fields() {
             json!({"code": REFERENCE, "out": [{"text": ANSWER}]}),
             ["`code` is", "`out`"],
         ),
-        (
-            &mbpp(11),
-            &bare,
-            json!({"code": REFERENCE, "completion": null}),
-            ["`code` is", "`completion`"],
-        ),
         // `code` might be the reference solution from a different release of the data set.
         (
             &mbpp(11),
@@ -404,9 +398,46 @@ fn error_for_malformed_row_gives_its_location() {
             "{\"task_id\": 11, \"code_list\": [1]}",
             "line 1: expected a list of programs in `code_list`",
         ),
+        (
+            "{\"task_id\": 11, \"response\": NaN}",
+            "line 1: expected a text or a list of texts in `response`",
+        ),
     ] {
         let error = read(&loaded, text, None).unwrap_err();
         assert!(error.contains(why), "{error}");
+    }
+}
+
+#[test]
+fn null_answers_are_counted_and_refused() {
+    let id = json!({"task_id": 11});
+    let answered = with(&id, &json!({"solution": null, "response": "", "replies": null}));
+    assert_eq!(
+        programs(&[mbpp(11)], std::slice::from_ref(&answered)).unwrap(),
+        [[""]]
+    );
+
+    for (fields, count) in [
+        (json!({"response": null, "reasoning": "Let f(x) be\n"}), 2),
+        (json!({"responses": [null, ANSWER, null]}), 4),
+        (json!({"solution": null}), 2),
+        (json!({"code": null}), 2),
+        (json!({"code": REFERENCE, "completion": null}), 2),
+        (json!({"code_list": null}), 2),
+        (json!({"code_list": [ANSWER, null]}), 2),
+        (json!({"completions": [null, null]}), 4),
+        (json!({"prompt": PROMPT, "output": [null]}), 2),
+        (json!({"doc": id, "filtered_resps": [[null]]}), 2),
+    ] {
+        let row = with(&id, &fields);
+        let error = programs(&[mbpp(11)], &[answered.clone(), row.clone(), row]).unwrap_err();
+        let expected = format!("line 2: an answer is null; found {count} null answers in all");
+        assert!(error.ends_with(&expected), "{fields}: {error}");
+    }
+
+    for text in ["[[null]]", r#"{"11": [null]}"#] {
+        let error = read(&load(&[mbpp(11)]), text, None).unwrap_err();
+        assert!(error.ends_with("found 1 null answer in all"), "{error}");
     }
 }
 
