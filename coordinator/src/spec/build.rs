@@ -560,6 +560,10 @@ impl<'a> RunDraft<'a> {
             window: roundhouse_dataset::window(self.loaded, &self.selection),
             faulty: self.faulty(),
             part: self.part(),
+            left_out: match info.layout.packages {
+                Some(_) => Vec::new(),
+                None => self.survey.package_notes.left_out.clone(),
+            },
             packages: packages::notes(self, time_rule),
             ..info.layout.rules(&self.options.judging.tests.0)
         };

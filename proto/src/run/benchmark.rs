@@ -78,6 +78,9 @@ pub struct BenchmarkRules {
     /// Set if `--limit` or `--subset` left out some problems.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub part: Option<PartOfProblems>,
+    /// The ids of the rows that `--skip-unsupported` left out. Those of contest packages are in `packages`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub left_out: Vec<String>,
     /// Set if the problems are contest packages.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub packages: Option<PackageNotes>,

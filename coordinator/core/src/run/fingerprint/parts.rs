@@ -246,6 +246,7 @@ impl RunFingerprints {
             has_own_harness: _,
             has_checkers: _,
             part: _,
+            left_out: _,
             // These only add remarks to the reports.
             file_title: _,
             warning: _,
