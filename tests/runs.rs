@@ -40,6 +40,7 @@ mod stages;
 mod summary_files;
 mod token_limits;
 mod unpacking;
+mod unsupported;
 mod vendors;
 
 use std::fs;

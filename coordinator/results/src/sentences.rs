@@ -373,6 +373,7 @@ impl Texts {
         if let Some(part) = &rules.part {
             lines.push(self.part(part));
         }
+        lines.extend(self.packages.left_out_line(&rules.left_out));
         if let Some(notes) = &rules.packages {
             lines.extend(self.packages.notes(notes));
         }

@@ -55,7 +55,7 @@ pub struct SelectionArgs {
     /// Use only problems from contests on or before this date (LiveCodeBench)
     #[arg(long, value_name = "DATE", value_parser = date, help_heading = "Problems and samples")]
     pub until: Option<Date>,
-    /// Leave out the contest packages that are not supported, instead of refusing to run
+    /// Leave out unsupported contest packages and problems that the language cannot solve, instead of refusing to run
     #[arg(long, help_heading = "Problems and samples")]
     pub skip_unsupported: bool,
 }

@@ -1,10 +1,9 @@
-//! Selects among contest packages, and collects what a run's reports say about them.
+//! Selects the supported problems, and collects what a run's reports say about contest packages.
 
 use roundhouse_dataset::{LoadedDataset, ProblemHead, ProblemSelection, UnsupportedRule, select_supported};
 use roundhouse_proto::TimeRule;
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::run::benchmark::PackageNotes;
-use roundhouse_text::quote::quoted;
 
 use super::build::RunDraft;
 use crate::message_list::MessageList;
@@ -21,11 +20,7 @@ pub fn select<'p>(
 ) -> anyhow::Result<(Vec<&'p ProblemHead>, Vec<String>)> {
     let selected = select_supported(loaded, selection, rule)?;
     if !selected.left_out.is_empty() {
-        let reasons: String = selected
-            .left_out
-            .iter()
-            .map(|(id, why)| format!("\n  - {}: {why}", quoted(id)))
-            .collect();
+        let reasons = selected.reasons();
         messages.notice(format!(
             "leaving out {}:{reasons}",
             counted(selected.left_out.len(), "problem")

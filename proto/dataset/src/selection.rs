@@ -1,6 +1,8 @@
 //! Selects a run's problems according to `--ids`, `--split`, `--since`, `--until`, `--filter`, `--subset` and
 //! `--limit`.
 
+mod supported;
+
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::RangeInclusive;
 
@@ -9,9 +11,9 @@ use roundhouse_proto::amounts::counted;
 use roundhouse_proto::run::benchmark::DateWindow;
 use roundhouse_proto::{Digest, Language};
 
+pub use self::supported::{SupportedProblems, UnsupportedRule, select_supported};
 use super::error::{RowError, joined};
 use super::{LoadedDataset, ProblemHead};
-use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 use roundhouse_text::quote::quoted;
 
 /// The maximum number of suggestions for an unknown id.
@@ -109,8 +111,8 @@ pub enum SelectionError {
         until: Option<Date>,
         candidates: usize,
     },
-    /// Some contest packages cannot be judged. Each id is listed with the reason.
-    #[error("{} of {} cannot be used:{}", problems.len(), counted(candidates, "problem"), reasons(problems))]
+    /// Some problems cannot be judged. Each id is listed with the reason.
+    #[error("{} of {} cannot be used:{}", problems.len(), counted(candidates, "problem"), supported::reasons(problems))]
     Unsupported {
         problems: Vec<(String, String)>,
         candidates: usize,
@@ -295,101 +297,6 @@ fn retain_matching(selected: &mut Vec<&ProblemHead>, filter: &str) -> Result<(),
         });
     }
     Ok(())
-}
-
-/// What to do about contest packages that cannot be used.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct UnsupportedRule {
-    /// Whether they are left out. Otherwise they are an error.
-    pub are_skipped: bool,
-    /// Whether a model will be asked, so that a package needs a statement.
-    pub needs_statements: bool,
-    /// The language of the answers, if all have the same.
-    pub language: Option<Language>,
-}
-
-impl UnsupportedRule {
-    /// Returns why a problem cannot be used, if it cannot.
-    fn refusal(self, problem: &ProblemHead) -> Option<&str> {
-        if let Some(why) = &problem.refusal {
-            Some(why)
-        } else if self.needs_statements {
-            problem.statement_fault.as_deref()
-        } else {
-            None
-        }
-    }
-
-    fn language_refusal(self, problem: &ProblemHead) -> Option<String> {
-        let why = problem.languages.as_ref()?.refusal(self.language?)?;
-        Some(format!("it {why}"))
-    }
-
-    /// Returns the language that the most of those problems take which exclude the rule's language.
-    fn better_language(self, problems: &[&ProblemHead]) -> Option<Language> {
-        let current = self.language?;
-        let gain = |language: &Language| {
-            let lists = problems.iter().filter_map(|problem| problem.languages.as_ref());
-            lists
-                .filter(|list| !list.allows(current) && list.allows(*language))
-                .count()
-        };
-
-        let useful = Language::all()
-            .iter()
-            .copied()
-            .filter(|language| gain(language) > 0);
-        useful.rev().max_by_key(gain)
-    }
-}
-
-/// A selection without the contest packages that cannot be used.
-#[derive(Debug)]
-pub struct SupportedProblems<'p> {
-    /// The selected problems.
-    pub problems: Vec<&'p ProblemHead>,
-    /// The id of each package that was left out, with the reason in one line.
-    pub left_out: Vec<(String, String)>,
-}
-
-/// Like [`select`], for problems that will be judged. A limit applies after unsupported packages have been left out.
-///
-/// # Errors
-/// Also fails if a selected package is unsupported and may not be left out, or if no other remains.
-pub fn select_supported<'p>(
-    loaded: &'p LoadedDataset,
-    selection: &ProblemSelection<'_>,
-    rule: UnsupportedRule,
-) -> Result<SupportedProblems<'p>, SelectionError> {
-    let limit = selection.limit.filter(|limit| !rule.are_skipped || *limit == 0);
-    let selected = select(loaded, &ProblemSelection { limit, ..*selection })?;
-
-    let mut problems = Vec::new();
-    let mut left_out = Vec::new();
-    for &problem in &selected {
-        let language_refusal = rule.language_refusal(problem);
-        match rule.refusal(problem).or(language_refusal.as_deref()) {
-            Some(why) => left_out.push((problem.source_id.clone(), one_line(why, MESSAGE_CHARS_MAX))),
-            None => problems.push(problem),
-        }
-    }
-    if problems.is_empty() || (!rule.are_skipped && !left_out.is_empty()) {
-        return Err(SelectionError::Unsupported {
-            problems: left_out,
-            better_language: rule.better_language(&selected),
-            candidates: selected.len(),
-        });
-    }
-
-    let problems = limited(problems, selection);
-    Ok(SupportedProblems { problems, left_out })
-}
-
-fn reasons(problems: &[(String, String)]) -> String {
-    problems
-        .iter()
-        .map(|(id, why)| format!("\n  - {}: {why}", quoted(id)))
-        .collect()
 }
 
 /// Applies the selection's limit.

@@ -163,8 +163,11 @@ fn problem_flags(data_set: Option<&DataSet>, results: &[ProblemResult]) -> Vec<S
         return Vec::new();
     }
 
-    let packages = data_set.and_then(|data_set| data_set.benchmark.as_ref()?.packages.as_ref());
-    if packages.is_some_and(|notes| rows.len() + notes.left_out.len() == total_rows as usize) {
+    let rules = data_set.and_then(|data_set| data_set.benchmark.as_ref());
+    let left_out = rules.map_or(0, |rules| {
+        rules.left_out.len() + rules.package_notes().left_out.len()
+    });
+    if left_out > 0 && rows.len() + left_out == total_rows as usize {
         return vec!["--skip-unsupported".to_owned()];
     }
 

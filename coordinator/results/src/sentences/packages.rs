@@ -79,6 +79,15 @@ impl PackageTexts {
         scores.iter().map(line).collect()
     }
 
+    /// Counts and names the problems that were left out, if there are any.
+    pub(super) fn left_out_line(&self, ids: &[String]) -> Option<String> {
+        if ids.is_empty() {
+            return None;
+        }
+        let named = one_line(&ids.join(", "), MESSAGE_CHARS_MAX);
+        Some(fill(self.left_out, &[&ids.len(), &named]))
+    }
+
     /// Says by which rules the packages are judged, and what the run lacks.
     pub(super) fn notes(&self, notes: &PackageNotes) -> Vec<String> {
         let has_lightcp = notes.formats.contains(&PackageFormat::LightCpVerifier);
@@ -97,10 +106,7 @@ impl PackageTexts {
             lines.push(rules.trim_end().to_owned());
         }
 
-        let left_out_ids = one_line(&notes.left_out.join(", "), MESSAGE_CHARS_MAX);
-        if !left_out_ids.is_empty() {
-            lines.push(fill(self.left_out, &[&notes.left_out.len(), &left_out_ids]));
-        }
+        lines.extend(self.left_out_line(&notes.left_out));
         if notes.with_pictures > 0 {
             lines.push(fill(self.pictures, &[&notes.with_pictures]));
         }

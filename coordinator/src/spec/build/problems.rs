@@ -176,8 +176,9 @@ impl<'a> RunDraft<'a> {
         let language = self.language();
         if let Some(why) = judging::language_refusal(unpacked, language) {
             return Err(
-                exit_code::usage(format!("problem `{}` {why}", unpacked.problem.source_id))
-                    .hint("leave out `--language`, or choose problems whose programs read standard input"),
+                exit_code::usage(format!("problem `{}` {why}", unpacked.problem.source_id)).hint(
+                    "choose another `--language`, or add `--skip-unsupported` to leave out such problems",
+                ),
             );
         }
 
