@@ -11,7 +11,7 @@ use roundhouse_text::line::one_line;
 use crate::benchmark::template::Template;
 use crate::container::{CellKind, DataFile, SheetColumns, folded};
 use crate::rows::{is_name, texts_of};
-use crate::test_fields::{TESTS, TestGuess, has_content};
+use crate::test_fields::{TESTS, TestGuess, has_content, is_copy};
 use crate::value::{FieldProjection, JsonObject, RowValue};
 use crate::{DataSetLimits, DatasetError};
 
@@ -119,11 +119,7 @@ impl<'r> FieldGuesses<'r> {
             .text_field("language lang programming_language", is_other_language)
             .or_else(|| rows.language_of_code(statement, solutions.first().copied()));
 
-        let tests: Vec<TestGuess> = rows
-            .names()
-            .into_iter()
-            .filter_map(|name| rows.tests_in(name, language.is_some()))
-            .collect();
+        let tests = rows.distinct_tests(language.is_some());
         let pair = if tests.is_empty() {
             let input = rows.named("inputs input").next();
             let output = rows.named("outputs output expected_output expected").next();
@@ -341,6 +337,29 @@ impl FirstRows {
     fn is_id(&self, name: &str) -> bool {
         let ids: BTreeSet<String> = self.0.iter().filter_map(|row| row.get(name)?.as_id()).collect();
         ids.len() == self.0.len()
+    }
+
+    /// Guesses the tests in all fields, apart from the copies of an earlier field in the same tier.
+    fn distinct_tests(&self, is_joined: bool) -> Vec<TestGuess> {
+        let guesses = self
+            .names()
+            .into_iter()
+            .filter_map(|name| self.tests_in(name, is_joined));
+
+        let mut tests: Vec<TestGuess> = Vec::new();
+        for guess in guesses {
+            let is_original = |earlier: &TestGuess| {
+                earlier.is_public == guess.is_public
+                    && self
+                        .0
+                        .iter()
+                        .all(|row| is_copy(row, &guess.field, &earlier.field))
+            };
+            if !tests.iter().any(is_original) {
+                tests.push(guess);
+            }
+        }
+        tests
     }
 
     /// Guesses the form of the tests in a field, from its first value that is not empty.

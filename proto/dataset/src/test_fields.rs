@@ -3,7 +3,7 @@
 use minijinja::context;
 
 use crate::rows::{checks_nothing, is_name, nested, texts_of};
-use crate::value::RowValue;
+use crate::value::{JsonObject, RowValue};
 
 /// Parts of the names of fields with tests.
 pub(crate) const TESTS: &str = "test assert check example sample case input_output";
@@ -87,6 +87,24 @@ pub(crate) fn has_content(value: &RowValue) -> bool {
         RowValue::List(items) => !items.is_empty(),
         _ => true,
     }
+}
+
+/// Whether the field `name` of a row has nothing but what the field `original` has. A list equals the text of its lines.
+pub(crate) fn is_copy(row: &JsonObject, name: &str, original: &str) -> bool {
+    let Some(value) = row.get(name).filter(|value| has_content(value)) else {
+        return true;
+    };
+    let Some(other) = row.get(original) else {
+        return false;
+    };
+    value == other || lines_of(value).is_some_and(|lines| Some(lines) == lines_of(other))
+}
+
+/// Returns the lines of a text or a list of texts, apart from blank ones.
+fn lines_of(value: &RowValue) -> Option<Vec<String>> {
+    let texts = texts_of(value).or_else(|| Some(vec![value.as_text()?.to_owned()]))?;
+    let lines = texts.iter().flat_map(|text| text.lines()).map(str::trim_end);
+    Some(lines.filter(|line| !line.is_empty()).map(str::to_owned).collect())
 }
 
 fn has_part(name: &str, parts: &str) -> bool {

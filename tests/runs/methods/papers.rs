@@ -177,6 +177,25 @@ fn only_unread_tests_are_named() {
 }
 
 #[test]
+fn copied_tests_are_neither_named_nor_drafted() {
+    let place = TestDir::new();
+    let test = "assert f(1) == 1\nassert f(2) == 2\n";
+    let lines: Vec<&str> = test.lines().collect();
+    let row = |id| json!({"id": id, "task": "Write f.", "test": test, "tests": test, "test_lines": lines});
+    let mut rows = [row(0), row(1)];
+    write_rows(&place, "rows.jsonl", &rows);
+
+    typed(&place, "dataset new mine --problems rows.jsonl");
+    let manifest = fs::read_to_string(place.path().join("mine/benchmark.toml")).unwrap();
+    assert_eq!(manifest.matches("[[tests]]").count(), 1, "{manifest}");
+    assert_eq!(typed(&place, "dataset show mine").stderr, "");
+
+    rows[1]["tests"] = json!("assert f(3) == 3");
+    write_rows(&place, "mine/rows.jsonl", &rows);
+    assert_has(&typed(&place, "dataset show mine").stderr, "`tests` do not count");
+}
+
+#[test]
 fn field_of_a_late_row_is_named_until_it_is_omitted() {
     let place = TestDir::new();
     let row = |id| json!({"id": id, "task": "Write f.", "test": "assert f(1) == 1"});

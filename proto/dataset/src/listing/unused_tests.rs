@@ -8,10 +8,10 @@ use roundhouse_proto::run::benchmark::{TestsRemedy, UnusedTests};
 
 use super::LoadedDataset;
 use crate::error::draft_command;
-use crate::test_fields::{TestGuess, has_content, sounds_like_tests};
+use crate::test_fields::{TestGuess, has_content, is_copy, sounds_like_tests};
 use crate::value::FieldProjection;
 
-/// Reads rows only until each unknown field with a likely name has shown a value.
+/// Reads rows only until each unknown field with a likely name has shown a value, and has differed from the known ones.
 pub(super) fn find(loaded: &LoadedDataset) -> Vec<UnusedTests> {
     let known = loaded.info.layout.known_fields();
     let mut undecided: BTreeSet<&str> = loaded
@@ -37,7 +37,10 @@ pub(super) fn find(loaded: &LoadedDataset) -> Vec<UnusedTests> {
         {
             for (name, value) in row.0.iter().filter(|(_, value)| has_content(value)) {
                 let is_first_value = undecided.remove(name.as_str());
-                if is_first_value && let Some(guess) = TestGuess::new(name, value, is_joined) {
+                if is_first_value
+                    && let Some(guess) = TestGuess::new(name, value, is_joined)
+                    && !repeats_known_field(loaded, name, &known)
+                {
                     unused.push(UnusedTests {
                         field: name.clone(),
                         public: guess.is_public,
@@ -50,6 +53,28 @@ pub(super) fn find(loaded: &LoadedDataset) -> Vec<UnusedTests> {
 
     unused.truncate(UnusedTests::FIELDS_MAX);
     unused
+}
+
+/// Whether the field `name` is a copy of one of the `known` fields in every row.
+fn repeats_known_field(loaded: &LoadedDataset, name: &str, known: &BTreeSet<&str>) -> bool {
+    let projection = FieldProjection::from_names(known.iter().copied().chain([name]));
+    let mut originals = known.clone();
+
+    for file in &loaded.files {
+        let Ok(mut rows) = file.rows(&projection) else {
+            return false;
+        };
+        while let Some(row) = rows.next().transpose() {
+            let Ok(row) = row else {
+                return false;
+            };
+            originals.retain(|original| is_copy(&row, name, original));
+            if originals.is_empty() {
+                return false;
+            }
+        }
+    }
+    true
 }
 
 fn remedy(loaded: &LoadedDataset, path: &Path, mut guess: TestGuess) -> TestsRemedy {
