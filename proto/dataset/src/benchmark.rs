@@ -8,6 +8,7 @@ pub mod download;
 pub mod environment;
 mod error;
 mod examples;
+mod extension;
 mod faulty;
 pub(crate) mod files;
 mod layout;
@@ -16,10 +17,12 @@ pub mod protocol;
 pub(crate) mod template;
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock, OnceLock};
 
 use roundhouse_proto::KnownFault;
+use serde::Deserialize as _;
+use toml::de::{DeTable, Deserializer};
 
 use self::download::{BenchmarkVariants, DownloadSource};
 pub use self::error::BenchmarkError;
@@ -84,6 +87,37 @@ impl Benchmark {
         Self::from_files(&name, files)
     }
 
+    /// Builds a user's benchmark from the text of a `benchmark.toml` that names no file of its own.
+    pub(crate) fn from_text(text: String) -> Result<Self, BenchmarkError> {
+        let mut files = BenchmarkFiles::new(FileSource::Directory {
+            given: PathBuf::new(),
+            resolved: PathBuf::new(),
+        });
+        files.texts.insert(MANIFEST.to_owned(), text);
+        Self::from_files("draft", files)
+    }
+
+    /// Returns the built-in benchmark that has this layout.
+    pub(crate) fn with_layout(layout: &Arc<RowLayout>) -> Option<&'static Self> {
+        BUILT_IN
+            .iter()
+            .find(|benchmark| benchmark.layouts.contains(layout))
+    }
+
+    /// Returns the variant that the templates are compiled for, unless that is the default.
+    pub(crate) fn chosen_variant(&self) -> Option<&str> {
+        let name = self.files.variant.as_deref()?;
+        (!self.variants.named(name)?.is_default).then_some(name)
+    }
+
+    /// Returns the name and the chosen variant, as `--benchmark` takes them.
+    pub(crate) fn full_name(&self) -> String {
+        match self.chosen_variant() {
+            Some(variant) => format!("{}:{variant}", self.name),
+            None => self.name.clone(),
+        }
+    }
+
     /// Returns this benchmark with the template variable `variant` set to the given name, or None if there is no such
     /// variant.
     pub fn for_variant(&self, variant: &str) -> Option<&Self> {
@@ -139,14 +173,22 @@ impl Benchmark {
             source,
         })?;
         let located = |mistake: ManifestError| mistake.located(path.clone(), &text);
-        let manifest: BenchmarkManifest = toml::from_str(&text).map_err(|error| located(error.into()))?;
+        let mut keys = DeTable::parse(&text).map_err(|error| located(error.into()))?;
+        // A built-in benchmark cannot look up another one while they are being built.
+        if files.directory().is_some() {
+            files.extended = extension::resolve(keys.get_mut()).map_err(located)?;
+        }
+        let manifest = BenchmarkManifest::deserialize(Deserializer::from(keys))
+            .map_err(|error| located(error.into()))?;
 
         let mut faulty = KnownFaults::default();
         if let Some(key) = &manifest.faulty {
             let list = files.named_by(key, key.get_ref()).map_err(located)?;
             let path = files.path_of(key.get_ref());
-            faulty =
-                faulty::parse(&list, &manifest.variants).map_err(|mistake| mistake.located(path, &list))?;
+            let variants = files
+                .origin_of(key)
+                .map_or(&manifest.variants, |extended| &extended.variants);
+            faulty = faulty::parse(&list, variants).map_err(|mistake| mistake.located(path, &list))?;
         }
 
         Self::checked(name, manifest, faulty, files).map_err(located)

@@ -1,5 +1,8 @@
 //! Drafts a `benchmark.toml` from the first rows of a file. The names and the values of their fields only suggest what
-//! they mean, so there are several candidates, and each marks its guesses.
+//! they mean, so there are several candidates, and each marks its guesses. Rows that a built-in benchmark recognises get an
+//! extension of that benchmark instead.
+
+mod extension;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -8,12 +11,13 @@ use minijinja::context;
 use roundhouse_proto::Language;
 use roundhouse_text::line::one_line;
 
+use crate::benchmark::LayoutChoice;
 use crate::benchmark::template::Template;
 use crate::container::{CellKind, DataFile, SheetColumns, folded};
 use crate::rows::{is_name, texts_of};
 use crate::test_fields::{TESTS, TestGuess, has_content, is_copy};
 use crate::value::{FieldProjection, JsonObject, RowValue};
-use crate::{DataSetLimits, DatasetError};
+use crate::{Benchmark, BenchmarkError, DataSetLimits, DatasetError};
 
 /// The number of rows that are examined.
 const ROWS_MAX: usize = 50;
@@ -54,12 +58,38 @@ const SOLUTIONS_MAX: usize = 3;
 pub struct BenchmarkDraft {
     /// The contents that the file might have, the most likely first. They differ in how a row gives its solution.
     pub candidates: Vec<String>,
+    /// Where its rules come from.
+    pub rules: DraftRules,
     /// The required parts of a problem for which no field was found.
     pub missing: Vec<&'static str>,
     /// The fields whose public tests count for no score.
     pub unscored: Vec<String>,
+    /// The fields whose tests are only in comments, because they could change the extended benchmark's verdicts.
+    pub uncounted: Vec<String>,
     /// Whether tests were found, and all of them are public.
     pub has_only_public_tests: bool,
+}
+
+/// Where the rules of a draft come from.
+#[derive(Debug)]
+pub enum DraftRules {
+    /// They are guessed from the rows.
+    Guessed,
+    /// They are guessed, because the built-in benchmark of this name recognises the rows but cannot read them.
+    GuessedDespite(String),
+    /// They are those of the built-in benchmark of this name.
+    Extended(String),
+}
+
+/// A benchmark cannot be drafted.
+#[derive(Debug, thiserror::Error)]
+pub enum DraftError {
+    /// The rows cannot be read.
+    #[error(transparent)]
+    Rows(#[from] DatasetError),
+    /// The draft is not a valid `benchmark.toml`.
+    #[error(transparent)]
+    Manifest(#[from] BenchmarkError),
 }
 
 /// The first rows of a file, of which there is at least one.
@@ -81,12 +111,24 @@ struct FieldGuesses<'r> {
 
 impl BenchmarkDraft {
     /// Drafts a benchmark for the rows in `path`. `name` is the path of that file within the benchmark's directory.
+    /// `named` is the built-in benchmark that the user wants to extend.
     ///
     /// # Errors
-    /// Fails if the file is unreadable or has no rows.
-    pub fn from_file(path: &Path, name: &str) -> Result<Self, DatasetError> {
+    /// Fails if the file is unreadable or has no rows, or if `named` cannot read them.
+    pub fn from_file(path: &Path, name: &str, named: Option<&Benchmark>) -> Result<Self, DraftError> {
         let rows = FirstRows::read(path)?;
         let guesses = FieldGuesses::new(&rows);
+        if let Some(benchmark) = named {
+            return extension::draft(benchmark, path, name, &guesses);
+        }
+
+        let mut rules = DraftRules::Guessed;
+        if let Some(benchmark) = rows.recognised_by() {
+            if let Ok(draft) = extension::draft(benchmark, path, name, &guesses) {
+                return Ok(draft);
+            }
+            rules = DraftRules::GuessedDespite(benchmark.name.clone());
+        }
 
         let mut missing = Vec::new();
         if guesses.statement.is_none() {
@@ -98,7 +140,9 @@ impl BenchmarkDraft {
 
         Ok(Self {
             candidates: guesses.candidates(name),
+            rules,
             missing,
+            uncounted: Vec::new(),
             unscored: guesses.unscored(),
             has_only_public_tests: !guesses.tests.is_empty()
                 && guesses.tests.iter().all(|test| test.is_public),
@@ -174,6 +218,25 @@ impl<'r> FieldGuesses<'r> {
         candidates
     }
 
+    fn id(&self) -> Option<&'r str> {
+        self.rows.named(IDS).find(|name| self.rows.is_id(name))
+    }
+
+    /// Returns a value of the key `solution` for each form of each possible solution, the most likely first.
+    fn solution_sources(&self) -> Vec<String> {
+        let mut sources = Vec::new();
+        for solution in &self.solutions {
+            for form in self.solution_forms(solution) {
+                sources.push(match (*form, self.statement) {
+                    ("continued", Some(statement)) => format!("{{{{ {statement} }}}}{{{{ {solution} }}}}"),
+                    ("fenced", _) => format!("{{{{ {solution} | code }}}}"),
+                    _ => (*solution).to_owned(),
+                });
+            }
+        }
+        sources
+    }
+
     /// Returns the ways in which a field might give the solution, the most likely first.
     fn solution_forms(&self, solution: &str) -> &'static [&'static str] {
         let text = self.rows.first_text(solution);
@@ -233,7 +296,7 @@ impl<'r> FieldGuesses<'r> {
             pair => self.pair,
             unscored => self.unscored(),
             wrong => rows.in_any_row(WRONG_SOLUTIONS).next(),
-            id => rows.named(IDS).find(|name| rows.is_id(name)),
+            id => self.id(),
             has_list => code_field.is_some_and(is_list),
         }
     }
@@ -268,6 +331,12 @@ impl FirstRows {
 
     fn first(&self) -> &JsonObject {
         &self.0[0]
+    }
+
+    /// Returns the built-in benchmark that recognises the rows. The layout of training sets fits too many to count.
+    fn recognised_by(&self) -> Option<&'static Benchmark> {
+        let layout = LayoutChoice::default().layout_of(self.first())?;
+        Benchmark::with_layout(&layout).filter(|_| !layout.mapping.is_nested())
     }
 
     /// Returns the fields of all rows, in the order in which they first appear.

@@ -2,7 +2,7 @@
 
 mod problem;
 mod unpack;
-mod unused_tests;
+pub(crate) mod unused_tests;
 
 use std::collections::HashSet;
 use std::hash::BuildHasher as _;
@@ -63,7 +63,7 @@ impl LoadedDataset {
     }
 
     fn find_suggested(&self) -> Option<&'static Benchmark> {
-        if self.info.layout.is_custom() || self.info.layout.is_only_suggested {
+        if self.info.layout.mapping.is_custom || self.info.layout.is_only_suggested {
             return None;
         }
 
@@ -302,7 +302,7 @@ pub(crate) fn list_paths(
     Ok(LoadedDataset {
         paths: paths.to_vec(),
         doubts,
-        unused_tests: unused_tests::find(&loaded),
+        unused_tests: unused_tests::find(&loaded, choice.benchmark),
         purpose: choice.purpose,
         ..loaded
     })

@@ -17,11 +17,14 @@ const EXAMPLES: &str = "example sample given";
 const HIDDEN: &str = "hidden private invisible";
 
 /// A guess at one entry of `tests`.
+#[derive(Clone)]
 pub(crate) struct TestGuess {
     pub(crate) field: String,
     pub(crate) key: &'static str,
     pub(crate) value: String,
     pub(crate) is_public: bool,
+    /// Whether the tests can run as plain scripts, as those that do not count must.
+    pub(crate) is_script: bool,
     /// Whether the field has examples, which papers give to their methods, and leave out of their scores.
     pub(crate) is_unscored: bool,
     pub(crate) is_optional: bool,
@@ -44,6 +47,7 @@ impl TestGuess {
             key,
             value,
             is_public,
+            is_script,
             is_unscored: is_public && is_script && has_part(name, EXAMPLES),
             is_optional: false,
         })

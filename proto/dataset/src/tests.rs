@@ -4,6 +4,7 @@
 
 mod as_written;
 mod directories;
+mod drafts;
 mod extended;
 mod functions;
 mod fuzz;

@@ -251,6 +251,25 @@ fn faulty_examples_reach_the_method_but_not_the_score() {
 }
 
 #[test]
+fn advised_draft_keeps_the_verdicts_and_the_prompt() {
+    let place = place_with_fields(&json!({
+        "sample_io": ["assert size(1) == 7"], "more_tests": ["assert size(2) == 7"],
+    }));
+    let server = answering(&format!("{ABSOLUTE}\n\nassert size(-2) == -2"));
+
+    let built_in = run_words(&place, &server, "--benchmark humaneval", 0);
+    assert_has(&built_in.stdout, "(1/1)");
+    follow_advice(&place, &built_in.stderr);
+
+    let drafted = run_words(&place, &server, "--benchmark my-benchmark --output-dir other", 0);
+    assert_has(&drafted.stdout, "(1/1)");
+    assert_has(&drafted.stderr, "`more_tests` do not count");
+    assert!(!drafted.stderr.contains("sample_io"), "{}", drafted.stderr);
+    let requests = server.requests();
+    assert_eq!(requests[0].body, requests[1].body);
+}
+
+#[test]
 fn refused_row_names_the_command_that_reads_it() {
     let place = place_with_fields(&json!({
         "task_id": null, "name": "a", "language": "py", "stop_tokens": [], "canonical_solution": "#include <cmath>",

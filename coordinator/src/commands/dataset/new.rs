@@ -7,7 +7,8 @@ use std::process::Command;
 
 use anyhow::{Context as _, bail};
 use clap::Args;
-use roundhouse_dataset::draft::BenchmarkDraft;
+use roundhouse_dataset::Benchmark;
+use roundhouse_dataset::draft::{BenchmarkDraft, DraftError, DraftRules};
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::shell::shell_path;
@@ -16,6 +17,8 @@ use roundhouse_text::quote::quoted;
 use crate::client::table::print;
 use crate::console::exit_code::{self, WithHint as _};
 use crate::console::messages::{hint, note, warning};
+use crate::message_list::MessageList;
+use crate::spec::benchmark::BenchmarkChoice;
 
 /// The number of problems on which each candidate for a draft is tried.
 const PROBLEMS_TRIED: &str = "4";
@@ -29,6 +32,9 @@ pub struct NewArgs {
     /// A file with one problem in each row: JSON Lines, JSON, CSV, Parquet or Arrow. It is copied unless it is in DIR
     #[arg(long, value_name = "FILE")]
     problems: PathBuf,
+    /// The built-in benchmark whose rules the draft keeps, as `NAME` or `NAME:VARIANT`; by default the one that recognises the rows
+    #[arg(long, value_name = "NAME")]
+    benchmark: Option<String>,
 }
 
 /// How many solutions a candidate was tried on, and how many of them passed.
@@ -40,7 +46,11 @@ struct Trial {
 
 /// Writes the draft, and prints the paths of the new files.
 pub fn run(args: &NewArgs) -> anyhow::Result<()> {
-    let NewArgs { directory, problems } = args;
+    let NewArgs {
+        directory,
+        problems,
+        benchmark,
+    } = args;
     let file = problems
         .canonicalize()
         .with_context(|| format!("read `{}`", problems.display()))?;
@@ -62,7 +72,12 @@ pub fn run(args: &NewArgs) -> anyhow::Result<()> {
             .hint("name one file; the draft can list more of them later"));
         }
     };
-    let draft = BenchmarkDraft::from_file(problems, name)?;
+    let named = benchmark.as_deref().map(built_in).transpose()?;
+    let draft = match BenchmarkDraft::from_file(problems, name, named) {
+        // Only the inner error has a hint.
+        Err(DraftError::Rows(error)) => return Err(error.into()),
+        draft => draft?,
+    };
 
     let manifest = directory.join("benchmark.toml");
     let copy = inside.is_none().then(|| directory.join(name));
@@ -83,6 +98,16 @@ pub fn run(args: &NewArgs) -> anyhow::Result<()> {
     }
     create(&manifest, |new| new.write_all(draft.candidates[0].as_bytes()))?;
 
+    match &draft.rules {
+        DraftRules::Guessed => {}
+        DraftRules::GuessedDespite(name) => {
+            note!(
+                "the rows look like those of `{name}`, which cannot read them, so the draft has rules of its own"
+            );
+        }
+        DraftRules::Extended(name) => note!("the draft keeps the rules of `{name}`"),
+    }
+
     if draft.missing.is_empty() {
         keep_best(&manifest, &draft.candidates)?;
     } else {
@@ -95,6 +120,12 @@ pub fn run(args: &NewArgs) -> anyhow::Result<()> {
     for field in &draft.unscored {
         note!(
             "the tests in {} are public, and do not count for the score; to count them, remove `scored = false`",
+            quoted(field)
+        );
+    }
+    for field in &draft.uncounted {
+        note!(
+            "the tests in {} are not used, since they could change verdicts; to count them, remove the `#` before their entry",
             quoted(field)
         );
     }
@@ -111,6 +142,18 @@ pub fn run(args: &NewArgs) -> anyhow::Result<()> {
         "to see what a model will be asked, run `coordinator dataset show --benchmark {directory} --prompt`"
     );
     Ok(())
+}
+
+/// Resolves the value of `--benchmark`.
+fn built_in(text: &str) -> anyhow::Result<&'static Benchmark> {
+    let choice = BenchmarkChoice::parse(text, &mut MessageList::default())?;
+    if choice.directory.is_some() {
+        return Err(
+            exit_code::usage("a draft can only start from a built-in benchmark")
+                .hint("to change a benchmark of your own, edit its `benchmark.toml`"),
+        );
+    }
+    Ok(choice.benchmark)
 }
 
 /// Verifies the first problems with each candidate, and leaves the one in `manifest` whose solutions pass most often.

@@ -9,8 +9,9 @@ use roundhouse_proto::Digest;
 use roundhouse_text::quote::quoted;
 use toml::Spanned;
 
-use super::BenchmarkError;
 use super::error::ManifestError;
+use super::extension::INHERITED;
+use super::{Benchmark, BenchmarkError};
 use crate::utf16;
 
 /// The file that describes a benchmark.
@@ -37,6 +38,8 @@ pub(super) struct BenchmarkFiles {
     pub(super) texts: BTreeMap<String, String>,
     /// The name of the variant that the templates are compiled for.
     pub(super) variant: Option<String>,
+    /// The built-in benchmark that the key `extends` names.
+    pub(super) extended: Option<&'static Benchmark>,
 }
 
 #[derive(Clone, Debug)]
@@ -51,6 +54,7 @@ impl BenchmarkFiles {
             place,
             texts: BTreeMap::new(),
             variant: None,
+            extended: None,
         }
     }
 
@@ -73,12 +77,27 @@ impl BenchmarkFiles {
         }
     }
 
+    /// Returns the extended benchmark, if `key` is inherited from it.
+    pub(super) fn origin_of<T>(&self, key: &Spanned<T>) -> Option<&'static Benchmark> {
+        self.extended.filter(|_| key.span() == INHERITED)
+    }
+
+    /// Returns the value of `variant` in templates. Inherited templates know only the variants of their own benchmark.
+    pub(super) fn template_variant(&self) -> Option<&str> {
+        let name = self.variant.as_deref()?;
+        let is_known = self
+            .extended
+            .is_none_or(|extended| extended.variants.named(name).is_some());
+        is_known.then_some(name)
+    }
+
     /// Hashes every file that has been read so far, for the layout with this index.
     pub(super) fn digest_for_layout(&self, index: usize) -> Digest {
         let Self {
             place,
             texts,
             variant,
+            extended,
         } = self;
         let directory = match place {
             FileSource::BuiltIn(name) => Path::new(name),
@@ -86,6 +105,7 @@ impl BenchmarkFiles {
         };
         let digests: Vec<(&String, Digest)> = texts
             .iter()
+            .chain(extended.iter().flat_map(|extended| extended.files()))
             .map(|(name, text)| (name, Digest::compute(text.as_bytes())))
             .collect();
 
@@ -122,7 +142,14 @@ impl BenchmarkFiles {
 
     /// Returns the text of the file `name`, which the manifest references at `key`.
     pub(super) fn named_by<T>(&mut self, key: &Spanned<T>, name: &str) -> Result<String, ManifestError> {
-        let text = self.text(name);
+        let text = match self.origin_of(key) {
+            Some(extended) => extended
+                .files()
+                .get(name)
+                .cloned()
+                .ok_or(io::ErrorKind::NotFound.into()),
+            None => self.text(name),
+        };
         text.map_err(|error| ManifestError::at(key, format!("read {}: {error}", quoted(name))))
     }
 }

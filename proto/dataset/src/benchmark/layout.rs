@@ -53,6 +53,7 @@ pub struct RowLayout {
     pub environment: Option<PythonEnvironment>,
     /// Whether a run checks the reference solutions and lists the problems for which they fail.
     pub checks_references: bool,
+    is_custom: bool,
     counts_harness_idioms: bool,
     harness_revision: u32,
     scores: BTreeMap<String, Vec<Tier>>,
@@ -95,7 +96,8 @@ pub(crate) struct RowMapping {
     pub(crate) separation: Option<TestSeparation>,
     /// How a base model is prompted. If None, the default prompt is used.
     pub(crate) base: Option<BaseRules>,
-    /// Whether the benchmark is user-defined. If so, its tests and field names are checked for common mistakes.
+    /// Whether the benchmark is user-defined, and extends no built-in one. If so, its tests and field names are checked
+    /// for common mistakes.
     pub(crate) is_custom: bool,
     /// The paths of the data files of each row, and of all rows, within `directory`.
     pub(crate) files: Option<TextSource>,
@@ -114,6 +116,8 @@ pub(crate) struct TestSource {
     pub(crate) is_optional: bool,
     /// False for public tests that only methods run.
     pub(crate) is_scored: bool,
+    /// Whether a user wrote this entry.
+    pub(crate) is_custom: bool,
     /// The hint to show the user if a row lacks the field.
     pub(crate) if_missing: Option<String>,
 }
@@ -192,12 +196,12 @@ impl RowLayout {
 
     /// Whether the benchmark is a user's or a training set, whose tests nobody may have checked.
     pub fn is_unchecked(&self) -> bool {
-        (self.mapping.is_custom || self.mapping.is_nested()) && self.packages.is_none()
+        (self.is_custom || self.mapping.is_nested()) && self.packages.is_none()
     }
 
     /// Whether the benchmark is a user's, and not built in.
     pub fn is_custom(&self) -> bool {
-        self.mapping.is_custom
+        self.is_custom
     }
 
     /// Whether its problems are meant to have tests that are not public.
@@ -239,11 +243,19 @@ impl RowLayout {
     /// fields that can supply one part.
     pub(crate) fn optional_fields(&self) -> Vec<Vec<&str>> {
         let mapping = &self.mapping;
-        if !mapping.is_custom || mapping.is_nested() {
+        if mapping.is_nested() {
             return Vec::new();
         }
 
-        let tests = mapping.tests.iter().map(TestSource::fields);
+        let tests = mapping
+            .tests
+            .iter()
+            .filter(|test| test.is_custom)
+            .map(TestSource::fields);
+        if !mapping.is_custom {
+            return tests.filter(|names| !names.is_empty()).collect();
+        }
+
         let solutions = mapping.solution.iter().chain(&mapping.incorrect_solution);
         let single_fields = mapping.fields.plain().chain(mapping.fields.date.as_deref());
 

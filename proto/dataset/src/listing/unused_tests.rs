@@ -7,12 +7,25 @@ use roundhouse_proto::Tier;
 use roundhouse_proto::run::benchmark::{TestsRemedy, UnusedTests};
 
 use super::LoadedDataset;
+use crate::Benchmark;
 use crate::error::draft_command;
 use crate::test_fields::{TestGuess, has_content, is_copy, sounds_like_tests};
 use crate::value::FieldProjection;
 
+/// Returns the unused fields, each with its remedy. `named` is the benchmark that the user chose.
+pub(super) fn find(loaded: &LoadedDataset, named: Option<&Benchmark>) -> Vec<UnusedTests> {
+    let describe = |(path, guess): (&Path, TestGuess)| UnusedTests {
+        field: guess.field.clone(),
+        public: guess.is_public,
+        remedy: remedy(loaded, named, path, guess),
+    };
+    guesses(loaded).into_iter().map(describe).collect()
+}
+
+/// Guesses the tests in each unused field, and returns the guess with the first file that has such tests.
+///
 /// Reads rows only until each unknown field with a likely name has shown a value, and has differed from the known ones.
-pub(super) fn find(loaded: &LoadedDataset) -> Vec<UnusedTests> {
+pub(crate) fn guesses(loaded: &LoadedDataset) -> Vec<(&Path, TestGuess)> {
     let known = loaded.info.layout.known_fields();
     let mut undecided: BTreeSet<&str> = loaded
         .fields
@@ -41,11 +54,7 @@ pub(super) fn find(loaded: &LoadedDataset) -> Vec<UnusedTests> {
                     && let Some(guess) = TestGuess::new(name, value, is_joined)
                     && !repeats_known_field(loaded, name, &known)
                 {
-                    unused.push(UnusedTests {
-                        field: name.clone(),
-                        public: guess.is_public,
-                        remedy: remedy(loaded, &file.path, guess),
-                    });
+                    unused.push((file.path.as_path(), guess));
                 }
             }
         }
@@ -77,11 +86,18 @@ fn repeats_known_field(loaded: &LoadedDataset, name: &str, known: &BTreeSet<&str
     true
 }
 
-fn remedy(loaded: &LoadedDataset, path: &Path, mut guess: TestGuess) -> TestsRemedy {
+fn remedy(
+    loaded: &LoadedDataset,
+    named: Option<&Benchmark>,
+    path: &Path,
+    mut guess: TestGuess,
+) -> TestsRemedy {
     let layout = &loaded.info.layout;
     if layout.is_custom() {
-        // All public entries must agree on whether they count.
-        if let Some(public) = layout.mapping.tests.iter().find(|test| test.tier == Tier::Public) {
+        // All public entries must agree on whether they count, unless the benchmark extends a built-in one.
+        if layout.mapping.is_custom
+            && let Some(public) = layout.mapping.tests.iter().find(|test| test.tier == Tier::Public)
+        {
             guess.is_unscored = guess.is_public && !public.is_scored;
         }
         return TestsRemedy::Entry(guess.to_toml());
@@ -95,6 +111,14 @@ fn remedy(loaded: &LoadedDataset, path: &Path, mut guess: TestGuess) -> TestsRem
         {
             TestsRemedy::Benchmark(benchmark.name.clone())
         }
-        Some(_) | None => TestsRemedy::Draft(draft_command(path)),
+        Some(_) | None => {
+            // By itself, a draft knows nothing of the user's choice, and does not extend the layout of training sets.
+            let training = Benchmark::with_layout(layout).filter(|_| layout.mapping.is_nested());
+            let command = draft_command(path);
+            TestsRemedy::Draft(match named.or(training) {
+                Some(benchmark) => format!("{command} --benchmark {}", benchmark.full_name()),
+                None => command,
+            })
+        }
     }
 }

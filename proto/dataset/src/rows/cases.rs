@@ -191,6 +191,7 @@ struct TestOrigin<'a> {
     /// Empty for the row itself.
     field: &'a str,
     tier: Tier,
+    is_custom: bool,
 }
 
 /// Collects the tests of a row from all of its sources.
@@ -221,6 +222,7 @@ impl TestReader<'_> {
         let origin = TestOrigin {
             field,
             tier: source.tier,
+            is_custom: source.is_custom,
         };
 
         match &source.form {
@@ -322,7 +324,7 @@ impl TestReader<'_> {
 
         let is_python = self.joined.is_none();
         // A built-in benchmark with a harness gives its tests to that, and writes all other code itself.
-        let is_built_in = !self.mapping.is_custom && !self.mapping.is_nested();
+        let is_built_in = !origin.is_custom && !self.mapping.is_nested();
         let is_checked = is_python && (!is_built_in || self.mapping.harness.is_empty());
         let is_called = is_built_in && self.defines_called_function(code);
         let needs_own_check = is_checked && !is_called;
@@ -411,7 +413,7 @@ impl TestReader<'_> {
         input_names: &[String],
         output_names: &[String],
     ) -> Result<(), RowError> {
-        let TestOrigin { field, tier } = origin;
+        let TestOrigin { field, tier, .. } = origin;
         self.take_function(&mut lists, field)?;
 
         let (input_name, inputs) = take_list(&mut lists, field, input_names)?;

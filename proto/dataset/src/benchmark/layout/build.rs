@@ -119,6 +119,7 @@ fn layout(
         round_cpu_ms_max: judging.round_time_limit.as_ref().map(time_limit_ms).transpose()?,
         examples: examples::read(&manifest.variants, files)?,
         packages: manifest.packages.clone(),
+        is_custom: files.directory().is_some(),
         has_own_time_limit,
         has_own_memory_limit,
         preamble: preamble(judging, files)?,
@@ -148,7 +149,7 @@ fn recognition(keys: &LayoutKeys, files: &BenchmarkFiles) -> Result<Option<(Temp
 
 fn condition(key: &SpannedString, files: &BenchmarkFiles) -> Result<Template, ManifestError> {
     let when = Template::condition(key.get_ref()).map_err(|reason| ManifestError::at(key, reason))?;
-    Ok(when.with_variant(files.variant.as_deref()))
+    Ok(when.with_variant(files.template_variant()))
 }
 
 fn mapping(
@@ -185,7 +186,7 @@ fn mapping(
         call: call(&keys.judging, files)?,
         separation: keys.judging.separate.map(TestSeparation::from),
         base: base.map(|keys| base_rules(keys, files)).transpose()?,
-        is_custom: files.directory().is_some(),
+        is_custom: files.directory().is_some() && files.extended.is_none(),
         files: optional(fields.files.as_ref(), files)?,
         common_files,
         directory: files.directory().map(Into::into).unwrap_or_default(),
@@ -229,7 +230,8 @@ fn tests(keys: &LayoutKeys, files: &mut BenchmarkFiles) -> Result<Vec<TestSource
         tests.push(test);
     }
 
-    if tests.iter().any(|test| !test.is_scored) {
+    // An extended benchmark brings tests that count, and its public ones must go on counting.
+    if files.extended.is_none() && tests.iter().any(|test| !test.is_scored) {
         let lowest_scored = tests
             .iter()
             .filter(|test| test.is_scored)
@@ -258,6 +260,7 @@ fn test(entry: &Spanned<TestKeys>, files: &mut BenchmarkFiles) -> Result<TestSou
 
     Ok(TestSource {
         is_scored,
+        is_custom: files.directory().is_some() && files.origin_of(entry).is_none(),
         tier: keys.tier.unwrap_or(Tier::Private),
         field: keys.field.clone().or_else(|| keys.each.clone()),
         form,
@@ -472,7 +475,7 @@ fn template<T>(
         return Ok(None);
     };
     let template = compiled.map_err(|reason| ManifestError::at(key, reason))?;
-    Ok(Some(template.with_variant(files.variant.as_deref())))
+    Ok(Some(template.with_variant(files.template_variant())))
 }
 
 /// Reads a Python file and ensures that it ends with a newline, so that more code can be appended.
