@@ -47,6 +47,6 @@ pub(crate) use offered::OfferedMethods;
 pub use process::WITHHELD_VARIABLE;
 pub use reads::MethodPlace;
 pub(crate) use reads::SubmittedSource;
-pub use rounds::LOG_HEADING;
+pub use rounds::{EMPTY_LOG, LOG_HEADING};
 pub use secrets::{SecretScreen, has_url_with_password, sets_secret};
 pub(crate) use stored::StoredSteps;

@@ -28,7 +28,7 @@ use roundhouse_results::model::summary::SampleOutcome;
 use roundhouse_results::sentences::EN;
 use roundhouse_text::line::one_line;
 use roundhouse_text::number;
-use roundhouse_worker::external::LOG_HEADING;
+use roundhouse_worker::external::{EMPTY_LOG, LOG_HEADING};
 use roundhouse_worker::generate::report_text;
 
 /// The maximum number of lines to show from an input, a round's test report, or stderr.
@@ -253,7 +253,8 @@ impl ProblemDetails {
         }
 
         for (round, report) in self.rounds.iter().enumerate() {
-            if let Some(log) = report.strip_prefix(LOG_HEADING) {
+            let empty_log = (report.trim_end() == EMPTY_LOG).then_some(EMPTY_LOG);
+            if let Some(log) = report.strip_prefix(LOG_HEADING).or(empty_log) {
                 let lines: Vec<String> = log.lines().map(str::to_owned).collect();
                 page += &section("the method's log", &lines);
                 continue;

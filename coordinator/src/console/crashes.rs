@@ -7,18 +7,6 @@ use roundhouse_text::line::{MESSAGE_CHARS_MAX, NAME_CHARS_MAX, one_line};
 use roundhouse_worker::external::NO_DEBUGGER;
 
 use super::messages::{hint, notice};
-use crate::request::command::TypedCommand;
-use crate::request::options::FlagValues;
-
-/// The flags that a run of one sample cannot have.
-const FLAGS_OF_SEVERAL_SAMPLES: [&str; 6] = [
-    "against-sampling",
-    "baseline-samples",
-    "limit",
-    "samples",
-    "subset",
-    "subset-seed",
-];
 
 /// A sample whose method has crashed or timed out.
 pub struct SampleCrash {
@@ -27,6 +15,7 @@ pub struct SampleCrash {
     /// The problem's id in the data set.
     source_id: String,
     is_at_breakpoint: bool,
+    lacks_parts: bool,
 }
 
 /// The run of such a sample.
@@ -48,6 +37,10 @@ impl SampleCrash {
             name: one_line(&problem.name, NAME_CHARS_MAX),
             source_id: one_line(&problem.source_id, NAME_CHARS_MAX),
             is_at_breakpoint: failure.message.contains(NO_DEBUGGER),
+            lacks_parts: ["question", "starter_code", "difficulty"].iter().any(|name| {
+                let missing = format!("'Problem' object has no attribute '{name}'");
+                failure.message.contains(&missing)
+            }),
         })
     }
 
@@ -65,6 +58,14 @@ impl SampleCrash {
             run.dir,
             self.name
         );
+        if self.lacks_parts {
+            hint!(
+                "a run, a coordinator or a worker of release 0.7 has only the problem's `statement`; upgrade all of \
+                 them, and start a new run"
+            );
+            return;
+        }
+
         if run.keeps_replies {
             hint!("mend the method and repeat your command; the replies that you have paid for are reused");
         } else {
@@ -78,21 +79,8 @@ impl SampleCrash {
         }
     }
 
-    /// Returns the command that runs only this problem, if it has reached a breakpoint. `flags` are those of its run.
-    pub fn debugging_command(&self, flags: &FlagValues) -> Option<TypedCommand> {
-        // A resumed run has no flags that would start another.
-        if !self.is_at_breakpoint || flags.contains_key("resume") {
-            return None;
-        }
-
-        let mut command = TypedCommand {
-            words: vec!["coordinator".to_owned(), "run".to_owned()],
-            flags: flags.clone(),
-        };
-        command
-            .flags
-            .retain(|name, _| !FLAGS_OF_SEVERAL_SAMPLES.contains(&name.as_str()));
-        command.set("ids", &self.source_id);
-        Some(command)
+    /// Returns the problem's id in the data set, if the sample has reached a breakpoint.
+    pub fn problem_at_breakpoint(&self) -> Option<&str> {
+        self.is_at_breakpoint.then_some(&self.source_id)
     }
 }

@@ -252,6 +252,39 @@ fn ctrl_c_leaves_the_debugger() {
 }
 
 #[test]
+fn quitting_the_debugger_gives_no_score() {
+    let place = place_with_function(1, WITH_BREAKPOINT);
+    let server = answering(RIGHT);
+
+    let ran = at_terminal(&place, &run_command(&server, ""), &[["(Pdb) ", "q\n"]]);
+
+    assert_eq!(ran.code, Some(3), "{ran:#?}");
+    assert_has(&errors(&place)[0], "you have left the debugger");
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn resumed_run_copies_the_source_that_has_its_score() {
+    let source = "import steps\ndef solve(problem): return steps.solve(problem)";
+    let place = place_with_function(1, source);
+    fs::write(place.path().join("steps.py"), HANGING).unwrap();
+    let server = answering(RIGHT);
+    let command = format!(
+        "set -m; {} & until test -e hanging; do kill -0 $! || exit; sleep 0.1; done; kill -INT $!; wait $!",
+        run_command(&server, "")
+    );
+    let interrupted = at_terminal(&place, &command, &[]);
+
+    let mended = "def solve(problem): return problem.ask('my prompt')";
+    fs::write(place.path().join("steps.py"), mended).unwrap();
+    let resumed = place.shell(hinted(&interrupted.stdout, "resume the run with"));
+
+    assert_eq!(resumed.code, Some(0), "{resumed:#?}");
+    let copy = fs::read_to_string(place.run_dir().join("method_source/steps.py")).unwrap();
+    assert_eq!(copy, mended);
+}
+
+#[test]
 #[ignore = "slow tier"]
 fn clock_runs_outside_the_debugger() {
     let source = "import time\ndef solve(problem):\n    try: input()\n    except EOFError: breakpoint()\n    time.sleep(600)";

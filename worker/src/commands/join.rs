@@ -432,7 +432,7 @@ fn spawn_exit_conditions(
 
     tasks.spawn(leaving::on_signal(
         Arc::clone(link),
-        method_host,
+        async move { method_host.stop_methods().await },
         signals,
         stop_timeout,
     ));

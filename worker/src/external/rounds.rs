@@ -15,6 +15,8 @@ const REPORTED_MAX: usize = 50;
 pub(super) const LOG_CHARS_MAX: usize = 64 << 10;
 /// How the report of a method's last round begins, if the method has a log.
 pub const LOG_HEADING: &str = "The method's standard error:\n";
+/// That report if it has none.
+pub const EMPTY_LOG: &str = "The method wrote nothing to standard error.";
 
 /// The rounds of one sample, from this attempt and earlier ones.
 #[derive(Debug, Default)]
@@ -60,7 +62,7 @@ impl MethodRounds {
         self.reached = self.reached.max(last_stored);
 
         let report = if stderr.is_empty() {
-            "The method wrote nothing to standard error.".to_owned()
+            EMPTY_LOG.to_owned()
         } else {
             format!("{LOG_HEADING}{}", last_chars(stderr, LOG_CHARS_MAX))
         };

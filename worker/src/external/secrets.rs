@@ -12,8 +12,12 @@ use crate::llm::key::{ApiKey, KeyFile};
 
 /// A shorter value, such as `EMPTY`, would be found in harmless files.
 const SECRET_CHARS_MIN: usize = 16;
+/// How much of an escape sequence, such as `\u001b` or `%20`, can stick to the beginning of a key.
+const ESCAPE_CHARS_MAX: usize = 5;
 /// The end of the first line of a private key in the PEM format.
 const PRIVATE_KEY_MARK: &str = "PRIVATE KEY-----";
+/// The names of settings that hold a secret, although the same words are harmless elsewhere.
+const OTHER_SECRET_SETTINGS: [&str; 3] = ["authorization", "pass", "passwd"];
 /// The values of a setting that hold no secret.
 const EMPTY_VALUES: [&str; 7] = ["true", "false", "null", "~", "\"\"", "''", "[]"];
 
@@ -82,9 +86,12 @@ fn secrets_in_line(line: &str) -> impl Iterator<Item = Range<usize>> {
 
     find_keys(line).filter(move |key| {
         let before = &line[searched_to..key.start];
-        has_name = has_name || is_secret_name(before) || before.contains("Bearer ");
+        let is_header = before.contains("Bearer") || before.to_ascii_lowercase().contains("authorization");
+        has_name = has_name || is_secret_name(before) || is_header;
         searched_to = key.end;
-        has_name || has_vendor_key(&line[key.clone()])
+
+        let mut starts = key.start..=key.start + ESCAPE_CHARS_MAX;
+        has_name || starts.any(|start| has_vendor_key(&line[start..key.end]))
     })
 }
 
@@ -111,7 +118,10 @@ fn is_secret_setting(before: &str, after: &str) -> bool {
     let is_in_name = |c: char| c.is_ascii_alphanumeric() || "_-.".contains(c);
     let before = before.trim_end_matches([' ', '\t', '"', '\'']);
     let name = before.rsplit(|c| !is_in_name(c)).next().unwrap_or_default();
-    if !is_secret_name(name) && !name.eq_ignore_ascii_case("authorization") {
+    let is_other_word = OTHER_SECRET_SETTINGS
+        .iter()
+        .any(|word| name.eq_ignore_ascii_case(word));
+    if !is_secret_name(name) && !is_other_word {
         return false;
     }
 
@@ -191,6 +201,8 @@ mod tests {
         for (line, masked) in [
             ("using our-own-key now", "using *** now"),
             ("sk-RANDOM", "***"),
+            ("'a\\nsk-RANDOM' \u{1b}[31msk-RANDOM", "'a\\***' \u{1b}[***"),
+            ("{'Authorization': 'RANDOM'}", "{'Authorization': '***'}"),
             (
                 "{'api_keys': ['RANDOM', 'RANDOM']}",
                 "{'api_keys': ['***', '***']}",

@@ -28,6 +28,9 @@ use super::testing::{TestRun, TestRunKey};
 use crate::generate::{RoundTests, SessionPort, SessionTask};
 use crate::llm::{CallError, LanguageModel, ModelReply, SessionInterruption};
 
+/// The most that one wait counts against a method's timeout, if the worker shares the terminal.
+const TERMINAL_STEP: Duration = Duration::from_millis(250);
+
 /// The maximum number of calls in flight for one sample. It bounds what a crash wastes.
 const PARALLEL_CALLS_MAX: u32 = 16;
 /// All attempts of a sample together may make this many times the calls of one. Only a method that is not deterministic
@@ -166,6 +169,12 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
             // The method's clock stops while it waits for rate limits, for busy sandboxes, or for the user of a debugger.
             let awaits_call = self.calls_in_flight > 0 || !self.call_steps.is_empty();
             let is_own_time = !awaits_call && self.test_step.is_empty() && self.debuggers.is_empty();
+            // Ctrl-Z suspends a worker that shares the terminal, so such a worker counts time only in short steps.
+            let step = if self.terminal.is_some() {
+                TERMINAL_STEP
+            } else {
+                Duration::MAX
+            };
             let mut since = Instant::now();
             tokio::select! {
                 biased;
@@ -174,7 +183,7 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
                 Some(()) = self.debuggers.next() => {}
                 output = &mut end => return Ok(output),
                 () = until_true(is_exiting) => return Err(SessionStop::WorkerExit),
-                () = tokio::time::sleep(time_left), if is_own_time => {}
+                () = tokio::time::sleep(time_left.min(step)), if is_own_time => {}
                 Some(request) = requests.recv() => {
                     if let Some(recorder) = &mut recorder {
                         let began = Instant::now();
@@ -191,7 +200,7 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
 
             if is_own_time {
                 time_left = time_left
-                    .checked_sub(since.elapsed())
+                    .checked_sub(since.elapsed().min(step))
                     .ok_or(SessionStop::Timeout)?;
             }
         }

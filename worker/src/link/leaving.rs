@@ -11,7 +11,6 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::external::MethodHost;
 use crate::link::{Link, LinkState};
 use crate::log::print_message;
 
@@ -57,10 +56,10 @@ impl StopSignals {
 /// stored. After a second signal, all jobs are returned immediately.
 ///
 /// A worker that runs as a child process exits immediately when its parent exits or when it receives SIGTERM. It
-/// ignores Ctrl-C, which is meant for the parent. Any worker first stores the logs of the methods that it stops.
+/// ignores Ctrl-C, which is meant for the parent. Any worker first awaits `stop_methods`, which stores their logs.
 pub(crate) async fn on_signal(
     link: Arc<Link>,
-    methods: Arc<MethodHost>,
+    stop_methods: impl Future<Output = ()>,
     mut signals: StopSignals,
     limit: Duration,
 ) {
@@ -88,7 +87,7 @@ pub(crate) async fn on_signal(
     tokio::select! {
         biased;
         _ = state.wait_for(|state| *state != LinkState::Up) => {}
-        _ = tokio::time::timeout(LOGS_TIMEOUT, methods.stop_methods()) => {}
+        _ = tokio::time::timeout(LOGS_TIMEOUT, stop_methods) => {}
     }
     link.leave();
 }

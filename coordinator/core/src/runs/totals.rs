@@ -44,6 +44,11 @@ impl Coordinator {
             .collect()
     }
 
+    /// Whether all files that a run has asked for are written.
+    pub fn has_written_files(&self, run: RunId) -> bool {
+        self.pending_files.is_done(run)
+    }
+
     /// Whether a run is loaded and over, with all of its files written and none of its jobs leased.
     fn is_at_rest(&self, id: RunId) -> bool {
         let Some(run) = self.runs.get(&id) else {

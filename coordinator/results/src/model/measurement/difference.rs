@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
+use roundhouse_text::secrets::mask_label;
 use serde::Deserialize;
 
 use super::fact::edited_files;
@@ -103,6 +104,9 @@ impl Difference {
     pub(super) fn for_setting(setting: &'static Setting, aspect: Aspect, values: [&str; 2]) -> Self {
         let mut difference = Self::without_shown_values(&setting.name, aspect, values);
         difference.setting = Some(setting);
+        if setting.name == "method-arg" {
+            [difference.earlier, difference.now] = values.map(mask_label);
+        }
 
         if aspect == Aspect::Libraries {
             difference.narrow_to_changed_libraries();

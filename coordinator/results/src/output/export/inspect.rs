@@ -1,6 +1,7 @@
 //! Exports to Inspect's evaluation log (`inspect_ai.log.EvalLog`), which `inspect view` and `read_eval_log` can read.
 
 use roundhouse_proto::Usage;
+use roundhouse_text::secrets::mask_label;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -59,6 +60,11 @@ fn header(run: &ExportedRun) -> Value {
     let path = head.data_set().map(|data_set| &data_set.path);
 
     let mut metadata = json!(head.provenance);
+    if let Some(arguments) = metadata.pointer_mut("/external_method/arguments") {
+        // A mask after an escape sequence can break the JSON, which then becomes one text.
+        let masked = mask_label(&arguments.to_string());
+        *arguments = serde_json::from_str(&masked).unwrap_or_else(|_| masked.into());
+    }
     metadata["sampling"] = run.sampling().into();
     if !head.answered_by.is_empty() {
         metadata["answered_by"] = json!(head.answered_by);

@@ -57,6 +57,9 @@ const WAITING_POLL_INTERVAL: Duration = Duration::from_millis(200);
 const COUNT_EVERY: Duration = Duration::from_millis(500);
 /// In a large run, that interval is this long for each sample, because an update examines all samples.
 const COUNT_EVERY_PER_SAMPLE: Duration = Duration::from_micros(100);
+/// How long an ending run waits until the logs of its method are written.
+const LOGS_TIMEOUT: Duration = Duration::from_secs(10);
+const WRITTEN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A run in the foreground.
 pub(super) struct ForegroundRun<'a, W: Write> {
@@ -277,6 +280,10 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
         let wind_down = async {
             if let Some(workers) = workers {
                 let _ = workers.await;
+            }
+            if self.setup.method.is_some() {
+                // A stopping worker sends its methods' logs last.
+                let _ = timeout(LOGS_TIMEOUT, until_written(&server.events, self.spec.run)).await;
             }
             server.stop().await
         };
@@ -565,6 +572,13 @@ impl<W: Write> ServerObserver for ForegroundRun<'_, W> {
 
     fn print(&self, line: impl Into<Message>) {
         self.printer.print_line(line);
+    }
+}
+
+/// Waits until the run directory has all files that the core has asked for.
+async fn until_written(events: &DriverHandle, run: RunId) {
+    while events.query(move |core, _| core.has_written_files(run)).await == Some(false) {
+        tokio::time::sleep(WRITTEN_POLL_INTERVAL).await;
     }
 }
 

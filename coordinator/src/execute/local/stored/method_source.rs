@@ -35,6 +35,8 @@ pub(crate) struct SourceCopy {
     earlier_list: String,
     /// The size of each file's copy or the reason why it has none, by the file's absolute path.
     outcomes: BTreeMap<PathBuf, Result<u64, Omission>>,
+    /// The contents that the method had read when a file got its outcome.
+    known_contents: BTreeMap<PathBuf, Vec<FileContent>>,
     copied_bytes: u64,
 }
 
@@ -89,6 +91,7 @@ impl SourceCopy {
             secrets,
             earlier_list: earlier_list.unwrap_or_default(),
             outcomes: BTreeMap::new(),
+            known_contents: BTreeMap::new(),
             copied_bytes: 0,
         })
     }
@@ -171,9 +174,17 @@ impl SourceCopy {
 
     /// Copies a file if it still has one of the `contents` that the method has read.
     fn add(&mut self, path: PathBuf, contents: &[FileContent]) -> io::Result<()> {
-        if self.outcomes.contains_key(&path) {
-            return Ok(());
+        // A file that only interrupted samples have read may be edited before the run is resumed.
+        let known = self.known_contents.entry(path.clone()).or_default();
+        let is_news = contents.iter().any(|content| !known.contains(content));
+        known.extend(contents.iter().filter(|_| is_news));
+        match self.outcomes.get(&path) {
+            Some(Ok(bytes)) if is_news => self.copied_bytes -= bytes,
+            Some(Err(Omission::Changed)) if is_news => {}
+            Some(_) => return Ok(()),
+            None => {}
         }
+
         let Some(target) = self.target_of(&path) else {
             self.outcomes.insert(path, Err(Omission::Outside));
             return Ok(());
@@ -184,8 +195,10 @@ impl SourceCopy {
             Err(Omission::Changed) => self.read(&target, contents),
             source => source,
         };
-        if let Ok(source) = &source {
-            source.write(&target)?;
+        match &source {
+            Ok(source) => source.write(&target)?,
+            Err(_) if matches!(self.outcomes.get(&path), Some(Ok(_))) => fs::remove_file(&target)?,
+            Err(_) => {}
         }
 
         let outcome = source.map(|source| source.content.len() as u64);
