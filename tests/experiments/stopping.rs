@@ -147,6 +147,11 @@ fn stopped_run_takes_the_samples_of_a_larger_one() {
     let run_count = lab.fleet.runs().len();
     lab.submit("--method mine --against-sampling --baseline-samples 2 --name paper --limit 2 --wait");
     assert_eq!(lab.fleet.runs().len(), run_count);
+
+    // The replaced run is still open, and would ask for its second problem again.
+    lab.client("resume paper --budget-tokens 2000000");
+    lab.fleet.wait_for_rest();
+    assert_eq!(lab.model.calls("Double"), 3 + 3 * 2);
 }
 
 #[test]

@@ -99,9 +99,9 @@ impl OwnExperiment<'_> {
     }
 }
 
-/// Returns the runs that a later command has enlarged, with the baselines and stages that only they need. They would pay
-/// for the same problems again. `runs` has the newest first.
-pub(crate) fn enlarged_runs(runs: &[SeenRun]) -> BTreeSet<RunId> {
+/// Returns the runs that a later command has enlarged or `replaced`, with the baselines and stages that only they need. They
+/// would pay for the same problems again. `runs` has the newest first.
+pub(crate) fn enlarged_runs(runs: &[SeenRun], replaced: BTreeSet<RunId>) -> BTreeSet<RunId> {
     let baseline_of = |run: &SeenRun| run.experiment.as_ref()?.baseline;
     let is_sampling = |run: &SeenRun| {
         runs.iter()
@@ -109,7 +109,7 @@ pub(crate) fn enlarged_runs(runs: &[SeenRun]) -> BTreeSet<RunId> {
     };
     let (sampling, measured): (Vec<&SeenRun>, Vec<&SeenRun>) = runs.iter().partition(|run| is_sampling(run));
 
-    let mut enlarged = BTreeSet::new();
+    let mut enlarged = replaced;
     for (index, run) in measured.iter().enumerate() {
         if measured[..index].iter().any(|later| enlarges(later, run)) {
             enlarged.insert(run.run);

@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use anyhow::bail;
 use clap::Args;
 use roundhouse_core::limits::pricing::RunBudget;
+use roundhouse_core::run::fingerprint::{RunFingerprints, RunRelation};
 use roundhouse_core::views::status::{PauseCause, RunState};
 use roundhouse_proto::RunId;
 use roundhouse_proto::diagnostic::Diagnostic;
@@ -19,6 +20,7 @@ use crate::client::seen::SeenRun;
 use crate::client::{ControlClient, CoordinatorConnection};
 use crate::console::exit_code::{NOTHING_TO_DO, WithHint as _, nothing_to_do, usage};
 use crate::console::messages::{note, notice, suggestion};
+use crate::execute::fleet::planning::fetch_spec;
 use crate::flags::run_at::{RUN_OR_EXPERIMENT, RunAt};
 use crate::request::calls::{DollarAmount, dollars};
 
@@ -145,7 +147,7 @@ async fn resume_all(
         );
     }
 
-    let enlarged = enlarged_runs(&runs);
+    let enlarged = enlarged_runs(&runs, replaced_runs(client, &runs).await?);
     let budget_for = |run: &SeenRun| {
         if enlarged.contains(&run.run) {
             RunBudget::default()
@@ -182,6 +184,29 @@ async fn resume_all(
     Ok(code)
 }
 
+/// Returns the open runs whose place a later run with the same settings has taken. `runs` has the newest first.
+async fn replaced_runs(client: &CoordinatorConnection, runs: &[SeenRun]) -> anyhow::Result<BTreeSet<RunId>> {
+    let fingerprints = async |run| anyhow::Ok(RunFingerprints::compute(&fetch_spec(client, run).await?));
+    let method_of = |run: &SeenRun| Some(run.experiment.as_ref()?.method.clone());
+
+    let mut replaced = BTreeSet::new();
+    for (index, run) in runs.iter().enumerate().filter(|(_, run)| run.may_spend()) {
+        for later in &runs[..index] {
+            let is_alike = later.problems_n == run.problems_n
+                && later.model == run.model
+                && method_of(later) == method_of(run)
+                && !matches!(later.state, RunState::Cancelled { .. });
+            if is_alike
+                && fingerprints(later).await?.relation_to(&fingerprints(run).await?) == RunRelation::Same
+            {
+                replaced.insert(run.run);
+                break;
+            }
+        }
+    }
+    Ok(replaced)
+}
+
 async fn explain_budget_stops(
     experiment: &OwnExperiment<'_>,
     enlarged: &BTreeSet<RunId>,
@@ -204,7 +229,7 @@ async fn explain_budget_stops(
 
     if !left_paused.is_empty() {
         notice!(
-            "these runs stay paused, because a later command measures their methods on more problems: {}",
+            "these runs stay paused, because a later command has enlarged or replaced them: {}",
             left_paused.join(", ")
         );
     }
