@@ -132,6 +132,10 @@ impl<'r> PricedCalls<'r> {
     }
 }
 
+fn can_estimate(uncounted: u64, calls: u64) -> bool {
+    100 * uncounted <= ESTIMATED_PERCENT_MAX * calls
+}
+
 /// Returns the calls of a sample of `run`.
 fn calls_of<'r>(one: &Try<'r>, run: &'r RunData, prices: &Prices) -> Vec<PricedCalls<'r>> {
     let mut all: Vec<PricedCalls<'_>> = if run.spending.is_empty() {
@@ -148,9 +152,8 @@ fn calls_of<'r>(one: &Try<'r>, run: &'r RunData, prices: &Prices) -> Vec<PricedC
             .collect()
     };
 
-    // A refused prompt has no tokens to count.
-    let is_refused = one.fate == Fate::Refused || one.is_refusal();
-    all.retain(|calls| calls.counted > 0 || (calls.uncounted > 0 && !is_refused));
+    // A prompt that is always refused has no tokens to count.
+    all.retain(|calls| calls.counted > 0 || (calls.uncounted > 0 && one.fate != Fate::Refused));
     all
 }
 
@@ -189,10 +192,11 @@ impl<'r> Side<'r> {
     /// A call without a token count gets the mean of its model's calls on the same problem, or else on all problems
     /// (mean imputation).
     fn price(&mut self, prices: &Prices) {
-        let by_sample: Vec<Vec<PricedCalls<'r>>> = self
+        let mut by_sample: Vec<Vec<PricedCalls<'r>>> = self
             .tries()
             .map(|one| calls_of(one, self.runs[one.sample.stage], prices))
             .collect();
+        self.drop_frequent_refusals(&mut by_sample);
         self.count_calls(&by_sample);
         self.list_models(&by_sample, prices);
 
@@ -225,6 +229,20 @@ impl<'r> Side<'r> {
         }
     }
 
+    /// Counts refused prompts as free if they are too many to be estimated. Otherwise no cost could be compared.
+    fn drop_frequent_refusals(&self, by_sample: &mut [Vec<PricedCalls<'_>>]) {
+        let all_calls = by_sample.iter().flatten();
+        let counted: u64 = all_calls.clone().map(|calls| calls.counted).sum();
+        let uncounted: u64 = all_calls.map(|calls| calls.uncounted).sum();
+        if can_estimate(uncounted, counted + uncounted) {
+            return;
+        }
+
+        for (one, of_sample) in self.tries().zip(by_sample) {
+            of_sample.retain(|calls| calls.counted > 0 || !one.is_refusal());
+        }
+    }
+
     fn count_calls(&mut self, by_sample: &[Vec<PricedCalls<'_>>]) {
         let mut facts = self.facts;
         let mut uncounted = 0;
@@ -245,7 +263,7 @@ impl<'r> Side<'r> {
             }
         }
 
-        if 100 * uncounted <= ESTIMATED_PERCENT_MAX * facts.calls {
+        if can_estimate(uncounted, facts.calls) {
             facts.estimated_calls = uncounted;
         }
 
