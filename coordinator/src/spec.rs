@@ -31,3 +31,5 @@ pub mod survey;
 pub mod templates;
 #[cfg(feature = "local")]
 pub mod test_packages;
+mod variant_files;
+mod wording;

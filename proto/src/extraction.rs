@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use strum::{Display, EnumString, VariantArray};
 
 use crate::Language;
+use crate::WorkerFeature;
 use crate::names::expected_names;
 
 /// The rules for turning answers into programs. They apply to every problem in a run.
@@ -43,8 +44,23 @@ impl ExtractionVersion {
     pub const FOURTH: Self = Self(4);
     /// The last version that can drop the first statement of a bare program, and supplies no names from `typing`.
     pub const FIFTH: Self = Self(5);
+    /// The last version that takes one blank before a bare program for indentation.
+    pub const SIXTH: Self = Self(6);
     /// The version of new experiments, and of new runs outside an experiment.
-    pub const CURRENT: Self = Self(6);
+    pub const CURRENT: Self = Self(7);
+    /// The note on a sample whose worker lacked the run's version. Reports count it, so its wording is fixed.
+    pub const OLDER_NOTE: &str =
+        "the worker is of an older release, and has extracted the program by its own rules";
+
+    /// Returns the latest version of a worker with these features, or `None` if it names none.
+    pub fn of_worker(features: &[WorkerFeature]) -> Option<Self> {
+        Some(match features.iter().max()? {
+            newest if *newest >= WorkerFeature::ProblemParts => Self::CURRENT,
+            newest if *newest >= WorkerFeature::Checks => Self::SIXTH,
+            newest if *newest >= WorkerFeature::Packages => Self::FIFTH,
+            _ => Self::FOURTH,
+        })
+    }
 }
 
 impl Default for ExtractionVersion {

@@ -57,6 +57,8 @@ pub enum WorkerFeature {
     Checks,
     /// A model that reasons gets the limit of [`crate::token_limit`].
     LongReasoning,
+    /// A template reads the parts of a problem, or the pieces of a published wording.
+    ProblemParts,
 }
 
 impl WorkerFeature {
@@ -73,7 +75,8 @@ impl WorkerFeature {
             | Self::Protocols
             | Self::Infilling
             | Self::Checks
-            | Self::LongReasoning => Role::Gen,
+            | Self::LongReasoning
+            | Self::ProblemParts => Role::Gen,
         }
     }
 
@@ -91,6 +94,7 @@ impl WorkerFeature {
             Self::Infilling => "fill a gap in a program",
             Self::Checks => "check the files of a method, or the model",
             Self::LongReasoning => "raise the token limit for a model that reasons",
+            Self::ProblemParts => "fill a prompt with a published wording, or with the parts of a problem",
             Self::Packages => "judge by the rules of a contest package",
             Self::PackagePrograms => {
                 "run the included code, the grader or the validator of this contest package"
@@ -142,6 +146,11 @@ impl RunWorkload<'_> {
             }
             WorkerFeature::Checks => false,
             WorkerFeature::LongReasoning => session.long_reasoning_limit().is_some(),
+            WorkerFeature::ProblemParts => {
+                // An external method gets the parts in case it reads them, and fails visibly if it misses them.
+                let has_parts = self.problems.iter().any(|problem| problem.parts.is_some());
+                self.prompts.contains_key(PromptSet::PIECES) || (has_parts && session.external.is_none())
+            }
             WorkerFeature::Infilling => session.has_gaps,
             WorkerFeature::Packages => {
                 let mut comparators = self.problems.iter().filter_map(|problem| problem.comparator);
@@ -191,6 +200,8 @@ impl TaggedPart for SessionSettings {
 /// The digests of the prompt templates.
 impl TaggedPart for BTreeMap<String, Digest> {
     fn tag(&self) -> Option<&'static str> {
-        self.contains_key(PromptSet::SYSTEM).then_some(PromptSet::SYSTEM)
+        [PromptSet::PIECES, PromptSet::SYSTEM]
+            .into_iter()
+            .find(|name| self.contains_key(*name))
     }
 }

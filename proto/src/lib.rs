@@ -59,7 +59,7 @@ pub use remark::RemarkForm;
 pub use reported_model::ReportedModel;
 pub use run::judging::{CaseRules, EvaluationSettings, LimitsRule, MemoryRule, TimeRule};
 pub use run::quarantine::{KnownFault, Quarantine, QuarantineReason, QuarantinedProblem};
-pub use run::{GivenProgram, ProblemSpec};
+pub use run::{GivenProgram, ProblemParts, ProblemSpec};
 pub use session::{
     CallRules, FinalChoice, FinishReason, GenerationMethod, GenerationOutcome, ProgramRules,
     REASONING_MAX_TOKENS, RepeatRules, Sampling, SessionEvent, SessionSettings, Speaker, StopReason,

@@ -65,6 +65,20 @@ pub struct ProblemSpec {
     /// What an interactor changes in the sessions of a problem that is no package.
     #[serde(default, skip_serializing_if = "is_default")]
     pub interaction: SessionChanges,
+    /// Set if the run's method or templates can read the parts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parts: Option<Box<ProblemParts>>,
+}
+
+/// What a problem's statement is made of, and how hard the problem is. The texts are digests unless they are loaded.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProblemParts<Text = Digest> {
+    /// The statement without the starter code.
+    pub question: Text,
+    /// The code that the program starts from, as the data set has it. It is empty if there is none.
+    pub starter_code: Text,
+    /// The data set's difficulty, such as `easy`.
+    pub difficulty: Option<String>,
 }
 
 /// The part of a contest package's rules and limits that is asked. The rest belongs to the judging.

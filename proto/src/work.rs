@@ -12,6 +12,7 @@ use crate::ids::JobId;
 use crate::language::Language;
 use crate::limits::Limits;
 use crate::names::UnknownName;
+use crate::run::ProblemParts;
 use crate::run::judging::CaseRules;
 use crate::session::{SessionEvent, SessionSettings};
 use crate::task::TaskType;
@@ -93,6 +94,8 @@ pub struct GenerateWork {
     pub prompts: Option<Digest>,
     /// The base model's input. Set only together with [`SessionSettings::completion`].
     pub completion: Option<CompletionPrompt>,
+    /// The parts of the problem, if the run has stored them.
+    pub parts: Option<Box<ProblemParts>>,
 }
 
 /// How much of its limits a call has used without getting an answer.
@@ -118,6 +121,9 @@ pub struct PromptSet {
 impl PromptSet {
     /// The name of the system message template, which has no built-in counterpart.
     pub const SYSTEM: &'static str = "system";
+    /// The name of the entry, and of the variable, with the pieces of a published wording. The entry is no template, but
+    /// a JSON object of texts.
+    pub const PIECES: &'static str = "pieces";
 }
 
 /// How a test case's process is started. The variants are ordered from fastest to slowest; the slowest is also the

@@ -57,6 +57,7 @@ impl Records {
             Kind::LenientChecker => (json!({"judge": {"empty_accepted": 1}}), "accepts an empty output"),
             Kind::CutOff => (json!({"cut_off_loss": {"samples": 2}}), "at most 25.0 points"),
             Kind::NoProgram => (json!({"warnings": [{"kind": "refused", "samples": 2}]}), "the model refused"),
+            Kind::OlderExtraction => (json!({"warnings": [{"kind": "older_extraction", "samples": 2}]}), "by earlier rules"),
             Kind::JudgedDrafts => (json!({"warnings": [{"kind": "unmarked_reasoning", "samples": 2}]}), "a draft"),
             Kind::UntestedRounds => (json!({"warnings": [{"kind": "no_usable_tests", "samples": 2}]}), "no usable tests"),
             Kind::RedrawnAnswers => (json!({"samples_redrawn": 2}), "drawn again"),

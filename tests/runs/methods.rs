@@ -158,6 +158,7 @@ fn method_gets_only_public_inputs() {
     let ran = run(&place, &server, &["--model-for", "analyst=planner"], 0);
     let problem = json!({
         "statement": "Double the number.", "language": "python3", "entry_point": null, "sample": 0,
+        "question": "Double the number.", "starter_code": "", "difficulty": null,
         "public_tests": [{"input": "2\n", "output": "4\n"}], "time_limit_ms": null, "memory_limit_bytes": null,
         "model": "m", "models": {"analyst": "planner", "coder": "m", "tester": "m"},
     });

@@ -7,6 +7,8 @@ mod infilling;
 mod own_files;
 mod servers;
 mod small_runs;
+mod variant_files;
+mod wordings;
 
 use std::fs;
 

@@ -22,11 +22,12 @@ const CHANGED_RUNS: [&str; 3] = [
     "--method ./mine.sh --method-arg rounds=3 --method-calls 7 --method-timeout 77",
 ];
 /// The paths that those runs leave as they are. Other tests cover them.
-const UNCHANGED_PATHS: [&str; 15] = [
+const UNCHANGED_PATHS: [&str; 16] = [
     "/checkers",
     "/completion/infill",
     "/data_set/benchmark/environment/id",
     "/data_set/benchmark/window",
+    "/data_set/benchmark/wording",
     "/data_set/sha256",
     "/endpoint",
     "/external_method/id/function",

@@ -118,6 +118,7 @@ fn problem(position: u32, is_tested: bool) -> ProblemSpec {
         given: None,
         comparator: None,
         lacks_interactor: false,
+        parts: None,
         points_max: None,
         package: None,
         interaction: Default::default(),

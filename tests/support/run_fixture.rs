@@ -235,6 +235,7 @@ impl Fixture {
             given: None,
             comparator: None,
             lacks_interactor: false,
+            parts: None,
             points_max: None,
             package: None,
             interaction: Default::default(),

@@ -20,7 +20,7 @@ use roundhouse_proto::method_files::EditedFile;
 use roundhouse_proto::wire::{EVENTS_MAX, WIRE_INLINE_MAX};
 use roundhouse_proto::{
     Digest, EvaluationReport, ExternalMethod, Failure, FailureClass, GenerateWork, JobId, LeaseId, Payload,
-    PromptSet, Recording, ReferenceMaterial, SessionEvent, TestSet, Work,
+    ProblemParts, PromptSet, Recording, ReferenceMaterial, SessionEvent, TestSet, Work,
 };
 use roundhouse_runtime::log::Message;
 use tokio::sync::{mpsc, watch};
@@ -254,6 +254,18 @@ impl JobResources {
         let _ = self.deliver_result(job, lease, result, Vec::new()).await;
     }
 
+    async fn parts(&self, work: &GenerateWork) -> Result<Option<ProblemParts<String>>, JobStop> {
+        let Some(parts) = &work.parts else {
+            return Ok(None);
+        };
+
+        Ok(Some(ProblemParts {
+            question: self.blobs.fetch_text(parts.question).await?,
+            starter_code: self.blobs.fetch_text(parts.starter_code).await?,
+            difficulty: parts.difficulty.clone(),
+        }))
+    }
+
     /// Runs a session, from its beginning or from the last stored event of an earlier attempt.
     async fn generate(&self, job: JobId, lease: LeaseId, work: GenerateWork) -> Result<(), JobStop> {
         let statement = self.blobs.fetch_text(work.statement).await?;
@@ -270,6 +282,7 @@ impl JobResources {
 
         let task = SessionTask {
             completion,
+            parts: self.parts(&work).await?,
             ..SessionTask::for_work(&work, statement, public_cases)
         };
 

@@ -88,6 +88,7 @@ fn problems() -> Vec<(String, Option<String>)> {
 fn task(statement: &str) -> SessionTask {
     SessionTask {
         has_driver: false,
+        parts: None,
         task_type: roundhouse_proto::TaskType::Stdio,
         statement: statement.to_owned(),
         time_limit_ms: Some(2_000),

@@ -211,6 +211,7 @@ fn problem(position: u32) -> ProblemSpec {
         given: None,
         comparator: None,
         lacks_interactor: false,
+        parts: None,
         points_max: None,
         package: None,
         interaction: Default::default(),

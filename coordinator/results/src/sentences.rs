@@ -395,7 +395,10 @@ impl Texts {
 
             match setting.as_str() {
                 ProtocolDeparture::PROBLEMS => fill(words.problems, &[&run, &protocol]),
-                ProtocolDeparture::WORDING => words.wording.to_owned(),
+                _ if departure.is_own_wording() => match &departure.flag {
+                    Some(flag) => fill(words.wording_with_flag, &[&report_line(flag, MESSAGE_CHARS_MAX)]),
+                    None => words.wording.to_owned(),
+                },
                 ProtocolDeparture::PREFILL if run == "false" => words.prefill.to_owned(),
                 ProtocolDeparture::PROMPTS => fill(words.prompts, &[&run]),
                 ProtocolDeparture::CUT_OFF => fill(words.cut_off, &[&run]),
@@ -430,6 +433,7 @@ words! {
         setting "{}: {} (协议: {})" "{}: {} (protocol: {})",
         problems "题目数量: {} (协议: {})" "problems: {} (protocol: {})",
         wording "提示词: 结构与基准相同, 但不是原文措辞" "prompt: has the benchmark's structure, but not its wording",
+        wording_with_flag "提示词: 结构与基准相同, 但不是原文措辞 (可用 {} 改用原文)" "prompt: has the benchmark's structure, but not its wording (add {} for that)",
         prompts "提示词: 已用 --prompts 替换 ({})" "prompt: replaced with --prompts ({})",
         prefill "回答预填: 无 (基准会替开放权重的对话模型写出回答的开头; 可用 --prefill 开启)" "prefill: none (the benchmark begins the reply of an open chat model; add --prefill for that)",
         limit "只用了前 {} 题 (共 {} 题), 因此得分不能用来估计整个基准的得分; `--subset {}` 会随机抽题" "Only the first {} of {} problems are used, so the score does not estimate the benchmark's; `--subset {}` draws them at random",

@@ -41,6 +41,8 @@ pub struct CoordinatorAbilities {
     pub drives_comparisons: bool,
     /// Whether the coordinator and all connected generation workers can raise a token limit.
     pub allows_long_reasoning: bool,
+    /// Whether the coordinator accepts the parts of a run's problems, and the flag of a departure.
+    pub accepts_problem_parts: bool,
 }
 
 /// Returns the user's name from the environment.
@@ -70,6 +72,7 @@ impl CoordinatorConnection {
                 checks_workers: reply.checks_workers,
                 drives_comparisons: reply.drives_comparisons,
                 allows_long_reasoning: reply.allows_long_reasoning,
+                accepts_problem_parts: reply.accepts_problem_parts,
             },
             Err(ClientError::Unknown { .. }) => CoordinatorAbilities::default(),
             Err(error) => return Err(error),

@@ -111,11 +111,8 @@ fn show(name: Option<&str>, overrides: TemplateSources) -> anyhow::Result<()> {
 fn export(dir: &Path, overrides: TemplateSources) -> anyhow::Result<()> {
     std::fs::create_dir_all(dir).with_context(|| format!("create `{}`", dir.display()))?;
 
-    let sources = if overrides.is_empty() {
-        prompts::sources()
-    } else {
-        overrides
-    };
+    let is_general = overrides.is_empty();
+    let sources = if is_general { prompts::sources() } else { overrides };
     let places: Vec<(PathBuf, &str)> = sources
         .iter()
         .map(|(name, source)| (dir.join(file_name(name)), *source))
@@ -139,6 +136,11 @@ fn export(dir: &Path, overrides: TemplateSources) -> anyhow::Result<()> {
          delete",
         shell_path(dir)
     );
+    if is_general {
+        hint!(
+            "most benchmarks have a prompt of their own; to start from that, export with `--benchmark NAME`"
+        );
+    }
     Ok(())
 }
 

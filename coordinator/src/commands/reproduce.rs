@@ -10,9 +10,11 @@ use std::process::Command;
 
 use anyhow::{Context, bail};
 use clap::Args;
+use roundhouse_core::run::DataSet;
 use roundhouse_dataset::Benchmark;
 use roundhouse_dataset::bundled::{self, BUNDLED};
 use roundhouse_proto::diagnostic::Diagnostic;
+use roundhouse_proto::run::benchmark::ProtocolDeparture;
 use roundhouse_proto::shell::shell_word;
 use roundhouse_proto::{Digest, MethodId};
 use roundhouse_results::analysis::recipe::{ProgramSource, RunRecipe};
@@ -268,6 +270,17 @@ fn find_benchmark(args: &ReproduceArgs, recipe: &RunRecipe) -> anyhow::Result<Op
 
 /// Checks that the run used the default templates, so that the command needs no `--prompts`.
 fn check_usual_prompts(recipe: &RunRecipe, choice: Option<&BenchmarkChoice>) -> anyhow::Result<()> {
+    // A published wording is not at hand without a download, but the run's departures say what has replaced it.
+    if let Some(rules) = recipe.data_set.as_ref().map(DataSet::rules)
+        && rules.wording.is_some()
+    {
+        let mut departures = rules.departures.iter().flatten();
+        return match departures.find(|departure| departure.setting == ProtocolDeparture::PROMPTS) {
+            Some(replaced) => Err(other_template(&replaced.run)),
+            None => Ok(()),
+        };
+    }
+
     let protocol = if recipe.is_of_base_model {
         None
     } else {
@@ -278,13 +291,18 @@ fn check_usual_prompts(recipe: &RunRecipe, choice: Option<&BenchmarkChoice>) -> 
 
     for (name, digest) in &recipe.prompts {
         if usual.get(name) != Some(digest) {
-            return Err(usage(format!(
-                "the run had another prompt template `{name}` than this program"
-            ))
-            .hint("name the directory of its templates with `--prompts DIR`"));
+            return Err(other_template(name));
         }
     }
     Ok(())
+}
+
+fn other_template(name: &str) -> anyhow::Error {
+    usage(format!(
+        "the run had another prompt template {} than this program",
+        quoted(name)
+    ))
+    .hint("name the directory of its templates with `--prompts DIR`")
 }
 
 /// Opens the file of `--method`, and checks that it is the run's external method.
@@ -352,7 +370,8 @@ fn problems(
     }
 
     let paths = if !args.problems.is_empty() {
-        args.problems.clone()
+        let of_variant = choice.and_then(|choice| choice.variant_files_in(&args.problems));
+        of_variant.unwrap_or_else(|| args.problems.clone())
     } else if data_set.paths.is_empty() {
         vec![PathBuf::from(&data_set.path)]
     } else {

@@ -62,7 +62,7 @@ pub fn saved(spec: &RunSpec, run_dir: &Path, early: EarlyWarning) -> Vec<Message
 pub(super) fn follows_output(kind: CaveatKind) -> bool {
     use CaveatKind::{
         AuditMismatch, CutOff, EarlyFailures, JudgedDrafts, LenientChecker, MissingLibraries, NoProgram,
-        RedrawnAnswers, Unknown, UntestedRounds,
+        OlderExtraction, RedrawnAnswers, Unknown, UntestedRounds,
     };
     matches!(
         kind,
@@ -75,6 +75,7 @@ pub(super) fn follows_output(kind: CaveatKind) -> bool {
             | JudgedDrafts
             | UntestedRounds
             | RedrawnAnswers
+            | OlderExtraction
             | Unknown
     )
 }

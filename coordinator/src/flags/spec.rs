@@ -263,9 +263,19 @@ pub struct SpecArgs {
     pub final_choice: Option<FinalChoice>,
     /// Directory of prompt templates, such as `coder.j2`, that override the built-in ones
     ///
-    /// To get a starting point, run `coordinator prompts export DIR`.
+    /// To get a starting point, run `coordinator prompts export DIR`, with the run's `--benchmark` if it has one.
     #[arg(long, value_name = "DIR", help_heading = "Generation")]
     pub prompts: Option<PathBuf>,
+    /// Send a published wording of the benchmark's prompt, such as `official`, instead of Roundhouse's own
+    ///
+    /// Its sentences are downloaded from GitHub on first use.
+    #[arg(
+        long,
+        value_name = "NAME",
+        requires = "benchmark",
+        help_heading = "Generation"
+    )]
+    pub wording: Option<String>,
     /// Also judge the program of every round
     ///
     /// These jobs have the lowest priority, and the model never sees their results. This adds Pass@1 per round and the
@@ -324,6 +334,7 @@ impl From<SpecArgs> for RunOptions {
             tester: args.tester,
             final_choice: args.final_choice,
             prompts: args.prompts,
+            wording: args.wording,
             evaluate_rounds: args.evaluate_rounds,
             judging: args.judging.into(),
             calls: args.calls.into(),
@@ -332,6 +343,7 @@ impl From<SpecArgs> for RunOptions {
             files: args.output.files,
             baseline_temperature: None,
             comparison_limit: None,
+            stored_data: std::collections::BTreeSet::new(),
             stage: None,
             given_flags: FlagValues::new(),
         }

@@ -15,6 +15,7 @@ use super::older_releases::protocol::{self, EarlierSettings};
 use super::older_releases::questions::PackageQuestions;
 use super::token_limit::LimitRule;
 use crate::request::RunPurpose;
+use crate::request::variant_data::VariantData;
 
 /// What is kept of a run's specification in order to compare it with others.
 #[derive(Clone, Debug)]
@@ -59,6 +60,8 @@ pub struct KnownRun {
     /// The benchmark, or else the file of problems.
     pub(super) data_set: String,
     pub(super) title: String,
+    /// The user's files that it has read as a variant.
+    pub variant_data: Option<VariantData>,
 }
 
 /// A run that an earlier command has made.
@@ -171,6 +174,7 @@ impl KnownRun {
             is_amended: false,
             kept: KeptSettings::new(spec),
             title: spec.data_set.name.clone(),
+            variant_data: VariantData::from_data_set(&spec.data_set),
             model: spec.session.model.clone(),
             data_set: benchmark.unwrap_or_else(|| spec.data_set.path.clone()),
         }

@@ -66,6 +66,11 @@ fn write_files(dir: &Path) {
         ),
         ("testlib/testlib.h", "// testlib\n"),
         ("prompts/coder.j2", "Solve this: {{ statement }}"),
+        ("wordings.toml", "wordings.official.prompt = 'Do {{ question }}'"),
+        (
+            "other-wordings.toml",
+            "wordings.official.prompt = 'Try {{ question }}'",
+        ),
         ("examples.toml", "1 = ['add(1) == 2']"),
         ("harness.py", "import math\n"),
         ("packages.txt", "six==1.16.0\n"),

@@ -1,6 +1,7 @@
 //! The options that describe a run, wherever it takes place.
 
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::str::FromStr;
 
@@ -15,6 +16,7 @@ use super::baseline::StageOptions;
 use super::calls::CallOptions;
 use super::judging::JudgingOptions;
 use super::method::MethodOptions;
+use super::variant_data::VariantData;
 
 /// The default for `--attempts-max`.
 pub const ATTEMPTS_MAX: u32 = 3;
@@ -57,6 +59,7 @@ pub struct RunOptions {
     pub tester: Option<TesterMode>,
     pub final_choice: Option<FinalChoice>,
     pub prompts: Option<PathBuf>,
+    pub wording: Option<String>,
     pub evaluate_rounds: bool,
     pub judging: JudgingOptions,
     pub calls: CallOptions,
@@ -67,6 +70,8 @@ pub struct RunOptions {
     pub baseline_temperature: Option<OrNone>,
     /// The token limit that such a comparison has chosen for its model.
     pub comparison_limit: Option<u32>,
+    /// The files that the stored runs of the experiment have read as a variant.
+    pub stored_data: BTreeSet<VariantData>,
     /// Set for a later stage of a baseline.
     pub stage: Option<StageOptions>,
     /// The flags of the command line and of the experiment's file, for warnings about those without an effect.

@@ -32,8 +32,10 @@ pub struct BenchmarkChoice {
     pub benchmark: &'static Benchmark,
     /// The benchmark's directory, or `None` if it is built in.
     pub directory: Option<PathBuf>,
+    /// The protocol in the wording that the user has chosen.
+    pub(super) worded: Option<&'static BenchmarkProtocol>,
     /// The variant given after the colon.
-    named: Option<String>,
+    pub(super) named: Option<String>,
     /// Whether to use a variant hosted on the Hugging Face hub instead of the default variant. This is decided only
     /// once, because the cache may change during a command.
     prefers_hub: OnceLock<bool>,
@@ -97,6 +99,7 @@ impl BenchmarkChoice {
         Self {
             benchmark,
             directory: None,
+            worded: None,
             named: None,
             prefers_hub: OnceLock::new(),
         }
@@ -208,8 +211,8 @@ impl BenchmarkChoice {
 
     /// Returns the protocol of the specified or default variant.
     pub fn protocol(&self) -> Option<&'static BenchmarkProtocol> {
-        self.benchmark
-            .protocol(self.named_or_default().map(|(name, _)| name))
+        let variant = self.named_or_default().map(|(name, _)| name);
+        self.worded.or_else(|| self.benchmark.protocol(variant))
     }
 
     /// Like [`Self::variant`], but also adds notes and warnings about the variant. Used by commands that go on to

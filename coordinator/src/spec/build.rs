@@ -1,6 +1,7 @@
 //! Builds a run's specification. Large parts of the problems become blobs, and the rest goes in the [`RunSpec`].
 
 mod problems;
+mod prompts;
 mod sharing;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -78,7 +79,7 @@ pub struct RunDraft<'a> {
     /// The settings of the sessions.
     choices: SessionSettings,
     /// The prompt templates that override built-in ones.
-    templates: PromptSet,
+    pub(super) templates: PromptSet,
     /// The rate limits and prices for model calls.
     pub calls: CallSettings,
     /// How to compare outputs.
@@ -225,6 +226,7 @@ impl<'a> RunDraft<'a> {
         presets::check_round_tests(&draft.choices, draft.survey.joined.is_some())?;
         if given.is_none() {
             presets::check_tagged_prompt(&draft.choices, &draft.templates)?;
+            protocol::warn_of_repeated_problem(&inputs.templates, messages);
         }
         draft.survey.warn(draft.model, &loaded.info.layout, messages);
         Ok(draft)
@@ -549,6 +551,7 @@ impl<'a> RunDraft<'a> {
         let named = &self.source.benchmark;
         let benchmark = BenchmarkRules {
             name: named.name.clone(),
+            wording: self.wording().map(|wording| wording.name.clone()),
             file_title: self.source.file_title(self.loaded).map(str::to_owned),
             has_own_files: named.has_own_files,
             has_own_harness: named.has_own_harness,

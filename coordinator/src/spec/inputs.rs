@@ -1,5 +1,6 @@
 //! The inputs of a run: the model and the problems that [`crate::spec::model_source`] selects.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -23,6 +24,7 @@ use crate::message_list::MessageList;
 use crate::problem_cache::ProblemCache;
 use crate::request::SampleSource;
 use crate::request::options::RunOptions;
+use crate::request::variant_data::VariantData;
 use crate::spec::announcement::uncapitalised;
 use crate::spec::benchmark::BenchmarkChoice;
 use crate::spec::build::call_settings;
@@ -32,7 +34,7 @@ use crate::spec::given::GivenSamples;
 use crate::spec::model_source;
 use crate::spec::model_source::{ModelSource, ProblemSource};
 use crate::spec::presets;
-use crate::spec::{protocol, templates};
+use crate::spec::{protocol, templates, wording};
 
 /// The model and the problems of a run.
 pub struct RunInputs {
@@ -203,7 +205,7 @@ impl RunInputs {
         options: &RunOptions,
         source: ModelSource,
         mut problems: ProblemSource,
-        benchmark: Option<BenchmarkChoice>,
+        mut benchmark: Option<BenchmarkChoice>,
         messages: &mut MessageList,
     ) -> anyhow::Result<Self> {
         let (model, model_at, playback) = match source {
@@ -250,6 +252,15 @@ impl RunInputs {
             Some(dir) => templates::load(dir)?,
             None => PromptSet::default(),
         };
+        if let Some(choice) = &mut benchmark {
+            if let Some(playback) = &playback {
+                wording::check_replay(options, playback)?;
+            }
+            let recorded = playback.as_ref().map(LoadedRecording::settings);
+            let session = presets::session(options, recorded, choice.protocol());
+            choice.apply_wording(options, &session, messages)?;
+        }
+
         Ok(Self {
             model,
             model_at,
@@ -342,7 +353,7 @@ impl RunInputs {
         cache: &ProblemCache,
         messages: &mut MessageList,
     ) -> anyhow::Result<RunProblems> {
-        let (loaded, origin) = self.list_problems(cache, messages)?;
+        let (loaded, origin) = self.list_problems(cache, &options.stored_data, messages)?;
         let given = match &self.samples {
             Some(source) => Some(GivenSamples::read(source, options, &loaded, messages)?),
             None => None,
@@ -359,6 +370,7 @@ impl RunInputs {
     fn list_problems(
         &self,
         cache: &ProblemCache,
+        stored: &BTreeSet<VariantData>,
         messages: &mut MessageList,
     ) -> anyhow::Result<(Arc<LoadedDataset>, ProblemOrigin)> {
         match &self.problems {
@@ -369,9 +381,14 @@ impl RunInputs {
                 };
                 Ok((Arc::new(bundled::load()?), origin))
             }
-            ProblemSource::Named(paths) => {
-                list_named(cache, paths, self.benchmark.as_ref(), RowPurpose::Score, messages)
-            }
+            ProblemSource::Named(paths) => list_named(
+                cache,
+                paths,
+                self.benchmark.as_ref(),
+                RowPurpose::Score,
+                stored,
+                messages,
+            ),
             ProblemSource::Usual(path) => {
                 messages.note(format!("no problems given; using those of `{}`", path.display()));
                 list_named(
@@ -379,6 +396,7 @@ impl RunInputs {
                     std::slice::from_ref(path),
                     None,
                     RowPurpose::Score,
+                    stored,
                     messages,
                 )
             }
@@ -396,7 +414,8 @@ pub fn load_named(
     purpose: RowPurpose,
     messages: &mut MessageList,
 ) -> anyhow::Result<(Arc<LoadedDataset>, ProblemOrigin)> {
-    list_named(&ProblemCache::default(), paths, choice, purpose, messages)
+    let cache = ProblemCache::default();
+    list_named(&cache, paths, choice, purpose, &BTreeSet::new(), messages)
 }
 
 fn list_named(
@@ -404,6 +423,7 @@ fn list_named(
     paths: &[PathBuf],
     choice: Option<&BenchmarkChoice>,
     purpose: RowPurpose,
+    stored: &BTreeSet<VariantData>,
     messages: &mut MessageList,
 ) -> anyhow::Result<(Arc<LoadedDataset>, ProblemOrigin)> {
     let hub = Hub::from_environment();
@@ -411,11 +431,14 @@ fn list_named(
         Some(choice) if paths.is_empty() => Some(choice.files(&hub, messages)?),
         Some(_) | None => None,
     };
-    let files = benchmark_files.as_deref().unwrap_or(paths);
     let named = choice.map(|choice| choice.benchmark);
 
     messages.flush();
-    let loaded = cache.list(purpose, files, named)?;
+    let loaded = match (&benchmark_files, choice) {
+        (Some(files), _) => cache.list(purpose, files, named)?,
+        (None, Some(choice)) => choice.list_given(cache, paths, purpose, stored, messages)?,
+        (None, None) => cache.list(purpose, paths, None)?,
+    };
     note_files(&loaded, messages);
 
     let variant = choice.and_then(|choice| match benchmark_files {

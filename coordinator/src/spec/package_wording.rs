@@ -36,10 +36,13 @@ pub(super) fn session_changes(
         changes.prompts = Some(blobs.put(&fitted.to_bytes())?);
     }
 
-    // Such cases would fail a right program, and the coder would then break it.
-    let writes_cases = matches!(session.tester, TesterMode::Cases | TesterMode::PublicAndCases);
-    if session.runs_tests() && writes_cases && !kind.runs_written_cases() {
-        changes.tester = Some(TesterMode::Review);
-    }
+    changes.tester = replaced_tester(kind, session);
     Ok(changes)
+}
+
+/// Returns another tester if the session's would write cases that cannot run. They would fail a right program, and the
+/// coder would then break it.
+pub fn replaced_tester(kind: ProblemKind, session: &SessionSettings) -> Option<TesterMode> {
+    let writes_cases = matches!(session.tester, TesterMode::Cases | TesterMode::PublicAndCases);
+    (session.runs_tests() && writes_cases && !kind.runs_written_cases()).then_some(TesterMode::Review)
 }

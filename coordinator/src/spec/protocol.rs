@@ -6,22 +6,29 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Context as _;
 use roundhouse_answers::assembly::CodeAssembler;
 use roundhouse_core::run::{ModelAt, RunSpec};
-use roundhouse_dataset::benchmark::protocol::{BenchmarkProtocol, CODER, ConcernedRuns};
+use roundhouse_dataset::benchmark::protocol::{BenchmarkProtocol, CODER, ConcernedRuns, TEAM};
+use roundhouse_dataset::benchmark::wording::OFFICIAL;
 use roundhouse_dataset::judging::JudgingChoices;
 use roundhouse_dataset::{LoadedDataset, ProblemSelection};
+use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::run::benchmark::ProtocolDeparture;
-use roundhouse_proto::{AssemblyRules, GenerationMethod, Language, Problem, PromptSet};
+use roundhouse_proto::{AssemblyRules, GenerationMethod, Language, Problem, PromptSet, SessionSettings};
 use roundhouse_results::model::measurement::Measurement;
 use roundhouse_results::model::provenance::ProgramOrigin;
 use roundhouse_text::escapes::escape;
 use roundhouse_worker::generate::prompts::{self, PromptTemplates};
 
+use crate::message_list::MessageList;
 use crate::spec::benchmark::BenchmarkChoice;
 use crate::spec::build::RunDraft;
 use crate::spec::presets;
 
 /// The value shown for an unused setting.
 const NONE: &str = "none";
+/// Why `--wording` has no effect on another method.
+pub const UNWORDED: &str = "only the benchmark's own method sends the benchmark's prompt";
+/// The variable with the whole problem.
+const STATEMENT: &str = "statement";
 
 /// Checks the templates of a benchmark's protocol.
 ///
@@ -47,10 +54,26 @@ pub fn prompts(protocol: Option<&BenchmarkProtocol>, method: GenerationMethod) -
     }
 }
 
+/// Warns if the user's own templates show the problem twice in the coder's first message. That happens to someone who
+/// has exported the general templates, and then written a whole prompt into `coder.j2`.
+pub fn warn_of_repeated_problem(own: &PromptSet, messages: &mut MessageList) {
+    let has_both = [TEAM, CODER].iter().all(|name| own.templates.contains_key(*name));
+    let shows_twice = |compiled: PromptTemplates| {
+        let shows_problem = |name| compiled.reads(name, STATEMENT) || compiled.reads(name, "question");
+        shows_problem(TEAM) && shows_problem(CODER)
+    };
+
+    if has_both && PromptTemplates::new(&own.templates).is_ok_and(shows_twice) {
+        let warning =
+            Diagnostic::new("`team.j2` and `coder.j2` both insert the problem, so the model gets it twice");
+        messages.warning(warning.hint("to send only `coder.j2`, empty `team.j2`"));
+    }
+}
+
 /// Rewords the built-in templates if a problem has same-file tests, and its statement does not show which function they call.
 pub fn fit_prompts(prompts: &mut PromptSet, problem: &Problem, rules: AssemblyRules<'_>) {
     // A prompt of the user or of a protocol may replace both templates that describe the task.
-    let is_described = [CODER, "team"]
+    let is_described = [CODER, TEAM]
         .iter()
         .all(|name| prompts.templates.contains_key(*name));
     if is_described || !problem.task.is_joined() {
@@ -161,6 +184,46 @@ fn replaced_templates<'a>(protocol: &BenchmarkProtocol, spec: &'a RunSpec) -> BT
         }
     }
     replaced
+}
+
+/// Returns how a prompt that is not in our words differs from that of the benchmark's harness.
+fn wording_differences(draft: &RunDraft<'_>) -> Vec<&'static str> {
+    let mut differences = Vec::new();
+    if let Some(wording) = draft.wording().filter(|wording| wording.name != OFFICIAL) {
+        differences.push(wording.name.as_str());
+    }
+    if draft.loaded.info.layout.has_altered_statements {
+        differences.push("altered statements");
+    }
+    differences
+}
+
+/// Returns the parts of a chat request that are still in our words, although the main template is not.
+fn remaining_own_words(
+    draft: &RunDraft<'_>,
+    session: &SessionSettings,
+    replaced: &BTreeSet<&str>,
+) -> Vec<&'static str> {
+    let templates = &draft.templates.templates;
+    let wording = draft.wording();
+
+    let mut remaining = Vec::new();
+    if wording.is_none() && templates.contains_key(PromptSet::SYSTEM) && !replaced.contains(PromptSet::SYSTEM)
+    {
+        remaining.push("Roundhouse's system message");
+    }
+    if session.call_rules.prefill.is_some() && !wording.is_some_and(|wording| wording.has_prefill) {
+        remaining.push("Roundhouse's prefill");
+    }
+
+    let reads_statement = |compiled: PromptTemplates| {
+        let first_templates = [PromptSet::SYSTEM, TEAM, CODER];
+        first_templates.iter().any(|name| compiled.reads(name, STATEMENT))
+    };
+    if draft.survey.has_merged_starter && PromptTemplates::new(templates).is_ok_and(reads_statement) {
+        remaining.push("Roundhouse's sentence before the starter code in `statement`");
+    }
+    remaining
 }
 
 /// Returns the run that the protocol prescribes. It has the values of `spec` for the settings that cannot matter.
@@ -289,9 +352,12 @@ impl DepartureList {
     fn add_prompts(&mut self, draft: &RunDraft<'_>, protocol: &BenchmarkProtocol, spec: &RunSpec) {
         let session = &spec.session;
         if let Some(completion) = &session.completion {
-            if protocol.base_has_own_wording {
-                self.add(ProtocolDeparture::WORDING, &"roundhouse", &"original");
+            let mut differences = wording_differences(draft);
+            if protocol.base_has_own_wording && draft.wording().is_none() {
+                differences = vec![ProtocolDeparture::OWN_WORDING];
             }
+            self.add_wording(draft, session, &differences);
+
             let usual = draft.loaded.info.layout.stop_sequences(session.language);
             let added = completion.stop.iter().filter(|stop| !usual.contains(stop));
             self.add_unless_empty("stop", added.map(|stop| format!("+{}", escape(stop))));
@@ -310,10 +376,16 @@ impl DepartureList {
     fn add_chat_prompts(&mut self, draft: &RunDraft<'_>, protocol: &BenchmarkProtocol, spec: &RunSpec) {
         let is_protocol_method = spec.session.method == protocol.method;
         let replaced = replaced_templates(protocol, spec);
-        let keeps_wording = is_protocol_method && !replaced.contains(CODER);
-        if protocol.has_own_wording && keeps_wording {
-            self.add(ProtocolDeparture::WORDING, &"roundhouse", &"original");
+
+        let mut differences = wording_differences(draft);
+        if protocol.has_own_wording && is_protocol_method {
+            if draft.wording().is_none() && !replaced.contains(CODER) {
+                differences = vec![ProtocolDeparture::OWN_WORDING];
+            } else {
+                differences.extend(remaining_own_words(draft, &spec.session, &replaced));
+            }
         }
+        self.add_wording(draft, &spec.session, &differences);
         self.add_unless_empty(
             ProtocolDeparture::PROMPTS,
             replaced.into_iter().map(str::to_owned),
@@ -323,6 +395,24 @@ impl DepartureList {
         if is_asked && protocol.prefill.is_some() && spec.session.call_rules.prefill.is_none() {
             self.add(ProtocolDeparture::PREFILL, &false, &true);
         }
+    }
+
+    /// Adds how the prompt's words differ from the harness's. If all are ours, names the flag that sends the harness's.
+    fn add_wording(&mut self, draft: &RunDraft<'_>, session: &SessionSettings, differences: &[&str]) {
+        if differences.is_empty() {
+            return;
+        }
+        let mut departure =
+            ProtocolDeparture::new(ProtocolDeparture::WORDING, &differences.join(", "), &"original");
+
+        let official = draft.source.named.and_then(|named| named.wordings.get(OFFICIAL));
+        let suits_run = official.is_some_and(|wording| {
+            wording.suits(session.language) && (session.completion.is_none() || wording.has_base_prompt())
+        });
+        if suits_run && departure.is_own_wording() && draft.playback.is_none() {
+            departure.flag = Some(format!("--wording {OFFICIAL}"));
+        }
+        self.0.push(departure);
     }
 
     fn compare(&mut self, setting: &str, run: &dyn ToString, protocol: &dyn ToString) {

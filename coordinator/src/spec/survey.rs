@@ -36,6 +36,8 @@ pub struct ProblemSurvey {
     pub forgeable: BTreeSet<u32>,
     /// The ids of the problems whose hidden tests only repeat their public ones.
     pub(super) repeating_public_tests: BTreeSet<String>,
+    /// Whether any statement ends with a sentence of ours and the starter code.
+    pub(super) has_merged_starter: bool,
     problem_count: usize,
     function_count: usize,
     /// The warnings about single problems.

@@ -48,6 +48,16 @@ pub struct BasePromptError {
     why: RowError,
 }
 
+impl BasePromptError {
+    fn new(unpacked: &UnpackedProblem, why: RowError) -> Self {
+        Self {
+            row: unpacked.problem.position,
+            source_id: unpacked.problem.source_id.clone(),
+            why,
+        }
+    }
+}
+
 /// The `[base]` table of a benchmark.
 #[derive(Debug)]
 pub(crate) struct BaseRules {
@@ -78,11 +88,7 @@ impl RowLayout {
         language: Language,
     ) -> Result<BasePrompt, BasePromptError> {
         let prompt = self.base_rules(language).prompt(unpacked, language);
-        prompt.map_err(|why| BasePromptError {
-            row: unpacked.problem.position,
-            source_id: unpacked.problem.source_id.clone(),
-            why,
-        })
+        prompt.map_err(|why| BasePromptError::new(unpacked, why))
     }
 
     fn base_rules(&self, language: Language) -> &BaseRules {
@@ -102,6 +108,22 @@ impl RowLayout {
 }
 
 impl BasePrompt {
+    /// Replaces the prompt if the protocol has a published wording for base models.
+    ///
+    /// # Errors
+    /// Fails if the wording's template cannot be rendered.
+    pub fn worded(
+        mut self,
+        protocol: Option<&BenchmarkProtocol>,
+        unpacked: &UnpackedProblem,
+    ) -> Result<Self, BasePromptError> {
+        let wording = protocol.and_then(|protocol| protocol.wording.as_ref());
+        if let Some(prompt) = wording.and_then(|wording| wording.base_prompt(unpacked)) {
+            self.prompt = prompt.map_err(|why| BasePromptError::new(unpacked, why))?;
+        }
+        Ok(self)
+    }
+
     /// Removes trailing whitespace from the prompt. The whitespace is also removed from the prefix, because the model
     /// will generate it. If the harness of `protocol` trims prompts, leading whitespace is removed too, as it does.
     #[must_use]

@@ -15,6 +15,7 @@ mod layout;
 pub(crate) mod manifest;
 pub mod protocol;
 pub(crate) mod template;
+pub mod wording;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -26,13 +27,14 @@ use toml::de::{DeTable, Deserializer};
 
 use self::download::{BenchmarkVariants, DownloadSource};
 pub use self::error::BenchmarkError;
-use self::error::ManifestError;
+use self::error::{ManifestError, ensure};
 use self::faulty::KnownFaults;
 use self::files::{BenchmarkFiles, FileSource, MANIFEST};
 pub use self::layout::RowLayout;
 pub(crate) use self::layout::{RowMapping, TestForm, TestSource};
 use self::manifest::BenchmarkManifest;
-use self::protocol::{BenchmarkProtocol, ProtocolsByVariant};
+use self::protocol::{BenchmarkProtocol, CODER, ProtocolsByVariant};
+use self::wording::Wording;
 use crate::RowPurpose;
 use crate::container::{CellKind, SheetColumns};
 use crate::value::JsonObject;
@@ -58,6 +60,8 @@ pub struct Benchmark {
     pub download: Option<DownloadSource>,
     /// The benchmark's named subsets or releases.
     pub variants: BenchmarkVariants,
+    /// The published wordings of its prompts, by name.
+    pub wordings: BTreeMap<String, Wording>,
     protocols: ProtocolsByVariant,
     faulty: KnownFaults,
     /// The supported row layouts, with the main layout first.
@@ -191,7 +195,27 @@ impl Benchmark {
             faulty = faulty::parse(&list, variants).map_err(|mistake| mistake.located(path, &list))?;
         }
 
-        Self::checked(name, manifest, faulty, files).map_err(located)
+        let wordings_key = manifest.wordings.clone();
+        let mut benchmark = Self::checked(name, manifest, faulty, files).map_err(located)?;
+
+        if let Some(key) = &wordings_key {
+            let has_one_prompt =
+                |protocol: &BenchmarkProtocol| protocol.prompts.templates.contains_key(CODER);
+            let has_prompts = benchmark.protocol(None).is_some_and(has_one_prompt);
+            ensure(has_prompts, key, "expected a `[protocol]` with a `prompt`").map_err(located)?;
+
+            let files = &mut benchmark.files;
+            let list = files.named_by(key, key.get_ref()).map_err(located)?;
+            let path = files.path_of(key.get_ref());
+
+            // Inherited wordings name the templates of their own benchmark.
+            let variant = files.template_variant().unwrap_or_default().to_owned();
+            let mut inherited_files = files.origin_of(key).map(|extended| extended.files.clone());
+            let templates = inherited_files.as_mut().unwrap_or(files);
+            benchmark.wordings =
+                wording::parse(&list, &variant, templates).map_err(|mistake| mistake.located(path, &list))?;
+        }
+        Ok(benchmark)
     }
 
     fn checked(
@@ -210,6 +234,7 @@ impl Benchmark {
 
         Ok(Self {
             protocols,
+            wordings: BTreeMap::new(),
             faulty,
             name: name.to_owned(),
             title: layouts[0].title.clone(),

@@ -210,6 +210,7 @@ impl PackageSource {
             purpose: RowPurpose::Score,
             is_forgeable: false,
             base_fields: crate::value::JsonObject::default(),
+            starter: crate::rows::starter::StarterCode::default(),
             data_files: None,
         }
     }

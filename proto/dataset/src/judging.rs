@@ -346,6 +346,7 @@ pub(crate) fn spec_from_counts(problem: &Problem, rule: &ProblemRule, counts: Te
         points_max,
         completion: None,
         package: None,
+        parts: None,
         interaction: SessionChanges::default(),
         task: problem.task.by_digest(),
         time_limit_ms: problem.time_limit_ms,

@@ -18,6 +18,7 @@ mod programs;
 pub(crate) mod pytest;
 pub(crate) mod python;
 mod separation;
+pub(crate) mod starter;
 mod unscored;
 
 use std::borrow::Cow;
@@ -38,6 +39,7 @@ use self::data_files::DataFiles;
 pub(crate) use self::functions::{checks_nothing, is_name, tested_function};
 use self::nested::{NestedContent, TestsPlace};
 use self::pytest::PytestRunner;
+use self::starter::StarterCode;
 use crate::base::BaseRules;
 use crate::benchmark::template::TextSource;
 use crate::benchmark::{RowLayout, RowMapping, TestSource};
@@ -212,10 +214,11 @@ impl RowLayout {
         let files = DataFiles::read(mapping, &row)?;
         let data_files = files.as_ref().map(DataFiles::stamp);
         let tests = cases::read(mapping, &mut row, language, inflated)?;
-        if tests.has_function {
-            let starter = optional_text(&row, fields.starter_code.as_deref())?;
-            statement = with_starter(statement, &starter);
-        }
+        let starter_code = match optional_text(&row, fields.starter_code.as_deref()) {
+            Err(error) if tests.has_function => return Err(error),
+            text => text.unwrap_or_default(),
+        };
+        let starter = StarterCode::new(starter_code, &mut statement, tests.has_function);
 
         let checker = optional_text(&row, fields.checker.as_deref())?;
         let time_limit_ms = or_ignore(limits::time_ms(&row, fields), &mut ignored);
@@ -277,6 +280,7 @@ impl RowLayout {
             is_forgeable: mapping.is_forgeable,
             package: None,
             base_fields,
+            starter,
         })
     }
 
@@ -585,18 +589,6 @@ fn date_of(field: &str, value: &RowValue) -> Result<Date, RowError> {
             .map(|moment| moment.to_zoned(jiff::tz::TimeZone::UTC).date()),
     };
     date.ok_or_else(|| mistyped(field, "a date such as 2024-05-13", value))
-}
-
-/// Appends the starter code, if any, to the statement.
-fn with_starter(statement: String, starter: &str) -> String {
-    if starter.trim().is_empty() {
-        return statement;
-    }
-    format!(
-        "{}\n\nThe program starts with this code:\n\n```python\n{}\n```\n",
-        statement.trim_end(),
-        starter.trim_end()
-    )
 }
 
 /// Returns a field's value, parsing it as JSON if it is a string. Returns `None` for null or a blank string.

@@ -1450,6 +1450,22 @@ pub struct GenerateWork {
     /// What the session's next call had used up when the session gave up its slot.
     #[prost(message, optional, tag = "46")]
     pub failed_tries: ::core::option::Option<FailedTries>,
+    /// Set if the run has stored them. Templates that read them require a worker with the feature `problem-parts`.
+    #[prost(message, optional, tag = "47")]
+    pub parts: ::core::option::Option<ProblemParts>,
+}
+/// What a problem's statement is made of, and how hard the problem is.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ProblemParts {
+    /// Digest of the statement without the starter code, UTF-8.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub question: ::prost::bytes::Bytes,
+    /// Digest of the starter code, UTF-8, which may be empty.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub starter_code: ::prost::bytes::Bytes,
+    /// The data set's difficulty, at most 4 KiB.
+    #[prost(string, optional, tag = "3")]
+    pub difficulty: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// The prompt for a base model on one problem.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2546,6 +2562,9 @@ pub struct ResolveRunReply {
     /// Whether the coordinator and all connected generation workers obey `reasoning_max_tokens`.
     #[prost(bool, tag = "30")]
     pub allows_long_reasoning: bool,
+    /// Whether the coordinator accepts the `parts` of a run's problems, and the `flag` of a departure.
+    #[prost(bool, tag = "40")]
+    pub accepts_problem_parts: bool,
     /// The tokens that deleted runs have taken from the run's shared budget.
     #[prost(uint64, tag = "31")]
     pub deleted_tokens: u64,

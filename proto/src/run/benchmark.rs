@@ -38,6 +38,9 @@ pub struct BenchmarkRules {
     /// The settings in which the run differs from the benchmark's official protocol, or None if there is no protocol.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub departures: Option<Vec<ProtocolDeparture>>,
+    /// The value of `--wording`, if it changes the run's requests.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub wording: Option<String>,
     /// Whether the run uses the variant's own files, so that `name` is enough to find them.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_own_files: bool,
@@ -229,6 +232,9 @@ pub struct ProtocolDeparture {
     pub run: String,
     /// The value that the protocol prescribes.
     pub protocol: String,
+    /// The flag that removes the departure, if the values do not show it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub flag: Option<String>,
 }
 
 impl ProtocolDeparture {
@@ -236,6 +242,8 @@ impl ProtocolDeparture {
     pub const PROBLEMS: &'static str = "problems";
     /// The setting name used when the prompt has the same structure as the benchmark's but different wording.
     pub const WORDING: &'static str = "wording";
+    /// The run's value of that setting if the whole prompt is in our words.
+    pub const OWN_WORDING: &'static str = "roundhouse";
     /// The setting name used when the user has replaced templates.
     pub const PROMPTS: &'static str = "prompts";
     /// The setting name used to report how many samples had their last answer cut off by the token limit.
@@ -255,7 +263,13 @@ impl ProtocolDeparture {
             setting: setting.to_owned(),
             run: line(run),
             protocol: line(protocol),
+            flag: None,
         }
+    }
+
+    /// Whether this only says that the prompt is in our words, as it is by default.
+    pub fn is_own_wording(&self) -> bool {
+        self.setting == Self::WORDING && self.run == Self::OWN_WORDING
     }
 }
 

@@ -236,6 +236,7 @@ mod tests {
             position: 1,
             name: "problem_001".to_owned(),
             source_id: "a".to_owned(),
+            parts: None,
             statement: Digest::compute(b""),
             tests: None,
             tiers: Vec::new(),

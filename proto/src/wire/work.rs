@@ -4,10 +4,10 @@ use super::bounds::{EVENTS_MAX, NAME_MAX_BYTES, REPORTS_MAX, SPEAKERS_MAX, TEMPL
 use super::fields::{number_of, same_words};
 use super::languages::custom_id;
 use super::{FieldReader, WireError, v1};
-use crate::CaseRules;
 use crate::digest::{Digest, Payload};
 use crate::task::TestSeparation;
 use crate::work::{EvaluateWork, Execution, FailedTries, GenerateWork, PromptSet, StartMode, Work};
+use crate::{CaseRules, ProblemParts};
 
 same_words!(StartMode { Fast, Natural, Fresh });
 
@@ -45,6 +45,7 @@ impl From<GenerateWork> for v1::GenerateWork {
             file_records: work.file_records.into_iter().map(Into::into).collect(),
             failed_tries: work.failed_tries.map(Into::into),
             completion: work.completion.map(Into::into),
+            parts: work.parts.map(|parts| (*parts).into()),
         }
     }
 }
@@ -81,9 +82,16 @@ impl TryFrom<v1::GenerateWork> for GenerateWork {
             file_records: fields.digests("file_records", &work.file_records)?,
             failed_tries: work.failed_tries.map(TryInto::try_into).transpose()?,
             completion: fields.optional("completion", work.completion)?,
+            parts: fields.optional("parts", work.parts)?.map(Box::new),
         })
     }
 }
+
+message!(ProblemParts {
+    question: digest,
+    starter_code: digest,
+    difficulty: optional(reason),
+});
 
 message!(PromptSet with version { templates: map(TEMPLATES_MAX) });
 

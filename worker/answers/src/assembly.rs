@@ -66,12 +66,45 @@ impl<'a> CodeAssembler<'a> {
             ExtractionRule::Tagged => tagged::answer(reply, finish, self.rules.version),
             ExtractionRule::LastBlock => extraction::last_block(reply),
             ExtractionRule::Usual | ExtractionRule::Definitions | ExtractionRule::Standalone => {
+                let reply = self.without_first_blank(reply).unwrap_or(reply);
                 let code = self.code_in(reply, finish)?;
                 let code = self.instead_of_quote(reply, finish, &code).unwrap_or(code);
                 let code = self.without_neighbours(&code).unwrap_or(code);
                 Some(self.reduced(code))
             }
         }
+    }
+
+    /// Returns a bare program without the one blank that some tokenizers put before a reply. Before a function's body
+    /// or an infill, that blank may be indentation.
+    fn without_first_blank<'r>(&self, reply: &'r str) -> Option<&'r str> {
+        if self.rules.version <= ExtractionVersion::SIXTH || self.gap.is_some() || reply.contains("```") {
+            return None;
+        }
+
+        let has_one_blank = |line: &str| line.starts_with(' ') && line.trim_start().len() + 1 == line.len();
+        let reply = reply.trim_start_matches(['\r', '\n']);
+        let lines = non_blank_lines(reply);
+        let (first, later) = lines.split_first()?;
+        if !has_one_blank(first) {
+            return None;
+        }
+
+        // If all lines are indented, one that has the first line's depth belongs beside it, unless that opens a block.
+        let is_block_of_first = first.ends_with(':') && later.first().is_some_and(|line| has_one_blank(line));
+        let is_all_indented = later.iter().all(|line| line.starts_with(' '))
+            && later.iter().any(|line| has_one_blank(line))
+            && !is_block_of_first;
+
+        let rest = &reply[1..];
+        let is_program = match self.function() {
+            Some(function) => {
+                let name = function.name.split('.').next()?;
+                patch::defines(rest, name) || rest.starts_with(&format!("{name} = lambda"))
+            }
+            None => self.joined.is_none(),
+        };
+        (is_program && !is_all_indented).then_some(rest)
     }
 
     fn code_in(&self, reply: &str, finish: FinishReason) -> Option<String> {
@@ -295,6 +328,43 @@ mod tests {
         adds_missing: true,
         has_driver: false,
     };
+
+    #[test]
+    fn one_blank_before_a_bare_program_changes_nothing() {
+        let statement = "def size(x):\n    \"\"\"The distance of x from 0.\"\"\"\n";
+        let judged = |task: &TaskType, version, reply: &str| {
+            let assembler = CodeAssembler::new(AssemblyRules { version, ..RULES }, task, statement);
+            let code = assembler.extract(reply, FinishReason::Stop)?;
+            Some(assembler.assemble(&code).program)
+        };
+        let function = TaskType::function("size");
+
+        for (task, program) in [
+            (&function, "def size(x):\n    return abs(x)\n"),
+            (
+                &function,
+                "from operator import neg\n\ndef size(x):\n    return max(x, neg(x))\n",
+            ),
+            (&function, "def size(x):\n return abs(x)\n"),
+            (&function, "size = lambda x: abs(x)\n"),
+            (&TaskType::Stdio, "n = int(input())\nprint(n)\n"),
+        ] {
+            let expected = judged(task, RULES.version, program);
+            let with_blank = format!(" {program}");
+            assert_eq!(judged(task, RULES.version, &with_blank), expected);
+            assert_eq!(judged(task, RULES.version, &format!("\n{with_blank}")), expected);
+            assert_ne!(judged(task, ExtractionVersion::SIXTH, &with_blank), expected);
+        }
+
+        for (task, indented) in [
+            (&function, " return abs(x)\n"),
+            (&function, "    return abs(x)\n"),
+            (&TaskType::Stdio, " n = int(input())\n print(n)\n"),
+        ] {
+            let earlier = judged(task, ExtractionVersion::SIXTH, indented);
+            assert_eq!(judged(task, RULES.version, indented), earlier);
+        }
+    }
 
     #[test]
     fn extraction_rule_selects_the_part_to_judge() {

@@ -228,6 +228,7 @@ impl<'a> MethodAttempt<'a> {
         let fault = MethodFault {
             class,
             name: &self.method.id.name,
+            is_function: self.method.id.function.is_some(),
             event,
             status,
             stdout: &remains.stdout,
@@ -385,6 +386,11 @@ impl<'a> MethodAttempt<'a> {
             "model": settings.model_of(Speaker::Coder),
             "models": models,
         });
+        if let Some(parts) = &task.parts {
+            problem["question"] = json!(parts.question);
+            problem["starter_code"] = json!(parts.starter_code);
+            problem["difficulty"] = json!(parts.difficulty);
+        }
         if !self.method.arguments.is_empty() {
             problem["arguments"] = json!(self.method.arguments);
         }

@@ -38,6 +38,7 @@ pub(super) struct MethodFault<'a> {
     pub(super) class: FailureClass,
     /// The method's name.
     pub(super) name: &'a str,
+    pub(super) is_function: bool,
     /// What happened to it. Comparisons recognise a crash by the first words.
     pub(super) event: String,
     /// Set if it ended by itself.
@@ -103,11 +104,13 @@ impl MethodFault<'_> {
         if let Some(traceback) = self.exception() {
             let place = traceback.place.map(at_place).unwrap_or_default();
             let exception = one_line(traceback.ending, QUOTED_CHARS);
-            let status = self.status.map(|status| status.to_string()).unwrap_or_default();
-            event = format!(
-                "{}an exception{place}: {exception}",
-                event.trim_end_matches(&status)
-            );
+            // A function has no exit status of its own.
+            if self.is_function
+                && let Some(status) = self.status
+            {
+                event = event.replace(&status.to_string(), "an exception");
+            }
+            event += &format!("{place}: {exception}");
         } else if let Some(place) = self.stopping_place() {
             event += &format!("; it was{place}");
         } else if self.was_killed() {

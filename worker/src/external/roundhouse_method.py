@@ -114,6 +114,11 @@ class Problem:
         self.models: dict[str, str] = given["models"]
         self.arguments: dict[str, Any] = given.get("arguments", {})
         self.directory = _HERE / "tmp"
+        # Without a default, a method that needs these fails instead of asking about an empty question.
+        if "question" in given:
+            self.question: str = given["question"]
+            self.starter_code: str = given["starter_code"]
+            self.difficulty: str | None = given["difficulty"]
 
         # The method may overwrite these variables later.
         self._url = urlsplit(os.environ["OPENAI_BASE_URL"])
@@ -268,12 +273,16 @@ class _DebuggerInput(io.TextIOWrapper):
             return ""
 
         line: str | None = self._problem.post("/debugger")["line"]
-        if line is not None:
+        is_interpreter = any(frame.f_globals.get("__name__") == "code" for frame in frames)
+        if line is None:
+            reason = "NoDebugger: a breakpoint works only in a terminal's foreground, with `coordinator run` and one sample"
+        elif not is_interpreter and (not line or line.strip() in ("q", "quit", "exit")):
+            reason = "DebuggerQuit: you have left the debugger"
+        else:
             return line
 
         # An exception would not do, because a method that catches it would be scored as if it had run to its end.
         stack = _format_stack(debugger[-1].f_back)
-        reason = "NoDebugger: a breakpoint works only in a terminal, with `coordinator run` and one sample"
         os.write(self._log, f"\nTraceback (most recent call last):\n{stack}{reason}\n".encode(errors="replace"))
         _exit(1)
 

@@ -163,6 +163,10 @@ pub(crate) fn values_of(session: &GenerationSession) -> PromptValues<'_> {
         time_limit: task.time_limit_ms.map(seconds),
         memory_limit: task.memory_limit_bytes.map(memory),
         plan: session.history.plan.as_deref(),
+        parts: task
+            .parts
+            .as_ref()
+            .map(|parts| (&*parts.question, &*parts.starter_code)),
     }
 }
 

@@ -87,11 +87,16 @@ pub(crate) struct PromptValues<'a> {
     pub(crate) time_limit: Option<String>,
     pub(crate) memory_limit: Option<String>,
     pub(crate) plan: Option<&'a str>,
+    /// The question and the starter code. A run has them only if its templates read them.
+    pub(crate) parts: Option<(&'a str, &'a str)>,
 }
+
+/// The variables that a template gets from the parts of a problem.
+const PART_VARIABLES: [&str; 2] = ["question", "starter_code"];
 
 impl PromptValues<'_> {
     fn by_name(&self) -> BTreeMap<&'static str, Value> {
-        BTreeMap::from([
+        let mut variables = BTreeMap::from([
             ("language", self.language.into()),
             ("tag", self.tag.into()),
             ("method", self.method.as_ref().into()),
@@ -101,7 +106,15 @@ impl PromptValues<'_> {
             ("time_limit", self.time_limit.as_deref().into()),
             ("memory_limit", self.memory_limit.as_deref().into()),
             ("plan", self.plan.into()),
-        ])
+        ]);
+        if let Some((question, starter_code)) = self.parts {
+            variables.extend(
+                PART_VARIABLES
+                    .into_iter()
+                    .zip([question.into(), starter_code.into()]),
+            );
+        }
+        variables
     }
 }
 
@@ -135,6 +148,9 @@ pub enum PromptError {
         #[source]
         source: Box<minijinja::Error>,
     },
+    /// The pieces of a published wording are damaged.
+    #[error("read the pieces of the wording")]
+    Pieces(#[source] serde_json::Error),
     /// The template renders to an empty message.
     #[error("the prompt `{name}` comes to an empty text")]
     Empty {
@@ -211,13 +227,18 @@ impl PromptTemplates {
     /// Fails if a name is unknown, or if a template has a syntax error, uses an undefined value, or renders to an empty
     /// message.
     pub fn new(overrides: &BTreeMap<String, String>) -> Result<Self, PromptError> {
-        if let Some(name) = overrides.keys().find(|name| !names().contains(&name.as_str())) {
+        let is_known = |name: &str| name == PromptSet::PIECES || names().contains(&name);
+        if let Some(name) = overrides.keys().find(|name| !is_known(name)) {
             return Err(PromptError::Unknown { name: name.clone() });
         }
 
         let mut templates = Environment::new();
         templates.set_undefined_behavior(UndefinedBehavior::Strict);
         templates.set_auto_escape_callback(|_| AutoEscape::None);
+        if let Some(json) = overrides.get(PromptSet::PIECES) {
+            let pieces: BTreeMap<String, String> = serde_json::from_str(json).map_err(PromptError::Pieces)?;
+            templates.add_global(PromptSet::PIECES, pieces);
+        }
 
         let built_in = Prompt::ALL.map(|prompt| (prompt.name(), Some(prompt.source())));
         for (name, default) in built_in.into_iter().chain([(PromptSet::SYSTEM, None)]) {
@@ -231,14 +252,36 @@ impl PromptTemplates {
         let prompts = Self { templates };
         // A test checks the built-in templates.
         if !overrides.is_empty() {
-            prompts.check()?;
+            prompts.check(sample_values())?;
         }
         Ok(prompts)
     }
 
+    /// Whether the template `name` reads a variable, as far as its source shows that.
+    pub fn reads(&self, name: &str, variable: &str) -> bool {
+        let template = self.templates.get_template(name);
+        template.is_ok_and(|template| template.undeclared_variables(false).contains(variable))
+    }
+
+    /// Whether any template reads the question or the starter code. A word in its text does not count, since that would
+    /// change the ids of stored runs.
+    pub fn reads_parts(&self) -> bool {
+        let reads_any = |name| PART_VARIABLES.iter().any(|variable| self.reads(name, variable));
+        if names().into_iter().any(reads_any) {
+            return true;
+        }
+
+        // Jinja's analysis misses what is sliced, as in `question[:80]`.
+        let mut without_parts = sample_values();
+        for sample in &mut without_parts {
+            sample.parts = None;
+        }
+        self.check(without_parts).is_err()
+    }
+
     /// Renders every template with all combinations of values, so that every branch is exercised.
-    fn check(&self) -> Result<(), PromptError> {
-        for sample in sample_values() {
+    fn check(&self, samples: Vec<PromptValues<'_>>) -> Result<(), PromptError> {
+        for sample in samples {
             for speaker in [Speaker::Analyst, Speaker::Coder, Speaker::Tester] {
                 self.system(&sample, speaker)?;
             }
@@ -359,6 +402,7 @@ fn sample_values() -> Vec<PromptValues<'static>> {
                         time_limit: value.map(str::to_owned),
                         memory_limit: value.map(str::to_owned),
                         plan: value,
+                        parts: Some(("question", value.unwrap_or_default())),
                     });
                 }
             }
@@ -389,7 +433,9 @@ mod tests {
     #[test]
     fn values_are_inserted_verbatim() {
         let prompts = PromptTemplates::new(&BTreeMap::new()).expect("the built-in set");
-        prompts.check().expect("the built-in templates are valid");
+        prompts
+            .check(sample_values())
+            .expect("the built-in templates are valid");
         let hostile = "{{ 7 * 7 }} <b> & {% raw %} \u{0}";
         let text = prompts
             .fill(Prompt::CoderRepair, &PromptValues::default(), Some(hostile))
@@ -467,6 +513,24 @@ mod tests {
     }
 
     #[test]
+    fn only_a_variable_counts_as_reading_the_parts() {
+        for (source, reads_parts) in [
+            ("Answer this question, with starter_code: {{ statement }}", false),
+            (
+                "{# question #}{% set question = statement %}{{ question }}",
+                false,
+            ),
+            ("{{ question }}", true),
+            ("a{% if 'tree' in statement %}{{ starter_code }}{% endif %}", true),
+            ("{{ (question | trim)[:80] }}", true),
+        ] {
+            let overrides = BTreeMap::from([("coder".to_owned(), source.to_owned())]);
+            let prompts = PromptTemplates::new(&overrides).expect("the template is valid");
+            assert_eq!(prompts.reads_parts(), reads_parts, "{source}");
+        }
+    }
+
+    #[test]
     fn system_message_is_omitted_if_template_renders_empty() {
         let source = "{% if speaker == 'coder' %}Write {{ tag }}.{% endif %} \n";
         let overrides = BTreeMap::from([("system".to_owned(), source.to_owned())]);
@@ -511,10 +575,7 @@ mod tests {
         assert_eq!(column("| template |", 3), Vec::from_iter(own.map(Vec::from_iter)));
         let mut common = column("| template variable |", 1).concat();
         common.sort_unstable();
-        assert_eq!(
-            common,
-            Vec::from_iter(PromptValues::default().by_name().into_keys())
-        );
+        assert_eq!(common, Vec::from_iter(sample_values()[0].by_name().into_keys()));
     }
 
     #[test]

@@ -24,7 +24,7 @@ use roundhouse_answers::extraction::UNSEPARATED;
 use roundhouse_answers::patch::PatchedProgram;
 use roundhouse_proto::{
     Case, Digest, EvaluationReport, FinalChoice, FinishReason, GenerateWork, GenerationOutcome, Payload,
-    SessionEvent, SessionSettings, Speaker, StopReason, TaskType, TestSet, TesterMode, Verdict,
+    ProblemParts, SessionEvent, SessionSettings, Speaker, StopReason, TaskType, TestSet, TesterMode, Verdict,
 };
 use strum::VariantArray;
 
@@ -53,6 +53,8 @@ pub use replay::{ReplayFault, blobs_needed};
 pub struct SessionTask {
     /// The problem statement.
     pub statement: String,
+    /// The parts of the problem, if the run has stored them.
+    pub parts: Option<ProblemParts<String>>,
     /// The time limit to state in the prompt.
     pub time_limit_ms: Option<u64>,
     /// The memory limit to state in the prompt.
@@ -75,6 +77,7 @@ impl SessionTask {
     pub fn for_work(work: &GenerateWork, statement: String, public_cases: TestSet) -> Self {
         Self {
             statement,
+            parts: None,
             time_limit_ms: work.time_limit_ms,
             memory_limit_bytes: work.memory_limit_bytes,
             public_cases,

@@ -3,17 +3,27 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use roundhouse_proto::Digest;
+use roundhouse_proto::{Digest, ProblemParts, ProblemSpec};
 
 use super::RunSpec;
 use super::fingerprint::RunFingerprints;
 
 /// The questions of a run, in the order of its samples.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct RunQuestions {
     /// The hash of the asked settings that all samples share.
     settings: Digest,
     samples: Arc<[Question]>,
+    /// The hash of each sample's [`ProblemParts`]. No fingerprint has those of an external method, since they would change
+    /// the ids of its earlier runs. A sample without them matches any.
+    parts: Arc<[Option<Digest>]>,
+}
+
+impl PartialEq for RunQuestions {
+    fn eq(&self, other: &Self) -> bool {
+        let has_same_parts = |index| self.may_share_parts(index, other, index);
+        self.has_settings_of(other) && self.samples == other.samples && (0..self.count()).all(has_same_parts)
+    }
 }
 
 /// What one sample asks. The problem's id and position are left out, since the model sees neither.
@@ -51,8 +61,16 @@ impl RunQuestions {
             });
         }
 
+        let read_parts = |problem: &ProblemSpec| {
+            let parts = problem
+                .parts
+                .as_deref()
+                .filter(|_| spec.session.external.is_some());
+            parts.map(digest_of)
+        };
         Self {
             settings: RunFingerprints::asked_of_settings(spec),
+            parts: spec.problems.iter().map(read_parts).collect(),
             samples: samples.into(),
         }
     }
@@ -74,14 +92,25 @@ impl RunQuestions {
         }
 
         let indices: BTreeMap<&Question, usize> = other.samples.iter().zip(0..).collect();
-        self.samples
-            .iter()
-            .map(|question| indices.get(question).copied())
-            .collect()
+        let find = |(index, question)| {
+            let found = indices.get(question).copied();
+            found.filter(|found| self.may_share_parts(index, other, *found))
+        };
+        self.samples.iter().enumerate().map(find).collect()
+    }
+
+    fn may_share_parts(&self, index: usize, other: &Self, other_index: usize) -> bool {
+        let both = self.parts[index].zip(other.parts[other_index]);
+        both.is_none_or(|(ours, theirs)| ours == theirs)
     }
 
     /// Returns the number of samples that both runs ask.
     pub fn count_shared_with(&self, other: &Self) -> usize {
         self.find_in(other).into_iter().flatten().count()
     }
+}
+
+fn digest_of(parts: &ProblemParts) -> Digest {
+    let text = serde_json::to_vec(parts).expect("the parts are stored as JSON");
+    Digest::compute(&text)
 }

@@ -4,7 +4,8 @@
 //! before it is acknowledged. [`crate::runs::settle`] handles the end of a session.
 
 use roundhouse_proto::link::{CoordMsg, EndpointOffer};
-use roundhouse_proto::{JobId, JobKind, LeaseId, SessionEvent};
+use roundhouse_proto::wire::NOTES_MAX;
+use roundhouse_proto::{ExtractionVersion, JobId, JobKind, LeaseId, RunId, SessionEvent};
 
 use crate::clock::EventTime;
 use crate::coordinator::Coordinator;
@@ -29,13 +30,20 @@ impl Coordinator {
         id: JobId,
         lease: LeaseId,
         seq: u64,
-        event: SessionEvent,
+        mut event: SessionEvent,
         effects: &mut Effects,
     ) {
         if self.job_under(link, lease) != Some(id) || id.kind != JobKind::Generate {
             self.count_lost(&id, lease, seq, &event, effects);
             self.send_forget(now, link, lease, id, effects);
             return;
+        }
+
+        if let SessionEvent::Finished(outcome) = &mut event
+            && self.lacks_extraction(link, id.run)
+        {
+            outcome.notes.truncate(NOTES_MAX - 1);
+            outcome.notes.push(ExtractionVersion::OLDER_NOTE.to_owned());
         }
 
         let sender = match self.fleet.worker_on(link) {
@@ -186,6 +194,14 @@ impl Coordinator {
                 self.settle(now, id, JobOutcome::Generated(outcome), effects);
             }
         }
+    }
+
+    /// Whether the worker on `link` is too old for the run's version of the extraction.
+    fn lacks_extraction(&self, link: LinkId, run: RunId) -> bool {
+        let hello = self.fleet.generators().find(|(other, _)| *other == link);
+        let latest = hello.and_then(|(_, hello)| ExtractionVersion::of_worker(&hello.features));
+        let wanted = self.runs.get(&run).map(|run| run.spec.session.extraction_version);
+        latest.is_some() && latest < wanted
     }
 
     /// Creates the job for a test request. Requests for the same program in the same round share one job. If that job

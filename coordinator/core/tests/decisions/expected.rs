@@ -485,6 +485,7 @@ pub(crate) fn session_work(spec: &RunSpec, problem: u32) -> GenerateWork {
         failed_tries: None,
         raised_models: Vec::new(),
         has_driver: false,
+        parts: None,
         earlier_replies: None,
         completion: None,
         statement: asked.statement,

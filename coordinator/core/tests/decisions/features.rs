@@ -5,7 +5,9 @@ use std::sync::Arc;
 use roundhouse_core::Event;
 use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::status::StallReason;
-use roundhouse_proto::{Completion, CompletionPrompt, Digest, PromptSet, Work, WorkerFeature};
+use roundhouse_proto::{
+    Completion, CompletionPrompt, Digest, ExtractionVersion, PromptSet, Work, WorkerFeature,
+};
 
 use crate::expected::*;
 use crate::spec::*;
@@ -29,6 +31,10 @@ fn use_feature(spec: &mut RunSpec, feature: WorkerFeature) {
         WorkerFeature::Protocols => spec.session.extraction = roundhouse_proto::ExtractionRule::Standalone,
         WorkerFeature::Infilling => spec.session.has_gaps = true,
         WorkerFeature::LongReasoning => spec.session.reasoning_max_tokens = Some(131_072),
+        WorkerFeature::ProblemParts => {
+            spec.prompts
+                .insert(PromptSet::PIECES.to_owned(), Digest::compute(b"{}"));
+        }
         WorkerFeature::Checks
         | WorkerFeature::Harness
         | WorkerFeature::Separation
@@ -49,6 +55,7 @@ fn session_waits_for_worker_with_required_feature() {
         WorkerFeature::Extraction,
         WorkerFeature::Protocols,
         WorkerFeature::Infilling,
+        WorkerFeature::ProblemParts,
     ] {
         for endpoint in [None, Some("openai")] {
             let spec = spec(1, |spec| {
@@ -77,6 +84,36 @@ fn session_waits_for_worker_with_required_feature() {
         StallReason::NoFeature { feature }.to_string(),
         "no generation worker can call a base model: those that could take the job are of an older release"
     );
+}
+
+#[test]
+fn sample_gets_a_note_if_its_worker_lacks_the_extraction() {
+    for (version, newest_feature, has_note) in [
+        (ExtractionVersion::CURRENT, WorkerFeature::ProblemParts, false),
+        (ExtractionVersion::CURRENT, WorkerFeature::Checks, true),
+        (ExtractionVersion::SIXTH, WorkerFeature::Checks, false),
+        (ExtractionVersion::SIXTH, WorkerFeature::PackagePrograms, true),
+    ] {
+        let spec = spec(1, |spec| spec.session.extraction_version = version);
+        let mut bench = TestBench::new();
+        bench.on(submitted(&spec));
+        let mut worker = hello(1, 1, 0);
+        worker.features = vec![WorkerFeature::Harness, newest_feature];
+        bench.join_as(1, worker);
+
+        bench.finish(1, lease(1), 1);
+
+        let summary = bench.restart(&spec, 0).summary();
+        let outcome = summary.problems[0]
+            .generation
+            .as_ref()
+            .expect("the session has ended");
+        let is_noted = outcome
+            .notes
+            .iter()
+            .any(|note| note == ExtractionVersion::OLDER_NOTE);
+        assert_eq!(is_noted, has_note, "{version:?} {newest_feature}");
+    }
 }
 
 fn raising_run() -> Arc<RunSpec> {

@@ -1,7 +1,9 @@
 //! Finds the reasons to doubt a score in how a run's sessions ended.
 
 use roundhouse_core::views::summary::{ProblemOutcome, RunSummary};
-use roundhouse_proto::{FinishReason, RepeatRules, Sampling, SessionEvent, StopReason, TesterMode};
+use roundhouse_proto::{
+    ExtractionVersion, FinishReason, RepeatRules, Sampling, SessionEvent, StopReason, TesterMode,
+};
 
 use super::failures::last_answer_of_coder;
 use crate::model::failures::{FailureRemedy, FailureSummary};
@@ -17,6 +19,7 @@ pub(super) fn for_run(run: &RunSummary, failures: &FailureSummary) -> Vec<Sessio
         with_cut_off_reasoning(run),
         from_unmarked_reasoning(run),
         without_tests(run),
+        from_older_extraction(run),
     ];
     found.into_iter().flatten().collect()
 }
@@ -99,6 +102,22 @@ fn from_unmarked_reasoning(run: &RunSummary) -> Option<SessionWarning> {
 
     let is_reasoning_model = reasoned * 2 > finished.len();
     (unmarked > 0 && is_reasoning_model).then_some(SessionWarning::UnmarkedReasoning { samples: unmarked })
+}
+
+/// Counts the samples whose worker lacked the run's version of the extraction.
+fn from_older_extraction(run: &RunSummary) -> Option<SessionWarning> {
+    let samples = run
+        .problems
+        .iter()
+        .filter_map(|problem| problem.generation.as_ref())
+        .filter(|outcome| {
+            outcome
+                .notes
+                .iter()
+                .any(|note| note == ExtractionVersion::OLDER_NOTE)
+        })
+        .count();
+    (samples > 0).then_some(SessionWarning::OlderExtraction { samples })
 }
 
 /// Counts the sessions that ended after their first program because they had no tests to run.

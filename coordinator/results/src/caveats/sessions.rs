@@ -94,6 +94,12 @@ impl Findings {
                 .concerning(samples, total)
                 .hint(|texts| texts.warnings.no_usable_tests_hint);
             }
+            SessionWarning::OlderExtraction { samples } => {
+                self.add(CaveatKind::OlderExtraction, |texts| {
+                    fill(texts.warnings.older_extraction, &[&samples, &total])
+                })
+                .hint(|texts| texts.warnings.older_extraction_hint);
+            }
             SessionWarning::Unknown => {
                 self.add(CaveatKind::Unknown, |texts| texts.warnings.unknown);
             }

@@ -54,6 +54,9 @@ pub struct RecordingHeader {
     /// The model overrides for individual speakers (analyst, coder or tester). Each takes precedence over `model`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub model_for: BTreeMap<Speaker, String>,
+    /// The published wording of the prompts, if they had one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wording: Option<String>,
     /// The data set.
     pub data_set: RecordedDataSet,
     /// The session settings.
@@ -249,6 +252,7 @@ impl RecordingPlan {
             run_id: spec.run.to_string(),
             model: own_name(&session.model),
             model_for: own_names(&session.model_for),
+            wording: spec.data_set.rules().wording.clone(),
             data_set: RecordedDataSet {
                 name: spec.data_set.name.clone(),
                 sha256: spec.data_set.sha256,
@@ -290,6 +294,10 @@ impl RecordingPlan {
             SummaryError::Newer { found } => RecordingError::Newer { path: path(), found },
         })?;
         let provenance = serde_json::to_value(&file.summary.provenance).map_err(shape)?;
+        let wording = provenance
+            .pointer("/data_set/benchmark/wording")
+            .and_then(Value::as_str);
+        let wording = wording.map(str::to_owned);
         let provenance: RecordedProvenance = serde_json::from_value(provenance).map_err(shape)?;
 
         let mut sessions = Vec::new();
@@ -320,6 +328,7 @@ impl RecordingPlan {
                 run_id: file.summary.run_id,
                 model: own_name(&provenance.model),
                 model_for: own_names(&provenance.model_for),
+                wording,
                 data_set: provenance.data_set,
                 settings: provenance.settings,
             },

@@ -62,6 +62,7 @@ pub enum CaveatKind {
     UntestedRounds,
     RedrawnAnswers,
     MissingLibraries,
+    OlderExtraction,
 
     // Only comparisons have these.
     DifferentJudges,

@@ -25,6 +25,8 @@ pub enum SessionWarning {
     NoPublicTests { samples: usize },
     /// Sessions ended after their first program, because the tester wrote no usable tests.
     NoUsableTests { samples: usize },
+    /// Workers of an older release have extracted programs by their own rules.
+    OlderExtraction { samples: usize },
     /// A warning of a newer release.
     #[serde(other)]
     Unknown,

@@ -18,6 +18,8 @@ words! {
         reasoning "模型的推理也计入 {} 个 token 的上限, 该上限截断了 {} 个回答" "the limit of {} tokens includes the model's reasoning, and has cut off {} answer{s}",
         reasoning_hint "用 `--reasoning-effort none` 关闭推理, 或提高 `--max-tokens`" "turn the reasoning off with `--reasoning-effort none`, or raise `--max-tokens`",
         draft "有 {} 个样本 (共 {} 个) 被评测的可能是草稿: 回答被截断, 且缺少此模型结束推理的标记" "for {} of {} samples a draft may have been judged: their answers were cut off, and lack the mark that ends this model's reasoning",
+        older_extraction "有 {} 个样本 (共 {} 个) 由旧版本的 worker 生成, 它们按较早的规则从回答中提取程序" "workers of an older release have extracted the programs of {} of {} samples by earlier rules",
+        older_extraction_hint "请升级生成 worker; 要按当前规则评测已保存的回答, 请用 `evaluate --samples RUN_DIR --extraction RULE`" "upgrade the generation workers; to judge the stored answers by today's rules, use `evaluate --samples RUN_DIR --extraction RULE`",
         draft_hint "提高 `--max-tokens`, 或让服务器分离推理内容" "raise `--max-tokens`, or let the server separate the reasoning",
         loss "提高 token 上限最多可使通过率增加 {} 个百分点: {} 个样本 (共 {} 个) 有回答被截断且未通过" "a higher token limit could add at most {} points to the pass rate: {} of {} samples had a cut-off answer and did not pass",
         inline_hint "服务器似乎把推理留在了回答中, 因此无法识别被截断的推理; 请用 `--reasoning-parser` 启动 vLLM" "the server seems to leave the reasoning in the answer, where it cannot be recognised once it is cut off; start vLLM with `--reasoning-parser`",

@@ -45,6 +45,7 @@ fn grant(seq: u64, resume: Vec<SessionEvent>) -> JobGrant {
             failed_tries: None,
             raised_models: Vec::new(),
             has_driver: false,
+            parts: None,
             earlier_replies: None,
             completion: None,
             sample: 0,

@@ -30,6 +30,9 @@ pub struct FetchArgs {
     /// The variant to download, such as `test`, `valid` or `train` for `code_contests`
     #[arg(long, value_name = "VARIANT")]
     split: Option<String>,
+    /// Also download the sentences of this published wording, such as `official`, into the cache
+    #[arg(long, value_name = "NAME")]
+    wording: Option<String>,
     /// Directory to save the files in
     #[arg(long, value_name = "DIR", default_value = "./Datasets")]
     output: PathBuf,
@@ -53,9 +56,18 @@ pub fn run(args: &FetchArgs) -> anyhow::Result<()> {
         hub.endpoint.clone_from(endpoint);
     }
 
+    if let Some(wording) = &args.wording {
+        for path in choice.fetch_wording(wording, &hub)? {
+            note!("the wording `{wording}` has its file at `{}`", path.display());
+        }
+    }
+
     let (name, variant) = printing(|messages| choice.announce_variant(&hub, messages))?;
     let title = format!("`{}:{name}`", choice.name());
     let DataLocation::Remote(source) = choice.place(variant) else {
+        if args.wording.is_some() {
+            return Ok(());
+        }
         return Err(usage(format!(
             "{title} has its files in its own directory; there is nothing to download"
         )));

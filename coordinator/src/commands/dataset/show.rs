@@ -3,21 +3,20 @@
 use std::fmt::Write as _;
 use std::path::PathBuf;
 
-use anyhow::Context as _;
 use clap::Args;
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::run::benchmark::{DateWindow, UnusedTests};
 use roundhouse_proto::{Language, Tier};
 use serde::Serialize;
 
+use super::prompt::{self, PromptArgs};
 use crate::client::table::print_json_or;
 use crate::console::count;
 use crate::console::messages::{printing, warning};
 use crate::spec::benchmark::BenchmarkChoice;
 use crate::spec::inputs::load_named;
-use roundhouse_dataset::benchmark::protocol::BenchmarkProtocol;
 use roundhouse_dataset::{
-    BasePrompt, LoadedDataset, ProblemSelection, RowLayout, RowPurpose, UnpackedProblem, UnsupportedRule,
+    LoadedDataset, ProblemSelection, RowLayout, RowPurpose, UnpackedProblem, UnsupportedRule,
 };
 use roundhouse_text::number::thousands;
 use roundhouse_text::quote::plain;
@@ -43,11 +42,14 @@ pub struct ShowArgs {
     pub problems: Vec<PathBuf>,
     /// Show what a base model receives for the first problem: the prompt, the code that precedes its answer, and
     /// the stop sequences
-    #[arg(long)]
+    #[arg(long, group = "shown_prompt")]
     pub base_prompt: bool,
     /// Show the first messages that a chat model receives for this problem [default: the first problem]
-    #[arg(long, value_name = "ID", num_args = 0..=1, conflicts_with = "base_prompt")]
+    #[arg(long, value_name = "ID", num_args = 0..=1, group = "shown_prompt")]
     pub prompt: Option<Vec<String>>,
+    /// The flags of a run that change what is shown.
+    #[command(flatten)]
+    pub prompt_flags: PromptArgs,
     /// Print JSON instead of a table
     #[arg(long)]
     pub json: bool,
@@ -58,17 +60,13 @@ pub fn run(args: &ShowArgs) -> anyhow::Result<()> {
     let (choice, paths) = printing(|messages| {
         BenchmarkChoice::from_arguments(args.benchmark.as_deref(), &args.data, &args.problems, messages)
     })?;
+    if args.base_prompt || args.prompt.is_some() {
+        // The warnings come last, so that a long prompt does not push them off the screen.
+        return printing(|messages| prompt::show(args, choice, paths, messages));
+    }
+
     let (loaded, origin) =
         printing(|messages| load_named(paths, choice.as_ref(), RowPurpose::Score, messages))?;
-
-    if let Some(id) = &args.prompt {
-        return super::prompt::show(&loaded, &origin, id.first(), args.json);
-    }
-    if args.base_prompt {
-        let example = base_example(&loaded, origin.protocol)?;
-        return print_json_or(args.json, &example, &base_text(&example));
-    }
-
     let overview = DataSetOverview {
         benchmark: origin.benchmark.name.clone(),
         ..DataSetOverview::compute(&origin.path, &loaded, &origin.window())?
@@ -81,45 +79,6 @@ pub fn run(args: &ShowArgs) -> anyhow::Result<()> {
         warning!("and {more} more");
     }
     print_json_or(args.json, &overview, &overview.table())
-}
-
-/// Builds the example prompt that `--base-prompt` prints.
-fn base_example(loaded: &LoadedDataset, protocol: Option<&BenchmarkProtocol>) -> anyhow::Result<BasePrompt> {
-    let first = loaded.unpack(loaded.problems.first(), &[]).next();
-    let first = first.context("the data set has no problems")??;
-
-    let layout = &loaded.info.layout;
-    let language = loaded.info.language.unwrap_or(Language::Python3);
-    let mut example = layout.base_prompt(&first, language)?;
-    if protocol.is_some_and(|protocol| protocol.trim_prompt) {
-        example = example.trimmed(protocol);
-    }
-
-    let stop = [layout.stop_sequences(language), &example.stop].concat();
-    Ok(BasePrompt { stop, ..example })
-}
-
-/// Formats the example as text. Each line is prefixed with `|` to make trailing blank lines visible.
-fn base_text(example: &BasePrompt) -> String {
-    let marked = |line: &str| format!("\n| {}", plain(line, usize::MAX));
-    let lines = |text: &str| text.split('\n').map(marked).collect::<String>();
-
-    let prefix = match &example.prefix {
-        prefix if prefix.is_empty() => " none".to_owned(),
-        prefix if *prefix == example.prompt => " the prompt".to_owned(),
-        prefix => lines(prefix),
-    };
-    let suffix = match &example.suffix {
-        Some(suffix) => format!("\nsuffix:{}", lines(suffix)),
-        None => String::new(),
-    };
-    let stop: Vec<String> = example.stop.iter().map(|stop| format!("{stop:?}")).collect();
-
-    format!(
-        "prompt:{}\nprefix:{prefix}{suffix}\nstop: {}\n",
-        lines(&example.prompt),
-        stop.join(" ")
-    )
 }
 
 /// The output of `--json`.
@@ -451,16 +410,6 @@ position  name         source id   public private generated solutions incorrect 
                 "1 (their tests run in the program's process)",
                 ": a test uses `Node`"
             ]
-        );
-    }
-
-    #[test]
-    fn base_prompt_shows_stop_sequences() {
-        let loaded = roundhouse_dataset::load_bytes("p.jsonl", ROWS.as_bytes()).unwrap();
-        let text = base_text(&base_example(&loaded, None).unwrap());
-        assert!(
-            text.ends_with("\n| ```python\n| \nprefix: none\nstop: \"\\n```\"\n"),
-            "{text}"
         );
     }
 

@@ -13,6 +13,7 @@ use super::planning::{fetch_spec, list_runs};
 use crate::client::run_files::{fetch_file, fetch_summary};
 use crate::client::seen::SeenRun;
 use crate::client::{ClientError, CoordinatorConnection};
+use crate::request::variant_data::VariantData;
 
 /// How many of the latest runs are searched for a method's name, outside an experiment.
 const SEARCHED_RUNS_MAX: usize = 100;
@@ -24,6 +25,8 @@ pub(super) struct ExperimentHistory {
     pub(super) superseded: BTreeSet<RunId>,
     /// The runs of external methods, the newest first.
     pub(super) methods: Vec<(RunId, MethodId)>,
+    /// The user's files that the runs have read as a variant.
+    pub(super) variant_data: BTreeSet<VariantData>,
 }
 
 impl ExperimentHistory {
@@ -48,6 +51,9 @@ impl ExperimentHistory {
         for run in runs {
             let spec = fetch_spec(client, run).await?;
             history.superseded.extend(spec.superseded);
+            history
+                .variant_data
+                .extend(VariantData::from_data_set(&spec.data_set));
             history
                 .methods
                 .extend(spec.session.external.map(|method| (run.run, method.id)));

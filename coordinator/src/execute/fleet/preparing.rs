@@ -262,6 +262,9 @@ impl<'a> RunPreparer<'a> {
             wait_for(self.client.run(RunId(Uuid::new_v4())))?;
         }
 
+        if self.request.is_experiment {
+            run.options.stored_data.clone_from(&self.history.variant_data);
+        }
         let problems = inputs.load_with(&run.options, self.cache, messages)?;
         if self.request.output == FleetOutput::Follow && !self.request.is_experiment {
             let session = problems

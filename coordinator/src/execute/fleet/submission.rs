@@ -73,6 +73,10 @@ pub(crate) async fn upload_and_submit(
             spec.session.reasoning_max_tokens = None;
         }
 
+        if !client.abilities().await?.accepts_problem_parts {
+            drop_optional_fields(spec);
+        }
+
         let text = serde_json::to_vec(spec).context("encode the run")?;
         let digest = blobs.put(&text).context("store the settings of the run")?;
         let request = v1::SubmitRequest {
@@ -123,6 +127,24 @@ pub(crate) async fn upload_and_submit(
         None => {
             bail!("the coordinator keeps losing blobs: after {ROUNDS_MAX} uploads some are still missing")
         }
+    }
+}
+
+/// Removes what a coordinator of 0.7 would refuse, and the run can do without. Few external methods need the parts.
+fn drop_optional_fields(spec: &mut RunSpec) {
+    if spec.session.external.is_some() {
+        for problem in &mut spec.problems {
+            problem.parts = None;
+        }
+    }
+
+    let rules = spec.data_set.benchmark.as_mut();
+    for departure in rules
+        .and_then(|rules| rules.departures.as_mut())
+        .into_iter()
+        .flatten()
+    {
+        departure.flag = None;
     }
 }
 

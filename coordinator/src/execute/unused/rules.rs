@@ -10,6 +10,7 @@ use roundhouse_results::model::provenance::REFERENCE_MODEL;
 use super::facts::{RunFacts, ServerFacts, Way};
 use crate::plan::KeptSettings;
 use crate::request::Stages;
+use crate::spec::protocol::UNWORDED;
 
 /// Flags that have no effect if a condition holds.
 pub(super) struct Rule<Condition> {
@@ -151,6 +152,14 @@ pub(super) const RUN_RULES: &[RunRule] = &[
         flags: &["tester", "final"],
         applies: |run| run.writes_one_program(),
         reason: NO_ROUNDS,
+    },
+    Rule {
+        flags: &["wording"],
+        applies: |run| {
+            let is_sent = run.spec.data_set.rules().wording.is_some();
+            !is_sent && !run.has_baseline && run.spec.session.completion.is_none()
+        },
+        reason: UNWORDED,
     },
     Rule {
         flags: &["model-for"],

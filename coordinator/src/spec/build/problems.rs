@@ -46,6 +46,7 @@ impl<'a> RunDraft<'a> {
             self.choices.completion.clone()
         };
         let uses_templates = given.is_none() && completion.is_none() && self.choices.external.is_none();
+        let needs_parts = self.needs_parts()?;
         let wanted = if self.model == REFERENCE_MODEL {
             WantedCases::Examples
         } else {
@@ -89,6 +90,12 @@ impl<'a> RunDraft<'a> {
             let mut spec = self
                 .store_problem(&outline, cases, name, &rule, base)
                 .context(STORE)?;
+
+            if needs_parts {
+                let parts = self.store_parts(self.problems[index], unpacked).context(STORE)?;
+                spec.parts = Some(Box::new(parts));
+            }
+            self.survey.has_merged_starter |= unpacked.has_merged_starter();
 
             let session = if uses_templates {
                 let kind = package_wording::kind_of(unpacked, rule.comparator);
@@ -198,6 +205,7 @@ impl<'a> RunDraft<'a> {
         completion: &Completion,
     ) -> anyhow::Result<BasePrompt> {
         let base = self.loaded.info.layout.base_prompt(unpacked, self.language())?;
+        let base = base.worded(self.source.protocol, unpacked)?;
         if base.suffix.is_some() {
             return infill_prompt(base, completion);
         }

@@ -308,7 +308,7 @@ fn files<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Er
         .collect()
 }
 
-fn url<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
+pub(super) fn url<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
     let is_url = |text: &str| {
         let rest = text.strip_prefix("https://").or(text.strip_prefix("http://"));
         let parts = rest.and_then(|rest| rest.rsplit_once('/'));

@@ -32,6 +32,8 @@ pub struct RowLayout {
     pub id_prefix: Option<String>,
     /// The subsets that `--split` can select, as ranges of problem numbers.
     pub splits: BTreeMap<String, RangeInclusive<u32>>,
+    /// Whether the statements differ from those of the published scores.
+    pub has_altered_statements: bool,
     /// The default comparator.
     pub comparator: Comparator,
     /// The Python checker or interactor for all problems that read stdin, with its source code.

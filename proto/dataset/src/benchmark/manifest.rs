@@ -33,6 +33,7 @@ pub(super) struct BenchmarkManifest {
     pub(super) protocol: Option<ProtocolKeys>,
     pub(super) packages: Option<PackageKeys>,
     pub(super) faulty: Option<SpannedString>,
+    pub(super) wordings: Option<SpannedString>,
     pub(super) id_prefix: Option<SpannedString>,
     #[serde(default)]
     pub(super) splits: BTreeMap<String, [u32; 2]>,
@@ -143,6 +144,9 @@ pub(crate) struct FieldKeys {
     #[serde(default)]
     pub(crate) numbered: bool,
     pub(super) statement: Spanned<NameList>,
+    /// Whether the statements differ from those of the published scores.
+    #[serde(default)]
+    pub(super) altered: bool,
     pub(super) suffix: Option<Spanned<NameList>>,
     pub(super) language: Option<Spanned<NameList>>,
     pub(super) function: Option<Spanned<NameList>>,

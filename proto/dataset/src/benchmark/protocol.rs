@@ -19,10 +19,11 @@ use super::error::{ManifestError, ensure};
 use super::files::BenchmarkFiles;
 use super::layout::{comparator, time_limit_ms};
 use super::manifest::{BenchmarkManifest, SpannedString};
+use super::wording::AppliedWording;
 use crate::samples::SAMPLES_MAX;
 
 /// The name of the template for the start of the first message to the analyst, coder and tester.
-const TEAM: &str = "team";
+pub const TEAM: &str = "team";
 /// The name of the template that the `prompt` key replaces.
 pub const CODER: &str = "coder";
 /// The maximum number of departures that a protocol lists itself.
@@ -66,6 +67,8 @@ pub struct BenchmarkProtocol {
     pub comparator: Option<Comparator>,
     /// The differences from the harness that no flag removes, each with the runs that it concerns.
     pub departures: Vec<(ConcernedRuns, ProtocolDeparture)>,
+    /// The published wording that has replaced the benchmark's own prompts.
+    pub wording: Option<AppliedWording>,
 }
 
 /// The runs that a listed departure concerns.
@@ -119,6 +122,7 @@ impl Default for BenchmarkProtocol {
             time_limit: None,
             comparator: None,
             departures: Vec::new(),
+            wording: None,
         }
     }
 }
@@ -243,6 +247,7 @@ impl ProtocolKeys {
             time_limit: time_limit_ms.map(|cpu_ms| TimeLimit::Fixed { cpu_ms }),
             comparator: self.comparator.as_ref().map(comparator).transpose()?,
             departures,
+            wording: None,
         })
     }
 
@@ -321,7 +326,11 @@ fn number<T: Copy>(
 
 /// Returns the source of an inline template or template file. Workers know nothing about variants, so if the template
 /// uses the variable `variant`, a definition of that variable is prepended.
-fn template(key: &SpannedString, variant: &str, files: &mut BenchmarkFiles) -> Result<String, ManifestError> {
+pub(super) fn template(
+    key: &SpannedString,
+    variant: &str,
+    files: &mut BenchmarkFiles,
+) -> Result<String, ManifestError> {
     let source = match key.get_ref() {
         name if name.ends_with(".j2") => files.named_by(key, name)?,
         source => source.clone(),

@@ -12,6 +12,7 @@ use crate::contest::PackageDetails;
 use crate::contest::languages::AllowedLanguages;
 use crate::error::RowError;
 use crate::rows::DataFileStamp;
+use crate::rows::starter::StarterCode;
 use crate::value::JsonObject;
 use crate::{RowPurpose, RowWarning};
 
@@ -71,6 +72,7 @@ pub struct UnpackedProblem {
     pub(crate) is_forgeable: bool,
     /// The row's fields that [`RowLayout::base_prompt`] reads.
     pub(crate) base_fields: JsonObject,
+    pub(crate) starter: StarterCode,
 }
 
 impl ProblemHead {

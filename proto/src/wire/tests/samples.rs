@@ -345,6 +345,11 @@ pub(super) fn generate() -> GenerateWork {
         failed_tries: Some(FAILED_TRIES),
         raised_models: vec!["m".to_owned()],
         has_driver: true,
+        parts: Some(Box::new(crate::ProblemParts {
+            question: Digest::compute(b"question"),
+            starter_code: Digest::compute(b""),
+            difficulty: Some("easy".to_owned()),
+        })),
         earlier_replies: Some(Digest([40; 32])),
         completion: Some(crate::CompletionPrompt {
             prompt: Digest::compute(b"prompt"),

@@ -150,6 +150,7 @@ fn session(seq: u64) -> JobGrant {
             failed_tries: None,
             raised_models: Vec::new(),
             has_driver: false,
+            parts: None,
             earlier_replies: None,
             completion: None,
             sample: 0,

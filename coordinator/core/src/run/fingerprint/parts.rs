@@ -237,8 +237,9 @@ impl RunFingerprints {
             harness_revision,
             // `add_settings` has the scores, also for a run that did not store them.
             scores: _,
-            // These describe the problems and their harnesses, whose content is compared instead.
+            // These describe the problems, their prompts and their harnesses, whose content is compared instead.
             name: _,
+            wording: _,
             rules_of_variant: _,
             window: _,
             departures: _,
@@ -290,6 +291,7 @@ impl RunFingerprints {
         let mut statements = Vec::new();
         let mut base_prompts = Vec::new();
         let mut session_changes = Vec::new();
+        let mut template_parts = Vec::new();
         let mut public_tests = Vec::new();
         let mut cases = Vec::new();
         let mut harnesses = Vec::new();
@@ -317,6 +319,7 @@ impl RunFingerprints {
                 comparator,
                 completion,
                 package,
+                parts,
                 // `session_changes` has this.
                 interaction: _,
                 // These follow from the statement and the comparator.
@@ -351,6 +354,7 @@ impl RunFingerprints {
             statements.push((statement, function, braces, shown_limits));
             base_prompts.push(completion);
             session_changes.push(problem.session_changes());
+            template_parts.extend(parts.iter().map(|parts| (parts.question, parts.starter_code)));
             public_tests.push(public_cases);
             cases.push((tests, tiers, applied_limits));
             harnesses.push(harness.and_then(as_first_released));
@@ -368,6 +372,10 @@ impl RunFingerprints {
         self.asked.add_each("base-prompts", &base_prompts);
         if !session_changes.iter().all(roundhouse_proto::is_default) {
             self.asked.add_each("problem-prompts", &session_changes);
+        }
+        // Every external method gets the parts, so they would change the ids of its earlier runs.
+        if !template_parts.is_empty() && session.external.is_none() {
+            self.asked.add_each("problem-parts", &template_parts);
         }
 
         self.judged.add_each("problem-names", &names);

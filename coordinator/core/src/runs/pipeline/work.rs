@@ -52,6 +52,7 @@ impl RunSpec {
             failed_tries: None,
             has_driver: spec.package.as_ref().is_some_and(|package| package.has_driver),
             completion: spec.completion.clone(),
+            parts: spec.parts.clone(),
         }
     }
 }

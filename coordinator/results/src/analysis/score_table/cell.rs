@@ -86,7 +86,7 @@ impl ScoreCell {
     /// Returns the departures that get a mark. Our own wording of a prompt is the same for every model, so it gets none.
     pub(crate) fn marked_departures(&self) -> impl Iterator<Item = &ProtocolDeparture> {
         let all = self.departures.iter().flatten();
-        all.filter(|departure| departure.setting != ProtocolDeparture::WORDING)
+        all.filter(|departure| !departure.is_own_wording())
     }
 }
 

@@ -212,6 +212,11 @@ impl LoadedRecording {
         models.map(|(speaker, model)| (*speaker, shown(model))).collect()
     }
 
+    /// Returns the published wording that the recorded prompts had.
+    pub fn wording(&self) -> Option<&str> {
+        self.head.wording.as_deref()
+    }
+
     /// The settings of the recorded sessions.
     pub fn settings(&self) -> &RecordedSettings {
         &self.head.settings
@@ -358,6 +363,7 @@ fn take_header(fields: &mut Map<String, Value>, version: u64) -> Result<Recordin
         model: take(fields, "model", "a text")?,
         model_for: take_optional(fields, "model_for", "models by `analyst`, `coder` or `tester`")?
             .unwrap_or_default(),
+        wording: take_optional(fields, "wording", "a text")?,
         data_set: take(fields, "data_set", "`name` and `sha256`")?,
         settings: take(
             fields,

@@ -487,7 +487,7 @@ fn cells_show_the_chosen_measure() {
 
 #[test]
 fn latex_has_titles_and_short_notes() {
-    let wording = json!({"setting": "wording", "run": "own", "protocol": "original"});
+    let wording = json!({"setting": "wording", "run": "roundhouse", "protocol": "original"});
     let samples = json!({"setting": "samples", "run": "1", "protocol": "10"});
     let window = json!({"since": "2024-08-01", "until": "2025-01-31", "problems": 228});
     let changes = |departures: Value| {

@@ -196,11 +196,15 @@ impl ScoreTable {
         texts: &Texts,
         name: impl Fn(&ScoreColumn) -> String,
     ) -> Option<String> {
-        let is_wording = |departure: &ProtocolDeparture| departure.setting == ProtocolDeparture::WORDING;
         let names: BTreeSet<String> = self
             .cells
             .iter()
-            .filter(|cell| cell.departures.iter().flatten().any(is_wording))
+            .filter(|cell| {
+                cell.departures
+                    .iter()
+                    .flatten()
+                    .any(ProtocolDeparture::is_own_wording)
+            })
             .map(|cell| name(&self.columns[cell.column]))
             .collect();
         if names.is_empty() {

@@ -107,6 +107,7 @@ pub(super) async fn resolve(
             checks_workers: true,
             drives_comparisons: true,
             allows_long_reasoning: core.allows_long_reasoning(),
+            accepts_problem_parts: true,
             ..Default::default()
         };
         (reply, view, core.loaded_sample_count())

@@ -220,7 +220,12 @@ fn check_benchmark(rules: &BenchmarkRules) -> Result<(), WireError> {
     )?;
 
     let check_text = |text: &str| plain_text("data_set.benchmark", text, REASON_MAX_BYTES);
-    let optional_texts = [&rules.name, &rules.rules_of_variant, &rules.warning];
+    let optional_texts = [
+        &rules.name,
+        &rules.rules_of_variant,
+        &rules.wording,
+        &rules.warning,
+    ];
     for text in optional_texts.into_iter().flatten() {
         check_text(text)?;
     }
@@ -232,6 +237,7 @@ fn check_benchmark(rules: &BenchmarkRules) -> Result<(), WireError> {
         check_text(&departure.setting)?;
         check_text(&departure.run)?;
         check_text(&departure.protocol)?;
+        check_text(departure.flag.as_deref().unwrap_or_default())?;
     }
     for (id, fault) in &rules.faulty {
         check_text(id)?;
@@ -470,6 +476,9 @@ pub fn blobs_of(spec: &RunSpec) -> BTreeSet<Digest> {
         blobs.extend(digests.into_iter().flatten());
         if let Some(prompt) = &problem.completion {
             blobs.extend(prompt.blobs());
+        }
+        if let Some(parts) = &problem.parts {
+            blobs.extend([parts.question, parts.starter_code]);
         }
     }
 

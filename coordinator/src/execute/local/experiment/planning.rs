@@ -259,6 +259,9 @@ impl<'a> DirectoryPlanner<'a> {
             has_older_fleet: false,
         };
 
+        let stored_runs = self.stored.runs.iter().map(|stored| &stored.run);
+        request.options.stored_data = stored_runs.filter_map(|run| run.variant_data.clone()).collect();
+
         let mut resolved = resolve(LocalRun::new(request, self.approval, server), messages)?;
         if let Some(defaults) = resolved.defaults.take()
             && defaults.apply(request, resolved.earlier.as_ref(), &older, messages)

@@ -17,8 +17,8 @@ use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary};
 use roundhouse_dataset::BlobSpool;
 use roundhouse_judge::LoadedEvaluation;
 use roundhouse_proto::{
-    Digest, EvaluationReport, FinishReason, GenerationOutcome, Payload, ProblemSpec, PromptSet, RepeatRules,
-    SessionEvent, TestSet,
+    Digest, EvaluationReport, FinishReason, GenerationOutcome, Payload, ProblemParts, ProblemSpec, PromptSet,
+    RepeatRules, SessionEvent, TestSet,
 };
 use roundhouse_results::analysis::failures::SampleFailure;
 use roundhouse_results::sentences::EN;
@@ -78,13 +78,21 @@ impl HostedRun {
 
     fn begin_session(&self, problem: &ProblemSpec) -> anyhow::Result<GenerationSession> {
         let work = self.spec.session_work(problem);
-        let statement = String::from_utf8(self.blob(work.statement)?.into())?;
+        let text = |digest| anyhow::Ok(String::from_utf8(self.blob(digest)?.into())?);
+        let statement = text(work.statement)?;
         let public_cases = match work.public_cases {
             Some(digest) => TestSet::from_bytes(self.blob(digest)?)?,
             None => TestSet::default(),
         };
 
-        let task = SessionTask::for_work(&work, statement, public_cases);
+        let mut task = SessionTask::for_work(&work, statement, public_cases);
+        if let Some(parts) = &work.parts {
+            task.parts = Some(ProblemParts {
+                question: text(parts.question)?,
+                starter_code: text(parts.starter_code)?,
+                difficulty: parts.difficulty.clone(),
+            });
+        }
         let templates = Arc::clone(&self.templates[&work.prompts]);
         Ok(GenerationSession::begin(task, templates)?)
     }

@@ -108,7 +108,11 @@ fn layout(
     let has_own_time_limit = has_packages && judging.time_limit.is_none();
     let has_own_memory_limit = has_packages && judging.memory_limit.is_none();
 
+    let fields = keys.fields.get_ref();
+    let replaces_statement = files.extended.is_some() && files.origin_of(&fields.statement).is_none();
+
     Ok(RowLayout {
+        has_altered_statements: fields.altered || replaces_statement,
         title,
         format,
         id_prefix,

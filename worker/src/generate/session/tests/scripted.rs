@@ -100,6 +100,7 @@ impl Script {
                 ..settings(self.max_rounds, self.tester)
             },
             has_driver: false,
+            parts: None,
             task_type: TaskType::from_entry_point(self.function.map(|(name, _)| name.to_owned()), None),
             completion: None,
         }
