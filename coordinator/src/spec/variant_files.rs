@@ -50,14 +50,15 @@ impl BenchmarkChoice {
         messages: &mut MessageList,
     ) -> Result<Arc<LoadedDataset>, DatasetError> {
         let list = |paths: &[PathBuf]| cache.list(purpose, paths, Some(self.benchmark));
-        let (Some(variant), Some(files)) = (&self.named, self.variant_files_in(paths)) else {
+        let Some(files) = self.variant_files_in(paths) else {
             return list(paths);
         };
+        let variant = self.named.as_deref().unwrap_or_default();
 
         let of_variant = list(&files)?;
         let stored_digests: Vec<Digest> = stored
             .iter()
-            .filter(|data| data.variant == *variant && data.sha256 != of_variant.info.sha256)
+            .filter(|data| data.variant == variant && data.sha256 != of_variant.info.sha256)
             .map(|data| data.sha256)
             .collect();
         if !stored_digests.is_empty()

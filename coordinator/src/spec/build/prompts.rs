@@ -13,9 +13,11 @@ use super::RunDraft;
 impl RunDraft<'_> {
     /// Returns the published wording, if the run's requests have it.
     pub(crate) fn wording(&self) -> Option<&'static AppliedWording> {
-        let is_sent =
-            self.choices.completion.is_some() || self.templates.templates.contains_key(PromptSet::PIECES);
-        self.source.protocol?.wording.as_ref().filter(|_| is_sent)
+        let has_pieces = self.templates.templates.contains_key(PromptSet::PIECES);
+        if self.choices.completion.is_none() && !has_pieces {
+            return None;
+        }
+        self.source.protocol?.wording.as_ref()
     }
 
     /// Whether the run's sessions can read the parts of a problem. Other runs keep the ids that they had without them.

@@ -177,7 +177,9 @@ impl SourceCopy {
         // A file that only interrupted samples have read may be edited before the run is resumed.
         let known = self.known_contents.entry(path.clone()).or_default();
         let is_news = contents.iter().any(|content| !known.contains(content));
-        known.extend(contents.iter().filter(|_| is_news));
+        if is_news {
+            known.extend(contents);
+        }
         match self.outcomes.get(&path) {
             Some(Ok(bytes)) if is_news => self.copied_bytes -= bytes,
             Some(Err(Omission::Changed)) if is_news => {}
