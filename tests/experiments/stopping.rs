@@ -156,6 +156,34 @@ fn stopped_run_takes_the_samples_of_a_larger_one() {
 
 #[test]
 #[ignore = "slow tier"]
+fn run_that_a_smaller_one_has_overtaken_stays_paused() {
+    if !has_sandbox() {
+        return;
+    }
+
+    let lab = Lab::start();
+    let submit = |flags: &str| {
+        lab.submit(&format!("--method direct --name paper {flags}"));
+        lab.fleet.wait_for_rest();
+        lab.model.calls("Double")
+    };
+    assert_eq!(submit("--limit 3 --budget-tokens 1"), 1);
+    let larger = lab.fleet.runs()[0]["run"].as_str().unwrap().to_owned();
+    let calls = submit("--limit 2 --budget-tokens 1000000");
+    assert_eq!(calls, 2);
+
+    let resumed = lab.client_of("anna", "resume paper --budget-tokens 2000000");
+    lab.fleet.wait_for_rest();
+    assert_has(&resumed.stderr, "repeat its `submit` command");
+    assert_eq!(lab.model.calls("Double"), 2);
+    assert_eq!(submit("--limit 3 --budget-tokens 2000000"), 3);
+
+    let by_id = lab.client(&format!("resume {larger} --budget-tokens 3000000"));
+    assert_has(&by_id.stderr, "may pay for answers");
+}
+
+#[test]
+#[ignore = "slow tier"]
 fn finished_experiment_takes_a_new_budget() {
     if !has_sandbox() {
         return;

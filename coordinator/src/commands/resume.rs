@@ -1,27 +1,30 @@
 //! `coordinator resume RUN`: resumes a run that was paused by a user or has reached its budget, or changes its limits.
 
-use std::collections::BTreeSet;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
 use std::process::ExitCode;
 
 use anyhow::bail;
 use clap::Args;
 use roundhouse_core::limits::pricing::RunBudget;
-use roundhouse_core::run::fingerprint::{RunFingerprints, RunRelation};
+use roundhouse_core::run::fingerprint::RunRelation;
 use roundhouse_core::views::status::{PauseCause, RunState};
 use roundhouse_proto::RunId;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::wire::v1;
 use roundhouse_text::run_id::brief;
 
+use crate::client::listing::RunScope;
 use crate::client::own_experiment::{OwnExperiment, Target, enlarged_runs, print_changed};
 use crate::client::run_status::{already_over, hint_next_step, hint_status, state};
 use crate::client::seen::SeenRun;
 use crate::client::{ControlClient, CoordinatorConnection};
 use crate::console::exit_code::{NOTHING_TO_DO, WithHint as _, nothing_to_do, usage};
-use crate::console::messages::{note, notice, suggestion};
+use crate::console::messages::{hint, note, notice, suggestion, warning};
 use crate::execute::fleet::planning::fetch_spec;
 use crate::flags::run_at::{RUN_OR_EXPERIMENT, RunAt};
+use crate::plan::KnownRun;
 use crate::request::calls::{DollarAmount, dollars};
 
 const LATER_RUNS: &str = "the new budget applies to the experiment's later runs";
@@ -80,6 +83,9 @@ pub async fn run(args: &ResumeArgs) -> anyhow::Result<ExitCode> {
 
     let after = resume(&client, &before, args, args.new_budget()).await?;
     args.of.print(&after)?;
+    if before.state != RunState::Active && after.state == RunState::Active {
+        warn_if_replaced(&client, &after).await?;
+    }
 
     let goes_on = after.state == RunState::Active || (after.state.is_over() && after.is_in_open_comparison());
     if before.pause.is_some() || before.pauses_comparison() || (args.changes_settings() && goes_on) {
@@ -184,27 +190,60 @@ async fn resume_all(
     Ok(code)
 }
 
-/// Returns the open runs whose place a later run with the same settings has taken. `runs` has the newest first.
+/// Returns the open runs whose place a later run has taken, or some of whose questions it has asked. `runs` has the newest
+/// first.
 async fn replaced_runs(client: &CoordinatorConnection, runs: &[SeenRun]) -> anyhow::Result<BTreeSet<RunId>> {
-    let fingerprints = async |run| anyhow::Ok(RunFingerprints::compute(&fetch_spec(client, run).await?));
-    let method_of = |run: &SeenRun| Some(run.experiment.as_ref()?.method.clone());
-
+    // The runs of an ablation all look alike, so each specification is downloaded only once.
+    let mut known = BTreeMap::new();
     let mut replaced = BTreeSet::new();
+
     for (index, run) in runs.iter().enumerate().filter(|(_, run)| run.may_spend()) {
-        for later in &runs[..index] {
-            let is_alike = later.problems_n == run.problems_n
-                && later.model == run.model
-                && method_of(later) == method_of(run)
-                && !matches!(later.state, RunState::Cancelled { .. });
-            if is_alike
-                && fingerprints(later).await?.relation_to(&fingerprints(run).await?) == RunRelation::Same
-            {
+        for later in runs[..index].iter().filter(|later| may_replace(later, run)) {
+            for one in [later, run] {
+                if let Entry::Vacant(entry) = known.entry(one.run) {
+                    let spec = fetch_spec(client, one).await?;
+                    entry.insert(KnownRun::new(&brief(one.run), &spec));
+                }
+            }
+
+            let (ours, theirs) = (&known[&run.run], &known[&later.run]);
+            let is_same = theirs.fingerprints.relation_to(&ours.fingerprints) == RunRelation::Same;
+            // A run that waits for the samples of another has made no call yet.
+            let may_be_overtaken = later.calls_n > 0 && run.generated_n < run.problems_n;
+            if is_same || (may_be_overtaken && ours.questions.count_shared_with(&theirs.questions) > 0) {
                 replaced.insert(run.run);
                 break;
             }
         }
     }
     Ok(replaced)
+}
+
+/// Whether `later` could have the questions of `run`, as far as the list of runs shows that.
+fn may_replace(later: &SeenRun, run: &SeenRun) -> bool {
+    let method_of = |run: &SeenRun| Some(run.experiment.as_ref()?.method.clone());
+
+    later.model == run.model
+        && method_of(later) == method_of(run)
+        && !matches!(later.state, RunState::Cancelled { .. })
+}
+
+/// Warns if a later run of its experiment may have the answers for which `run` is about to pay.
+async fn warn_if_replaced(client: &CoordinatorConnection, run: &SeenRun) -> anyhow::Result<()> {
+    let Some(name) = &run.subdirectory else {
+        return Ok(());
+    };
+    let mut runs = client.runs(RunScope::All).await?.named(name);
+    runs.retain(|other| other.owner == run.owner);
+
+    if replaced_runs(client, &runs).await?.contains(&run.run) {
+        warning!("this run may pay for answers that a later run of its experiment already has");
+        hint!(
+            "to reuse those instead, run `{}`, and repeat the run's `submit` command",
+            client.command(&format!("cancel {}", brief(run.run)))
+        );
+    }
+    Ok(())
 }
 
 async fn explain_budget_stops(
@@ -232,6 +271,7 @@ async fn explain_budget_stops(
             "these runs stay paused, because a later command has enlarged or replaced them: {}",
             left_paused.join(", ")
         );
+        hint!("to finish one of them without paying twice, repeat its `submit` command");
     }
     match stopping_unit {
         Some(unit) => suggestion!(
