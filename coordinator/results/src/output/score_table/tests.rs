@@ -525,6 +525,17 @@ B v6: the built-in prompt has the benchmark's structure, but not its wording.
 \end{table}
 ";
     assert_eq!(table.latex(), expected);
+
+    let mixed = ScoreTable::from_runs(&[
+        run("ours", "1", &changes(json!([wording]))),
+        run("official", "1", &changes(json!([]))),
+    ]);
+    assert!(
+        mixed
+            .latex()
+            .contains("B v6 (ours / direct): the built-in prompt")
+    );
+
     let departing = ScoreTable::from_runs(&[run("a", "1", &changes(json!([samples])))]).latex();
     assert!(departing.contains(r"B v6\textsuperscript{d} \\") && departing.contains(r"100.0 {\scriptsize"));
 }

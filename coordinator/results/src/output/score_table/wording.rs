@@ -190,29 +190,45 @@ impl ScoreTable {
         }
     }
 
-    /// Returns one note for all benchmarks whose prompt has our own wording.
+    /// Returns one note for all benchmarks whose prompt has our own wording. It lists their rows, unless it applies to all.
     pub(super) fn wording_note(
         &self,
         texts: &Texts,
         name: impl Fn(&ScoreColumn) -> String,
     ) -> Option<String> {
-        let names: BTreeSet<String> = self
-            .cells
-            .iter()
-            .filter(|cell| {
-                cell.departures
-                    .iter()
-                    .flatten()
-                    .any(ProtocolDeparture::is_own_wording)
-            })
-            .map(|cell| name(&self.columns[cell.column]))
-            .collect();
+        let has_own_wording = |cell: &&ScoreCell| {
+            let mut departures = cell.departures.iter().flatten();
+            departures.any(ProtocolDeparture::is_own_wording)
+        };
+
+        let mut cells_by_name = BTreeMap::<String, Vec<&ScoreCell>>::new();
+        for cell in &self.cells {
+            let column = &self.columns[cell.column];
+            cells_by_name.entry(name(column)).or_default().push(cell);
+        }
+
+        let mut names = Vec::new();
+        for (name, cells) in cells_by_name {
+            let (own, others): (Vec<_>, Vec<_>) = cells.into_iter().partition(has_own_wording);
+            let rows: BTreeSet<String> = own.iter().map(|cell| self.row_name(cell, texts)).collect();
+
+            if others.is_empty() {
+                names.push(name);
+            } else if !rows.is_empty() {
+                let rows: Vec<String> = rows.into_iter().collect();
+                names.push(format!("{name} ({})", rows.join("; ")));
+            }
+        }
         if names.is_empty() {
             return None;
         }
 
-        let names: Vec<String> = names.into_iter().collect();
         Some(fill(texts.scores.own_wording, &[&names.join(", ")]))
+    }
+
+    fn row_name(&self, cell: &ScoreCell, texts: &Texts) -> String {
+        let row = &self.rows[cell.row];
+        format!("{} / {}", row.model, row.method(texts))
     }
 
     /// Returns what a reader must know beside the cells, as one line each.
@@ -302,10 +318,11 @@ impl ScoreTable {
 
         let mut rows_by_note = BTreeMap::<String, Vec<String>>::new();
         for cell in &cells {
-            let row = &self.rows[cell.row];
             for note in notes_of(cell) {
-                let row_name = format!("{} / {}", row.model, row.method(texts));
-                rows_by_note.entry(note).or_default().push(row_name);
+                rows_by_note
+                    .entry(note)
+                    .or_default()
+                    .push(self.row_name(cell, texts));
             }
         }
 
