@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, anyhow};
 use clap::Args;
 use roundhouse_core::run::{ReportLanguage, RunFileSet};
+use roundhouse_core::views::status::RunState;
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_results::files::run_dir::name::HTML_REPORT_FILE;
@@ -165,7 +166,13 @@ fn from_state(run_dir: &RunDir, mut state: PersistentState) -> anyhow::Result<St
 
     let inspected = state.inspect(CoreClock::start().now())?;
     let summary = inspected.and_then(|(core, run)| core.summary(run));
-    let summary = summary.with_context(|| format!("`{}` contains no run", state.data_dir.display()))?;
+    let mut summary = summary.with_context(|| format!("`{}` contains no run", state.data_dir.display()))?;
+
+    // This process has the store's lock, so nothing is working on the run.
+    if summary.status == RunState::Active {
+        let reason = "interrupted".to_owned();
+        summary.status = RunState::Incomplete { reason };
+    }
 
     if summary.spec.files == RunFileSet::All {
         run_dir.write_problems(&summary, &state.blobs)?;
