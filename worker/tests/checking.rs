@@ -59,6 +59,7 @@ async fn judged(pool: &SandboxPool, program: &str, checker: &str, cases: &[(&str
         harness: None,
         priority: Priority::NORMAL,
         run_priority: 0,
+        needs_every_result: true,
         cancellation: CancellationHandle::default(),
         run_variables: &[],
         files: None,

@@ -85,6 +85,7 @@ fn evaluation(program: &str, entry_point: &str, cases: &[&str]) -> LoadedEvaluat
         harness: None,
         priority: Priority::NORMAL,
         run_priority: 0,
+        needs_every_result: true,
         cancellation: CancellationHandle::default(),
         run_variables: &[],
         files: None,

@@ -83,6 +83,7 @@ pub(crate) fn evaluation(program: &str, tests: &Arc<TestSet>, start: StartMode) 
         harness: None,
         priority: Priority::NORMAL,
         run_priority: 0,
+        needs_every_result: true,
         cancellation: CancellationHandle::default(),
         run_variables: &[],
         files: None,

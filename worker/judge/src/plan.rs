@@ -78,15 +78,16 @@ pub(crate) struct ProgramVerdicts {
     pub(crate) stability: ReportStability,
 }
 
-/// Whether a report can be reused for an identical program.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// How much of a report can be reused for an identical program, from the least to the most.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ReportStability {
+    /// The report might not be reproducible, because of an infrastructure error, a process that the host might have
+    /// killed, a wrong result from a forked process, or nondeterministic output.
+    Unstable,
+    /// The results up to the first timeout are final. Host load might have caused a later timeout, which was not rerun.
+    StableVerdict,
     /// Nothing in the report depends on host load.
     Stable,
-    /// The report might not be reproducible, because of an infrastructure error, a timeout under load whose test case
-    /// was not rerun, a process that the host might have killed, a wrong result from a forked process, or
-    /// nondeterministic output.
-    Unstable,
 }
 
 /// The judging state for one program.
@@ -557,8 +558,12 @@ impl TestPlan {
     /// Makes this run the current test case's result.
     fn settle_by(&mut self, ran: CompletedRun) {
         self.kills_itself |= ran.is_killed() && ran.suspect == FailureCause::Program;
-        if ran.is_killed() || (ran.is_timed_out() && ran.suspect == FailureCause::Host) {
+
+        let is_doubtful_timeout = ran.is_timed_out() && ran.suspect == FailureCause::Host;
+        if ran.is_killed() || (is_doubtful_timeout && self.timeouts == 0) {
             self.stability = ReportStability::Unstable;
+        } else if is_doubtful_timeout {
+            self.stability = self.stability.min(ReportStability::StableVerdict);
         }
         self.settle(ran.result);
     }

@@ -39,7 +39,7 @@ use self::run_queue::RunQueue;
 use crate::language;
 use crate::language::{Interpreter, Toolchain};
 use crate::plan::audit::AuditSample;
-use crate::plan::{PlanRules, ProgramVerdicts, ReportStability, TestPlan};
+use crate::plan::{PlanRules, ProgramVerdicts, TestPlan};
 use crate::run::SandboxResources;
 use crate::run::linked::LinkedProgram;
 use crate::run::references::ReferenceCache;
@@ -349,6 +349,7 @@ impl SandboxPool {
             let key = ReportKey::new(&evaluation.work, program, interpreter, isolation);
             let is_key_complete = evaluation.run_variables.is_empty() && evaluation.files.is_none();
             let reuse = evaluation.work.execution.reuse && is_key_complete;
+            let needed = evaluation.needed_stability();
 
             let claim_key = (key, evaluation.run_priority, evaluation.priority);
             let mut claim = reuse.then(|| shared.reports.claim(claim_key));
@@ -360,7 +361,7 @@ impl SandboxPool {
                     () = evaluation.cancellation.cancelled() => return Err(cancelled()),
                 }
             }
-            if reuse && let Some(report) = shared.reports.find(key) {
+            if reuse && let Some(report) = shared.reports.find(key, needed) {
                 return Ok(report);
             }
 
@@ -388,8 +389,8 @@ impl SandboxPool {
                 audit: verdicts.audit,
                 reused: false,
             };
-            if reuse && verdicts.stability == ReportStability::Stable {
-                shared.reports.keep(key, &report);
+            if reuse && verdicts.stability >= needed {
+                shared.reports.keep(key, &report, verdicts.stability);
             }
 
             Ok(report)
@@ -445,9 +446,7 @@ impl PoolState {
 
         let (second_verdicts, second_busy) = self.judge(second_evaluation, None, None, program).await?;
         second_run.correct(&mut verdicts.cases, &second_verdicts.cases[0]);
-        if second_verdicts.stability != ReportStability::Stable {
-            verdicts.stability = second_verdicts.stability;
-        }
+        verdicts.stability = verdicts.stability.min(second_verdicts.stability);
 
         Ok((verdicts, busy + second_busy))
     }

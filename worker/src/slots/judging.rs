@@ -181,6 +181,8 @@ impl JudgingResources {
             harness,
             priority: priority.job,
             run_priority: priority.run,
+            // A session shows its test results to the model, or passes them to a method.
+            needs_every_result: priority.is_urgent(),
             cancellation: sandboxes.clone(),
             ..LoadedEvaluation::new(work, program, tests)
         };

@@ -97,6 +97,7 @@ pub(crate) fn evaluation(program: &str, tests: &Arc<TestSet>, work: EvaluateWork
         harness: None,
         priority: Priority::NORMAL,
         run_priority: 0,
+        needs_every_result: true,
         cancellation: CancellationHandle::default(),
         run_variables: &[],
         files: None,

@@ -1,8 +1,8 @@
 //! A cache of reports, reused for identical programs under identical conditions.
 //!
 //! Different rounds and samples of a problem often produce identical programs. Those that arrive together wait for the
-//! first one. The cache is bounded by size, and evicts the least recently used report first. Only
-//! [stable](crate::plan::ReportStability) reports are cached.
+//! first one. The cache is bounded by size, and evicts the least recently used report first. A report is reused
+//! only if it is [stable](ReportStability) enough for its caller.
 
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::sync::Arc;
@@ -12,6 +12,8 @@ use roundhouse_proto::lru_cache::LruCache;
 use roundhouse_proto::work::Priority;
 use roundhouse_proto::{Audit, CaseResult, Digest, EvaluateWork, EvaluationReport, Isolation, Payload};
 use tokio::sync::watch;
+
+use crate::plan::ReportStability;
 
 /// Maximum total size of the cached reports, in bytes.
 const REPORTS_BYTES_MAX: usize = 32 << 20;
@@ -40,7 +42,7 @@ type ClaimKey = (ReportKey, i8, Priority);
 /// The cached reports, and those that are being made.
 #[derive(Debug)]
 pub(crate) struct ReportCache {
-    reports: Mutex<LruCache<ReportKey, Arc<EvaluationReport>>>,
+    reports: Mutex<LruCache<ReportKey, (Arc<EvaluationReport>, ReportStability)>>,
     claims: Mutex<BTreeMap<ClaimKey, watch::Sender<()>>>,
 }
 
@@ -79,8 +81,12 @@ impl ReportCache {
     }
 
     /// Returns a cached report, marked as reused and with its busy time and audit counts cleared.
-    pub(crate) fn find(&self, key: ReportKey) -> Option<EvaluationReport> {
-        let report = self.reports.lock().find(key)?;
+    pub(crate) fn find(&self, key: ReportKey, needed: ReportStability) -> Option<EvaluationReport> {
+        let (report, stability) = self.reports.lock().find(key)?;
+        if stability < needed {
+            return None;
+        }
+
         Some(EvaluationReport {
             busy_ms: 0,
             audit: Audit::default(),
@@ -89,11 +95,11 @@ impl ReportCache {
         })
     }
 
-    /// Caches a report that does not depend on host load.
-    pub(crate) fn keep(&self, key: ReportKey, report: &EvaluationReport) {
+    /// Caches a report.
+    pub(crate) fn keep(&self, key: ReportKey, report: &EvaluationReport, stability: ReportStability) {
         let bytes = bytes_of(report);
         let report = Arc::new(report.clone());
-        self.reports.lock().insert(key, report, bytes);
+        self.reports.lock().insert(key, (report, stability), bytes);
     }
 }
 
@@ -162,16 +168,16 @@ mod tests {
     #[test]
     fn reused_report_is_marked_and_has_zero_busy_time() {
         let reports = ReportCache::default();
-        assert_eq!(reports.find(key(b"p")), None);
-        reports.keep(key(b"p"), &report(""));
+        assert_eq!(reports.find(key(b"p"), ReportStability::Stable), None);
+        reports.keep(key(b"p"), &report(""), ReportStability::Stable);
         let expected = EvaluationReport {
             busy_ms: 0,
             audit: Audit::default(),
             reused: true,
             ..report("")
         };
-        assert_eq!(reports.find(key(b"p")), Some(expected));
-        assert_eq!(reports.find(key(b"q")), None);
+        assert_eq!(reports.find(key(b"p"), ReportStability::Stable), Some(expected));
+        assert_eq!(reports.find(key(b"q"), ReportStability::Stable), None);
     }
 
     #[test]

@@ -8,6 +8,7 @@ use roundhouse_proto::work::Priority;
 use roundhouse_proto::{EvaluateWork, Failure, FailureClass, Harness, StartMode, TestSet};
 
 use super::cancellation::CancellationHandle;
+use crate::plan::ReportStability;
 use crate::sandboxes::files::ProgramFiles;
 
 /// The minimum number of test cases that justifies starting an interpreter to precompile the program.
@@ -36,6 +37,8 @@ pub struct LoadedEvaluation {
     pub priority: Priority,
     /// The priority of the program's benchmark run. Higher values are scheduled first.
     pub run_priority: i8,
+    /// Whether the caller may act on the results that follow the first failure, as a partial reward does.
+    pub needs_every_result: bool,
     /// Cancels the evaluation, with the same effect as dropping its future.
     pub cancellation: CancellationHandle,
 }
@@ -53,6 +56,7 @@ impl LoadedEvaluation {
             files: None,
             priority: Priority::NORMAL,
             run_priority: 0,
+            needs_every_result: true,
             cancellation: CancellationHandle::default(),
         }
     }
@@ -63,6 +67,16 @@ impl LoadedEvaluation {
             self.work.execution.start = self.work.execution.start.max(StartMode::Natural);
         }
         self
+    }
+
+    /// Returns how stable the report of an identical program must be. Without a limit on timeouts, the user or a score
+    /// needs all tests.
+    pub(super) fn needed_stability(&self) -> ReportStability {
+        if self.needs_every_result || self.work.case_rules.timeouts_max == 0 {
+            ReportStability::Stable
+        } else {
+            ReportStability::StableVerdict
+        }
     }
 
     /// Decodes the rules of the problem's package, if it has one, and applies their output limit.

@@ -42,6 +42,7 @@ fn evaluation(program: &'static str, inputs: &[&str], priority: Priority) -> Loa
         harness: None,
         priority,
         run_priority: 0,
+        needs_every_result: true,
         cancellation: CancellationHandle::default(),
         run_variables: &[],
         files: None,
@@ -252,6 +253,35 @@ async fn unstable_report_is_not_reused() {
             let report = pool.evaluate(reusable("p", &inputs)).await.unwrap();
             assert_eq!(report.reused, is_again && is_given_again, "{inputs:?}");
         }
+    }
+}
+
+#[tokio::test]
+async fn copies_share_a_final_timeout_unless_every_result_counts() {
+    let sandboxes = FakeSandboxes::new(|asked| match asked.input {
+        "hurried" => killed(CrossedLimit::Wall, 900, 6000),
+        "bad" => broken(),
+        input => wrote(input),
+    });
+    let pool = pool(&sandboxes, 1);
+    let is_reused = async |inputs: &[&str], timeouts_max, needs_every_result| {
+        let mut evaluation = reusable("p", inputs);
+        evaluation.work.case_rules.timeouts_max = timeouts_max;
+        evaluation.needs_every_result = needs_every_result;
+        pool.evaluate(evaluation).await.unwrap().reused
+    };
+
+    let endless = ["1", "hurried", "hurried", "2"];
+    assert!(!is_reused(&endless, 3, false).await);
+    assert!(is_reused(&endless, 3, false).await);
+
+    for _ in 0..2 {
+        assert!(!is_reused(&endless, 3, true).await, "a partial reward");
+        assert!(!is_reused(&endless, 0, false).await, "all tests must run");
+        assert!(
+            !is_reused(&["bad", "hurried", "hurried"], 3, false).await,
+            "an infrastructure error"
+        );
     }
 }
 
