@@ -20,7 +20,17 @@ const PROBLEMS: usize = 3;
 const CHANCE_TO_START: Duration = Duration::from_secs(2);
 const METHOD: &str = "\
 def plain(problem, variant=0):
+    (problem.directory / 'draft').write_text('')
     return problem.ask(problem.statement)
+
+def writing(problem):
+    open('draft.txt', 'w').close()
+    return plain(problem)
+
+def untraced(problem):
+    import subprocess, sys
+    subprocess.run([sys.executable, '-I', '-c', 'pass'])
+    return plain(problem)
 ";
 
 /// An experiment in progress. A model whose name begins with `slow` answers the first problem only after [`Self::finish`].
@@ -84,7 +94,6 @@ impl Experiment {
         };
         write_rows(&place, "p.jsonl", &Vec::from_iter((0..PROBLEMS).map(row)));
         fs::write(place.path().join("mine.py"), METHOD).unwrap();
-        fs::write(place.path().join("paper.toml"), settings.replace("; ", "\n")).unwrap();
 
         let gate = Arc::<Gate>::default();
         let server = ModelServer::start({
@@ -93,6 +102,17 @@ impl Experiment {
         });
         // Any other model is checked with a call.
         server.set_models(&["slow"]);
+
+        Self {
+            child: Self::spawn(&place, &server, settings),
+            place,
+            server,
+            gate,
+        }
+    }
+
+    fn spawn(place: &TestDir, server: &ModelServer, settings: &str) -> Child {
+        fs::write(place.path().join("paper.toml"), settings.replace("; ", "\n")).unwrap();
 
         let log = File::create(place.path().join("log")).unwrap();
         let mut command = place.command(&coordinator());
@@ -104,18 +124,11 @@ impl Experiment {
             "--lang=en",
         ]);
         command.args(["--base-url", &server.url()]);
-        let child = command
+        command
             .stdout(log.try_clone().unwrap())
             .stderr(log)
             .spawn()
-            .unwrap();
-
-        Self {
-            place,
-            server,
-            gate,
-            child,
-        }
+            .unwrap()
     }
 
     fn log(&self) -> String {
@@ -282,6 +295,52 @@ fn run_waits_only_for_those_that_could_affect_it() {
         experiment.finish(0);
         assert_eq!(experiment.paid_count(), paying * PROBLEMS, "{settings}");
     }
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn external_methods_overlap_once_a_run_has_written_nothing() {
+    let models = "model = ['a', 'slow-b', 'slow-c']; workers = 9";
+    let with_arguments =
+        |model: &str, variant: u32| format!("{{ name = '{model}', method-arg = ['variant={variant}'] }}");
+    let new_arguments = format!(
+        "model = ['a', {}, {}]; workers = 9",
+        with_arguments("slow-b", 1),
+        with_arguments("slow-c", 2)
+    );
+
+    for (base, function, slow_runs, reason) in [
+        (
+            models,
+            "plain",
+            2,
+            "only once one has finished without writing files",
+        ),
+        (models, "writing", 1, "`mine.py:writing` writes `draft.txt`"),
+        (models, "untraced", 1, "it is unknown which files"),
+        (&new_arguments, "plain", 1, "both have new arguments"),
+    ] {
+        let mut experiment = Experiment::start(&format!("{base}; method = 'mine.py:{function}'"));
+        assert_eq!(experiment.started_count(slow_runs), 1 + slow_runs, "{reason}");
+        experiment.finish(0);
+
+        let log = experiment.log();
+        assert_eq!(log.matches(reason).count(), 1, "{log}");
+        assert_eq!(experiment.paid_count(), 3 * PROBLEMS);
+    }
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn run_of_an_earlier_command_lets_a_method_overlap() {
+    let mut experiment = Experiment::start("model = 'a'; method = 'mine.py:plain'; workers = 9");
+    assert!(experiment.child.wait().unwrap().success());
+
+    let settings = "model = ['slow-b', 'slow-c']; method = 'mine.py:plain'; workers = 9";
+    experiment.child = Experiment::spawn(&experiment.place, &experiment.server, settings);
+    experiment.wait_for_slow_calls(2);
+    experiment.finish(0);
+    assert!(!experiment.log().contains("overlap"), "{}", experiment.log());
 }
 
 #[test]

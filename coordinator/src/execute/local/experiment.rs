@@ -2,6 +2,7 @@
 
 mod back_end;
 mod budget;
+mod method_writes;
 mod open_runs;
 mod overlap;
 mod planning;
@@ -15,6 +16,7 @@ use anyhow::{Context, bail};
 
 use self::back_end::LocalBackEnd;
 use self::budget::ExperimentBudget;
+use self::method_writes::MethodWrites;
 use self::planning::DirectoryPlanner;
 use super::preview;
 use crate::console::messages::printing;
@@ -65,6 +67,8 @@ pub(super) fn execute(
         server,
         has_several_runs: plan.runs.len() > 1,
         open: None,
+        writes: MethodWrites::from_stored(dir, &plan.runs)?,
+        previous: None,
     };
     // A store that cannot be opened fails when its turn comes.
     let earlier_bill = back_end.bill().ok();

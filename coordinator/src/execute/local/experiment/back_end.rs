@@ -12,6 +12,7 @@ use roundhouse_storage::data_dir::STATE_DIR;
 use roundhouse_storage::single_run;
 
 use super::budget::ExperimentBudget;
+use super::method_writes::{MethodRun, MethodWrites};
 use super::open_runs::{OpenRuns, Turn};
 use super::overlap;
 use super::planning::{DirectoryPlanner, LocalSetup, PlannedLocalRun};
@@ -47,6 +48,9 @@ pub(super) struct LocalBackEnd<'a> {
     pub(super) has_several_runs: bool,
     /// Set while a run is open that others may join.
     pub(super) open: Option<OpenRuns>,
+    pub(super) writes: MethodWrites,
+    /// The run that has stopped last, if it has started an external method.
+    pub(super) previous: Option<MethodRun>,
 }
 
 impl BackEnd for LocalBackEnd<'_> {
@@ -57,7 +61,8 @@ impl BackEnd for LocalBackEnd<'_> {
 
     fn has_room_for(&self, run: &PlannedLocalRun) -> bool {
         let may_start_early = !overlap::runs_alone(run) && !overlap::may_ask_user(run, self.approval);
-        may_start_early && self.open.as_ref().is_some_and(|open| open.has_room_for(run))
+        let has_room = |open: &OpenRuns| open.has_room_for(run, &self.writes);
+        may_start_early && self.open.as_ref().is_some_and(has_room)
     }
 
     fn status(&self, run: &PlannedLocalRun) -> anyhow::Result<RunStatus> {
@@ -206,6 +211,11 @@ impl LocalBackEnd<'_> {
             if was_signalled() {
                 return Ok(Some(INTERRUPTED.into()));
             }
+            if let Some(previous) = &self.previous
+                && !overlap::runs_alone(run)
+            {
+                self.writes.explain_wait(previous, run);
+            }
             if let Some(open) = self.open.take().or_else(|| self.prepare_overlap(run)) {
                 self.start_among(open, run, Turn::Now);
             }
@@ -218,10 +228,22 @@ impl LocalBackEnd<'_> {
         self.open.take_if(|open| open.is_empty());
 
         let code = followed?;
+        if code.is_some() && self.has_several_runs {
+            self.observe_writes(run);
+        }
         if code == Some(INCOMPLETE.into()) {
             self.budget.record_stop(&self.results_dir(run))?;
         }
         Ok(code)
+    }
+
+    fn observe_writes(&mut self, stopped: &PlannedLocalRun) {
+        self.previous = MethodRun::new(stopped);
+        if let Some(method) = stopped.request.options.method.file()
+            && self.previous.is_some()
+        {
+            self.writes.observe(&self.results_dir(stopped), method);
+        }
     }
 
     /// Returns `None` if no run can start beside `first`.

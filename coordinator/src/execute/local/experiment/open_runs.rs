@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use super::method_writes::MethodWrites;
 use super::overlap::{UsedResources, demand_of};
 use super::planning::PlannedLocalRun;
 use super::task::RunTask;
@@ -99,9 +100,9 @@ impl OpenRuns {
         found.map(|open| &open.share)
     }
 
-    pub(super) fn has_room_for(&self, next: &PlannedLocalRun) -> bool {
+    pub(super) fn has_room_for(&self, next: &PlannedLocalRun, writes: &MethodWrites) -> bool {
         let has_room = self.machine.allocation.borrow().has_room_for(&demand_of(next));
-        let holds_up = |open: &OpenRun| open.resources.holds_up(next, open.share.load());
+        let holds_up = |open: &OpenRun| open.resources.holds_up(next, open.share.load(), writes);
 
         has_room && !self.machine.is_stopping() && !self.runs.iter().any(holds_up)
     }

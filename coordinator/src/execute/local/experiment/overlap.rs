@@ -10,6 +10,7 @@ use roundhouse_core::runs::load::RunLoad;
 use roundhouse_server::memory::{self, SAMPLE_BYTES_USUAL};
 use roundhouse_worker::commands::cores;
 
+use super::method_writes::{MethodRun, MethodWrites};
 use super::planning::PlannedLocalRun;
 use crate::execute::local::model::served::share_server;
 use crate::execute::local::run::LocalRun;
@@ -31,6 +32,7 @@ static SANDBOXES_BYTES: LazyLock<u64> = LazyLock::new(|| u64::from(cores()) * SA
 pub(super) struct UsedResources {
     pub(super) name: String,
     request: RunRequest<Machine>,
+    method: Option<MethodRun>,
     models: BTreeSet<String>,
 }
 
@@ -39,6 +41,7 @@ impl UsedResources {
         Self {
             name: run.step.run.name.clone(),
             request: run.request.clone(),
+            method: MethodRun::new(run),
             models: run
                 .setup
                 .session
@@ -50,11 +53,11 @@ impl UsedResources {
     }
 
     /// Whether `next` has to wait for this run, which has the given `load`.
-    pub(super) fn holds_up(&self, next: &PlannedLocalRun, load: RunLoad) -> bool {
+    pub(super) fn holds_up(&self, next: &PlannedLocalRun, load: RunLoad, writes: &MethodWrites) -> bool {
         self.is_source_of(next)
             || self.needs_model_alone(next, load)
             || self.has_other_server(&next.request)
-            || self.may_share_files(&next.request)
+            || self.may_share_files(next, writes)
     }
 
     /// The store of an open run is locked, and its samples are incomplete. The driver itself waits for the sources of replies.
@@ -80,10 +83,9 @@ impl UsedResources {
         is_served && !share_server(&self.request, next)
     }
 
-    /// A method that names a file after its problem could return the other run's program. The trace cannot rule that out,
-    /// because it comes from the quick samples, and only the slow ones overlap.
-    fn may_share_files(&self, next: &RunRequest<Machine>) -> bool {
-        self.request.options.method.file().is_some() && next.options.method.file().is_some()
+    fn may_share_files(&self, next: &PlannedLocalRun, writes: &MethodWrites) -> bool {
+        let methods = self.method.as_ref().zip(MethodRun::new(next));
+        methods.is_some_and(|(own, next)| writes.reason_to_wait(own, &next).is_some())
     }
 }
 

@@ -132,7 +132,7 @@ fn state_of(files: &MethodFiles, place: &MethodPlace) -> FileState {
 }
 
 /// Reads a run's files. A store that cannot be opened fails when its turn comes.
-fn read(run_dir: &Path) -> MethodFiles {
+pub(crate) fn read(run_dir: &Path) -> MethodFiles {
     match PersistentState::open(&run_dir.join(STATE_DIR)) {
         Ok(state) => all_files(&state),
         Err(_) => {
