@@ -51,6 +51,19 @@ fn whole_journey_on_a_fleet() {
 
 #[test]
 #[ignore = "slow tier"]
+fn whole_journey_with_a_preloaded_method() {
+    for way in [Way::Run, Way::SubmitAndWait] {
+        let setting = Setting {
+            way,
+            is_preloaded: true,
+            ..Setting::PLAIN
+        };
+        setting.check(JOURNEY);
+    }
+}
+
+#[test]
+#[ignore = "slow tier"]
 fn whole_journey_without_waiting() {
     let setting = Setting {
         way: Way::SubmitAndFetch,

@@ -72,6 +72,16 @@ impl Researcher {
         self.place.path()
     }
 
+    /// Makes the method crash unless another process has imported its prompts.
+    pub(super) fn preload_prompts(&self) {
+        let check = "import os, prompts\nassert prompts.LOADER != os.getpid()";
+        let method = format!("# preload: prompts\n{check}\n{METHOD}");
+        let prompts = format!("import os\nLOADER = os.getpid()\n{PROMPTS}");
+
+        fs::write(self.project().join("mine.py"), method).unwrap();
+        fs::write(self.project().join("prompts.py"), prompts).unwrap();
+    }
+
     pub(super) fn apply(&mut self, changes: &[Change]) {
         for change in changes {
             match *change {

@@ -23,6 +23,8 @@ pub(super) struct Setting {
     pub(super) way: Way,
     /// How the researcher changes the command before the first step.
     pub(super) first_changes: &'static [Change],
+    /// Whether the method preloads the module with its prompts.
+    pub(super) is_preloaded: bool,
     pub(super) vendor: &'static Imitation,
     /// The length of the reasoning about a problem, if the model reasons at length.
     pub(super) reasoning_tokens: Option<usize>,
@@ -58,6 +60,7 @@ impl Setting {
     pub(super) const PLAIN: Self = Self {
         way: Way::Run,
         first_changes: &[],
+        is_preloaded: false,
         vendor: &vendors::PLAIN,
         reasoning_tokens: None,
         api: "chat",
@@ -81,6 +84,9 @@ impl Setting {
         let command = format!("{start} --model {}", self.vendor.model);
         let mut researcher = Researcher::new(&command, "sk-of-the-journey");
         researcher.apply(self.first_changes);
+        if self.is_preloaded {
+            researcher.preload_prompts();
+        }
         if let Some(fleet) = &mut fleet {
             fleet.start_workers(researcher.project(), &model.url(), self.api);
         }

@@ -8,6 +8,7 @@ mod full_output;
 mod functions;
 mod long_calls;
 mod papers;
+mod preloading;
 mod rounds;
 mod sdk;
 mod secrets;

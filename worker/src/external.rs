@@ -3,7 +3,7 @@
 //! `attempt` starts the method's process (`process`), which talks to a local HTTP endpoint (`server`). `session` answers
 //! the requests of the routes (`chat`, `responses`, `testing`) from earlier events where it can (`stored`,
 //! `call_table`), and stores each new result before it delivers it. A method that starts again after a crash therefore
-//! retraces its steps at no cost.
+//! retraces its steps at no cost. `launch` has the surroundings of that process, and `preload` may fork it from another.
 //!
 //! `reads` records the files that the method reads, `offered` says what they contain later, and `earlier` gives the
 //! method the replies of its earlier versions.
@@ -21,9 +21,11 @@ mod function;
 mod host;
 mod installed;
 mod keep_alive;
+mod launch;
 mod log;
 mod offered;
 mod output;
+mod preload;
 mod process;
 mod reads;
 mod responses;
@@ -43,8 +45,8 @@ pub use earlier::{EarlierReplies, EarlierSession};
 pub use function::NO_DEBUGGER;
 pub(crate) use host::MethodHost;
 pub use installed::{InstalledMethod, MethodFileError, split_function};
+pub use launch::WITHHELD_VARIABLE;
 pub(crate) use offered::OfferedMethods;
-pub use process::WITHHELD_VARIABLE;
 pub use reads::MethodPlace;
 pub(crate) use reads::SubmittedSource;
 pub use rounds::{EMPTY_LOG, LOG_HEADING};

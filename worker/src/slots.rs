@@ -327,6 +327,7 @@ impl JobResources {
 
                 let source = SubmittedSource::load(&work, &self.blobs).await?;
                 let attempt = MethodAttempt {
+                    run: job.run,
                     task: &task,
                     method,
                     installed: &self.installed(method)?,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use roundhouse_proto::text::last_chars;
 use roundhouse_proto::{
     ExternalMethod, Failure, FailureClass, FinishReason, GenerationOutcome, MethodCrash, MethodEnding,
-    Payload, SessionEvent, Speaker, StopReason,
+    Payload, RunId, SessionEvent, Speaker, StopReason,
 };
 use serde_json::{Map, Value, json};
 use tokio::sync::watch;
@@ -15,9 +15,10 @@ use super::chat::SPEAKERS;
 use super::fault::{MethodFault, joined_output};
 use super::host::MethodHost;
 use super::installed::InstalledMethod;
+use super::launch::withheld_variables;
 use super::offered::OfferedMethods;
 use super::output::has_several_programs;
-use super::process::{MethodProcess, ProcessError, withheld_variables};
+use super::process::{MethodProcess, ProcessError};
 use super::reads::{FileRecorder, SubmittedSource, edited_main_file};
 use super::rounds::LOG_CHARS_MAX;
 use super::server::{MethodServer, RequestCounts};
@@ -42,6 +43,7 @@ const RETURNED_NONE: &str =
 
 /// The inputs of an attempt.
 pub(crate) struct MethodAttempt<'a> {
+    pub(crate) run: RunId,
     pub(crate) task: &'a SessionTask,
     pub(crate) method: &'a ExternalMethod,
     pub(crate) installed: &'a InstalledMethod,
@@ -99,8 +101,8 @@ impl<'a> MethodAttempt<'a> {
         model: &impl LanguageModel,
         mut port: P,
     ) -> Result<(), P::Error> {
-        let started = match self.reopen().await {
-            Ok(current) => self.start(&current).await,
+        let started = match self.check_main_file().await {
+            Ok(()) => self.start().await,
             Err(failure) if failure.class == FailureClass::Job && self.source.is_some() => {
                 let file = Box::new(edited_main_file(self.installed));
                 return Err(SessionInterruption::Edited { file, unaccounted: 0 }.into());
@@ -308,8 +310,12 @@ impl<'a> MethodAttempt<'a> {
         notes
     }
 
-    /// Opens the main file, unless it has changed. A run must not mix two versions of its method.
-    async fn reopen(&self) -> Result<InstalledMethod, Failure> {
+    pub(super) fn model(&self) -> &'a str {
+        self.task.settings.model_of(Speaker::Coder)
+    }
+
+    /// Fails if the main file has changed. A run must not mix two versions of its method.
+    async fn check_main_file(&self) -> Result<(), Failure> {
         let InstalledMethod { id, path } = self.installed.clone();
         let reopened = tokio::task::spawn_blocking(move || InstalledMethod::reopen(&id, &path))
             .await
@@ -323,27 +329,23 @@ impl<'a> MethodAttempt<'a> {
             return Err(Failure::new(FailureClass::Job, message));
         }
 
-        Ok(current)
+        Ok(())
     }
 
-    async fn start(
-        &self,
-        current: &InstalledMethod,
-    ) -> Result<(MethodServer, MethodProcess<'a>, Option<FileRecorder<'a>>), Failure> {
+    async fn start(&self) -> Result<(MethodServer, MethodProcess<'a>, Option<FileRecorder<'a>>), Failure> {
         let not_started = |error: std::io::Error| self.start_failure(&error);
 
         let recorder = self
             .records_files
-            .then(|| FileRecorder::create(&current.path, Arc::clone(self.methods), self.source));
+            .then(|| FileRecorder::create(&self.installed.path, Arc::clone(self.methods), self.source));
         let recorder = recorder
             .transpose()
             .map_err(std::io::Error::other)
             .map_err(not_started)?;
 
         let server = MethodServer::start().await.map_err(not_started)?;
-        let model = self.task.settings.model_of(Speaker::Coder);
-        let terminal = self.host.terminal.as_ref();
-        let process = MethodProcess::start(current, &server, model, recorder.as_ref(), terminal)
+        let process = MethodProcess::start(self, &server, recorder.as_ref())
+            .await
             .map_err(not_started)?;
         Ok((server, process, recorder))
     }
@@ -383,7 +385,7 @@ impl<'a> MethodAttempt<'a> {
             "time_limit_ms": task.time_limit_ms,
             "memory_limit_bytes": task.memory_limit_bytes,
             "sample": self.sample,
-            "model": settings.model_of(Speaker::Coder),
+            "model": self.model(),
             "models": models,
         });
         if let Some(parts) = &task.parts {

@@ -21,6 +21,10 @@ pub const NO_DEBUGGER: &str = "NoDebugger: ";
 
 const RUNNER: &str = include_str!("roundhouse_method.py");
 const RUNNER_FILE: &str = "roundhouse_method.py";
+const PRELOADER: &str = include_str!("roundhouse_preload.py");
+const PRELOADER_FILE: &str = "roundhouse_preload.py";
+/// How much of a file is searched for `# preload:`.
+const HEAD_BYTES_MAX: u64 = 64 << 10;
 /// How much of a file's first line is read to find its interpreter.
 const FIRST_LINE_BYTES_MAX: u64 = 4 << 10;
 
@@ -38,6 +42,7 @@ impl FunctionRunner {
         let runner = Self { directory };
 
         fs::write(runner.directory().join(RUNNER_FILE), RUNNER)?;
+        fs::write(runner.directory().join(PRELOADER_FILE), PRELOADER)?;
         fs::create_dir(runner.scratch())?;
         Ok(runner)
     }
@@ -83,6 +88,26 @@ impl FunctionRunner {
         file.take(TEXT_MAX_BYTES as u64 + 1).read_to_end(&mut answer)?;
         Ok(Some(answer))
     }
+}
+
+/// Returns the modules that the file at `path` names in lines such as `# preload: openai, retriever`.
+pub(super) fn preloaded_modules(path: &Path) -> io::Result<Vec<String>> {
+    let mut head = Vec::new();
+    File::open(path)?.take(HEAD_BYTES_MAX).read_to_end(&mut head)?;
+
+    let mut modules = Vec::new();
+    for line in String::from_utf8_lossy(&head).split(['\n', '\r', '\u{feff}']) {
+        let comment = line.strip_prefix('#').unwrap_or_default();
+        let list = comment.trim_start().strip_prefix("preload:").unwrap_or_default();
+        let names = list.split('#').take(1).flat_map(|names| names.split(','));
+        modules.extend(
+            names
+                .map(str::trim)
+                .filter(|name| !name.is_empty())
+                .map(str::to_owned),
+        );
+    }
+    Ok(modules)
 }
 
 /// Returns the interpreter that the first line of the file at `path` names, or else `python3`.

@@ -1,9 +1,10 @@
-//! What all methods on one worker share: the worker's secrets, its terminal, and the signal that it is about to exit.
+//! What all methods on one worker share: the worker's secrets, its terminal, preloaded modules, and the signal that it is about to exit.
 
 use std::io;
 
 use tokio::sync::watch;
 
+use super::preload::Preloads;
 use super::secrets::LogMask;
 use super::terminal::DebugTerminal;
 
@@ -14,6 +15,7 @@ pub(crate) struct MethodHost {
     pub(super) slots_flag: &'static str,
     /// Set for a local run of one sample.
     pub(super) terminal: Option<DebugTerminal>,
+    pub(super) preloads: Preloads,
     /// Each running method holds a receiver until its log is stored.
     pub(super) is_exiting: watch::Sender<bool>,
 }
@@ -25,6 +27,7 @@ impl MethodHost {
             mask: LogMask::new(keys),
             slots_flag,
             terminal: None,
+            preloads: Preloads::default(),
             is_exiting: watch::Sender::new(false),
         }
     }

@@ -1,31 +1,28 @@
-//! The process of an external method: its environment, its output and its end.
+//! The process of an external method: its start, its output and its end.
 
-use std::ffi::OsString;
 use std::io;
 use std::os::unix::process::ExitStatusExt;
-use std::process::{ExitStatus, Stdio};
+use std::process::ExitStatus;
 use std::time::Duration;
 
 use roundhouse_proto::wire::TEXT_MAX_BYTES;
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::process::Signal;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::process::{Child, ChildStderr, Command};
+use tokio::net::unix::pipe;
+use tokio::process::Child;
 use tokio::time::timeout;
 
+use super::attempt::MethodAttempt;
 use super::function::FunctionRunner;
-use super::installed::InstalledMethod;
+use super::launch::{MethodAddress, MethodLaunch};
 use super::log::MethodLog;
+use super::preload::{ForkedProcess, PreloadClaim};
 use super::reads::FileRecorder;
-use super::secrets::is_withheld;
 use super::server::MethodServer;
 use super::terminal::DebugTerminal;
 
-/// The variable in which a local run names the variables that it has kept from its worker, separated by spaces.
-pub const WITHHELD_VARIABLE: &str = "ROUNDHOUSE_WITHHELD";
 /// The size of the pieces in which standard error is read.
 const CHUNK_BYTES: usize = 64 << 10;
-/// The watchdog's script. Its arguments are the sample's temporary directories.
-const WATCHDOG: &str = r#"trap '' HUP INT TERM; read -r line; [ -z "$1" ] || rm -rf -- "$@"; kill -s KILL 0"#;
 /// How long the pipes may stay open after the method has ended. Only a process that left the method's process group can
 /// still hold them.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -36,19 +33,23 @@ const STACK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A running method. Dropping it kills the method and the processes that it started.
 pub(super) struct MethodProcess<'a> {
-    /// The leader of the method's process group. It kills the group when its standard input closes, which also happens
-    /// if the worker is killed.
-    watchdog: Child,
-    method: Child,
+    launch: MethodLaunch,
+    method: MethodChild,
+    /// Its standard input and standard output, until it gets its problem.
+    pipes: Option<(pipe::Sender, pipe::Receiver)>,
     stdout: Vec<u8>,
     stderr: LogReader<'a>,
-    /// Set if the method is a function.
-    runner: Option<FunctionRunner>,
+    _preload: Option<PreloadClaim>,
+}
+
+enum MethodChild {
+    Started(Child),
+    Forked(ForkedProcess),
 }
 
 /// Reads a method's standard error.
-struct LogReader<'a> {
-    pipe: ChildStderr,
+pub(super) struct LogReader<'a> {
+    pipe: pipe::Receiver,
     log: MethodLog,
     terminal: Option<&'a DebugTerminal>,
     /// The bytes that the terminal has not got yet.
@@ -91,67 +92,49 @@ impl ProcessError {
 
 impl<'a> MethodProcess<'a> {
     /// Starts the method in the worker's working directory.
-    pub(super) fn start(
-        installed: &InstalledMethod,
+    pub(super) async fn start(
+        attempt: &MethodAttempt<'a>,
         server: &MethodServer,
-        model: &str,
         recorder: Option<&FileRecorder<'_>>,
-        terminal: Option<&'a DebugTerminal>,
     ) -> io::Result<Self> {
-        let mut variables = environment(std::env::vars_os(), &server.url, &server.token, model);
-        let (mut command, runner) = match &installed.id.function {
-            Some(function) => {
-                let runner = FunctionRunner::create().map_err(io::Error::other)?;
-                variables.push(("TMPDIR".into(), runner.scratch().into()));
-                // The log keeps its order, and its last lines if the method is killed.
-                variables.push(("PYTHONUNBUFFERED".into(), "1".into()));
-                (runner.command(&installed.path, function)?, Some(runner))
-            }
-            None => (Command::new(&installed.path), None),
+        let address = MethodAddress::new(&server.url, &server.token, attempt.model());
+        let launch = MethodLaunch::prepare(attempt.installed, address, recorder)?;
+
+        let (stdin, method_stdin) = pipe::pipe()?;
+        let (method_stdout, stdout) = pipe::pipe()?;
+        let (method_stderr, stderr) = pipe::pipe()?;
+        let streams = [
+            method_stdin.into_blocking_fd()?,
+            method_stdout.into_blocking_fd()?,
+            method_stderr.into_blocking_fd()?,
+        ];
+
+        // A single sample gains nothing from preloading, and its user may want to debug the imports.
+        let terminal = attempt.host.terminal.as_ref();
+        let preload = match terminal {
+            Some(_) => None,
+            None => attempt.host.preloads.claim(attempt)?,
+        };
+        let forked = match &preload {
+            Some(preload) => preload.fork(attempt, &launch, recorder, &streams).await?,
+            None => None,
         };
 
-        if let Some(recorder) = recorder {
-            command = recorder.wrap(command, installed)?;
-            variables.push(("PYTHONPATH".into(), recorder.python_path()));
-            if let Some(runner) = &runner {
-                recorder.ignore(runner.directory())?;
-            }
-        }
-
-        let watchdog = Command::new("/bin/sh")
-            .args(["-c", WATCHDOG, "sh"])
-            .args(runner.as_ref().map(FunctionRunner::directory))
-            .args(recorder.map(FileRecorder::directory))
-            .env_clear()
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .process_group(0)
-            .spawn()?;
-        let group = group_of(&watchdog).ok_or(io::ErrorKind::NotFound)?;
-
-        let mut method = command
-            .env_clear()
-            .envs(variables)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .process_group(group.as_raw_pid())
-            .kill_on_drop(true)
-            .spawn()?;
-        let stderr = LogReader {
-            pipe: method.stderr.take().ok_or(io::ErrorKind::BrokenPipe)?,
-            log: MethodLog::default(),
-            terminal,
-            unshown: Vec::new(),
+        let method = if let Some(forked) = forked {
+            MethodChild::Forked(forked)
+        } else {
+            let [stdin, stdout, stderr] = streams;
+            let mut command = launch.command(attempt.installed, recorder)?;
+            MethodChild::Started(command.stdin(stdin).stdout(stdout).stderr(stderr).spawn()?)
         };
 
         Ok(Self {
-            watchdog,
+            launch,
             method,
+            pipes: Some((stdin, stdout)),
             stdout: Vec::new(),
-            stderr,
-            runner,
+            stderr: LogReader::new(stderr, terminal),
+            _preload: preload,
         })
     }
 
@@ -161,7 +144,7 @@ impl<'a> MethodProcess<'a> {
     /// After the future is dropped, only [`Self::stop`], [`Self::stdout`] and [`Self::stderr`] are of use.
     pub(super) async fn answer(&mut self, input: &[u8]) -> Result<String, ProcessError> {
         let method = &mut self.method;
-        let (Some(mut stdin), Some(stdout)) = (method.stdin.take(), method.stdout.take()) else {
+        let Some((mut stdin, stdout)) = self.pipes.take() else {
             return Err(io::Error::from(io::ErrorKind::BrokenPipe).into());
         };
 
@@ -188,7 +171,7 @@ impl<'a> MethodProcess<'a> {
                     method.wait().await?
                 }
                 status = method.wait() => {
-                    signal_group(&self.watchdog, Signal::KILL);
+                    self.launch.signal(Signal::KILL);
                     if let Ok(closed) = timeout(CLOSE_TIMEOUT, pipes).await {
                         closed?;
                     }
@@ -200,7 +183,7 @@ impl<'a> MethodProcess<'a> {
         if !status.success() {
             return Err(ProcessError::Status(status));
         }
-        let Some(runner) = &self.runner else {
+        let Some(runner) = &self.launch.runner else {
             return Ok(self.stdout());
         };
 
@@ -215,9 +198,9 @@ impl<'a> MethodProcess<'a> {
     pub(super) async fn stop(&mut self) {
         let mut rest = std::pin::pin!(self.stderr.read_to_end());
 
-        if self.runner.is_some() {
+        if self.launch.runner.is_some() {
             for signal in STACK_SIGNALS {
-                signal_group(&self.watchdog, signal);
+                self.launch.signal(signal);
                 tokio::select! {
                     _ = &mut rest => return,
                     _ = timeout(STACK_TIMEOUT, self.method.wait()) => {}
@@ -225,12 +208,13 @@ impl<'a> MethodProcess<'a> {
             }
         }
 
-        signal_group(&self.watchdog, Signal::KILL);
+        self.launch.signal(Signal::KILL);
         let _ = timeout(CLOSE_TIMEOUT, rest).await;
     }
 
     pub(super) fn has_returned_none(&self) -> bool {
-        self.runner
+        self.launch
+            .runner
             .as_ref()
             .is_some_and(FunctionRunner::has_returned_none)
     }
@@ -241,20 +225,36 @@ impl<'a> MethodProcess<'a> {
 
     /// Returns the method's standard error, which has everything that a function prints.
     pub(super) fn stderr(&self) -> String {
-        self.stderr.log.text()
+        self.stderr.text()
     }
 }
 
-impl Drop for MethodProcess<'_> {
-    fn drop(&mut self) {
-        signal_group(&self.watchdog, Signal::KILL);
+impl MethodChild {
+    async fn wait(&mut self) -> io::Result<ExitStatus> {
+        match self {
+            Self::Started(child) => child.wait().await,
+            Self::Forked(process) => process.wait().await,
+        }
     }
 }
 
-impl LogReader<'_> {
+impl<'a> LogReader<'a> {
+    pub(super) fn new(pipe: pipe::Receiver, terminal: Option<&'a DebugTerminal>) -> Self {
+        Self {
+            pipe,
+            log: MethodLog::default(),
+            terminal,
+            unshown: Vec::new(),
+        }
+    }
+
+    pub(super) fn text(&self) -> String {
+        self.log.text()
+    }
+
     /// # Cancel safety
     /// The log loses nothing if the future is dropped.
-    async fn read_to_end(&mut self) -> Result<(), ProcessError> {
+    pub(super) async fn read_to_end(&mut self) -> Result<(), ProcessError> {
         let mut chunk = Vec::with_capacity(CHUNK_BYTES);
         while self.pipe.read_buf(&mut chunk).await? > 0 {
             self.log.push(&chunk);
@@ -278,121 +278,5 @@ impl LogReader<'_> {
 
         // The method goes on without a terminal that has been closed.
         let _ = terminal.show(&String::from_utf8_lossy(&complete)).await;
-    }
-}
-
-/// Returns the id of the watchdog's group. It cannot be reused, because the watchdog is not reaped while it is held.
-fn group_of(watchdog: &Child) -> Option<Pid> {
-    Pid::from_raw(watchdog.id()?.try_into().ok()?)
-}
-
-fn signal_group(watchdog: &Child, signal: Signal) {
-    if let Some(group) = group_of(watchdog) {
-        // This fails only if the group is already empty.
-        let _ = kill_process_group(group, signal);
-    }
-}
-
-/// Returns the names of the user's variables that a method does not get, apart from Roundhouse's own.
-pub(super) fn withheld_variables() -> Vec<String> {
-    let passed = environment(std::env::vars_os(), "", "", "");
-    let removed = std::env::var(WITHHELD_VARIABLE).unwrap_or_default();
-    let mut names: Vec<String> = std::env::vars_os()
-        .map(|(name, _)| name.to_string_lossy().into_owned())
-        .chain(removed.split_whitespace().map(str::to_owned))
-        .filter(|name| passed.iter().all(|(other, _)| other != name.as_str()))
-        .filter(|name| !name.starts_with("ROUNDHOUSE_"))
-        .collect();
-
-    names.sort();
-    names
-}
-
-/// Builds the method's environment from the worker's. A later entry overrides an earlier one with the same name.
-fn environment(
-    inherited: impl Iterator<Item = (OsString, OsString)>,
-    url: &str,
-    token: &str,
-    model: &str,
-) -> Vec<(OsString, OsString)> {
-    // With a random hash seed, Python iterates over sets in a different order after a restart.
-    let mut variables = vec![("PYTHONHASHSEED".into(), "0".into())];
-    variables.extend(inherited.filter(|(name, _)| !is_withheld(name)));
-
-    let no_proxy = proxy_exclusions(&variables);
-    let overrides = [
-        ("NO_PROXY", no_proxy.as_str()),
-        ("no_proxy", &no_proxy),
-        ("OPENAI_BASE_URL", url),
-        // LangChain and LiteLLM read this name.
-        ("OPENAI_API_BASE", url),
-        ("OPENAI_API_KEY", token),
-        // The OpenAI Agents SDK would otherwise ask for a model of its own choice, and send every prompt to OpenAI.
-        ("OPENAI_DEFAULT_MODEL", model),
-        ("OPENAI_AGENTS_DISABLE_TRACING", "1"),
-        // DSPy's disk cache would give all samples one answer. It has no switch, but is off if this is no directory.
-        ("DSPY_CACHEDIR", "/dev/null"),
-        // DSPy's own sandbox would fail to write its files there.
-        ("DSPY_SANDBOX_CACHE", "0"),
-    ];
-    variables.extend(overrides.map(|(name, value)| (name.into(), value.into())));
-    variables
-}
-
-/// Returns the value of `NO_PROXY` with the loopback address added. A proxy would see the token, and could not reach
-/// this host's loopback address.
-fn proxy_exclusions(variables: &[(OsString, OsString)]) -> String {
-    let mut excluded: Vec<_> = variables
-        .iter()
-        .filter(|(name, _)| name.eq_ignore_ascii_case("no_proxy"))
-        .map(|(_, hosts)| hosts.to_string_lossy())
-        .collect();
-    if !excluded.contains(&"*".into()) {
-        excluded.push("127.0.0.1".into());
-    }
-
-    excluded.dedup();
-    excluded.join(",")
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeMap;
-
-    use super::*;
-
-    #[test]
-    fn environment_has_no_keys() {
-        let inherited = [
-            ("PATH", "/bin"),
-            ("TOKENIZERS_PARALLELISM", "false"),
-            ("no_proxy", "internal"),
-            ("OPENAI_API_KEY", "secret"),
-            ("ANTHROPIC_AUTH_TOKEN", "secret"),
-            ("AWS_SECRET_ACCESS_KEY", "secret"),
-            ("deepseek_api_key", "secret"),
-            ("ANTHROPIC_BASE_URL", "https://vendor.example"),
-            ("ROUNDHOUSE_ACCESS", "access.json"),
-            ("DSPY_CACHEDIR", "/shared"),
-        ];
-        let of = |(name, value): (&str, &str)| (OsString::from(name), OsString::from(value));
-        let expected = [
-            ("PATH", "/bin"),
-            ("TOKENIZERS_PARALLELISM", "false"),
-            ("PYTHONHASHSEED", "0"),
-            ("no_proxy", "internal,127.0.0.1"),
-            ("NO_PROXY", "internal,127.0.0.1"),
-            ("OPENAI_BASE_URL", "url"),
-            ("OPENAI_API_BASE", "url"),
-            ("OPENAI_API_KEY", "token"),
-            ("OPENAI_DEFAULT_MODEL", "m"),
-            ("OPENAI_AGENTS_DISABLE_TRACING", "1"),
-            ("DSPY_CACHEDIR", "/dev/null"),
-            ("DSPY_SANDBOX_CACHE", "0"),
-        ];
-        assert_eq!(
-            BTreeMap::from_iter(environment(inherited.map(of).into_iter(), "url", "token", "m")),
-            BTreeMap::from(expected.map(of))
-        );
     }
 }

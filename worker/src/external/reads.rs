@@ -105,6 +105,19 @@ impl<'a> FileRecorder<'a> {
         Ok(())
     }
 
+    /// Adds the files of the process from which the method is forked.
+    pub(super) fn inherit(&self, files: &MethodFiles) {
+        self.reader.lock().inherit(files);
+    }
+
+    /// Returns the files so far, instead of storing them.
+    pub(super) async fn into_files(mut self) -> io::Result<MethodFiles> {
+        let read = self.read(TraceReader::finish).await;
+        self.methods.own_writes.lock().remember(&self.reader);
+        read.map_err(|_| io::Error::other("the list of its files cannot be read"))?;
+        Ok(self.unstored)
+    }
+
     /// Returns the value of `PYTHONPATH` with which Python finds the hook.
     pub(super) fn python_path(&self) -> OsString {
         let mut path = OsString::from(self.directory());

@@ -3,6 +3,8 @@
 A worker copies this file into a sample's temporary directory, and starts it with the method's file and function as its
 arguments. It reads the problem from standard input, and writes the file `answer` beside itself, and the file `none` if
 the function has returned None. It needs only Python 3.8.
+
+Further arguments name modules to preload. `roundhouse_preload.py` then forks this process for each sample.
 """
 
 from __future__ import annotations
@@ -201,8 +203,25 @@ def _prepare_imports(path: str) -> None:
     sys.path[:] = [directory, *others, str(_HERE)]
     sys.modules["roundhouse_method"] = sys.modules[__name__]
 
-    # A new interpreter, as multiprocessing starts one, finds the method's functions through this file.
-    (_HERE / f"{_MODULE}.py").write_text(f"import roundhouse_method\nroundhouse_method._load({path!a})\n")
+
+def _preload(path: str, modules: list[str]) -> None:
+    """Imports the modules. Returns only in a sample's process, which then has its own directory."""
+    global _HERE, __file__
+
+    sys.path.append(str(_HERE))
+    import roundhouse_preload
+
+    _OWN_IMPORTS.update(set(sys.modules) - _EARLIER_IMPORTS)
+    _prepare_imports(path)
+    _prefer_neighbours(path)
+    _OWN_IMPORTS.clear()
+    # The worker trusts a trace only if that has the method's file.
+    Path(path).read_bytes()
+
+    directory = roundhouse_preload.serve(modules, lambda frame, reason: _abort(2, frame, reason))
+    sys.path[:] = [directory if entry == str(_HERE) else entry for entry in sys.path]
+    _HERE = Path(directory)
+    __file__ = str(_HERE / "roundhouse_method.py")
 
 
 def _prefer_neighbours(path: str) -> None:
@@ -281,10 +300,14 @@ class _DebuggerInput(io.TextIOWrapper):
         else:
             return line
 
-        # An exception would not do, because a method that catches it would be scored as if it had run to its end.
-        stack = _format_stack(debugger[-1].f_back)
-        os.write(self._log, f"\nTraceback (most recent call last):\n{stack}{reason}\n".encode(errors="replace"))
-        _exit(1)
+        _abort(self._log, debugger[-1].f_back, reason)
+
+
+def _abort(log: int, frame: FrameType | None, reason: str) -> NoReturn:
+    """Ends the method with a traceback. One that caught an exception would be scored as if it had run to its end."""
+    stack = _format_stack(frame)
+    os.write(log, f"\nTraceback (most recent call last):\n{stack}{reason}\n".encode(errors="replace"))
+    _exit(1)
 
 
 def _format_stack(innermost: FrameType | None) -> str:
@@ -338,8 +361,13 @@ def _report_stops(log: int) -> None:
 
 
 def _main() -> NoReturn:
-    _, path, name = sys.argv
+    _, path, name, *modules = sys.argv
     sys.argv = [path]
+    if modules:
+        _preload(path, modules)
+    else:
+        _prepare_imports(path)
+
     problem = Problem(json.load(sys.stdin.buffer))
     process = os.getpid()
 
@@ -351,7 +379,8 @@ def _main() -> NoReturn:
 
     status = 1
     try:
-        _prepare_imports(path)
+        # A new interpreter, as multiprocessing starts one, finds the method's functions through this file.
+        (_HERE / f"{_MODULE}.py").write_text(f"import roundhouse_method\nroundhouse_method._load({path!a})\n")
         answer = _call(path, name, problem)
         if os.getpid() == process:
             if answer is None:

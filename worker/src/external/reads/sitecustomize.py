@@ -58,6 +58,8 @@ class Tracer:
             self.on_open(args[0], args[1], args[2])
         elif event == "import":
             self.on_import(args[0], args[1])
+        elif event == "roundhouse.trace":
+            self.on_fork(args[0])
         elif event == "sqlite3.connect":
             self.on_database(os.fsdecode(args[0]).split("file:")[-1].split("?")[0])
         elif event in ("os.listdir", "os.scandir"):
@@ -70,6 +72,14 @@ class Tracer:
         elif args[-1] in (-1, None) and not is_importing():
             # The last argument would be the descriptor of a directory in which the path begins.
             self.on_change(event, args)
+
+    def on_fork(self, directory: str | None) -> None:
+        """Continues in the trace of a sample that was forked from preloaded modules."""
+        global HERE, TRACE
+        HERE = directory or HERE
+        TRACE = os.path.join(HERE, "trace")
+        self.entries.clear()
+        self.appended.clear()
 
     def on_open(self, name: str, mode: str | None, flags: int) -> None:
         # Bytecode can be in any directory, also in one whose files do not count.
@@ -343,7 +353,7 @@ def file_clock_ns() -> int:
 def install() -> None:
     tracer = Tracer()
     events = {"open", "import", "sqlite3.connect", "os.listdir", "os.scandir", "os.symlink"}
-    events |= {*START_EVENTS, "os.mkdir", "os.rename", "os.remove"}
+    events |= {*START_EVENTS, "os.mkdir", "os.rename", "os.remove", "roundhouse.trace"}
 
     def hook(event: str, args: tuple) -> None:
         if event not in events:

@@ -78,6 +78,12 @@ impl TraceReader {
         self.ignored_dirs.push(dir.to_owned());
     }
 
+    /// Adds the record of a parent process.
+    pub(super) fn inherit(&mut self, files: &MethodFiles) {
+        self.has_gap |= files.is_partial;
+        self.news.merge(files.clone());
+    }
+
     /// Reads the new entries, and hashes their files.
     pub(super) fn advance(&mut self) -> io::Result<()> {
         self.file.read_to_end(&mut self.unparsed)?;
