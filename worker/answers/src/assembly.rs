@@ -88,7 +88,7 @@ impl<'a> CodeAssembler<'a> {
         let depth = |line: &str| line.len() - line.trim_start_matches([' ', '\t']).len();
         let lines = non_blank_lines(reply);
         let (first, later) = lines.split_first()?;
-        let has_first_depth = |line: &&str| depth(line) == depth(first);
+        let has_first_depth = |line: &&str| line[..depth(line)] == first[..depth(first)];
         if depth(first) == 0 {
             return None;
         }
@@ -108,7 +108,9 @@ impl<'a> CodeAssembler<'a> {
             None => self.joined.is_none(),
         };
         // A method of a class, or a quoted program, may be indented as a whole.
-        let is_nested = depth(first) >= INDENT_USUAL && later.iter().all(|line| depth(line) > depth(first));
+        let is_nested = depth(first) >= INDENT_USUAL
+            && !later.is_empty()
+            && later.iter().all(|line| depth(line) > depth(first));
         (is_program && !is_all_indented && !is_nested).then_some(rest)
     }
 

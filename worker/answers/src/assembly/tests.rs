@@ -45,6 +45,17 @@ fn blanks_before_a_bare_program_change_nothing() {
         }
     }
 
+    for (blanks, program) in [
+        (" ", "for n in input():  # each digit\n\tprint(n)\n"),
+        ("    ", "print(input())\n"),
+    ] {
+        let reply = format!("{blanks}{program}");
+        assert_eq!(
+            judged(&TaskType::Stdio, RULES.version, &reply).as_deref(),
+            Some(program)
+        );
+    }
+
     for (task, indented) in [
         (&function, " return abs(x)\n"),
         (&function, "    return abs(x)\n"),
