@@ -3,7 +3,7 @@
 //! `attempt` starts the method's process (`process`), which talks to a local HTTP endpoint (`server`). `session` answers
 //! the requests of the routes (`chat`, `responses`, `testing`) from earlier events where it can (`stored`,
 //! `call_table`), and stores each new result before it delivers it. A method that starts again after a crash therefore
-//! retraces its steps at no cost. `launch` has the surroundings of that process, and `preload` may fork it from another.
+//! retraces its steps at no cost. `launch` prepares that process, and `preload` may fork it from another.
 //!
 //! `reads` records the files that the method reads, `offered` says what they contain later, and `earlier` gives the
 //! method the replies of its earlier versions.

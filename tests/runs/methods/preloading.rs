@@ -59,7 +59,8 @@ fn prepend(place: &TestDir, text: &str) {
 #[test]
 fn samples_share_one_import_and_no_state() {
     let module = "\
-import random, tempfile
+import multiprocessing, random, tempfile
+LOCK = multiprocessing.Lock()
 SEEN, OWN, SEEDED = [], random.Random(), random.Random(7)
 INDEX = open('index.txt', 'rb', buffering=0)
 INDEX.read(1)
@@ -76,6 +77,7 @@ def solve(problem):
     heavy.SEEN.append(problem.statement)
     heavy.observe({
         'same': [len(heavy.SEEN), heavy.INDEX.read(2).decode(), os.environ['SET_BY_MODULE'], heavy.SEEDED.random()],
+        'has_lock': heavy.LOCK.acquire(block=False),
         'is_own_directory': tempfile.gettempdir() == str(problem.directory),
         'directory': str(problem.directory), 'token': os.environ['OPENAI_API_KEY'],
         'random': random.random(), 'own_random': heavy.OWN.random(),
@@ -100,7 +102,7 @@ def solve(problem):
     let observed = observed(&place);
     for sample in &observed {
         assert_eq!(sample["same"], json!([1, "bc", "kept", 0.323_832_764_833_162_37]));
-        assert_eq!(sample["is_own_directory"], true);
+        assert_eq!([&sample["is_own_directory"], &sample["has_lock"]], [true, true]);
     }
     for key in ["directory", "token", "random", "own_random"] {
         assert_eq!(distinct_count(&observed, key), 6, "{key}");
@@ -125,14 +127,19 @@ fn only_a_chosen_seed_gives_all_samples_the_same_numbers() {
 import numpy, random
 
 def solve(problem):
-    heavy.observe({'python': random.random(), 'numpy': numpy.random.rand(), 'generator': heavy.GENERATOR.random()})
+    heavy.observe({'python': random.random(), 'numpy': numpy.random.rand(), 'generator': heavy.draw()})
 ";
-    let unseeded = "GENERATOR = numpy.random.default_rng()";
-    let seeded_by_system = "random.seed(); numpy.random.seed(); GENERATOR = numpy.random.RandomState()";
+    let unseeded = "GENERATOR = numpy.random.default_rng(); draw = lambda: GENERATOR.spawn(1)[0].random()";
+    let seeded_by_system = "random.seed(); numpy.random.seed(); draw = numpy.random.RandomState().rand";
+    let restored = "\
+states = random.getstate(), numpy.random.get_state()
+random.seed(0); numpy.random.seed(0); random.random(); numpy.random.rand()
+random.setstate(states[0]); numpy.random.set_state(states[1])
+draw = numpy.random.default_rng().random";
     let seeded =
-        "random.seed(1); numpy.random.seed(1); GENERATOR = numpy.random.default_rng(1); GENERATOR.random()";
+        "random.seed(1); numpy.random.seed(1); draw = numpy.random.default_rng(2**127 + 1).random; draw()";
 
-    for (module, expected) in [(unseeded, 3), (seeded_by_system, 3), (seeded, 1)] {
+    for (module, expected) in [(unseeded, 3), (seeded_by_system, 3), (restored, 3), (seeded, 1)] {
         let place = project(3, &format!("import numpy, random\n{module}"), method);
         prepend(&place, &first_line);
         run_function(&place, &answering(RIGHT), "--generate-only", 0);
@@ -167,6 +174,7 @@ fn modules_that_cannot_be_shared_are_imported_by_each_sample() {
             "",
             "draws random numbers without a seed",
         ),
+        ("import mmap\nCOUNTS = mmap.mmap(-1, 8)", "", "has shared memory"),
         (call, "", "has no endpoint while it is imported"),
         ("", "#preload: json,typo # slow\r\n", "No module named 'typo'"),
     ] {
@@ -191,9 +199,10 @@ fn use_of_the_parents_client_or_directory_is_never_scored() {
     let Some(first_line) = python_with_packages() else {
         return;
     };
-    let module = "import openai, tempfile\nCLIENT, WORK = openai.OpenAI(), tempfile.mkdtemp()";
+    let module = "import openai, tempfile\nCLIENT, WORK = openai.OpenAI(), tempfile.mkdtemp()\n\
+                  NEAR = tempfile.mkdtemp(dir='.')";
     let method = "\
-import openai
+import multiprocessing, openai, os
 
 def solve(problem):
     try:
@@ -201,16 +210,20 @@ def solve(problem):
             open(heavy.WORK + '/solution.py', 'w')
         client = heavy.CLIENT if problem.statement == '2' else openai.OpenAI()
         reply = client.chat.completions.create(model='m', messages=[{'role': 'user', 'content': 'Go.'}])
+        if problem.statement == '4':
+            child = multiprocessing.get_context('fork').Process(target=os.symlink, args=['.', heavy.NEAR + '/link'])
+            child.start()
+            child.join()
         return reply.choices[0].message.content
     except BaseException:
         return None
 ";
-    let place = project(3, module, method);
+    let place = project(4, module, method);
     prepend(&place, &first_line);
     let ran = run_function(&place, &answering(RIGHT), "", 3);
 
     let summary = &summary(&place)["summary"];
-    assert_eq!([&summary["passed"], &summary["errors"]], [1, 2]);
+    assert_eq!([&summary["passed"], &summary["errors"]], [1, 3]);
     assert_has(
         &ran.stdout,
         "at mine.py:11: PreloadError: a preloaded module has no",

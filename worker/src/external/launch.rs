@@ -18,7 +18,7 @@ pub const WITHHELD_VARIABLE: &str = "ROUNDHOUSE_WITHHELD";
 /// The watchdog's script. Its arguments are the sample's temporary directories.
 const WATCHDOG: &str = r#"trap '' HUP INT TERM; read -r line; [ -z "$1" ] || rm -rf -- "$@"; kill -s KILL 0"#;
 
-/// The surroundings of one process. Dropping it kills the process and those that it has started.
+/// The environment, directory and group of one process. Dropping it kills the process and those that it has started.
 pub(super) struct MethodLaunch {
     /// The leader of the process group. It kills the group when its standard input closes, which also happens if the
     /// worker is killed.

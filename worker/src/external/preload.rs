@@ -244,6 +244,13 @@ impl ForkServer {
     }
 }
 
+impl Drop for ForkServer {
+    /// A worker that exits may not finish this. Until `launch` is dropped, its watchdog would remove the rest.
+    fn drop(&mut self) {
+        let _ = std::fs::remove_dir_all(self.launch.directory());
+    }
+}
+
 impl ForkedProcess {
     /// Waits until the process has ended. A signal that ends its whole group leaves no status, and counts as SIGKILL.
     ///

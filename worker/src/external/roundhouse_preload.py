@@ -31,6 +31,8 @@ LAZY_IMPORTS = {
     "openai": ("openai.resources.chat.chat", "openai.resources.responses.responses", "httpcore", "httpcore2"),
 }
 SHAREABLE_DEVICES = ("/dev/null", "/dev/random", "/dev/urandom")
+WRITE_EVENTS = {"os.mkdir", "os.chdir", "os.rename", "os.link", "os.symlink", "sqlite3.connect"}
+WRITE_EVENTS |= {"subprocess.Popen", "os.system"}
 DESCRIPTOR_COUNT = 4
 
 
@@ -49,7 +51,8 @@ def serve(modules: list[str], abort: Callable[[FrameType, str], NoReturn]) -> st
         _import(name)
     _check_threads()
     readers = _check_files(own_descriptors)
-    generators.inspect()
+    locks = _check_shared_memory(gc.get_objects())
+    generators.inspect(gc.get_objects())
 
     sys.stdout.flush()
     for stream in (1, 2):
@@ -63,99 +66,139 @@ def serve(modules: list[str], abort: Callable[[FrameType, str], NoReturn]) -> st
     generators.reseed()
     for descriptor in readers:
         _reopen(descriptor)
+    for lock in locks:
+        lock.__init__(ctx=sys.modules["multiprocessing"].get_context("fork"))
     _replace_variables(request["replacements"])
     sys.audit("roundhouse.trace", request["tracer"])
-    guard.is_forked = True
+    guard.sample = os.getpid()
     return str(request["directory"])
 
 
 class SharingGuard:
-    """Ends a process that uses the parent's endpoint or temporary files. A method might catch an exception."""
+    """Ends a sample that uses the parent's endpoint or temporary files. A method might catch an exception."""
 
     def __init__(self, abort: Callable[[FrameType, str], NoReturn]) -> None:
         endpoint = urlsplit(os.environ["OPENAI_BASE_URL"])
         self.address = (endpoint.hostname, endpoint.port)
-        self.scratch = os.environ["TMPDIR"]
+        self.temporary_names = {os.environ["TMPDIR"]}
         self.abort = abort
-        self.is_forked = False
+        self.sample: int | None = None
 
     def on_event(self, event: str, args: tuple[Any, ...]) -> None:
+        is_write = event in WRITE_EVENTS or (event == "open" and args[2] & (os.O_WRONLY | os.O_RDWR))
+
         if event == "socket.connect" and args[1] == self.address:
-            reason = (
+            self.fail(
                 "a preloaded module has no endpoint while it is imported; create the client in a function"
             )
-            self.abort(sys._getframe(1), f"PreloadError: {reason}")
-
-        is_write = event == "open" and args[2] & (os.O_WRONLY | os.O_RDWR)
-        may_write = is_write or event in ("os.mkdir", "os.chdir", "subprocess.Popen", "os.system")
-        if self.is_forked and may_write and self.scratch in repr(args):
-            reason = (
+        elif not self.sample and event in ("tempfile.mkdtemp", "tempfile.mkstemp"):
+            self.temporary_names.add(os.path.basename(os.fsdecode(args[0])))
+        elif self.sample and is_write and any(name in repr(args) for name in self.temporary_names):
+            self.fail(
                 "all samples would share a preloaded module's temporary path; choose the path in a function"
             )
-            self.abort(sys._getframe(1), f"PreloadError: {reason}")
+
+    def fail(self, reason: str) -> NoReturn:
+        # A method might take the end of its child for a failed test.
+        if self.sample and self.sample != os.getpid():
+            os.write(2, f"PreloadError: {reason}\n".encode())
+            os.kill(self.sample, signal.SIGABRT)
+        self.abort(sys._getframe(2), f"PreloadError: {reason}")
 
 
 class RandomGenerators:
     """Gives each sample its own random numbers, unless a module has chosen a seed."""
 
     def __init__(self) -> None:
-        def record_choice(original: Callable[..., None]) -> Callable[..., None]:
-            def method(generator: Any, a: object = None, *rest: Any, **options: Any) -> None:
-                original(generator, a, *rest, **options)
-                generator._has_chosen_seed = a is not None
-
-            return method
-
         self.shared: Any = vars(random)["_inst"]
-        for name in ("seed", "setstate"):
-            setattr(random.Random, name, record_choice(getattr(random.Random, name)))
-            setattr(random, name, getattr(self.shared, name))
-
         self.state = random.getstate()
-        self.unseeded: list[random.Random] = []
-        self.unseeded_in_numpy: list[Any] = []
+        # The hashes of the states that the system has seeded, each with whether it has given a number since.
+        self.system_states = {hash(self.state): False}
+        self.system_seeds: set[int] = set()
+        self.unseeded: list[Any] = []
+        self._watch_seeds()
 
-    def inspect(self) -> None:
+    def _watch_seeds(self) -> None:
+        base: Any = random.Random
+        seed, getstate, setstate = base.seed, base.getstate, base.setstate
+
+        def watched_seed(generator: Any, a: object = None, version: int = 2) -> None:
+            seed(generator, a, version)
+            generator._has_chosen_seed = a is not None
+            if a is None:
+                self.system_states[hash(getstate(generator))] = False
+
+        def watched_getstate(generator: Any) -> object:
+            state = getstate(generator)
+            if not getattr(generator, "_has_chosen_seed", False):
+                self.system_states.setdefault(hash(state), True)
+            return state
+
+        def watched_setstate(generator: Any, state: object) -> None:
+            setstate(generator, state)
+            generator._has_chosen_seed = hash(getstate(generator)) not in self.system_states
+
+        # numpy gets its seeds through this function.
+        def watched_urandom(size: int) -> bytes:
+            data = os.urandom(size)
+            self.system_seeds.add(int.from_bytes(data, "big"))
+            return data
+
+        base.seed, base.getstate, base.setstate = watched_seed, watched_getstate, watched_setstate
+        vars(random).update(
+            seed=self.shared.seed, getstate=self.shared.getstate, setstate=self.shared.setstate
+        )
+        vars(random).update(_urandom=watched_urandom)
+
+    def inspect(self, objects: list[Any]) -> None:
         """Finds the generators that have no chosen seed."""
-        numpy_base = getattr(sys.modules.get("numpy.random"), "BitGenerator", ())
-        has_drawn = random.getstate() != self.state and not hasattr(self.shared, "_has_chosen_seed")
         self.state = random.getstate()
+        has_drawn = self.system_states.get(hash(self.state), False)
 
-        # `isinstance` would wake lazy proxies.
-        for value in gc.get_objects():
-            if issubclass(type(value), random.Random) and not getattr(value, "_has_chosen_seed", False):
-                self.unseeded.append(value)
-            elif issubclass(type(value), numpy_base) and _has_seed_from_system(value):
-                self.unseeded_in_numpy.append(value)
-                has_drawn |= bool(value._seed_seq) and str(value.state) != str(
-                    type(value)(value._seed_seq).state
-                )
+        self.unseeded = _instances(objects, "random", "Random")
+        self.unseeded = [value for value in self.unseeded if not getattr(value, "_has_chosen_seed", False)]
+
+        numpy = sys.modules.get("numpy.random")
+        if numpy and numpy.SeedSequence().entropy not in self.system_seeds:
+            _refuse("it is unknown where this version of numpy gets its seeds")
+
+        sequences = _instances(objects, "numpy.random", "SeedSequence")
+        self.unseeded += [value for value in sequences if self._is_from_system(value)]
+
+        for bits in _instances(objects, "numpy.random", "BitGenerator"):
+            state = bits.state["state"]
+            if self._is_from_system(bits._seed_seq):
+                self.unseeded.append(bits)
+                has_drawn |= str(bits.state) != str(type(bits)(bits._seed_seq).state)
+            # `numpy.random.seed()` without an argument leaves only these marks.
+            elif bits._seed_seq is None and state.get("pos") == 623 and state["key"][0] == 2**31:
+                self.unseeded.append(bits)
 
         if has_drawn:
             _refuse("a module draws random numbers without a seed while it is imported")
+
+    def _is_from_system(self, sequence: object) -> bool:
+        entropy = getattr(sequence, "entropy", None)
+        return isinstance(entropy, int) and entropy in self.system_seeds
 
     def reseed(self) -> None:
         # Python reseeds this generator in every fork, also if it has a chosen seed.
         random.setstate(self.state)
         for generator in self.unseeded:
-            generator.seed()
-        for bits in self.unseeded_in_numpy:
-            bits.state = type(bits)().state
+            if isinstance(generator, random.Random):
+                generator.seed()
+            else:
+                generator.__init__()
 
         torch = sys.modules.get("torch")
         if torch and torch.initial_seed() >= 2**32:
             torch.default_generator.seed()
 
 
-def _has_seed_from_system(bits: Any) -> bool:
-    """Whether a bit generator of numpy has 128 random bits as its seed."""
-    entropy = getattr(bits._seed_seq, "entropy", None)
-    if isinstance(entropy, int):
-        return entropy >= 2**96
-
-    # `numpy.random.seed()` without an argument leaves only these marks.
-    state = bits.state["state"]
-    return bool(entropy is None and state.get("pos") == 623 and state["key"][0] == 2**31)
+def _instances(objects: list[Any], module: str, name: str) -> list[Any]:
+    """Returns the objects of a class. `isinstance` would wake lazy proxies."""
+    base = getattr(sys.modules.get(module), name, ())
+    return [value for value in objects if issubclass(type(value), base)]
 
 
 def _refuse(reason: str) -> NoReturn:
@@ -203,6 +246,17 @@ def _check_files(own_descriptors: set[int]) -> list[int]:
         elif not is_file or access != os.O_WRONLY:
             _refuse(f"a module keeps `{path}` open, which all samples would share")
     return readers
+
+
+def _check_shared_memory(objects: list[Any]) -> list[Any]:
+    """Returns the locks of multiprocessing, of which tqdm has one. They are the only shared memory that a sample can renew."""
+    module = "multiprocessing.synchronize"
+    locks = _instances(objects, module, "Lock") + _instances(objects, module, "RLock")
+
+    with open("/proc/self/maps", "rb") as mappings:
+        if mappings.read().count(b" rw-s ") > len(locks):
+            _refuse("a module has shared memory or a semaphore, which all samples would share")
+    return locks
 
 
 def _reopen(descriptor: int) -> None:
