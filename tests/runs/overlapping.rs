@@ -27,6 +27,15 @@ def writing(problem):
     open('draft.txt', 'w').close()
     return plain(problem)
 
+def late(problem):
+    if problem.model == 'a':
+        return plain(problem)
+    with open(problem.statement, 'w') as file:
+        file.write(problem.model)
+    answer = plain(problem)
+    assert open(problem.statement).read() == problem.model
+    return answer
+
 def untraced(problem):
     import subprocess, sys
     subprocess.run([sys.executable, '-I', '-c', 'pass'])
@@ -314,7 +323,7 @@ fn external_methods_overlap_once_a_run_has_written_nothing() {
             models,
             "plain",
             2,
-            "only once one has finished without writing files",
+            "only after one of them has finished without writing files",
         ),
         (models, "writing", 1, "`mine.py:writing` writes `draft.txt`"),
         (models, "untraced", 1, "it is unknown which files"),
@@ -328,6 +337,20 @@ fn external_methods_overlap_once_a_run_has_written_nothing() {
         assert_eq!(log.matches(reason).count(), 1, "{log}");
         assert_eq!(experiment.paid_count(), 3 * PROBLEMS);
     }
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn overlapping_runs_take_turns_on_a_file_that_the_first_never_wrote() {
+    let mut experiment =
+        Experiment::start("model = ['a', 'slow-b', 'slow-c']; method = 'mine.py:late'; workers = 9");
+    wait_until("all calls but one have arrived", || {
+        experiment.paid_count() >= 3 * PROBLEMS - 1
+    });
+
+    assert_eq!(experiment.started_count(1), 3);
+    assert_eq!(experiment.paid_count(), 3 * PROBLEMS - 1);
+    experiment.finish(0);
 }
 
 #[test]

@@ -176,7 +176,7 @@ pub struct JoinArgs {
     /// The directory with the blobs of a coordinator on this host, which are then read from there
     #[arg(long, hide = true, value_name = "DIR")]
     pub blobs: Option<PathBuf>,
-    /// The directory through which the judges of a local experiment take turns on the cores
+    /// The directory through which the runs of a local experiment take turns on the cores, and on their methods' files
     #[arg(long, hide = true, value_name = "DIR")]
     pub core_locks: Option<PathBuf>,
     /// What a coordinator on this host has observed of the model's files, for the answer cache

@@ -1,6 +1,7 @@
 //! What all methods on one worker share: the worker's secrets, its terminal, preloaded modules, and the signal that it is about to exit.
 
 use std::io;
+use std::path::PathBuf;
 
 use tokio::sync::watch;
 
@@ -15,6 +16,8 @@ pub(crate) struct MethodHost {
     pub(super) slots_flag: &'static str,
     /// Set for a local run of one sample.
     pub(super) terminal: Option<DebugTerminal>,
+    /// Set if other local runs may overlap with this worker's. Their methods take turns on a file through this directory.
+    pub(crate) lock_dir: Option<PathBuf>,
     pub(super) preloads: Preloads,
     /// Each running method holds a receiver until its log is stored.
     pub(super) is_exiting: watch::Sender<bool>,
@@ -27,6 +30,7 @@ impl MethodHost {
             mask: LogMask::new(keys),
             slots_flag,
             terminal: None,
+            lock_dir: None,
             preloads: Preloads::default(),
             is_exiting: watch::Sender::new(false),
         }

@@ -100,6 +100,10 @@ impl<'a> MethodProcess<'a> {
         let address = MethodAddress::new(&server.url, &server.token, attempt.model());
         let launch = MethodLaunch::prepare(attempt.installed, address, recorder)?;
 
+        if let Some((recorder, lock_dir)) = recorder.zip(attempt.host.lock_dir.as_ref()) {
+            recorder.lock_writes(lock_dir)?;
+        }
+
         let (stdin, method_stdin) = pipe::pipe()?;
         let (method_stdout, stdout) = pipe::pipe()?;
         let (method_stderr, stderr) = pipe::pipe()?;

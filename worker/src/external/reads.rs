@@ -105,6 +105,12 @@ impl<'a> FileRecorder<'a> {
         Ok(())
     }
 
+    /// Makes the method wait before it writes a file that a running sample of another worker with this `lock_dir` has written.
+    pub(super) fn lock_writes(&self, lock_dir: &Path) -> io::Result<()> {
+        symlink(std::process::id().to_string(), self.directory().join("worker"))?;
+        symlink(lock_dir.join("written-files"), self.directory().join("locks"))
+    }
+
     /// Adds the files of the process from which the method is forked.
     pub(super) fn inherit(&self, files: &MethodFiles) {
         self.reader.lock().inherit(files);

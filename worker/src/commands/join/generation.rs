@@ -31,6 +31,7 @@ pub(super) fn methods(args: &JoinArgs, data_dir: &DataDir) -> OfferedMethods {
 pub(super) fn method_host(args: &JoinArgs, models: &ModelClients) -> MethodHost {
     let slots_flag = if args.with_parent { "--workers" } else { "--slots" };
     let mut host = MethodHost::new(models.keys(), slots_flag);
+    host.lock_dir.clone_from(&args.core_locks);
 
     if args.with_terminal
         && let Err(error) = host.attach_terminal()

@@ -4,6 +4,8 @@ Python imports this module from PYTHONPATH, also in the method's children. If th
 out, this file is run as a script, and then runs the script that its arguments name.
 
 Each entry is `KIND STAMP PATH` and a zero byte. It is written before the file is opened, so it survives a crash.
+
+If there is a link `locks` beside this file, other runs may overlap with this one. See `WriteLocks`.
 """
 
 from __future__ import annotations
@@ -11,6 +13,7 @@ from __future__ import annotations
 import os
 import stat
 import sys
+import time
 from os import getcwd  # Some test harnesses set `os.getcwd` to None.
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -28,9 +31,41 @@ START_EVENTS = ("subprocess.Popen", "os.system", "os.posix_spawn", "os.exec")
 SHELL_PUNCTUATION = str.maketrans(dict.fromkeys("'\";&|()<>", " "))
 SYSTEM_DIRS = ("/proc/", "/sys/", "/dev/fd/", "/dev/std", "/etc/", "/usr/lib/", "/usr/share/")
 
+# A lock file has a range of bytes for each path, and that range has a byte for each process id.
+PROCESS_IDS = 1 << 22
+PATH_HASHES = (1 << 40) - 87
+
 
 class StaleBytecode(OSError):
     """Makes the importer compile the source instead."""
+
+
+class WriteLocks:
+    """Keeps the samples of two runs from writing one path at the same time. A lock lasts until its process ends."""
+
+    def __init__(self) -> None:
+        self.file: int | None = None
+
+    def acquire(self, path: str) -> None:
+        """Waits until no sample of another worker has the path."""
+        link = os.path.join(HERE, "locks")
+        if path.startswith("/dev/null") or not os.path.islink(link):
+            return
+
+        # Closing the file would release all locks.
+        if self.file is None:
+            self.file = os.open(link, os.O_RDWR | os.O_CREAT, 0o600)
+        worker = int(os.readlink(os.path.join(HERE, "worker")))
+
+        folder, name = os.path.split(path)
+        real_path = os.fsencode(os.path.join(os.path.realpath(folder), name))
+        start = int.from_bytes(real_path, "big") % PATH_HASHES * PROCESS_IDS
+        if try_lock(self.file, start, worker):
+            return
+
+        os.write(2, os.fsencode(f"[waiting for `{path}`, which a sample of another run has written]\n"))
+        while not try_lock(self.file, start, worker):
+            time.sleep(0.05 + os.urandom(1)[0] / 2000)
 
 
 class Tracer:
@@ -47,6 +82,7 @@ class Tracer:
         self.seeks: dict[str, bool] = {__file__: False}
         self.entries: set[str] = set()
         self.is_full = False
+        self.locks = WriteLocks()
         self.children: list[tuple[str, int]] = []
 
     def on_event(self, event: str, args: tuple) -> None:
@@ -188,8 +224,11 @@ class Tracer:
             self.note("read", beside)
 
     def on_change(self, event: str, args: tuple) -> None:
-        if event == "os.symlink":
-            self.own_links.add(os.path.abspath(os.fsdecode(args[1])) + "/")
+        if event in ("os.symlink", "os.link"):
+            link = os.path.abspath(os.fsdecode(args[1]))
+            self.locks.acquire(link)
+            if event == "os.symlink":
+                self.own_links.add(link + "/")
             return
 
         if event == "os.rename":
@@ -229,6 +268,9 @@ class Tracer:
         entry = f"{kind} {stamp} {path}\0"
         if path is None or entry in self.entries or self.is_full:
             return
+
+        if kind in ("write", "create"):
+            self.locks.acquire(path)
 
         # The method may close a descriptor that stays open.
         trace = os.open(TRACE, os.O_WRONLY | os.O_APPEND)
@@ -278,6 +320,21 @@ class Tracer:
         elif path.startswith(self.foreign):
             return True
         return any(part in path for part in LIBRARY_PARTS)
+
+
+def try_lock(file: int, start: int, worker: int) -> bool:
+    """Locks the worker's byte in a range, unless another byte is locked. Of two that try at once, at least one fails."""
+    import fcntl
+
+    fcntl.lockf(file, fcntl.LOCK_SH, 1, start + worker)
+    try:
+        for length, offset in [(worker, start), (PROCESS_IDS - worker, start + worker + 1)]:
+            fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB, length, offset)
+            fcntl.lockf(file, fcntl.LOCK_UN, length, offset)
+    except (BlockingIOError, PermissionError):
+        fcntl.lockf(file, fcntl.LOCK_UN, 1, start + worker)
+        return False
+    return True
 
 
 def stamp_of(status: os.stat_result) -> str:
@@ -352,7 +409,7 @@ def file_clock_ns() -> int:
 
 def install() -> None:
     tracer = Tracer()
-    events = {"open", "import", "sqlite3.connect", "os.listdir", "os.scandir", "os.symlink"}
+    events = {"open", "import", "sqlite3.connect", "os.listdir", "os.scandir", "os.symlink", "os.link"}
     events |= {*START_EVENTS, "os.mkdir", "os.rename", "os.remove", "roundhouse.trace"}
 
     def hook(event: str, args: tuple) -> None:

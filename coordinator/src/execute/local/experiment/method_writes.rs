@@ -190,7 +190,7 @@ impl WaitReason {
             Self::Untraced(method) => note!("{TAKE_TURNS} it is unknown which files `{method}` writes"),
             Self::Untried(method) => {
                 note!(
-                    "this run has waited, because runs of `{method}` overlap only once one has finished without writing files"
+                    "this run has waited, because runs of `{method}` overlap only after one of them has finished without writing files"
                 );
             }
             Self::NewArguments => {
