@@ -60,7 +60,7 @@ fn prepend(place: &TestDir, text: &str) {
 fn samples_share_one_import_and_no_state() {
     let module = "\
 import multiprocessing, random, tempfile
-LOCK = multiprocessing.Lock()
+LOCK = multiprocessing.get_context('forkserver').Lock()
 SEEN, OWN, SEEDED = [], random.Random(), random.Random(7)
 INDEX = open('index.txt', 'rb', buffering=0)
 INDEX.read(1)
@@ -229,6 +229,35 @@ def solve(problem):
         "at mine.py:11: PreloadError: a preloaded module has no",
     );
     assert_has(&ran.stdout, "at mine.py:9: PreloadError: all samples would share");
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn samples_can_use_openmp_after_their_parent() {
+    let module = "\
+import ctypes
+OPENMP, BODY = ctypes.CDLL('libgomp.so.1'), ctypes.CFUNCTYPE(None, ctypes.c_void_p)(lambda _: None)
+
+def compute():
+    OPENMP.GOMP_parallel(BODY, None, 2, 0)
+
+compute()
+";
+    let has_openmp = host::succeeds(["python3", "-c", "import ctypes; ctypes.CDLL('libgomp.so.1')"]);
+    if !Need::COMPILERS.check(has_openmp, "GCC's OpenMP library is missing") {
+        return;
+    }
+
+    let method = "def solve(problem):\n    heavy.compute()\n    return problem.ask(problem.statement)";
+    let place = project(2, module, method);
+    run_function(
+        &place,
+        &answering(RIGHT),
+        "--method-timeout 30s --fail-under 100",
+        0,
+    );
+
+    assert_eq!(loaders(&place).len(), 1);
 }
 
 #[test]

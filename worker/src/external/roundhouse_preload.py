@@ -34,6 +34,7 @@ SHAREABLE_DEVICES = ("/dev/null", "/dev/random", "/dev/urandom")
 WRITE_EVENTS = {"os.mkdir", "os.chdir", "os.rename", "os.link", "os.symlink", "sqlite3.connect"}
 WRITE_EVENTS |= {"subprocess.Popen", "os.system"}
 DESCRIPTOR_COUNT = 4
+OMP_PAUSE_SOFT = 1
 
 
 def serve(modules: list[str], abort: Callable[[FrameType, str], NoReturn]) -> str:
@@ -50,6 +51,7 @@ def serve(modules: list[str], abort: Callable[[FrameType, str], NoReturn]) -> st
     for name in modules:
         _import(name)
     _check_threads()
+    _stop_openmp_threads()
     readers = _check_files(own_descriptors)
     locks = _check_shared_memory(gc.get_objects())
     generators.inspect(gc.get_objects())
@@ -227,6 +229,17 @@ def _check_threads() -> None:
             _refuse(f"a module starts the thread `{thread.name}`, which a fork would lack")
 
 
+def _stop_openmp_threads() -> None:
+    """A fork would wait for ever for the idle threads of GNU's OpenMP, which PyTorch and FAISS use."""
+    with open("/proc/self/maps", errors="surrogateescape") as mappings:
+        libraries = {line[line.index("/") :].rstrip() for line in mappings if "/libgomp" in line}
+
+    for path in libraries:
+        pause = getattr(importlib.import_module("ctypes").CDLL(path), "omp_pause_resource_all", None)
+        if pause:
+            pause(OMP_PAUSE_SOFT)
+
+
 def _open_files() -> dict[int, str]:
     links = {int(name): f"/proc/self/fd/{name}" for name in os.listdir("/proc/self/fd")}
     return {descriptor: os.readlink(link) for descriptor, link in links.items() if os.path.lexists(link)}
@@ -234,9 +247,13 @@ def _open_files() -> dict[int, str]:
 
 def _check_files(own_descriptors: set[int]) -> list[int]:
     """Returns the descriptors from which the modules read. Logs may be shared, but databases and connections may not."""
+    # From Python 3.14 on, any lock of multiprocessing starts this tracker, whose pipe is made for sharing.
+    tracker = getattr(sys.modules.get("multiprocessing.resource_tracker"), "_resource_tracker", None)
+    shareable = {*own_descriptors, getattr(tracker, "_fd", None)}
+
     readers = []
     for descriptor, path in _open_files().items():
-        if descriptor in own_descriptors or path in SHAREABLE_DEVICES:
+        if descriptor in shareable or path in SHAREABLE_DEVICES:
             continue
 
         access = fcntl.fcntl(descriptor, fcntl.F_GETFL) & os.O_ACCMODE
