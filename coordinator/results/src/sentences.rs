@@ -80,13 +80,21 @@ pub(crate) const LANGUAGES: [(ReportLanguage, &str); 2] =
 /// Replaces each `{}` in the template with the next value. Braces inside a value are not interpreted.
 ///
 /// `{s}` becomes a plural "s" if the preceding value calls for one, as in `{} slot{s}`.
+///
+/// # Panics
+/// A debug build panics if a value is missing. A release build keeps that `{}`, since a flawed message must not end a run.
 pub fn fill(template: &str, values: &[&dyn Display]) -> String {
+    debug_assert!(
+        template.matches("{}").count() <= values.len(),
+        "a value is missing for `{template}`"
+    );
+
     let mut parts = template.split("{}");
     let mut text = parts.next().unwrap_or_default().to_owned();
 
     let mut values = values.iter();
     for part in parts {
-        let value = values.next().map(ToString::to_string).unwrap_or_default();
+        let value = values.next().map_or_else(|| "{}".to_owned(), ToString::to_string);
         text.push_str(&value);
         text.push_str(&part.replace("{s}", plural(&value, "", "s")));
     }

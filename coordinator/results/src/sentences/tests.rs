@@ -56,6 +56,12 @@ fn fill_ignores_braces_in_values() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, should_panic(expected = "a value is missing"))]
+fn missing_value_is_noticed() {
+    assert_eq!(fill("{} of {}", &[&1]), "1 of {}");
+}
+
+#[test]
 fn plural_ending_depends_on_preceding_count() {
     assert_eq!(fill("{} slot{s}, {} core{s}", &[&1, &8]), "1 slot, 8 cores");
 }
