@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use reqwest::{StatusCode, Url};
 use roundhouse_dataset::FileSetIssue;
+use roundhouse_runtime::certificate::certificate_remedy;
 use roundhouse_text::number::bytes;
 use roundhouse_text::quote::quoted;
 
@@ -65,7 +66,7 @@ impl DownloadError {
     /// Whether retrying the request might succeed.
     pub(super) fn is_transient(&self) -> bool {
         match self {
-            Self::Transport { source, .. } => !source.is_builder(),
+            Self::Transport { source, .. } => !source.is_builder() && transport_remedy(source).is_none(),
             Self::Short { .. } => true,
             Self::Status { status, .. } => {
                 status.is_server_error()
@@ -116,12 +117,18 @@ impl DownloadError {
                 _ => repeat,
             },
             Self::Unusable { .. } => check_address,
-            Self::Transport { .. } | Self::Short { .. } => repeat,
+            Self::Transport { source, .. } => transport_remedy(source).unwrap_or(repeat),
+            Self::Short { .. } => repeat,
             Self::Busy { .. } => "end that process, then repeat the command",
             Self::NoRoom { .. } | Self::Disk { .. } => "choose another place for the cache with `HF_HOME`",
             Self::NoMatch { .. } | Self::Size { .. } | Self::Checksum { .. } => return None,
         })
     }
+}
+
+/// Returns the remedy if the server's certificate was refused.
+fn transport_remedy(error: &reqwest::Error) -> Option<&'static str> {
+    anyhow::Chain::new(error).find_map(|cause| certificate_remedy(&cause.to_string()))
 }
 
 /// Returns a function that wraps the I/O error from a file operation.

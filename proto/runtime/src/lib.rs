@@ -9,6 +9,7 @@
 pub mod access;
 pub mod address;
 pub mod backoff;
+pub mod certificate;
 pub mod endpoint;
 pub mod http_server;
 pub mod log;

@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 use reqwest::header::{CONTENT_TYPE, HeaderMap};
 use reqwest::{Client, Response};
 use roundhouse_proto::link::OutputVisibility;
+use roundhouse_runtime::certificate::certificate_remedy;
 use serde_json::Value;
 use tokio::time::timeout;
 
@@ -90,9 +91,8 @@ pub(super) fn send_fault(error: reqwest::Error) -> RequestFailure {
     let is_connect = error.is_connect();
     let why = chain(error);
 
-    // The HTTP client has no dedicated error type for certificate failures.
-    if why.contains("invalid peer certificate") {
-        RequestFailure::Untrusted { why }
+    if let Some(remedy) = certificate_remedy(&why) {
+        RequestFailure::Untrusted { why, remedy }
     } else if is_connect {
         // Report only the innermost cause.
         let why = why.rsplit(": ").next().unwrap_or(&why).to_owned();

@@ -20,7 +20,7 @@ pub(super) enum RequestFailure {
     /// No connection could be established, so the request was not sent.
     Unreachable { why: String },
     /// The server presented a certificate that this host does not trust.
-    Untrusted { why: String },
+    Untrusted { why: String, remedy: &'static str },
     /// The connection broke before the answer began. The request may have been sent.
     Lost { why: String },
     /// The connection broke in the middle of the answer.
@@ -147,10 +147,9 @@ impl RequestFailure {
         match self {
             Self::Refused(refusal) => refusal.text(conceal),
             Self::Unreachable { why: text } => format!("it cannot be reached: {}", why(text)),
-            Self::Untrusted { why: text } => format!(
-                "its certificate is not trusted: {}; to trust other certificates, set `SSL_CERT_FILE`",
-                why(text)
-            ),
+            Self::Untrusted { why: text, remedy } => {
+                format!("its certificate is not trusted: {}; {remedy}", why(text))
+            }
             Self::Lost { why: text } => {
                 format!("the connection was lost before the answer began: {}", why(text))
             }

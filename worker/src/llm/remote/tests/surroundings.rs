@@ -150,6 +150,12 @@ async fn encrypted(server: SocketAddr) -> (SocketAddr, String) {
     let certificate = rcgen::CertificateParams::new(names).unwrap();
     let certificate = certificate.signed_by(&key, &issuer).unwrap();
 
+    let address = serve_tls(server, &certificate, &key).await;
+    (address, authority_certificate.pem())
+}
+
+/// Starts a TLS server in front of `server`, and returns its address.
+async fn serve_tls(server: SocketAddr, certificate: &rcgen::Certificate, key: &rcgen::KeyPair) -> SocketAddr {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
@@ -174,7 +180,7 @@ async fn encrypted(server: SocketAddr) -> (SocketAddr, String) {
             });
         }
     });
-    (address, authority_certificate.pem())
+    address
 }
 
 #[tokio::test]
@@ -203,6 +209,64 @@ async fn ssl_cert_file_determines_the_trusted_certificates() {
     assert!(refused.starts_with(begin), "{refused}");
     assert!(refused.contains("`SSL_CERT_FILE`"), "{refused}");
     assert_eq!(server.calls_n(), 2);
+}
+
+#[tokio::test]
+async fn self_signed_certificate_must_not_be_an_authority() {
+    let server = ModelServer::in_sequence([ScriptedResponse::text("yes")]);
+    let ask_with = async |is_ca| {
+        let mut parameters = rcgen::CertificateParams::new(["localhost".to_owned()]).unwrap();
+        parameters.is_ca = is_ca;
+        let key = rcgen::KeyPair::generate().unwrap();
+        let certificate = parameters.self_signed(&key).unwrap();
+        let address = serve_tls(server.address(), &certificate, &key).await;
+
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, certificate.pem()).unwrap();
+        let url = format!("https://localhost:{}/v1", address.port());
+        asked(&url, &[("SSL_CERT_FILE", file.path().to_str().unwrap())]).await
+    };
+
+    let refused = ask_with(rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained)).await;
+    assert!(refused.contains("CA:FALSE"), "{refused}");
+    assert_eq!(server.calls_n(), 0);
+
+    assert_eq!(ask_with(rcgen::IsCa::ExplicitNoCa).await, "yes");
+}
+
+/// Accepts one client as a SOCKS 5 proxy (RFC 1928), connects it to `server`, and returns the host name that it asked for.
+async fn serve_socks(listener: TcpListener, server: SocketAddr) -> String {
+    let (mut client, _) = listener.accept().await.unwrap();
+    let mut greeting = [0; 3];
+    client.read_exact(&mut greeting).await.unwrap();
+    assert_eq!(greeting, [5, 1, 0], "version 5, without authentication");
+    client.write_all(&[5, 0]).await.unwrap();
+
+    let mut request = [0; 4];
+    client.read_exact(&mut request).await.unwrap();
+    assert_eq!(request, [5, 1, 0, 3], "a connection to a host name");
+    let mut host = vec![0; client.read_u8().await.unwrap().into()];
+    client.read_exact(&mut host).await.unwrap();
+    let _port = client.read_u16().await.unwrap();
+    client.write_all(&[5, 0, 0, 1, 0, 0, 0, 0, 0, 0]).await.unwrap();
+
+    let mut server = TcpStream::connect(server).await.unwrap();
+    let _ = copy_bidirectional(&mut client, &mut server).await;
+    String::from_utf8(host).unwrap()
+}
+
+#[tokio::test]
+async fn calls_pass_through_a_socks_proxy() {
+    let server = ModelServer::in_sequence([ScriptedResponse::text("yes")]);
+    let (listener, address) = listener().await;
+    let proxy = tokio::spawn(serve_socks(listener, server.address()));
+
+    let url = format!("socks5h://{address}");
+    assert_eq!(
+        asked("http://models.invalid/v1", &[("ALL_PROXY", &url)]).await,
+        "yes"
+    );
+    assert_eq!(proxy.await.unwrap(), "models.invalid");
 }
 
 #[tokio::test]
