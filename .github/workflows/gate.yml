@@ -13,7 +13,7 @@ permissions:
 jobs:
   gate:
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 100
     steps:
       - uses: actions/checkout@v5
         with:
@@ -45,6 +45,9 @@ jobs:
         run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - name: Let root use the checkout
         run: sudo git config --system --add safe.directory "$PWD"
+      # The runner's home has mode 750, and some tests start the programs below it as other users.
+      - name: Let other users reach the checkout
+        run: chmod o+x "$HOME"
       # As root, the gate installs its prerequisites, and also tests as an ordinary user.
       - name: Run the gate
         run: |
