@@ -10,7 +10,7 @@
 #              Python 3, which is installed if it is missing.
 # GEN_PIP_PACKAGES  arguments of `pip install` for `worker-gen`: the packages that methods import, such as `openai`.
 # EVAL_IMAGE   the base image for `roundhouse` and `worker-eval`, which provides the interpreter and packages for
-#              programs; Debian or Ubuntu, python:3.12-slim for instance. Python 3 is installed if it is missing.
+#              programs; Debian or Ubuntu, python:3.12-slim for instance. Python 3 and numpy are installed if they are missing.
 # EVAL_PACKAGES  extra system packages for those images, such as `python3-pandas`, or compilers; README.md lists some.
 # ROUNDHOUSE_COMMIT  the commit that `--version` names, since the build sees no Git repository.
 
@@ -66,12 +66,19 @@ USER 1000:1000
 ENTRYPOINT ["worker"]
 CMD ["join", "--role", "gen"]
 
+# EvalPlus and LiveCodeBench need numpy. Only the system's own Python can use the system's package.
 FROM ${EVAL_IMAGE} AS interpreter
 ARG EVAL_PACKAGES=
-RUN python="$(command -v python3 >/dev/null || echo python3)" \
- && if [ -n "$python$EVAL_PACKAGES" ]; then \
+RUN packages="$EVAL_PACKAGES" \
+ && if ! python3 -c 'import numpy' 2>/dev/null; then \
+      case "$(command -v python3)" in \
+        "" | /usr/bin/python3) packages="python3-numpy $packages" ;; \
+        *) python3 -m pip install --no-cache-dir numpy ;; \
+      esac; \
+    fi \
+ && if [ -n "$packages" ]; then \
       apt-get update \
-      && apt-get install --yes --no-install-recommends $python $EVAL_PACKAGES \
+      && apt-get install --yes --no-install-recommends $packages \
       && rm -rf /var/lib/apt/lists/*; \
     fi
 
@@ -84,16 +91,10 @@ USER 1000:1000
 ENTRYPOINT ["worker"]
 CMD ["join", "--role", "eval"]
 
-# EvalPlus needs numpy. The user's directory is mounted at /work. It is also the home, so downloads stay there.
+# The user's directory is mounted at /work. It is also the home, so downloads stay there.
 FROM interpreter AS roundhouse
 RUN apt-get update \
  && apt-get install --yes --no-install-recommends ca-certificates tzdata \
- && if ! python3 -c 'import numpy' 2>/dev/null; then \
-      case "$(command -v python3)" in \
-        /usr/bin/python3) apt-get install --yes --no-install-recommends python3-numpy ;; \
-        *) python3 -m pip install --no-cache-dir numpy ;; \
-      esac; \
-    fi \
  && rm -rf /var/lib/apt/lists/*
 COPY --from=build /programs/coordinator /usr/local/bin/
 COPY deploy/entrypoint.sh deploy/seccomp-worker.json /usr/share/roundhouse/

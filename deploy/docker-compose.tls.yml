@@ -27,4 +27,3 @@ services:
       ROUNDHOUSE_COORDINATOR: ${COORDINATOR:-https://coordinator:7717}
       ROUNDHOUSE_ACCESS: /run/access/client.access
     volumes: ["${ACCESS:-./access}:/run/access:ro"]
-    networks: [fleet, outside]

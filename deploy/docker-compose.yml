@@ -1,9 +1,10 @@
 # A coordinator and its workers on one host. From this directory:
 #
 #   docker compose up --build --detach
-#   docker compose run --rm submit --problems /problems/FILE --model MODEL --wait
+#   docker compose run --rm submit --benchmark humaneval+ --model MODEL --wait
 #
 # `.env.example` lists the settings. For workers on other hosts, add `docker-compose.tls.yml` as an overlay.
+# Compose tries to pull a missing image before it builds it. No host has a name in `.invalid`, so that attempt always fails.
 # `docker-compose` 1.29 can also read this file, but it cannot unmask /proc, so it needs `PROC_PATHS` in `.env`.
 
 x-build: &build
@@ -31,7 +32,7 @@ x-service: &service
 services:
   coordinator:
     <<: *service
-    image: ${IMAGES:-roundhouse}/coordinator:${TAG:-latest}
+    image: ${IMAGES:-registry.invalid/roundhouse}/coordinator:${TAG:-latest}
     build: {<<: *build, target: coordinator}
     hostname: coordinator
     # There is no authentication: only the services in this file can reach the port.
@@ -56,7 +57,7 @@ services:
 
   gen:
     <<: *service
-    image: ${IMAGES:-roundhouse}/worker-gen:${TAG:-latest}
+    image: ${IMAGES:-registry.invalid/roundhouse}/worker-gen:${TAG:-latest}
     build: {<<: *build, target: worker-gen}
     command: join --role gen --slots ${GEN_SLOTS:-8} ${GEN_FLAGS:-}
     # Methods start here, so relative paths work as they do with `coordinator run` in that directory.
@@ -87,7 +88,7 @@ services:
 
   eval:
     <<: *service
-    image: ${IMAGES:-roundhouse}/worker-eval:${TAG:-latest}
+    image: ${IMAGES:-registry.invalid/roundhouse}/worker-eval:${TAG:-latest}
     build: {<<: *build, target: worker-eval}
     command: join --role eval ${EVAL_FLAGS:-}
     environment: *client
@@ -105,19 +106,29 @@ services:
 
   submit:
     <<: *service
-    image: ${IMAGES:-roundhouse}/coordinator:${TAG:-latest}
+    image: ${IMAGES:-registry.invalid/roundhouse}/coordinator:${TAG:-latest}
     build: {<<: *build, target: coordinator}
     profiles: [submit]
     restart: "no"
     entrypoint: [coordinator, submit]
     command: --model reference --wait
     working_dir: /baseline_outputs
-    environment: *client
+    environment:
+      <<: *client
+      HF_ENDPOINT:
+      HF_TOKEN:
+      HF_HUB_OFFLINE:
+      HTTPS_PROXY:
+      NO_PROXY:
+      XDG_CACHE_HOME: /data
+      # Unpacked tests can take gigabytes, and /tmp is in memory.
+      TMPDIR: /data
     security_opt: ["no-new-privileges:true"]
     volumes:
+      - downloads:/data
       - ${PROBLEMS:-./problems}:/problems:ro
       - ${OUTPUTS:-./baseline_outputs}:/baseline_outputs
-    networks: [fleet]
+    networks: [fleet, outside]
     depends_on:
       coordinator: {condition: service_healthy}
 
@@ -128,3 +139,4 @@ networks:
 
 volumes:
   data: {}
+  downloads: {}

@@ -1,6 +1,6 @@
 //! Tests the artifacts built from `deploy/`. The containers must survive being killed and disconnected from each other,
-//! and the portable binaries must not depend on the host system. The tests are skipped unless these environment
-//! variables enable them:
+//! and the portable binaries must not depend on the host system. Apart from those of the recipes' text, the
+//! tests are skipped unless these environment variables enable them:
 //!
 //! - `ROUNDHOUSE_DIST=dist`: the directory in which `deploy/dist.sh` put the binaries.
 //! - `ROUNDHOUSE_COMPOSE="docker compose"`: enables a test that performs one run in containers. Also set
@@ -9,4 +9,5 @@
 
 mod containers;
 mod portable;
+mod recipes;
 mod stack;

@@ -23,7 +23,7 @@ spec:
       initContainers:
         # Both coordinators need the same certificate authority in their data directories.
         - name: keys
-          image: roundhouse/coordinator
+          image: registry.invalid/roundhouse/coordinator
           command: [sh, -c, "umask 077 && mkdir -p $0 && install -m 600 /run/keys/ca.pem /run/keys/ca.key $0"]
           args: [/data/coordinator/security]
           securityContext:

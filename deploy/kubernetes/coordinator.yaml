@@ -39,7 +39,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: coordinator
-          image: roundhouse/coordinator
+          image: registry.invalid/roundhouse/coordinator
           # `coordinator submit --wait` writes its summary here.
           workingDir: /data
           # Workers use the first name, the service's IP address, which is stable and needs no DNS.

@@ -36,7 +36,7 @@ spec:
             matchLabels: {app.kubernetes.io/component: evaluation}
       containers:
         - name: worker
-          image: roundhouse/worker-eval
+          image: registry.invalid/roundhouse/worker-eval
           args: [join, --role, eval]
           env:
             - {name: ROUNDHOUSE_ACCESS, value: /run/access/worker.access}

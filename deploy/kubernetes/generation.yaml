@@ -25,7 +25,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: worker
-          image: roundhouse/worker-gen
+          image: registry.invalid/roundhouse/worker-gen
           args: [join, --role, gen, --slots, "8"]
           env:
             - {name: ROUNDHOUSE_ACCESS, value: /run/access/worker.access}

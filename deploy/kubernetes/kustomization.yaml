@@ -18,7 +18,8 @@ labels:
   - pairs: {app.kubernetes.io/name: roundhouse}
     includeTemplates: true
 
+# No host has a name in `.invalid`, so nothing is pulled until an overlay names your registry.
 images:
-  - {name: roundhouse/coordinator, newTag: latest}
-  - {name: roundhouse/worker-gen, newTag: latest}
-  - {name: roundhouse/worker-eval, newTag: latest}
+  - {name: registry.invalid/roundhouse/coordinator, newTag: latest}
+  - {name: registry.invalid/roundhouse/worker-gen, newTag: latest}
+  - {name: registry.invalid/roundhouse/worker-eval, newTag: latest}

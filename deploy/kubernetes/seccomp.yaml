@@ -19,7 +19,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       initContainers:
         - name: copy
-          image: roundhouse/coordinator
+          image: registry.invalid/roundhouse/coordinator
           command: [install, -m, "644", /profile/seccomp-worker.json, /node/]
           resources: &small
             requests: {cpu: 10m, memory: 16Mi}
@@ -36,7 +36,7 @@ spec:
       # This container only keeps the pod running, so that new nodes get a pod too.
       containers:
         - name: wait
-          image: roundhouse/coordinator
+          image: registry.invalid/roundhouse/coordinator
           command: [sleep, infinity]
           resources: *small
           securityContext:

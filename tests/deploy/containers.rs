@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use roundhouse_tests::run_outcome::run_outcome;
 use roundhouse_tests::skip::Need;
 use roundhouse_tests::sweep::sample_or_whole;
-use roundhouse_tests::{json, shared, wait_until, workspace};
+use roundhouse_tests::{assert_has, json, shared, wait_until, workspace};
 
 use super::stack::{ComposeStack, docker};
 
@@ -20,6 +20,30 @@ const KILLED: &str = "137";
 
 /// The positions of the real problems whose first reference solution is accepted.
 const PASSED: [u64; 9] = [1, 3, 4, 6, 8, 10, 12, 14, 16];
+
+/// A hub that has invented problems in the form of HumanEval+, and exits after one download.
+const HUB: &str = r#"
+import hashlib, http.server, json, os
+
+test = "import numpy\ndef check(f):\n    inputs, results = [1], [2]\n"
+test += "    for i, (given, wanted) in enumerate(zip(inputs, results)):\n        assert numpy.isclose(f(given), wanted)\n"
+row = {"prompt": "def f(x):\n", "entry_point": "f", "canonical_solution": "    return x + 1\n", "test": test}
+content = "".join(json.dumps({"task_id": f"HumanEval/{n}", **row}) + "\n" for n in range(164)).encode()
+
+class Hub(http.server.BaseHTTPRequestHandler):
+    def do_HEAD(self):
+        self.send_response(200)
+        self.send_header("ETag", hashlib.sha256(content).hexdigest())
+        self.send_header("Content-Length", len(content))
+        self.end_headers()
+
+    def do_GET(self):
+        self.do_HEAD()
+        self.wfile.write(content)
+        os._exit(0)
+
+http.server.HTTPServer(("", 8000), Hub).serve_forever()
+"#;
 
 /// Starts a cluster with real problems, for the tests that take minutes.
 fn slow_stack() -> Option<ComposeStack> {
@@ -68,8 +92,26 @@ fn compose_cluster_completes_run_with_isolation() {
         "{worker}"
     );
 
-    // A test of its own would have to start another cluster.
+    // Tests of their own would have to start further clusters.
     assert_method_edits_are_measured(&stack);
+    assert_benchmark_is_downloaded_once(&stack);
+}
+
+/// Runs a named benchmark whose tests import numpy. The hub has exited when the second command starts.
+fn assert_benchmark_is_downloaded_once(stack: &ComposeStack) {
+    // Only containers that are on the outer network can reach this address.
+    let container = stack.container("gen");
+    let address = stack.outer_address(&container);
+    docker(&["exec", "--detach", &container, "python3", "-c", HUB]);
+
+    let command = format!(
+        "run --rm -T -e HF_ENDPOINT=http://{address}:8000 -e HF_HUB_OFFLINE=0 -e NO_PROXY=* submit \
+         --benchmark humaneval+:hub --model reference --limit 1 --new --wait --lang en"
+    );
+    let words: Vec<&str> = command.split_whitespace().collect();
+    for _ in 0..2 {
+        assert_has(&stack.compose(&words).stdout, "Pass@1: 100.00% (1/1)");
+    }
 }
 
 /// Edits one file at a time, since a new main file would hide an overlooked module. An edit may cost the method's one

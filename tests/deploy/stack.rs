@@ -243,6 +243,13 @@ impl ComposeStack {
         self.compose(&["ps", "--quiet", service]).stdout.trim().to_owned()
     }
 
+    /// Returns a container's address in the network that leads outside.
+    pub(crate) fn outer_address(&self, container: &str) -> String {
+        let details: Value = serde_json::from_str(&docker(&["inspect", container])).unwrap();
+        let network = &details[0]["NetworkSettings"]["Networks"][format!("{}_outside", self.project)];
+        network["IPAddress"].as_str().unwrap().to_owned()
+    }
+
     /// The network that all services share.
     pub(crate) fn network(&self) -> String {
         format!("{}_fleet", self.project)
