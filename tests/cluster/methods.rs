@@ -354,6 +354,21 @@ fn edit_cancels_the_earlier_version_until_it_is_undone() {
 }
 
 #[test]
+#[ignore = "slow tier"]
+fn reason_of_a_users_cancellation_reopens_nothing() {
+    let mut lab = Lab::start();
+    lab.join("one", "carefully", &[]);
+    lab.write("one/mine.py", &format!("import time\ntime.sleep(600)\n{METHOD}"));
+    lab.submit(EXPERIMENT, 0);
+
+    let cancel = ["cancel", "last", "--reason", "its method was edited"];
+    assert_code(&lab.fleet.client(&cancel), 0);
+    lab.submit(EXPERIMENT, 0);
+
+    assert_has(&lab.command("status last", 0), "cancelled: its method was edited");
+}
+
+#[test]
 fn plain_submission_follows_the_workers_copy() {
     let mut lab = Lab::start();
     lab.join("one", "quickly", &[]);

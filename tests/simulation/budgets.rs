@@ -98,6 +98,7 @@ fn retried_run_gets_the_raised_budget() {
     lab.handle(Event::CancelRequested {
         run,
         reason: String::new(),
+        cause: None,
     });
     lab.submit(OwnerKind::Personal, |spec| spec.calls.budget = tokens(1_000));
 
@@ -206,6 +207,7 @@ impl Lab {
                 self.handle(Event::CancelRequested {
                     run,
                     reason: String::new(),
+                    cause: None,
                 });
                 self.handle(Event::DeleteRequested { run });
             }

@@ -184,6 +184,7 @@ fn run_record(spec: Digest) -> RunRecord {
         cores: 8,
         finished: None,
         cancelled: None,
+        cancel_cause: None,
         endpoint: None,
         interpreter: None,
         priority: 0,

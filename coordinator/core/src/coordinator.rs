@@ -296,7 +296,9 @@ impl Coordinator {
             Event::HoldsReviewed { unattended } => self.holds_reviewed(now, &unattended, effects),
             Event::ComparisonsChanged { run, blob } => self.comparisons_changed(run, blob, effects),
             Event::RetryRequested { run } => self.retry_requested(now, run, effects),
-            Event::CancelRequested { run, reason } => self.cancel_requested(now, run, &reason, effects),
+            Event::CancelRequested { run, reason, cause } => {
+                self.cancel_requested(now, run, &reason, cause, effects);
+            }
             Event::PauseRequested { run, pause } => self.pause_requested(run, pause, effects),
             Event::ResumeRequested { run } => self.resume_requested(now, run, effects),
             Event::PriorityRequested { run, priority } => self.priority_requested(run, priority, effects),

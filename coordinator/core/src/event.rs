@@ -10,7 +10,7 @@ use roundhouse_proto::{Digest, RunId, WorkerId};
 
 use crate::limits::pricing::{RunBudget, Spending};
 use crate::owner::Owner;
-use crate::record::{PendingFile, StoredRecords, UserPause};
+use crate::record::{CancelCause, PendingFile, StoredRecords, UserPause};
 use crate::run::{CallLimits, RunSpec};
 use crate::workers::checks::CheckId;
 
@@ -60,7 +60,11 @@ pub enum Event {
     RetryRequested { run: RunId },
     /// The user cancels a run. Finished problems keep their results, and the others are not run. Ignored if the run is
     /// over.
-    CancelRequested { run: RunId, reason: String },
+    CancelRequested {
+        run: RunId,
+        reason: String,
+        cause: Option<CancelCause>,
+    },
     /// The user pauses a run. Leased jobs finish, as do the tests that running sessions wait for, but nothing else
     /// starts. Ignored if the run is over or already paused by a user.
     PauseRequested { run: RunId, pause: UserPause },

@@ -39,6 +39,28 @@ impl fmt::Display for UserPause {
     }
 }
 
+/// What has led to a cancellation. Its reason is only for people to read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CancelCause {
+    /// The run's method was edited, and the run may reopen once that edit is undone.
+    Edit,
+    /// Any other cause. The run reopens only when a user retries it.
+    Other,
+}
+
+impl CancelCause {
+    /// Reads the flag that stands for a cause on the wire.
+    pub fn from_wire(is_for_edit: bool) -> Self {
+        if is_for_edit { Self::Edit } else { Self::Other }
+    }
+
+    /// Returns the flag that stands for this cause on the wire.
+    pub fn to_wire(self) -> bool {
+        self == Self::Edit
+    }
+}
+
 /// The stored record of a run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RunRecord {
@@ -58,6 +80,9 @@ pub struct RunRecord {
     pub finished: Option<WallTimestamp>,
     /// Why a user cancelled the run. Cleared when the run is retried.
     pub cancelled: Option<String>,
+    /// The cause of that cancellation. None if the client or the coordinator was of release 0.7 or earlier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cancel_cause: Option<CancelCause>,
     /// The endpoint that serves the run's calls, once one is chosen.
     pub endpoint: Option<String>,
     /// The implementation and minor version of the interpreter that judges all the run's programs, such as `CPython

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 
+use roundhouse_core::record::CancelCause;
 use roundhouse_core::views::status::{PauseCause, RunState, StallReason};
 use roundhouse_proto::RunId;
 use roundhouse_text::number::percent;
@@ -18,7 +19,7 @@ use crate::console::messages::{crash_hint, hint, notice, retry_hint, state_text}
 
 /// The reason with which `submit --new` cancels a run.
 pub const REPLACED: &str = "replaced by --new";
-/// The reason with which `submit` cancels the run of an earlier version of a method.
+/// The reason with which `submit` cancels the run of an earlier version of a method. Clients of release 0.7 look for it.
 pub const OUTDATED: &str = "its method was edited";
 
 /// Formats the state of a run, with the reason.
@@ -26,6 +27,19 @@ pub fn state(run: &SeenRun) -> String {
     match &run.pause {
         Some(pause) if !run.state.is_over() => format!("{} ({pause})", run.as_str()),
         Some(_) | None => state_text(&run.state),
+    }
+}
+
+/// Whether `submit` has cancelled a run because its method was edited.
+pub fn is_cancelled_for_edit(run: &SeenRun) -> bool {
+    let RunState::Cancelled { reason } = &run.state else {
+        return false;
+    };
+
+    match run.cancel_cause {
+        Some(cause) => cause == CancelCause::Edit,
+        // Release 0.7 records only the reason.
+        None => reason == OUTDATED,
     }
 }
 
@@ -72,7 +86,7 @@ pub fn next_step(client: &CoordinatorConnection, run: &SeenRun) -> Option<String
         RunState::Cancelled { reason } if reason.contains(REPLACED) => {
             Some("to follow the new run, repeat the experiment's command without `--new`".to_owned())
         }
-        RunState::Cancelled { reason } if reason.contains(OUTDATED) => {
+        _ if is_cancelled_for_edit(run) => {
             Some("to measure this version after all, undo the edit and repeat its command".to_owned())
         }
         state => retry_hint(state, &command("retry")),
@@ -196,4 +210,29 @@ pub fn damaged_lines(damaged: &[SeenDamaged]) -> String {
         format!("warning: run {name} is damaged and skipped: {}\n", run.reason)
     });
     lines.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
+
+    use super::*;
+    use crate::client::tests::fake::status;
+
+    #[test]
+    fn reason_counts_only_without_a_cause() {
+        let is_for_edit = |reason: &str, cancel_cause| {
+            let reason = reason.to_owned();
+            is_cancelled_for_edit(&SeenRun {
+                state: RunState::Cancelled { reason },
+                cancel_cause,
+                ..status(1).try_into().unwrap()
+            })
+        };
+
+        assert!(is_for_edit("in other words", Some(CancelCause::Edit)));
+        assert!(!is_for_edit(OUTDATED, Some(CancelCause::Other)));
+        assert!(is_for_edit(OUTDATED, None));
+        assert!(!is_for_edit("on request", None));
+    }
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use roundhouse_core::limits::pricing::{BudgetUnit, Money};
-use roundhouse_core::record::UserPause;
+use roundhouse_core::record::{CancelCause, UserPause};
 use roundhouse_core::views::status::{CallsInProgress, PauseCause, RunState};
 use roundhouse_core::{Owner, OwnerKind, ProgressEvent};
 use roundhouse_proto::link::EndpointOffer;
@@ -37,6 +37,9 @@ pub struct SeenRun {
     /// The run's state, serialised as the keys `state` and `reason`.
     #[serde(flatten, serialize_with = "state_and_reason")]
     pub state: RunState,
+    /// The cause of the run's cancellation, if it is known.
+    #[serde(skip)]
+    pub cancel_cause: Option<CancelCause>,
     /// The total number of problems.
     pub problems_n: u64,
     /// Problems whose program passed every test case.
@@ -267,6 +270,7 @@ impl TryFrom<v1::RunStatus> for SeenRun {
             pause,
             spec: fields.digest("spec", &status.spec)?,
             reasoning_max_tokens: status.reasoning_max_tokens,
+            cancel_cause: status.is_cancelled_for_edit.map(CancelCause::from_wire),
             started_unix_s: status.started_unix_s,
             unwritten: reason(&status.unwritten),
             experiment: status

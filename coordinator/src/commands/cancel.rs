@@ -92,6 +92,7 @@ impl Cancellation<'_> {
         let request = v1::CancelRequest {
             run: run.run.into(),
             reason: self.reason.to_owned(),
+            is_for_edit: Some(false),
         };
         Ok(self
             .client

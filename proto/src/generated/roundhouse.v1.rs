@@ -2816,6 +2816,9 @@ pub struct RunStatus {
     /// The caveats of a run that is not active, if the request has `with_caveats`.
     #[prost(message, repeated, tag = "120")]
     pub caveats: ::prost::alloc::vec::Vec<Caveat>,
+    /// The `is_for_edit` of the request that cancelled the run; unset if that request or an older coordinator lacks it.
+    #[prost(bool, optional, tag = "130")]
+    pub is_cancelled_for_edit: ::core::option::Option<bool>,
 }
 /// Asks for the details of a run.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3075,6 +3078,9 @@ pub struct CancelRequest {
     /// A human-readable reason; at most 4 KiB.
     #[prost(string, tag = "2")]
     pub reason: ::prost::alloc::string::String,
+    /// Whether the run is cancelled because its method was edited. Clients reopen such a run once the edit is undone.
+    #[prost(bool, optional, tag = "3")]
+    pub is_for_edit: ::core::option::Option<bool>,
 }
 /// Requeues problems.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

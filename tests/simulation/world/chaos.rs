@@ -280,7 +280,11 @@ impl World {
             Fault::Cancelled => {
                 if let Some(run) = self.pick_run() {
                     let reason = "not wanted any more".to_owned();
-                    self.handle(Event::CancelRequested { run, reason });
+                    self.handle(Event::CancelRequested {
+                        run,
+                        reason,
+                        cause: None,
+                    });
                 }
             }
             Fault::Paused => {

@@ -9,7 +9,7 @@ use crate::clock::EventTime;
 use crate::coordinator::Coordinator;
 use crate::effects::Effects;
 use crate::leases::table::Lease;
-use crate::record::{PendingFile, StoreWrite};
+use crate::record::{CancelCause, PendingFile, StoreWrite};
 
 impl Coordinator {
     /// Cancels a run, unless it is already over.
@@ -18,13 +18,14 @@ impl Coordinator {
         now: EventTime,
         id: RunId,
         reason: &str,
+        cause: Option<CancelCause>,
         effects: &mut Effects,
     ) {
         let Some(run) = self.runs.get_mut(&id).filter(|run| !run.is_over()) else {
             return;
         };
 
-        run.cancel(reason, now);
+        run.cancel(reason, cause, now);
         effects.write(StoreWrite::Run(run.record.clone()));
 
         let leased: Vec<(LeaseId, Lease)> = self.leases.for_run(id).collect();

@@ -40,7 +40,7 @@ use crate::leases::table::PoisonSuspicion;
 use crate::limits::backoffs::RunBackoffs;
 use crate::limits::open_calls::OpenCalls;
 use crate::limits::pricing::{BudgetUnit, RunBudget, Spending};
-use crate::record::{AnswerOrigin, JobOutcome, JobRecord, LostCalls, RunRecord, SessionRecord};
+use crate::record::{AnswerOrigin, CancelCause, JobOutcome, JobRecord, LostCalls, RunRecord, SessionRecord};
 use crate::run::{ModelAt, RunSpec};
 use crate::runs::edits::MethodEdits;
 use crate::runs::sources::CopyStage;
@@ -327,8 +327,9 @@ impl Run {
         self.end(now);
     }
 
-    pub(crate) fn cancel(&mut self, reason: &str, now: EventTime) {
+    pub(crate) fn cancel(&mut self, reason: &str, cause: Option<CancelCause>, now: EventTime) {
         self.record.cancelled = Some(reason.to_owned());
+        self.record.cancel_cause = cause;
         self.end(now);
     }
 
@@ -520,6 +521,7 @@ impl Run {
             .flat_map(ProblemState::reopen_errors)
             .collect();
         let was_cancelled = self.record.cancelled.take().is_some();
+        self.record.cancel_cause = None;
         if !was_cancelled && jobs.is_empty() {
             return Reopened {
                 jobs,

@@ -18,7 +18,7 @@ use self::selection::{Matches, Selection};
 use crate::clock::EventTime;
 use crate::coordinator::Coordinator;
 use crate::effects::{Effects, ProgressEvent};
-use crate::record::StoreWrite;
+use crate::record::{CancelCause, StoreWrite};
 use crate::run::questions::RunQuestions;
 use crate::runs::pipeline::{IdleReason, ProblemState, Run};
 
@@ -129,7 +129,7 @@ impl Coordinator {
         let was_probing = stage.probes().is_some();
         let stage = match self.next_stage(&self.runs[&id], stage) {
             Ok(stage) => stage,
-            Err(reason) => return self.cancel_requested(now, id, reason, effects),
+            Err(reason) => return self.cancel_requested(now, id, reason, Some(CancelCause::Other), effects),
         };
         let is_probing = stage.probes().is_some();
         if let Some(run) = self.runs.get_mut(&id) {

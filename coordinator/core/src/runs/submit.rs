@@ -53,6 +53,7 @@ impl Coordinator {
             cores: 0,
             finished: None,
             cancelled: None,
+            cancel_cause: None,
             endpoint: None,
             interpreter: None,
             priority: spec.priority.clamp(-PRIORITY_MAX, PRIORITY_MAX),

@@ -13,7 +13,7 @@ use strum::IntoStaticStr;
 use crate::leases::history::LostCalls;
 use crate::limits::pricing::{BudgetUnit, Money};
 use crate::owner::Owner;
-use crate::record::UserPause;
+use crate::record::{CancelCause, UserPause};
 use crate::run::RunSpec;
 use crate::views::summary::ProblemOutcome;
 
@@ -247,6 +247,8 @@ pub struct RunView {
     pub spec_blob: Digest,
     pub owner: Option<Owner>,
     pub state: RunState,
+    /// The cause of the run's cancellation, if it is known.
+    pub cancel_cause: Option<CancelCause>,
     /// The run's priority. Higher priorities are scheduled first.
     pub priority: i8,
     /// Set as soon as a user pauses the run, even if jobs are still leased.

@@ -122,7 +122,11 @@ fn cancellation_ignores_finished_and_unknown_runs() {
     bench.sessions(1, lease(1), 1, &[SessionEvent::Finished(without_program())]);
     bench.expect_nothing(cancel_run("too dear"));
     let (run, reason) = (run_numbered(9), "too dear".to_owned());
-    bench.expect_nothing(Event::CancelRequested { run, reason });
+    bench.expect_nothing(Event::CancelRequested {
+        run,
+        reason,
+        cause: None,
+    });
     assert_eq!(bench.summary().status, RunState::Complete);
 }
 

@@ -102,7 +102,11 @@ fn run_order_stays_unique_after_deletion() {
     }
     let reason = String::new();
     let run = run_numbered(1);
-    bench.on(Event::CancelRequested { run, reason });
+    bench.on(Event::CancelRequested {
+        run,
+        reason,
+        cause: None,
+    });
     expect_deleted(&mut bench, run);
     bench.on(submitted(&numbered(4)));
     assert_eq!(bench.coordinator.runs(), [4, 3, 2].map(run_numbered));

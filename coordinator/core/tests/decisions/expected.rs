@@ -259,6 +259,7 @@ pub(crate) fn run_record(spec: &RunSpec) -> RunRecord {
         cores: 0,
         finished: None,
         cancelled: None,
+        cancel_cause: None,
         endpoint: None,
         interpreter: None,
         priority: spec.priority,

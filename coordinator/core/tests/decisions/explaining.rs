@@ -226,6 +226,7 @@ fn explanation_reflects_pause_stop_and_cancel() {
     bench.on(Event::CancelRequested {
         run: run(),
         reason: reason.clone(),
+        cause: None,
     });
     let text = "generate:002 will not run: the run was cancelled: too dear.".to_owned();
     assert_eq!(session_of(&bench, 2), (JobStatus::Cancelled { reason }, text));

@@ -73,7 +73,11 @@ fn late_release_does_not_overrule_a_user() {
             Event::ResumeRequested { run: run() },
         ),
         (
-            Event::CancelRequested { run: run(), reason },
+            Event::CancelRequested {
+                run: run(),
+                reason,
+                cause: None,
+            },
             Event::RetryRequested { run: run() },
         ),
     ] {

@@ -212,6 +212,7 @@ fn late_answer_reaches_the_totals_of_an_ended_run() {
     bench.on(Event::CancelRequested {
         run: run(),
         reason: String::new(),
+        cause: None,
     });
     bench.on(Event::FileWritten(pending_reports()));
     late(&mut bench, lease(1), 1, answer(1, 0, Some(tokens(7)), 0));

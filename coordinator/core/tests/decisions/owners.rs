@@ -68,7 +68,11 @@ fn each_owner_finds_their_own_run() {
     for (found, next) in [(ids[0], ids[1]), (ids[1], run())] {
         assert_eq!(bench.coordinator.resolve_run(run(), Some(&admin)), found);
         let reason = String::new();
-        bench.on(Event::CancelRequested { run: found, reason });
+        bench.on(Event::CancelRequested {
+            run: found,
+            reason,
+            cause: None,
+        });
         bench.on(Event::DeleteRequested { run: found });
         assert_eq!(bench.coordinator.resolve_run(run(), Some(&admin)), next);
     }

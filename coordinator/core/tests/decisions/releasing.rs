@@ -110,6 +110,7 @@ fn source_stays_until_it_is_copied() {
     bench.on(Event::CancelRequested {
         run: larger.run,
         reason: String::new(),
+        cause: None,
     });
     assert!(release(&mut bench));
 }

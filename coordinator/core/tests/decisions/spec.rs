@@ -408,7 +408,11 @@ pub(crate) fn ping(link: u64) -> Event {
 
 pub(crate) fn cancel_run(reason: &str) -> Event {
     let reason = reason.to_owned();
-    Event::CancelRequested { run: run(), reason }
+    Event::CancelRequested {
+        run: run(),
+        reason,
+        cause: None,
+    }
 }
 
 /// Builds the entry for one lease in a worker's report of the leases that it holds.

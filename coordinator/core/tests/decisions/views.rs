@@ -23,6 +23,7 @@ fn new_run_has_all_sessions_queued() {
         spec: spec.clone(),
         spec_blob: spec_blob(&spec),
         state: RunState::Active,
+        cancel_cause: None,
         priority: 0,
         pause: None,
         stuck: vec![roundhouse_core::views::status::StallReason::NoWorker { role: Role::Gen }],

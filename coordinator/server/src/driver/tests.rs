@@ -225,6 +225,7 @@ fn backlog() -> (Arc<RunSpec>, Vec<StoreWrite>) {
         cores: 0,
         finished: Some(stamp()),
         cancelled: None,
+        cancel_cause: None,
         endpoint: None,
         interpreter: None,
         priority: 0,

@@ -28,6 +28,7 @@ type Outgoing<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 pub(crate) fn status(id: u128) -> v1::RunStatus {
     v1::RunStatus {
         reasoning_max_tokens: None,
+        is_cancelled_for_edit: None,
         run: Bytes::copy_from_slice(Uuid::from_u128(id).as_bytes()),
         dir: "baseline_outputs/run_20260209_153045".to_owned(),
         state: v1::RunState::Active.into(),

@@ -132,7 +132,14 @@ mod tests {
             spec_blob,
             owner: None,
         });
-        assert!(!after(Event::CancelRequested { run, reason }).is_done());
+        assert!(
+            !after(Event::CancelRequested {
+                run,
+                reason,
+                cause: None
+            })
+            .is_done()
+        );
         let cancelled = after(Event::FileWritten(PendingFile::Reports { run }));
         assert!(cancelled.is_done() && !cancelled.is_complete && cancelled.runs.is_empty());
         let again = after(Event::RetryRequested { run });

@@ -1,6 +1,7 @@
 //! Submits the runs of a command so that they continue those of earlier commands, and join their budget.
 
 use roundhouse_core::limits::pricing::RunBudget;
+use roundhouse_core::record::CancelCause;
 use roundhouse_core::run::{RunSource, RunSpec};
 use roundhouse_core::views::status::{PauseCause, RunState};
 use roundhouse_proto::amounts::counted;
@@ -13,7 +14,7 @@ use super::model_check::{self, SampleMix, WaitPolicy};
 use super::planning::list_runs;
 use super::preparing::PlannedFleetRun;
 use super::submission::{SubmitOutput, upload_and_submit};
-use crate::client::run_status::{OUTDATED, REPLACED};
+use crate::client::run_status::{OUTDATED, REPLACED, is_cancelled_for_edit};
 use crate::client::seen::SeenRun;
 use crate::client::{ClientError, ControlClient, CoordinatorConnection};
 use crate::console::messages::{hint, note, notice, warning};
@@ -173,7 +174,7 @@ async fn cancel_replaced(
 ) -> anyhow::Result<()> {
     for run in open_replaced_runs(client, subdirectory, spec).await? {
         let name = brief(run);
-        match cancel(client, run, REPLACED).await {
+        match cancel(client, run, REPLACED, CancelCause::Other).await {
             Ok(()) => notice!("run {name} is cancelled, because `--new` has replaced it"),
             Err(error) => warning!(
                 "run {name} is replaced, but may still call the model, since it cannot be cancelled: {error}"
@@ -202,7 +203,7 @@ async fn cancel_outdated(client: &CoordinatorConnection, outdated: &[RunId]) -> 
         }
 
         let name = brief(run);
-        match cancel(client, run, OUTDATED).await {
+        match cancel(client, run, OUTDATED, CancelCause::Edit).await {
             Ok(()) => notice!("run {name} is cancelled, because {OUTDATED}"),
             Err(error) => warning!(
                 "run {name} has an earlier version of the method, but may still call the model, since it cannot be \
@@ -266,7 +267,7 @@ fn shared_budget_of(spec: &RunSpec) -> RunBudget {
 
 /// Reopens a run that was cancelled for an edit. The planner chooses such a run only once the edit is undone.
 async fn reopen_if_outdated(client: &CoordinatorConnection, known: &SeenRun) -> anyhow::Result<()> {
-    if matches!(&known.state, RunState::Cancelled { reason } if reason.contains(OUTDATED)) {
+    if is_cancelled_for_edit(known) {
         let request = v1::RetryRequest {
             run: known.run.into(),
         };
@@ -275,10 +276,16 @@ async fn reopen_if_outdated(client: &CoordinatorConnection, known: &SeenRun) -> 
     Ok(())
 }
 
-async fn cancel(client: &CoordinatorConnection, run: RunId, reason: &str) -> Result<(), ClientError> {
+async fn cancel(
+    client: &CoordinatorConnection,
+    run: RunId,
+    reason: &str,
+    cause: CancelCause,
+) -> Result<(), ClientError> {
     let request = v1::CancelRequest {
         run: run.into(),
         reason: reason.to_owned(),
+        is_for_edit: Some(cause.to_wire()),
     };
     client.call(ControlClient::cancel, request).await.map(drop)
 }

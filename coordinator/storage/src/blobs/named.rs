@@ -150,6 +150,7 @@ mod tests {
                 cores: 0,
                 finished: None,
                 cancelled: None,
+                cancel_cause: None,
                 endpoint: None,
                 interpreter: None,
                 priority: 0,

@@ -105,6 +105,7 @@ impl Run {
             spec_blob: self.record.spec,
             owner: self.record.owner.clone(),
             state: self.state(self.record.finished.is_some(), totals.errors_n),
+            cancel_cause: self.record.cancel_cause,
             priority: self.record.priority,
             pause: self.record.pause.clone(),
             stuck,

@@ -2,7 +2,7 @@
 
 use roundhouse_core::comparison::{RunChange, StopReason};
 use roundhouse_core::limits::pricing::RunBudget;
-use roundhouse_core::record::UserPause;
+use roundhouse_core::record::{CancelCause, UserPause};
 use roundhouse_core::run::{CallLimits, PRIORITY_MAX};
 use roundhouse_core::{Event, OwnerKind, RunAction};
 use roundhouse_proto::RunId;
@@ -25,6 +25,7 @@ pub(super) async fn cancel(
     let run = parse_run_id(fields, &request.get_ref().run)?;
     control.authorize(&request, run, RunAction::Control)?;
 
+    let cause = request.get_ref().is_for_edit.map(CancelCause::from_wire);
     let reason = request.into_inner().reason;
     fields
         .bounded("reason", reason.len(), REASON_MAX_BYTES, "bytes")
@@ -33,7 +34,7 @@ pub(super) async fn cancel(
     control
         .change_comparisons(run, RunChange::Stopped(StopReason::Cancelled(run)))
         .await?;
-    change(control, run, Event::CancelRequested { run, reason }).await
+    change(control, run, Event::CancelRequested { run, reason, cause }).await
 }
 
 /// Reopens the problems that have an error or were cancelled, and counts them.

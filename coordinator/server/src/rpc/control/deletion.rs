@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use prost::Message as _;
 use roundhouse_core::Event;
+use roundhouse_core::record::CancelCause;
 use roundhouse_core::views::status::RunView;
 use roundhouse_proto::RunId;
 use roundhouse_proto::diagnostic::Diagnostic;
@@ -59,7 +60,15 @@ pub(super) async fn delete(
         }
 
         let reason = "the run is being deleted".to_owned();
-        send(events, Event::CancelRequested { run, reason }).await?;
+        send(
+            events,
+            Event::CancelRequested {
+                run,
+                reason,
+                cause: Some(CancelCause::Other),
+            },
+        )
+        .await?;
         control.wait_for_reports(run).await?;
         view = Some(control.view(run).await?);
     }

@@ -1,6 +1,7 @@
 //! Converts run and worker status to wire form, and builds hints for blocked runs.
 
 use roundhouse_core::limits::pricing::{BudgetUnit, Money};
+use roundhouse_core::record::CancelCause;
 use roundhouse_core::views::status::{PauseCause, RunState, RunView, StallReason, WorkerView};
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::wire::{REASON_MAX_BYTES, split_languages, v1};
@@ -37,6 +38,7 @@ pub fn run_to_wire(view: &RunView, dir: &str, url: Option<&CoordinatorUrl>) -> v
         state: state.into(),
         reason: cut(view.state.reason().to_owned()),
         pause_cause: pause_cause(&view.state).into(),
+        is_cancelled_for_edit: view.cancel_cause.map(CancelCause::to_wire),
         problems_n: view.problem_count as u64,
         passed_n: view.passed_count.into(),
         failed_n: view.failed_count.into(),

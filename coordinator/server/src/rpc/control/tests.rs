@@ -274,6 +274,7 @@ async fn retry_continues_cancelled_run() {
         let request = v1::CancelRequest {
             run: run.into(),
             reason: reason.clone(),
+            is_for_edit: None,
         };
         let status = bench.control.cancel(request).await.unwrap().into_inner();
         assert_eq!(status.state(), v1::RunState::Cancelled);
@@ -403,6 +404,7 @@ async fn fetch_waits_for_reports_of_cancelled_run() {
     let cancel = v1::CancelRequest {
         run: run.clone(),
         reason,
+        is_for_edit: None,
     };
     bench.control.cancel(cancel).await.unwrap();
     let under = "summary.json".to_owned();
@@ -479,6 +481,7 @@ async fn unknown_run_returns_not_found() {
             .cancel(v1::CancelRequest {
                 run,
                 reason: String::new(),
+                is_for_edit: None,
             })
             .await
             .err(),

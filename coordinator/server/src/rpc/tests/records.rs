@@ -5,7 +5,7 @@ use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::select;
 use roundhouse_core::record::{
-    EvaluationSubject, LAST_FAILURE_CHARS_MAX, ROOMS_MAX, RunRecord, RunTotals, UserPause,
+    CancelCause, EvaluationSubject, LAST_FAILURE_CHARS_MAX, ROOMS_MAX, RunRecord, RunTotals, UserPause,
     WORKER_NAME_BYTES_MAX, WindowDecrease,
 };
 use roundhouse_proto::wire::{NAME_MAX_BYTES, NOTES_MAX, PARAMETERS_MAX_BYTES, REASON_MAX_BYTES};
@@ -366,6 +366,7 @@ fn run_record(name: &str, cancelled: Option<String>, pause: Option<UserPause>) -
         cores: u32::MAX,
         finished: None,
         cancelled,
+        cancel_cause: Some(CancelCause::Other),
         endpoint: Some(name.to_owned()),
         interpreter: Some(name.to_owned()),
         priority: i8::MIN,

@@ -221,6 +221,7 @@ mod tests {
             cores: 0,
             finished: None,
             cancelled: None,
+            cancel_cause: None,
             endpoint: None,
             interpreter: interpreter.map(str::to_owned),
             priority: 0,

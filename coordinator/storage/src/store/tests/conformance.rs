@@ -92,6 +92,7 @@ pub(in crate::store) fn run_record(n: u128, slots: u32) -> RunRecord {
         cores: 2,
         finished: None,
         cancelled: None,
+        cancel_cause: None,
         endpoint: None,
         interpreter: Some("CPython 3.11".to_owned()),
         priority: -7,

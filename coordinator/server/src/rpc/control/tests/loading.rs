@@ -81,7 +81,11 @@ async fn cancelled_run_is_retried_after_a_restart() {
     bench
         .server
         .events
-        .send(Event::CancelRequested { run, reason })
+        .send(Event::CancelRequested {
+            run,
+            reason,
+            cause: None,
+        })
         .await;
     updates(&mut bench, run).await;
     bench = bench.restarted().await;
@@ -113,7 +117,11 @@ async fn cancel(bench: &mut ControlFixture, run: RunId) {
     bench
         .server
         .events
-        .send(Event::CancelRequested { run, reason })
+        .send(Event::CancelRequested {
+            run,
+            reason,
+            cause: None,
+        })
         .await;
     updates(bench, run).await;
 }
