@@ -76,7 +76,7 @@ pub(super) fn fitted(board: &DashboardData, lang: ReportLanguage, size: Size) ->
 fn sections(board: &DashboardData, words: &PageTexts, width: usize) -> Vec<ScreenSection> {
     let mut sections = Vec::new();
     if let Some(trouble) = &board.trouble {
-        let title = fill(words.no_answer, &[]);
+        let title = fill(words.no_answer, &[&""]);
         sections.push(ScreenSection::from_texts(
             title.trim_end(),
             &[trouble.first_line()],
