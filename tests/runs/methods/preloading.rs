@@ -233,6 +233,42 @@ def solve(problem):
 
 #[test]
 #[ignore = "slow tier"]
+fn only_an_installed_dependency_may_draw_at_import() {
+    for (module, named, is_shared) in [
+        ("import ids", "heavy", true),
+        ("import ids", "heavy, ids", false),
+        ("import ids\nSHOT = ids.draw()", "heavy", false),
+        (
+            "import random\nSHOT = random.random()\nimport ids",
+            "heavy",
+            false,
+        ),
+    ] {
+        let module = format!("import sys\nsys.path.append(os.path.abspath('site-packages'))\n{module}");
+        let place = project(2, &module, ASKING);
+        prepend(&place, &format!("# preload: {named}\n"));
+        let packages = place.path().join("site-packages");
+        fs::create_dir(&packages).unwrap();
+        fs::write(
+            packages.join("ids.py"),
+            "from random import random as draw\nFIRST = draw()\n",
+        )
+        .unwrap();
+
+        let ran = run_function(&place, &answering(RIGHT), "--fail-under 100", 0);
+
+        assert_eq!(
+            ran.stderr.contains("draws random numbers"),
+            !is_shared,
+            "{module}\n{}",
+            ran.stderr
+        );
+        assert_eq!(loaders(&place).len() == 1, is_shared, "{module}");
+    }
+}
+
+#[test]
+#[ignore = "slow tier"]
 fn samples_can_use_openmp_after_their_parent() {
     let module = "\
 import ctypes

@@ -22,7 +22,8 @@ import stat
 import sys
 import threading
 from collections.abc import Callable
-from types import FrameType
+from importlib.machinery import SourceFileLoader
+from types import FrameType, ModuleType
 from typing import Any, NoReturn
 from urllib.parse import urlsplit
 
@@ -48,8 +49,7 @@ def serve(modules: list[str], abort: Callable[[FrameType, str], NoReturn]) -> st
     own_descriptors = set(_open_files())
     sys.addaudithook(guard.on_event)
 
-    for name in modules:
-        _import(name)
+    generators.run_imports(modules)
     _check_threads()
     _stop_openmp_threads()
     readers = _check_files(own_descriptors)
@@ -152,10 +152,31 @@ class RandomGenerators:
         )
         vars(random).update(_urandom=watched_urandom)
 
+    def run_imports(self, modules: list[str]) -> None:
+        """Imports the modules. An installed package that they need may draw numbers for itself, as `rich` does for its ids."""
+        named = {name.split(".")[0] for name in modules}
+        loader_class: Any = SourceFileLoader
+        execute = loader_class.exec_module
+
+        def watched_execute(loader: SourceFileLoader, module: ModuleType) -> None:
+            is_dependency = "-packages/" in loader.path and loader.name.split(".")[0] not in named
+            had_drawn = self._has_drawn()
+            execute(loader, module)
+            if is_dependency and not had_drawn and self._has_drawn():
+                self.system_states[hash(random.getstate())] = False
+
+        loader_class.exec_module = watched_execute
+        for name in modules:
+            _import(name)
+        del loader_class.exec_module
+
+    def _has_drawn(self) -> bool:
+        return self.system_states.get(hash(random.getstate()), False)
+
     def inspect(self, objects: list[Any]) -> None:
         """Finds the generators that have no chosen seed."""
         self.state = random.getstate()
-        has_drawn = self.system_states.get(hash(self.state), False)
+        has_drawn = self._has_drawn()
 
         self.unseeded = _instances(objects, "random", "Random")
         self.unseeded = [value for value in self.unseeded if not getattr(value, "_has_chosen_seed", False)]
