@@ -306,7 +306,6 @@ def _subject_of(summary: dict[str, Any]) -> dict[str, str]:
 def _row_of(result: dict[str, Any]) -> dict[str, Any]:
     """The earliest releases wrote only some of these keys."""
     verdicts = [test["status"] for test in result.get("test_results", [])]
-    has_generation_ended = result.get("outcome") not in ("open", "error") or result.get("stop_reason")
     return {
         "problem": result["instance_id"],
         "id": result.get("source_id") or result["instance_id"],
@@ -320,7 +319,7 @@ def _row_of(result: dict[str, Any]) -> dict[str, Any]:
         "rounds": result.get("rounds", 0),
         "stop_reason": result.get("stop_reason") or "",
         "tokens": result.get("tokens_used", 0),
-        "program": result["code"] if has_generation_ended else "",
+        "program": result["code"],
     }
 
 

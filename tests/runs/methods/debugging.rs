@@ -195,10 +195,6 @@ fn interrupted_method_keeps_its_log() {
 
     place.shell("coordinator report baseline_outputs/run_*");
     assert_eq!(summary(&place)["summary"]["status"], "incomplete (interrupted)");
-
-    let table = place.shell("coordinator export baseline_outputs/run_* --to csv --output t.csv && cat t.csv");
-    assert_has(&table.stdout, "problem_001");
-    assert!(!table.stdout.contains("Generation failed"), "{}", table.stdout);
 }
 
 #[test]

@@ -69,7 +69,10 @@ fn columns(run: &ExportedRun, rows: &[SampleTableRow]) -> Vec<(&'static str, Exp
             "tokens",
             count(|sample| i64::try_from(sample.tokens_used).unwrap_or(i64::MAX)),
         ),
-        ("program", text(|sample| sample.program().unwrap_or_default())),
+        (
+            "program",
+            text(|sample| sample.code.as_deref().unwrap_or_default()),
+        ),
         (
             "run_finished",
             ExportColumn::Flag(vec![run.without_verdict() == 0; run.results.len()]),
