@@ -211,27 +211,44 @@ async fn ssl_cert_file_determines_the_trusted_certificates() {
     assert_eq!(server.calls_n(), 2);
 }
 
+/// Asks `server` through TLS, with a trusted, self-signed certificate that `change` has altered.
+async fn ask_self_signed(server: &ModelServer, change: impl FnOnce(&mut rcgen::CertificateParams)) -> String {
+    let mut parameters = rcgen::CertificateParams::new(["localhost".to_owned()]).unwrap();
+    parameters.is_ca = rcgen::IsCa::ExplicitNoCa;
+    change(&mut parameters);
+    let key = rcgen::KeyPair::generate().unwrap();
+    let certificate = parameters.self_signed(&key).unwrap();
+    let address = serve_tls(server.address(), &certificate, &key).await;
+
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, certificate.pem()).unwrap();
+    let url = format!("https://localhost:{}/v1", address.port());
+    asked(&url, &[("SSL_CERT_FILE", file.path().to_str().unwrap())]).await
+}
+
 #[tokio::test]
 async fn self_signed_certificate_must_not_be_an_authority() {
     let server = ModelServer::in_sequence([ScriptedResponse::text("yes")]);
-    let ask_with = async |is_ca| {
-        let mut parameters = rcgen::CertificateParams::new(["localhost".to_owned()]).unwrap();
-        parameters.is_ca = is_ca;
-        let key = rcgen::KeyPair::generate().unwrap();
-        let certificate = parameters.self_signed(&key).unwrap();
-        let address = serve_tls(server.address(), &certificate, &key).await;
 
-        let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(&file, certificate.pem()).unwrap();
-        let url = format!("https://localhost:{}/v1", address.port());
-        asked(&url, &[("SSL_CERT_FILE", file.path().to_str().unwrap())]).await
-    };
-
-    let refused = ask_with(rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained)).await;
+    let authority = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let refused = ask_self_signed(&server, |certificate| certificate.is_ca = authority).await;
     assert!(refused.contains("CA:FALSE"), "{refused}");
     assert_eq!(server.calls_n(), 0);
 
-    assert_eq!(ask_with(rcgen::IsCa::ExplicitNoCa).await, "yes");
+    assert_eq!(ask_self_signed(&server, |_| {}).await, "yes");
+}
+
+#[tokio::test]
+async fn expired_or_misnamed_certificate_gets_its_own_remedy() {
+    let server = ModelServer::in_sequence([ScriptedResponse::text("yes")]);
+
+    let past = rcgen::date_time_ymd(2001, 1, 1);
+    let expired = ask_self_signed(&server, |certificate| certificate.not_after = past).await;
+    assert!(expired.contains("renew the server's certificate"), "{expired}");
+
+    let nameless = ask_self_signed(&server, |certificate| certificate.subject_alt_names.clear()).await;
+    assert!(nameless.contains("subjectAltName=DNS:HOST"), "{nameless}");
+    assert_eq!(server.calls_n(), 0);
 }
 
 /// Accepts one client as a SOCKS 5 proxy (RFC 1928), connects it to `server`, and returns the host name that it asked for.
