@@ -26,6 +26,13 @@ fn dropped_stream() -> ScriptedResponse {
     }
 }
 
+fn endless_stream() -> ScriptedResponse {
+    ScriptedResponse::Reply(Reply {
+        piece_chars: 16,
+        ..long_reply().with_pause(Duration::from_millis(100))
+    })
+}
+
 fn serve(response: ScriptedResponse) -> ModelServer {
     let server = ModelServer::in_sequence([response]);
     server.set_models(&["m"]);
@@ -121,11 +128,7 @@ fn dropped_stream_uses_up_a_budget() {
 #[test]
 #[ignore = "slow tier"]
 fn status_shows_tokens_as_they_arrive() {
-    let endless = Reply {
-        piece_chars: 16,
-        ..long_reply().with_pause(Duration::from_millis(100))
-    };
-    let server = serve(ScriptedResponse::Reply(endless));
+    let server = serve(endless_stream());
     let (fleet, submit) = start_fleet(&server);
     assert_code(&fleet.client(&words(&format!("{submit} --limit 1"))), 0);
 
@@ -144,4 +147,24 @@ fn status_shows_tokens_as_they_arrive() {
     let cancelled = status();
     assert_eq!(cancelled["calls_in_progress_n"], 0);
     assert!(cancelled["broken_tokens"].as_u64() > Some(0), "{cancelled}");
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn answer_that_cancel_has_dropped_counts_as_redrawn() {
+    let server = ModelServer::in_sequence([endless_stream(), ScriptedResponse::Reply(long_reply())]);
+    server.set_models(&["m"]);
+    let (mut fleet, submit) = start_fleet(&server);
+    fleet.join(&["--role", "eval", "--slots", "2"], &[]);
+    assert_code(&fleet.client(&words(&format!("{submit} --limit 1"))), 0);
+    wait_until("tokens arrive", || {
+        fleet.runs()[0]["tokens_in_progress"].as_u64() > Some(0)
+    });
+
+    assert_code(&fleet.client(&["cancel", "last"]), 0);
+    assert_code(&fleet.client(&["retry", "last"]), 0);
+    assert_code(&fleet.client(&words(&format!("{submit} --limit 1 --wait"))), 0);
+
+    let summary = &json(&run_dir(&fleet).join("summary.json"))["summary"];
+    assert_eq!([&summary["passed"], &summary["samples_redrawn"]], [1, 1]);
 }

@@ -257,7 +257,7 @@ pub(crate) fn result(
         failure_message: String::new(),
         had_failed_import: false,
         had_unknown_finish: has_remark(run, problem, RemarkForm::UNKNOWN_FINISH),
-        had_redrawn_answer: has_remark(run, problem, RemarkForm::REDRAWN),
+        had_redrawn_answer: has_redrawn_answer(run, problem),
         had_cut_off_answer: super::cut_off::has_costly_answer(problem),
         test_count,
         passed_tests,
@@ -450,9 +450,14 @@ fn count_patched_programs(run: &RunSummary) -> usize {
 
 fn count_redrawn_passes(run: &RunSummary) -> usize {
     let passed = run.problems.iter().filter(|problem| problem.outcome.is_pass());
-    passed
-        .filter(|problem| has_remark(run, problem, RemarkForm::REDRAWN))
-        .count()
+    passed.filter(|problem| has_redrawn_answer(run, problem)).count()
+}
+
+/// A worker remarks on the answers that it has drawn again. Only the coordinator knows of those that `cancel` or a crash has
+/// dropped.
+fn has_redrawn_answer(run: &RunSummary, problem: &ProblemSummary) -> bool {
+    let has_outlived_break = problem.broken.calls > 0 && problem.generation.is_some();
+    has_outlived_break || has_remark(run, problem, RemarkForm::REDRAWN)
 }
 
 fn has_remark(run: &RunSummary, problem: &ProblemSummary, form: RemarkForm) -> bool {

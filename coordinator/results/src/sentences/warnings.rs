@@ -29,7 +29,7 @@ words! {
         no_program_hint "查看这些样本的回答; 回答为空时, 请检查服务器的聊天模板和推理解析器" "read those samples' answers; empty ones point to the server's chat template or reasoning parser",
         own_limit_hint "如果该方法自己设置了 `max_tokens`, 请提高它; 否则请提高 `--max-tokens` 或增大服务器的上下文" "if the method sets `max_tokens` itself, raise that; otherwise raise `--max-tokens` or the server's context",
         redrawn "得分最多可能偏高 {} 个百分点: {} 个样本 (共 {} 个) 在回答中断并重新生成之后才通过, 而中断的往往是较长的回答" "the score may be up to {} points too high: {} of {} samples passed after an answer broke off and was drawn again, which favours short answers",
-        redrawn_hint "如果多个调用共用服务器的上下文, 请用 `-np 1` 启动 llama.cpp, 或降低 `--max-connections`; 如果网关会中断较长的调用, 请提高其时间限制" "if calls share the server's context, start llama.cpp with `-np 1`, or lower `--max-connections`; if a gateway ends long calls, raise its time limit",
+        redrawn_hint "如果多个调用共用服务器的上下文, 请用 `-np 1` 启动 llama.cpp, 或降低 `--max-connections`; 如果网关会中断较长的调用, 请提高其时间限制; 要暂停集群上的运行, 请用 `pause` 而不是 `cancel`" "if calls share the server's context, start llama.cpp with `-np 1`, or lower `--max-connections`; if a gateway ends long calls, raise its time limit; to interrupt a submitted run, use `pause` instead of `cancel`",
         different_judges "超时决定了这一差异, 而两次运行的评测主机不同, 速度可能不一样: 得分较低的一方用了 {}, 另一方用了 {}" "timeouts decide the difference, and the runs had different judges, whose speed may differ: {} for the lower score, and {} for the higher one",
         different_judges_hint "请在同一台主机上用 `coordinator evaluate --samples RUN_DIR` 重新评测两次运行" "judge both runs again on one host, with `coordinator evaluate --samples RUN_DIR`",
         unnamed_judge "未记录名称的主机" "an unnamed host",
