@@ -184,6 +184,61 @@ fn run_that_a_smaller_one_has_overtaken_stays_paused() {
 
 #[test]
 #[ignore = "slow tier"]
+fn overtaken_run_keeps_its_users_pause() {
+    if !has_sandbox() {
+        return;
+    }
+
+    let lab = Lab::start();
+    let submit = |limit: u32| {
+        lab.submit(&format!("--method direct --name paper --limit {limit}"));
+    };
+    let calls_at_rest = || {
+        lab.fleet.wait_for_rest();
+        lab.model.calls("Double")
+    };
+    lab.model.hold();
+    submit(4);
+    lab.model.await_first_call();
+    lab.client("pause paper");
+    lab.model.release();
+    assert_eq!(calls_at_rest(), 1);
+    submit(3);
+    assert_eq!(calls_at_rest(), 3);
+
+    let resumed = lab.client_of("anna", "resume paper");
+    assert_has(&resumed.stderr, "repeat its `submit` command");
+    assert_eq!(calls_at_rest(), 3);
+
+    submit(4);
+    assert_eq!(calls_at_rest(), 4);
+    lab.client_of("anna", "resume paper");
+    assert_eq!(calls_at_rest(), 4);
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn repeated_command_leaves_a_paused_experiment_alone() {
+    if !has_sandbox() {
+        return;
+    }
+
+    let lab = Lab::start();
+    lab.submit("--method direct --name paper --limit 3 --budget-tokens 1");
+    lab.fleet.wait_for_rest();
+    lab.submit("--method direct --name paper --limit 4 --budget-tokens 2");
+    lab.fleet.wait_for_rest();
+    assert_eq!(lab.model.calls("Double"), 2);
+    lab.client("pause paper");
+
+    lab.submit("--method direct --name paper --limit 3 --budget-tokens 1000000");
+    lab.fleet.wait_for_rest();
+
+    assert_eq!((lab.fleet.runs().len(), lab.model.calls("Double")), (2, 2));
+}
+
+#[test]
+#[ignore = "slow tier"]
 fn finished_experiment_takes_a_new_budget() {
     if !has_sandbox() {
         return;

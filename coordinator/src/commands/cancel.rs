@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::process::ExitCode;
 
 use clap::Args;
+use roundhouse_core::record::CancelCause;
 use roundhouse_core::views::status::RunState;
 use roundhouse_proto::amounts::plural;
 use roundhouse_proto::shell::shell_word;
@@ -92,7 +93,7 @@ impl Cancellation<'_> {
         let request = v1::CancelRequest {
             run: run.run.into(),
             reason: self.reason.to_owned(),
-            is_for_edit: Some(false),
+            is_for_edit: Some(CancelCause::Other.to_wire()),
         };
         Ok(self
             .client

@@ -153,7 +153,12 @@ async fn resume_all(
         );
     }
 
-    let enlarged = enlarged_runs(&runs, replaced_runs(client, &runs).await?);
+    let replaced = replaced_runs(client, &runs).await?;
+    let enlarged = enlarged_runs(&runs, replaced.keys().copied().collect());
+    // Runs that were paused together have not overtaken each other.
+    let keeps_pause = |run: &SeenRun| {
+        run.pause.is_some() && replaced.get(&run.run).is_some_and(|later| later.pause.is_none())
+    };
     let budget_for = |run: &SeenRun| {
         if enlarged.contains(&run.run) {
             RunBudget::default()
@@ -163,7 +168,8 @@ async fn resume_all(
     };
     let is_affected = |run: &SeenRun| {
         let has_news = args.has_new_limits() || budget_for(run) != RunBudget::default();
-        run.pause.is_some() || run.pauses_comparison() || (has_news && run.may_spend())
+        let is_paused = run.pause.is_some() || run.pauses_comparison();
+        !keeps_pause(run) && (is_paused || (has_news && run.may_spend()))
     };
     let resumed = experiment
         .change(is_affected, async |run| {
@@ -186,16 +192,18 @@ async fn resume_all(
         code = experiment.nothing_to("resume");
     }
 
-    explain_budget_stops(experiment, &enlarged).await?;
+    explain_remaining_stops(experiment, &enlarged).await?;
     Ok(code)
 }
 
-/// Returns the open runs whose place a later run has taken, or some of whose questions it has asked. `runs` has the newest
-/// first.
-async fn replaced_runs(client: &CoordinatorConnection, runs: &[SeenRun]) -> anyhow::Result<BTreeSet<RunId>> {
+/// Maps each open run to a later run that has taken its place, or has asked some of its questions. `runs` has the newest first.
+async fn replaced_runs<'a>(
+    client: &CoordinatorConnection,
+    runs: &'a [SeenRun],
+) -> anyhow::Result<BTreeMap<RunId, &'a SeenRun>> {
     // The runs of an ablation all look alike, so each specification is downloaded only once.
     let mut known = BTreeMap::new();
-    let mut replaced = BTreeSet::new();
+    let mut replaced = BTreeMap::new();
 
     for (index, run) in runs.iter().enumerate().filter(|(_, run)| run.may_spend()) {
         for later in runs[..index].iter().filter(|later| may_replace(later, run)) {
@@ -211,8 +219,11 @@ async fn replaced_runs(client: &CoordinatorConnection, runs: &[SeenRun]) -> anyh
             // A run that waits for the samples of another has made no call yet.
             let may_be_overtaken = later.calls_n > 0 && run.generated_n < run.problems_n;
             if is_same || (may_be_overtaken && ours.questions.count_shared_with(&theirs.questions) > 0) {
-                replaced.insert(run.run);
-                break;
+                replaced.insert(run.run, later);
+                // A later run that is not paused decides whether this one keeps its pause.
+                if later.pause.is_none() {
+                    break;
+                }
             }
         }
     }
@@ -236,33 +247,35 @@ async fn warn_if_replaced(client: &CoordinatorConnection, run: &SeenRun) -> anyh
     let mut runs = client.runs(RunScope::All).await?.named(name);
     runs.retain(|other| other.owner == run.owner);
 
-    if replaced_runs(client, &runs).await?.contains(&run.run) {
+    if replaced_runs(client, &runs).await?.contains_key(&run.run) {
         warning!("this run may pay for answers that a later run of its experiment already has");
         hint!(
             "to reuse those instead, run `{}`, and repeat the run's `submit` command",
-            client.command(&format!("cancel {}", brief(run.run)))
+            client.command(&format!("pause {}", brief(run.run)))
         );
     }
     Ok(())
 }
 
-async fn explain_budget_stops(
+async fn explain_remaining_stops(
     experiment: &OwnExperiment<'_>,
     enlarged: &BTreeSet<RunId>,
 ) -> anyhow::Result<()> {
     let mut left_paused = Vec::new();
     let mut stopping_unit = None;
     for run in experiment.runs().await? {
-        if let RunState::Paused {
-            cause: PauseCause::Budget(unit),
-            ..
-        } = run.state
-        {
-            if enlarged.contains(&run.run) {
-                left_paused.push(brief(run.run));
-            } else {
-                stopping_unit = Some(unit);
-            }
+        let budget_unit = match run.state {
+            RunState::Paused {
+                cause: PauseCause::Budget(unit),
+                ..
+            } => Some(unit),
+            _ => None,
+        };
+
+        if !enlarged.contains(&run.run) {
+            stopping_unit = budget_unit.or(stopping_unit);
+        } else if budget_unit.is_some() || run.pause.is_some() {
+            left_paused.push(brief(run.run));
         }
     }
 

@@ -82,8 +82,10 @@ pub struct RunProgress {
     pub is_complete: bool,
     /// Whether a fleet is working on it.
     pub is_active: bool,
-    /// Whether a fleet has stopped it at its budget, and no user has paused it.
+    /// Whether a fleet has stopped it at its budget.
     pub awaits_budget: bool,
+    /// Whether a user has paused it on a fleet.
+    pub is_paused_by_user: bool,
     /// The progress of each sample. A fleet does not report that.
     pub sessions: Option<Vec<SessionProgress>>,
     /// The models that have answered, as far as they are known.

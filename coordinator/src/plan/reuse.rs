@@ -133,15 +133,25 @@ fn is_replaced(
     let mut rivals = candidates.to_vec();
     match scope {
         ReuseScope::SamplesAlsoForStoredRuns => {}
-        // A fleet does not say which samples a run has. But a run has already taken those of the runs before it.
-        ReuseScope::Samples if same.progress.is_some_and(|progress| progress.awaits_budget) => {
-            rivals
-                .retain(|rival| rival.run.started.unix_us > same.run.started.unix_us && rival.answers() > 0);
-        }
-        ReuseScope::Samples | ReuseScope::WholeRuns => rivals.clear(),
+        ReuseScope::Samples => rivals.retain(|rival| may_have_overtaken_on_fleet(*rival, same)),
+        ReuseScope::WholeRuns => rivals.clear(),
     }
 
     has_outdated_verdicts(same, &wanted.run) || (wanted.is_paid && is_overtaken(same, &wanted.run, &rivals))
+}
+
+/// Whether `rival` has gone on while `run` stood still. A fleet does not say which samples a run has, but a run has already
+/// taken those of the runs before it.
+fn may_have_overtaken_on_fleet(rival: Candidate<'_>, run: Candidate<'_>) -> bool {
+    let is_paused = |one: Candidate<'_>| one.progress.is_some_and(|progress| progress.is_paused_by_user);
+    let has_stood_still = if is_paused(run) {
+        // Otherwise, a repeated command would undo the pause of a whole experiment.
+        !is_paused(rival)
+    } else {
+        run.progress.is_some_and(|progress| progress.awaits_budget)
+    };
+
+    has_stood_still && rival.run.started.unix_us > run.run.started.unix_us && rival.answers() > 0
 }
 
 /// Whether another interpreter or compiler has judged the run, or other libraries have made an import fail.

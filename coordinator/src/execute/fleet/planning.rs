@@ -131,7 +131,8 @@ impl FleetPlanner {
             answers: run.generated_n.saturating_sub(run.errors_n),
             is_complete: run.state == RunState::Complete,
             is_active: run.state == RunState::Active,
-            awaits_budget: is_at_budget && run.pause.is_none(),
+            awaits_budget: is_at_budget,
+            is_paused_by_user: run.pause.is_some(),
             ..RunProgress::default()
         };
         let mut spec = fetch_spec(client, run).await?;
