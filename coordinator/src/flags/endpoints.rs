@@ -22,7 +22,9 @@ pub struct EndpointArgs {
     /// To spread the load over several servers with the same models, use NAME/1=URL, NAME/2=URL, and so on.
     #[arg(long, value_name = "NAME[=URL]")]
     pub endpoint: Vec<EndpointFlag>,
-    /// Read an endpoint's API key from a file that contains only the key
+    /// Read an endpoint's API key from a file
+    ///
+    /// The file contains the key alone, or a line such as `OPENAI_API_KEY=KEY`.
     ///
     /// Without NAME, the key is for the first endpoint whose URL is on the command line. If there is none, it is for
     /// `openai`, or for `anthropic` if a flag selects that endpoint.

@@ -20,7 +20,7 @@ pub struct JudgingArgs {
     /// Accept correct output even if the program exits with a nonzero code
     #[arg(long)]
     pub ignore_exit_status: bool,
-    /// Allow different Python versions within one run
+    /// Allow different versions of Python or of a compiler within one run
     ///
     /// By default, every program is judged with the same minor version as the first.
     #[arg(long)]
@@ -51,7 +51,7 @@ pub struct JudgingArgs {
     /// and `fresh` starts a new interpreter.
     #[arg(long, value_name = "fast|natural|fresh", default_value = "fast")]
     pub zygote: StartMode,
-    /// Percentage of tests to rerun in a slower start mode, to check `--zygote`
+    /// Percentage of tests to rerun in a new interpreter, to check `--zygote`
     ///
     /// If the verdicts differ, the verdict from a fresh interpreter counts.
     #[arg(
@@ -66,7 +66,8 @@ pub struct JudgingArgs {
     pub no_cache: bool,
     /// CPU time limit per test, such as `500ms` [default: 10s]
     ///
-    /// `problem` uses 5 times each problem's own limit, or 10 s if it has none; `problem*3` uses 3 times the limit.
+    /// `problem` multiplies each problem's own limit by the language's factor, which is 5 for Python. A problem without a
+    /// limit gets 10 s. `problem*3` sets the factor to 3.
     ///
     /// If this flag is not set, LiveCodeBench tests get 6 s. HumanEval+ and MBPP+ tests get 60 s, or 180 s if they also
     /// run the reference solution.

@@ -73,7 +73,8 @@ pub struct EndpointFlags {
     pub endpoints: Vec<NamedUrl>,
     /// Read an endpoint's API key from a file; repeatable
     ///
-    /// The file must contain only the key. Without NAME, the key is for the first endpoint.
+    /// The file contains the key alone, or a line such as `OPENAI_API_KEY=KEY`. Without NAME, the key is for the first
+    /// endpoint.
     #[arg(long = "api-key-file", value_name = "[NAME=]FILE", help_heading = "Model")]
     pub key_files: Vec<KeyFileFlag>,
     /// The API that an endpoint speaks; repeatable [default: chat; messages for `anthropic` from the environment]
