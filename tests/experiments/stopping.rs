@@ -223,18 +223,20 @@ fn repeated_command_leaves_a_paused_experiment_alone() {
         return;
     }
 
-    let lab = Lab::start();
-    lab.submit("--method direct --name paper --limit 3 --budget-tokens 1");
-    lab.fleet.wait_for_rest();
-    lab.submit("--method direct --name paper --limit 4 --budget-tokens 2");
-    lab.fleet.wait_for_rest();
-    assert_eq!(lab.model.calls("Double"), 2);
-    lab.client("pause paper");
+    // The later run is paused too, or has only copied a sample.
+    for (later, calls) in [("--limit 4 --budget-tokens 2", 2), ("--limit 1", 1)] {
+        let lab = Lab::start();
+        let submit = |flags: &str| {
+            lab.submit(&format!("--method direct --name paper {flags}"));
+            lab.fleet.wait_for_rest();
+            (lab.fleet.runs().len(), lab.model.calls("Double"))
+        };
+        submit("--limit 3 --budget-tokens 1");
+        assert_eq!(submit(later), (2, calls), "{later}");
 
-    lab.submit("--method direct --name paper --limit 3 --budget-tokens 1000000");
-    lab.fleet.wait_for_rest();
-
-    assert_eq!((lab.fleet.runs().len(), lab.model.calls("Double")), (2, 2));
+        lab.client("pause paper");
+        assert_eq!(submit("--limit 3 --budget-tokens 1000000"), (2, calls), "{later}");
+    }
 }
 
 #[test]

@@ -86,6 +86,8 @@ pub struct RunProgress {
     pub awaits_budget: bool,
     /// Whether a user has paused it on a fleet.
     pub is_paused_by_user: bool,
+    /// Whether it has called the model on a fleet, and not only copied samples.
+    pub has_called: bool,
     /// The progress of each sample. A fleet does not report that.
     pub sessions: Option<Vec<SessionProgress>>,
     /// The models that have answered, as far as they are known.

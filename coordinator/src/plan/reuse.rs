@@ -143,15 +143,17 @@ fn is_replaced(
 /// Whether `rival` has gone on while `run` stood still. A fleet does not say which samples a run has, but a run has already
 /// taken those of the runs before it.
 fn may_have_overtaken_on_fleet(rival: Candidate<'_>, run: Candidate<'_>) -> bool {
-    let is_paused = |one: Candidate<'_>| one.progress.is_some_and(|progress| progress.is_paused_by_user);
-    let has_stood_still = if is_paused(run) {
-        // Otherwise, a repeated command would undo the pause of a whole experiment.
-        !is_paused(rival)
+    let Some((ours, theirs)) = run.progress.zip(rival.progress) else {
+        return false;
+    };
+    let has_gone_on = if ours.is_paused_by_user {
+        // A repeated command must not undo the pause of a whole experiment.
+        theirs.has_called && !theirs.is_paused_by_user
     } else {
-        run.progress.is_some_and(|progress| progress.awaits_budget)
+        ours.awaits_budget && theirs.answers > 0
     };
 
-    has_stood_still && rival.run.started.unix_us > run.run.started.unix_us && rival.answers() > 0
+    has_gone_on && rival.run.started.unix_us > run.run.started.unix_us
 }
 
 /// Whether another interpreter or compiler has judged the run, or other libraries have made an import fail.

@@ -133,6 +133,7 @@ impl FleetPlanner {
             is_active: run.state == RunState::Active,
             awaits_budget: is_at_budget,
             is_paused_by_user: run.pause.is_some(),
+            has_called: run.calls_n > 0,
             ..RunProgress::default()
         };
         let mut spec = fetch_spec(client, run).await?;
