@@ -49,6 +49,17 @@ fn write_problems(place: &TestDir, count: u32) {
     write_rows(place, "p.jsonl", &Vec::from_iter(rows));
 }
 
+/// Writes a problem for a protocol that has a token limit, several samples and neutral sampling values.
+pub(super) fn write_livecodebench_problem(place: &TestDir, file: &str) {
+    let tests = |input, output| json!([{"input": input, "output": output, "testtype": "stdin"}]).to_string();
+    let row = json!({
+        "question_id": "q", "question_content": "Double the number.", "contest_date": "2025-03-01T00:00:00",
+        "starter_code": "", "public_test_cases": tests("2\n", "4\n"), "private_test_cases": tests("7\n", "14\n"),
+        "metadata": "{}",
+    });
+    write_rows(place, file, &[row]);
+}
+
 /// Writes three problems, and a method that asks once.
 fn write_inputs(place: &TestDir) {
     write_problems(place, 3);
@@ -274,6 +285,23 @@ fn fleet_chooses_the_same_limits() {
         0,
     );
     assert_eq!(limits_sent(&server)[4..], [HIGH; 3]);
+
+    write_livecodebench_problem(&fleet.place, "p.jsonl");
+    let flags = "--benchmark livecodebench:v6_only --name other --budget-tokens 200000 --wait";
+    let output = client(&format!("submit {FLAGS} {COMPARISON} {flags}"), 0);
+    assert_has(&output, "max-tokens: 131072 (protocol: 2000)");
+    assert!(!output.contains("32768"), "{output}");
+}
+
+#[test]
+fn report_names_the_raised_limit() {
+    let lab = Lab::new(think);
+    write_livecodebench_problem(&lab.place, "p.jsonl");
+
+    lab.run("--benchmark livecodebench:v6_only --samples 1", 0);
+
+    let report = fs::read_to_string(lab.place.run_dir().join("REPORT.txt")).unwrap();
+    assert_has(&report, "max-tokens: 131072 (protocol: 2000)");
 }
 
 #[test]

@@ -3,6 +3,7 @@
 
 use roundhouse_core::views::summary::{ProblemSummary, RunSummary};
 use roundhouse_proto::run::benchmark::ProtocolDeparture;
+use roundhouse_proto::token_limit::limit_in;
 use roundhouse_proto::{FinishReason, SessionEvent};
 use roundhouse_text::or_none::OrNone;
 
@@ -21,6 +22,10 @@ pub(super) fn list(run: &RunSummary, requests: &RequestSummary) -> Option<Vec<Pr
     let is_greedy = session.sampling.temperature == Some(0.0) && !lacks_temperature;
     if requests.changed.contains("top_p") && !is_greedy {
         record_left_out(&mut departures, "top-p", session.sampling.top_p);
+    }
+
+    if session.raised_limit().is_some() {
+        record_raised_limit(&mut departures, requests, session.sampling.max_tokens);
     }
 
     // For a base model, the token limit is part of the protocol, so responses truncated at that limit do not deviate
@@ -45,6 +50,24 @@ fn record_left_out(departures: &mut Vec<ProtocolDeparture>, setting: &str, wante
     {
         Some(departure) => departure.run = OrNone(None).to_string(),
         None => departures.push(ProtocolDeparture::new(setting, &OrNone(None), &OrNone(wanted))),
+    }
+}
+
+/// Replaces the limit with which the run began by the highest one that it sent. Answers that were cut off at the first limit
+/// were drawn again, so that limit has no bearing on the score.
+fn record_raised_limit(departures: &mut [ProtocolDeparture], requests: &RequestSummary, first_limit: u32) {
+    let sent = requests
+        .listed
+        .iter()
+        .filter_map(|group| limit_in(&group.parameters));
+    let departure = departures
+        .iter_mut()
+        .find(|departure| departure.setting == "max-tokens");
+
+    if let Some((departure, highest)) = departure.zip(sent.max())
+        && highest > first_limit.into()
+    {
+        departure.run = highest.to_string();
     }
 }
 

@@ -28,6 +28,7 @@ use crate::plan::renewal::CurrentModel;
 use crate::plan::token_limit::ComparisonLimits;
 use crate::problem_cache::ProblemCache;
 use crate::request::{Fleet, FleetOutput, FleetRequest, Reuse, RunPurpose, RunRequest};
+use crate::spec::announcement;
 use crate::spec::presets;
 
 /// A run with its step, and with everything that is uploaded for it.
@@ -320,6 +321,8 @@ impl<'a> RunPreparer<'a> {
             }
             presets::fix_comparison_limit(&mut built.spec.session, limit);
         }
+
+        announcement::announce(&built.spec.data_set, messages);
         Ok(built)
     }
 }

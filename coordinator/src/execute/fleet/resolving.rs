@@ -10,6 +10,7 @@ use crate::console::messages::printing;
 use crate::message_list::MessageList;
 use crate::plan::older_releases::protocol::EarlierSettings;
 use crate::request::{AnswerSource, Fleet, RunRequest};
+use crate::spec::announcement;
 use crate::spec::build::RunDraft;
 use crate::spec::inputs::{RunInputs, RunProblems};
 
@@ -38,6 +39,7 @@ impl BuiltRun {
 
             let problems = inputs.load(&request.options, messages)?;
             let built = Self::new(request, &inputs, &problems, messages)?;
+            announcement::announce(&built.spec.data_set, messages);
             built.announce_calls(messages);
             Ok(built)
         })
@@ -63,7 +65,6 @@ impl BuiltRun {
     ) -> anyhow::Result<Self> {
         let draft = RunDraft::new(&request.options, inputs, problems, messages)?;
         note_needs_of_workers(&draft, messages);
-        draft.announce(stamp(), messages);
         let calls_note = draft.calls_note();
 
         let statements = match draft.model_at {
