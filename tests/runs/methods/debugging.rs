@@ -3,6 +3,7 @@
 use roundhouse_tests::assert_has;
 
 use super::*;
+use crate::runs::token_limits::write_livecodebench_problem;
 
 const WITH_BREAKPOINT: &str = "\
 def solve(problem):
@@ -319,4 +320,26 @@ fn breakpoint_among_samples_gives_a_command() {
     let alone = at_terminal(&place, &command, &[["(Pdb) ", "c\n"]]);
     assert_eq!(alone.code, Some(0), "{alone:#?}");
     assert_has(&alone.stdout, "(1/1)");
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn debugger_gets_the_replies_of_a_comparison() {
+    let place = place_with_function(0, WITH_BREAKPOINT);
+    write_livecodebench_problem(&place, "problems.jsonl");
+    let server = answering(RIGHT);
+    let solving_calls = || prompts(&server).iter().filter(|prompt| *prompt != "Hi").count();
+
+    let flags = "--benchmark livecodebench:v6_only --against-sampling --baseline-samples 2 --baseline-temperature 0.7";
+    let compared = at_terminal(
+        &place,
+        &format!("{} </dev/null", run_command(&server, flags)),
+        &[],
+    );
+    assert_eq!((compared.code, solving_calls()), (Some(3), 1), "{compared:#?}");
+
+    let hint = hinted(&compared.stdout, "to use the debugger");
+    let command = hint.replacen("coordinator", coordinator().to_str().unwrap(), 1);
+    let alone = at_terminal(&place, &command, &[["(Pdb) ", "c\n"]]);
+    assert_eq!((alone.code, solving_calls()), (Some(0), 1), "{alone:#?}");
 }

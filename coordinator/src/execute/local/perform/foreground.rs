@@ -1,5 +1,6 @@
 //! Drives a run in the foreground: starts a server and local workers, prints progress, and returns the exit code.
 
+mod debugging;
 mod ending;
 
 use std::io::Write;

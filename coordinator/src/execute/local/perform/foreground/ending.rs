@@ -23,18 +23,6 @@ use crate::console::messages::{hint, kept, key_hint, notice, recorded, stuck_hin
 use crate::console::{backlog, exit_code, messages};
 use crate::execute::experiment::ending::reports_budget;
 use crate::execute::local::host::deferred;
-use crate::request::command::TypedCommand;
-use crate::request::options::FlagValues;
-
-/// The flags that a run of one sample cannot have.
-const FLAGS_OF_SEVERAL_SAMPLES: [&str; 6] = [
-    "against-sampling",
-    "baseline-samples",
-    "limit",
-    "samples",
-    "subset",
-    "subset-seed",
-];
 
 impl<W: Write> ForegroundRun<'_, W> {
     /// Records an interrupted run, and prints how to resume it. Returns the exit code.
@@ -84,7 +72,7 @@ impl<W: Write> ForegroundRun<'_, W> {
             retry: &self.resume,
         });
         if let Some(id) = crash.problem_at_breakpoint()
-            && let Some(command) = debugging_command(&self.run.request.options.given_flags, id)
+            && let Some(command) = self.debugging_command(id)
         {
             hint!("to use the debugger, run that sample alone in a terminal: `{command}`");
         }
@@ -241,22 +229,4 @@ impl<W: Write> ForegroundRun<'_, W> {
             self.run.request.fail_under,
         ))
     }
-}
-
-/// Returns the command that runs only the problem `id`. `flags` are those of its run.
-fn debugging_command(flags: &FlagValues, id: &str) -> Option<TypedCommand> {
-    // A resumed run has no flags that would start another.
-    if flags.contains_key("resume") {
-        return None;
-    }
-
-    let mut command = TypedCommand {
-        words: vec!["coordinator".to_owned(), "run".to_owned()],
-        flags: flags.clone(),
-    };
-    command
-        .flags
-        .retain(|name, _| !FLAGS_OF_SEVERAL_SAMPLES.contains(&name.as_str()));
-    command.set("ids", id);
-    Some(command)
 }
