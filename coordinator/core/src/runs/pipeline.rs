@@ -113,8 +113,8 @@ pub(crate) struct Run {
     /// Whether the run's start has been reported. It is reported at the first assignment after each coordinator
     /// startup.
     pub(crate) start_reported: bool,
-    /// Whether the estimate of the run's total tokens, cost and duration has been reported.
-    estimate_reported: bool,
+    /// What the estimate of the run's total tokens, cost and duration rests on.
+    estimate_basis: estimate::EstimateBasis,
     /// Calls whose answers arrived too late to be used.
     pub(crate) lost: LostCalls,
     /// An estimate for the calls whose answers broke off.
@@ -196,7 +196,7 @@ impl Run {
             generation_end_reported: false,
             verdicts_reported: false,
             start_reported: false,
-            estimate_reported: false,
+            estimate_basis: estimate::EstimateBasis::default(),
             lost: LostCalls::default(),
             broken: LostCalls::default(),
             stall: RunStall::default(),

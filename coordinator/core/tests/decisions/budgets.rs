@@ -255,6 +255,46 @@ fn estimate_appears_once_and_excludes_reused_answers() {
     assert_eq!(notices, [(10, notice.to_owned())]);
 }
 
+/// Ends the sessions of a run of 20 in this order, each with these tokens. Returns the estimates.
+fn estimates_after(sessions: impl IntoIterator<Item = (u32, u64)>) -> Vec<String> {
+    let mut bench = TestBench::asking(&with_budget(20, RunBudget::default()), 20);
+    let mut notices = Vec::new();
+    for (n, tokens) in sessions {
+        let (place, lease) = (generate(n), lease(u64::from(n)));
+        bench.on(session(1, place, lease, 1, answer(n, 0, Some(output(tokens)), 0)));
+        let finished = SessionEvent::Finished(with_program(n));
+        for command in bench.on(session(1, place, lease, 2, finished)).commands {
+            if let Command::Notify {
+                progress: ProgressEvent::Notice(notice),
+                ..
+            } = command
+            {
+                notices.push(notice);
+            }
+        }
+    }
+    notices
+}
+
+#[test]
+fn estimate_waits_for_the_long_answers() {
+    let short = || (1..=20).step_by(2).map(|n| (n, 1_000));
+    assert!(estimates_after(short()).is_empty());
+
+    let long = (2..=10).step_by(2).map(|n| (n, 9_000));
+    let notices = estimates_after(short().chain(long));
+    assert!(notices[0].contains("about 100 thousand tokens"), "{notices:?}");
+}
+
+#[test]
+fn estimate_skips_the_free_samples_at_the_beginning() {
+    let free = (1..=8).map(|n| (n, 0));
+    let paid = (9..=18).map(|n| (n, 1_000));
+
+    let notices = estimates_after(free.chain(paid));
+    assert!(notices[0].contains("about 12 thousand tokens"), "{notices:?}");
+}
+
 #[test]
 fn call_without_usage_is_charged_the_maximum() {
     let spec = with_budget(1, tokens(2 * 4096));

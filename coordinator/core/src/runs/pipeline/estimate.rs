@@ -3,7 +3,7 @@
 use roundhouse_proto::amounts::{counted, usd};
 use roundhouse_proto::{SessionEvent, Usage};
 
-use super::Run;
+use super::{ProblemState, Run};
 use crate::limits::pricing::{Money, cost_of};
 
 /// The minimum number of sessions that a run needs to get an estimate.
@@ -13,43 +13,66 @@ const SESSIONS_MIN: usize = 20;
 const FIRST_MIN: usize = 5;
 const FIRST_PERCENT: usize = 5;
 
-/// Totals over the sessions that have ended.
-struct EndedSessions {
+/// The sessions on which the estimate rests. They are the first in the run's order, and not the first to end, because those
+/// are the shortest.
+#[derive(Debug, Default)]
+pub(super) struct EstimateBasis {
+    /// The number of sessions at the beginning that have cost nothing, such as those that a smaller run has paid for.
+    free_count: usize,
+    /// The number of sessions after those. All of them have ended.
+    count: usize,
+    totals: SessionTotals,
+    is_reported: bool,
+}
+
+/// What sessions have been billed, and how long they took.
+#[derive(Debug, Default)]
+struct SessionTotals {
     usage: Usage,
     cost: Money,
     busy_ms: u64,
 }
 
 impl Run {
-    /// Returns the estimate as text, once per run, as soon as enough sessions have ended. Returns None if calls are not
+    /// Returns the estimate as text, once per run, as soon as its first sessions have ended. Returns None if calls are not
     /// billed.
     pub(crate) fn estimate(&mut self) -> Option<String> {
         let total = self.problems.len();
-        let ended = total - self.generation_open;
-        if self.estimate_reported || !self.pays_for_calls() || total < SESSIONS_MIN || ended == total {
+        let open_count = self.generation_open;
+        if self.estimate_basis.is_reported
+            || !self.pays_for_calls()
+            || total < SESSIONS_MIN
+            || open_count == 0
+        {
             return None;
         }
 
-        // When sessions start together, the shortest ones finish first, so estimating too early would be biased.
         let concurrent = total.min(self.record.generation_slots.max(1) as usize);
         let first_wave = concurrent.min(total / 2);
-        let ended_min = FIRST_MIN.max(total * FIRST_PERCENT / 100).max(first_wave);
-        if ended < ended_min {
+        let count_min = FIRST_MIN.max(total * FIRST_PERCENT / 100).max(first_wave);
+        if !self.extend_estimate_basis(count_min) {
             return None;
         }
-        self.estimate_reported = true;
+        self.estimate_basis.is_reported = true;
 
-        let so_far = self.ended_sessions();
-        let extrapolate = |part: f64| part * total as f64 / ended as f64;
-        let tokens = extrapolate(so_far.usage.total() as f64);
-        let bill = self.describe_bill(tokens, extrapolate(so_far.cost.dollars()));
+        let EstimateBasis {
+            free_count,
+            count,
+            ref totals,
+            ..
+        } = self.estimate_basis;
+        let growth = (total - free_count) as f64 / count as f64;
+        let bill = self.describe_bill(
+            totals.usage.total() as f64 * growth,
+            totals.cost.dollars() * growth,
+        );
 
-        let busy_ms = so_far.busy_ms as f64;
-        let remaining_ms = (extrapolate(busy_ms) - busy_ms) / concurrent as f64;
+        let mean_ms = totals.busy_ms as f64 / count as f64;
+        let remaining_ms = mean_ms * open_count as f64 / concurrent as f64;
         let minutes = counted((remaining_ms / 60_000.0).ceil() as u64, "more minute");
 
         Some(format!(
-            "estimate after {ended} of {total} samples: the run takes about {bill}, and {minutes} of generation"
+            "estimate after {count} of {total} samples: the run takes about {bill}, and {minutes} of generation"
         ))
     }
 
@@ -63,42 +86,66 @@ impl Run {
         }
     }
 
-    fn ended_sessions(&self) -> EndedSessions {
-        let mut totals = EndedSessions {
-            usage: Usage::NONE,
-            cost: Money::default(),
-            busy_ms: 0,
+    /// Adds the next sessions to the basis, up to the first one that is open. Returns whether it has `count` of them.
+    fn extend_estimate_basis(&mut self, count: usize) -> bool {
+        while self.estimate_basis.count < count {
+            let index = self.estimate_basis.free_count + self.estimate_basis.count;
+            let Some(problem) = self
+                .problems
+                .get(index)
+                .filter(|problem| problem.generate.is_settled())
+            else {
+                return false;
+            };
+
+            let session = self.totals_of(problem);
+            let basis = &mut self.estimate_basis;
+            if basis.count == 0 && session.usage.total() == 0 {
+                basis.free_count += 1;
+            } else {
+                basis.count += 1;
+                basis.totals.add(&session);
+            }
+        }
+        true
+    }
+
+    fn totals_of(&self, problem: &ProblemState) -> SessionTotals {
+        let mut totals = SessionTotals {
+            busy_ms: problem.generate.busy_ms,
+            ..SessionTotals::default()
         };
 
-        for problem in &self.problems {
-            if !problem.generate.is_settled() {
-                continue;
-            }
-            totals.busy_ms += problem.generate.busy_ms;
-
-            let answers = problem
-                .events
-                .iter()
-                .filter(|event| matches!(event, SessionEvent::Said { .. }));
-            for (answer, caller) in answers.zip(&problem.callers) {
-                if let SessionEvent::Said {
-                    speaker,
-                    usage: Some(usage),
-                    reused: false,
-                    paid_by: None,
-                    ..
-                } = answer
-                {
-                    let model = self.spec.session.model_of(*speaker);
-                    let answered_unix_s = caller.and_then(|caller| caller.answered_unix_s);
-                    let cost = cost_of(&self.spec.calls.prices, model, *usage, answered_unix_s);
-                    totals.usage = totals.usage.plus(*usage);
-                    totals.cost = totals.cost.plus(cost);
-                }
+        let answers = problem
+            .events
+            .iter()
+            .filter(|event| matches!(event, SessionEvent::Said { .. }));
+        for (answer, caller) in answers.zip(&problem.callers) {
+            if let SessionEvent::Said {
+                speaker,
+                usage: Some(usage),
+                reused: false,
+                paid_by: None,
+                ..
+            } = answer
+            {
+                let model = self.spec.session.model_of(*speaker);
+                let answered_unix_s = caller.and_then(|caller| caller.answered_unix_s);
+                let cost = cost_of(&self.spec.calls.prices, model, *usage, answered_unix_s);
+                totals.usage = totals.usage.plus(*usage);
+                totals.cost = totals.cost.plus(cost);
             }
         }
 
         totals
+    }
+}
+
+impl SessionTotals {
+    fn add(&mut self, other: &Self) {
+        self.usage = self.usage.plus(other.usage);
+        self.cost = self.cost.plus(other.cost);
+        self.busy_ms += other.busy_ms;
     }
 }
 
