@@ -276,8 +276,11 @@ impl<W: Write> RunConsole<W> {
             None => self.line(texts.tokens_unknown),
             Some(total) => {
                 self.fill(texts.tokens, &[&thousands(total)]);
-                let average = figures.tokens_per_problem().unwrap_or_default();
-                self.fill(texts.tokens_per_problem, &[&format!("{average:.0}")]);
+                // Open samples would lower the average, from which the user may choose a budget.
+                if figures.open == 0 || figures.is_unjudged {
+                    let average = figures.tokens_per_problem().unwrap_or_default();
+                    self.fill(texts.tokens_per_problem, &[&format!("{average:.0}")]);
+                }
             }
         }
 

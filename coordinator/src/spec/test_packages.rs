@@ -120,10 +120,11 @@ pub(crate) fn check(
 
 /// Tells the user how to get modules that are not installed.
 fn installation_hint(interpreter: &PythonInstallation, modules: &[&str]) -> String {
-    if modules == ["pytest"] {
+    if let [package @ ("numpy" | "pytest")] = modules {
         let executable = interpreter.executable.display();
         return format!(
-            "run `{executable} -m pip install pytest`, or choose another Python with `--python PATH`"
+            "run `{executable} -m pip install {package}`; if pip refuses, run `python3 -m venv .venv && .venv/bin/pip \
+             install {package}`, and add `--python .venv/bin/python`"
         );
     }
 

@@ -87,7 +87,7 @@ impl fmt::Display for Amount {
         } else if self.lacks_price {
             f.write_str(" (some of them without a price)")
         } else if self.uncounted_calls > 0 {
-            write!(f, " (estimated at {dollars})")
+            write!(f, " (about {dollars} in all)")
         } else {
             write!(f, " ({dollars})")
         }
@@ -118,7 +118,7 @@ mod tests {
             ((None, 0), "2,000 tokens (some of them without a price)"),
             (
                 (Some(1_000_000), 1),
-                "2,000 tokens and 1 call without a token count (estimated at $3.00)",
+                "2,000 tokens and 1 call without a token count (about $3.00 in all)",
             ),
         ] {
             let text = describe(&bill(&[earlier]), &bill(&[earlier, priced])).unwrap_or_default();

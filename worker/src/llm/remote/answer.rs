@@ -293,7 +293,7 @@ impl AnswerBuilder {
             if is_misread && reasoning.as_deref().is_some_and(has_code_block) {
                 text = reasoning.take().unwrap_or_default();
                 remarks.push("the answer came as reasoning, and is taken from there".to_owned());
-            } else {
+            } else if finish != FinishReason::Length {
                 remarks.push("all of the answer came as reasoning".to_owned());
             }
         }

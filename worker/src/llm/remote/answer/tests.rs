@@ -276,6 +276,9 @@ fn empty_and_reasoning_only_answers_are_accepted() {
         answer(&[delta(&json!({"reasoning": "only thoughts"})), end("stop")]),
         Ok(expected)
     );
+
+    let cut_off = answer(&[delta(&json!({"reasoning": "only thoughts"})), end("length")]);
+    assert_eq!(cut_off.map(|answer| answer.remarks), Ok(Vec::new()));
 }
 
 #[test]
