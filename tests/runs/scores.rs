@@ -183,7 +183,7 @@ fn missing_numpy_is_reported_before_run() {
         ran.stderr
     );
     assert!(
-        ran.stderr.contains("hint: install the packages"),
+        ran.stderr.contains("bare/bin/python3 -m pip install numpy"),
         "{}",
         ran.stderr
     );
