@@ -121,6 +121,14 @@ fn higher_budget_leaves_enlarged_runs_paused() {
     lab.fleet.wait_for_rest();
 
     assert_has(&resumed.stderr, "these runs stay paused");
+    let status = lab.client("status paper");
+    let paused_line = |stderr: &str| {
+        stderr
+            .lines()
+            .find(|line| line.contains("stay paused"))
+            .map(str::to_owned)
+    };
+    assert_eq!(paused_line(&status.stderr), paused_line(&resumed.stderr));
     assert_eq!(lab.model.calls("Double"), 3 + 3 * 2);
 }
 

@@ -1,11 +1,8 @@
 //! Lets `pause`, `resume` and `cancel` act on all of the caller's runs in an experiment.
 
-use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use anyhow::bail;
-use roundhouse_core::views::status::RunState;
-use roundhouse_proto::RunId;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::shell::shell_word;
 use roundhouse_text::quote::quoted;
@@ -97,44 +94,6 @@ impl OwnExperiment<'_> {
         runs.retain(|run| run.owner == list.caller);
         runs
     }
-}
-
-/// Returns the runs that a later command has enlarged or `replaced`, with the baselines and stages that only they need. They
-/// would pay for the same problems again. `runs` has the newest first.
-pub(crate) fn enlarged_runs(runs: &[SeenRun], replaced: BTreeSet<RunId>) -> BTreeSet<RunId> {
-    let baseline_of = |run: &SeenRun| run.experiment.as_ref()?.baseline;
-    let is_sampling = |run: &SeenRun| {
-        runs.iter()
-            .any(|other| baseline_of(other) == Some(run.first_stage()))
-    };
-    let (sampling, measured): (Vec<&SeenRun>, Vec<&SeenRun>) = runs.iter().partition(|run| is_sampling(run));
-
-    let mut enlarged = replaced;
-    for (index, run) in measured.iter().enumerate() {
-        if measured[..index].iter().any(|later| enlarges(later, run)) {
-            enlarged.insert(run.run);
-        }
-    }
-
-    for run in sampling {
-        let mut methods = measured
-            .iter()
-            .filter(|method| baseline_of(method) == Some(run.first_stage()))
-            .peekable();
-        if methods.peek().is_some() && methods.all(|method| enlarged.contains(&method.run)) {
-            enlarged.insert(run.run);
-        }
-    }
-    enlarged
-}
-
-fn enlarges(later: &SeenRun, run: &SeenRun) -> bool {
-    let parts = later.experiment.as_ref().zip(run.experiment.as_ref());
-    parts.is_some_and(|(ours, theirs)| ours.method == theirs.method)
-        && later.model == run.model
-        && later.data_set == run.data_set
-        && later.problems_n > run.problems_n
-        && !matches!(later.state, RunState::Cancelled { .. })
 }
 
 /// Prints the runs that a command has changed, as a JSON list or with a line for each.

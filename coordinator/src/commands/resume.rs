@@ -1,30 +1,25 @@
 //! `coordinator resume RUN`: resumes a run that was paused by a user or has reached its budget, or changes its limits.
 
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
 use std::process::ExitCode;
 
 use anyhow::bail;
 use clap::Args;
 use roundhouse_core::limits::pricing::RunBudget;
-use roundhouse_core::run::fingerprint::RunRelation;
 use roundhouse_core::views::status::{PauseCause, RunState};
-use roundhouse_proto::RunId;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::wire::v1;
 use roundhouse_text::run_id::brief;
 
 use crate::client::listing::RunScope;
-use crate::client::own_experiment::{OwnExperiment, Target, enlarged_runs, print_changed};
+use crate::client::own_experiment::{OwnExperiment, Target, print_changed};
 use crate::client::run_status::{already_over, hint_next_step, hint_status, state};
 use crate::client::seen::SeenRun;
 use crate::client::{ControlClient, CoordinatorConnection};
 use crate::console::exit_code::{NOTHING_TO_DO, WithHint as _, nothing_to_do, usage};
 use crate::console::messages::{hint, note, notice, suggestion, warning};
-use crate::execute::fleet::planning::fetch_spec;
+use crate::execute::fleet::redundant_runs::{RedundantRuns, replaced_runs};
 use crate::flags::run_at::{RUN_OR_EXPERIMENT, RunAt};
-use crate::plan::KnownRun;
 use crate::request::calls::{DollarAmount, dollars};
 
 const LATER_RUNS: &str = "the new budget applies to the experiment's later runs";
@@ -153,14 +148,9 @@ async fn resume_all(
         );
     }
 
-    let replaced = replaced_runs(client, &runs).await?;
-    let enlarged = enlarged_runs(&runs, replaced.keys().copied().collect());
-    // Runs that were paused together have not overtaken each other.
-    let keeps_pause = |run: &SeenRun| {
-        run.pause.is_some() && replaced.get(&run.run).is_some_and(|later| later.pause.is_none())
-    };
+    let redundant = RedundantRuns::find(client, &runs).await?;
     let budget_for = |run: &SeenRun| {
-        if enlarged.contains(&run.run) {
+        if redundant.contains(run) {
             RunBudget::default()
         } else {
             args.new_budget()
@@ -169,7 +159,7 @@ async fn resume_all(
     let is_affected = |run: &SeenRun| {
         let has_news = args.has_new_limits() || budget_for(run) != RunBudget::default();
         let is_paused = run.pause.is_some() || run.pauses_comparison();
-        !keeps_pause(run) && (is_paused || (has_news && run.may_spend()))
+        !redundant.keeps_pause(run) && (is_paused || (has_news && run.may_spend()))
     };
     let resumed = experiment
         .change(is_affected, async |run| {
@@ -179,7 +169,7 @@ async fn resume_all(
     print_changed(args.of.json, &resumed)?;
 
     // The experiment gets its budget even if it has no run to continue.
-    let carries_budget = |run: &SeenRun| run.experiment.is_some() && !enlarged.contains(&run.run);
+    let carries_budget = |run: &SeenRun| run.experiment.is_some() && !redundant.contains(run);
     let mut code = ExitCode::SUCCESS;
     if args.has_new_budget()
         && !resumed.iter().any(carries_budget)
@@ -192,51 +182,8 @@ async fn resume_all(
         code = experiment.nothing_to("resume");
     }
 
-    explain_remaining_stops(experiment, &enlarged).await?;
+    explain_remaining_stops(experiment, &redundant).await?;
     Ok(code)
-}
-
-/// Maps each open run to a later run that has taken its place, or has asked some of its questions. `runs` has the newest first.
-async fn replaced_runs<'a>(
-    client: &CoordinatorConnection,
-    runs: &'a [SeenRun],
-) -> anyhow::Result<BTreeMap<RunId, &'a SeenRun>> {
-    // The runs of an ablation all look alike, so each specification is downloaded only once.
-    let mut known = BTreeMap::new();
-    let mut replaced = BTreeMap::new();
-
-    for (index, run) in runs.iter().enumerate().filter(|(_, run)| run.may_spend()) {
-        for later in runs[..index].iter().filter(|later| may_replace(later, run)) {
-            for one in [later, run] {
-                if let Entry::Vacant(entry) = known.entry(one.run) {
-                    let spec = fetch_spec(client, one).await?;
-                    entry.insert(KnownRun::new(&brief(one.run), &spec));
-                }
-            }
-
-            let (ours, theirs) = (&known[&run.run], &known[&later.run]);
-            let is_same = theirs.fingerprints.relation_to(&ours.fingerprints) == RunRelation::Same;
-            // A run that waits for the samples of another has made no call yet.
-            let may_be_overtaken = later.calls_n > 0 && run.generated_n < run.problems_n;
-            if is_same || (may_be_overtaken && ours.questions.count_shared_with(&theirs.questions) > 0) {
-                replaced.insert(run.run, later);
-                // A later run that is not paused decides whether this one keeps its pause.
-                if later.pause.is_none() {
-                    break;
-                }
-            }
-        }
-    }
-    Ok(replaced)
-}
-
-/// Whether `later` could have the questions of `run`, as far as the list of runs shows that.
-fn may_replace(later: &SeenRun, run: &SeenRun) -> bool {
-    let method_of = |run: &SeenRun| Some(run.experiment.as_ref()?.method.clone());
-
-    later.model == run.model
-        && method_of(later) == method_of(run)
-        && !matches!(later.state, RunState::Cancelled { .. })
 }
 
 /// Warns if a later run of its experiment may have the answers for which `run` is about to pay.
@@ -259,33 +206,19 @@ async fn warn_if_replaced(client: &CoordinatorConnection, run: &SeenRun) -> anyh
 
 async fn explain_remaining_stops(
     experiment: &OwnExperiment<'_>,
-    enlarged: &BTreeSet<RunId>,
+    redundant: &RedundantRuns,
 ) -> anyhow::Result<()> {
-    let mut left_paused = Vec::new();
-    let mut stopping_unit = None;
-    for run in experiment.runs().await? {
-        let budget_unit = match run.state {
-            RunState::Paused {
-                cause: PauseCause::Budget(unit),
-                ..
-            } => Some(unit),
-            _ => None,
-        };
+    let runs = experiment.runs().await?;
+    redundant.explain_pauses(&runs);
 
-        if !enlarged.contains(&run.run) {
-            stopping_unit = budget_unit.or(stopping_unit);
-        } else if budget_unit.is_some() || run.pause.is_some() {
-            left_paused.push(brief(run.run));
-        }
-    }
-
-    if !left_paused.is_empty() {
-        notice!(
-            "these runs stay paused, because a later command has enlarged or replaced them: {}",
-            left_paused.join(", ")
-        );
-        hint!("to finish one of them without paying twice, repeat its `submit` command");
-    }
+    let mut needed = runs.iter().rev().filter(|run| !redundant.contains(run));
+    let stopping_unit = needed.find_map(|run| match run.state {
+        RunState::Paused {
+            cause: PauseCause::Budget(unit),
+            ..
+        } => Some(unit),
+        _ => None,
+    });
     match stopping_unit {
         Some(unit) => suggestion!(
             "to continue the runs that have reached their budget, run `{} {} MORE`",

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::Args;
+use roundhouse_core::views::status::RunState;
 use roundhouse_proto::Role;
 use roundhouse_proto::amounts::{counted, usd};
 use roundhouse_runtime::CoordinatorAccess;
@@ -28,6 +29,7 @@ use crate::client::table::{print, print_json, print_json_or};
 use crate::client::{AccessOptions, CoordinatorConnection, local_runs};
 use crate::console::calls_in_progress;
 use crate::console::messages::{hint, note, suggestion};
+use crate::execute::fleet::redundant_runs::RedundantRuns;
 use roundhouse_text::number::thousands;
 
 /// How long to wait for a response from each `coordinator run` process on this host. If any of them responds, the same
@@ -83,18 +85,36 @@ pub async fn run(args: &StatusArgs) -> anyhow::Result<()> {
     let (CoordinatorSnapshot { client, list, .. }, run) = match find_newest(&seen, asked).await {
         Ok(found) => found,
         Err(error) => {
-            seen.truncate(1);
             seen[0].list.runs = seen[0].list.named(asked);
             if seen[0].list.runs.is_empty() {
                 return Err(error);
             }
-            return print_list(args, seen);
+            return print_named(args, seen.remove(0)).await;
         }
     };
     let experiment = client.with_own_flags(&experiments::grouped(std::slice::from_ref(&run), &list.runs));
     print_json_or(args.json, &run, &(details(&run) + &experiment))?;
     if !args.json {
         hint_next_step(client, &run);
+    }
+    Ok(())
+}
+
+/// Prints the runs that share a name, and says which of the caller's runs a later command has made redundant.
+async fn print_named(args: &StatusArgs, snapshot: CoordinatorSnapshot) -> anyhow::Result<()> {
+    let client = Arc::clone(&snapshot.client);
+    let mut own_runs = snapshot.list.runs.clone();
+    own_runs.retain(|run| run.owner == snapshot.list.caller);
+    print_list(args, vec![snapshot])?;
+
+    let is_paused = |run: &SeenRun| matches!(run.state, RunState::Paused { .. });
+    if args.json || !own_runs.iter().any(is_paused) {
+        return Ok(());
+    }
+
+    match RedundantRuns::find(&client, &own_runs).await {
+        Ok(redundant) => redundant.explain_pauses(&own_runs),
+        Err(error) => note!("cannot tell whether a later command has replaced a paused run: {error:#}"),
     }
     Ok(())
 }

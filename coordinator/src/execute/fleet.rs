@@ -18,6 +18,7 @@ mod model_check;
 pub mod planning;
 mod preparing;
 mod progress;
+pub(crate) mod redundant_runs;
 pub mod resolving;
 mod stages;
 pub mod submission;
