@@ -186,4 +186,11 @@ impl RunList {
         }
         runs
     }
+
+    /// Like [`Self::named`], but never returns the run of another owner.
+    pub(crate) fn own_named(&self, name: &str) -> Vec<SeenRun> {
+        let mut runs = self.named(name);
+        runs.retain(|run| run.owner == self.caller);
+        runs
+    }
 }

@@ -10,7 +10,7 @@ use roundhouse_text::quote::quoted;
 use super::CoordinatorConnection;
 use super::find::{candidates, pick};
 use super::listing::RunScope;
-use super::seen::{RunList, SeenRun};
+use super::seen::SeenRun;
 use super::table::print_json_or;
 use crate::console::exit_code::nothing_to_do;
 
@@ -39,7 +39,7 @@ impl<'a> Target<'a> {
         }
 
         let experiment = OwnExperiment { client, name };
-        if experiment.runs_in(&list).is_empty() {
+        if list.own_named(name).is_empty() {
             let hint = format!(
                 "to change another owner's run, give its id, which `{}` shows",
                 experiment.command("status")
@@ -74,8 +74,9 @@ impl OwnExperiment<'_> {
         Ok(changed)
     }
 
+    /// The newest come first, so that a run stops before the one for whose samples it waits.
     pub(crate) async fn runs(&self) -> anyhow::Result<Vec<SeenRun>> {
-        Ok(self.runs_in(&self.client.runs(RunScope::All).await?))
+        Ok(self.client.runs(RunScope::All).await?.own_named(self.name))
     }
 
     /// Returns the command `verb` for this experiment.
@@ -86,13 +87,6 @@ impl OwnExperiment<'_> {
     /// Says that no run needed the command `verb`, and returns the exit code.
     pub(crate) fn nothing_to(&self, verb: &str) -> ExitCode {
         nothing_to_do(format!("you have no run to {verb} in {}", quoted(self.name)))
-    }
-
-    /// The newest come first, so that a run stops before the one for whose samples it waits.
-    fn runs_in(&self, list: &RunList) -> Vec<SeenRun> {
-        let mut runs = list.named(self.name);
-        runs.retain(|run| run.owner == list.caller);
-        runs
     }
 }
 

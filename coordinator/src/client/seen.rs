@@ -196,6 +196,17 @@ impl SeenRun {
             .saturating_add(self.errors_n)
     }
 
+    /// Returns the unit of the budget that has paused the run, if one has.
+    pub fn pausing_budget(&self) -> Option<BudgetUnit> {
+        match self.state {
+            RunState::Paused {
+                cause: PauseCause::Budget(unit),
+                ..
+            } => Some(unit),
+            _ => None,
+        }
+    }
+
     /// Returns the name of the run's state, or `pausing` while a paused run's last jobs are still running.
     pub fn as_str(&self) -> &'static str {
         match (&self.state, &self.pause) {

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use anyhow::bail;
 use clap::Args;
 use roundhouse_core::limits::pricing::RunBudget;
-use roundhouse_core::views::status::{PauseCause, RunState};
+use roundhouse_core::views::status::RunState;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::wire::v1;
 use roundhouse_text::run_id::brief;
@@ -212,14 +212,7 @@ async fn explain_remaining_stops(
     redundant.explain_pauses(&runs);
 
     let mut needed = runs.iter().rev().filter(|run| !redundant.contains(run));
-    let stopping_unit = needed.find_map(|run| match run.state {
-        RunState::Paused {
-            cause: PauseCause::Budget(unit),
-            ..
-        } => Some(unit),
-        _ => None,
-    });
-    match stopping_unit {
+    match needed.find_map(SeenRun::pausing_budget) {
         Some(unit) => suggestion!(
             "to continue the runs that have reached their budget, run `{} {} MORE`",
             experiment.command("resume"),

@@ -89,7 +89,7 @@ pub async fn run(args: &StatusArgs) -> anyhow::Result<()> {
             if seen[0].list.runs.is_empty() {
                 return Err(error);
             }
-            return print_named(args, seen.remove(0)).await;
+            return print_named(args, asked, seen.remove(0)).await;
         }
     };
     let experiment = client.with_own_flags(&experiments::grouped(std::slice::from_ref(&run), &list.runs));
@@ -101,10 +101,9 @@ pub async fn run(args: &StatusArgs) -> anyhow::Result<()> {
 }
 
 /// Prints the runs that share a name, and says which of the caller's runs a later command has made redundant.
-async fn print_named(args: &StatusArgs, snapshot: CoordinatorSnapshot) -> anyhow::Result<()> {
+async fn print_named(args: &StatusArgs, name: &str, snapshot: CoordinatorSnapshot) -> anyhow::Result<()> {
     let client = Arc::clone(&snapshot.client);
-    let mut own_runs = snapshot.list.runs.clone();
-    own_runs.retain(|run| run.owner == snapshot.list.caller);
+    let own_runs = snapshot.list.own_named(name);
     print_list(args, vec![snapshot])?;
 
     let is_paused = |run: &SeenRun| matches!(run.state, RunState::Paused { .. });

@@ -111,10 +111,7 @@ pub(super) async fn stopping_budget(
     let mut budget = RunBudget::default();
     for run in list_runs(client, subdirectory).await?.runs {
         let first_stage = run.first_stage();
-        if let RunState::Paused {
-            cause: PauseCause::Budget(unit),
-            ..
-        } = run.state
+        if let Some(unit) = run.pausing_budget()
             && !run.state.lacks_budget()
             && planned.contains(&first_stage)
         {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use anyhow::Context;
 use bytes::Bytes;
 use roundhouse_core::run::{ReportLanguage, RunSpec};
-use roundhouse_core::views::status::{PauseCause, RunState};
+use roundhouse_core::views::status::RunState;
 use roundhouse_proto::SessionSettings;
 use roundhouse_results::analysis::saved_figures::RunFigures;
 use roundhouse_results::files::results_copy::ResultsCopy;
@@ -141,10 +141,7 @@ fn explain_end(
     pass_at_1: f64,
 ) -> ExitCode {
     // Only an experiment's own command raises the budget of all of its runs, and the experiment's end says so.
-    if let RunState::Paused {
-        cause: PauseCause::Budget(unit),
-        ..
-    } = run.state
+    if let Some(unit) = run.pausing_budget()
         && request.is_experiment
         && run.pause.is_none()
     {

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use roundhouse_core::run::RunSpec;
-use roundhouse_core::views::status::{PauseCause, RunState};
+use roundhouse_core::views::status::RunState;
 use roundhouse_proto::RunId;
 use roundhouse_server::rpc::SPEC_BYTES_MAX;
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
@@ -120,18 +120,11 @@ impl FleetPlanner {
     }
 
     async fn read_run(&mut self, client: &CoordinatorConnection, run: &SeenRun) -> anyhow::Result<()> {
-        let is_at_budget = matches!(
-            run.state,
-            RunState::Paused {
-                cause: PauseCause::Budget(_),
-                ..
-            }
-        );
         let progress = RunProgress {
             answers: run.generated_n.saturating_sub(run.errors_n),
             is_complete: run.state == RunState::Complete,
             is_active: run.state == RunState::Active,
-            awaits_budget: is_at_budget,
+            awaits_budget: run.pausing_budget().is_some(),
             is_paused_by_user: run.pause.is_some(),
             has_called: run.calls_n > 0,
             ..RunProgress::default()

@@ -4,7 +4,7 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use roundhouse_core::run::fingerprint::RunRelation;
-use roundhouse_core::views::status::{PauseCause, RunState};
+use roundhouse_core::views::status::RunState;
 use roundhouse_proto::RunId;
 use roundhouse_text::run_id::brief;
 
@@ -47,16 +47,8 @@ impl RedundantRuns {
 
     /// Names those of the `runs` that resuming their experiment does not continue, even with a higher budget.
     pub(crate) fn explain_pauses(&self, runs: &[SeenRun]) {
-        let stays_paused = |run: &&SeenRun| {
-            let is_out_of_budget = matches!(
-                run.state,
-                RunState::Paused {
-                    cause: PauseCause::Budget(_),
-                    ..
-                }
-            );
-            self.keeps_pause(run) || (self.contains(run) && is_out_of_budget)
-        };
+        let stays_paused =
+            |run: &&SeenRun| self.keeps_pause(run) || (self.contains(run) && run.pausing_budget().is_some());
         let names: Vec<String> = runs
             .iter()
             .filter(stays_paused)
@@ -91,7 +83,8 @@ pub(crate) async fn replaced_runs<'a>(
                 }
             }
 
-            let (ours, theirs) = (&known[&run.run], &known[&later.run]);
+            let ours = &known[&run.run];
+            let theirs = &known[&later.run];
             let is_same = theirs.fingerprints.relation_to(&ours.fingerprints) == RunRelation::Same;
             // A run that waits for the samples of another has made no call yet.
             let may_be_overtaken = later.calls_n > 0 && run.generated_n < run.problems_n;
