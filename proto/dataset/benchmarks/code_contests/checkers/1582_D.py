@@ -1,0 +1,19 @@
+"""1582_D: an answer has no zero, is orthogonal to the array, and its magnitudes add up to at most 1e9."""
+
+from prelude import Answer, Reader, check_cases, require
+
+
+def check(case: Reader, answer: Answer) -> None:
+    size = case.integer()
+    values = case.integers(size)
+    factors = answer.integers(size)
+
+    product = sum(value * factor for value, factor in zip(values, factors))
+    require(product == 0, "the sum of the products is not 0")
+    require(sum(map(abs, factors)) <= 10**9, "the absolute values add up to more than 10^9")
+
+    zeros = [index for index, factor in enumerate(factors, 1) if factor == 0]
+    answer.forbid(zeros, "element {} is 0")
+
+
+check_cases(check)

@@ -1,0 +1,27 @@
+"""1607_H: an answer is the fewest different dishes that can remain, and portions that achieve it."""
+
+from itertools import groupby
+
+from prelude import Answer, Reader, check_cases, require
+
+
+def check(case: Reader, answer: Answer) -> None:
+    size = case.integer()
+    dishes = case.rows(size, 3)
+    claimed_variety = answer.integer()
+    portions = answer.rows(size, 2)
+
+    answer.minimize(claimed_variety, "the variety")
+    wrong_dishes = []
+    leftovers = []
+    for number, ((fish, meat, grams), (eaten_fish, eaten_meat)) in enumerate(zip(dishes, portions), 1):
+        if not (0 <= eaten_fish <= fish and 0 <= eaten_meat <= meat and eaten_fish + eaten_meat == grams):
+            wrong_dishes.append(number)
+        leftovers.append((fish - eaten_fish, meat - eaten_meat))
+
+    answer.forbid(wrong_dishes, "the portion of dish {} is not m grams of what the dish has")
+    variety = len(list(groupby(sorted(leftovers))))
+    require(variety == claimed_variety, f"the portions leave a variety of {variety}, not {claimed_variety}")
+
+
+check_cases(check)
