@@ -9,17 +9,29 @@ fn main() -> io::Result<()> {
     let mut entries = Vec::new();
     for directory in fs::read_dir("benchmarks")? {
         let directory = directory?.path();
-        for file in fs::read_dir(&directory).into_iter().flatten() {
-            let file = file?.path();
-            if is_source(&file) {
-                entries.push(entry(&name(&directory), &name(&file)));
-            }
+        for file in sources_in(&directory)? {
+            entries.push(entry(&name(&directory), &file));
         }
     }
     entries.sort();
 
     let out = PathBuf::from(env::var_os("OUT_DIR").unwrap_or_default());
     fs::write(out.join("benchmarks.rs"), format!("&[{}]", entries.join("\n")))
+}
+
+/// Returns the relative paths of the source files in a directory and its subdirectories.
+fn sources_in(directory: &Path) -> io::Result<Vec<String>> {
+    let mut sources = Vec::new();
+    for child in fs::read_dir(directory).into_iter().flatten() {
+        let child = child?.path();
+        if child.is_dir() {
+            let inner = sources_in(&child)?;
+            sources.extend(inner.iter().map(|path| format!("{}/{path}", name(&child))));
+        } else if is_source(&child) {
+            sources.push(name(&child));
+        }
+    }
+    Ok(sources)
 }
 
 fn is_source(file: &Path) -> bool {

@@ -1,5 +1,7 @@
 //! Tests runs whose problems have their own checkers and interactors.
 
+mod code_contests;
+
 use std::fs;
 
 use roundhouse_tests::{ProcessOutput, TestDir, documented_code_block, json};

@@ -390,8 +390,10 @@ impl BenchmarkChoice {
     pub fn naming_of_given(&self, problems: u32, messages: &mut MessageList) -> BenchmarkRules {
         let variants = self.benchmark.variants.iter();
         let alike = variants.filter(|(_, variant)| variant.problems == Some(problems));
-        // A variant that adds examples has the rows of another one.
-        let alike = alike.filter(|(_, variant)| variant.is_default || variant.examples.is_none());
+        // A variant that adds examples or checkers has the rows of another one.
+        let has_own_rows =
+            |variant: &BenchmarkVariant| variant.examples.is_none() && variant.checkers.is_none();
+        let alike = alike.filter(|(_, variant)| variant.is_default || has_own_rows(variant));
         let is_identifiable = self.named.is_some() || alike.count() == 1;
 
         // Check the count first, so that its warning also appears for a variant that cannot be identified.

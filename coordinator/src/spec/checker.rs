@@ -85,6 +85,10 @@ impl ComparatorRules {
                 (comparator, Some(text))
             }
         };
+        if rule.is_some() && loaded.info.layout.has_variant_checkers() {
+            messages.warning("`--comparator` replaces the variant's checkers, so none of them is used");
+        }
+
         let files = match directory {
             Some(directory) => directory::checkers(directory, &loaded.problems, messages)?,
             None => BTreeMap::new(),
@@ -177,12 +181,8 @@ pub fn check_flags(
         read_checker(file)?;
     }
 
-    let uses_benchmark_checkers = rule.is_none()
-        && benchmark
-            .layouts()
-            .iter()
-            .all(|layout| layout.rules(&[]).has_checkers);
-    if uses_benchmark_checkers {
+    let has_row_checkers = benchmark.layouts().iter().all(|layout| layout.has_row_checkers());
+    if rule.is_none() && has_row_checkers {
         let directory = directory.map(Path::to_owned);
         testlib_in(directory.as_slice()).with_context(|| format!("use a checker of {}", benchmark.title))?;
     }

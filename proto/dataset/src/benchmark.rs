@@ -4,6 +4,7 @@
 //! A benchmark is pure data: its templates only produce text, and its harness is only stored for use in the sandbox.
 //! This module never runs a command or reads a file outside the benchmark's directory.
 
+mod checkers;
 pub mod download;
 pub mod environment;
 mod error;
@@ -102,7 +103,7 @@ impl Benchmark {
     }
 
     /// Returns the built-in benchmark that has this layout.
-    pub(crate) fn with_layout(layout: &Arc<RowLayout>) -> Option<&'static Self> {
+    pub fn with_layout(layout: &Arc<RowLayout>) -> Option<&'static Self> {
         BUILT_IN
             .iter()
             .find(|benchmark| benchmark.layouts.contains(layout))
@@ -157,6 +158,24 @@ impl Benchmark {
             let prefix = self.layouts[0].id_prefix.as_ref()?;
             self.faulty.by_id.get(&format!("{prefix}{id}"))
         })
+    }
+
+    /// Returns the name and the main layout of a variant that has checkers, and the data of the chosen or default variant.
+    pub fn variant_with_checkers(&self) -> Option<(&str, &RowLayout)> {
+        let (_, current) = self
+            .variants
+            .iter()
+            .find(|(name, variant)| match self.chosen_variant() {
+                Some(chosen) => chosen == *name,
+                None => variant.is_default,
+            })?;
+        let (name, _) = self.variants.iter().find(|(_, other)| {
+            let has_same_rows = other.data == current.data && other.download == current.download;
+            let has_same_window = other.since == current.since && other.until == current.until;
+            other.checkers.is_some() && has_same_rows && has_same_window
+        })?;
+
+        Some((name, &self.for_variant(name)?.layouts[0]))
     }
 
     /// Returns the row layouts that the benchmark supports.

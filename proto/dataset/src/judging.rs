@@ -158,8 +158,9 @@ impl JudgingChoices {
 
 impl ProblemRule {
     /// Determines how a problem's outputs are compared. The order of precedence is: the user's `chosen` comparator, the
-    /// rules of its package, the row's checker, the benchmark's checker, and the `usual` comparator. `read_checker` adds
-    /// `testlib.h` to a source. A reward replaces a lenient usual comparator with the strict one.
+    /// rules of its package, the row's checker, the variant's checker for the problem, the benchmark's checker, and the
+    /// `usual` comparator. `read_checker` adds `testlib.h` to a source. A reward replaces a lenient usual comparator with the
+    /// strict one.
     ///
     /// # Errors
     /// Propagates errors from `read_checker`.
@@ -184,10 +185,11 @@ impl ProblemRule {
             return Ok(Self::own(problem, comparator, text.into()));
         }
 
+        let variant_checker = layout.variant_checkers.for_problem(&problem.source_id);
         if problem.task.is_stdio()
-            && let Some((comparator, text)) = &layout.checker
+            && let Some((comparator, text)) = variant_checker.or_else(|| layout.checker.clone())
         {
-            return Ok(Self::own(problem, *comparator, text.clone().into()));
+            return Ok(Self::own(problem, comparator, text.into()));
         }
 
         if unpacked.purpose == RowPurpose::Reward && usual.is_lenient() {

@@ -45,8 +45,9 @@ pub fn run(args: &ExportArgs) -> anyhow::Result<()> {
         );
     }
 
-    fs::create_dir_all(directory).with_context(|| format!("create `{}`", directory.display()))?;
     for (path, text) in files {
+        let parent = path.parent().unwrap_or(directory);
+        fs::create_dir_all(parent).with_context(|| format!("create `{}`", parent.display()))?;
         File::create_new(&path)
             .and_then(|mut file| file.write_all(text.as_bytes()))
             .with_context(|| format!("write `{}`", path.display()))?;

@@ -60,6 +60,8 @@ pub struct BenchmarkVariant {
     pub until: Option<Date>,
     /// The file that lists the examples of the statements.
     pub examples: Option<SpannedString>,
+    /// The file that lists the checkers of single problems.
+    pub checkers: Option<SpannedString>,
     /// The protocol keys that this variant overrides.
     pub(super) protocol: Option<ProtocolKeys>,
 }
@@ -145,6 +147,7 @@ struct VariantTable {
     bytes: Option<u64>,
     warning: Option<String>,
     examples: Option<SpannedString>,
+    checkers: Option<SpannedString>,
     #[serde(default, deserialize_with = "date")]
     since: Option<Date>,
     #[serde(default, deserialize_with = "date")]
@@ -174,6 +177,7 @@ impl TryFrom<VariantTable> for BenchmarkVariant {
             bytes: table.bytes,
             warning: table.warning,
             examples: table.examples,
+            checkers: table.checkers,
             since: table.since,
             until: table.until,
             protocol: table.protocol,

@@ -34,14 +34,9 @@ pub(super) fn read(
 
 /// Reads and checks the file that `key` names.
 fn read_file(key: &SpannedString, files: &mut BenchmarkFiles) -> Result<StatementExamples, ManifestError> {
-    let file = quoted(key.get_ref());
-    let text = files.named_by(key, key.get_ref())?;
-    let examples: StatementExamples = toml::from_str(&text).map_err(|error: toml::de::Error| {
-        let offset = error.span().map_or(0, |span| span.start);
-        let line = text.bytes().take(offset).filter(|byte| *byte == b'\n').count() + 1;
-        ManifestError::at(key, format!("read {file}, line {line}: {}", error.message()))
-    })?;
+    let examples: StatementExamples = files.parsed(key)?;
 
+    let file = quoted(key.get_ref());
     let is_expression = |example: &String| example.contains('(') && !example.starts_with("assert ");
     let expected = format!("expected only expressions such as `twice(2) == 4` in {file}");
     ensure(examples.values().flatten().all(is_expression), key, expected)?;

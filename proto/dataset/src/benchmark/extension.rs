@@ -19,7 +19,7 @@ pub(super) const INHERITED: Range<usize> = 0..0;
 /// The keys that describe a benchmark's published data, and not its rules.
 const DATA_KEYS: [&str; 4] = ["title", "license", "citation", "download"];
 /// The keys that a variant inherits from the variant of the same name.
-const VARIANT_KEYS: [&str; 4] = ["protocol", "examples", "since", "until"];
+const VARIANT_KEYS: [&str; 5] = ["protocol", "examples", "checkers", "since", "until"];
 /// The top-level keys that also apply to the other inherited layouts.
 const LAYOUT_KEYS: [&str; 4] = ["fields", "tests", "judging", "scores"];
 /// The lists that grow instead of being replaced.

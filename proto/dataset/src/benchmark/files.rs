@@ -7,6 +7,7 @@ use std::path::{Component, Path, PathBuf};
 
 use roundhouse_proto::Digest;
 use roundhouse_text::quote::quoted;
+use serde::de::DeserializeOwned;
 use toml::Spanned;
 
 use super::error::ManifestError;
@@ -17,7 +18,7 @@ use crate::utf16;
 /// The file that describes a benchmark.
 pub(crate) const MANIFEST: &str = "benchmark.toml";
 
-/// Directory, name and text of every built-in file.
+/// Directory, relative path and text of every built-in file.
 const BUILT_IN: &[(&str, &str, &str)] = include!(concat!(env!("OUT_DIR"), "/benchmarks.rs"));
 /// The directory with files that several built-in benchmarks use.
 const SHARED: &str = "shared";
@@ -151,6 +152,17 @@ impl BenchmarkFiles {
             None => self.text(name),
         };
         text.map_err(|error| ManifestError::at(key, format!("read {}: {error}", quoted(name))))
+    }
+
+    /// Parses the TOML file that `key` names.
+    pub(super) fn parsed<T: DeserializeOwned>(&mut self, key: &Spanned<String>) -> Result<T, ManifestError> {
+        let text = self.named_by(key, key.get_ref())?;
+        toml::from_str(&text).map_err(|error: toml::de::Error| {
+            let file = quoted(key.get_ref());
+            let offset = error.span().map_or(0, |span| span.start);
+            let line = text.bytes().take(offset).filter(|byte| *byte == b'\n').count() + 1;
+            ManifestError::at(key, format!("read {file}, line {line}: {}", error.message()))
+        })
     }
 }
 

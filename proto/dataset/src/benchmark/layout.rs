@@ -9,6 +9,7 @@ use roundhouse_proto::run::benchmark::BenchmarkRules;
 use roundhouse_proto::{Comparator, Digest, Language, Limits, TaskType, TestSeparation, Tier};
 
 pub(super) use self::build::{build_all, comparator, time_limit_ms};
+use super::checkers::VariantCheckers;
 use super::environment::PythonEnvironment;
 use super::examples::StatementExamples;
 use super::manifest::{FieldKeys, NameList};
@@ -38,6 +39,8 @@ pub struct RowLayout {
     pub comparator: Comparator,
     /// The Python checker or interactor for all problems that read stdin, with its source code.
     pub checker: Option<(Comparator, String)>,
+    /// The checkers that the variant has for single problems.
+    pub(crate) variant_checkers: VariantCheckers,
     /// The default limits of each test.
     pub limits: Limits,
     /// The most CPU time that a test between rounds gets.
@@ -216,6 +219,21 @@ impl RowLayout {
         self.mapping.suffix.is_some()
     }
 
+    /// Whether the rows bring their own checkers, which are written in C++.
+    pub fn has_row_checkers(&self) -> bool {
+        self.mapping.fields.checker.is_some()
+    }
+
+    /// Whether the variant has checkers for single problems.
+    pub fn has_variant_checkers(&self) -> bool {
+        !self.variant_checkers.is_empty()
+    }
+
+    /// Whether the variant has a checker for the problem with this id.
+    pub fn has_checker_for(&self, id: &str) -> bool {
+        self.variant_checkers.has(id)
+    }
+
     /// Returns the reporting rules for a run that judges these tiers. Scores that need other tiers are omitted.
     pub fn rules(&self, judged: &[Tier]) -> BenchmarkRules {
         let mut scores = self.scores.clone();
@@ -223,7 +241,7 @@ impl RowLayout {
         BenchmarkRules {
             scores,
             id_prefix: self.id_prefix.clone(),
-            has_checkers: self.checker.is_some() || self.mapping.fields.checker.is_some(),
+            has_checkers: self.checker.is_some() || self.has_row_checkers() || self.has_variant_checkers(),
             counts_harness_idioms: self.counts_harness_idioms,
             harness_revision: self.harness_revision,
             ..BenchmarkRules::default()
@@ -283,6 +301,7 @@ impl RowLayout {
             TaskType::Function { .. } | TaskType::Joined { .. } => vec![
                 ("comparator", self.comparator != Comparator::CodeContests),
                 ("checker", self.checker.is_some()),
+                ("checkers", self.has_variant_checkers()),
                 ("preamble", !self.preamble.is_empty()),
             ],
         };

@@ -23,7 +23,9 @@ const PAIRS: &str = "[[tests]]\nfield = 'tests'\n";
 fn directory(files: &[(&str, &[u8])]) -> TempDir {
     let directory = tempfile::tempdir().unwrap();
     for (name, bytes) in files {
-        fs::write(directory.path().join(name), bytes).unwrap();
+        let path = directory.path().join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, bytes).unwrap();
     }
     directory
 }

@@ -11,6 +11,7 @@ use toml::Spanned;
 
 use super::{RowLayout, RowMapping, TestForm, TestSource};
 use crate::base::{BaseRules, check_stop};
+use crate::benchmark::checkers::VariantCheckers;
 use crate::benchmark::environment::PythonEnvironment;
 use crate::benchmark::error::{ManifestError, ensure};
 use crate::benchmark::examples;
@@ -119,6 +120,7 @@ fn layout(
         splits,
         comparator,
         checker: checker(judging, files)?,
+        variant_checkers: VariantCheckers::read(&manifest.variants, files)?,
         limits: limits(judging)?,
         round_cpu_ms_max: judging.round_time_limit.as_ref().map(time_limit_ms).transpose()?,
         examples: examples::read(&manifest.variants, files)?,

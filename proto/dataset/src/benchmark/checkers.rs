@@ -1,0 +1,91 @@
+//! The file that gives some of a variant's problems a Python checker each.
+
+use std::collections::BTreeMap;
+
+use roundhouse_proto::checker::CHECKER_BYTES_MAX;
+use roundhouse_proto::{Comparator, Digest};
+use roundhouse_text::quote::quoted;
+use serde::Deserialize;
+
+use super::download::BenchmarkVariants;
+use super::error::{ManifestError, ensure};
+use super::files::BenchmarkFiles;
+use super::manifest::SpannedString;
+
+/// The checkers of one variant.
+#[derive(Debug, Default)]
+pub(crate) struct VariantCheckers {
+    /// The code that is put before each checker, since a worker receives a checker as one text.
+    prelude: String,
+    /// The code of each checker, by its problem's id.
+    by_id: BTreeMap<String, String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct CheckerList {
+    prelude: Option<String>,
+    /// The path of each checker, by its problem's id.
+    problems: BTreeMap<String, String>,
+}
+
+impl VariantCheckers {
+    /// Reads the files of all variants, and returns the checkers of the selected one.
+    pub(super) fn read(
+        variants: &BenchmarkVariants,
+        files: &mut BenchmarkFiles,
+    ) -> Result<Self, ManifestError> {
+        let mut selected = Self::default();
+        for (name, variant) in variants.iter() {
+            let Some(key) = &variant.checkers else { continue };
+            let checkers = Self::read_list(key, files)?;
+            if files.variant.as_deref() == Some(name) {
+                selected = checkers;
+            }
+        }
+        Ok(selected)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.by_id.is_empty()
+    }
+
+    pub(super) fn has(&self, id: &str) -> bool {
+        self.by_id.contains_key(id)
+    }
+
+    /// Returns a problem's checker, with the prelude, and the comparator that runs it.
+    pub(crate) fn for_problem(&self, id: &str) -> Option<(Comparator, String)> {
+        let code = format!("{}{}", self.prelude, self.by_id.get(id)?);
+        let program = Digest::compute(code.as_bytes());
+        Some((Comparator::Checker { program }, code))
+    }
+
+    /// Reads the list that `key` names, and the files that it lists.
+    fn read_list(key: &SpannedString, files: &mut BenchmarkFiles) -> Result<Self, ManifestError> {
+        let list: CheckerList = files.parsed(key)?;
+        let prelude = match &list.prelude {
+            Some(path) => python_file(key, path, files)?,
+            None => String::new(),
+        };
+
+        let mut by_id = BTreeMap::new();
+        for (id, path) in list.problems {
+            let code = python_file(key, &path, files)?;
+            let reason = format!("{} and the prelude are larger than 1 MiB", quoted(&path));
+            ensure(prelude.len() + code.len() <= CHECKER_BYTES_MAX, key, reason)?;
+            by_id.insert(id, code);
+        }
+        Ok(Self { prelude, by_id })
+    }
+}
+
+/// Reads a Python file, and ends it with a newline. An empty checker would accept every output.
+fn python_file(key: &SpannedString, path: &str, files: &mut BenchmarkFiles) -> Result<String, ManifestError> {
+    let code = files.named_by(key, path)?;
+
+    let is_python = path.ends_with(".py") && !code.trim().is_empty();
+    let reason = format!("expected a Python file that is not empty, found {}", quoted(path));
+    ensure(is_python, key, reason)?;
+    Ok(format!("{}\n", code.trim_end()))
+}
