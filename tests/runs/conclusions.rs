@@ -74,7 +74,7 @@ fn run_dir(place: &TestDir, part: &str) -> String {
     format!("{EXPERIMENT}/{name}")
 }
 
-fn viewed(place: &TestDir, addresses: &[String]) -> Vec<String> {
+pub(super) fn viewed(place: &TestDir, addresses: &[String]) -> Vec<String> {
     let mut view = place.command(&coordinator());
     view.args(["view", "-q", "--listen", "127.0.0.1:0"])
         .stdout(Stdio::piped());

@@ -6,6 +6,7 @@ mod earlier;
 mod infilling;
 mod own_files;
 mod servers;
+mod several_answers;
 mod small_runs;
 mod variant_files;
 mod wordings;

@@ -43,6 +43,8 @@ pub struct CoordinatorAbilities {
     pub allows_long_reasoning: bool,
     /// Whether the coordinator accepts the parts of a run's problems, and the flag of a departure.
     pub accepts_problem_parts: bool,
+    /// Whether the coordinator accepts the name of the variant that has checkers for a run's problems.
+    pub accepts_variant_with_checkers: bool,
 }
 
 /// Returns the user's name from the environment.
@@ -73,6 +75,7 @@ impl CoordinatorConnection {
                 drives_comparisons: reply.drives_comparisons,
                 allows_long_reasoning: reply.allows_long_reasoning,
                 accepts_problem_parts: reply.accepts_problem_parts,
+                accepts_variant_with_checkers: reply.accepts_variant_with_checkers,
             },
             Err(ClientError::Unknown { .. }) => CoordinatorAbilities::default(),
             Err(error) => return Err(error),

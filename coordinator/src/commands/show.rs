@@ -68,6 +68,9 @@ struct ProblemDetails {
     /// The fault that the benchmark lists for this problem.
     #[serde(skip_serializing_if = "Option::is_none")]
     known_fault: Option<KnownFault>,
+    /// The sentence with which the statement allows several answers, if the program got a wrong answer without a checker.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    free_choice: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     crash: Option<CrashDetails>,
     #[serde(skip_serializing_if = "roundhouse_proto::is_default")]
@@ -238,6 +241,7 @@ impl ProblemDetails {
             command: files.command,
             evaluation: files.evaluation,
             known_fault: summary.and_then(|run| run.fault_of(row?)),
+            free_choice: files.free_choice,
             workers: row.map(|row| row.workers.clone()).unwrap_or_default(),
             row: row.cloned(),
         })
@@ -286,6 +290,8 @@ impl ProblemDetails {
         };
         if let Some(fault) = &self.known_fault {
             page += &section("faulty problem", &[EN.known_fault(fault)]);
+        } else if let Some(sentence) = &self.free_choice {
+            page += &section("several answers", &[EN.failures.free_choice(sentence)]);
         }
 
         let groups = self.evaluation.iter().flat_map(|evaluation| &evaluation.groups);

@@ -24,6 +24,7 @@ use super::verbosity::{self, RunOutput};
 use super::warnings::{self, EarlyWarning};
 use super::{ConcurrencyMode, ProgressCounts, ProgressDisplay as Bars, RunConsole};
 use roundhouse_results::analysis::figures::RunStatistics;
+use roundhouse_results::model::failures::SeveralAnswers;
 use roundhouse_results::model::subject::RunLabel;
 use roundhouse_results::sentences::Texts;
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
@@ -322,11 +323,11 @@ impl<W: Write> RunPrinter<W> {
         self.console.saved(run_dir, copy, self.spec.files);
         self.console.close(state);
 
-        self.closing_notes(times, figures);
+        self.closing_notes(times, figures, run_dir);
     }
 
     /// Prints the notes and warnings that follow a run's output, on stderr.
-    fn closing_notes(&mut self, times: &RunTimes, figures: &RunStatistics) {
+    fn closing_notes(&mut self, times: &RunTimes, figures: &RunStatistics, run_dir: &str) {
         if figures.open == 0 {
             explain(
                 "evaluation time",
@@ -347,6 +348,13 @@ impl<W: Write> RunPrinter<W> {
         let words = &Texts::for_language(self.spec.lang).failures;
         if !figures.failures.causes.is_empty() && verbosity::prints_whole_runs() {
             note!("{} {}", words.heading, words.causes(&figures.failures).join("; "));
+        }
+        if let Some(found) = SeveralAnswers::find(&self.spec.data_set, figures, run_dir, self.spec.lang)
+            && verbosity::prints_whole_runs()
+        {
+            for line in words.several_answers(&found) {
+                note!("{line}");
+            }
         }
         warnings::print_closing(&self.spec, figures, self.early_warning);
     }

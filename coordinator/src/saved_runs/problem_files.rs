@@ -1,11 +1,13 @@
 //! Reads the files of a problem in a run directory, for `show` and the pages.
 
 use anyhow::Context;
-use roundhouse_proto::Language;
+use roundhouse_dataset::quarantine::reason::free_choice_in;
+use roundhouse_proto::checker::CheckerFile;
 use roundhouse_proto::shell::shell_path;
+use roundhouse_proto::{Language, Verdict};
 use serde_json::Value;
 
-use roundhouse_results::files::evaluation::{EVALUATION_FILE, FAILED_TEST_FILE};
+use roundhouse_results::files::evaluation::{EVALUATION_FILE, EvaluationView, FAILED_TEST_FILE};
 use roundhouse_results::files::run_dir::ProblemReader;
 use roundhouse_results::files::session::{CRASH_LOG_FILE, CRASH_TESTS_FILE, STATEMENT_FILE, TRANSCRIPT_FILE};
 use roundhouse_results::output::pages::problem::{ProblemFiles, RoundFiles};
@@ -28,8 +30,16 @@ pub(crate) fn read(run: &ProblemReader, problem: &str) -> anyhow::Result<Problem
     let has_input = failed_test.as_ref().is_some_and(|test| test["input"].is_string());
     let rounds = read_rounds(run, problem)?;
 
+    let statement = text(STATEMENT_FILE)?.unwrap_or_default();
+    let free_choice = if is_wrong_without_checker(evaluation.as_ref(), failed_test.as_ref()) {
+        free_choice_in(&statement).map(str::to_owned)
+    } else {
+        None
+    };
+
     Ok(ProblemFiles {
-        statement: text(STATEMENT_FILE)?.unwrap_or_default(),
+        statement,
+        free_choice,
         program: judged,
         language,
         evaluation,
@@ -40,6 +50,14 @@ pub(crate) fn read(run: &ProblemReader, problem: &str) -> anyhow::Result<Problem
         crash_log: text(CRASH_LOG_FILE)?.unwrap_or_default(),
         crash_tests: text(CRASH_TESTS_FILE)?.unwrap_or_default(),
     })
+}
+
+/// Whether a built-in comparator has found a wrong answer. The failed test names a checker by its file, and a contest
+/// package has no such test.
+fn is_wrong_without_checker(evaluation: Option<&EvaluationView>, failed_test: Option<&Value>) -> bool {
+    let is_wrong = evaluation.is_some_and(|view| view.verdict == Verdict::WrongAnswer.to_string());
+    let rule = failed_test.and_then(|test| test["comparator"].as_str());
+    is_wrong && rule.is_some_and(|rule| CheckerFile::parse(rule).is_none())
 }
 
 /// Reads the files of each round, up to the first round that has no report.

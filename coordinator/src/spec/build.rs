@@ -1,5 +1,6 @@
 //! Builds a run's specification. Large parts of the problems become blobs, and the rest goes in the [`RunSpec`].
 
+mod faults;
 mod problems;
 mod prompts;
 mod sharing;
@@ -21,8 +22,8 @@ use roundhouse_proto::run::benchmark::{
 };
 use roundhouse_proto::run::category::ProblemCategory;
 use roundhouse_proto::{
-    AssemblyRules, CaseRules, CompletionPrompt, Digest, EvaluationSettings, GivenProgram, KnownFault,
-    Language, Limits, ProblemSpec, PromptSet, Quarantine, RunId, SessionSettings, TimeRule,
+    AssemblyRules, CaseRules, CompletionPrompt, Digest, EvaluationSettings, GivenProgram, Language, Limits,
+    ProblemSpec, PromptSet, Quarantine, RunId, SessionSettings, TimeRule,
 };
 use roundhouse_results::files::recording::playback::LoadedRecording;
 use roundhouse_results::model::provenance::REFERENCE_MODEL;
@@ -257,27 +258,6 @@ impl<'a> RunDraft<'a> {
             self.problems.len(),
             self.samples(),
         ))
-    }
-
-    /// Returns the selected problems that the benchmark lists as faulty. A checker of a problem's own may have mended it.
-    fn faulty(&self) -> BTreeMap<String, KnownFault> {
-        let Some(benchmark) = self.source.named else {
-            return BTreeMap::new();
-        };
-        let name = self.source.benchmark.name.as_deref();
-        let variant = name
-            .and_then(|name| name.rsplit_once(':'))
-            .map(|(_, variant)| variant);
-
-        let mut faulty = BTreeMap::new();
-        for (problem, _) in &self.stored {
-            if problem.comparator.is_none()
-                && let Some(fault) = benchmark.fault_of(variant, &problem.source_id)
-            {
-                faulty.insert(problem.source_id.clone(), fault.clone());
-            }
-        }
-        faulty
     }
 
     /// Returns the problems that lack the hidden tests that their benchmark should have, if at least half do. Published
@@ -562,6 +542,7 @@ impl<'a> RunDraft<'a> {
             rules_of_variant: named.rules_of_variant.clone(),
             window: roundhouse_dataset::window(self.loaded, &self.selection),
             faulty: self.faulty(),
+            variant_with_checkers: self.variant_with_checkers(),
             part: self.part(),
             left_out: match info.layout.packages {
                 Some(_) => Vec::new(),

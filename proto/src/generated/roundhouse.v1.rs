@@ -2565,6 +2565,9 @@ pub struct ResolveRunReply {
     /// Whether the coordinator accepts the `parts` of a run's problems, and the `flag` of a departure.
     #[prost(bool, tag = "40")]
     pub accepts_problem_parts: bool,
+    /// Whether the coordinator accepts the `variant_with_checkers` of a run's benchmark.
+    #[prost(bool, tag = "41")]
+    pub accepts_variant_with_checkers: bool,
     /// The tokens that deleted runs have taken from the run's shared budget.
     #[prost(uint64, tag = "31")]
     pub deleted_tokens: u64,

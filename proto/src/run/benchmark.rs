@@ -78,6 +78,9 @@ pub struct BenchmarkRules {
     /// The run's problems that the benchmark lists as faulty, by id.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub faulty: BTreeMap<String, KnownFault>,
+    /// Set if another variant has checkers for problems that have none in this run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub variant_with_checkers: Option<VariantWithCheckers>,
     /// Set if `--limit` or `--subset` left out some problems.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub part: Option<PartOfProblems>,
@@ -99,6 +102,15 @@ impl BenchmarkRules {
 /// Whether a score rests on public tests, if `only_public` of its `total` problems or samples have no others.
 pub fn rests_on_public_tests(only_public: usize, total: usize) -> bool {
     2 * only_public >= total
+}
+
+/// A variant that has a run's problems, and checkers for some of them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VariantWithCheckers {
+    /// The value of `--benchmark` that selects it.
+    pub name: String,
+    /// The ids of the run's problems that would get a checker.
+    pub problems: BTreeSet<String>,
 }
 
 /// A field that seems to hold tests, and that a benchmark does not read. Its texts are untrusted.

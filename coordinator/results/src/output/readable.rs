@@ -9,6 +9,7 @@ use roundhouse_text::number::{self, PassStatus, accuracy, seconds, thousands};
 
 use crate::files::summary::{SummaryError, SummaryFile};
 use crate::model::caveat::{Caveat, CaveatKind};
+use crate::model::failures::SeveralAnswers;
 use crate::model::scores::JudgeableCounts;
 use crate::model::subject::RunSubject;
 use crate::model::summary::{ProblemResult, SampleOutcome, SummaryDocument};
@@ -234,6 +235,11 @@ impl ReportText {
         }
         for line in texts.about_problems(&summary.rules()) {
             self.line(&format!("  - {line}"));
+        }
+        if let Some(found) = SeveralAnswers::from_summary(summary, summary.lang) {
+            for line in texts.failures.several_answers(&found) {
+                self.line(&format!("  - {line}"));
+            }
         }
 
         for line in texts.packages.categories(&summary.by_category) {

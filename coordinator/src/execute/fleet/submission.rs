@@ -77,6 +77,13 @@ pub(crate) async fn upload_and_submit(
             drop_optional_fields(spec);
         }
 
+        // A coordinator up to 0.8 would refuse this field, which only adds a hint to the reports.
+        if !client.abilities().await?.accepts_variant_with_checkers
+            && let Some(rules) = &mut spec.data_set.benchmark
+        {
+            rules.variant_with_checkers = None;
+        }
+
         let text = serde_json::to_vec(spec).context("encode the run")?;
         let digest = blobs.put(&text).context("store the settings of the run")?;
         let request = v1::SubmitRequest {

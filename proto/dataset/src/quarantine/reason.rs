@@ -23,11 +23,17 @@ const INTERACTIVE: &str = "interactive problem|interactive task|problem is inter
 const DECLARED_INTERACTIVE: &str = "this is an interactive problem|this is an interactive task|this is interactive problem|\
     this problem is interactive|this task is interactive|the problem is interactive";
 
-/// Phrases in a statement that suggest that more than one output is correct.
-const SEVERAL: &str = "print any|output any|find any|report any|return any|display any|any of them|\
+/// Phrases in a statement that leave the choice of the output to the program.
+const FREE_CHOICE: &str = "print any|output any|find any|report any|return any|display any|any of them|\
     any one of them|any such|any valid|any correct|any suitable|any appropriate|any optimal|any possible answer|\
     any possible solution|any answer|any solution|any order|arbitrary order|print an arbitrary|\
-    output an arbitrary|print one of|output one of|if there are multiple|if there are several|\
+    output an arbitrary";
+
+/// Words that show that a sentence is about the output.
+const OUTPUT_VERBS: &str = "print|output|find|report|return|display";
+
+/// Other phrases that suggest that more than one output is correct. Many of their sentences go on to break the tie.
+const SEVERAL: &str = "print one of|output one of|if there are multiple|if there are several|\
     if there are many|if there is more than one|multiple answers|multiple solutions|multiple optimal|\
     multiple possible|multiple correct|multiple ways|several answers|several solutions|several optimal|\
     several possible|several correct|several suitable|several ways|many answers|many solutions|many possible|\
@@ -110,7 +116,7 @@ pub fn reason_of(statement: &str, tests: &TestSet, failing: &[FailingProgram<'_>
     }
 
     let findings = ProblemFindings {
-        several: find(SEVERAL, &statement),
+        several: find(FREE_CHOICE, &statement).or_else(|| find(SEVERAL, &statement)),
         contradiction: contradiction(tests),
         others_agree: agree_on_another_output(failing),
     };
@@ -132,6 +138,20 @@ pub fn reason_of(statement: &str, tests: &TestSet, failing: &[FailingProgram<'_>
 /// Whether a statement explicitly says that the problem is interactive.
 pub fn is_interactive(statement: &str) -> bool {
     statement.contains("nteractive") && find(DECLARED_INTERACTIVE, &normalized(statement)).is_some()
+}
+
+/// Returns the first sentence of a statement that leaves the choice of the output to the program.
+pub fn free_choice_in(statement: &str) -> Option<&str> {
+    let mut sentences = statement.lines().flat_map(|line| line.split_inclusive(". "));
+    let found = sentences.find(|sentence| {
+        // Only whole words count, so that `print anything` and `many such` do not.
+        let letters = sentence.replace(|c: char| !c.is_alphabetic(), " ");
+        let words = format!(" {} ", normalized(&letters));
+        let mut phrases = FREE_CHOICE.split('|');
+
+        phrases.any(|phrase| words.contains(&format!(" {phrase} "))) && find(OUTPUT_VERBS, &words).is_some()
+    });
+    found.map(str::trim)
 }
 
 /// Returns the first of the `|`-separated `phrases` that occurs in `text`.
@@ -424,6 +444,24 @@ mod tests {
         };
         assert_eq!(one("print any", "", &cut, "1").kind, SeveralRightAnswers);
         assert_eq!(one("print it", "", &cut, "1").kind, Unknown);
+    }
+
+    #[test]
+    fn free_choice_is_quoted_only_if_it_concerns_the_output() {
+        let statement = "Find a divisor.\nIt exists. If there are several, print ANY of them. Be quick.";
+        assert_eq!(
+            free_choice_in(statement),
+            Some("If there are several, print ANY of them.")
+        );
+
+        for statement in [
+            "A permutation has its integers in arbitrary order. Print their sum.",
+            "If there are several such words, print the shortest.",
+            "If no word fits, do not print anything.",
+            "Print how many such words there are.",
+        ] {
+            assert_eq!(free_choice_in(statement), None, "{statement}");
+        }
     }
 
     #[test]

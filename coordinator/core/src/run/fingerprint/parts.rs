@@ -256,6 +256,7 @@ impl RunFingerprints {
             id_prefix: _,
             counts_harness_idioms: _,
             faulty: _,
+            variant_with_checkers: _,
             packages: _,
         } = &*data_set.rules();
         let LocalEnvironment {

@@ -13,6 +13,7 @@ use super::plots::curves::{CurveAxis, curves};
 use super::plots::{Plot, retry};
 use super::{PageError, duration, render, to_value};
 use crate::analysis::categories::{by_month, difficulties, tags};
+use crate::model::failures::SeveralAnswers;
 use crate::model::provenance::Provenance;
 use crate::model::run_data::{RunData, SampleTableRow};
 use crate::model::subject::RunSubject;
@@ -99,6 +100,11 @@ fn totals(lang: ReportLanguage, summary: &SummaryDocument) -> Result<String, Pag
         .flat_map(|finding| finding.report_lines(lang))
         .collect();
 
+    let mut about_problems = texts.about_problems(&rules);
+    if let Some(found) = SeveralAnswers::from_summary(summary, lang) {
+        about_problems.extend(texts.failures.several_answers(&found));
+    }
+
     let values = context! {
         s => to_value(summary),
         range => to_value(&summary.score_range()),
@@ -108,7 +114,7 @@ fn totals(lang: ReportLanguage, summary: &SummaryDocument) -> Result<String, Pag
         copies => texts.copies.lines(summary),
         retry => texts.retry.lines(summary),
         no_score => if summary.stage.is_some() { texts.later_stage } else { texts.unjudged },
-        about_problems => texts.about_problems(&rules),
+        about_problems,
         departures => to_value(&summary.departures.as_ref().map(|all| texts.departures(all))),
         failures => to_value(&(texts.failures.heading, texts.failures.causes(&summary.failures))),
         pass_at => to_value(&pass_at),

@@ -29,6 +29,8 @@ const FRAME_START: &str = "main.py\", line ";
 pub struct ProblemFiles {
     /// The contents of problem_statement.txt.
     pub statement: String,
+    /// The sentence with which the statement allows several answers, if the program got a wrong answer without a checker.
+    pub free_choice: Option<String>,
     /// The program that was judged.
     pub program: String,
     /// The language of the programs, if the extension of their files is known.
@@ -108,6 +110,7 @@ pub fn page(
         verdict => name.as_str(),
         row => to_value(row),
         known_fault => run.fault_of(row).map(|fault| texts.known_fault(&fault)),
+        free_choice => files.free_choice.as_deref().map(|sentence| texts.failures.free_choice(sentence)),
         samples,
         before => previous.map(url),
         after => next.map(url),

@@ -98,6 +98,7 @@ fn hostile_files() -> ProblemFiles {
         tests: HOSTILE.to_owned(),
     };
     ProblemFiles {
+        free_choice: None,
         statement: HOSTILE.to_owned(),
         program: HOSTILE.to_owned(),
         language: Some(roundhouse_proto::Language::Python3),

@@ -108,6 +108,7 @@ pub(super) async fn resolve(
             drives_comparisons: true,
             allows_long_reasoning: core.allows_long_reasoning(),
             accepts_problem_parts: true,
+            accepts_variant_with_checkers: true,
             ..Default::default()
         };
         (reply, view, core.loaded_sample_count())

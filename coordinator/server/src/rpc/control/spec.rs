@@ -244,6 +244,11 @@ fn check_benchmark(rules: &BenchmarkRules) -> Result<(), WireError> {
         check_text(&fault.reason)?;
         check_text(&fault.source)?;
     }
+    if let Some(variant) = &rules.variant_with_checkers {
+        let field = "data_set.benchmark.variant_with_checkers";
+        entries(field, variant.problems.len(), PROBLEMS_MAX)?;
+        check_text(&variant.name)?;
+    }
 
     entries("data_set.benchmark.scores", rules.scores.len(), SCORES_MAX)?;
     for label in rules.scores.keys().chain(&rules.id_prefix) {
