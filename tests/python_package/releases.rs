@@ -49,6 +49,12 @@ fn tests_of_be094f8_pass() {
 }
 
 #[test]
+#[ignore = "slow tier"]
+fn tests_of_b162ef9_pass() {
+    assert_only_listed_tests_fail("b162ef9");
+}
+
+#[test]
 fn only_tests_with_the_same_text_and_context_are_disabled() {
     let old = [
         "N = 1",

@@ -6,6 +6,7 @@
 mod comparisons;
 mod fleets;
 mod reuse;
+mod stopped_runs;
 mod unpacked;
 
 use std::collections::BTreeSet;
@@ -58,6 +59,9 @@ archives! {
     opens_be094f8: "cached 1/2 1/2 1/2 +2, caveats 1/2 +0, \
         fleet 0/2 0/2 0/2 0/2 0/2 0/3 0/3 0/3 0/3 0/3 1/2 1/2 1/2 1/2 1/2 1/2 1/2 1/2 1/2 1/2 \
         2/3 2/4 3/6 3/6 3/6 3/6 3/6 +35, large 25/50 +0, paper 1/2 1/2 1/2 2/4 +2, recording.jsonl 1/2 +0", [];
+    opens_b162ef9: "answers 2/2 2/2 2/2 2/2 +2, broken 3/4 +2, \
+        fleet 0/3 cancelled (its method was edited) 2/3 2/3 2/3 3/4 4/5 +11, large 25/50 +0, long 3/4 +3, \
+        paper 0/16 7/8 +0, recording.jsonl 3/4 +0, worded 2/3 +2, worded-recording.jsonl 2/3 +0", [];
 }
 
 fn file_of(test: &str) -> String {
@@ -95,6 +99,12 @@ fn check(file: &str, outcomes: &str, flags: &[(&str, &str)]) {
             .find(|(own, _)| own == part)
             .map_or("", |(_, flags)| flags);
         let scores = match part.as_str() {
+            _ if archive.path(stopped_runs::BENCHMARK).exists() => {
+                let Some(scores) = stopped_runs::finish(&archive, part) else {
+                    continue;
+                };
+                scores
+            }
             "answers" => use_answer_cache(&archive, flags),
             "against" => finish_comparison_with_sampling(&archive),
             "experiments" => finish_experiment(&archive, flags),

@@ -63,8 +63,8 @@ pub fn undisturbed() -> Vec<RunOutcome> {
     run_outcome(&dir)
 }
 
-/// Lists a run's model calls. Each entry has the problem, the role (analyst, coder or tester), the round and the retry
-/// number.
+/// Lists a run's model calls. Each entry has the problem, the role (analyst, coder or tester), the round, the retry
+/// number and the token limit. A cut-off call and its repetition differ only in that limit.
 pub fn calls(run_dir: &Path) -> Vec<String> {
     let mut calls = Vec::new();
     for problem in crate::entries(run_dir) {
@@ -75,8 +75,8 @@ pub fn calls(run_dir: &Path) -> Vec<String> {
         for line in transcript.lines() {
             let call: Value = serde_json::from_str(line).expect("a line of JSON");
             calls.push(format!(
-                "{problem} {} {} {}",
-                call["speaker"], call["round"], call["ask"]
+                "{problem} {} {} {} {}",
+                call["speaker"], call["round"], call["ask"], call["parameters"]["max_tokens"]
             ));
         }
     }

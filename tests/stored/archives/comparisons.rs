@@ -2,7 +2,7 @@
 //! and its stopped ones must cost nothing.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::host::SYSTEM_PYTHON;
@@ -32,13 +32,13 @@ pub(super) fn finish(archive: &UnpackedArchive, part: &str) -> String {
         "fleet" => finish_fleet(archive),
         "paper" => {
             finish_local_runs(archive, part);
-            let _model = ArchivedModel::start(archive, SERVER, LOCAL_PORT);
+            let _model = ArchivedModel::start(archive, &[SERVER, "mock"], LOCAL_PORT);
             let command = format!("{run} --method mine/method.py:solve {TWO_TRIES}");
             switch_versions(archive, &command, "mine");
         }
         "cached" => {
             finish_local_runs(archive, part);
-            let _model = ArchivedModel::start(archive, SERVER, LOCAL_PORT);
+            let _model = ArchivedModel::start(archive, &[SERVER, "mock"], LOCAL_PORT);
             assert_cache_is_noticed(archive, &run);
         }
         _ => return finish_local_runs(archive, part),
@@ -70,7 +70,7 @@ fn switch_versions(archive: &UnpackedArchive, command: &str, dir: &str) {
 
 fn assert_cache_is_noticed(archive: &UnpackedArchive, run: &str) {
     for run_dir in runs_below(&archive.path("cached")) {
-        move_paths(archive, &run_dir.join(".state/method-files.json"));
+        archive.move_paths(STORED_DIR, &run_dir.join(".state/method-files.json"));
     }
     archive.coordinator(&format!(
         "{run} --limit 2 --method caching/method.py:solve --name third"
@@ -79,13 +79,6 @@ fn assert_cache_is_noticed(archive: &UnpackedArchive, run: &str) {
     let run_dir = runs_below(&archive.path("cached/third")).remove(0);
     let faults = &json(&run_dir.join("summary.json"))["summary"]["method_faults"];
     assert_eq!(faults["earlier_files"], json!(["caching/replies/*"]));
-}
-
-/// Points the absolute paths in a file at the archive's new place.
-fn move_paths(archive: &UnpackedArchive, file: &Path) {
-    let text = fs::read_to_string(file).unwrap();
-    let place = archive.place.path().to_str().unwrap();
-    fs::write(file, text.replace(STORED_DIR, place)).unwrap();
 }
 
 fn finish_fleet(archive: &UnpackedArchive) {
@@ -153,7 +146,7 @@ fn start_fleet(archive: &UnpackedArchive) -> Fleet {
     let evaluation = format!("{} --python {SYSTEM_PYTHON}", flags_of("eval"));
     fleet.join_at(&url, &Vec::from_iter(evaluation.split(' ')), &[]);
 
-    move_paths(archive, &archive.path("fleet/wgen/traced-files.json"));
+    archive.move_paths(STORED_DIR, &archive.path("fleet/wgen/traced-files.json"));
     let method = format!("--method mine={dir}/mine/method.py:solve --allow-method-args");
     let generation = format!("{} {method} --model mock", flags_of("gen"));
     let path = format!("{}:/usr/bin:/bin", archive.path("bin").display());

@@ -27,7 +27,7 @@ const COMPARISON: &str = "--limit 4 --method-arg rounds=3 --against-sampling --b
 /// Finishes a part of the archive, and returns the scores of its runs.
 pub(super) fn finish(archive: &UnpackedArchive, part: &str) -> String {
     let port = if part == "fleet" { FLEET_PORT } else { LOCAL_PORT };
-    let _model = ArchivedModel::start(archive, "server.py", port);
+    let _model = ArchivedModel::start(archive, &["server.py", "mock"], port);
     let run = format!("run {SUMS} --base-url http://127.0.0.1:{port}/v1 --output-dir {part}");
 
     match part {
@@ -233,14 +233,15 @@ fn assert_crash_is_shown(archive: &UnpackedArchive, dir: &str) {
 pub(super) struct ArchivedModel(Child);
 
 impl ArchivedModel {
-    pub(super) fn start(archive: &UnpackedArchive, script: &str, port: u16) -> Self {
+    /// `command` is the server's script, with the arguments that come before the port.
+    pub(super) fn start(archive: &UnpackedArchive, command: &[&str], port: u16) -> Self {
         let address = (Ipv4Addr::LOCALHOST, port);
         wait_until(&format!("port {port} is free"), || {
             TcpListener::bind(address).is_ok()
         });
 
         let mut python = archive.place.command(SYSTEM_PYTHON.as_ref());
-        python.args([script, "mock", &port.to_string()]);
+        python.args(command).arg(port.to_string());
         python.env("SUMS_CALLS", archive.path("calls.jsonl"));
         let model = Self(python.spawn().unwrap());
 

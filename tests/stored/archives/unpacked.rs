@@ -57,6 +57,13 @@ impl UnpackedArchive {
         self.place.path().join(name)
     }
 
+    /// Points the absolute paths in a file at the archive's new place. The archive was made in `stored_dir`.
+    pub(super) fn move_paths(&self, stored_dir: &str, file: &Path) {
+        let text = fs::read_to_string(file).unwrap();
+        let place = self.place.path().to_str().unwrap();
+        fs::write(file, text.replace(stored_dir, place)).unwrap();
+    }
+
     /// Runs the coordinator with the words of `line`, and with the system's Python.
     pub(super) fn try_coordinator(&self, line: &str) -> ProcessOutput {
         let mut command = self.place.command(&coordinator());
