@@ -1,4 +1,5 @@
-//! The table of finish reasons. They come from the sources of vLLM, SGLang and LiteLLM, which lists those of the vendors.
+//! The table of finish reasons. They come from DeepSeek's API reference, and from the sources of vLLM, SGLang and
+//! LiteLLM, which lists those of the vendors.
 
 use serde_json::Value;
 
@@ -31,7 +32,7 @@ const REASONS: &[(AnswerEnding, &[&str])] = &[
     (AnswerEnding::CutOff, &["repetition", "model_context_window_exceeded", "pause_turn", "compaction", "continuation"]),
     (AnswerEnding::Filtered, &["content_filter", "content_filtered", "refusal", "sensitive", "guardrail_intervened", "error_toxic"]),
     (AnswerEnding::Filtered, &["safety", "recitation", "prohibited_content", "blocklist", "spii", "language", "escalation"]),
-    (AnswerEnding::ProviderFailure, &["error", "abort", "network_error", "insufficient_system_resource", "timeout"]),
+    (AnswerEnding::ProviderFailure, &["error", "abort", "aborted", "network_error", "insufficient_system_resource", "timeout"]),
 ];
 
 impl AnswerEnding {
@@ -75,6 +76,7 @@ mod tests {
     use roundhouse_proto::FinishReason::{self, ContentFilter, Length, Stop};
     use serde_json::{Value, json};
 
+    use super::AnswerEnding;
     use crate::llm::remote::answer::AnswerBuilder;
     use crate::llm::remote::{DeliveryMode, format};
 
@@ -92,6 +94,7 @@ mod tests {
     fn reason_means_the_same_in_every_api_and_behind_proxies() {
         for (reason, expected) in [
             ("network_error", None),
+            ("aborted", None),
             ("repetition", Some(Length)),
             ("model_context_window_exceeded", Some(Length)),
             ("sensitive", Some(ContentFilter)),
@@ -122,6 +125,20 @@ mod tests {
                     "{last}"
                 );
             }
+        }
+    }
+
+    #[test]
+    fn every_reason_of_deepseek_is_known() {
+        for (reason, ending) in [
+            ("stop", AnswerEnding::Complete),
+            ("length", AnswerEnding::TokenLimit),
+            ("content_filter", AnswerEnding::Filtered),
+            ("tool_calls", AnswerEnding::ToolCall),
+            ("insufficient_system_resource", AnswerEnding::ProviderFailure),
+            ("aborted", AnswerEnding::ProviderFailure),
+        ] {
+            assert_eq!(AnswerEnding::from_reason(reason), Some(ending), "{reason}");
         }
     }
 
