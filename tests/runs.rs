@@ -24,6 +24,7 @@ mod judging;
 mod languages;
 mod large_data;
 mod methods;
+mod missing_keys;
 mod naming;
 mod overlapping;
 mod placebos;

@@ -7,6 +7,7 @@ pub mod backlog;
 pub mod count;
 pub mod crashes;
 pub mod exit_code;
+pub mod key_hints;
 pub mod messages;
 pub mod progress;
 pub mod prompt;

@@ -5,7 +5,7 @@ use roundhouse_tests::model_server::ModelServer;
 use roundhouse_tests::model_server::sessions::Sessions;
 use roundhouse_tests::model_server::{Request, ScriptedResponse};
 use roundhouse_tests::run_outcome::run_outcome;
-use roundhouse_tests::{json, wait_until};
+use roundhouse_tests::{assert_has, json, wait_until};
 
 use super::{KEY, assert_code, run_dir, text_of, write_sums};
 
@@ -89,6 +89,43 @@ fn run_pauses_until_worker_with_valid_key_joins() {
     let finished = fleet.client(&flags);
     assert_code(&finished, 0);
     assert_eq!(run_outcome(&run_dir(&fleet)).len(), 4);
+}
+
+#[test]
+fn hints_name_the_variable_that_a_worker_reads() {
+    let mut fleet = Fleet::start();
+    let (problems, sessions) = sums(&fleet, 1);
+    let server = ModelServer::start(with_key(sessions));
+    let replica = format!("deepseek/1={}", server.url());
+    let generation = ["--role", "gen", "--slots", "1", "--endpoint", &replica];
+    let keyless = fleet.join(&generation, &[]);
+    fleet.join(&["--role", "eval", "--slots", "1"], &[]);
+
+    let paused = fleet.client(&["submit", "--problems", &problems, "--model", "m", "--wait"]);
+    assert_code(&paused, 3);
+    assert_has(&paused.stderr, "give it a working key in `DEEPSEEK_API_KEY`");
+    let hint =
+        "hint: restart this worker with a key in `DEEPSEEK_API_KEY`, or with `--api-key-file deepseek=FILE`";
+    wait_until("the worker prints its hint", || {
+        fleet.worker_output(keyless).contains(hint)
+    });
+
+    fleet.join(&generation, &[("DEEPSEEK_API_KEY", KEY.1)]);
+    wait_until("the run is complete", || fleet.runs()[0]["state"] == "complete");
+}
+
+#[test]
+fn worker_for_messages_asks_for_the_key_of_anthropic() {
+    let mut fleet = Fleet::start();
+    let worker = fleet.join(&["--role", "gen", "--api", "messages"], &[]);
+
+    wait_until("the worker has joined", || {
+        fleet.worker_output(worker).contains("joined")
+    });
+    assert_has(
+        &fleet.worker_output(worker),
+        "hint: set `ANTHROPIC_API_KEY`, or `OPENAI_BASE_URL`",
+    );
 }
 
 #[test]

@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use roundhouse_proto::link::endpoint_of;
 use roundhouse_proto::link::{JobGrant, JobResult, WorkerMsg};
 use roundhouse_proto::method_files::EditedFile;
 use roundhouse_proto::wire::{EVENTS_MAX, WIRE_INLINE_MAX};
@@ -22,6 +23,7 @@ use roundhouse_proto::{
     Digest, EvaluationReport, ExternalMethod, Failure, FailureClass, GenerateWork, JobId, LeaseId, Payload,
     ProblemParts, PromptSet, Recording, ReferenceMaterial, SessionEvent, TestSet, Work,
 };
+use roundhouse_runtime::endpoint::key_variable;
 use roundhouse_runtime::log::Message;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -47,6 +49,7 @@ use crate::generate::{
     run_session,
 };
 use crate::link::blob_client::BlobClient;
+use crate::link::notices::StderrSharing;
 use crate::link::{JobReturn, Link, VoidLease};
 use crate::llm::SessionInterruption;
 use crate::llm::models::ModelClients;
@@ -74,6 +77,7 @@ pub(crate) struct JobResources {
     pub(crate) method_host: Arc<MethodHost>,
     /// Whether runs may pass arguments to them.
     pub(crate) allows_method_arguments: bool,
+    pub(crate) console: StderrSharing,
 }
 
 /// Why a job ends without a result.
@@ -448,18 +452,35 @@ impl JobResources {
 
         self.link.disable_endpoint(model.name(), reason).await;
         let is_first = model.disable(reason);
-        if is_first {
-            let name = model.name();
-            print_message(Message::warning(format!(
-                "endpoint `{name}` refuses the key and is not used any more: {reason}"
-            )));
+        if !is_first {
+            return;
         }
+
+        let name = model.name();
+        let mut warning = Message::warning(format!(
+            "endpoint `{name}` refuses the key and is not used any more: {reason}"
+        ));
+        // A run that has started this worker prints its own hint.
+        if !model.has_key() && self.console == StderrSharing::Own {
+            warning = warning.hint(missing_key_hint(name));
+        }
+        print_message(warning);
     }
 
     /// Returns the built-in prompts with the run's overrides applied.
     async fn run_prompts(&self, set: Digest) -> Result<PromptTemplates, Failure> {
         let set = decode("PromptSet", self.blobs.fetch(set).await?, PromptSet::from_bytes).await?;
         PromptTemplates::new(&set.templates).map_err(|error| SessionError::from(error).into())
+    }
+}
+
+/// Tells the operator how to give a key to the endpoint or replica `name`.
+fn missing_key_hint(name: &str) -> String {
+    let flag = format!("--api-key-file {}=FILE", endpoint_of(name));
+
+    match key_variable(name) {
+        Some(variable) => format!("restart this worker with a key in `{variable}`, or with `{flag}`"),
+        None => format!("restart this worker with `{flag}`"),
     }
 }
 

@@ -454,7 +454,7 @@ async fn hint_about_missing_endpoint_is_printed_once() {
             Some(0),
             vec![
                 "note: no endpoint and no API key; this worker can only run offline models",
-                "hint: set `OPENAI_API_KEY`, `ANTHROPIC_API_KEY` or `DEEPSEEK_API_KEY`, or `OPENAI_BASE_URL` for your own server, \
+                "hint: set `OPENAI_API_KEY`, `DEEPSEEK_API_KEY` or `ANTHROPIC_API_KEY`, or `OPENAI_BASE_URL` for your own server, \
                  or use `--endpoint NAME=URL` and `--api-key-file FILE`",
                 joined(&coordinator, "gen 1").as_str(),
             ]

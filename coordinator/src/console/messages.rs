@@ -18,12 +18,13 @@ use roundhouse_results::files::recording::RecordingStats;
 use roundhouse_results::files::recording::playback::PlaybackError;
 use roundhouse_results::files::results_copy::ResultsCopy;
 use roundhouse_results::files::run_dir::error::RunDirError;
+use roundhouse_runtime::endpoint::ModelServer;
 use roundhouse_runtime::log::{self, Message, MessageKind};
 use roundhouse_storage::store::StoreError;
 
 use super::backlog::in_turn;
 use super::terminal::above_bars;
-use super::verbosity;
+use super::{key_hints, verbosity};
 use crate::message_list::{Entry, MessageList};
 
 /// The hint for a model that does not support chat. OpenAI rejects chat requests for base models and for some models
@@ -274,7 +275,7 @@ pub fn setup_of(worker: &WorkerView) -> Option<String> {
 }
 
 /// Returns the hint for a blocked `coordinator run`. `resume` is the command that resumes the run.
-pub fn stuck_hint(stuck: &StallReason, resume: &str) -> String {
+pub fn stuck_hint(stuck: &StallReason, servers: &[ModelServer], resume: &str) -> String {
     match stuck {
         StallReason::NoWorker { .. } => {
             format!("if it does not start, press Ctrl-C and run `ROUNDHOUSE_LOG=info {resume}` to see why")
@@ -284,20 +285,16 @@ pub fn stuck_hint(stuck: &StallReason, resume: &str) -> String {
              `ROUNDHOUSE_LOG=info {resume}`"
         ),
         StallReason::NoEndpoint { name: Some(name) } => {
-            format!(
-                "press Ctrl-C, then resume with `{resume} --endpoint {name}=URL`, or with the endpoint's key \
-                 in the environment"
-            )
+            format!("press Ctrl-C, then resume with `{resume} --endpoint {name}=URL`")
         }
-        StallReason::NoEndpoint { name: None } => format!(
-            "press Ctrl-C, then resume with `{resume}` and a key in `OPENAI_API_KEY`, `ANTHROPIC_API_KEY` or \
-             `DEEPSEEK_API_KEY`, or with `--base-url URL`"
-        ),
+        StallReason::NoEndpoint { name: None } => {
+            format!("press Ctrl-C, then resume with `{resume} --base-url URL`")
+        }
         StallReason::ManyEndpoints { names } => {
             let first = names.first().map_or("NAME", String::as_str);
             format!("press Ctrl-C, then choose an endpoint: `{resume} --endpoint {first}`, for instance")
         }
-        StallReason::NoKey { endpoint, .. } => key_hint(Some(endpoint), resume),
+        StallReason::NoKey { .. } => key_hints::for_paused_run(servers, resume),
         StallReason::NoAnswer {
             needed_api: Some(api),
             ..
@@ -380,16 +377,9 @@ pub fn state_text(state: &RunState) -> String {
     }
 }
 
-/// Returns the hint to show when an endpoint rejects the API key.
-pub fn key_hint(endpoint: Option<&str>, resume: &str) -> String {
-    let of = endpoint
-        .map(|endpoint| format!(" of `{endpoint}`"))
-        .unwrap_or_default();
-    format!("fix the key{of}, then resume the run with `{resume}`; the answers so far are kept")
-}
-
 #[cfg(test)]
 mod tests {
+    use roundhouse_runtime::endpoint::KeySource;
 
     use super::*;
 
@@ -397,6 +387,13 @@ mod tests {
     fn hint_for_blocked_run_includes_resume_command() {
         let resume = "coordinator run --resume d";
         let endpoint = "deepseek".to_owned();
+        let servers = [ModelServer {
+            name: endpoint.parse().expect("a name"),
+            url: "http://h/v1".parse().expect("a URL"),
+            key: Some(KeySource::Variable("DEEPSEEK_API_KEY".to_owned())),
+            api: ApiFormat::Chat,
+        }];
+
         for (stuck, hint) in [
             (
                 StallReason::NoWorker {
@@ -408,13 +405,11 @@ mod tests {
                 StallReason::NoEndpoint {
                     name: Some(endpoint.clone()),
                 },
-                "press Ctrl-C, then resume with `coordinator run --resume d --endpoint deepseek=URL`, or \
-                 with the endpoint's key in the environment",
+                "press Ctrl-C, then resume with `coordinator run --resume d --endpoint deepseek=URL`",
             ),
             (
                 StallReason::NoEndpoint { name: None },
-                "press Ctrl-C, then resume with `coordinator run --resume d` and a key in `OPENAI_API_KEY`, \
-                 `ANTHROPIC_API_KEY` or `DEEPSEEK_API_KEY`, or with `--base-url URL`",
+                "press Ctrl-C, then resume with `coordinator run --resume d --base-url URL`",
             ),
             (
                 StallReason::ManyEndpoints {
@@ -428,8 +423,8 @@ mod tests {
                     endpoint,
                     reason: "401".to_owned(),
                 },
-                "fix the key of `deepseek`, then resume the run with `coordinator run --resume d`; the \
-                 answers so far are kept",
+                "fix the key of `deepseek` in `DEEPSEEK_API_KEY`, then resume the run with \
+                 `coordinator run --resume d`; the answers so far are kept",
             ),
             (
                 StallReason::NoInterpreter {
@@ -447,7 +442,7 @@ mod tests {
                  PATH`",
             ),
         ] {
-            assert_eq!(stuck_hint(&stuck, resume), hint);
+            assert_eq!(stuck_hint(&stuck, &servers, resume), hint);
         }
     }
 }

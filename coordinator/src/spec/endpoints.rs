@@ -10,7 +10,7 @@ use roundhouse_proto::ApiFormat;
 use roundhouse_proto::shell::shell_word;
 use roundhouse_runtime::endpoint::{
     ANTHROPIC_ENDPOINT, BASE_URL_ENDPOINT, BaseUrl, EndpointFlag, EndpointName, EndpointSetting, GatherError,
-    ModelServer, NamedUrl, gather, vendor,
+    ModelServer, NamedUrl, gather, key_variable, usable_key_variables, vendor,
 };
 
 use crate::request::machine::EndpointOptions;
@@ -74,6 +74,27 @@ impl EndpointOptions {
         Ok(first)
     }
 
+    /// Returns the variables from which a new run would take a key for `server`, in the order in which it tries them.
+    pub fn key_variables_for(&self, server: &ModelServer) -> Vec<&'static str> {
+        let mut names = vec![server.name.clone()];
+
+        // Anthropic's key can change the name of the server at `--base-url`.
+        if self.base_url.as_ref() == Some(&server.url) && server.name.as_str() == BASE_URL_ENDPOINT {
+            let asked = self.asked().ok().flatten();
+            let has_anthropic_key = true;
+            names.insert(
+                0,
+                self.base_url_endpoint(asked, Some(server.api), has_anthropic_key),
+            );
+            names.dedup();
+        }
+
+        names
+            .iter()
+            .filter_map(|name| key_variable(name.as_str()))
+            .collect()
+    }
+
     /// Returns the endpoint that `--base-url` configures. The endpoint's name determines which API key is sent to it.
     fn base_url_endpoint(
         &self,
@@ -114,6 +135,8 @@ pub struct ConfiguredEndpoints {
     /// Whether the run measures a base model. If so, the vendors' default models do not apply, since none is a base
     /// model.
     is_for_base_model: bool,
+    /// The variables in which a key would give the run an endpoint.
+    usable_key_variables: Vec<&'static str>,
 }
 
 /// An error caused by contradictory flags.
@@ -166,6 +189,22 @@ impl ConfiguredEndpoints {
         api: Option<ApiFormat>,
         variable: impl Fn(&str) -> Option<String>,
     ) -> Result<Self, FlagsError> {
+        let mut endpoints = Self::gather(options, api, &variable)?;
+
+        endpoints.usable_key_variables = usable_key_variables(variable, |environment| {
+            let assumed = Self::gather(options, api, environment).ok()?;
+            let chosen = assumed.endpoint(None).ok()?;
+            Some(assumed.servers_of(&chosen).cloned().collect())
+        });
+        Ok(endpoints)
+    }
+
+    /// Like [`Self::new`], but does not look for the usable variables.
+    fn gather(
+        options: &EndpointOptions,
+        api: Option<ApiFormat>,
+        variable: impl Fn(&str) -> Option<String>,
+    ) -> Result<Self, FlagsError> {
         let anthropic = vendor(ANTHROPIC_ENDPOINT).expect("it is a known vendor");
         let asked = options.asked()?;
         let has_anthropic_key = variable(anthropic.key_variable).is_some_and(|key| !key.trim().is_empty());
@@ -198,7 +237,13 @@ impl ConfiguredEndpoints {
             asked: asked.map(ToString::to_string),
             is_for_base_model: api == Some(ApiFormat::Completions),
             has_key_flags: !options.api_key_file.is_empty(),
+            usable_key_variables: Vec::new(),
         })
+    }
+
+    /// Returns the variables in which a key would give the run an endpoint.
+    pub fn usable_key_variables(&self) -> &[&'static str] {
+        &self.usable_key_variables
     }
 
     /// Whether any endpoint flag was given.
@@ -434,6 +479,25 @@ mod tests {
             choice("--base-url http://h", &both, Some("m")),
             answered("openai", "m")
         );
+    }
+
+    #[test]
+    fn usable_variables_depend_on_the_flags() {
+        let (openai, deepseek, anthropic) = ("OPENAI_API_KEY", "DEEPSEEK_API_KEY", "ANTHROPIC_API_KEY");
+        for (flags, set, expected) in [
+            ("", vec![], vec![openai, deepseek, anthropic]),
+            ("--api responses", vec![], vec![openai, deepseek, anthropic]),
+            ("--api messages", vec![openai], vec![anthropic]),
+            ("--endpoint openai", vec![deepseek], vec![openai]),
+            ("--endpoint deepseek", vec![openai], vec![deepseek]),
+            ("--endpoint anthropic", vec![openai], vec![anthropic]),
+            ("--endpoint deepseek --api messages", vec![], vec![]),
+            ("--endpoint anthropic --base-url http://h", vec![], vec![]),
+            ("--endpoint lab", vec![], vec![]),
+        ] {
+            let configured = endpoints(flags, &set).unwrap();
+            assert_eq!(configured.usable_key_variables(), expected, "{flags}");
+        }
     }
 
     #[test]

@@ -6,6 +6,7 @@
 use std::path::{Path, PathBuf};
 
 use roundhouse_proto::diagnostic::Diagnostic;
+use roundhouse_proto::names::alternatives;
 use roundhouse_results::model::provenance::RECORDED_PREFIX;
 use roundhouse_results::model::provenance::REFERENCE_MODEL;
 
@@ -26,8 +27,7 @@ const HINT_REFERENCE: &str = "to try it without a key, a network or problems of 
                               `--model reference`";
 const HINT_PROBLEMS: &str = "name a benchmark of `coordinator dataset list` with `--benchmark NAME`, or \
                              your own files with `--problems PATH`";
-const HINT_KEYS: &str = "set a key in `OPENAI_API_KEY`, `ANTHROPIC_API_KEY` or `DEEPSEEK_API_KEY`, or use \
-                         your own server with `--base-url URL --model NAME`, with or without a key";
+const HINT_OWN_SERVER: &str = "use your own server with `--base-url URL --model NAME`, with or without a key";
 
 /// The source of the model's responses.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,14 +94,14 @@ pub fn decide(
         (Ok(source), Some(problems)) => Ok((source, problems)),
         (Ok(_), None) => Err(no_problems()),
         (Err(missing), Some(_)) => {
-            let (error, mut hints) = explain(&missing);
+            let (error, mut hints) = explain(&missing, endpoints);
             if endpoints.names().is_empty() {
                 hints.push(HINT_REFERENCE.to_owned());
             }
             Err(Diagnostic::usage(error).with_hints(hints).into())
         }
         (Err(missing), None) => {
-            let (error, hints) = explain(&missing);
+            let (error, hints) = explain(&missing, endpoints);
             let text = format!("{error}; no problems given either, and none found in `./Datasets`");
             let diagnostic = Diagnostic::usage(text)
                 .hint(HINT_PROBLEMS)
@@ -237,27 +237,32 @@ fn check_speakers(options: &RunOptions) -> anyhow::Result<()> {
 }
 
 /// Returns the error message and the hints for a missing model or endpoint, apart from [`HINT_REFERENCE`].
-fn explain(missing: &EndpointChoiceError) -> (String, Vec<String>) {
+fn explain(missing: &EndpointChoiceError, endpoints: &ConfiguredEndpoints) -> (String, Vec<String>) {
+    let key_or = |other_way: &str| match endpoints.usable_key_variables() {
+        [] => other_way.to_owned(),
+        variables => format!("set a key in {}, or {other_way}", alternatives(variables)),
+    };
+
     match missing {
         EndpointChoiceError::NoModel => (
             "no model given, and no API key in the environment".to_owned(),
-            vec![HINT_KEYS.to_owned()],
+            vec![key_or(HINT_OWN_SERVER)],
         ),
         EndpointChoiceError::NoEndpoint { model } => (
             format!("cannot use the model `{model}`: neither an API key nor a base URL is set"),
-            vec![HINT_KEYS.to_owned()],
+            vec![key_or(HINT_OWN_SERVER)],
         ),
         EndpointChoiceError::UnknownEndpoint { name, known } => {
-            let error = format!("unknown endpoint `{name}`");
-            let hint = format!("give its address with `--endpoint {name}=URL`");
-            if known.is_empty() {
-                (error, vec![hint, HINT_KEYS.to_owned()])
+            let error = if known.is_empty() {
+                format!("unknown endpoint `{name}`")
             } else {
-                (
-                    format!("{error}; known are only {}", in_backticks(known)),
-                    vec![hint],
+                format!(
+                    "unknown endpoint `{name}`; known are only {}",
+                    in_backticks(known)
                 )
-            }
+            };
+            let hint = key_or(&format!("give its address with `--endpoint {name}=URL`"));
+            (error, vec![hint])
         }
         EndpointChoiceError::ManyEndpoints { names } => {
             let all = listed("", names, " and ");

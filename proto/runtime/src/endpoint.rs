@@ -18,7 +18,7 @@ use url::Url;
 
 use crate::address::is_this_host;
 
-pub use gather::{GatherError, gather};
+pub use gather::{GatherError, gather, key_variable, usable_key_variables};
 pub use timeouts::{TokenTimeoutFlags, TokenTimeouts};
 
 /// The name of the endpoint that `--base-url` configures.

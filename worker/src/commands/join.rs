@@ -312,6 +312,7 @@ async fn join(
         methods: Arc::new(methods),
         method_host: Arc::clone(&method_host),
         allows_method_arguments: args.allow_method_args,
+        console,
     });
 
     let mut tasks = JoinSet::new();

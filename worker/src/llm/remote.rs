@@ -146,6 +146,11 @@ impl RemoteModel {
         (!key.is_placeholder()).then(|| key.into_text())
     }
 
+    /// Whether calls carry a key.
+    pub(crate) fn has_key(&self) -> bool {
+        self.endpoint.key.is_some()
+    }
+
     /// The endpoint's name.
     pub fn name(&self) -> &str {
         self.endpoint.name.as_str()
@@ -163,7 +168,7 @@ impl RemoteModel {
             unusable: None,
             server: Some(id_within(scope)),
             command: url.is_loopback().then(|| id_within(host)),
-            has_key: self.endpoint.key.is_some(),
+            has_key: self.has_key(),
         }
     }
 

@@ -81,9 +81,9 @@ fn error_has_hint_for_every_option() {
         "hint: to try it without a key, a network or problems of your own, use `--model reference`";
     const PROBLEMS: &str = "hint: name a benchmark of `coordinator dataset list` with `--benchmark NAME`, or your \
                             own files with `--problems PATH`\n";
-    const KEYS: &str = "hint: set a key in `OPENAI_API_KEY`, `ANTHROPIC_API_KEY` or `DEEPSEEK_API_KEY`, or use your own server \
+    const KEYS: &str = "hint: set a key in `OPENAI_API_KEY`, `DEEPSEEK_API_KEY` or `ANTHROPIC_API_KEY`, or use your own server \
                         with `--base-url URL --model NAME`, with or without a key\n";
-    let none = ConfiguredEndpoints::default();
+    let none = endpoints("", &[]);
     let both = endpoints("", &["OPENAI_API_KEY", "DEEPSEEK_API_KEY"]);
     let own = endpoints("--base-url http://h/v1", &[]);
     let unknown = endpoints("--endpoint lab", &["OPENAI_API_KEY"]);

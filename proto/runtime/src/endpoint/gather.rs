@@ -3,6 +3,7 @@
 
 use roundhouse_proto::ApiFormat;
 use roundhouse_proto::diagnostic::{Diagnose, Diagnostic};
+use roundhouse_proto::link::endpoint_of;
 
 use super::{
     BASE_URL_ENDPOINT, BaseUrl, EndpointName, EndpointSetting, KeyFileFlag, KeySource, ModelServer, NamedUrl,
@@ -142,6 +143,37 @@ pub fn gather(
     Ok(servers)
 }
 
+/// Returns the variable from which the endpoint or replica `name` takes its key, unless it has a key file. Only an
+/// endpoint that is named after a vendor has one, so that no other server receives a vendor's key.
+pub fn key_variable(name: &str) -> Option<&'static str> {
+    let vendor = vendor(endpoint_of(name))?;
+    Some(vendor.key_variable)
+}
+
+/// Returns the vendors' variables from which a command would take a key if the user set one of them. `servers_in`
+/// returns the servers that the command would call in an environment, and `variable` looks up the present one.
+pub fn usable_key_variables(
+    variable: impl Fn(&str) -> Option<String>,
+    servers_in: impl Fn(&dyn Fn(&str) -> Option<String>) -> Option<Vec<ModelServer>>,
+) -> Vec<&'static str> {
+    let is_usable = |candidate: &&str| {
+        let with_key = |name: &str| {
+            if name == *candidate {
+                Some("unused".to_owned())
+            } else {
+                variable(name)
+            }
+        };
+        let servers = servers_in(&with_key).unwrap_or_default();
+
+        let source = Some(KeySource::Variable((*candidate).to_owned()));
+        servers.iter().any(|server| server.key == source)
+    };
+
+    let candidates = VENDORS.iter().map(|vendor| vendor.key_variable);
+    candidates.filter(is_usable).collect()
+}
+
 /// Returns the vendor that `--api` implies. If no address is configured, `--api messages` selects Anthropic, because no
 /// other vendor offers that API at its official URL.
 fn vendor_implied_by_api(
@@ -205,7 +237,7 @@ fn key_source(
         return Some(KeySource::File(flag.value.clone()));
     }
 
-    let key_variable = vendor(name.endpoint().as_str())?.key_variable;
+    let key_variable = key_variable(name.as_str())?;
     let is_set = variable(key_variable).is_some();
     is_set.then(|| KeySource::Variable(key_variable.to_owned()))
 }

@@ -3,8 +3,9 @@
 use anyhow::Context;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::link::{ENDPOINT_NAME_BYTES_MAX, EndpointOffer};
+use roundhouse_proto::names::alternatives;
 use roundhouse_proto::{Digest, Role};
-use roundhouse_runtime::endpoint::{NamedUrl, gather};
+use roundhouse_runtime::endpoint::{NamedUrl, gather, usable_key_variables};
 use roundhouse_runtime::log::Message;
 
 use super::{JoinArgs, boot_id, host_name};
@@ -77,12 +78,15 @@ pub(super) fn models(
         print_message(Message::warning(warning));
     }
     if endpoints.is_empty() && console == StderrSharing::Own {
-        print_message(
-            Message::from("note: no endpoint and no API key; this worker can only run offline models").hint(
-                "set `OPENAI_API_KEY`, `ANTHROPIC_API_KEY` or `DEEPSEEK_API_KEY`, or `OPENAI_BASE_URL` \
-                 for your own server, or use `--endpoint NAME=URL` and `--api-key-file FILE`",
-            ),
-        );
+        let variables = usable_key_variables(variable, |environment| {
+            gather(&addresses, &flags.key_files, &flags.apis, environment).ok()
+        });
+        let note = Message::from("note: no endpoint and no API key; this worker can only run offline models");
+        print_message(note.hint(format!(
+            "set {}, or `OPENAI_BASE_URL` for your own server, or use `--endpoint NAME=URL` and \
+             `--api-key-file FILE`",
+            alternatives(&variables)
+        )));
     }
 
     let delivery = DeliveryMode::from_flag(args.endpoints.no_stream);

@@ -4,10 +4,12 @@ use roundhouse_core::limits::pricing::{BudgetUnit, Money};
 use roundhouse_core::record::CancelCause;
 use roundhouse_core::views::status::{PauseCause, RunState, RunView, StallReason, WorkerView};
 use roundhouse_proto::diagnostic::Diagnostic;
+use roundhouse_proto::names::alternatives;
 use roundhouse_proto::wire::{REASON_MAX_BYTES, split_languages, v1};
 use roundhouse_proto::{ApiFormat, Language, Role};
 use roundhouse_results::model::moment;
 use roundhouse_runtime::access::CredentialRole;
+use roundhouse_runtime::endpoint::{VENDORS, key_variable};
 use roundhouse_storage::registry::UnreadableRun;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
@@ -156,9 +158,14 @@ fn hint(stuck: &StallReason, url: &CoordinatorUrl) -> String {
     let flags = url.flags(CredentialRole::Worker);
     let with_a_key = |name: &str| {
         let name = one_line(name, MESSAGE_CHARS_MAX);
-        format!(
-            "start a worker with `worker join --role gen --endpoint {name}=URL --api-key-file FILE {flags}`"
-        )
+        let join = format!("worker join --role gen --endpoint {name}=URL");
+        match key_variable(&name) {
+            Some(variable) => format!(
+                "start a worker with `{join} {flags}`, and give it a working key in `{variable}` or with \
+                 `--api-key-file FILE`"
+            ),
+            None => format!("start a worker with `{join} --api-key-file FILE {flags}` and a working key"),
+        }
     };
 
     match stuck {
@@ -169,8 +176,9 @@ fn hint(stuck: &StallReason, url: &CoordinatorUrl) -> String {
             format!("start a worker with `worker join --role {role} --slots 8 {flags}`")
         }
         StallReason::NoEndpoint { name: None } => format!(
-            "{}, or with `OPENAI_API_KEY`, `ANTHROPIC_API_KEY` or `DEEPSEEK_API_KEY` in its environment",
-            with_a_key("NAME")
+            "start a worker with `worker join --role gen --endpoint NAME=URL --api-key-file FILE {flags}`, or \
+             without `--endpoint` and `--api-key-file`, and with a key in {}",
+            alternatives(&VENDORS.map(|vendor| vendor.key_variable))
         ),
         StallReason::NoEndpoint { name: Some(name) } => with_a_key(name),
         StallReason::ManyEndpoints { .. } => {
@@ -193,7 +201,7 @@ fn hint(stuck: &StallReason, url: &CoordinatorUrl) -> String {
              other settings, cancel the run and submit a new one"
                 .to_owned()
         }
-        StallReason::NoKey { endpoint, .. } => format!("{} and a working key", with_a_key(endpoint)),
+        StallReason::NoKey { endpoint, .. } => with_a_key(endpoint),
         StallReason::NoFeature { feature } => {
             let role = feature.role();
             format!("start a worker of this release with `worker join --role {role} --slots 8 {flags}`")

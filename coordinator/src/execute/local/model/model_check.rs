@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use roundhouse_proto::{ApiFormat, Completion, ReportedModel, Sampling, SessionSettings};
-use roundhouse_runtime::endpoint::{ANTHROPIC_ENDPOINT, BASE_URL_ENDPOINT, EndpointName};
+use roundhouse_runtime::endpoint::{ANTHROPIC_ENDPOINT, ModelServer};
 use roundhouse_runtime::log::Message;
-use roundhouse_worker::llm::endpoint::{Endpoint, EndpointError, with_keys};
+use roundhouse_worker::llm::endpoint::{EndpointError, with_keys};
 use roundhouse_worker::llm::models::{self, ModelClients};
 use roundhouse_worker::llm::remote::{CallOptions, DeliveryMode, ModelCheckError, TrialSettings};
 use roundhouse_worker::llm::{CallKind, protocol};
@@ -53,7 +53,8 @@ pub(crate) fn warn_of_ignored_effort(options: &RunOptions, servers: &ModelServer
 }
 
 /// Checks that at least one of the run's servers offers the run's models. The check sends a suffix if `infill` asks for
-/// that. If only some servers fail the check, sessions use the remaining ones.
+/// that. If only some servers fail the check, sessions use the remaining ones. `key_hint` returns the hint for a
+/// server that refuses the key.
 ///
 /// # Errors
 /// Fails if no server is usable. The message includes the reason and a hint.
@@ -62,6 +63,7 @@ pub(crate) async fn check(
     models: &BTreeSet<&str>,
     mut trial: TrialSettings,
     infill: Option<&str>,
+    key_hint: impl Fn(&ModelServer) -> String,
     variable: impl Fn(&str) -> Option<String>,
 ) -> anyhow::Result<()> {
     let endpoints = with_keys(servers.as_slice(), variable);
@@ -84,12 +86,12 @@ pub(crate) async fn check(
         .map(|endpoint| models::check(endpoint, &models, &trial));
     let checked = futures_util::future::join_all(checks).await;
 
-    let mut unfit: Vec<(&Endpoint, ModelCheckError)> = Vec::new();
+    let mut unfit: Vec<(&ModelServer, ModelCheckError)> = Vec::new();
     let mut reports = Vec::new();
-    for (endpoint, checked) in endpoints.iter().zip(checked) {
+    for (server, checked) in servers.as_slice().iter().zip(checked) {
         match checked? {
             Ok(reported) => reports.push(reported),
-            Err(why) => unfit.push((endpoint, why)),
+            Err(why) => unfit.push((server, why)),
         }
     }
 
@@ -99,23 +101,21 @@ pub(crate) async fn check(
     }
 
     if unfit.len() < endpoints.len() {
-        for (endpoint, why) in &unfit {
-            warning!("`{}`: {why}; using the other servers", endpoint.url);
+        for (server, why) in &unfit {
+            let mut warning = Message::warning(format!("`{}`: {why}; using the other servers", server.url));
+            if matches!(why, ModelCheckError::KeyRefused { .. }) {
+                warning = warning.hint(key_hint(server));
+            }
+            messages::print(warning);
         }
         return Ok(());
     }
-    let Some((endpoint, why)) = unfit.first() else {
+    let Some((server, why)) = unfit.first() else {
         return Ok(());
     };
 
-    let key = servers
-        .as_slice()
-        .iter()
-        .find(|server| server.name == endpoint.name)
-        .and_then(|server| server.key.as_ref())
-        .map(ToString::to_string);
-    let hint = hint(why, &endpoint.name, key.as_deref());
-    Err(exit_code::usage(format!("`{}`: {why}", endpoint.url)).hint(hint))
+    let hint = hint(why, || key_hint(server));
+    Err(exit_code::usage(format!("`{}`: {why}", server.url)).hint(hint))
 }
 
 /// Asks each server which models answer to the session's names. That takes a short call.
@@ -224,22 +224,13 @@ pub(crate) async fn check_prefill(
     Ok(())
 }
 
-/// Suggests how the user can fix the problem. `key` describes where the API key came from.
-fn hint(why: &ModelCheckError, endpoint: &EndpointName, key: Option<&str>) -> String {
-    // Include the endpoint name in the flag. Otherwise the key would be assigned, and sent, to a different endpoint.
-    let key_file = match endpoint.as_str() {
-        BASE_URL_ENDPOINT => "--api-key-file FILE".to_owned(),
-        name => format!("--api-key-file {name}=FILE"),
-    };
-
+/// Suggests how the user can fix the problem.
+fn hint(why: &ModelCheckError, key_hint: impl FnOnce() -> String) -> String {
     match why {
         ModelCheckError::Unreachable { .. } => {
             "start the server, or give another address with `--base-url URL`".to_owned()
         }
-        ModelCheckError::KeyRefused { .. } => match key {
-            Some(key) => format!("the key came from {key}; use another one with `{key_file}`"),
-            None => format!("no key was sent; add one with `{key_file}`"),
-        },
+        ModelCheckError::KeyRefused { .. } => key_hint(),
         ModelCheckError::NoSuffix { .. } => {
             "give `--infill` the model's family instead, such as `--infill qwen`".to_owned()
         }

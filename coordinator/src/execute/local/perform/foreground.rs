@@ -421,7 +421,7 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
         }
 
         // The run starts its own workers, and warns separately if one exits.
-        let hint = stuck_hint(&reason, &self.resume);
+        let hint = stuck_hint(&reason, self.setup.servers.as_slice(), &self.resume);
         if let StallReason::NoWorker { role } = reason {
             let activity = activity(role);
             let note = Diagnostic::new(format!(

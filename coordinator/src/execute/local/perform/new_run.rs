@@ -29,6 +29,7 @@ use roundhouse_storage::single_run;
 use super::foreground::{ForegroundRun, WorkerSetup, print_loaded};
 use crate::console::RunConsole;
 use crate::console::exit_code::{INCOMPLETE, WithHint as _, usage};
+use crate::console::key_hints;
 use crate::console::messages::{self, note, notice, printing, routine, suggestion};
 use crate::execute::local::answers::sources::RunSources;
 use crate::execute::local::answers::{earlier_replies, source_run};
@@ -331,8 +332,12 @@ impl<'a> NewRun<'a> {
 
         let speaker_models = options.model_for.iter().map(|choice| choice.model.as_str());
         let models = speaker_models.chain([model]).collect();
-        let trial = model_check::trial_for_options(options, &self.run.machine().endpoints);
-        model_check::check(&self.servers, &models, trial, options.infill.as_deref(), variable).await?;
+        let endpoints = &self.run.machine().endpoints;
+        let trial = model_check::trial_for_options(options, endpoints);
+        let infill = options.infill.as_deref();
+        let key_hint = |server: &_| key_hints::for_new_run(server, &endpoints.key_variables_for(server));
+
+        model_check::check(&self.servers, &models, trial, infill, key_hint, variable).await?;
         if options.prefill {
             model_check::check_prefill(&self.servers, model, variable).await?;
         }

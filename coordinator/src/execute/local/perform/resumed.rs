@@ -27,6 +27,7 @@ use roundhouse_worker::external::InstalledMethod;
 use super::foreground::{self, ForegroundRun, WorkerSetup, print_loaded};
 use super::trace_follower::TraceFollower;
 use crate::console::exit_code::{WithHint as _, nothing_to_do, usage};
+use crate::console::key_hints;
 use crate::console::messages::{self, hint, note, printing, warning};
 use crate::console::{RunConsole, backlog, warnings};
 use crate::execute::local::host::{deferred, interpreter, observed, proof};
@@ -485,8 +486,9 @@ impl ResumedRun<'_> {
         let trial = model_check::trial_for_session(session, &self.run.machine().endpoints);
         let infill = session.completion.as_ref().map(|completion| &*completion.infill);
         let can_judge = self.stages != Stages::Generate && self.jobs(JobKind::Evaluate).any(is_open);
+        let key_hint = key_hints::for_resumed_run;
 
-        match model_check::check(servers, &models, trial, infill, variable).await {
+        match model_check::check(servers, &models, trial, infill, key_hint, variable).await {
             Err(error) if can_judge => {
                 warning!("{error:#}");
                 note!("finished programs are still judged");

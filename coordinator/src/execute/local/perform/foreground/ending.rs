@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use roundhouse_core::limits::pricing::BudgetUnit;
-use roundhouse_core::run::{ModelAt, RunFileSet};
+use roundhouse_core::run::RunFileSet;
 use roundhouse_core::views::status::{PauseCause, RunState};
 use roundhouse_core::views::summary::RunSummary;
 use roundhouse_proto::amounts::counted;
@@ -19,8 +19,8 @@ use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
 use super::{ForegroundRun, first_failed, unfinished};
 use crate::console::crashes::CrashedRun;
-use crate::console::messages::{hint, kept, key_hint, notice, recorded, stuck_hint, suggestion, warning};
-use crate::console::{backlog, exit_code, messages};
+use crate::console::messages::{hint, kept, notice, recorded, stuck_hint, suggestion, warning};
+use crate::console::{backlog, exit_code, key_hints, messages};
 use crate::execute::experiment::ending::reports_budget;
 use crate::execute::local::host::deferred;
 
@@ -119,13 +119,10 @@ impl<W: Write> ForegroundRun<'_, W> {
             }
             PauseCause::NoModel => {
                 notice!("the run is paused: {reason}");
-                let endpoint = summary.endpoint.as_deref().or(match &self.spec.model_at {
-                    ModelAt::Endpoint { name } => name.as_deref(),
-                    ModelAt::Offline => None,
-                });
+                let servers = self.setup.servers.as_slice();
                 let next = match &self.no_model {
-                    Some(reason) => stuck_hint(reason, resume),
-                    None => key_hint(endpoint, resume),
+                    Some(reason) => stuck_hint(reason, servers, resume),
+                    None => key_hints::for_paused_run(servers, resume),
                 };
                 hint!("{next}");
             }
