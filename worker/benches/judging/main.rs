@@ -7,6 +7,7 @@
 #![expect(clippy::print_stdout, reason = "what was measured is printed")]
 
 mod bare;
+mod checkers;
 mod comparison;
 mod compiled;
 mod failing;
@@ -27,6 +28,7 @@ const PARTS: &[&str] = &[
     "tools",
     "mid",
     "numpy",
+    "checkers",
     "compiled",
     "recorded",
     "humaneval",
@@ -61,6 +63,7 @@ fn main() {
                 "tiny" => parts::tiny().await,
                 "mid" => parts::mid().await,
                 "numpy" => parts::numpy().await,
+                "checkers" => checkers::all().await,
                 "compiled" => compiled::all().await,
                 "recorded" => recorded::all().await,
                 "run" => whole::run(),

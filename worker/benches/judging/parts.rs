@@ -13,8 +13,8 @@ use crate::table::{row, version_of};
 /// Number of rounds per measurement. Every round measures every variant, and the medians are compared.
 pub(crate) const ROUNDS: usize = 5;
 
-const TINY: &str = "n = int(input())\nprint(sum(map(int, input().split())))\n";
-const TINY_INPUT: &str = "5\n1 2 3 4 5\n";
+pub(crate) const TINY: &str = "n = int(input())\nprint(sum(map(int, input().split())))\n";
+pub(crate) const TINY_INPUT: &str = "5\n1 2 3 4 5\n";
 const MID: &str = "import sys\ndata = sys.stdin.read().split()\nn = int(data[0])\nd = {}\nfor x in data[1:n + 1]:\n    d[x] = d.get(x, 0) + 1\nprint(len(d), max(d.values()))\nprint('\\n'.join(sorted(d, key=int)[:1000]))\n";
 const NUMPY: &str = "import numpy as np\nn = int(input())\na = np.array(input().split(), dtype=np.int64)\nprint(int(a.sum()))\n";
 
