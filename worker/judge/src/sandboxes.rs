@@ -1,10 +1,10 @@
 //! The sandboxes that programs run in. Given a program and a run request, a sandbox reports how the process ended.
 //!
 //! [`ThreadSandboxes`] holds one thread's sandboxes. The Python sandbox always exists. A compiler sandbox and a sandbox
-//! for built programs are created when the first program in a compiled language arrives. Interactors and C++ checkers
-//! run in one additional sandbox. Only the sandboxes of the most recently used language are kept, so that the number of
-//! sandboxes does not grow with the number of languages. A few recently used harnesses also have one sandbox each, or
-//! two if their tests run in a separate process.
+//! for built programs are created when the first program in a compiled language arrives. Checkers and interactors
+//! get one additional sandbox if they are in Python, and one if they are built. Only the sandboxes of the most recently
+//! used compiled language are kept, so that the number of sandboxes does not grow with the number of languages. A few
+//! recently used harnesses also have one sandbox each, or two if their tests run in a separate process.
 //!
 //! `runner` manages a single sandbox, `gate` and `cores` control which runs overlap, and [`isolation`] decides whether this host
 //! may run programs at all. This module never compares outputs or decides verdicts.
@@ -41,7 +41,7 @@ pub(crate) struct ToolchainSandboxes {
 
 /// The sandboxes of one thread.
 pub(crate) struct ThreadSandboxes {
-    /// The sandbox for Python programs and Python checkers.
+    /// The sandbox for Python programs.
     pub(crate) python: SandboxSlot,
     /// The sandboxes for function tasks with a harness, most recently used first.
     harness_slots: Vec<SandboxSlot>,
@@ -49,8 +49,10 @@ pub(crate) struct ThreadSandboxes {
     /// them.
     test_slots: Vec<SandboxSlot>,
     built: Option<LanguageSlots>,
-    /// The sandbox for an interactor or a C++ checker, with its language.
-    checker: Option<(Language, SandboxSlot)>,
+    /// The sandbox for checkers and interactors in Python.
+    python_checker: Option<SandboxSlot>,
+    /// The sandbox for checkers and interactors that a toolchain has built, with their language.
+    built_checker: Option<(Language, SandboxSlot)>,
 }
 
 struct LanguageSlots {
@@ -68,7 +70,8 @@ impl ThreadSandboxes {
             harness_slots: Vec::new(),
             test_slots: Vec::new(),
             built: None,
-            checker: None,
+            python_checker: None,
+            built_checker: None,
         })
     }
 
@@ -78,7 +81,10 @@ impl ThreadSandboxes {
         for slot in self.harness_slots.iter_mut().chain(&mut self.test_slots) {
             slot.pin(cpu);
         }
-        if let Some((_, checker)) = &mut self.checker {
+        if let Some(checker) = &mut self.python_checker {
+            checker.pin(cpu);
+        }
+        if let Some((_, checker)) = &mut self.built_checker {
             checker.pin(cpu);
         }
         if let Some(built) = &mut self.built {
@@ -93,7 +99,8 @@ impl ThreadSandboxes {
         self.harness_slots.clear();
         self.test_slots.clear();
         self.built = None;
-        self.checker = None;
+        self.python_checker = None;
+        self.built_checker = None;
     }
 
     /// Returns the sandbox that contains a language's compiler.
@@ -143,15 +150,23 @@ impl ThreadSandboxes {
         tools: Option<&ToolchainSandboxes>,
         work: impl FnOnce(&mut SandboxSlot, &mut Self) -> T,
     ) -> T {
-        let language = tools.map_or(Language::Python3, |tools| tools.toolchain.language());
-        let mut slot = match (self.checker.take(), tools) {
-            (Some((kept, slot)), _) if kept == language => slot,
-            (_, Some(tools)) => self.python.beside(Arc::clone(&tools.programs)),
-            (_, None) => self.python.for_harness(None),
+        let Some(tools) = tools else {
+            let kept = self.python_checker.take();
+            let mut slot = kept.unwrap_or_else(|| self.python.for_harness(None));
+
+            let result = work(&mut slot, self);
+            self.python_checker = Some(slot);
+            return result;
+        };
+
+        let language = tools.toolchain.language();
+        let mut slot = match self.built_checker.take() {
+            Some((kept, slot)) if kept == language => slot,
+            Some(_) | None => self.python.beside(Arc::clone(&tools.programs)),
         };
 
         let result = work(&mut slot, self);
-        self.checker = Some((language, slot));
+        self.built_checker = Some((language, slot));
         result
     }
 

@@ -1,10 +1,9 @@
 //! Checkers: user-supplied programs that decide whether an output is correct.
 //!
 //! A checker runs after the judged program has exited, and only if the program has not already failed. An interactor
-//! runs at the same time as the program, in another sandbox, and may write an output file for a checker. Checkers and
-//! interactors are written in Python, or in C++ using testlib's exit statuses. They receive three files, which are the
-//! only way for an expected output to enter a sandbox. That sandbox's scratch directory is emptied before a judged
-//! program runs there.
+//! runs at the same time as the program, and may write an output file for a checker. Checkers and interactors are
+//! written in Python, or in C++ using testlib's exit statuses. They receive three files, which are the only way for an
+//! expected output to enter a sandbox. No judged program ever runs in that sandbox.
 
 use std::os::fd::AsFd as _;
 use std::sync::Arc;
@@ -23,7 +22,7 @@ use super::interaction::{self, InteractionParticipant, InteractionResult};
 use super::validator::ValidatorCall;
 use crate::language::{Interpreter, MAIN_FILE};
 use crate::output::verdict::OutputMatch;
-use crate::sandboxes::runner::{ProgramText, RunError, SandboxFailure, SandboxSlot, unjudged};
+use crate::sandboxes::runner::{ProgramText, RunError, SandboxFailure, SandboxRunner, unjudged};
 use crate::sandboxes::{ThreadSandboxes, ToolchainSandboxes};
 
 /// CPU time limit for a checker, in milliseconds.
@@ -147,57 +146,55 @@ impl<'a> Checker<'a> {
         case: &Case,
         output: &[u8],
     ) -> Result<CheckerDecision, RunError> {
-        let files: Vec<_> = FILES
-            .into_iter()
-            .zip([&case.input, output, &case.expected])
-            .collect();
+        let [input_file, output_file, expected_file] = FILES;
+        let mut files = vec![(input_file, &*case.input)];
+        // A Kattis validator reads the output from stdin, so it gets only the input and the expected output as files.
+        let stdin = if self.call.is_some_and(ValidatorCall::is_kattis) {
+            output
+        } else {
+            files.push((output_file, output));
+            &[]
+        };
+        files.push((expected_file, &case.expected));
 
-        let run_in = |slot: &mut SandboxSlot| match self.call {
-            Some(call) => self.call_validator(slot, call, &files, output),
-            None => {
-                let ignore = &mut |_: &[u8]| RunContinuation::Continue;
-                let end = slot.run_with_files(self.program()?, &files, &self.argv, limits(), ignore)?;
-                Ok((end, Vec::new()))
-            }
-        };
-        let (end, left_files) = match self.tools {
-            None => run_in(&mut sandboxes.python)?,
-            Some(_) => sandboxes.with_checker(self.tools, |slot, _| run_in(slot))?,
-        };
+        let program = self.program()?;
+        let (end, left_files) = sandboxes.with_checker(self.tools, |slot, _| {
+            slot.with_loaded(program, &files, |sandbox| {
+                let outcome = self.run(sandbox, ProcessStart::Execute(&self.argv), stdin)?;
+                // Remove the test's files. They take memory, and without namespaces they are on the host.
+                sandbox.load(b"")?;
+                Ok(outcome)
+            })
+        })?;
 
         self.decision(&end, &left_files)
     }
 
-    fn call_validator(
+    /// Runs the loaded checker once.
+    fn run(
         &self,
-        slot: &mut SandboxSlot,
-        call: ValidatorCall<'_>,
-        files: &[(&str, &[u8])],
-        output: &[u8],
+        sandbox: &mut dyn SandboxRunner,
+        start: ProcessStart<'_>,
+        stdin: &[u8],
     ) -> Result<(RunEnd, LeftFiles), RunError> {
-        // A Kattis validator reads the output from stdin, so it gets only the input and the expected output as files.
-        let files = if call.is_kattis() {
-            &[files[0], files[2]]
-        } else {
-            files
-        };
-        let stdin = if call.is_kattis() { output } else { &[] };
-
         let stdin = roundhouse_sandbox::reopen(roundhouse_sandbox::seal(stdin)?.as_fd())?;
         let run = RunParameters {
-            start: ProcessStart::Execute(&self.argv),
+            start,
             stdin: stdin.as_fd(),
             limits: self.limits(),
         };
+
+        let Some(call) = self.call else {
+            let end = sandbox.run(&run, &mut |_| RunContinuation::Continue)?;
+            return Ok((end, Vec::new()));
+        };
+
         let redirects = OutputRedirects {
             collect: call.files(),
             ..OutputRedirects::default()
         };
-
-        slot.with_loaded(self.program()?, files, |sandbox| {
-            let begun = sandbox.begin(&run, redirects)?;
-            sandbox.finish(begun, &|| false)
-        })
+        let begun = sandbox.begin(&run, redirects)?;
+        sandbox.finish(begun, &|| false)
     }
 
     /// Returns the checker's limits. A package's validator gets what Kattis's format calls typical.

@@ -411,7 +411,7 @@ impl SandboxSlot {
         end
     }
 
-    /// Runs a helper, such as a checker or a compiler, with additional files. The judged program has to be reloaded
+    /// Runs a helper, such as a compiler, with additional files. The judged program has to be reloaded
     /// afterwards. A sandbox that fails is dropped.
     pub(crate) fn run_with_files(
         &mut self,

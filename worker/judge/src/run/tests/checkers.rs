@@ -85,13 +85,15 @@ fn checker_receives_files_after_program_exits() {
         "add output.txt",
         "add expected.txt",
         "check",
+        "load ",
     ];
     let expected = [
-        &["start", "load p", "run a"][..],
+        // The checker gets a sandbox of its own, so the program stays loaded.
+        &["start", "load p", "run a", "start"][..],
         &checked,
         // The second check tests whether the checker accepts an empty output.
         &checked,
-        &["load p", "run b"],
+        &["run b"],
         &checked,
     ];
     assert_eq!(log, expected.concat());
@@ -124,7 +126,7 @@ fn checker_failure_gives_infrastructure_error_without_retry() {
         report.cases[0].stderr_tail,
         "not judged: the checker ended with status 3, expected 0 for right or 1 for wrong: cannot read"
     );
-    assert_eq!(log.iter().filter(|line| line.starts_with("start")).count(), 1);
+    assert_eq!(log.iter().filter(|line| line.starts_with("start")).count(), 2);
     assert_eq!(log.iter().filter(|line| *line == "check").count(), 3);
 }
 
@@ -140,13 +142,17 @@ fn sandbox_that_fails_during_check_is_replaced() {
         "start",
         "load p",
         "run a",
+        "start",
         "load c",
         "add input.txt",
         "add output.txt",
         "add expected.txt",
         "check",
     ];
-    assert_eq!(log, [&once, &once, &once[3..]].concat());
+    assert_eq!(
+        log,
+        [&once[..], &once, &["load "], &once[4..], &["load "]].concat()
+    );
 }
 
 #[test]
