@@ -15,6 +15,7 @@ use roundhouse_proto::diagnostic::{Diagnose, Diagnostic};
 use roundhouse_proto::{Harness, Language, StartMode};
 use roundhouse_sandbox::{ForkServer, NetworkAccess, ProcessStart};
 
+pub(crate) use python::checkers;
 use python::drivers;
 pub(crate) use python::separate::TaskSide;
 pub(crate) use python::servers::{DRIVER as DRIVER_SERVER, FAST as FAST_SERVER, NATURAL as NATURAL_SERVER};

@@ -40,7 +40,7 @@ use sha2::{Digest as _, Sha256};
 use tracing::warn;
 
 use self::build::{BuildCache, BuildOutcome, BuildSource};
-use self::checker::CheckerDecision;
+use self::checker::{CheckerCache, CheckerDecision};
 use self::harness::SlowHarnesses;
 use self::inputs::SealedInputs;
 use self::interaction::PipeBudget;
@@ -82,6 +82,8 @@ pub(crate) struct SandboxResources {
     pub(crate) references: ReferenceCache,
     /// The compiled tests of function tasks.
     pub(crate) test_code: TestCodeCache,
+    /// The compiled Python checkers.
+    pub(crate) checkers: CheckerCache,
     /// The harnesses that have recently timed out.
     pub(crate) slow_harnesses: SlowHarnesses,
     /// The test inputs, prepared for use as stdin.
@@ -108,6 +110,7 @@ impl SandboxResources {
             start_mode,
             references: ReferenceCache::new(None),
             test_code: TestCodeCache::default(),
+            checkers: CheckerCache::default(),
             slow_harnesses: SlowHarnesses::default(),
             inputs: SealedInputs::default(),
             gate: ExclusiveRunGate::default(),

@@ -1,6 +1,7 @@
 //! Python 3 support: queries the interpreter for its version and paths, and defines how programs start.
 
 mod bytecode;
+pub(crate) mod checkers;
 pub(crate) mod drivers;
 mod installed;
 pub(crate) mod separate;

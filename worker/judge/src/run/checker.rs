@@ -4,6 +4,10 @@
 //! runs at the same time as the program, and may write an output file for a checker. Checkers and interactors are
 //! written in Python, or in C++ using testlib's exit statuses. They receive three files, which are the only way for an
 //! expected output to enter a sandbox. No judged program ever runs in that sandbox.
+//!
+//! A Python checker is forked from a server where that is possible (`fork`). An interactor always gets a fresh process.
+
+mod fork;
 
 use std::os::fd::AsFd as _;
 use std::sync::Arc;
@@ -15,12 +19,14 @@ use roundhouse_sandbox::{
     CrossedLimit, LeftFiles, OutputRedirects, ProcessStart, ProcessTermination, RunContinuation, RunEnd,
     RunLimits, RunParameters,
 };
+use tracing::debug;
 
-use super::JudgeTask;
+pub(crate) use self::fork::CheckerCache;
 use super::build::{BuildOutcome, BuildSource};
 use super::interaction::{self, InteractionParticipant, InteractionResult};
 use super::validator::ValidatorCall;
-use crate::language::{Interpreter, MAIN_FILE};
+use super::{JudgeTask, LOG_TARGET};
+use crate::language::checkers::{self, CheckerFork};
 use crate::output::verdict::OutputMatch;
 use crate::sandboxes::runner::{ProgramText, RunError, SandboxFailure, SandboxRunner, unjudged};
 use crate::sandboxes::{ThreadSandboxes, ToolchainSandboxes};
@@ -40,8 +46,6 @@ pub(super) const TESTLIB_POINTS: i32 = 7;
 
 /// A checker's command-line arguments. Each is the name of a file in the checker's working directory.
 pub(crate) const FILES: [&str; 3] = ["input.txt", "output.txt", "expected.txt"];
-/// The script that runs a Python checker.
-const RUN: &str = include_str!("checker_run.py");
 
 /// The warning attached to a passed test if its checker might accept any output.
 pub(crate) const EMPTY_ACCEPTED: &str = "warning: the checker accepts an empty output too";
@@ -58,7 +62,10 @@ pub(crate) struct Checker<'a> {
     tools: Option<&'a ToolchainSandboxes>,
     source: &'a [u8],
     build: Option<Arc<BuildOutcome>>,
+    /// The command for a fresh process.
     argv: Vec<String>,
+    /// Set if the checker can be forked instead.
+    fork: Option<CheckerFork>,
     /// Set if the checker is that of a package.
     call: Option<ValidatorCall<'a>>,
 }
@@ -96,16 +103,29 @@ impl<'a> Checker<'a> {
             None => (digest, source),
         };
         let linked = call.and(judge.linked_validator);
+        let text = ProgramText {
+            digest,
+            bytes: source,
+        };
 
         // A package may need a compiler only for its grader.
         let is_python = call.is_some_and(|call| !call.program.is_cpp);
         let language = if is_python { None } else { comparator.language() };
         let Some(language) = language else {
+            // Any file of a linked validator might notice a fork.
+            let fork = if kind == CheckerKind::Checker && linked.is_none() {
+                fork::prepare(judge, text, &arguments, sandboxes)?
+            } else {
+                None
+            };
+
+            let executable = resources.interpreter.executable.to_string_lossy();
             return Ok(Self {
                 tools: None,
                 source: linked.map_or(source, |linked| &linked.script),
                 build: None,
-                argv: argv(&resources.interpreter, &arguments),
+                argv: checkers::fresh_argv(&executable, &arguments),
+                fork,
                 call,
             });
         };
@@ -115,10 +135,6 @@ impl<'a> Checker<'a> {
                 "this worker has no compiler for a checker in `{language}`"
             ))
         })?;
-        let text = ProgramText {
-            digest,
-            bytes: source,
-        };
         let build_source = linked.map_or(BuildSource::Checker(text), BuildSource::Linked);
         let build = resources
             .builds
@@ -132,6 +148,7 @@ impl<'a> Checker<'a> {
             source,
             build: Some(build),
             argv,
+            fork: None,
             call,
         })
     }
@@ -160,7 +177,7 @@ impl<'a> Checker<'a> {
         let program = self.program()?;
         let (end, left_files) = sandboxes.with_checker(self.tools, |slot, _| {
             slot.with_loaded(program, &files, |sandbox| {
-                let outcome = self.run(sandbox, ProcessStart::Execute(&self.argv), stdin)?;
+                let outcome = self.fork_or_execute(sandbox, stdin)?;
                 // Remove the test's files. They take memory, and without namespaces they are on the host.
                 sandbox.load(b"")?;
                 Ok(outcome)
@@ -168,6 +185,25 @@ impl<'a> Checker<'a> {
         })?;
 
         self.decision(&end, &left_files)
+    }
+
+    /// Runs the loaded checker in a forked process, or in a fresh one if no fork server can run it.
+    fn fork_or_execute(
+        &self,
+        sandbox: &mut dyn SandboxRunner,
+        stdin: &[u8],
+    ) -> Result<(RunEnd, LeftFiles), RunError> {
+        if let Some(fork) = &self.fork {
+            sandbox.place(checkers::CALL_FILE, &fork.call)?;
+            match self.run(sandbox, ProcessStart::Fork(fork.server), stdin) {
+                Err(RunError::NotServed(reason)) => {
+                    debug!(target: LOG_TARGET, %reason, "a checker could not be forked");
+                }
+                outcome => return outcome,
+            }
+        }
+
+        self.run(sandbox, ProcessStart::Execute(&self.argv), stdin)
     }
 
     /// Runs the loaded checker once.
@@ -325,15 +361,6 @@ pub fn record_checker_warnings(report: &mut EvaluationReport) {
 
     report.audit.empty_accepted = u32::from(has_warning(EMPTY_ACCEPTED));
     report.audit.output_unchecked = u32::from(has_warning(OUTPUT_UNCHECKED));
-}
-
-/// Returns the command that executes [`RUN`] with the checker and its arguments.
-fn argv(interpreter: &Interpreter, arguments: &[&str]) -> Vec<String> {
-    let executable = interpreter.executable.to_string_lossy();
-    let words = [&*executable, "-c", RUN, MAIN_FILE]
-        .into_iter()
-        .chain(arguments.iter().copied());
-    words.map(str::to_owned).collect()
 }
 
 fn limits() -> RunLimits {

@@ -104,6 +104,10 @@ pub(crate) trait SandboxRunner: Send {
     fn load(&mut self, program: &[u8]) -> Result<(), SandboxFailure>;
     /// Adds a file next to the program. The file remains until the next load.
     fn add(&mut self, name: &str, text: &[u8]) -> Result<(), SandboxFailure>;
+    /// Adds a file for the next run only. The program may remove the file.
+    fn place(&mut self, _name: &str, _text: &[u8]) -> Result<(), SandboxFailure> {
+        Err(SandboxFailure("this sandbox takes no files".to_owned()))
+    }
     /// Runs the loaded program.
     fn run(
         &mut self,
@@ -257,6 +261,10 @@ impl SandboxRunner for HostSandbox {
 
     fn add(&mut self, name: &str, text: &[u8]) -> Result<(), SandboxFailure> {
         Ok(self.sandbox.add(name, text)?)
+    }
+
+    fn place(&mut self, name: &str, text: &[u8]) -> Result<(), SandboxFailure> {
+        Ok(self.sandbox.place(name, text)?)
     }
 
     fn run(

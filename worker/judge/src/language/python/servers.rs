@@ -13,17 +13,17 @@
 //! frame at the bottom (the recursion limit is raised by one to compensate), objects are not finalised at exit, and
 //! some modules were imported before the fork. `start.rs` selects another mode for programs that might notice.
 //!
-//! Function tasks have their own servers. See `drivers.rs` and `separate.rs`.
+//! Function tasks and checkers have their own servers. See `drivers.rs`, `separate.rs` and `checkers.rs`.
 
 use roundhouse_proto::Harness;
 use roundhouse_sandbox::{ForkServer, ServerPreload};
 
-use super::drivers;
 use super::separate::{self, TaskSide};
+use super::{checkers, drivers};
 use crate::language::MAIN_FILE;
 
 /// The directory that holds the server files inside a sandbox.
-const DIRECTORY: &str = "/z";
+pub(super) const DIRECTORY: &str = "/z";
 
 /// Index of the server that has loaded the program, for [`roundhouse_proto::StartMode::Fast`].
 pub(crate) const FAST: usize = 0;
@@ -35,11 +35,16 @@ pub(crate) const DRIVER: usize = 2;
 pub(super) const PROGRAM_SIDE: usize = 3;
 /// The index of the server that runs a function task's tests in their separate process.
 pub(super) const TESTS_SIDE: usize = 4;
+/// The index of the server for checkers that has imported nothing.
+pub(super) const PLAIN_CHECKER: usize = 5;
+/// The index of the server for checkers that has imported common modules.
+pub(super) const PRELOADED_CHECKER: usize = 6;
 
 /// File names and sources of the modules that the servers import.
-const MODULES: [(&str, &str); 2] = [
+const MODULES: [(&str, &str); 3] = [
     ("zygote.py", include_str!("zygote.py")),
     ("fast_program.py", include_str!("fast_program.py")),
+    ("checker_server.py", include_str!("checker_server.py")),
 ];
 
 /// A script that prints the `.pyc` contents of each module in base64, one per line. Each module is passed as two
@@ -88,7 +93,23 @@ pub(crate) fn servers(executable: &str, harness: Option<&Harness>) -> Vec<ForkSe
     let program = function_server(TaskSide::Program.server_argv(executable, harness));
     let tests = function_server(TaskSide::Tests.server_argv(executable, harness));
 
-    vec![fast, natural, driver, program, tests]
+    let checker_server = |imports| ForkServer {
+        argv: checkers::server_argv(executable, imports),
+        environment: vec![bind_now()],
+        holds: ServerPreload::Nothing,
+    };
+    let plain_checker = checker_server("");
+    let preloaded_checker = checker_server(checkers::IMPORTS);
+
+    vec![
+        fast,
+        natural,
+        driver,
+        program,
+        tests,
+        plain_checker,
+        preloaded_checker,
+    ]
 }
 
 /// Returns the files for all servers. `compiled` holds the decoded lines that [`COMPILE`] has printed.

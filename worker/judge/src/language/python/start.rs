@@ -15,7 +15,7 @@ use std::collections::HashSet;
 use roundhouse_proto::StartMode;
 
 /// If a program's source contains one of these words, the program might notice how the fast mode starts or ends it.
-const NATURAL_WORDS: [&str; 61] = [
+const NATURAL_WORDS: [&str; 60] = [
     // Finalisers, and output streams that flush when they are finalised. Streams that open their own file need not be
     // listed, because the server sees the open file at exit.
     "__del__",
@@ -39,7 +39,7 @@ const NATURAL_WORDS: [&str; 61] = [
     "tarfile",
     "async",
     "await",
-    // Inspection of the stack or the loaded modules.
+    // Inspection of the stack.
     "_getframe",
     "_current_frames",
     "_getframemodulename",
@@ -58,7 +58,6 @@ const NATURAL_WORDS: [&str; 61] = [
     "addaudithook",
     "faulthandler",
     "tracemalloc",
-    "modules",
     "orig_argv",
     // Measurement of the recursion depth.
     "RecursionError",
@@ -123,10 +122,27 @@ const PLAIN_ENCODINGS: [&str; 12] = [
 
 /// Returns the start mode for `program`, which is never faster than the requested mode `asked`.
 pub fn select_start_mode(program: &[u8], asked: StartMode) -> StartMode {
-    asked.max(fastest(program))
+    asked.max(fastest(program, |text| {
+        may_open_output(text) || may_list_modules(text)
+    }))
 }
 
-fn fastest(program: &[u8]) -> StartMode {
+/// Returns the fastest start mode for a checker. Two reasons against the fast mode do not apply to checkers: their
+/// processes look for unflushed streams when they exit, and one of their servers has imported nothing.
+pub(super) fn fastest_for_checker(checker: &[u8]) -> StartMode {
+    fastest(checker, |_| false)
+}
+
+/// Whether a checker might notice that its server has imported modules that the checker does not import.
+pub(super) fn may_notice_imports(checker: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(checker);
+    // In a fresh interpreter, `import collections` does not provide this module.
+    let may_omit_import = text.contains("collections.abc.") && !text.contains("import collections.abc");
+    may_omit_import || may_list_modules(&text)
+}
+
+/// `needs_natural` finds further reasons against the fast mode.
+fn fastest(program: &[u8], needs_natural: fn(&str) -> bool) -> StartMode {
     if program.windows(PROCESSES.len()).any(|bytes| bytes == PROCESSES) {
         return StartMode::Fresh;
     }
@@ -145,7 +161,7 @@ fn fastest(program: &[u8]) -> StartMode {
     // Whether the program might measure the recursion depth by setting the limit and catching the error.
     let may_count_depth = has_any(&["setrecursionlimit"]) && has_any(&["except"]);
     let may_notice =
-        has_any(&NATURAL_WORDS) || may_run_at_finalisation || may_count_depth || may_open_output(&text);
+        has_any(&NATURAL_WORDS) || may_run_at_finalisation || may_count_depth || needs_natural(&text);
 
     if has_any(&FRESH_WORDS) {
         StartMode::Fresh
@@ -154,6 +170,12 @@ fn fastest(program: &[u8]) -> StartMode {
     } else {
         StartMode::Fast
     }
+}
+
+/// Whether the source might inspect `sys.modules`.
+fn may_list_modules(text: &str) -> bool {
+    let mut words = text.split(|character| !is_word_char(character));
+    words.any(|word| word == "modules")
 }
 
 /// Whether the source uses the word `open` in a way that might open an output descriptor.
@@ -256,6 +278,7 @@ mod tests {
             ("a.weakref", Natural),
             ("inspected = 1", Fast),
             ("traceback", Natural),
+            ("sys.modules", Natural),
             ("ünspect = 1; 数inspect", Natural),
         ] {
             assert_eq!(start(program), mode, "{program}");

@@ -4,6 +4,7 @@
 use std::process::{Command, Stdio};
 
 use super::*;
+use crate::language::{Interpreter, MAIN_FILE};
 use crate::tests::fake::ended;
 
 #[test]
@@ -96,7 +97,7 @@ fn status(interpreter: &Interpreter, checker: &str) -> (Option<i32>, String) {
     for (name, text) in texts.into_iter().chain([(MAIN_FILE, checker.to_owned())]) {
         std::fs::write(directory.path().join(name), text).unwrap();
     }
-    let argv = argv(interpreter, &FILES);
+    let argv = checkers::fresh_argv(&interpreter.executable.to_string_lossy(), &FILES);
     let output = Command::new(&argv[0])
         .args(&argv[1..])
         .current_dir(directory.path())
