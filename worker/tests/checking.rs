@@ -16,6 +16,8 @@ use roundhouse_proto::{
 
 use crate::LEFT_IN_TMP;
 
+mod forks;
+
 fn pool() -> SandboxPool {
     let interpreter = Interpreter::resolve(None).unwrap();
     // Use a single sandbox, so that anything left behind by one case would be visible to the next.
