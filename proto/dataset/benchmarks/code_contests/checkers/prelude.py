@@ -9,8 +9,8 @@ Many generated tests break their statement, and so do their expected answers. An
 a `forbid` rule as often as the expected one does. No other rule is ever waived. If the rules cannot decide,
 only the expected answer passes.
 
-This file and a checker are loaded as one text, so a checker must not redefine a name from here. That text is
-compiled for every test, so this file stays small and imports nothing slow.
+This file and a checker are loaded as one text, so a checker must not redefine a name from here. That text runs
+anew for every test, so this file imports nothing slow.
 """
 
 from __future__ import annotations
