@@ -483,7 +483,10 @@ mod tests {
 
     #[test]
     fn usable_variables_depend_on_the_flags() {
-        let (openai, deepseek, anthropic) = ("OPENAI_API_KEY", "DEEPSEEK_API_KEY", "ANTHROPIC_API_KEY");
+        let openai = "OPENAI_API_KEY";
+        let deepseek = "DEEPSEEK_API_KEY";
+        let anthropic = "ANTHROPIC_API_KEY";
+
         for (flags, set, expected) in [
             ("", vec![], vec![openai, deepseek, anthropic]),
             ("--api responses", vec![], vec![openai, deepseek, anthropic]),
