@@ -85,6 +85,28 @@ fn report_gives_the_command_that_judges_with_checkers() {
 }
 
 #[test]
+fn comparison_says_that_only_one_run_had_checkers() {
+    let place = place();
+    let server = server(OTHER_ANSWER);
+    let directory_of = |flags: &str| {
+        run(&place, &server, &format!("{flags} --method direct"));
+        run_dir(&place)
+    };
+    let official = directory_of(OFFICIAL);
+    let compare = |other: String| run_coordinator(&place, 0, &format!("compare {official} {other}")).stdout;
+
+    assert_contains(
+        &compare(directory_of(CHECKED)),
+        "not comparable: the runs judged 1 problem with different comparators or checkers",
+    );
+
+    for flags in [OFFICIAL, &format!("{CHECKED} --ids unlisted")] {
+        let comparison = compare(directory_of(flags));
+        assert!(!comparison.contains("different comparators"), "{comparison}");
+    }
+}
+
+#[test]
 fn readme_command_runs_self_collaboration() {
     let place = place();
     let server = server(OTHER_ANSWER);

@@ -1,6 +1,6 @@
 //! Compares two runs problem by problem.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use roundhouse_proto::run::benchmark::DateWindow;
 use serde::Serialize;
@@ -9,7 +9,7 @@ use super::against_sampling::{Outcome, Prices, SamplingComparison};
 use super::judges::{RunJudges, deciding_timeouts};
 use super::points::PointsComparison;
 use super::shared_samples::SampleOrigins;
-use crate::model::caveat::{Caveat, Wording};
+use crate::model::caveat::{Caveat, CaveatKind, Wording};
 use crate::model::measurement::{Difference, Measurement};
 use crate::model::retry::SampleCost;
 use crate::model::run_data::{KeyedRun, RunData, SampleTableRow};
@@ -18,6 +18,7 @@ use crate::model::subject::RunSubject;
 use crate::model::summary::SummaryDocument;
 use crate::model::terms::ComparisonTerms;
 use crate::model::test_caveats::TestCaveats;
+use crate::sentences::fill;
 use crate::statistics::detectable::{DetectableDifference, SampledRun};
 use crate::statistics::paired::PairedComparison;
 
@@ -235,12 +236,35 @@ fn caveats_of(runs: [&RunData; 2]) -> Vec<Caveat> {
         }
     }
 
+    caveats.extend(different_comparators(runs));
+
     let judges = runs.map(|run| RunJudges::from_rows(&run.rows));
     let solved = runs.map(|run| run.solved(SampleTableRow::problem_id));
     let a = (&judges[0], &solved[0]);
     let b = (&judges[1], &solved[1]);
     caveats.extend(deciding_timeouts(a, b).or_else(|| deciding_timeouts(b, a)));
     caveats
+}
+
+/// Returns the caveat if a problem of both runs had another comparator or checker in each.
+fn different_comparators([run_a, run_b]: [&RunData; 2]) -> Option<Caveat> {
+    let rules_a = run_a.provenance()?;
+    let rules_b = run_b.provenance()?;
+    let ids_a: BTreeSet<&str> = run_a.rows.iter().map(SampleTableRow::problem_id).collect();
+    let ids_b: BTreeSet<&str> = run_b.rows.iter().map(SampleTableRow::problem_id).collect();
+
+    let count = ids_a
+        .intersection(&ids_b)
+        .filter(|id| rules_a.comparator_for(id) != rules_b.comparator_for(id))
+        .count();
+    if count == 0 {
+        return None;
+    }
+
+    let text = Wording::new(|texts| fill(texts.warnings.different_comparators, &[&count]));
+    let mut caveat = Caveat::new(CaveatKind::DifferentSettings, text);
+    caveat.hint(|texts| texts.warnings.different_comparators_hint);
+    Some(caveat)
 }
 
 fn labelled_subject(run: &RunData) -> RunSubject {

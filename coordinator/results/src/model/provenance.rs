@@ -150,6 +150,11 @@ pub(crate) struct RoundTests {
 }
 
 impl Provenance {
+    /// Returns the comparator or checker that judged the outputs of the problem with this id.
+    pub(crate) fn comparator_for(&self, id: &str) -> &str {
+        self.checkers.get(id).unwrap_or(&self.comparator)
+    }
+
     /// Builds the part of the provenance that is known before the run begins.
     pub(crate) fn from_spec(spec: &RunSpec) -> Self {
         let session = &spec.session;

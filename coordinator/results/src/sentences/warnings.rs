@@ -32,6 +32,8 @@ words! {
         redrawn_hint "如果多个调用共用服务器的上下文, 请用 `-np 1` 启动 llama.cpp, 或降低 `--max-connections`; 如果网关会中断较长的调用, 请提高其时间限制; 要暂停集群上的运行, 请用 `pause` 而不是 `cancel`" "if calls share the server's context, start llama.cpp with `-np 1`, or lower `--max-connections`; if a gateway ends long calls, raise its time limit; to interrupt a submitted run, use `pause` instead of `cancel`",
         different_judges "超时决定了这一差异, 而两次运行的评测主机不同, 速度可能不一样: 得分较低的一方用了 {}, 另一方用了 {}" "timeouts decide the difference, and the runs had different judges, whose speed may differ: {} for the lower score, and {} for the higher one",
         different_judges_hint "请在同一台主机上用 `coordinator evaluate --samples RUN_DIR` 重新评测两次运行" "judge both runs again on one host, with `coordinator evaluate --samples RUN_DIR`",
+        different_comparators "两个得分不可比较: 两次运行用不同的比较规则或检查器评测了 {} 道题, 因此差异可能只来自评测" "the scores are not comparable: the runs judged {} problem{s} with different comparators or checkers, so the judging alone may explain a difference",
+        different_comparators_hint "请用 `coordinator evaluate --samples RUN_DIR` 按另一次运行的规则重新评测其中一次运行" "judge one run again by the rules of the other, with `coordinator evaluate --samples RUN_DIR`",
         unnamed_judge "未记录名称的主机" "an unnamed host",
         no_public_tests "有 {} 个样本 (共 {} 个) 的题目没有公开测试, 因此评测的是第一个程序" "for {} of {} samples the problem has no public tests, so the first program was judged",
         no_usable_tests "有 {} 个样本 (共 {} 个) 的测试员没有写出可用的测试, 因此评测的是第一个程序" "for {} of {} samples the tester wrote no usable tests, so the first program was judged",
