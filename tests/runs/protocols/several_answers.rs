@@ -107,6 +107,29 @@ fn comparison_says_that_only_one_run_had_checkers() {
 }
 
 #[test]
+fn export_repeats_the_warning_of_the_variant() {
+    let place = place();
+    run(
+        &place,
+        &server(OTHER_ANSWER),
+        &format!("{CHECKED} --method direct"),
+    );
+
+    let export = format!(
+        "export {} --to every-eval-ever --developer lab -o record.json",
+        run_dir(&place)
+    );
+    assert_contains(&run_coordinator(&place, 0, &export).stderr, "not comparable");
+
+    let text = fs::read_to_string(place.path().join("record.json")).unwrap();
+    let record: Value = serde_json::from_str(&text).unwrap();
+    let result = &record["evaluation_results"][0];
+    let warning = &result["generation_config"]["additional_details"]["benchmark_warning"];
+    assert_eq!(result["evaluation_name"], "CodeContests checked");
+    assert_contains(warning.as_str().unwrap(), "not comparable");
+}
+
+#[test]
 fn readme_command_runs_self_collaboration() {
     let place = place();
     let server = server(OTHER_ANSWER);

@@ -184,6 +184,7 @@ pub fn export(run_dir: &Path, request: ExportRequest<'_>) -> Result<ExportOutput
     if let Some(warning) = run.unfinished() {
         exported.warnings.insert(0, warning);
     }
+    exported.warnings.extend(run.summary.rules().warning.clone());
     let caveats = run.summary.caveats();
     exported
         .warnings

@@ -209,6 +209,9 @@ fn result(run: &ExportedRun, k: u32, description: &str, score: &Value) -> Value 
     if let Some(label) = run.subject().method_label {
         details["method_label"] = label.into();
     }
+    if let Some(warning) = &run.summary.rules().warning {
+        details["benchmark_warning"] = warning.as_str().into();
+    }
     if let Some(caveats) = run.caveat_text() {
         details["caveats"] = caveats.into();
     }
