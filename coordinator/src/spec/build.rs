@@ -529,13 +529,14 @@ impl<'a> RunDraft<'a> {
         };
 
         let named = &self.source.benchmark;
+        let replacement_warning = self.rules.replacement_warning().map(str::to_owned);
         let benchmark = BenchmarkRules {
             name: named.name.clone(),
             wording: self.wording().map(|wording| wording.name.clone()),
             file_title: self.source.file_title(self.loaded).map(str::to_owned),
             has_own_files: named.has_own_files,
             has_own_harness: named.has_own_harness,
-            warning: named.warning.clone(),
+            warning: replacement_warning.or_else(|| named.warning.clone()),
             unused_tests: self.loaded.unused_tests.clone(),
             without_hidden_tests: self.without_hidden_tests(),
             environment: self.environment.clone(),

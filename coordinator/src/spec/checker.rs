@@ -85,23 +85,30 @@ impl ComparatorRules {
                 (comparator, Some(text))
             }
         };
-        if rule.is_some() && loaded.info.layout.has_variant_checkers() {
-            messages.warning("`--comparator` replaces the variant's checkers, so none of them is used");
-        }
-
         let files = match directory {
             Some(directory) => directory::checkers(directory, &loaded.problems, messages)?,
             None => BTreeMap::new(),
         };
 
-        Ok(Self {
+        let rules = Self {
             comparator,
             text,
             files,
             is_chosen: rule.is_some(),
             layout: Arc::clone(&loaded.info.layout),
             testlib_directories: testlib_directories(directory, loaded),
-        })
+        };
+        if let Some(warning) = rules.replacement_warning() {
+            messages.warning(warning);
+        }
+        Ok(rules)
+    }
+
+    /// Returns a warning if `--comparator` replaces the variant's checkers. The reports show it instead of the variant's
+    /// own warning, which assumes that those checkers are used.
+    pub fn replacement_warning(&self) -> Option<&'static str> {
+        let replaces_checkers = self.is_chosen && self.layout.has_variant_checkers();
+        replaces_checkers.then_some("`--comparator` replaces the variant's checkers, so none of them is used")
     }
 
     /// Returns the rule for a problem.

@@ -243,6 +243,9 @@ fn exported_variant_keeps_its_checkers() {
     let ran = run(&place, &server, &format!("{flags} --comparator tokens"));
     assert_contains(&ran.stderr, "`--comparator` replaces the variant's checkers");
     assert_eq!(summary(&place)["passed"], 0);
+    let report = file(&place, "REPORT.txt");
+    assert_contains(&report, "none of them is used");
+    assert!(!report.contains("own checkers"), "{report}");
 
     write(&place, "copy/checkers/1594_A.py", "\n");
     let refused = run_coordinator(&place, 1, &format!("run --model reference {flags}"));
