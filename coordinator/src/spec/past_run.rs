@@ -56,6 +56,8 @@ pub fn complete(
         ));
     }
 
+    options.model.get_or_insert_with(|| run.model.clone());
+
     if run.evaluate_rounds && !samples.keeps_sessions {
         messages.warning("the run had `--evaluate-rounds`, but only its final programs are judged");
     }

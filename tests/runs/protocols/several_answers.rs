@@ -166,6 +166,20 @@ fn recognised_rows_get_the_command_in_chinese() {
 }
 
 #[test]
+fn command_keeps_the_model_of_given_programs() {
+    let place = place();
+    let sample = json!({"task_id": LISTED, "solution": "print(1, 2)"});
+    write(&place, "samples.jsonl", &sample.to_string());
+    let evaluate = format!("evaluate --samples samples.jsonl --model mine {OFFICIAL} --partial --lang en");
+    run_coordinator(&place, 0, &evaluate);
+
+    let report = file(&place, "REPORT.txt");
+    let judged = place.shell(printed_command(&report, "coordinator evaluate"));
+    assert_contains(&judged.stdout, "Pass@1: 100.00% (1/1)");
+    assert_eq!(summary(&place)["provenance"]["model"], "mine");
+}
+
+#[test]
 fn command_is_left_out_if_checkers_cannot_help() {
     for (answer, flags) in [
         ("```python\nprint(-2, 3)\n```", ""),
@@ -286,6 +300,11 @@ fn fleet_gives_the_command_and_judges_with_checkers() {
     let official = client(&format!("{submit} {OFFICIAL}"));
     assert_contains(&official.stdout, "Pass@1: 0.00% (0/3)");
     assert_contains(&file(&fleet.place, "REPORT.txt"), CHECKED);
+
+    let evaluate = format!("evaluate --samples {} {CHECKED}", run_dir(&fleet.place));
+    run_coordinator(&fleet.place, 0, &evaluate);
+    assert_contains(&file(&fleet.place, "REPORT.txt"), "Pass@1: 33.33% (1/3)");
+    assert_eq!(summary(&fleet.place)["provenance"]["model"], "m");
 
     let checked = client(&format!("{submit} {CHECKED}"));
     assert_contains(&checked.stdout, "Pass@1: 33.33% (1/3)");
