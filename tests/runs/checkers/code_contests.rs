@@ -193,6 +193,24 @@ fn checkers_accept_right_outputs_and_reject_wrong_ones() {
     assert!(mistakes.is_empty(), "{}", mistakes.join("\n"));
 }
 
+#[test]
+fn illegal_test_waives_only_the_rule_that_its_expected_output_breaks() {
+    let name = "1607_H. Banquet Preparations 2";
+    // The second dish has -1 grams of meat, so no portion is in range. A portion can still weigh 2 grams.
+    let test = json!({"input": "1\n2\n1 4 1\n5 -1 2\n", "expected": "2\n0 1\n3 -1\n"});
+    let row = row_for(&json!({"name": name, "tests": [test]}));
+    let samples = ["2, 0", "8, 42"]
+        .map(|portion| json!({"task_id": name, "solution": format!("print(2, 0, 1, {portion})")}));
+
+    let place = TestDir::new();
+    write(&place, "p.json", &json!([row]).to_string());
+    write(&place, "s.json", &json!(samples).to_string());
+    let results = evaluate(&place, "--benchmark code_contests:checked");
+
+    assert_eq!(statuses(&results[0]), ["AC"]);
+    assert_eq!(statuses(&results[1]), ["WA"]);
+}
+
 /// Tokens that the official comparison may take for one another.
 const SIMILAR_TOKENS: [&[&str]; 8] = [
     &[

@@ -12,14 +12,18 @@ def check(case: Reader, answer: Answer) -> None:
     portions = answer.rows(size, 2)
 
     answer.minimize(claimed_variety, "the variety")
-    wrong_dishes = []
+    out_of_range = []
+    wrong_weights = []
     leftovers = []
     for number, ((fish, meat, grams), (eaten_fish, eaten_meat)) in enumerate(zip(dishes, portions), 1):
-        if not (0 <= eaten_fish <= fish and 0 <= eaten_meat <= meat and eaten_fish + eaten_meat == grams):
-            wrong_dishes.append(number)
+        if not (0 <= eaten_fish <= fish and 0 <= eaten_meat <= meat):
+            out_of_range.append(number)
+        if eaten_fish + eaten_meat != grams:
+            wrong_weights.append(number)
         leftovers.append((fish - eaten_fish, meat - eaten_meat))
 
-    answer.forbid(wrong_dishes, "the portion of dish {} is not m grams of what the dish has")
+    answer.forbid(out_of_range, "the portion of dish {} is negative, or more than the dish has")
+    answer.forbid(wrong_weights, "the portion of dish {} does not weigh m grams")
     variety = len(list(groupby(sorted(leftovers))))
     require(variety == claimed_variety, f"the portions leave a variety of {variety}, not {claimed_variety}")
 
