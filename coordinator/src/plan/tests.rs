@@ -64,6 +64,7 @@ fn write_files(dir: &Path) {
             "checkers/1.py",
             "def check(input, expected, output):\n    return True\n",
         ),
+        ("checkers.toml", "problems.1 = 'checkers/1.py'"),
         ("testlib/testlib.h", "// testlib\n"),
         ("prompts/coder.j2", "Solve this: {{ statement }}"),
         ("wordings.toml", "wordings.official.prompt = 'Do {{ question }}'"),
