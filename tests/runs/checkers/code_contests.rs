@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 
+use roundhouse_proto::digest::hex;
 use roundhouse_tests::rng::SeededRng;
 use roundhouse_tests::sweep::only_seed;
 use roundhouse_tests::{TestDir, entries, json, workspace};
@@ -36,14 +37,6 @@ fn problem_files() -> Vec<Value> {
     names
         .iter()
         .map(|name| read_toml(&format!("{OUTPUTS}/{name}")))
-        .collect()
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes
-        .iter()
-        .flat_map(|byte| [byte >> 4, byte & 15])
-        .map(|digit| char::from_digit(digit.into(), 16).unwrap())
         .collect()
 }
 

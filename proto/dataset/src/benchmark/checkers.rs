@@ -35,15 +35,7 @@ impl VariantCheckers {
         variants: &BenchmarkVariants,
         files: &mut BenchmarkFiles,
     ) -> Result<Self, ManifestError> {
-        let mut selected = Self::default();
-        for (name, variant) in variants.iter() {
-            let Some(key) = &variant.checkers else { continue };
-            let checkers = Self::read_list(key, files)?;
-            if files.variant.as_deref() == Some(name) {
-                selected = checkers;
-            }
-        }
-        Ok(selected)
+        files.read_for_variants(variants, |variant| variant.checkers.as_ref(), Self::read_list)
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -21,15 +21,7 @@ pub(super) fn read(
     variants: &BenchmarkVariants,
     files: &mut BenchmarkFiles,
 ) -> Result<StatementExamples, ManifestError> {
-    let mut selected = StatementExamples::new();
-    for (name, variant) in variants.iter() {
-        let Some(key) = &variant.examples else { continue };
-        let examples = read_file(key, files)?;
-        if files.variant.as_deref() == Some(name) {
-            selected = examples;
-        }
-    }
-    Ok(selected)
+    files.read_for_variants(variants, |variant| variant.examples.as_ref(), read_file)
 }
 
 /// Reads and checks the file that `key` names.

@@ -10,6 +10,7 @@ use roundhouse_text::quote::quoted;
 use serde::de::DeserializeOwned;
 use toml::Spanned;
 
+use super::download::{BenchmarkVariant, BenchmarkVariants};
 use super::error::ManifestError;
 use super::extension::INHERITED;
 use super::{Benchmark, BenchmarkError};
@@ -152,6 +153,25 @@ impl BenchmarkFiles {
             None => self.text(name),
         };
         text.map_err(|error| ManifestError::at(key, format!("read {}: {error}", quoted(name))))
+    }
+
+    /// Calls `read` for each variant that has a certain key, so that a fault in any variant is reported. Returns the
+    /// result for the selected variant, or the default value if that variant lacks the key.
+    pub(super) fn read_for_variants<T: Default>(
+        &mut self,
+        variants: &BenchmarkVariants,
+        key_of: fn(&BenchmarkVariant) -> Option<&Spanned<String>>,
+        read: fn(&Spanned<String>, &mut Self) -> Result<T, ManifestError>,
+    ) -> Result<T, ManifestError> {
+        let mut selected = T::default();
+        for (name, variant) in variants.iter() {
+            let Some(key) = key_of(variant) else { continue };
+            let content = read(key, self)?;
+            if self.variant.as_deref() == Some(name) {
+                selected = content;
+            }
+        }
+        Ok(selected)
     }
 
     /// Parses the TOML file that `key` names.
