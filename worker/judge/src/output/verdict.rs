@@ -5,7 +5,7 @@ use roundhouse_proto::{EvaluateWork, Language, Verdict};
 use roundhouse_sandbox::{CrossedLimit, ProcessTermination, RunEnd};
 
 /// `SIGXCPU`: the kernel may enforce the CPU limit before the sandbox does.
-const CPU_LIMIT_SIGNAL: i32 = 24;
+pub(crate) const CPU_LIMIT_SIGNAL: i32 = 24;
 /// `SIGVTALRM`: a function call has exceeded both its time limit and the extra time that its test allows.
 pub(crate) const CALL_OVERTIME_SIGNAL: i32 = 26;
 /// `SIGVTALRM`, `SIGPROF` and `SIGALRM`: the timer signals that a function's tests may use to limit each call.

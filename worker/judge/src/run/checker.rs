@@ -27,7 +27,7 @@ use super::interaction::{self, InteractionParticipant, InteractionResult};
 use super::validator::ValidatorCall;
 use super::{JudgeTask, LOG_TARGET};
 use crate::language::checkers::{self, CheckerFork};
-use crate::output::verdict::OutputMatch;
+use crate::output::verdict::{CPU_LIMIT_SIGNAL, OutputMatch};
 use crate::sandboxes::runner::{ProgramText, RunError, SandboxFailure, SandboxRunner, unjudged};
 use crate::sandboxes::{ThreadSandboxes, ToolchainSandboxes};
 
@@ -402,10 +402,11 @@ pub(super) fn answer(end: &RunEnd, limits: &RunLimits) -> Result<OutputMatch, Sa
         (None, ProcessTermination::Exit(status)) => {
             format!("ended with status {status}, expected 0 for right or 1 for wrong")
         }
-        (None, ProcessTermination::Signal(signal)) => format!("was ended by signal {signal}"),
-        (Some(CrossedLimit::Overtime | CrossedLimit::Cpu), _) => {
+        (Some(CrossedLimit::Overtime | CrossedLimit::Cpu), _)
+        | (None, ProcessTermination::Signal(CPU_LIMIT_SIGNAL)) => {
             format!("took more than {} ms of CPU time", limits.cpu_ms)
         }
+        (None, ProcessTermination::Signal(signal)) => format!("was ended by signal {signal}"),
         (Some(CrossedLimit::Wall), _) => {
             format!("took more than {} ms", limits.wall_ms)
         }

@@ -53,6 +53,11 @@ fn only_exit_codes_0_and_1_give_verdicts() {
         ),
         (None, ProcessTermination::Signal(11), "was ended by signal 11"),
         (
+            None,
+            ProcessTermination::Signal(24),
+            "took more than 10000 ms of CPU time",
+        ),
+        (
             Some(CrossedLimit::Cpu),
             ProcessTermination::Exit(0),
             "took more than 10000 ms of CPU time",
