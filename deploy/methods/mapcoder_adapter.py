@@ -14,6 +14,7 @@ from types import SimpleNamespace
 from typing import Any
 from xml.etree.ElementTree import ParseError
 
+from reporting import report_round
 from roundhouse_method import Problem
 
 SOURCE = Path(__file__).resolve().parent / "MapCoder" / "src"
@@ -34,15 +35,17 @@ def solve(problem: Problem, plans: int = 3, repairs: int = 5) -> str | None:
     from promptings.MapCoder import MapCoder
 
     prompts = []
+    progress = Progress(problem)
 
     def ask(processed_input: list[dict[str, str]]) -> tuple[str, int, int]:
         prompts.append(str(processed_input))
-        return problem.ask(processed_input), 0, 0
+        return problem.ask(processed_input, role=progress.begin_call()), 0, 0
 
     data, item = function_task(problem) if problem.entry_point else contest_task(problem)
     model = SimpleNamespace(prompt=ask)
     strategy = MapCoder(plans, repairs, model=model, data=data, language="Python3", pass_at_k=1, results=None)
     malformed_replies = watch_parsers(strategy, prompts)
+    progress.watch(strategy)
 
     try:
         # `strategy.run` would consult the hidden tests, and could try again until they pass.
@@ -53,6 +56,52 @@ def solve(problem: Problem, plans: int = 3, repairs: int = 5) -> str | None:
         # MapCoder raises these for a reply that lacks the requested form, which is the model's mistake.
         traceback.print_exc()
         return None
+
+
+class Progress:
+    """Follows MapCoder's steps, to name the role of each call and to report each program that it replaces."""
+
+    def __init__(self, problem: Problem) -> None:
+        self.problem = problem
+        self.examples: Any = None
+        self.call_count = 0
+        # The program of the open round, and the result of its test if it has had one.
+        self.program: str | None = None
+        self.passed: bool | None = None
+
+    def watch(self, strategy: Any) -> None:
+        parse_xml, parse_code = strategy.parse_xml, strategy.parse_code
+        evaluate = strategy.data.evaluate_sample_io
+
+        def watched_xml(reply: str) -> Any:
+            fields = parse_xml(reply)
+            if self.call_count == 1:
+                self.examples = fields.get("problem")
+            return fields
+
+        def watched_code(reply: str) -> Any:
+            self.program, self.passed = parse_code(reply), None
+            return self.program
+
+        def watched_evaluate(*arguments: Any) -> Any:
+            self.passed, feedback = evaluate(*arguments)
+            return self.passed, feedback
+
+        strategy.parse_xml, strategy.parse_code = watched_xml, watched_code
+        strategy.data.evaluate_sample_io = watched_evaluate
+
+    def begin_call(self) -> str:
+        """Ends the round of the latest program, which this call will replace. Returns the call's role."""
+        if self.program is not None:
+            report_round(self.problem, self.program, self.passed)
+
+        self.call_count += 1
+        if self.call_count == 1:
+            return "retriever"
+        # Each example that the model has recalled leads to a plan and to a rating of that plan.
+        if self.call_count <= 1 + 2 * len(self.examples):
+            return "planner"
+        return "debugger" if self.passed is False else "coder"
 
 
 def watch_parsers(strategy: Any, prompts: list[str]) -> list[str]:

@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import random
 import sys
+from collections.abc import Callable
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
+from reporting import report_round
 from roundhouse_method import Problem
 from sandboxed import Sandbox
 
@@ -32,16 +34,17 @@ def solve(problem: Problem, rounds: int = 2) -> str | None:
     # Reflexion draws one of the model's tests at random, and must draw the same one after a restart.
     random.seed(f"{problem.sample} {problem.statement}")
 
-    def ask(_model: str, messages: list[Any], _max_tokens: int, temperature: float, _choices: int) -> str:
-        return problem.ask([asdict(message) for message in messages], temperature=temperature)
-
-    model.gpt_chat = ask
     reflexion.model_factory = model.GPTChat
+    generator = py_generate.PyGenerator
+    generator.internal_tests = with_role(problem, "tester", generator.internal_tests)
+    generator.func_impl = with_role(problem, "coder", generator.func_impl)
+    generator.self_reflection = with_role(problem, "reflector", generator.self_reflection)
 
     sandbox = Sandbox(problem)
     py_executor.exec = sandbox.exec
     py_executor.eval = sandbox.eval
     py_executor.function_with_timeout = lambda function, arguments, _timeout: function(*arguments)
+    report_tested_programs(problem)
 
     # This would run the hidden tests. In a single pass, its result does not affect the program.
     py_executor.PyExecutor.evaluate = lambda *_arguments, **_options: False
@@ -54,3 +57,30 @@ def solve(problem: Problem, rounds: int = 2) -> str | None:
     log = str(problem.directory / "log.jsonl")
     reflexion.run_reflexion([item], problem.model, "py", rounds, pass_at_k=1, log_path=log, verbose=False)
     return item["solution"] or None
+
+
+def with_role(problem: Problem, role: str, step: Callable[..., Any]) -> Callable[..., Any]:
+    """Wraps a step of Reflexion, so that its calls go to the run's model under the name `role`."""
+
+    def ask(_model: str, messages: list[Any], _max_tokens: int, temperature: float, _choices: int) -> str:
+        return problem.ask([asdict(message) for message in messages], role=role, temperature=temperature)
+
+    def run_step(*arguments: Any, **options: Any) -> Any:
+        model.gpt_chat = ask
+        return step(*arguments, **options)
+
+    return run_step
+
+
+def report_tested_programs(problem: Problem) -> None:
+    """Ends a round whenever Reflexion has run a program on the model's tests."""
+    execute = py_executor.PyExecutor.execute
+
+    def execute_and_report(executor: Any, program: str, tests: list[str]) -> Any:
+        result = execute(executor, program, tests)
+        # Without a valid test, Reflexion returns its first program unchecked.
+        if tests:
+            report_round(problem, program, result.is_passing)
+        return result
+
+    py_executor.PyExecutor.execute = execute_and_report

@@ -10,7 +10,9 @@ import sys
 from contextlib import nullcontext
 from functools import partial
 from pathlib import Path
+from typing import Any
 
+from reporting import report_round
 from roundhouse_method import Problem
 from sandboxed import Sandbox
 
@@ -50,9 +52,34 @@ def solve(problem: Problem, rounds: int = 2) -> str | None:
     for role in ("analyst", "coder", "tester"):
         getattr(team, role).itf.run = partial(ask, role)
 
+    report_tested_programs(problem, team.tester, preamble)
     program, history = team.run_session()
     print(history)
     return None if program == "error" else preamble + program
+
+
+def report_tested_programs(problem: Problem, tester: Any, preamble: str) -> None:
+    """Ends a round whenever the session has run a program on the tester's tests."""
+    write_tests, run_source, execute = tester.test, session.exec, session.unsafe_execute
+    program, passed = "", False
+
+    def watched_tests(code: str) -> Any:
+        nonlocal program, passed
+        program, passed = preamble + code, False
+        return write_tests(code)
+
+    def watched_source(*arguments: Any) -> None:
+        nonlocal passed
+        run_source(*arguments)
+        passed = True
+
+    # A report from within `exec` would be simpler, but the session would blame the program for its errors.
+    def execute_and_report(*arguments: Any) -> Any:
+        feedback = execute(*arguments)
+        report_round(problem, program, passed)
+        return feedback
+
+    tester.test, session.exec, session.unsafe_execute = watched_tests, watched_source, execute_and_report
 
 
 def code_before_function(statement: str) -> str:

@@ -411,3 +411,43 @@ fn further_choices_get_a_warning() {
         );
     }
 }
+
+/// Returns what the method reported as `passed` in each round of the first sample.
+fn reported_results(place: &TestDir) -> Vec<Value> {
+    let summary = summary(place);
+    let rounds = summary["results"][0]["round_results"].as_array().unwrap();
+    rounds.iter().map(|round| round["tester"].clone()).collect()
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn repair_example_reports_rounds_and_roles() {
+    let Some(place) = sdk::place_with_sdk("deploy/methods/repair.py") else {
+        return;
+    };
+    let server = ModelServer::in_sequence([WRONG, "I cannot.", RIGHT].map(ScriptedResponse::text));
+
+    run(&place, &server, &["--evaluate-rounds", "--fail-under", "100"], 0);
+
+    assert_eq!(json!(reported_results(&place)), json!([false, false, null]));
+    let calls = lines(&place.run_dir().join("ledger.jsonl"));
+    let roles: Vec<&Value> = calls.iter().map(|call| &call["speaker"]).collect();
+    assert_eq!(roles, ["coder", "repairer", "repairer"]);
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn adapter_outlasts_the_limit_on_rounds() {
+    let method = "from reporting import report_round\ndef solve(problem):\n    \
+                  for _ in range(52): report_round(problem, 'print(0)', False)\n    \
+                  return problem.ask('task')\n";
+    let place = place_with_function(1, method);
+    let reporting = include_str!("../../../deploy/methods/reporting.py");
+    fs::write(place.path().join("reporting.py"), reporting).unwrap();
+
+    run_function(&place, &answering(RIGHT), "--evaluate-rounds --fail-under 100", 0);
+
+    let mut expected = vec![json!(false); 50];
+    expected.push(Value::Null);
+    assert_eq!(reported_results(&place), expected);
+}
