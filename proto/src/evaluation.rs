@@ -1,5 +1,6 @@
 //! An evaluation worker's report on one program.
 
+pub mod failed_case;
 pub mod view;
 
 use serde::{Deserialize, Serialize};

@@ -8,6 +8,11 @@ use serde_json::Value;
 use crate::digest::{Digest, Payload};
 use crate::session::SessionEvent;
 
+/// The line before the log, in the report of a method's last round.
+pub const LOG_HEADING: &str = "The method's standard error:\n";
+/// What that report has instead if there is no log.
+pub const EMPTY_LOG: &str = "The method wrote nothing to standard error.";
+
 /// The identity of an external method. It contains no path, because only a worker's operator decides what that worker
 /// executes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -566,6 +566,19 @@ pub enum SessionEvent {
 }
 
 impl SessionEvent {
+    /// Pairs each event of a session with its round, which is the number of rounds that have ended before it. A round
+    /// therefore has the calls and test runs that led to it.
+    pub fn with_rounds(events: &[Self]) -> impl Iterator<Item = (u32, &Self)> {
+        let mut ended_count = 0;
+        events.iter().map(move |event| {
+            let round = ended_count;
+            if matches!(event, Self::RoundEnd { .. }) {
+                ended_count += 1;
+            }
+            (round, event)
+        })
+    }
+
     /// Whether the event can differ between workers because their hosts do, so that its worker is worth recording.
     pub fn depends_on_host(&self) -> bool {
         matches!(self, Self::FilesRead { .. } | Self::MethodEnded(_))

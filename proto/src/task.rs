@@ -11,6 +11,8 @@ use crate::digest::Digest;
 
 /// The marker line that shows where the program goes in a test: after the setup and before the test code.
 pub const PROGRAM_LINE: &str = "#: program\n";
+/// The last line of a function's test whose output the judge keeps. For older workers it is a comment.
+pub const OUTPUT_LINE: &str = "\n#: output\n";
 /// The marker line that starts the test-only part of a harness. If the tests run in a separate process, that part never
 /// runs in the program's process.
 pub const TESTS_LINE: &str = "#: tests\n";

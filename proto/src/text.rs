@@ -1,4 +1,4 @@
-//! Decodes text files written by users, in the encodings that editors and shells produce, and takes the end of a text.
+//! Decodes text files written by users, in the encodings that editors and shells produce, and takes either end of a text.
 
 use std::borrow::Cow;
 use std::fs::File;
@@ -60,6 +60,11 @@ pub(crate) fn too_large(bytes_max: usize) -> io::Error {
         io::ErrorKind::FileTooLarge,
         format!("expected at most {bytes_max} bytes"),
     )
+}
+
+/// Returns the first `count` characters of `text`, or all of it if it is shorter.
+pub fn first_chars(text: &str, count: usize) -> &str {
+    text.char_indices().nth(count).map_or(text, |(at, _)| &text[..at])
 }
 
 /// Returns the last `count` characters of `text`, or all of it if it is shorter.

@@ -5,7 +5,7 @@ use std::process::Stdio;
 
 use roundhouse_tests::browser::Browser;
 use roundhouse_tests::fleet::Fleet;
-use roundhouse_tests::{TestDir, coordinator};
+use roundhouse_tests::{TestDir, assert_has, coordinator};
 use serde_json::json;
 
 use super::readme::KillOnDrop;
@@ -22,6 +22,18 @@ fn hostile_problem() -> String {
         "public_tests": {"input": [HOSTILE], "output": [HOSTILE]},
         "solutions": {"language": [3], "solution": [program]}});
     format!("{row}\n")
+}
+
+/// Serves the runs below `dir`. Returns the viewer's process and its address.
+fn start_viewer(place: &TestDir, dir: &str) -> (KillOnDrop, String) {
+    let mut command = place.command(&coordinator());
+    command.args(["view", "-q", dir]).stdout(Stdio::piped());
+    let mut viewer = KillOnDrop(vec![command.spawn().unwrap()]);
+
+    let mut site = String::new();
+    let output = viewer.0[0].stdout.as_mut().unwrap();
+    BufReader::new(output).read_line(&mut site).unwrap();
+    (viewer, site.trim().to_owned())
 }
 
 fn wait_for_text(browser: &mut Browser, text: &str) {
@@ -62,18 +74,8 @@ fn checkpoints_with_long_names_fit_and_are_plotted() {
         )
         .unwrap();
     }
-    let mut view = place.command(&coordinator());
-    let view = view
-        .args(["view", "-q", "out"])
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let mut view = KillOnDrop(vec![view]);
-    let mut site = String::new();
-    BufReader::new(view.0[0].stdout.as_mut().unwrap())
-        .read_line(&mut site)
-        .unwrap();
-    browser.open(site.trim());
+    let (_viewer, site) = start_viewer(&place, "out");
+    browser.open(&site);
 
     let overflowing = "[document.documentElement, ...document.querySelectorAll('.wide')]
         .filter(part => part.scrollWidth > part.clientWidth).length";
@@ -169,4 +171,90 @@ fn live_pages_are_escaped_and_self_contained() {
             "{url}"
         );
     }
+}
+
+/// Asks for three plans, and tests a wrong program with a long line. Only the first sample is repaired.
+const REPAIRING_METHOD: &str = "\
+def solve(problem):
+    for number in range(3):
+        problem.ask(f'Plan {number}', role='<planner>')
+    draft = f'print(-4241)  # {\"wide \" * 40}'
+    problem.report_round(draft, problem.run_tests(draft).passed)
+    return problem.ask(problem.statement) if problem.sample == 0 else draft
+";
+
+#[test]
+#[ignore = "slow tier"]
+fn count_leads_to_the_failed_test_and_the_rounds() {
+    let Some(mut browser) = Browser::start() else {
+        return;
+    };
+    let place = TestDir::new();
+    std::fs::write(place.path().join("mine.py"), REPAIRING_METHOD).unwrap();
+    let run =
+        "run --model reference --method mine.py:solve --limit 1 --samples 2 --evaluate-rounds --lang en";
+    assert_code(&place.coordinator(&run.split(' ').collect::<Vec<_>>()), 0);
+
+    let (_viewer, site) = start_viewer(&place, "baseline_outputs");
+    let laptop = json!({"width": 1_280, "height": 800, "deviceScaleFactor": 1, "mobile": false});
+    browser.call("Emulation.setDeviceMetricsOverride", &laptop);
+    browser.open(&site);
+    browser.click("#runs a");
+    wait_for_text(&mut browser, "Wrong final programs (1 of 2)");
+
+    let use_by_role = "[...document.querySelectorAll('.plots tbody tr')].map(row => [row.cells[0].innerText, row.cells[1].innerText])";
+    let expected = json!([
+        ["All rounds, <planner>", "6"],
+        ["All rounds, coder", "1"],
+        ["Round 0, <planner>", "6"],
+        ["Round 1, coder", "1"]
+    ]);
+    assert_eq!(browser.value(use_by_role), expected);
+
+    let counts = browser
+        .value("[...document.querySelectorAll('.diagnosis a')].map(link => [link.href, link.innerText])");
+    assert_eq!(counts.as_array().unwrap().len(), 6, "{counts}");
+    for link in counts.as_array().unwrap() {
+        browser.open(link[0].as_str().unwrap());
+        let samples = browser.value("String(document.querySelectorAll('#rows tbody a.verdict').length)");
+        assert_eq!(samples, link[1], "{link}");
+    }
+
+    browser.click(".diagnosis a[href*=rejected_wrong]");
+    browser
+        .wait_for("location.search.includes('rejected_wrong') && document.querySelector('#rows a.verdict')");
+    browser.click("#rows tbody a.verdict");
+    wait_for_text(&mut browser, "rejected by the method");
+
+    let tops = "['.outcome', '.why', '.program', '.round'].map(part => document.querySelector(part).getBoundingClientRect().top)";
+    let tops: Vec<f64> = serde_json::from_value(browser.value(tops)).unwrap();
+    assert!(tops.is_sorted(), "{tops:?}");
+    let program = "document.querySelector('pre.code')";
+    assert_eq!(
+        browser.value(&format!(
+            "{program}.offsetWidth > 1200 && {program}.scrollWidth <= {program}.clientWidth"
+        )),
+        true
+    );
+    assert_eq!(
+        browser.value("document.querySelectorAll('.round[open]').length"),
+        0
+    );
+
+    browser.click(".round summary");
+    let first_round = browser.value("document.querySelector('.round').innerText");
+    for part in ["Failed", "3 calls", "<planner>", "Actual Output:\n  -4241"] {
+        assert_has(first_round.as_str().unwrap(), part);
+    }
+
+    let phone = json!({"width": 360, "height": 640, "deviceScaleFactor": 1, "mobile": false});
+    browser.call("Emulation.setDeviceMetricsOverride", &phone);
+    let verdict_bottom = "document.querySelector('.why h2').getBoundingClientRect().bottom + scrollY";
+    assert_eq!(
+        browser.value(&format!(
+            "{verdict_bottom} < innerHeight && document.documentElement.scrollWidth <= innerWidth"
+        )),
+        true
+    );
+    assert!(browser.errors.is_empty(), "{:#?}", browser.errors);
 }

@@ -1,5 +1,6 @@
 //! Tests of external methods: what they get, what they may do, and how they fail.
 
+mod beliefs;
 mod crashes;
 mod debugging;
 mod edits;
@@ -9,6 +10,7 @@ mod functions;
 mod long_calls;
 mod papers;
 mod preloading;
+mod round_reports;
 mod rounds;
 mod sdk;
 mod secrets;

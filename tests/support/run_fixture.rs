@@ -253,6 +253,7 @@ impl Fixture {
             calls_unaccounted: 0,
             broken: roundhouse_core::record::LostCalls::default(),
             lost: Default::default(),
+            test_runs: Vec::new(),
             rounds: Vec::new(),
             examples: None,
         });

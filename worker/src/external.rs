@@ -49,6 +49,5 @@ pub use launch::WITHHELD_VARIABLE;
 pub(crate) use offered::OfferedMethods;
 pub use reads::MethodPlace;
 pub(crate) use reads::SubmittedSource;
-pub use rounds::{EMPTY_LOG, LOG_HEADING};
 pub use secrets::{SecretScreen, has_url_with_password, sets_secret};
 pub(crate) use stored::StoredSteps;

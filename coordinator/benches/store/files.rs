@@ -40,6 +40,7 @@ fn files(spec: &Arc<RunSpec>, problem: u32) -> [Box<RunFiles>; 2] {
         spec: Arc::clone(spec),
         problem,
         events: Vec::new(),
+        test_runs: Vec::new(),
         outcome: Some(Ok(GenerationOutcome {
             program: Some(program(problem)),
             stop_reason: StopReason::Passed,

@@ -13,7 +13,7 @@ use crate::event::LinkId;
 use crate::record::{PendingFile, StoreWrite};
 use crate::run::RunSpec;
 use crate::views::status::StallReason;
-use crate::views::summary::RunSummary;
+use crate::views::summary::{RunSummary, TestRunSummary};
 
 /// The effects of one event.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -126,7 +126,7 @@ pub enum Command {
 pub enum RunFiles {
     /// The statements of all problems, and the programs that were supplied ready-made.
     Statements { spec: Arc<RunSpec> },
-    /// The directory of one round.
+    /// The directory of one round of a built-in method.
     Round {
         spec: Arc<RunSpec>,
         problem: u32,
@@ -139,11 +139,22 @@ pub enum RunFiles {
         /// The tester's answer.
         tests_raw: Payload,
     },
+    /// The directory of one round of an external method, whose report is derived from the session so far.
+    MethodRound {
+        spec: Arc<RunSpec>,
+        problem: u32,
+        /// The zero-based round number.
+        round: u32,
+        events: Vec<SessionEvent>,
+        test_runs: Vec<TestRunSummary>,
+    },
     /// The files of a problem's session.
     Session {
         spec: Arc<RunSpec>,
         problem: u32,
         events: Vec<SessionEvent>,
+        /// Empty for a built-in method, whose events have its test reports.
+        test_runs: Vec<TestRunSummary>,
         /// `None` if the session is open, and its external method was interrupted.
         outcome: Option<Result<GenerationOutcome, Failure>>,
     },
@@ -157,6 +168,9 @@ impl RunFiles {
         match self {
             Self::Statements { spec } => PendingFile::Statements { run: spec.run },
             Self::Round {
+                spec, problem, round, ..
+            }
+            | Self::MethodRound {
                 spec, problem, round, ..
             } => PendingFile::Round {
                 run: spec.run,

@@ -8,6 +8,7 @@ mod answered_by;
 pub(crate) mod categories;
 mod cut_off;
 mod departures;
+mod diagnosis;
 pub mod experiment;
 pub mod failures;
 pub mod figures;

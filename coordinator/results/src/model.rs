@@ -8,6 +8,7 @@ pub mod answered_by;
 pub mod caveat;
 pub mod comparison;
 pub mod copies;
+pub mod diagnosis;
 pub mod failures;
 pub(crate) mod history;
 pub mod measurement;

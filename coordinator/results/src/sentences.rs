@@ -27,6 +27,7 @@ macro_rules! words {
 pub mod answered_by;
 pub mod comparisons;
 pub mod copies;
+pub mod diagnosis;
 pub mod failures;
 pub mod packages;
 pub mod pages;
@@ -49,6 +50,7 @@ use roundhouse_text::line::{MESSAGE_CHARS_MAX, NAME_CHARS_MAX, one_line};
 use self::answered_by::AnsweredByTexts;
 use self::comparisons::ComparisonTexts;
 use self::copies::CopyTexts;
+use self::diagnosis::DiagnosisTexts;
 use self::failures::FailureTexts;
 use self::packages::PackageTexts;
 use self::pages::PageTexts;
@@ -229,6 +231,7 @@ words! {
         pair: PairTexts,
         retry: RetryTexts,
         failures: FailureTexts,
+        diagnosis: DiagnosisTexts,
         packages: PackageTexts,
         pages: PageTexts,
         rounds: RoundTexts,

@@ -28,7 +28,7 @@ use tokio::sync::{mpsc, watch};
 use self::backlog::{RETRY_PAUSE_MIN, RunBacklog, WriteBacklog};
 use crate::files::run_dir::RunDir;
 use crate::files::run_dir::error::RunDirError;
-use crate::files::session::{log_files, round_files, session_files};
+use crate::files::session::{files_of_rounds, log_files, round_files, session_files};
 
 /// The runs whose files currently cannot be written, each with its latest error.
 pub type WriteErrors = BTreeMap<RunId, String>;
@@ -265,10 +265,36 @@ fn write(run_dir: &RunDir, requests: &[Box<RunFiles>], blobs: &BlobStore) -> Res
                 )?;
                 batch.add_files(problem, files)?;
             }
+            RunFiles::MethodRound {
+                spec,
+                problem,
+                round,
+                events,
+                test_runs,
+            } => {
+                let Some(problem) = problem_at(spec, *problem) else {
+                    continue;
+                };
+
+                let summary = ProblemSummary {
+                    events: events.clone(),
+                    test_runs: test_runs.clone(),
+                    ..ProblemSummary::default()
+                };
+                let files = files_of_rounds(
+                    &spec.session,
+                    problem,
+                    &summary,
+                    *round..round.saturating_add(1),
+                    blobs,
+                )?;
+                batch.add_files(problem, files)?;
+            }
             RunFiles::Session {
                 spec,
                 problem,
                 events,
+                test_runs,
                 outcome,
             } => {
                 let Some(problem) = problem_at(spec, *problem) else {
@@ -285,10 +311,21 @@ fn write(run_dir: &RunDir, requests: &[Box<RunFiles>], blobs: &BlobStore) -> Res
                         Err(failure) => ProblemOutcome::Error(failure.clone()),
                     },
                     events: events.clone(),
+                    test_runs: test_runs.clone(),
                     generation: outcome.clone().ok(),
                     ..ProblemSummary::default()
                 };
-                let files = session_files(&spec.session, &problem.name, &summary, blobs)?;
+                let mut files = session_files(&spec.session, problem, &summary, blobs)?;
+                // A method with several threads can end a round before that round's tests have their results.
+                if !test_runs.is_empty() {
+                    files.extend(files_of_rounds(
+                        &spec.session,
+                        problem,
+                        &summary,
+                        0..u32::MAX,
+                        blobs,
+                    )?);
+                }
                 batch.add_files(problem, files)?;
             }
             RunFiles::Reports { summary } => {

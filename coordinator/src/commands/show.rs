@@ -20,19 +20,23 @@ use crate::console::exit_code::{self, WithHint as _};
 use crate::console::sections::{LINE_CHARS_MAX, failure, first_lines, numbered, section};
 use crate::saved_runs::{problem_files, refuse_parent};
 use roundhouse_results::files::evaluation::EvaluationView;
+use roundhouse_results::files::method_rounds::split_log;
 use roundhouse_results::files::run_dir::{ProblemReader, name};
 use roundhouse_results::files::summary::SUMMARY_FILE;
+use roundhouse_results::model::diagnosis::Belief;
 use roundhouse_results::model::failures::FailureCause;
 use roundhouse_results::model::run_data::{RunData, SampleTableRow};
 use roundhouse_results::model::summary::SampleOutcome;
+use roundhouse_results::output::pages::problem::round_of;
 use roundhouse_results::sentences::EN;
 use roundhouse_text::line::one_line;
 use roundhouse_text::number;
-use roundhouse_worker::external::{EMPTY_LOG, LOG_HEADING};
 use roundhouse_worker::generate::report_text;
 
-/// The maximum number of lines to show from an input, a round's test report, or stderr.
+/// The maximum number of lines to show from an input, a message, or stderr.
 const LINES_MAX: usize = 20;
+/// The same for a round's test report.
+const REPORT_LINES_MAX: usize = 60;
 
 /// Arguments of `coordinator show`.
 #[derive(Debug, Args)]
@@ -59,6 +63,9 @@ struct ProblemDetails {
     #[serde(skip_serializing_if = "String::is_empty")]
     round_outcomes: String,
     program: String,
+    /// What the method believed about that program.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    belief: Option<Belief>,
     /// The evaluation result, or `None` if no program was judged.
     evaluation: Option<EvaluationView>,
     /// The standard input of the first failed test.
@@ -102,7 +109,7 @@ struct CrashDetails {
 
 impl CrashDetails {
     fn text(&self) -> String {
-        let mut page = calls_text(&self.calls);
+        let mut page = String::new();
         for (title, text) in [
             ("the method's test runs", &self.tests),
             ("the method's log", &self.log),
@@ -116,15 +123,18 @@ impl CrashDetails {
     }
 }
 
-/// Formats the beginning of each prompt and reply in the lines of a transcript.
-fn calls_text(calls: &[Value]) -> String {
+/// Formats the beginning of each prompt and reply in the lines of a transcript, for the calls of one `round`. `None` selects
+/// the calls whose round is unknown.
+fn calls_text(calls: &[Value], round: Option<usize>) -> String {
+    let prefix = round.map(|round| format!("round {round}: ")).unwrap_or_default();
+
     let mut page = String::new();
-    for (number, call) in (1_usize..).zip(calls) {
+    for (number, call) in (1_usize..).zip(calls).filter(|(_, call)| round_of(call) == round) {
         let text = |key: &str| call[key].as_str().unwrap_or_default();
         let role = one_line(text("speaker"), LINE_CHARS_MAX);
         for part in ["prompt", "reply"] {
             page += &section(
-                &format!("call {number} ({role}): {part}"),
+                &format!("{prefix}call {number} ({role}): {part}"),
                 &first_lines(text(part), LINES_MAX),
             );
         }
@@ -238,6 +248,7 @@ impl ProblemDetails {
             rounds: files.rounds.into_iter().map(|round| round.report).collect(),
             round_outcomes: row.map(|row| row.round_outcomes.clone()).unwrap_or_default(),
             program: files.program,
+            belief: row.and_then(|row| row.diagnosis.belief),
             command: files.command,
             evaluation: files.evaluation,
             known_fault: summary.and_then(|run| run.fault_of(row?)),
@@ -252,22 +263,7 @@ impl ProblemDetails {
         let statement: Vec<String> = self.statement.lines().map(str::to_owned).collect();
         let mut page = section(&format!("{}: statement", self.problem), &statement);
 
-        if let Some(method) = &self.finished_method {
-            page += &calls_text(&method.calls);
-        }
-
-        for (round, report) in self.rounds.iter().enumerate() {
-            let empty_log = (report.trim_end() == EMPTY_LOG).then_some(EMPTY_LOG);
-            if let Some(log) = report.strip_prefix(LOG_HEADING).or(empty_log) {
-                let lines: Vec<String> = log.lines().map(str::to_owned).collect();
-                page += &section("the method's log", &lines);
-                continue;
-            }
-
-            let report = report.strip_prefix(report_text::PREFIX).unwrap_or(report);
-            let title = format!("round {round}: test report");
-            page += &section(&title, &first_lines(report, LINES_MAX));
-        }
+        page += &self.rounds_text();
         if !self.round_outcomes.is_empty() {
             let lines: Vec<String> = self
                 .round_outcomes
@@ -288,6 +284,10 @@ impl ProblemDetails {
             Some(crash) => crash.text(),
             None => section("final program", &numbered(&self.program)),
         };
+        if let Some(belief @ (Belief::Accepted | Belief::Rejected)) = self.belief {
+            let line = format!("The final program was {}.", EN.diagnosis.belief(belief));
+            page += &section("the method's own check", &[line]);
+        }
         if let Some(fault) = &self.known_fault {
             page += &section("faulty problem", &[EN.known_fault(fault)]);
         } else if let Some(sentence) = &self.free_choice {
@@ -310,6 +310,34 @@ impl ProblemDetails {
         }
 
         page + &self.workers_section() + &self.verdict_section()
+    }
+
+    /// Formats each round's test report. An external method's calls come before the report of their round.
+    fn rounds_text(&self) -> String {
+        let calls: &[Value] = match (&self.crash, &self.finished_method) {
+            (Some(crash), _) => &crash.calls,
+            (None, Some(method)) => &method.calls,
+            (None, None) => &[],
+        };
+
+        let mut page = calls_text(calls, None);
+        for (round, file) in self.rounds.iter().enumerate() {
+            page += &calls_text(calls, Some(round));
+
+            let (report, log) = split_log(file);
+            if !report.is_empty() {
+                let report = report.strip_prefix(report_text::PREFIX).unwrap_or(report);
+                let title = format!("round {round}: test report");
+                page += &section(&title, &first_lines(report, REPORT_LINES_MAX));
+            }
+            if let Some(log) = log {
+                let lines: Vec<String> = log.lines().map(str::to_owned).collect();
+                page += &section("the method's log", &lines);
+            }
+        }
+
+        // A method that has crashed may have made calls for a round that never ended.
+        page + &calls_text(calls, Some(self.rounds.len()))
     }
 
     fn workers_section(&self) -> String {

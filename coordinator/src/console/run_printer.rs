@@ -345,7 +345,19 @@ impl<W: Write> RunPrinter<W> {
             print_once("tests after a failure", format!("note: {advice}"));
         }
 
-        let words = &Texts::for_language(self.spec.lang).failures;
+        let texts = Texts::for_language(self.spec.lang);
+        if figures
+            .rounds
+            .as_ref()
+            .is_some_and(|rounds| rounds.rounds_unreported)
+        {
+            print_once(
+                "unreported rounds",
+                format!("hint: {}", texts.diagnosis.rounds_unreported),
+            );
+        }
+
+        let words = &texts.failures;
         if !figures.failures.causes.is_empty() && verbosity::prints_whole_runs() {
             note!("{} {}", words.heading, words.causes(&figures.failures).join("; "));
         }

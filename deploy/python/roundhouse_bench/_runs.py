@@ -100,7 +100,7 @@ class Run:
                 paid_usd=copy.get("paid_usd", rows[index]["cost_usd"]),
             )
         last = self._last_columns()
-        return [{**row, **last} for row in rows]
+        return [{**row, **last, "belief": result.get("belief", "")} for row, result in zip(rows, self.results)]
 
     def to_pandas(self) -> Any:
         """Returns `rows()` as a `pandas.DataFrame`. You must install pandas yourself."""
@@ -236,6 +236,10 @@ def _frame_of(rows: list[dict[str, Any]]) -> Any:
     import pandas
 
     frame = pandas.DataFrame(rows)
+    # The newest column comes last, so that the others keep their positions.
+    if "belief" in frame:
+        frame["belief"] = frame.pop("belief")
+
     # These columns are numeric even if no cost is known.
     return frame.astype({name: float for name in ("cost_usd", "paid_usd") if name in frame})
 

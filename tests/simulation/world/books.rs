@@ -452,6 +452,10 @@ impl World {
                     "{file:?} does not match any session event"
                 );
             }
+            RunFiles::MethodRound { problem, events, .. } => assert!(
+                of(*problem).events.starts_with(events),
+                "{file:?} does not match the session's events"
+            ),
             RunFiles::Session {
                 problem,
                 events,

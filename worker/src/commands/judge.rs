@@ -22,13 +22,13 @@ use roundhouse_judge::isolation::EXIT_REFUSED;
 use roundhouse_judge::language::{Interpreter, Toolchain};
 use roundhouse_judge::{LoadedEvaluation, SandboxPool};
 use roundhouse_proto::checker::{CHECKER_BYTES_MAX, CheckerFile};
+use roundhouse_proto::text::first_chars;
 use roundhouse_proto::{
     Case, CaseResult, CaseRules, Comparator, Digest, EvaluateWork, Execution, Isolation, Language, Payload,
     StartMode, TestSet, Tier, Verdict,
 };
 use serde::Serialize;
 
-use crate::generate::report_text::first_chars;
 use lines::{ComparisonRule, InputLine};
 
 /// Maximum size of the input file.

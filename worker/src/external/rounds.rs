@@ -1,6 +1,10 @@
 //! The rounds of an external method: one for each program that it reports to `/v1/rounds`, and one for its answer.
+//!
+//! A round's event has only the program, the method's opinion of it and the log. The coordinator derives the round's calls
+//! and test results from the other events.
 
 use hyper::StatusCode;
+use roundhouse_proto::external_method::{EMPTY_LOG, LOG_HEADING};
 use roundhouse_proto::text::last_chars;
 use roundhouse_proto::{Digest, Payload, SessionEvent};
 use serde::Deserialize;
@@ -13,10 +17,6 @@ use crate::generate::SessionTask;
 const REPORTED_MAX: usize = 50;
 /// How much of the end of its log a sample keeps unless it has crashed, in characters.
 pub(super) const LOG_CHARS_MAX: usize = 64 << 10;
-/// How the report of a method's last round begins, if the method has a log.
-pub const LOG_HEADING: &str = "The method's standard error:\n";
-/// That report if it has none.
-pub const EMPTY_LOG: &str = "The method wrote nothing to standard error.";
 
 /// The rounds of one sample, from this attempt and earlier ones.
 #[derive(Debug, Default)]

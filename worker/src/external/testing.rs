@@ -1,6 +1,7 @@
 //! The route `/v1/run_tests`, and the JSON form of tests.
 
 use bytes::Bytes;
+use roundhouse_proto::task::OUTPUT_LINE;
 use roundhouse_proto::wire::CASES_MAX;
 use roundhouse_proto::{
     Case, CaseResult, Digest, EvaluationReport, ExtractionRule, FinishReason, TestSet, Tier, Verdict,
@@ -15,9 +16,6 @@ use crate::generate::report_text::with_ellipsis;
 /// The maximum number of tests that a method may supply in one request.
 const OWN_TESTS_MAX: usize = 1_000;
 const _: () = assert!(OWN_TESTS_MAX <= CASES_MAX);
-
-/// The last line of a function's test whose output the judge keeps. For older workers it is a comment.
-const OUTPUT_LINE: &str = "\n#: output\n";
 
 /// Identifies a request by its program, its tests and the outputs that it wants. An identical request gets the same report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

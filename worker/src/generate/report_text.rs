@@ -3,7 +3,8 @@
 //!
 //! Cases with an infrastructure error are never shown.
 
-use roundhouse_proto::text::last_chars;
+use roundhouse_proto::evaluation::failed_case::{FailedCase, with_gap};
+use roundhouse_proto::text::{first_chars, last_chars};
 use roundhouse_proto::{Case, CaseResult, Clip, TaskType, Tier, Verdict, task};
 
 use crate::generate::asserts;
@@ -14,21 +15,11 @@ pub const PREFIX: &str = "The compilation output of the preceding code is: ";
 const PASSED: &str = "Code Test Passed.";
 /// The prefix of a report that is based on the tester's review rather than on tests.
 const REVIEWED: &str = "No test ran: the tester read the program and says ";
-/// The placeholder for the expected value when a test case is code and so has no expected value.
-const NO_ERROR: &str = "(no error)";
 /// The label for a case whose expected output was written by the tester.
 const OPINION: &str = "\n  Expected by: the tester, whose opinion this is";
 
 /// Maximum number of failing cases shown.
 const FAILURES_MAX: usize = 5;
-/// Maximum length of a field in characters, including the note about omitted characters.
-const FIELD_CHARS_MAX: usize = 1_000;
-/// Number of characters kept from the start of a truncated field.
-const HEAD_CHARS: usize = 480;
-/// Number of characters kept from the end of a truncated field.
-const TAIL_CHARS: usize = 440;
-/// Maximum number of trailing stderr lines shown.
-const STDERR_LINES_MAX: usize = 10;
 /// Maximum length of a report, in characters.
 const REPORT_CHARS_MAX: usize = 8_000;
 /// Maximum length of a tester's findings, in characters.
@@ -165,90 +156,19 @@ fn describe_failure(failure: JudgedCase<'_>, labels: CaseLabels, task_type: &Tas
         (task::code_of(&input), asserts::expected(&input))
     };
 
-    let input = field(&untruncated(input));
-    let expected = match expected {
-        Some(expected) => field(&untruncated(&expected)),
-        None => NO_ERROR.to_owned(),
-    };
-    let actual = field(&result.stdout);
-    let error = match error(result) {
-        Some(error) => format!("\n  Error: {error}"),
-        None => String::new(),
-    };
-    let mark = match labels {
+    let label = match labels {
         CaseLabels::Opinions if case.tier == Tier::Generated => OPINION,
         CaseLabels::Opinions | CaseLabels::None => "",
     };
 
-    format!(
-        "Test Case {number} Failed:\n  Status: {}{mark}\n  Input:\n{input}\n  Expected:\n{expected}\n  \
-         Actual Output:\n{actual}{error}",
-        result.verdict
-    )
-}
-
-/// Returns the last lines of stderr. If stderr is empty, describes how the program ended, unless the verdict already
-/// makes that clear.
-fn error(result: &CaseResult) -> Option<String> {
-    let stderr = result.stderr_tail.trim_end();
-    if !stderr.is_empty() {
-        let lines: Vec<&str> = stderr.lines().collect();
-        let last = lines[lines.len().saturating_sub(STDERR_LINES_MAX)..].join("\n");
-        return Some(field(&untruncated(&last)));
-    }
-
-    if result.verdict != Verdict::RuntimeError {
-        return None;
-    }
-    match (result.signal, result.exit_code) {
-        (Some(signal), _) => Some(format!("ended by signal {signal}")),
-        // In a function task, the program must not exit before the end of the case.
-        (None, Some(0)) => Some("the program ended before the test did, with exit status 0".to_owned()),
-        (None, Some(code)) => Some(format!("exit status {code}")),
-        (None, None) => None,
-    }
-}
-
-fn untruncated(text: &str) -> Clip {
-    Clip {
-        head: text.to_owned(),
-        left_out: 0,
-        tail: String::new(),
-    }
-}
-
-/// Formats a value without its final newline, truncating the middle to fit in [`FIELD_CHARS_MAX`] characters.
-fn field(value: &Clip) -> String {
-    if value.left_out == 0 {
-        let text = format!("{}{}", value.head, value.tail);
-        let text = text.strip_suffix('\n').unwrap_or(&text);
-        let chars = text.chars().count();
-        return match chars {
-            0 => "(empty)".to_owned(),
-            1..=FIELD_CHARS_MAX => text.to_owned(),
-            _ => shortened(text, text, (chars - HEAD_CHARS - TAIL_CHARS) as u64),
-        };
-    }
-
-    let tail = value.tail.strip_suffix('\n').unwrap_or(&value.tail);
-    let excess = |text: &str, kept: usize| text.chars().count().saturating_sub(kept) as u64;
-    let left_out = value
-        .left_out
-        .saturating_add(excess(&value.head, HEAD_CHARS))
-        .saturating_add(excess(tail, TAIL_CHARS));
-    shortened(&value.head, tail, left_out)
-}
-
-fn shortened(head: &str, tail: &str, left_out: u64) -> String {
-    with_gap(
-        first_chars(head, HEAD_CHARS),
-        left_out,
-        last_chars(tail, TAIL_CHARS),
-    )
-}
-
-fn with_gap(head: &str, left_out: u64, tail: &str) -> String {
-    format!("{head}\n({left_out} characters left out)\n{tail}")
+    let failed = FailedCase {
+        number,
+        input,
+        expected: expected.as_deref(),
+        label,
+        result,
+    };
+    failed.describe()
 }
 
 /// Formats an output with `...` in place of its omitted middle, as the replies of the HTTP routes show it.
@@ -257,11 +177,6 @@ pub(crate) fn with_ellipsis(clip: &Clip) -> String {
         0 => clip.head.clone(),
         _ => format!("{}...{}", clip.head, clip.tail),
     }
-}
-
-/// Returns the first `chars` characters of `text`, or all of it if it is shorter.
-pub(crate) fn first_chars(text: &str, chars: usize) -> &str {
-    text.char_indices().nth(chars).map_or(text, |(at, _)| &text[..at])
 }
 
 #[cfg(test)]
@@ -287,7 +202,10 @@ mod tests {
             memory_bytes: 1,
             exit_code: (verdict != Verdict::TimeLimit).then_some(i32::from(verdict == Verdict::RuntimeError)),
             signal: None,
-            stdout: untruncated(stdout),
+            stdout: Clip {
+                head: stdout.to_owned(),
+                ..Clip::default()
+            },
             stderr_tail: stderr.to_owned(),
             assessment: None,
             call: None,
@@ -391,29 +309,6 @@ mod tests {
     }
 
     #[test]
-    fn long_fields_keep_head_and_tail() {
-        let long = format!("{}{}", "a".repeat(700), "é".repeat(700));
-        let expected = format!(
-            "{}\n(480 characters left out)\n{}",
-            "a".repeat(480),
-            "é".repeat(440)
-        );
-        assert_eq!(field(&untruncated(&long)), expected);
-        let clip = Clip {
-            head: "a".repeat(600),
-            left_out: u64::MAX - 1_000,
-            tail: "b".repeat(20),
-        };
-        let shown = field(&clip);
-        assert!(
-            shown.contains("(18446744073709550735 characters left out)"),
-            "{shown}"
-        );
-        assert!(shown.chars().count() <= FIELD_CHARS_MAX);
-        assert_eq!(field(&untruncated(&"x".repeat(1_000))), "x".repeat(1_000));
-    }
-
-    #[test]
     fn report_limits_its_length_and_case_count() {
         let cases = vec![case(&"1".repeat(3_000), &"2".repeat(3_000)); 9];
         let long = report(
@@ -443,19 +338,6 @@ mod tests {
         assert!(
             report(&cases, &results)
                 .ends_with("Status: TLE\n  Input:\n1\n  Expected:\n2\n  Actual Output:\n(empty)")
-        );
-    }
-
-    #[test]
-    fn error_shows_exit_status_or_stderr_tail() {
-        let mut crash = result(Verdict::RuntimeError, "", "");
-        assert_eq!(error(&crash), Some("exit status 1".to_owned()));
-        crash.signal = Some(11);
-        assert_eq!(error(&crash), Some("ended by signal 11".to_owned()));
-        crash.stderr_tail = (0..30).map(|n| format!("{n}\n")).collect();
-        assert_eq!(
-            error(&crash),
-            Some("20\n21\n22\n23\n24\n25\n26\n27\n28\n29".to_owned())
         );
     }
 

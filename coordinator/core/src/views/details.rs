@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use roundhouse_proto::{JobId, JobKind, Role, RunId, Speaker};
+use roundhouse_proto::{JobId, JobKind, Role, RunId};
 
 use crate::clock::EventTime;
 use crate::coordinator::Coordinator;
@@ -70,8 +70,8 @@ pub struct InterimResults {
     pub spec: Arc<RunSpec>,
     /// The result of each problem, in the order of [`RunSpec::problems`].
     pub problems: Vec<InterimProblem>,
-    /// Call totals, keyed by round and speaker.
-    pub spending: BTreeMap<(u32, Speaker), CallTotals>,
+    /// Call totals, keyed by round and role.
+    pub spending: BTreeMap<(u32, String), CallTotals>,
 }
 
 /// The state of the first sample of each problem, among those that the run generates.

@@ -68,6 +68,8 @@ pub struct ProblemSummary {
     pub lost: LostCalls,
     /// An estimate for the calls whose answers broke off. Only the budget counts it.
     pub broken: LostCalls,
+    /// The tests that the session has requested, earliest first.
+    pub test_runs: Vec<TestRunSummary>,
     /// The result of each round, earliest first. Empty unless the run evaluates rounds.
     pub rounds: Vec<RoundSummary>,
     /// The encoded [`roundhouse_proto::EvaluationReport`] of the final program on [`RunSpec::examples_of`].
@@ -94,6 +96,35 @@ impl ProblemSummary {
     }
 }
 
+/// A run of tests that a session has requested. A repeated request gets the stored result, and is no further run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TestRunSummary {
+    /// The number of rounds that had ended before the request.
+    pub round: u32,
+    /// The program as it was run.
+    pub program: Digest,
+    /// The digest of the encoded [`roundhouse_proto::TestSet`].
+    pub cases: Digest,
+    /// `None` unless the tests have verdicts.
+    pub result: Option<TestRunResult>,
+}
+
+/// The verdicts of a [`TestRunSummary`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TestRunResult {
+    pub passed: u32,
+    pub total: u32,
+    /// The encoded [`roundhouse_proto::EvaluationReport`].
+    pub report: Payload,
+}
+
+impl TestRunResult {
+    /// Whether the program passed every test.
+    pub fn is_pass(&self) -> bool {
+        self.passed == self.total
+    }
+}
+
 /// The result of a round whose program is judged like a final program.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RoundSummary {
@@ -102,7 +133,7 @@ pub struct RoundSummary {
     /// Whether the program passed the round's own tests, or the tester's review; None if it had neither.
     pub passed_its_tests: Option<bool>,
     pub outcome: RoundOutcome,
-    /// The encoded report on the program, if it is judged and its problem has points.
+    /// The encoded report on the program, if it is judged.
     pub report: Option<Payload>,
 }
 

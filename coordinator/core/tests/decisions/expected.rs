@@ -651,6 +651,7 @@ pub(crate) fn session_files(
         spec: Arc::clone(spec),
         problem,
         events: events.to_vec(),
+        test_runs: Vec::new(),
         outcome: Some(outcome),
     }))
 }

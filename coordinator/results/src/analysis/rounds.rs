@@ -13,6 +13,7 @@ use super::round_points;
 use crate::files::blobs::BlobReader;
 use crate::files::error::ReportError;
 use crate::files::ledger;
+use crate::files::test_runs::has_second_round;
 use crate::model::scores::{RoundEffect, RoundPoints, RoundResult, RoundStatistics, TesterAccuracy};
 use crate::statistics::paired::{SolveCounts, p_value};
 
@@ -51,6 +52,7 @@ impl RoundStatistics {
             by_round,
             tester,
             round_errors,
+            rounds_unreported: lacks_reported_rounds(run),
         })
     }
 
@@ -107,6 +109,21 @@ impl RoundEffect {
     }
 }
 
+/// Whether an external method finished a sample with several calls, but has no second round in any sample. A call that
+/// was only repeated with a higher token limit counts once.
+fn lacks_reported_rounds(run: &RunSummary) -> bool {
+    let is_call =
+        |event: &&SessionEvent| matches!(event, SessionEvent::Said { .. }) && !event.has_raised_limit();
+    let mut finished = run.problems.iter().filter(|problem| problem.generation.is_some());
+
+    run.spec.session.external.is_some()
+        && finished.any(|problem| problem.events.iter().filter(is_call).count() > 1)
+        && !run
+            .problems
+            .iter()
+            .any(|problem| has_second_round(&problem.events))
+}
+
 /// Whether a sample's latest program as of `round` passes. Returns `None` if that is unknown.
 fn passes_after(problem: &ProblemSummary, round: u32) -> Option<bool> {
     match problem.rounds.iter().rfind(|summary| summary.round <= round) {
@@ -129,12 +146,8 @@ fn spent_in(run: &RunSummary, round: u32, last: u32) -> RoundSpending {
     let mut usd = (!spec.calls.prices.is_empty()).then(Money::default);
 
     for problem in &run.problems {
-        let mut current_round = 0;
         let mut callers = problem.callers.iter();
-        for event in &problem.events {
-            if matches!(event, SessionEvent::RoundEnd { .. }) {
-                current_round += 1;
-            }
+        for (current_round, event) in SessionEvent::with_rounds(&problem.events) {
             let SessionEvent::Said { speaker, usage, .. } = event else {
                 continue;
             };
@@ -256,6 +269,7 @@ mod tests {
                 missed: 1,
             },
             round_errors: 1,
+            rounds_unreported: false,
             by_round: rounds.iter().flat_map(|it| it.by_round.clone()).collect(),
         };
         let changes = expected
@@ -331,6 +345,7 @@ mod tests {
             pass_by_round: Vec::new(),
             tester: TesterAccuracy::default(),
             round_errors: 0,
+            rounds_unreported: false,
             by_round: Vec::new(),
         };
         assert_eq!(rounds, Some(expected));

@@ -28,6 +28,7 @@ use crate::files::judged::{examples_of, report_of};
 use crate::files::ledger;
 use crate::files::session::{final_solution, history};
 use crate::model::answer_days::AnswerDays;
+use crate::model::diagnosis::{MethodDiagnosis, SampleDiagnosis};
 use crate::model::failures::FailureSummary;
 use crate::model::method_faults::MethodFaults;
 use crate::model::moment;
@@ -64,6 +65,7 @@ pub(crate) fn document(
     let missing_modules = judging.imports.available_elsewhere(run, blobs);
     let mut document = summary(run, run_dir, judging, harness_idioms);
     document.unequal_workers.missing_modules = missing_modules;
+    document.diagnosis = MethodDiagnosis::compute(run, blobs)?;
     document.cut_off_loss = super::cut_off::for_run(run, blobs);
     if let Some(rounds) = &mut document.rounds {
         rounds.set_points(round_points::by_round(run, rounds.by_round.len(), blobs)?);
@@ -195,15 +197,11 @@ pub(crate) fn result(
     blobs: &dyn BlobReader,
 ) -> Result<ProblemResult, ReportError> {
     let is_pass = problem.outcome.is_pass();
-    let (outcome, passed_tests, test_count) = match &problem.outcome {
-        ProblemOutcome::Open => (SampleOutcome::Open, 0, spec.case_count()),
-        ProblemOutcome::Judged { passed, total, .. } if is_pass => (SampleOutcome::Passed, *passed, *total),
-        ProblemOutcome::Judged { passed, total, .. } if spec.lacks_interactor => {
-            (SampleOutcome::NotJudgeable, *passed, *total)
+    let (passed_tests, test_count) = match &problem.outcome {
+        ProblemOutcome::Judged { passed, total, .. } => (*passed, *total),
+        ProblemOutcome::Open | ProblemOutcome::NoProgram(_) | ProblemOutcome::Error(_) => {
+            (0, spec.case_count())
         }
-        ProblemOutcome::Judged { passed, total, .. } => (SampleOutcome::Failed, *passed, *total),
-        ProblemOutcome::NoProgram(_) => (SampleOutcome::Failed, 0, spec.case_count()),
-        ProblemOutcome::Error(_) => (SampleOutcome::Error, 0, spec.case_count()),
     };
     let error = match &problem.outcome {
         ProblemOutcome::Error(failure) => Some(failure.clone()),
@@ -237,14 +235,14 @@ pub(crate) fn result(
         passed: is_pass,
         tokens_used: TokenTotals::for_problem(problem).total().unwrap_or(0),
         test_results,
-        session_history: history(&spec.name, &problem.events, blobs)?,
+        session_history: history(&run.spec.session, spec, problem, blobs)?,
         source_id: spec.source_id.clone(),
         entry_point: spec.task.entry_point().map(str::to_owned),
         joined: spec.has_joined_tests(),
         name: spec.name.clone(),
         position: run.spec.data_set.row_of(spec),
         sample: spec.sample,
-        outcome: Some(outcome),
+        outcome: Some(SampleOutcome::from_problem(spec, problem)),
         points: None,
         points_max: spec.points_max,
         groups: Vec::new(),
@@ -255,6 +253,7 @@ pub(crate) fn result(
         copied: ledger::sample_copy(&run.spec, problem),
         failure_cause: None,
         failure_message: String::new(),
+        diagnosis: SampleDiagnosis::compute(&run.spec, spec, problem, blobs)?,
         had_failed_import: false,
         had_unknown_finish: has_remark(run, problem, RemarkForm::UNKNOWN_FINISH),
         had_redrawn_answer: has_redrawn_answer(run, problem),
@@ -356,6 +355,7 @@ fn summary(
         warnings: super::warnings::for_run(run, &failures),
         cut_off_loss: None,
         failures,
+        diagnosis: MethodDiagnosis::default(),
         started: Some(moment::iso(spec.started)),
         lang: spec.lang,
         model: spec.session.model.clone(),
@@ -483,6 +483,7 @@ fn remove_scores(summary: &mut SummaryDocument) {
     summary.by_category.clear();
     summary.judgeable = None;
     summary.rounds = None;
+    summary.diagnosis = MethodDiagnosis::default();
     summary.harness_idioms = None;
     summary.points = None;
 

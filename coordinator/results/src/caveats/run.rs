@@ -72,6 +72,7 @@ impl SummaryDocument {
             harness_idioms: _,
             busy_s: _,
             rounds: _,
+            diagnosis: _,
             model_rooms: _,
             judgeable: _,
             programs_patched: _,

@@ -5,7 +5,8 @@ use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary};
 use roundhouse_proto::evaluation::view::{EvaluationView, TestOutcome};
 use roundhouse_proto::package::PackageRules;
 use roundhouse_proto::{
-    Case, CaseResult, Clip, Comparator, EvaluationReport, Payload, ProblemSpec, TestSet, Tier, WireError,
+    Case, CaseResult, Clip, Comparator, Digest, EvaluationReport, Payload, ProblemSpec, TestSet, Tier,
+    WireError,
 };
 
 use super::blobs::{BlobReader, content};
@@ -110,16 +111,25 @@ fn for_each_case(
     blobs: &dyn BlobReader,
     visit: impl FnMut(u32, Case),
 ) -> Result<(), ReportError> {
-    let Some(digest) = &spec.tests else {
-        return Ok(());
-    };
+    match spec.tests {
+        Some(tests) => for_each_case_in(spec, tests, blobs, visit),
+        None => Ok(()),
+    }
+}
 
+/// Like [`for_each_case`], for any test set of the problem.
+pub(super) fn for_each_case_in(
+    spec: &ProblemSpec,
+    tests: Digest,
+    blobs: &dyn BlobReader,
+    visit: impl FnMut(u32, Case),
+) -> Result<(), ReportError> {
     let unreadable = |source| ReportError::Blob {
         problem: spec.name.clone(),
         what: "test set",
         source,
     };
-    let blob = blobs.stream_blob(digest).map_err(unreadable)?;
+    let blob = blobs.stream_blob(&tests).map_err(unreadable)?;
     let decoded = TestSet::read_cases(blob, visit).map_err(unreadable)?;
     decoded.map_err(|err| decode(spec, "test set", err))
 }

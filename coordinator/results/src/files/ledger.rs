@@ -28,6 +28,9 @@ struct LedgerEntry<'a> {
     problem: &'a str,
     speaker: Option<&'a str>,
     round: Option<u32>,
+    /// For a call of an external method, whose `round` counts its calls, the round that has this call.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    method_round: Option<u32>,
     ask: Option<u32>,
     model: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -56,7 +59,8 @@ fn answers<'a>(
     problem: &'a ProblemSummary,
 ) -> impl Iterator<Item = (&'a str, LedgerEntry<'a>)> + 'a {
     let mut callers = problem.callers.iter();
-    problem.events.iter().filter_map(move |event| match event {
+    let events = SessionEvent::with_rounds(&problem.events);
+    events.filter_map(move |(current_round, event)| match event {
         SessionEvent::Said {
             speaker,
             round,
@@ -66,6 +70,7 @@ fn answers<'a>(
             reused,
             answered_by,
             role,
+            exchange,
             ..
         } => {
             let model = spec.session.model_of(*speaker);
@@ -84,6 +89,7 @@ fn answers<'a>(
             let line = LedgerEntry {
                 speaker: Some(role),
                 round: Some(*round),
+                method_round: exchange.is_some().then_some(current_round),
                 ask: Some(*ask),
                 model,
                 answered_by: answered_by.as_deref(),
@@ -254,13 +260,16 @@ fn late<'a>(spec: &'a RunSpec, problem: &ProblemSummary) -> LedgerEntry<'a> {
 /// Returns separate totals for each role that made a call.
 pub(crate) fn by_speaker(run: &RunSummary) -> BTreeMap<String, SpeakerTotals> {
     let mut sums = BTreeMap::<_, SpeakerTotals>::new();
+    let mut costs = BTreeMap::<_, Money>::new();
     let problems = run.problems.iter();
     for (speaker, line) in problems.flat_map(|problem| answers(&run.spec, problem)) {
         let sum = sums.entry(speaker.to_owned()).or_default();
         sum.calls += 1;
         sum.usage = sum.usage.plus(line.usage.unwrap_or_default());
         if let Some(usd) = line.usd {
-            sum.usd = Some(sum.usd.unwrap_or_default().plus(usd));
+            let cost = costs.entry(speaker).or_default();
+            *cost = cost.plus(usd);
+            sum.usd = Some(cost.dollars());
         }
     }
     sums
@@ -396,11 +405,10 @@ mod tests {
         let mut run = run();
         let sums = by_speaker(&run);
         let calls: u64 = sums.values().map(|sum| sum.calls).sum();
-        let usd = sums.values().filter_map(|sum| sum.usd);
-        let usd = usd.fold(Money::default(), Money::plus);
-        assert!(calls > 0 && usd > Money::default());
+        let usd: f64 = sums.values().filter_map(|sum| sum.usd).sum();
+        assert!(calls > 0 && usd > 0.0);
         // The late responses cost one dollar.
-        assert_eq!(paid(&run).priced, Some(usd.plus(Money::from_micros(1_000_000))));
+        assert!((paid(&run).priced.unwrap().dollars() - (usd + 1.0)).abs() < 1e-13);
 
         let session = &mut Arc::make_mut(&mut run.spec).session;
         session.model_for.insert(Speaker::Analyst, "other".to_owned());

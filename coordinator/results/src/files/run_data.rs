@@ -47,10 +47,16 @@ pub(crate) struct RunDataBuilder {
 impl RunDataBuilder {
     /// Begins with the statistics and the contents of ledger.jsonl.
     pub(crate) fn new(summary: Arc<SummaryDocument>, ledger: &[u8]) -> Self {
+        let provenance = summary.provenance.as_ref();
+        let is_external = provenance.is_some_and(|run| run.external_method.is_some());
+
         let mut calls = CallSpending::default();
         for line in ledger.split(|byte| *byte == b'\n') {
             // A crash can leave a partial line.
-            if let Ok(line) = serde_json::from_slice::<LedgerLine>(line) {
+            if let Ok(mut line) = serde_json::from_slice::<LedgerLine>(line) {
+                if is_external {
+                    line.round = line.method_round;
+                }
                 calls.add(&line);
             }
         }
@@ -114,6 +120,8 @@ struct LedgerLine {
     model: String,
     speaker: Option<String>,
     round: Option<u32>,
+    /// Releases up to 0.8 did not write this.
+    method_round: Option<u32>,
     #[serde(default)]
     calls: u64,
     #[serde(default)]
@@ -126,6 +134,16 @@ struct LedgerLine {
 }
 
 impl LedgerLine {
+    fn spending(&self) -> SpeakerSpending {
+        SpeakerSpending {
+            calls: self.calls,
+            tokens: self.usage.map_or(0, Usage::total),
+            usd: self.usd,
+            seconds: self.duration_ms.unwrap_or(0) as f64 / 1_000.0,
+            ..SpeakerSpending::default()
+        }
+    }
+
     /// Hashes what tells this call from the others for the same sample.
     fn call_hash(&self) -> Option<u64> {
         let tokens = self.usage.map(Usage::total);
@@ -137,23 +155,6 @@ impl LedgerLine {
         ]);
         let digest = Digest::compute(call.to_string().as_bytes());
         Some(digest.truncated())
-    }
-}
-
-impl SpeakerSpending {
-    fn add(&mut self, line: &LedgerLine) {
-        // The sum stays unknown once any tokens have had no price.
-        let has_unpriced_tokens = self.usd.is_none() && self.tokens > 0;
-        let tokens = line.usage.map_or(0, Usage::total);
-        match line.usd {
-            Some(usd) if !has_unpriced_tokens => *self.usd.get_or_insert(0.0) += usd,
-            None if tokens > 0 => self.usd = None,
-            Some(_) | None => {}
-        }
-
-        self.calls += line.calls;
-        self.tokens += tokens;
-        self.seconds += line.duration_ms.unwrap_or(0) as f64 / 1_000.0;
     }
 }
 
@@ -178,11 +179,18 @@ impl CallSpending {
             (line.round, line.speaker.clone())
         };
 
-        self.by_speaker.entry(round_and_speaker).or_default().add(line);
+        let spending = line.spending();
+        self.by_speaker
+            .entry(round_and_speaker)
+            .or_default()
+            .add(&spending);
         self.first_calls
             .entry(line.problem.clone())
             .or_insert_with(|| line.call_hash());
-        self.by_problem.entry(line.problem.clone()).or_default().add(line);
+        self.by_problem
+            .entry(line.problem.clone())
+            .or_default()
+            .add(&spending);
     }
 
     fn add_answer(&mut self, line: &LedgerLine) {
@@ -221,7 +229,7 @@ impl CallSpending {
             })
             .collect();
 
-        let late = rows.iter().take_while(|row| row.round.is_none()).count();
+        let late = rows.iter().take_while(|row| row.speaker.is_none()).count();
         rows.rotate_left(late);
         rows
     }

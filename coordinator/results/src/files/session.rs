@@ -1,6 +1,7 @@
 //! Generates a session's files in its problem directory: the history, transcript, final program and rounds.
 
 use std::num::NonZeroU32;
+use std::ops::Range;
 
 use bytes::Bytes;
 use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary};
@@ -16,6 +17,7 @@ use super::blobs::{BlobReader, text};
 use super::error::ReportError;
 use super::json::{json, push_json_line};
 use super::losses::content_or_note;
+use super::method_rounds::MethodRounds;
 use crate::model::history::{HistoryEntry, SessionHistory};
 
 /// The file name of the session history.
@@ -56,6 +58,24 @@ pub fn problem_files(
     let statement = content_or_note(&Payload::Blob(spec.statement), &spec.name, "statement", blobs)?;
     let mut files = vec![(STATEMENT_FILE.to_owned(), statement)];
 
+    files.extend(files_of_rounds(settings, spec, problem, 0..u32::MAX, blobs)?);
+    if problem.generation.is_some() || problem.outcome != ProblemOutcome::Open {
+        files.extend(session_files(settings, spec, problem, blobs)?);
+    }
+    Ok(files)
+}
+
+/// Returns the files of those of a session's rounds whose numbers are `wanted`.
+pub(crate) fn files_of_rounds(
+    settings: &SessionSettings,
+    spec: &ProblemSpec,
+    problem: &ProblemSummary,
+    wanted: Range<u32>,
+    blobs: &dyn BlobReader,
+) -> Result<Vec<NamedFile>, ReportError> {
+    let method_rounds = MethodRounds::new(settings, spec, problem, blobs);
+
+    let mut files = Vec::new();
     for event in &problem.events {
         if let SessionEvent::RoundEnd {
             round,
@@ -64,36 +84,38 @@ pub fn problem_files(
             tests_raw,
             ..
         } = event
+            && wanted.contains(round)
         {
+            let report = match &method_rounds {
+                Some(rounds) => Payload::text(&rounds.report(*round, report)?),
+                None => report.clone(),
+            };
             files.extend(round_files(
                 settings.language,
                 &spec.name,
                 *round,
                 code,
-                report,
+                &report,
                 tests_raw,
                 blobs,
             )?);
         }
     }
-
-    if problem.generation.is_some() || problem.outcome != ProblemOutcome::Open {
-        files.extend(session_files(settings, &spec.name, problem, blobs)?);
-    }
     Ok(files)
 }
 
-/// Returns the files of a finished session: the history, transcript and final program. `name` is the problem's name.
+/// Returns the files of a finished session: the history, transcript and final program.
 ///
 /// # Errors
 /// Fails if a blob cannot be read.
 pub fn session_files(
     settings: &SessionSettings,
-    name: &str,
+    spec: &ProblemSpec,
     problem: &ProblemSummary,
     blobs: &dyn BlobReader,
 ) -> Result<Vec<NamedFile>, ReportError> {
-    let history = json(HISTORY_FILE, &history(name, &problem.events, blobs)?)?;
+    let name = &spec.name;
+    let history = json(HISTORY_FILE, &history(settings, spec, problem, blobs)?)?;
     let program = final_solution(settings.language, name, problem, blobs)?;
 
     let mut files = vec![(HISTORY_FILE.to_owned(), history)];
@@ -158,16 +180,18 @@ pub fn round_files(
 }
 
 pub(crate) fn history(
-    name: &str,
-    events: &[SessionEvent],
+    settings: &SessionSettings,
+    spec: &ProblemSpec,
+    problem: &ProblemSummary,
     blobs: &dyn BlobReader,
 ) -> Result<SessionHistory, ReportError> {
     let read =
-        |payload: &Payload, what| content_or_note(payload, name, what, blobs).map(|bytes| text(&bytes));
+        |payload: &Payload, what| content_or_note(payload, &spec.name, what, blobs).map(|bytes| text(&bytes));
+    let method_rounds = MethodRounds::new(settings, spec, problem, blobs);
 
     let mut plan = String::new();
     let mut rounds = Vec::new();
-    for event in events {
+    for event in &problem.events {
         match event {
             // If the analyst responded more than once, keep the last response.
             SessionEvent::Said {
@@ -187,7 +211,19 @@ pub(crate) fn history(
                 let code = read(code, "code of a round")?;
                 let tests = read(tests_raw, "tests of a round")?;
 
-                let entry = if tests_used.is_none() && tests.is_empty() {
+                let method_report = match &method_rounds {
+                    Some(rounds) => rounds.test_results(*round)?,
+                    None => None,
+                };
+
+                let entry = if let Some(report) = method_report {
+                    HistoryEntry::Tested {
+                        code,
+                        report,
+                        tests,
+                        test_report: String::new(),
+                    }
+                } else if tests_used.is_none() && tests.is_empty() {
                     HistoryEntry::Untested { code }
                 } else {
                     let report = read(report, "report of a round")?;
@@ -222,6 +258,9 @@ pub(crate) fn history(
 struct TranscriptLine<'a> {
     speaker: &'a str,
     round: u32,
+    /// For a call of an external method, whose `round` counts its calls, the round that has this call.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    method_round: Option<u32>,
     ask: u32,
     /// The model that responded. Present only if the analyst, coder and tester do not all use the same model.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -259,7 +298,7 @@ fn transcript(
         |payload: &Payload, what| content_or_note(payload, name, what, blobs).map(|bytes| text(&bytes));
 
     let mut lines = Vec::new();
-    for event in events {
+    for (current_round, event) in SessionEvent::with_rounds(events) {
         if let SessionEvent::Said {
             speaker,
             round,
@@ -291,6 +330,7 @@ fn transcript(
             let line = TranscriptLine {
                 speaker: role.as_deref().unwrap_or(speaker.as_ref()),
                 round: *round,
+                method_round: exchange.is_some().then_some(current_round),
                 ask: *ask,
                 model: has_models.then(|| settings.model_of(*speaker)),
                 parameters: serde_json::from_str(parameters).ok(),

@@ -13,6 +13,7 @@ use roundhouse_proto::{Digest, KnownFault, Verdict};
 use serde::{Deserialize, Serialize};
 
 use super::copies::SampleCopy;
+use super::diagnosis::SampleDiagnosis;
 use super::failures::{FailureCause, Handicap};
 use super::provenance::Provenance;
 use super::retry::{ErrorCause, ModelCalls, SampleCost};
@@ -33,7 +34,7 @@ pub struct RunData {
     pub summary: Option<Arc<SummaryDocument>>,
     /// One row per sample, in problem order.
     pub rows: Vec<SampleTableRow>,
-    /// Call totals by speaker (analyst, coder or tester) and round.
+    /// Call totals by role and round.
     pub spending: Vec<SpeakerSpending>,
     /// Whether the rows are interim results from the run's coordinator.
     #[serde(skip)]
@@ -69,6 +70,9 @@ pub struct SampleTableRow {
     /// Why the sample failed. Only a summary has this, not the overview that is made from it.
     #[serde(skip)]
     pub cause: Option<FailureCause>,
+    /// What the method believed about its program, and what its repairs began with.
+    #[serde(default, skip_serializing_if = "roundhouse_proto::is_default")]
+    pub diagnosis: SampleDiagnosis,
     /// The number of passed tests.
     pub passed_tests: u32,
     /// The total number of tests.
@@ -170,12 +174,12 @@ impl SampleTableRow {
     }
 }
 
-/// Call totals for one speaker (analyst, coder or tester) in one round.
+/// Call totals for one role in one round.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct SpeakerSpending {
-    /// `analyst`, `coder` or `tester`. `None` for responses that arrived too late to be used.
+    /// The role, such as `coder`. `None` for responses that arrived too late to be used.
     pub speaker: Option<String>,
-    /// The 0-based round number.
+    /// The 0-based round number, if it is known.
     pub round: Option<u32>,
     /// Number of calls.
     pub calls: u64,
@@ -185,6 +189,22 @@ pub struct SpeakerSpending {
     pub usd: Option<f64>,
     /// Total duration in seconds.
     pub seconds: f64,
+}
+
+impl SpeakerSpending {
+    /// Adds the calls of `other`. The cost stays unknown once any tokens have had no price.
+    pub(crate) fn add(&mut self, other: &Self) {
+        let has_unpriced_tokens = self.usd.is_none() && self.tokens > 0;
+        match other.usd {
+            Some(usd) if !has_unpriced_tokens => *self.usd.get_or_insert(0.0) += usd,
+            None if other.tokens > 0 => self.usd = None,
+            Some(_) | None => {}
+        }
+
+        self.calls += other.calls;
+        self.tokens += other.tokens;
+        self.seconds += other.seconds;
+    }
 }
 
 impl RunData {
@@ -325,6 +345,7 @@ impl From<ProblemResult> for SampleTableRow {
                 None => String::new(),
             },
             cause: result.failure_cause,
+            diagnosis: result.diagnosis,
             copied: result.copied,
             first_call: None,
             id: result.instance_id,

@@ -74,6 +74,9 @@ pub struct RoundStatistics {
     pub(crate) round_errors: usize,
     #[serde(default)]
     pub(crate) by_round: Vec<RoundEffect>,
+    /// Whether an external method made several calls for a sample, but no sample has a second round.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub rounds_unreported: bool,
 }
 
 /// What one round scored, changed and cost, in all samples together. A session that has ended keeps its last program.

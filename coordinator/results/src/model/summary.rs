@@ -8,15 +8,14 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use roundhouse_core::limits::pricing::Money;
 use roundhouse_core::limits::pricing::PriceTable;
 use roundhouse_core::record::LostCalls;
 use roundhouse_core::run::{DataSet, LaterStage, ReportLanguage};
-use roundhouse_core::views::summary::SampleWorkers;
+use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary, SampleWorkers};
 use roundhouse_proto::package::scoring::GroupPoints;
 use roundhouse_proto::run::benchmark::{BenchmarkRules, ProtocolDeparture};
 use roundhouse_proto::run::judging::LimitFrom;
-use roundhouse_proto::{Audit, Failure, Speaker, StopReason, Tier, Usage, Verdict, is_default};
+use roundhouse_proto::{Audit, Failure, ProblemSpec, Speaker, StopReason, Tier, Usage, Verdict, is_default};
 use serde::{Deserialize, Serialize};
 use strum::IntoStaticStr;
 
@@ -24,6 +23,7 @@ use super::answer_days::AnswerDays;
 use super::answered_by::AnsweringModel;
 use super::caveat::Caveat;
 use super::copies::{RunCopies, SampleCopy};
+use super::diagnosis::{MethodDiagnosis, SampleDiagnosis};
 use super::failures::{FailureCause, FailureSummary, Handicap, names_missing_library};
 use super::history::SessionHistory;
 use super::method_faults::MethodFaults;
@@ -83,6 +83,13 @@ impl SummaryDocument {
     /// Returns the rules of the run's benchmark, or the defaults if its data set is unknown.
     pub(crate) fn rules(&self) -> Cow<'_, BenchmarkRules> {
         self.data_set().map(DataSet::rules).unwrap_or_default()
+    }
+
+    /// Whether the reports say why the method fails: it tests its programs, repairs them or has several roles.
+    pub(crate) fn has_diagnosis(&self) -> bool {
+        self.diagnosis.method_tests
+            || self.diagnosis.repairs.is_some()
+            || self.token_usage.by_speaker.len() > 1
     }
 
     pub(crate) fn exact_usd(&self) -> Option<f64> {
@@ -161,6 +168,8 @@ pub struct SummaryDocument {
     pub(crate) samples_uncopied: usize,
     /// Empty in files of older releases.
     pub(crate) failures: FailureSummary,
+    #[serde(flatten)]
+    pub(crate) diagnosis: MethodDiagnosis,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) warnings: Vec<SessionWarning>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -264,7 +273,6 @@ pub(crate) struct TokenUsage {
     pub(crate) usage: Option<Usage>,
     pub(crate) calls: u64,
     pub(crate) calls_unaccounted: u64,
-    #[serde(skip_deserializing)]
     pub(crate) by_speaker: BTreeMap<String, SpeakerTotals>,
     /// Responses that were reused instead of being paid for again. They are included in the other counts.
     #[serde(skip_serializing_if = "is_default")]
@@ -434,6 +442,8 @@ pub(crate) struct ProblemResult {
     /// The line that explains the failure, if there is one.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) failure_message: String,
+    #[serde(flatten)]
+    pub(crate) diagnosis: SampleDiagnosis,
     /// Whether the sample did not pass, and has a cut-off answer whose call was not repeated with a higher limit.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) had_cut_off_answer: bool,
@@ -518,6 +528,16 @@ pub enum SampleOutcome {
 }
 
 impl SampleOutcome {
+    pub(crate) fn from_problem(spec: &ProblemSpec, problem: &ProblemSummary) -> Self {
+        match &problem.outcome {
+            ProblemOutcome::Open => Self::Open,
+            ProblemOutcome::Judged { .. } if problem.outcome.is_pass() => Self::Passed,
+            ProblemOutcome::Judged { .. } if spec.lacks_interactor => Self::NotJudgeable,
+            ProblemOutcome::Judged { .. } | ProblemOutcome::NoProgram(_) => Self::Failed,
+            ProblemOutcome::Error(_) => Self::Error,
+        }
+    }
+
     pub(crate) fn has_verdict(self) -> bool {
         !matches!(self, Self::Error | Self::Open)
     }
@@ -620,14 +640,15 @@ pub struct RepeatedCalls {
     pub with_more_tokens: u64,
 }
 
-/// The call totals of one speaker (analyst, coder or tester).
-#[derive(Debug, Default, PartialEq, Serialize)]
+/// The call totals of one role.
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct SpeakerTotals {
     pub(crate) calls: u64,
     #[serde(flatten)]
     pub(crate) usage: Usage,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) usd: Option<Money>,
+    pub(crate) usd: Option<f64>,
 }
 
 /// One test result. Its strings are truncated.

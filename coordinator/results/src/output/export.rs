@@ -315,6 +315,14 @@ impl ProblemResult {
         object
     }
 
+    /// Adds the method's belief about the program to `object`, if it is known.
+    fn with_belief(&self, mut object: Value) -> Value {
+        if let Some(belief) = self.diagnosis.belief {
+            object["belief"] = <&str>::from(belief).into();
+        }
+        object
+    }
+
     fn has_verdict(&self) -> bool {
         self.outcome().has_verdict()
     }

@@ -7,6 +7,7 @@
 mod categories;
 pub mod comparison;
 mod conversation;
+mod diagnosis;
 mod diff;
 pub mod figure_files;
 mod figures;
@@ -62,7 +63,7 @@ macro_rules! templates {
 templates! {
     "layout.html" "runs.html" "run.html" "figures.html" "problems.html" "problem.html" "failure.html" "comparison.html" "message.html"
     "report.html" "plots.html" "plot.html" "table.html" "workers.html" "problem_rows.html" "samples.html" "program.html"
-    "message_text.html" "conclusion.html" "comparisons.html" "groups.html"
+    "message_text.html" "conclusion.html" "comparisons.html" "groups.html" "count_line.html" "rounds.html"
 }
 
 static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(environment);

@@ -96,6 +96,7 @@ impl ReadableReport {
             page.line(&line);
         }
         page.add_failures(summary, texts);
+        page.add_diagnosis(summary, texts);
 
         page.heading(words.details);
         page.0 + &self.details.0
@@ -323,6 +324,15 @@ impl ReportText {
 
         if let Some(warning) = &failures.warning {
             self.add_caveat(&Caveat::from_early_failures(warning), summary.lang);
+        }
+    }
+
+    fn add_diagnosis(&mut self, summary: &SummaryDocument, texts: &Texts) {
+        for section in texts.diagnosis.sections(summary, &texts.failures) {
+            self.heading(&section.heading.text());
+            for line in &section.lines {
+                self.line(&format!("  - {}", line.text()));
+            }
         }
     }
 

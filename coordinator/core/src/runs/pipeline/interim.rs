@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use roundhouse_proto::{ProblemSpec, SessionEvent, Speaker, Usage};
+use roundhouse_proto::{ProblemSpec, SessionEvent, Usage};
 
 use super::Run;
 use super::problem::ProblemState;
@@ -68,15 +68,15 @@ impl Run {
     fn add_calls(
         &self,
         problem: &ProblemState,
-        spending: &mut BTreeMap<(u32, Speaker), CallTotals>,
+        spending: &mut BTreeMap<(u32, String), CallTotals>,
     ) -> CallTotals {
         let mut session_totals = CallTotals::default();
         let mut callers = problem.callers.iter();
 
-        for event in &problem.events {
+        for (round, event) in SessionEvent::with_rounds(&problem.events) {
             let SessionEvent::Said {
                 speaker,
-                round,
+                role,
                 usage,
                 duration_ms,
                 reused,
@@ -96,7 +96,8 @@ impl Run {
             };
             let cost = price.zip(paid).map(|(price, paid)| price.cost(paid, answered));
 
-            let round_totals = spending.entry((*round, *speaker)).or_default();
+            let role = role.clone().unwrap_or_else(|| speaker.to_string());
+            let round_totals = spending.entry((round, role)).or_default();
             for totals in [&mut session_totals, round_totals] {
                 totals.call_count += 1;
                 totals.tokens = totals.tokens.saturating_add(usage.map_or(0, Usage::total));

@@ -1,12 +1,14 @@
 //! One problem of a run: its session, round tests, evaluations, and overall outcome.
 
+use std::collections::BTreeSet;
+
 use roundhouse_proto::{
     Failure, GenerationOutcome, JobId, JobKind, MethodEnding, ProblemSpec, RunId, SessionEvent,
 };
 
 use crate::job::Job;
 use crate::record::{AnswerOrigin, JobOutcome};
-use crate::views::summary::{ProblemOutcome, SampleWorkers};
+use crate::views::summary::{ProblemOutcome, SampleWorkers, TestRunResult, TestRunSummary};
 
 /// One problem of a run.
 #[derive(Debug)]
@@ -93,6 +95,61 @@ impl ProblemState {
     pub(crate) fn final_evaluation(&self) -> Option<&Job> {
         let index = self.find_evaluation(JobKind::Evaluate).ok()?;
         self.evaluations.get(index)
+    }
+
+    /// Returns the session's test runs. Those after the last round of an unfinished or failed session are left out, because
+    /// they can end after the reports are written.
+    pub(super) fn test_runs(&self) -> Vec<TestRunSummary> {
+        let mut runs = Vec::new();
+        let mut requested = BTreeSet::new();
+        for (round, event) in SessionEvent::with_rounds(&self.events) {
+            let SessionEvent::TestRequest {
+                round: number,
+                program,
+                cases,
+                ..
+            } = event
+            else {
+                continue;
+            };
+
+            let program = program.digest();
+            let kind = JobKind::RoundTests {
+                round: *number,
+                program,
+            };
+            if requested.insert(kind) {
+                runs.push(TestRunSummary {
+                    round,
+                    program,
+                    cases: *cases,
+                    result: self.test_result(kind),
+                });
+            }
+        }
+
+        if !self.has_generated() {
+            let round_count = self.rounds_ended().count();
+            runs.retain(|run| (run.round as usize) < round_count);
+        }
+        runs
+    }
+
+    fn test_result(&self, kind: JobKind) -> Option<TestRunResult> {
+        let index = self.find_evaluation(kind).ok()?;
+        match self.evaluations[index].outcome()? {
+            JobOutcome::Evaluated {
+                passed,
+                total,
+                report,
+                ..
+            } => Some(TestRunResult {
+                passed: *passed,
+                total: *total,
+                report: report.clone(),
+            }),
+            JobOutcome::Generated(_) | JobOutcome::Error(_) => None,
+        }
     }
 
     pub(super) fn workers(&self) -> SampleWorkers {

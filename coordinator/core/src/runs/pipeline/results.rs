@@ -33,9 +33,21 @@ impl Run {
     /// Builds the files that `pending` refers to. Returns None if the run has no data for them.
     pub(crate) fn files(&self, pending: PendingFile) -> Option<RunFiles> {
         let spec = || Arc::clone(&self.spec);
+        let is_external = self.spec.session.external.is_some();
 
         match pending {
             PendingFile::Statements { .. } => Some(RunFiles::Statements { spec: spec() }),
+            PendingFile::Round { problem, round, .. } if is_external => {
+                let (_, state) = self.problem(problem)?;
+                let has_ended = state.rounds_ended().any(|ended| ended.round == round);
+                has_ended.then(|| RunFiles::MethodRound {
+                    spec: spec(),
+                    problem,
+                    round,
+                    events: state.events.clone(),
+                    test_runs: state.test_runs(),
+                })
+            }
             PendingFile::Round { problem, round, .. } => {
                 let (_, state) = self.problem(problem)?;
                 state.events.iter().find_map(|event| match event {
@@ -63,6 +75,11 @@ impl Run {
                     spec: spec(),
                     problem,
                     events: state.events.clone(),
+                    test_runs: if is_external {
+                        state.test_runs()
+                    } else {
+                        Vec::new()
+                    },
                     outcome,
                 })
             }
@@ -397,6 +414,7 @@ impl Run {
             calls_unaccounted: problem.generate.calls_unaccounted,
             lost: problem.generate.history().lost,
             broken: problem.generate.history().partial.broken,
+            test_runs: problem.test_runs(),
             rounds: self.round_summaries(spec, problem),
             examples: problem.examples(),
         }

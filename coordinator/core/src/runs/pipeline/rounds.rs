@@ -172,9 +172,7 @@ impl Run {
         for ended in problem.rounds_ended() {
             let judged = problem.judged(ended.program.digest());
             let report = match judged {
-                Some(JobOutcome::Evaluated { report, .. }) if spec.points_max.is_some() => {
-                    Some(report.clone())
-                }
+                Some(JobOutcome::Evaluated { report, .. }) => Some(report.clone()),
                 Some(_) | None => None,
             };
             let outcome = match judged {

@@ -37,7 +37,7 @@ fn run_dir(fixture: &Fixture, output: &Path) -> PathBuf {
     let mut batch = run_dir.begin();
     for (problem, run_outcome) in run.spec.problems.iter().zip(&run.problems) {
         if run_outcome.outcome != ProblemOutcome::Open {
-            let files = session_files(&run.spec.session, &problem.name, run_outcome, &blobs).unwrap();
+            let files = session_files(&run.spec.session, problem, run_outcome, &blobs).unwrap();
             batch.add_files(problem, files).unwrap();
         }
     }

@@ -240,7 +240,7 @@ fn hostile_names_and_symlinks_are_rejected() {
     let problem = &fixture.run.spec.problems[1];
     let summary = &fixture.run.problems[1];
     let blobs = fixture.reader();
-    let session = session_files(&fixture.run.spec.session, &problem.name, summary, &blobs).unwrap();
+    let session = session_files(&fixture.run.spec.session, problem, summary, &blobs).unwrap();
     let err = dir.begin().add_files(problem, session);
     assert!(matches!(err, Err(RunDirError::Open { .. })), "{err:?}");
     dir.write_reports(&fixture.run, &blobs).unwrap();

@@ -279,7 +279,7 @@ fn samples(run: &ExportedRun, model: &ModelIdentity, now_s: u64) -> Result<Bytes
 /// Returns a sample's metadata, in which the schema allows only strings.
 fn metadata(result: &ProblemResult) -> Value {
     let known = json!({"sample": result.sample, "verdict": result.verdict(), "outcome": result.outcome()});
-    let mut metadata = result.with_copy_marks(known);
+    let mut metadata = result.with_belief(result.with_copy_marks(known));
 
     for value in metadata
         .as_object_mut()

@@ -205,6 +205,10 @@ fn sample(run: &ExportedRun, result: &ProblemResult) -> Result<Value, ExportErro
     let calls = result.calls(run)?;
     let messages: Vec<Value> = calls.iter().flat_map(messages).collect();
 
+    let metadata = json!({
+        "outcome": result.outcome(), "verdict": result.verdict(), "rounds": result.rounds,
+        "stop_reason": result.stop_reason,
+    });
     let mut sample = json!({
         "id": result.task(),
         "epoch": result.sample + 1,
@@ -218,10 +222,7 @@ fn sample(run: &ExportedRun, result: &ProblemResult) -> Result<Value, ExportErro
                 "stop_reason": "stop",
             }],
         },
-        "metadata": result.with_copy_marks(json!({
-            "outcome": result.outcome(), "verdict": result.verdict(), "rounds": result.rounds,
-            "stop_reason": result.stop_reason,
-        })),
+        "metadata": result.with_belief(result.with_copy_marks(metadata)),
     });
 
     if let Some(message) = result.failure() {

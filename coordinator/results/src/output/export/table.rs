@@ -120,6 +120,10 @@ fn columns(run: &ExportedRun, rows: &[SampleTableRow]) -> Vec<(&'static str, Exp
     columns.extend(copy_columns(rows));
     columns.push(("method_label", same(label)));
     columns.push(("caveats", same(Caveat::kinds(&run.summary.caveats()).join(";"))));
+    columns.push((
+        "belief",
+        text(|sample| sample.diagnosis.belief.map_or("", Into::into)),
+    ));
     columns
 }
 

@@ -139,7 +139,7 @@ fn every_format_marks_copies() {
     for change in [&current as &dyn Fn(&mut Value), &older] {
         let csv = String::from_utf8(changed(ExportFormat::Csv, change).main.into()).unwrap();
         assert!(
-            csv.contains(&format!(",{payer},7,0,,\r\n")) && csv.contains(",,0,0.3,,\r\n"),
+            csv.contains(&format!(",{payer},7,0,,,\r\n")) && csv.contains(",,0,0.3,,,\r\n"),
             "{csv}"
         );
 
@@ -249,7 +249,7 @@ fn tables_list_samples_and_escape_formulas() {
     assert!(
         csv.contains(
             "problem_002,b,0,failed,false,WA,0.5,2,1,1,passed,7,'=1+1,false,m,,Mine (mine.jsonl),\
-             easy,dp;math,2024-08-01,0.3,1.5,wrong_result,,unjudged;failed,,0,0.3,,\r\n"
+             easy,dp;math,2024-08-01,0.3,1.5,wrong_result,,unjudged;failed,,0,0.3,,,\r\n"
         ),
         "{csv}"
     );

@@ -10,6 +10,7 @@ use serde_json::Value as Json;
 use super::diff::{LineChange, diff};
 use super::problem::{ProblemFiles, ROWS_MAX, TruncatedText};
 use super::{syntax, to_value};
+use crate::files::method_rounds::split_log;
 use crate::model::run_data::SampleTableRow;
 use crate::model::summary::SampleOutcome;
 
@@ -49,14 +50,21 @@ impl Conversation {
             };
             let points = row.round_points.get(number).copied().flatten();
 
+            let lines = || transcript().filter(|line| round_of(line) == Some(number));
+            let tokens: Option<u64> = lines()
+                .map(tokens_of)
+                .try_fold(0_u64, |sum, tokens| Some(sum.saturating_add(tokens?)));
+            let report = round_files.map(|round| split_log(&round.report).0);
+
             rounds.push(context! {
                 outcome,
+                tokens,
                 points => points.map(roundhouse_text::number::points),
                 number,
                 is_judged,
                 calls => calls_in(Some(number)),
                 program => round_files.is_some().then(|| changes(files, number)),
-                report => round_files.map(|round| TruncatedText::template_value(lang, &round.report)),
+                report => report.map(|report| TruncatedText::template_value(lang, report)),
                 tests => round_files.map(|round| TruncatedText::template_value(lang, &round.tests)),
             });
         }
@@ -68,16 +76,19 @@ impl Conversation {
     }
 }
 
-/// Returns the round of a call. The calls of an external method belong to none, because the method need not report one
-/// program for each call.
-fn round_of(call: &Json) -> Option<usize> {
+/// Returns the round of a line of the transcript. Releases up to 0.8 did not write it for an external method.
+pub fn round_of(call: &Json) -> Option<usize> {
     let is_external = !call["request"].is_null();
-    if is_external {
-        return None;
-    }
+    let key = if is_external { "method_round" } else { "round" };
 
-    let round = call["round"].as_u64()?;
+    let round = call[key].as_u64()?;
     Some(round.min(ROWS_MAX as u64) as usize)
+}
+
+fn tokens_of(call: &Json) -> Option<u64> {
+    let input = call["usage"]["input"].as_u64()?;
+    let output = call["usage"]["output"].as_u64()?;
+    Some(input.saturating_add(output))
 }
 
 /// Returns the round that wrote the final program, or `None` if that is not certain. Fitting a program usually only adds
@@ -142,14 +153,13 @@ fn changes(files: &ProblemFiles, round: usize) -> Value {
 fn call(lang: ReportLanguage, language: Option<Language>, line: &Json) -> Value {
     let text = |key: &str| line[key].as_str().filter(|text| !text.is_empty());
     let message = |key: &str| text(key).map(|text| message_value(lang, language, text));
-    let tokens = |key: &str| line["usage"][key].as_u64();
 
     context! {
         speaker => text("speaker"),
         model => text("model"),
         finish => text("finish").filter(|finish| *finish != "stop"),
         seconds => line["duration_ms"].as_f64().map(|ms| ms / 1_000.0),
-        tokens => tokens("input").zip(tokens("output")).map(|(input, output)| input.saturating_add(output)),
+        tokens => tokens_of(line),
         system => message("system"),
         prompt => message("prompt"),
         reasoning => message("reasoning"),

@@ -7,11 +7,11 @@ use minijinja::value::Value;
 use roundhouse_core::run::ReportLanguage;
 use roundhouse_text::number::ratio;
 
-use super::categories;
 use super::plots::bars::{PlotBar, bars};
 use super::plots::curves::{CurveAxis, curves};
 use super::plots::{Plot, retry};
 use super::{PageError, duration, render, to_value};
+use super::{categories, diagnosis};
 use crate::analysis::categories::{by_month, difficulties, tags};
 use crate::model::failures::SeveralAnswers;
 use crate::model::provenance::Provenance;
@@ -33,8 +33,12 @@ pub(super) struct ResultSections {
     pub(super) plots: String,
 }
 
-/// Renders the sections, which are empty if the run has no results.
-pub(super) fn sections(lang: ReportLanguage, run: &RunData) -> Result<ResultSections, PageError> {
+/// Renders the sections, which are empty if the run has no results. `key` identifies the run if the viewer shows it.
+pub(super) fn sections(
+    lang: ReportLanguage,
+    run: &RunData,
+    key: Option<&str>,
+) -> Result<ResultSections, PageError> {
     if !run.has_results() {
         return Ok(ResultSections::default());
     }
@@ -44,11 +48,11 @@ pub(super) fn sections(lang: ReportLanguage, run: &RunData) -> Result<ResultSect
         .iter()
         .map(|plot| plot.shown(lang, &subject))
         .collect();
-    let values = context! { spending => to_value(&run.spending), plots => shown };
+    let values = context! { spending => diagnosis::spending(&run.spending), plots => shown };
     let plots = render("plots.html", lang, values)?;
 
     let scores = match &run.summary {
-        Some(summary) => totals(lang, summary)?,
+        Some(summary) => totals(lang, summary, key)?,
         None => String::new(),
     };
     Ok(ResultSections { scores, plots })
@@ -87,7 +91,7 @@ pub(super) fn plots(lang: ReportLanguage, run: &RunData) -> Vec<Plot> {
     plots.into_iter().flatten().collect()
 }
 
-fn totals(lang: ReportLanguage, summary: &SummaryDocument) -> Result<String, PageError> {
+fn totals(lang: ReportLanguage, summary: &SummaryDocument, key: Option<&str>) -> Result<String, PageError> {
     let texts = Texts::for_language(lang);
     let rules = summary.rules();
     let problems = summary.problems.unwrap_or(summary.total);
@@ -117,6 +121,7 @@ fn totals(lang: ReportLanguage, summary: &SummaryDocument) -> Result<String, Pag
         about_problems,
         departures => to_value(&summary.departures.as_ref().map(|all| texts.departures(all))),
         failures => to_value(&(texts.failures.heading, texts.failures.causes(&summary.failures))),
+        diagnosis => diagnosis::sections(texts, summary, key),
         pass_at => to_value(&pass_at),
         subject => to_value(&RunSubject::from_summary(Some(summary))),
         existing_programs => texts.existing_programs,

@@ -1,4 +1,4 @@
-//! The page for one problem: its verdict and statement, why the program failed, the conversation and the tests.
+//! The page for one problem: its verdict, the failing test, the program, the rounds, the statement and all tests.
 
 use minijinja::context;
 use minijinja::value::Value;
@@ -10,10 +10,12 @@ use serde::Serialize;
 use serde_json::Value as Json;
 
 use super::conversation::Conversation;
+pub use super::conversation::round_of;
 use super::figures::verdict;
 use super::problem_rows::sample;
 use super::{PageContext, PageError, address, render, run, syntax, to_value};
 use crate::files::evaluation::{EvaluationView, TestOutcome};
+use crate::files::method_rounds::split_log;
 use crate::model::run_data::{RunData, SampleTableRow};
 use crate::sentences::{Texts, fill};
 
@@ -64,7 +66,7 @@ impl ProblemFiles {
 pub struct RoundFiles {
     /// The program as the model wrote it.
     pub program: String,
-    /// The test report that the coder received.
+    /// The test report. In the last round of an external method, the log follows it.
     pub report: String,
     /// The tester's response.
     pub tests: String,
@@ -105,6 +107,21 @@ pub fn page(
 
     let (name, class) = verdict(lang, row);
     let Conversation { calls, rounds } = Conversation::new(lang, row, files);
+    let conversation =
+        context! { calls, rounds => rounds.clone(), has_round_outcomes => !row.round_outcomes.is_empty() };
+
+    let has_diagnosis = run
+        .summary
+        .as_ref()
+        .is_some_and(|summary| summary.has_diagnosis());
+    let belief = if has_diagnosis { row.diagnosis.belief } else { None };
+    let last_log = files.rounds.last().and_then(|round| split_log(&round.report).1);
+    let log = if files.crash_log.is_empty() {
+        last_log.unwrap_or_default()
+    } else {
+        &files.crash_log
+    };
+
     let values = context! {
         id, class,
         verdict => name.as_str(),
@@ -115,10 +132,13 @@ pub fn page(
         before => previous.map(url),
         after => next.map(url),
         failure => Value::from_safe_string(failure(lang, files, "L")?),
-        calls, rounds,
-        crash_log => TruncatedText::ending(lang, &files.crash_log),
+        rounds,
+        conversation => Value::from_safe_string(render("rounds.html", lang, conversation)?),
+        belief => belief.map(|belief| texts.diagnosis.belief(belief)),
+        has_program => !files.program.is_empty(),
+        has_crashed => !files.crash_log.is_empty(),
+        log => TruncatedText::ending(lang, log),
         crash_tests => TruncatedText::ending(lang, &files.crash_tests),
-        has_round_outcomes => !row.round_outcomes.is_empty(),
         meaning => texts.pages.verdict_meaning(&name),
         tests,
         tests_left_out => all_tests.len().saturating_sub(ROWS_MAX),

@@ -6,6 +6,7 @@ use minijinja::context;
 use minijinja::value::Value;
 use roundhouse_core::run::ReportLanguage;
 
+use super::diagnosis::{GROUP_PARAM, group_options, is_in_group};
 use super::figures::{counts, verdict};
 use super::problem_rows::{self, ProblemSamples, StatementReader};
 use super::progress::LiveProgress;
@@ -28,6 +29,7 @@ struct TableQuery<'f> {
     difficulty: &'f str,
     tag: &'f str,
     change: Option<ProgramChange>,
+    group: &'f str,
     search: String,
     sort: &'f str,
     page: usize,
@@ -41,6 +43,7 @@ impl<'f> TableQuery<'f> {
             difficulty: param("difficulty"),
             tag: param("tag"),
             change: serde_json::from_value(param("change").into()).ok(),
+            group: param(GROUP_PARAM),
             search: param("search").trim().to_lowercase(),
             sort: param("sort"),
             page: param("page").parse().unwrap_or(1).max(1),
@@ -53,6 +56,7 @@ impl<'f> TableQuery<'f> {
             && (self.difficulty.is_empty() || row.difficulty == self.difficulty)
             && (self.tag.is_empty() || row.tags.iter().any(|tag| tag == self.tag))
             && self.change.is_none_or(|change| row.changes.contains(&change))
+            && (self.group.is_empty() || is_in_group(row, self.group))
             && (self.search.is_empty() || is_found(&row.id) || is_found(&row.source_id))
     }
 
@@ -103,7 +107,7 @@ pub(super) fn section(
     let values = context! {
         key, page, pages, table,
         found => chosen.len(),
-        filters => filters(frame, &run.rows),
+        filters => filters(frame, run),
         search => query.search,
         sort => query.sort,
         before => (page > 1).then(|| page_address(frame, page - 1)),
@@ -124,10 +128,12 @@ fn page_address(frame: &PageContext, page: usize) -> String {
 }
 
 /// Returns the filters that have at least one option for this run, with each option's number of samples.
-fn filters(frame: &PageContext, rows: &[SampleTableRow]) -> Vec<Value> {
-    let words = &Texts::for_language(frame.lang).pages;
+fn filters(frame: &PageContext, run: &RunData) -> Vec<Value> {
+    let texts = Texts::for_language(frame.lang);
+    let words = &texts.pages;
+    let rows = &run.rows;
     let option = |name: &str, count: usize| context! { value => name, name, n => count };
-    let group_options = |groups: Vec<CategoryGroup<'_>>| -> Vec<Value> {
+    let category_options = |groups: Vec<CategoryGroup<'_>>| -> Vec<Value> {
         let groups = groups.iter().take(OPTIONS_MAX);
         groups.map(|(name, rows)| option(name, rows.len())).collect()
     };
@@ -149,9 +155,14 @@ fn filters(frame: &PageContext, rows: &[SampleTableRow]) -> Vec<Value> {
 
     let filters = [
         ("verdict", words.verdict, verdicts.collect()),
-        ("difficulty", words.difficulty, group_options(difficulties(rows))),
-        ("tag", words.tag, group_options(tags(rows))),
+        (
+            "difficulty",
+            words.difficulty,
+            category_options(difficulties(rows)),
+        ),
+        ("tag", words.tag, category_options(tags(rows))),
         ("change", words.between_rounds, changes.collect()),
+        (GROUP_PARAM, words.own_check, group_options(texts, run)),
     ];
     filters
         .into_iter()

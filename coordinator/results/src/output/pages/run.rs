@@ -24,7 +24,7 @@ pub fn page(
     statement: StatementReader<'_>,
 ) -> Result<String, PageError> {
     let words = &Texts::for_language(frame.lang).pages;
-    let sections = figures::sections(frame.lang, run)?;
+    let sections = figures::sections(frame.lang, run, Some(key))?;
     let is_live = progress.is_some_and(|progress| !progress.is_over);
     let problems = problems::section(frame, key, run, progress, statement)?;
 

@@ -193,10 +193,9 @@ fn conversation_marks_the_right_round() {
     let result = json!({"instance_id": "p", "passed": false, "outcome": "failed"});
     let mut run = RunData::parse(&summary(&[result]), &[]).unwrap();
     run.rows[0].round_outcomes = "passed;failed".to_owned();
-    let page = |request: Json| {
+    let page = |request: Json, method_round: Json| {
         let reply = format!("{HOSTILE}\n```python\nreturn '<script>'\n```\n");
-        let call =
-            |round: u32| json!({"round": round, "speaker": "coder", "reply": reply, "request": request});
+        let call = |round: u32| json!({"round": round, "method_round": method_round, "speaker": "coder", "reply": reply, "request": request});
         let files = ProblemFiles {
             transcript: vec![call(0), call(1)],
             ..hostile_files()
@@ -209,16 +208,20 @@ fn conversation_marks_the_right_round() {
         "Round 1 <span class=\"verdict failed\">",
     ];
 
-    let built_in = page(Json::Null);
+    let built_in = page(Json::Null, Json::Null);
     assert_harmless(&built_in);
     assert!(
         built_in.contains("<span class=\"keyword\">return</span> <span class=\"string\">&#x27;&lt;script")
     );
     assert_eq!(marks.map(|mark| replies_after(&built_in, mark)), [2, 1]);
-    // The calls of an external method belong to no round.
-    let external = page(json!({}));
-    assert_eq!(replies_after(&external, "id=\"transcript\""), 2);
-    assert_eq!(marks.map(|mark| replies_after(&external, mark)), [0, 0]);
+
+    let external = page(json!({}), json!(0));
+    assert_eq!(marks.map(|mark| replies_after(&external, mark)), [2, 0]);
+
+    // In the files of an older release, the calls of an external method belong to no round.
+    let older = page(json!({}), Json::Null);
+    assert_eq!(replies_after(&older, "id=\"transcript\""), 2);
+    assert_eq!(marks.map(|mark| replies_after(&older, mark)), [0, 0]);
 }
 
 #[test]

@@ -527,9 +527,9 @@ fn error_for_missing_blob_identifies_the_problem() {
 }
 
 fn session(fixture: &Fixture, place: usize) -> Vec<(String, String)> {
-    let name = &fixture.run.spec.problems[place].name;
+    let spec = &fixture.run.spec.problems[place];
     let problem = &fixture.run.problems[place];
-    let files = session_files(&fixture.run.spec.session, name, problem, &fixture.reader()).unwrap();
+    let files = session_files(&fixture.run.spec.session, spec, problem, &fixture.reader()).unwrap();
     files
         .into_iter()
         .map(|(name, bytes)| (name, text(&bytes)))

@@ -228,7 +228,7 @@ fn spending_to_wire(results: &InterimResults) -> Vec<v1::Spending> {
         .spending
         .iter()
         .map(|((round, speaker), calls)| v1::Spending {
-            speaker: speaker.to_string(),
+            speaker: speaker.clone(),
             round: (*round).into(),
             calls: Some(calls_to_wire(calls)),
         })

@@ -107,7 +107,13 @@ fn transcript_includes_parameters_and_system_message() {
         *system = Some(Payload::text("Be brief."));
     }
     let run = &fixture.run;
-    let files = session_files(&run.spec.session, "p", &run.problems[0], &fixture.reader()).unwrap();
+    let files = session_files(
+        &run.spec.session,
+        &run.spec.problems[0],
+        &run.problems[0],
+        &fixture.reader(),
+    )
+    .unwrap();
     let (_, text) = files.iter().find(|(name, _)| name == TRANSCRIPT_FILE).unwrap();
     let lines = serde_json::Deserializer::from_slice(text).into_iter::<Value>();
     let lines: Vec<Value> = lines.map(Result::unwrap).collect();

@@ -1,0 +1,233 @@
+//! Finds what a method believed about its programs, and sets that against their verdicts.
+//!
+//! A belief belongs to a program's text, in whichever round that text was checked. It is the latest result that the
+//! built-in tester or the method itself has given for the program. Without one, it is the result of the program's latest
+//! run on the public tests. A run on a method's own tests gives no belief, since it may only collect output.
+
+use std::collections::BTreeMap;
+
+use roundhouse_core::run::RunSpec;
+use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary, RoundOutcome, RunSummary};
+use roundhouse_proto::{Digest, EvaluationReport, Payload, ProblemSpec, SessionEvent, StopReason};
+
+use super::failures::SampleFailure;
+use crate::files::blobs::{BlobReader, unless_lost};
+use crate::files::error::ReportError;
+use crate::files::judged::{read_report, report_of};
+use crate::files::test_runs::{EndedRound, are_public, ended_rounds, has_second_round};
+use crate::model::diagnosis::{
+    Belief, Correctness, FinalPrograms, MethodDiagnosis, RepairCounts, Repairs, SampleDiagnosis, SampleGroup,
+    UntestedReason,
+};
+use crate::model::failures::FailureCause;
+use crate::model::summary::SampleOutcome;
+
+/// The number of samples in each group that has any.
+type GroupSizes = BTreeMap<SampleGroup, usize>;
+
+impl MethodDiagnosis {
+    /// Counts the samples of a run. A run that was given its programs has no counts, since their method is unknown.
+    pub(super) fn compute(run: &RunSummary, blobs: &dyn BlobReader) -> Result<Self, ReportError> {
+        if run.spec.problems.iter().all(|spec| spec.given.is_some()) {
+            return Ok(Self::default());
+        }
+
+        let mut sizes = GroupSizes::new();
+        for (spec, problem) in run.spec.problems.iter().zip(&run.problems) {
+            let diagnosis = SampleDiagnosis::compute(&run.spec, spec, problem, blobs)?;
+            for group in diagnosis.groups(SampleOutcome::from_problem(spec, problem)) {
+                *sizes.entry(group).or_default() += 1;
+            }
+        }
+
+        let untested_reasons = sizes.iter().filter_map(|(group, size)| match group {
+            SampleGroup::UntestedWrong(reason) => Some((*reason, *size)),
+            _ => None,
+        });
+        Ok(Self {
+            final_programs: Some(FinalPrograms::from_sizes(&sizes)),
+            untested_reasons: untested_reasons.collect(),
+            method_tests: run.problems.iter().any(has_check),
+            repairs: has_judged_repairs(run).then(|| Repairs::from_sizes(&sizes)),
+        })
+    }
+}
+
+fn has_check(problem: &ProblemSummary) -> bool {
+    let has_result = |event: &SessionEvent| matches!(event, SessionEvent::RoundEnd { passed: Some(_), .. });
+    !problem.test_runs.is_empty() || problem.events.iter().any(has_result)
+}
+
+/// An external method that never reports a round may have repaired programs that are not stored.
+fn has_judged_repairs(run: &RunSummary) -> bool {
+    let session = &run.spec.session;
+    let may_repair = session.method.has_rounds() && session.max_rounds > 1;
+    let has_repair = |problem: &ProblemSummary| has_second_round(&problem.events);
+    run.spec.evaluate_rounds && (may_repair || run.problems.iter().any(has_repair))
+}
+
+fn size_of_group(sizes: &GroupSizes, group: SampleGroup) -> usize {
+    sizes.get(&group).copied().unwrap_or(0)
+}
+
+impl FinalPrograms {
+    fn from_sizes(sizes: &GroupSizes) -> Self {
+        let right = |belief| size_of_group(sizes, SampleGroup::Believed(Correctness::Right, belief));
+        let wrong = |belief| size_of_group(sizes, SampleGroup::Believed(Correctness::Wrong, belief));
+        Self {
+            accepted_right: right(Belief::Accepted),
+            accepted_wrong: wrong(Belief::Accepted),
+            rejected_right: right(Belief::Rejected),
+            rejected_wrong: wrong(Belief::Rejected),
+            untested_right: right(Belief::Untested),
+            untested_wrong: wrong(Belief::Untested),
+            without_verdict: size_of_group(sizes, SampleGroup::WithoutVerdict),
+        }
+    }
+}
+
+impl Repairs {
+    fn from_sizes(sizes: &GroupSizes) -> Self {
+        let mut by_cause = BTreeMap::new();
+        for (&group, &failed) in sizes {
+            if let SampleGroup::FirstFailed(cause) = group {
+                let mended = size_of_group(sizes, SampleGroup::Mended(cause));
+                by_cause.insert(cause, RepairCounts { failed, mended });
+            }
+        }
+
+        Self {
+            by_cause,
+            right_rejected: size_of_group(sizes, SampleGroup::RightRejected),
+            rejected_then_broken: size_of_group(sizes, SampleGroup::RejectedThenBroken),
+            otherwise_broken: size_of_group(sizes, SampleGroup::OtherwiseBroken),
+        }
+    }
+}
+
+impl SampleDiagnosis {
+    pub(super) fn compute(
+        run: &RunSpec,
+        spec: &ProblemSpec,
+        problem: &ProblemSummary,
+        blobs: &dyn BlobReader,
+    ) -> Result<Self, ReportError> {
+        let (Some(generation), None) = (&problem.generation, &spec.given) else {
+            return Ok(Self::default());
+        };
+        let session = EndedSession {
+            run,
+            spec,
+            problem,
+            rounds: ended_rounds(&problem.events),
+            blobs,
+        };
+
+        let program = generation.program.as_ref().map(Payload::digest);
+        let belief = match program {
+            Some(program) => session.belief_about(program)?,
+            None => Belief::Untested,
+        };
+        let mut diagnosis = Self {
+            belief: Some(belief),
+            ..Self::default()
+        };
+        if belief == Belief::Untested {
+            diagnosis.untested_reason = session.untested_reason(program, generation.stop_reason);
+        }
+
+        if run.evaluate_rounds {
+            diagnosis.first_failure_cause = session.first_failure_cause()?;
+        }
+        for (ended, judged) in session.rounds.iter().zip(&problem.rounds) {
+            if judged.outcome.is_pass() == Some(true) {
+                diagnosis.had_right_round = true;
+                diagnosis.rejected_right_round |= session.belief_about(ended.program)? == Belief::Rejected;
+            }
+        }
+        Ok(diagnosis)
+    }
+}
+
+/// A sample whose session has ended.
+struct EndedSession<'a> {
+    run: &'a RunSpec,
+    spec: &'a ProblemSpec,
+    problem: &'a ProblemSummary,
+    rounds: Vec<EndedRound>,
+    blobs: &'a dyn BlobReader,
+}
+
+impl EndedSession<'_> {
+    fn belief_about(&self, program: Digest) -> Result<Belief, ReportError> {
+        let its_rounds = self.rounds.iter().filter(|round| round.program == program);
+        if let Some(has_passed) = its_rounds.filter_map(|round| round.passed).next_back() {
+            return Ok(Belief::from_check(has_passed));
+        }
+
+        let its_runs = self.problem.test_runs.iter().filter(|run| run.program == program);
+        for run in its_runs.rev() {
+            if let Some(result) = &run.result
+                && are_public(self.spec, run.cases, self.blobs)?
+            {
+                return Ok(Belief::from_check(result.is_pass()));
+            }
+        }
+        Ok(Belief::Untested)
+    }
+
+    fn untested_reason(&self, program: Option<Digest>, stop_reason: StopReason) -> UntestedReason {
+        let Some(program) = program else {
+            return UntestedReason::NoProgram;
+        };
+        let has_run = self
+            .problem
+            .test_runs
+            .iter()
+            .any(|run| run.program == program && run.result.is_some());
+
+        match stop_reason {
+            StopReason::RoundLimit if self.run.session.method.has_rounds() => UntestedReason::LastRound,
+            StopReason::NoCases => UntestedReason::NoCases,
+            StopReason::Answered if has_run => UntestedReason::OwnTests,
+            _ => UntestedReason::Unknown,
+        }
+    }
+
+    /// Classifies the first round's program as if it were the final one. Returns `None` unless it has failed.
+    fn first_failure_cause(&self) -> Result<Option<FailureCause>, ReportError> {
+        let classify = |problem: &ProblemSummary, report: Option<&EvaluationReport>| {
+            SampleFailure::classify(self.run, self.spec, problem, report).map(|failure| failure.cause)
+        };
+
+        let ([first, _, ..], [judged, ..]) = (&self.rounds[..], &self.problem.rounds[..]) else {
+            let report = report_of(self.spec, self.problem, self.blobs)?;
+            return Ok(classify(self.problem, report.as_ref()));
+        };
+        let (RoundOutcome::Judged { passed, total }, Some(report)) = (&judged.outcome, &judged.report) else {
+            return Ok(None);
+        };
+        if passed == total {
+            return Ok(None);
+        }
+        // An external method's round without code has an empty program.
+        if first.program == Digest::compute(b"") {
+            return Ok(Some(FailureCause::NoProgram));
+        }
+
+        let Some(report) = unless_lost(read_report(self.spec, report, self.blobs))? else {
+            return Ok(None);
+        };
+        let events = SessionEvent::with_rounds(&self.problem.events).take_while(|(round, _)| *round == 0);
+        let first_round = ProblemSummary {
+            outcome: ProblemOutcome::Judged {
+                passed: *passed,
+                total: *total,
+                report: None,
+            },
+            events: events.map(|(_, event)| event.clone()).collect(),
+            ..ProblemSummary::default()
+        };
+        Ok(classify(&first_round, Some(&report)))
+    }
+}
