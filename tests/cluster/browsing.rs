@@ -177,7 +177,7 @@ fn live_pages_are_escaped_and_self_contained() {
 const REPAIRING_METHOD: &str = "\
 def solve(problem):
     for number in range(3):
-        problem.ask(f'Plan {number}', role='<planner>')
+        problem.ask(f'Plan {number}', role='planner')
     draft = f'print(-4241)  # {\"wide \" * 40}'
     problem.report_round(draft, problem.run_tests(draft).passed)
     return problem.ask(problem.statement) if problem.sample == 0 else draft
@@ -204,9 +204,9 @@ fn count_leads_to_the_failed_test_and_the_rounds() {
 
     let use_by_role = "[...document.querySelectorAll('.plots tbody tr')].map(row => [row.cells[0].innerText, row.cells[1].innerText])";
     let expected = json!([
-        ["All rounds, <planner>", "6"],
         ["All rounds, coder", "1"],
-        ["Round 0, <planner>", "6"],
+        ["All rounds, planner", "6"],
+        ["Round 0, planner", "6"],
         ["Round 1, coder", "1"]
     ]);
     assert_eq!(browser.value(use_by_role), expected);
@@ -243,7 +243,7 @@ fn count_leads_to_the_failed_test_and_the_rounds() {
 
     browser.click(".round summary");
     let first_round = browser.value("document.querySelector('.round').innerText");
-    for part in ["Failed", "3 calls", "<planner>", "Actual Output:\n  -4241"] {
+    for part in ["Failed", "3 calls", "planner", "Actual Output:\n  -4241"] {
         assert_has(first_round.as_str().unwrap(), part);
     }
 

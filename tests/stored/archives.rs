@@ -106,6 +106,7 @@ fn check(file: &str, outcomes: &str, flags: &[(&str, &str)]) {
                 scores
             }
             "answers" => use_answer_cache(&archive, flags),
+            "method" => finish_method_run(&archive),
             "against" => finish_comparison_with_sampling(&archive),
             "experiments" => finish_experiment(&archive, flags),
             "generated" => judge_generated_runs(&archive),
@@ -159,6 +160,24 @@ fn finish_local_runs(archive: &UnpackedArchive, part: &str) -> String {
         }
     }
     scores(&archive.path(part))
+}
+
+/// Resumes the run of an external method. `report` must then add the beliefs and the test results of its old samples.
+fn finish_method_run(archive: &UnpackedArchive) -> String {
+    let scores = finish_local_runs(archive, "method");
+    let run_dir = &runs_below(&archive.path("method"))[0];
+    archive.coordinator(&format!("report {}", run_dir.display()));
+
+    let summary = &json(&run_dir.join("summary.json"))["summary"];
+    assert_eq!(summary["final_programs"]["untested_right"], 3);
+    assert_eq!(summary["untested_reasons"]["own_tests"], 1);
+    let report = fs::read_to_string(run_dir.join("problem_001/round_0/report_iteration.txt")).unwrap();
+    assert!(
+        report.contains("Test run 1: this round's program passed"),
+        "{report}"
+    );
+
+    scores
 }
 
 /// Asserts that a summary has kept all its values, apart from the paths, which have moved.

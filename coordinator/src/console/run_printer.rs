@@ -351,10 +351,9 @@ impl<W: Write> RunPrinter<W> {
             .as_ref()
             .is_some_and(|rounds| rounds.rounds_unreported)
         {
-            print_once(
-                "unreported rounds",
-                format!("hint: {}", texts.diagnosis.rounds_unreported),
-            );
+            let advice =
+                Diagnostic::new(texts.diagnosis.rounds_unreported).hint(texts.diagnosis.report_rounds);
+            print_once("unreported rounds", format!("note: {advice}"));
         }
 
         let words = &texts.failures;

@@ -3,7 +3,9 @@
 use std::fs;
 
 use roundhouse_tests::{TestDir, assert_has};
+use serde_json::json;
 
+use super::rounds::write_function;
 use super::{answering, lines, place_with_function, run_function, summary};
 
 /// Prints -4241 for the public test, whose input is 2.
@@ -149,4 +151,35 @@ fn crashed_method_keeps_its_rounds_and_its_later_calls() {
         "infrastructure error",
     ];
     assert_eq!(section_titles(&place), titles);
+}
+
+#[test]
+fn repeated_request_is_listed_once_in_each_round() {
+    let place = run_steps(
+        &[
+            "import os; mark = __file__ + '.killed'",
+            "for n in range(3):",
+            "    problem.run_tests(DRAFT); problem.run_tests(DRAFT)",
+            "    if n == 1 and not os.path.exists(mark): open(mark, 'w').close(); os.kill(os.getpid(), 9)",
+            "    problem.report_round(DRAFT)",
+        ],
+        0,
+    );
+
+    let listed = [0, 1, 2, 3].map(|round| report_of(&place, round).matches("-4241").count());
+    assert_eq!(listed, [1, 1, 1, 0]);
+    let result = &summary(&place)["results"][0];
+    assert_eq!([&result["attempts"], &result["notes"]], [&json!(2), &json!([])]);
+}
+
+#[test]
+fn failed_assertion_has_its_expected_value() {
+    let source = "def solve(problem):\n    \
+        problem.run_tests('def strlen(s):\\n    return 7', [{'code': 'assert strlen([]) == 0'}])\n";
+    let place = place_with_function(1, source);
+    write_function(&place);
+    run_function(&place, &answering(""), "", 0);
+
+    let block = "  assert strlen([]) == 0\n    Expected:\n  0\n    Actual Output:\n  7\n";
+    assert_has(&report_of(&place, 0), block);
 }

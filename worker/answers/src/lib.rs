@@ -7,6 +7,7 @@
 #![cfg_attr(not(test), warn(clippy::from_iter_instead_of_collect, clippy::match_bool))]
 
 pub mod assembly;
+pub mod assertion;
 pub mod extraction;
 pub mod fence;
 pub mod first_rules;

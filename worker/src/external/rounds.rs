@@ -35,6 +35,11 @@ struct RequestBody {
 }
 
 impl MethodRounds {
+    /// Returns the round that the method is in, unless it is still repeating a round of an earlier attempt.
+    pub(super) fn open_round(&self) -> Option<usize> {
+        (self.reached == self.stored.len()).then_some(self.reached)
+    }
+
     /// Ends a round with the program in a request. Returns the event to store, unless an earlier attempt has stored it.
     pub(super) fn report(
         &mut self,

@@ -41,6 +41,8 @@ const ATTEMPTS_PAID_MAX: u32 = 2;
 const RESEND_GRACE: Duration = Duration::from_millis(50);
 /// A sample gets no further whole outputs once its reports have this size. They stay in memory and in the store.
 const SAMPLE_OUTPUT_BYTES_MAX: usize = 256 << 20;
+/// How many repeated test requests a session stores, so that their rounds can list them. Its events are limited.
+const REPEATED_TESTS_MAX: usize = 200;
 
 type Client = oneshot::Sender<HttpReply>;
 
@@ -68,6 +70,7 @@ pub(super) struct MethodSession<'a, M, P: SessionPort> {
     call_steps: FuturesUnordered<BoxFuture<'a, Result<CallStep, P::Error>>>,
 
     test_runs: BTreeMap<TestRunKey, StoredTestRun>,
+    repeated_test_count: usize,
     /// Whether the method asked for a test run without any tests.
     pub(super) has_lacked_tests: bool,
     /// A description of the test runs, which is kept if the method crashes.
@@ -147,6 +150,7 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
             test_log: MethodLog::default(),
             call_steps: FuturesUnordered::new(),
             test_runs: stored.test_runs,
+            repeated_test_count: stored.repeated_test_count,
             test_queue: VecDeque::new(),
             test_step: FuturesUnordered::new(),
             terminal: None,
@@ -484,10 +488,8 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
             let has_cases = !run.cases.cases.is_empty();
             self.has_lacked_tests |= !has_cases;
 
-            let stored = self.test_runs.get(&run.key);
-            let has_report = stored.is_some_and(|stored| stored.report.is_some());
             if has_cases
-                && !has_report
+                && self.needs_request(run.key)
                 && let Some(program) = run.program.clone()
             {
                 self.start_test_run(run, program, client);
@@ -495,6 +497,17 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
                 self.deliver_report(&run, client);
             }
         }
+    }
+
+    /// Whether a test run has no report yet, or is missing from the current round's events. In that case the coordinator
+    /// sends its stored report again, and runs nothing.
+    fn needs_request(&self, key: TestRunKey) -> bool {
+        let Some(stored) = self.test_runs.get(&key) else {
+            return true;
+        };
+
+        let is_in_later_round = self.rounds.open_round() > Some(stored.requested_in);
+        stored.report.is_none() || (is_in_later_round && self.repeated_test_count < REPEATED_TESTS_MAX)
     }
 
     /// Replies to a test request that has its report already, or has nothing to run.
@@ -526,10 +539,13 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
         // The test run counts as abandoned until its report is delivered.
         let pending = StoredTestRun {
             round,
+            requested_in: self.rounds.stored.len(),
             report: None,
             claim: StepClaim::Abandoned,
         };
-        self.test_runs.insert(run.key, pending);
+        if self.test_runs.insert(run.key, pending).is_some() {
+            self.repeated_test_count += 1;
+        }
 
         let tests = RoundTests {
             round,

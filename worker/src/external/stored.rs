@@ -18,6 +18,8 @@ use crate::llm::ModelReply;
 pub(crate) struct StoredSteps {
     pub(super) calls: Vec<(CallId, ModelReply)>,
     pub(super) test_runs: BTreeMap<TestRunKey, StoredTestRun>,
+    /// How many test requests repeat an earlier one.
+    pub(super) repeated_test_count: usize,
     pub(super) rounds: MethodRounds,
     /// Whether an earlier attempt has stored an ending, which this one must replace.
     pub(super) has_ending: bool,
@@ -41,6 +43,8 @@ pub(super) struct MethodExchange {
 pub(super) struct StoredTestRun {
     /// The number by which the coordinator refers to it.
     pub(super) round: u32,
+    /// The number of the method's rounds that had ended before its latest stored request.
+    pub(super) requested_in: usize,
     /// `None` until the tests have run.
     pub(super) report: Option<EvaluationReport>,
     pub(super) claim: StepClaim,
@@ -99,10 +103,13 @@ impl StoredSteps {
                     let report = reports.iter().find(|(tested_round, ..)| tested_round == round);
                     let run = StoredTestRun {
                         round: *round,
+                        requested_in: steps.rounds.stored.len(),
                         report: report.map(|(.., report)| report.clone()),
                         claim: StepClaim::Stored,
                     };
-                    steps.test_runs.insert(key, run);
+                    if steps.test_runs.insert(key, run).is_some() {
+                        steps.repeated_test_count += 1;
+                    }
                 }
                 SessionEvent::RoundEnd { code, .. } => steps.rounds.stored.push(code.digest()),
                 SessionEvent::MethodEnded(_) => steps.has_ending = true,

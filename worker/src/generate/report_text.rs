@@ -3,11 +3,11 @@
 //!
 //! Cases with an infrastructure error are never shown.
 
+use roundhouse_answers::assertion::expected_value;
 use roundhouse_proto::evaluation::failed_case::{FailedCase, with_gap};
 use roundhouse_proto::text::{first_chars, last_chars};
 use roundhouse_proto::{Case, CaseResult, Clip, TaskType, Tier, Verdict, task};
 
-use crate::generate::asserts;
 use crate::generate::review::{ParsedReview, ReviewVerdict};
 
 /// The beginning of every test report. The method prescribes these words, whatever the verdict is.
@@ -153,7 +153,7 @@ fn describe_failure(failure: JudgedCase<'_>, labels: CaseLabels, task_type: &Tas
         let expected = String::from_utf8_lossy(&case.expected).into_owned();
         (&*input, Some(expected))
     } else {
-        (task::code_of(&input), asserts::expected(&input))
+        (task::code_of(&input), expected_value(&input))
     };
 
     let label = match labels {

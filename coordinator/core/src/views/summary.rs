@@ -96,7 +96,7 @@ impl ProblemSummary {
     }
 }
 
-/// A run of tests that a session has requested. A repeated request gets the stored result, and is no further run.
+/// A run of tests that a session has requested. Identical requests in one round count once.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TestRunSummary {
     /// The number of rounds that had ended before the request.

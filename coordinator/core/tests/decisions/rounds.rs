@@ -202,19 +202,19 @@ fn summary_includes_each_round() {
     bench.judge(1, lease(2));
     judge_round(&mut bench, 0, 3, 1);
     judge_round(&mut bench, 1, 4, CASES);
-    let summary = |round, passed_its_tests, passed| RoundSummary {
+    let summary = |round, passed_its_tests, passed, report| RoundSummary {
         round,
         passed_its_tests,
         outcome: judged_to(passed),
-        report: None,
+        report: Some(report),
     };
     assert_eq!(
         bench.summary().problems[0].rounds,
         [
-            summary(0, Some(false), 1),
-            summary(1, Some(true), CASES),
-            summary(2, Some(true), 1),
-            summary(3, None, CASES),
+            summary(0, Some(false), 1, round_report(1, 0)),
+            summary(1, Some(true), CASES, round_report(1, 1)),
+            summary(2, Some(true), 1, round_report(1, 0)),
+            summary(3, None, CASES, final_report(1)),
         ]
     );
 }

@@ -2,6 +2,7 @@
 //!
 //! The report is derived from the session's events and is never stored, so it has no effect on replays or on reuse.
 
+use roundhouse_answers::assertion::expected_value;
 use roundhouse_core::views::summary::{ProblemSummary, TestRunResult, TestRunSummary};
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::evaluation::failed_case::FailedCase;
@@ -155,13 +156,12 @@ impl<'a> MethodRounds<'a> {
 
         let mut paragraphs = self.describe_runs(round, program)?;
 
-        // A repeated request leaves no event, so the method may have received this result again.
         let mut its_runs = all_runs.iter().filter(|run| Some(run.program) == program);
         if let Some(latest) = its_runs.rfind(|run| run.round <= round)
             && latest.round < round
         {
             paragraphs.push(format!(
-                "This program was tested in round {}. A repeated request gets the same results.\n",
+                "Round {} has the test results of this program.\n",
                 latest.round
             ));
         }
@@ -293,19 +293,17 @@ impl<'a> MethodRounds<'a> {
     fn describe_failure(&self, case: &Case, result: &CaseResult) -> String {
         let (input, expected_output) = as_the_method_sees(case);
         let input = text(input);
-        let expected_output = text(expected_output);
 
         let (input, expected) = if self.spec.task.is_stdio() {
-            (input.as_str(), Some(expected_output.as_str()))
+            (input.as_str(), Some(text(expected_output)))
         } else {
-            let expected = result.call.as_ref().and_then(|call| call.known_expected());
-            (task::code_of(&input), expected)
+            (task::code_of(&input), expected_value(&input))
         };
 
         let failed = FailedCase {
             number: result.case as usize + 1,
             input,
-            expected,
+            expected: expected.as_deref(),
             label: "",
             result,
         };

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use roundhouse_proto::amounts::plural;
+use roundhouse_text::line::NAME_CHARS_MAX;
 use roundhouse_text::number::thousands;
 
 use super::failures::FailureTexts;
@@ -13,8 +14,6 @@ use crate::model::summary::{SpeakerTotals, SummaryDocument};
 
 /// The maximum number of roles that get a line. A method may give each call a role of its own.
 const ROLES_MAX: usize = 10;
-/// The maximum length of a role's name, in characters.
-const ROLE_CHARS_MAX: usize = 64;
 
 words! {
     /// The messages about a method's beliefs, repairs and roles, for one language. `{}` is a placeholder for a value.
@@ -34,7 +33,8 @@ words! {
         right_rejected "方法在 {} 个样本中否定了正确的程序, 随后改坏了其中 {} 个" "The method rejected a right program in {} sample{s}, and then broke {} of them",
         none_rejected "方法没有否定过正确的程序" "The method rejected no right program",
         otherwise_broken "有 {} 个样本, 方法并未否定正确的程序, 却最终给出了错误的程序" "In {} sample{s}, it had a right program and did not reject it, but ended with a wrong one",
-        rounds_unreported "该方法多次调用了模型, 但只有一轮, 因此只评测了最终程序; 如果它会修改程序, 请用 `problem.report_round(draft)` 或 `POST /rounds` 结束每一轮" "the method made several calls but has only one round, so only its final programs were judged; if it revises its programs, end each round with `problem.report_round(draft)` or `POST /rounds`",
+        rounds_unreported "该方法多次调用了模型, 但只有一轮, 因此只评测了最终程序" "the method made several calls but has only one round, so only its final programs were judged",
+        report_rounds "如果它会修改程序, 请用 `problem.report_round(draft)` 或 `POST /rounds` 结束每一轮" "if it revises its programs, end each round with `problem.report_round(draft)` or `POST /rounds`",
         roles "各角色的用量:" "Use by role:",
         calls "{}: {} 次调用" "{}: {} call{s}",
         tokens ", {} 个 Token" ", {} tokens",
@@ -245,7 +245,7 @@ impl DiagnosisTexts {
 
         let mut lines: Vec<CountLine> = listed
             .into_iter()
-            .map(|(role, totals)| self.role_line(&report_line(role, ROLE_CHARS_MAX), totals))
+            .map(|(role, totals)| self.role_line(&report_line(role, NAME_CHARS_MAX), totals))
             .collect();
         if !unlisted.is_empty() {
             let mut sum = SpeakerTotals {

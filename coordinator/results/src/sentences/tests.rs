@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use super::*;
 
 /// The files that may contain Chinese text.
-const TABLES: [&str; 13] = [
+const TABLES: [&str; 14] = [
+    "results/src/sentences/diagnosis.rs",
     "results/src/sentences/test_caveats.rs",
     "results/src/sentences/warnings.rs",
     "results/src/sentences/workers.rs",

@@ -185,28 +185,6 @@ fn rendered_cases_parse_back_as_assertions() {
 }
 
 #[test]
-fn expected_value_is_the_right_hand_side() {
-    for (case, value) in [
-        ("assert candidate(1) == 2\n", Some("2")),
-        (
-            "assert candidate({'a': 1 == 1}) == [1, (2, 3)]  # why\n",
-            Some("[1, (2, 3)]"),
-        ),
-        ("assert candidate('==') == ',', \"message\"\n", Some("','")),
-        (
-            "root = Node(1)\nassert f(root) == (\n    1\n)\n",
-            Some("(\n    1\n)"),
-        ),
-        ("assert candidate(1) == 2 or candidate(1) == 3\n", None),
-        ("assert candidate(1)\n", None),
-        ("assert abs(candidate(1) - 2) <= 1\n", None),
-        ("def check(candidate):\n    assert candidate(1) == 2\n", None),
-    ] {
-        assert_eq!(expected(case).as_deref(), value, "{case}");
-    }
-}
-
-#[test]
 fn known_names_are_sorted_and_unique() {
     assert!(KNOWN.split(", ").is_sorted_by(|left, right| left < right));
 }

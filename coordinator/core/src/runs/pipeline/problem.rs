@@ -118,7 +118,7 @@ impl ProblemState {
                 round: *number,
                 program,
             };
-            if requested.insert(kind) {
+            if requested.insert((round, kind)) {
                 runs.push(TestRunSummary {
                     round,
                     program,
