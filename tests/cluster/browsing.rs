@@ -221,8 +221,6 @@ fn count_leads_to_the_failed_test_and_the_rounds() {
     }
 
     browser.click(".diagnosis a[href*=rejected_wrong]");
-    browser
-        .wait_for("location.search.includes('rejected_wrong') && document.querySelector('#rows a.verdict')");
     browser.click("#rows tbody a.verdict");
     wait_for_text(&mut browser, "rejected by the method");
 
@@ -241,7 +239,7 @@ fn count_leads_to_the_failed_test_and_the_rounds() {
         0
     );
 
-    browser.click(".round summary");
+    browser.value("document.querySelector('.round summary').click()");
     let first_round = browser.value("document.querySelector('.round').innerText");
     for part in ["Failed", "3 calls", "planner", "Actual Output:\n  -4241"] {
         assert_has(first_round.as_str().unwrap(), part);

@@ -22,12 +22,12 @@ use crate::saved_runs::{problem_files, refuse_parent};
 use roundhouse_results::files::evaluation::EvaluationView;
 use roundhouse_results::files::method_rounds::split_log;
 use roundhouse_results::files::run_dir::{ProblemReader, name};
+use roundhouse_results::files::session::round_in_transcript;
 use roundhouse_results::files::summary::SUMMARY_FILE;
 use roundhouse_results::model::diagnosis::Belief;
 use roundhouse_results::model::failures::FailureCause;
 use roundhouse_results::model::run_data::{RunData, SampleTableRow};
 use roundhouse_results::model::summary::SampleOutcome;
-use roundhouse_results::output::pages::problem::round_of;
 use roundhouse_results::sentences::EN;
 use roundhouse_text::line::one_line;
 use roundhouse_text::number;
@@ -129,7 +129,11 @@ fn calls_text(calls: &[Value], round: Option<usize>) -> String {
     let prefix = round.map(|round| format!("round {round}: ")).unwrap_or_default();
 
     let mut page = String::new();
-    for (number, call) in (1_usize..).zip(calls).filter(|(_, call)| round_of(call) == round) {
+    for (number, call) in (1_usize..).zip(calls) {
+        if round_in_transcript(call) != round {
+            continue;
+        }
+
         let text = |key: &str| call[key].as_str().unwrap_or_default();
         let role = one_line(text("speaker"), LINE_CHARS_MAX);
         for part in ["prompt", "reply"] {

@@ -346,10 +346,8 @@ impl<W: Write> RunPrinter<W> {
         }
 
         let texts = Texts::for_language(self.spec.lang);
-        if figures
-            .rounds
-            .as_ref()
-            .is_some_and(|rounds| rounds.rounds_unreported)
+        if let Some(rounds) = &figures.rounds
+            && rounds.rounds_unreported
         {
             let advice =
                 Diagnostic::new(texts.diagnosis.rounds_unreported).hint(texts.diagnosis.report_rounds);

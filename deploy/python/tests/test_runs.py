@@ -42,6 +42,9 @@ def test_new_run_equals_its_export(tmp_path):
     assert run.finished and len(run.results) == 4
     assert_equals_export(run)
     assert load_run(str(tmp_path / "baseline_results.json")).rows() == run.rows()
+    frame = load_runs(tmp_path)
+    assert list(frame.columns[-5:]) == ["run", "method_label", "caveats", "replaced", "belief"]
+    assert list(frame.belief) == [result["belief"] for result in run.results]
     curve = load_runs(tmp_path, retry=True)
     assert curve[["k", "rate", "samples"]].values.tolist() == [[1, 100, 1], [2, 100, 1]]
     assert curve.cost_usd.isna().all() and set(curve.run) == {str(run.path)}

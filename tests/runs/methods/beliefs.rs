@@ -249,6 +249,7 @@ fn samples_without_a_verdict_or_a_program_are_counted_apart() {
     let source = format!(
         "def solve(problem):\n    \
              problem.report_round({DOUBLES:?}, True)\n    \
+             problem.ask('Improve it.')\n    \
              assert problem.statement != '1'\n    \
              return {DOUBLES:?} if problem.statement == '2' else None\n"
     );
@@ -267,6 +268,21 @@ fn samples_without_a_verdict_or_a_program_are_counted_apart() {
 }
 
 #[test]
+fn rejection_counts_although_the_program_is_accepted_later() {
+    let source = format!(
+        "def solve(problem):\n    \
+             for passed in (False, True): problem.report_round({DOUBLES:?}, passed)\n    \
+             return {ADDS_ONE:?}\n"
+    );
+    let place = place_with_function(1, &source);
+    run_function(&place, &answering(""), "--evaluate-rounds", 0);
+
+    let expected =
+        json!({"by_cause": {}, "right_rejected": 1, "rejected_then_broken": 1, "otherwise_broken": 0});
+    assert_eq!(summary(&place)["summary"]["repairs"], expected);
+}
+
+#[test]
 fn one_hint_names_rounds_that_were_not_reported() {
     let hints = |steps: &str, flags: &str| {
         let source =
@@ -275,6 +291,16 @@ fn one_hint_names_rounds_that_were_not_reported() {
         let ran = run_function(&place, &answering(DOUBLES), flags, 0);
 
         assert!(!ran.stdout.contains("report_round"), "{}", ran.stdout);
+        let report = fs::read_to_string(place.run_dir().join("REPORT.txt")).unwrap();
+        assert_eq!(
+            report.contains("has only one round"),
+            ran.stderr.contains("report_round")
+        );
+        assert!(
+            !(report.contains("has only one round") && report.contains("Repairs")),
+            "{report}"
+        );
+
         ran.stderr
             .lines()
             .filter(|line| line.contains("report_round"))
@@ -292,6 +318,27 @@ fn one_hint_names_rounds_that_were_not_reported() {
     assert_eq!(
         hints(
             "problem.report_round(answer); problem.ask('b')",
+            "--evaluate-rounds"
+        ),
+        0
+    );
+    assert_eq!(
+        hints(
+            "problem.ask('b'); problem.report_round(answer, False); return None",
+            "--evaluate-rounds"
+        ),
+        1
+    );
+    assert_eq!(
+        hints(
+            "problem.ask('b'); problem.report_round(answer + ' # tidied', True)",
+            "--evaluate-rounds"
+        ),
+        1
+    );
+    assert_eq!(
+        hints(
+            "problem.ask('b'); problem.report_round('print(0)')",
             "--evaluate-rounds"
         ),
         0

@@ -68,7 +68,7 @@ Test run 1: this round's program passed 0 of 1 public test.
     let last = "\
 The method made 1 call in this round: 1 as repairer (line 3 of transcript.jsonl).
 
-Test run 1: the program of round 0 ran on 2 tests of the method's own: 1 passed, 0 failed, and 1 had no expected output.
+Test run 1: the program of round 0 ran on 2 tests that the method supplied: 1 passed, 0 failed, and 1 had no expected output.
 
 Test run 2: this round's program passed 1 of 1 public test.
 
@@ -118,7 +118,7 @@ fn report_keeps_the_first_failures_and_counts_the_rest() {
     let report = report_of(&place, 0);
     assert_has(
         &report,
-        "Test run 13: this round's program passed 0 of 20 tests of the method's own.\n",
+        "Test run 13: this round's program passed 0 of 20 tests that the method supplied.\n",
     );
     assert_has(
         &report,

@@ -1,13 +1,13 @@
 //! Finds what a method believed about its programs, and sets that against their verdicts.
 //!
-//! A belief belongs to a program's text, in whichever round that text was checked. It is the latest result that the
-//! built-in tester or the method itself has given for the program. Without one, it is the result of the program's latest
-//! run on the public tests. A run on a method's own tests gives no belief, since it may only collect output.
+//! "Beliefs" in `docs/reference/methods.md` has the rules.
 
 use std::collections::BTreeMap;
 
 use roundhouse_core::run::RunSpec;
-use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary, RoundOutcome, RunSummary};
+use roundhouse_core::views::summary::{
+    ProblemOutcome, ProblemSummary, RoundOutcome, RoundSummary, RunSummary,
+};
 use roundhouse_proto::{Digest, EvaluationReport, Payload, ProblemSpec, SessionEvent, StopReason};
 
 use super::failures::SampleFailure;
@@ -112,9 +112,13 @@ impl SampleDiagnosis {
         problem: &ProblemSummary,
         blobs: &dyn BlobReader,
     ) -> Result<Self, ReportError> {
-        let (Some(generation), None) = (&problem.generation, &spec.given) else {
+        let Some(generation) = &problem.generation else {
             return Ok(Self::default());
         };
+        if spec.given.is_some() {
+            return Ok(Self::default());
+        }
+
         let session = EndedSession {
             run,
             spec,
@@ -142,7 +146,7 @@ impl SampleDiagnosis {
         for (ended, judged) in session.rounds.iter().zip(&problem.rounds) {
             if judged.outcome.is_pass() == Some(true) {
                 diagnosis.had_right_round = true;
-                diagnosis.rejected_right_round |= session.belief_about(ended.program)? == Belief::Rejected;
+                diagnosis.rejected_right_round |= session.has_rejected(ended)?;
             }
         }
         Ok(diagnosis)
@@ -194,24 +198,30 @@ impl EndedSession<'_> {
         }
     }
 
+    /// Whether the method rejected a round's program, even if it accepted the same text later.
+    fn has_rejected(&self, round: &EndedRound) -> Result<bool, ReportError> {
+        Ok(round.passed == Some(false) || self.belief_about(round.program)? == Belief::Rejected)
+    }
+
     /// Classifies the first round's program as if it were the final one. Returns `None` unless it has failed.
     fn first_failure_cause(&self) -> Result<Option<FailureCause>, ReportError> {
-        let classify = |problem: &ProblemSummary, report: Option<&EvaluationReport>| {
-            SampleFailure::classify(self.run, self.spec, problem, report).map(|failure| failure.cause)
-        };
-
-        let ([first, _, ..], [judged, ..]) = (&self.rounds[..], &self.problem.rounds[..]) else {
+        if self.rounds.len() < 2 {
             let report = report_of(self.spec, self.problem, self.blobs)?;
-            return Ok(classify(self.problem, report.as_ref()));
-        };
-        let (RoundOutcome::Judged { passed, total }, Some(report)) = (&judged.outcome, &judged.report) else {
+            return Ok(self.cause_of(self.problem, report.as_ref()));
+        }
+
+        let Some(RoundSummary {
+            outcome: RoundOutcome::Judged { passed, total },
+            report: Some(report),
+            ..
+        }) = self.problem.rounds.first()
+        else {
             return Ok(None);
         };
         if passed == total {
             return Ok(None);
         }
-        // An external method's round without code has an empty program.
-        if first.program == Digest::compute(b"") {
+        if !self.rounds[0].has_program() {
             return Ok(Some(FailureCause::NoProgram));
         }
 
@@ -228,6 +238,11 @@ impl EndedSession<'_> {
             events: events.map(|(_, event)| event.clone()).collect(),
             ..ProblemSummary::default()
         };
-        Ok(classify(&first_round, Some(&report)))
+        Ok(self.cause_of(&first_round, Some(&report)))
+    }
+
+    fn cause_of(&self, problem: &ProblemSummary, report: Option<&EvaluationReport>) -> Option<FailureCause> {
+        let failure = SampleFailure::classify(self.run, self.spec, problem, report)?;
+        Some(failure.cause)
     }
 }

@@ -214,7 +214,7 @@ impl<'a> MethodRounds<'a> {
         let tests = if is_public {
             counted(total, "public test")
         } else {
-            format!("{} of the method's own", counted(total, "test"))
+            format!("{} that the method supplied", counted(total, "test"))
         };
 
         let failures = unless_lost(self.read_failures(run, result, bytes_left))?.unwrap_or_default();

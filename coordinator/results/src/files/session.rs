@@ -354,6 +354,13 @@ fn transcript(
     Ok(lines.into())
 }
 
+/// Returns the round of a line of the transcript. Releases up to 0.8 did not write it for an external method.
+pub fn round_in_transcript(line: &Value) -> Option<usize> {
+    let is_external = !line["request"].is_null();
+    let key = if is_external { "method_round" } else { "round" };
+    usize::try_from(line[key].as_u64()?).ok()
+}
+
 /// Returns the final program or, if there is none, comments that explain why.
 pub(crate) fn final_solution(
     language: Language,

@@ -18,6 +18,13 @@ pub(crate) struct EndedRound {
     pub(crate) passed: Option<bool>,
 }
 
+impl EndedRound {
+    /// An external method's round without code has an empty program.
+    pub(crate) fn has_program(&self) -> bool {
+        self.program != Digest::compute(b"")
+    }
+}
+
 /// Returns a session's finished rounds, earliest first.
 pub(crate) fn ended_rounds(events: &[SessionEvent]) -> Vec<EndedRound> {
     let rounds = events.iter().filter_map(|event| match event {
@@ -35,18 +42,18 @@ pub(crate) fn ended_rounds(events: &[SessionEvent]) -> Vec<EndedRound> {
     rounds.collect()
 }
 
-/// Whether a session has a second round that is more than the answer repeating the only reported program.
+/// Whether a session shows a revision of its first program. A method that only reports its final program has two rounds
+/// as well, and may then drop that program or tidy it.
 pub(crate) fn has_second_round(events: &[SessionEvent]) -> bool {
+    let rounds = ended_rounds(events);
+    let [first, second] = &rounds[..] else {
+        return rounds.len() > 2;
+    };
+
     let is_later_call =
         |(round, event): (u32, &SessionEvent)| round > 0 && matches!(event, SessionEvent::Said { .. });
-
-    match &ended_rounds(events)[..] {
-        [] | [_] => false,
-        [first, second] => {
-            first.program != second.program || SessionEvent::with_rounds(events).any(is_later_call)
-        }
-        _ => true,
-    }
+    let is_replaced = second.has_program() && second.program != first.program && first.passed != Some(true);
+    is_replaced || SessionEvent::with_rounds(events).any(is_later_call)
 }
 
 /// Whether `cases` are the problem's public tests. They have another digest if the method has passed them as its own tests,

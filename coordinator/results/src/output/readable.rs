@@ -92,9 +92,7 @@ impl ReadableReport {
             page.fill(words.open, &[&self.open_count, &status]);
         }
 
-        for line in texts.rounds.lines(summary.rounds.as_ref(), summary.total) {
-            page.line(&line);
-        }
+        page.add_rounds(summary, texts);
         page.add_failures(summary, texts);
         page.add_diagnosis(summary, texts);
 
@@ -308,6 +306,17 @@ impl ReportText {
                 words.calls_repeated,
                 &[&repeated.total, &repeated.with_more_tokens],
             );
+        }
+    }
+
+    fn add_rounds(&mut self, summary: &SummaryDocument, texts: &Texts) {
+        let rounds = summary.rounds.as_ref();
+        for line in texts.rounds.lines(rounds, summary.total) {
+            self.line(&line);
+        }
+
+        if rounds.is_some_and(|rounds| rounds.rounds_unreported) {
+            self.line(&format!("  - {}", texts.diagnosis.rounds_unreported));
         }
     }
 

@@ -11,6 +11,7 @@ use super::diff::{LineChange, diff};
 use super::problem::{ProblemFiles, ROWS_MAX, TruncatedText};
 use super::{syntax, to_value};
 use crate::files::method_rounds::split_log;
+use crate::files::session::round_in_transcript;
 use crate::model::run_data::SampleTableRow;
 use crate::model::summary::SampleOutcome;
 
@@ -50,10 +51,8 @@ impl Conversation {
             };
             let points = row.round_points.get(number).copied().flatten();
 
-            let lines = || transcript().filter(|line| round_of(line) == Some(number));
-            let tokens: Option<u64> = lines()
-                .map(tokens_of)
-                .try_fold(0_u64, |sum, tokens| Some(sum.saturating_add(tokens?)));
+            let lines = transcript().filter(|line| round_of(line) == Some(number));
+            let tokens = lines.filter_map(tokens_of).fold(0, u64::saturating_add);
             let report = round_files.map(|round| split_log(&round.report).0);
 
             rounds.push(context! {
@@ -76,13 +75,9 @@ impl Conversation {
     }
 }
 
-/// Returns the round of a line of the transcript. Releases up to 0.8 did not write it for an external method.
-pub fn round_of(call: &Json) -> Option<usize> {
-    let is_external = !call["request"].is_null();
-    let key = if is_external { "method_round" } else { "round" };
-
-    let round = call[key].as_u64()?;
-    Some(round.min(ROWS_MAX as u64) as usize)
+/// Returns the round of a call, within the number of rounds that a page shows.
+fn round_of(call: &Json) -> Option<usize> {
+    round_in_transcript(call).map(|round| round.min(ROWS_MAX))
 }
 
 fn tokens_of(call: &Json) -> Option<u64> {

@@ -64,8 +64,13 @@ pub(super) fn group_options(texts: &Texts, run: &RunData) -> Vec<Value> {
     sizes.into_iter().map(option).collect()
 }
 
-/// Returns the rows of the table of use: one total for each role, then each round if there are several, then late answers.
+/// Returns the rows of the table of use. If there are several rounds, each role's total comes first.
 pub(super) fn spending(rows: &[SpeakerSpending]) -> Value {
+    let has_several_rounds = rows.iter().any(|row| row.round > Some(0));
+    if !has_several_rounds {
+        return to_value(&rows);
+    }
+
     let mut totals = BTreeMap::<&String, SpeakerSpending>::new();
     for row in rows {
         if let Some(role) = &row.speaker {
@@ -75,8 +80,6 @@ pub(super) fn spending(rows: &[SpeakerSpending]) -> Value {
         }
     }
 
-    let has_several_rounds = rows.iter().any(|row| row.round > Some(0));
-    let is_listed = |row: &&SpeakerSpending| row.speaker.is_none() || has_several_rounds;
-    let table: Vec<&SpeakerSpending> = totals.values().chain(rows.iter().filter(is_listed)).collect();
+    let table: Vec<&SpeakerSpending> = totals.values().chain(rows).collect();
     to_value(&table)
 }

@@ -10,7 +10,6 @@ use serde::Serialize;
 use serde_json::Value as Json;
 
 use super::conversation::Conversation;
-pub use super::conversation::round_of;
 use super::figures::verdict;
 use super::problem_rows::sample;
 use super::{PageContext, PageError, address, render, run, syntax, to_value};
