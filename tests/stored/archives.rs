@@ -173,7 +173,7 @@ fn finish_method_run(archive: &UnpackedArchive) -> String {
     assert_eq!(summary["untested_reasons"]["own_tests"], 1);
     let report = fs::read_to_string(run_dir.join("problem_001/round_0/report_iteration.txt")).unwrap();
     assert!(
-        report.contains("Test run 1: this round's program passed"),
+        report.contains("Test run 1: another program passed 1 of 1 test"),
         "{report}"
     );
 

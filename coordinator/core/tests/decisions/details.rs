@@ -4,7 +4,7 @@ use std::num::NonZeroU32;
 
 use roundhouse_core::views::details::RunDetails;
 use roundhouse_core::views::summary::ProblemOutcome;
-use roundhouse_proto::{Role, Usage};
+use roundhouse_proto::{Role, SessionEvent, Usage};
 
 use crate::expected::*;
 use crate::spec::*;
@@ -75,4 +75,31 @@ fn interim_results_sum_calls_by_problem_and_round() {
         (&first.outcome, first.round_count, first.calls.tokens),
         (&ProblemOutcome::Open, 1, 11)
     );
+}
+
+#[test]
+fn interim_results_have_the_roles_and_rounds_of_an_external_method() {
+    let call = |number, name: &str| {
+        let mut event = answer(1, number, None, 0);
+        if let SessionEvent::Said { role, .. } = &mut event {
+            *role = Some(name.to_owned());
+        }
+        event
+    };
+    let mut bench = TestBench::serving(&spec(1, |_| {}), 1, 0);
+    let events = [
+        call(0, "planner"),
+        call(1, "planner"),
+        round_end(1, 0),
+        call(2, "repairer"),
+    ];
+    bench.sessions(1, lease(1), 1, &events);
+
+    let found = bench.coordinator.interim_results(run()).expect("the run exists");
+    let rows: Vec<_> = found
+        .spending
+        .iter()
+        .map(|((round, role), calls)| (*round, role.as_str(), calls.call_count))
+        .collect();
+    assert_eq!(rows, [(0, "planner", 2), (1, "repairer", 1)]);
 }
