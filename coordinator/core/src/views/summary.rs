@@ -96,6 +96,41 @@ impl ProblemSummary {
     }
 }
 
+/// A finished round.
+pub struct FinishedRound<'a> {
+    /// The zero-based round number.
+    pub round: u32,
+    /// The round's runnable program.
+    pub program: &'a Payload,
+    /// Whether the program passed the round's tests or review, or what an external method reported about it.
+    pub passed: Option<bool>,
+}
+
+impl<'a> FinishedRound<'a> {
+    /// Returns a session's finished rounds, earliest first.
+    pub fn all_in(events: &'a [SessionEvent]) -> impl Iterator<Item = Self> {
+        events.iter().filter_map(|event| match event {
+            SessionEvent::RoundEnd {
+                round,
+                code,
+                program,
+                passed,
+                ..
+            } => Some(Self {
+                round: *round,
+                program: program.as_ref().unwrap_or(code),
+                passed: *passed,
+            }),
+            SessionEvent::Said { .. }
+            | SessionEvent::CallsInFlight { .. }
+            | SessionEvent::FilesRead { .. }
+            | SessionEvent::MethodEnded(_)
+            | SessionEvent::TestRequest { .. }
+            | SessionEvent::Finished(_) => None,
+        })
+    }
+}
+
 /// A run of tests that a session has requested. Identical requests in one round count once.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TestRunSummary {

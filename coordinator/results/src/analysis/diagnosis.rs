@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::summary::{
-    ProblemOutcome, ProblemSummary, RoundOutcome, RoundSummary, RunSummary,
+    FinishedRound, ProblemOutcome, ProblemSummary, RoundOutcome, RoundSummary, RunSummary,
 };
 use roundhouse_proto::{Digest, EvaluationReport, Payload, ProblemSpec, SessionEvent, StopReason};
 
@@ -54,8 +54,8 @@ impl MethodDiagnosis {
 }
 
 fn has_check(problem: &ProblemSummary) -> bool {
-    let has_result = |event: &SessionEvent| matches!(event, SessionEvent::RoundEnd { passed: Some(_), .. });
-    !problem.test_runs.is_empty() || problem.events.iter().any(has_result)
+    let mut rounds = FinishedRound::all_in(&problem.events);
+    !problem.test_runs.is_empty() || rounds.any(|round| round.passed.is_some())
 }
 
 /// An external method that never reports a round may have repaired programs that are not stored.
@@ -206,6 +206,10 @@ impl EndedSession<'_> {
     /// Classifies the first round's program as if it were the final one. Returns `None` unless it has failed.
     fn first_failure_cause(&self) -> Result<Option<FailureCause>, ReportError> {
         if self.rounds.len() < 2 {
+            if self.problem.outcome.is_pass() {
+                return Ok(None);
+            }
+
             let report = report_of(self.spec, self.problem, self.blobs)?;
             return Ok(self.cause_of(self.problem, report.as_ref()));
         }

@@ -2,6 +2,7 @@
 
 use std::io::Read as _;
 
+use roundhouse_core::views::summary::FinishedRound;
 use roundhouse_proto::task::OUTPUT_LINE;
 use roundhouse_proto::{Case, Digest, ProblemSpec, SessionEvent, TestSet, Tier};
 
@@ -11,7 +12,7 @@ use super::error::ReportError;
 /// How much of a test set is read to recognise a copy of the public tests. A method may have a thousand large sets.
 const COMPARED_BYTES_MAX: u64 = 1 << 20;
 
-/// The program of a round, and what the round's tester or the method said about it.
+/// A [`FinishedRound`] with the digest of its program, which is compared many times.
 pub(crate) struct EndedRound {
     /// The program as it is run.
     pub(crate) program: Digest,
@@ -27,17 +28,9 @@ impl EndedRound {
 
 /// Returns a session's finished rounds, earliest first.
 pub(crate) fn ended_rounds(events: &[SessionEvent]) -> Vec<EndedRound> {
-    let rounds = events.iter().filter_map(|event| match event {
-        SessionEvent::RoundEnd {
-            code,
-            program,
-            passed,
-            ..
-        } => Some(EndedRound {
-            program: program.as_ref().unwrap_or(code).digest(),
-            passed: *passed,
-        }),
-        _ => None,
+    let rounds = FinishedRound::all_in(events).map(|round| EndedRound {
+        program: round.program.digest(),
+        passed: round.passed,
     });
     rounds.collect()
 }

@@ -8,13 +8,13 @@
 
 use std::collections::BTreeSet;
 
-use roundhouse_proto::{Digest, JobId, JobKind, Payload, ProblemSpec, SessionEvent};
+use roundhouse_proto::{Digest, JobId, JobKind, Payload, ProblemSpec};
 
 use super::Run;
 use super::problem::ProblemState;
 use crate::job::Job;
 use crate::record::{EvaluationSubject, JobOutcome, JobRecord};
-use crate::views::summary::{RoundOutcome, RoundSummary};
+use crate::views::summary::{FinishedRound, RoundOutcome, RoundSummary};
 
 /// The number of examples that is assumed when a job's longest duration is estimated.
 const EXAMPLES_ASSUMED: u32 = 16;
@@ -24,37 +24,10 @@ pub(super) fn has_round_rules(kind: JobKind) -> bool {
     matches!(kind, JobKind::RoundTests { .. }) || kind.is_examples()
 }
 
-/// A finished round.
-pub(super) struct FinishedRound<'a> {
-    pub(super) round: u32,
-    /// The round's runnable program.
-    program: &'a Payload,
-    /// Whether the program passed the round's tests or review.
-    passed: Option<bool>,
-}
-
 impl ProblemState {
     /// The finished rounds, earliest first.
     pub(super) fn rounds_ended(&self) -> impl Iterator<Item = FinishedRound<'_>> {
-        self.events.iter().filter_map(|event| match event {
-            SessionEvent::RoundEnd {
-                round,
-                code,
-                program,
-                passed,
-                ..
-            } => Some(FinishedRound {
-                round: *round,
-                program: program.as_ref().unwrap_or(code),
-                passed: *passed,
-            }),
-            SessionEvent::Said { .. }
-            | SessionEvent::CallsInFlight { .. }
-            | SessionEvent::FilesRead { .. }
-            | SessionEvent::MethodEnded(_)
-            | SessionEvent::TestRequest { .. }
-            | SessionEvent::Finished(_) => None,
-        })
+        FinishedRound::all_in(&self.events)
     }
 
     /// The evaluations of each round's program, excluding the final program.
