@@ -57,7 +57,7 @@ fn full_server() -> ModelServer {
     let call_count = AtomicUsize::new(0);
     ModelServer::start(move |request| {
         let reply = Reply::text(ANSWER);
-        if request.prompt() == "Hi" {
+        if request.is_check() {
             return ScriptedResponse::Reply(reply);
         }
 
@@ -83,7 +83,7 @@ fn assert_pause_is_survived(measure: impl FnOnce(&ModelServer) -> String) {
 
     assert!(!messages.contains(DISCARDED), "{messages}");
     let mut calls = server.requests();
-    calls.retain(|request| request.prompt() != "Hi");
+    calls.retain(|request| !request.is_check());
     assert_eq!(calls.len(), 2, "{messages}");
 }
 

@@ -103,7 +103,7 @@ impl Lab {
         let mut letters = Vec::new();
         for request in &requests[self.counted..] {
             letters.push(match request.prompt().split([' ', ':']).next() {
-                Some("Hi") => 'c',
+                _ if request.is_check() => 'c',
                 Some("Plan") => 'p',
                 Some("Work") => 'w',
                 _ => 'b',

@@ -8,8 +8,6 @@ use roundhouse_tests::model_server::{Imitation, ModelServer, Reply, Request, Scr
 
 use super::bill::Bill;
 
-/// The whole prompt of a call that checks or identifies the model.
-const CHECK_PROMPT: &str = "Hi";
 /// Answers are so long that all calls cost about the same.
 const PADDING_TOKENS: usize = 1_500;
 /// The reasoning before the reply to a check, if the model reasons at length about a problem.
@@ -92,7 +90,7 @@ impl Account {
             return refusal;
         }
 
-        if request.messages() == [("user", CHECK_PROMPT)] {
+        if request.is_check() && request.messages().len() == 1 {
             self.checks += 1;
             let tokens = reasoning_tokens.and(Some(CHECK_REASONING_TOKENS));
             return vendor.answer(request, after_reasoning(Reply::text("Hello!"), tokens));

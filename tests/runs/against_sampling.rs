@@ -37,9 +37,9 @@ fn prepared() -> (TestDir, ModelServer) {
     (place, server)
 }
 
-/// Whether a call is for a sample, as opposed to the short call that identifies the model.
+/// Whether a call is for a sample, as opposed to a short call that checks the model.
 fn is_sample(request: &Request) -> bool {
-    request.prompt() != "Hi"
+    !request.is_check()
 }
 
 fn sample_calls(server: &ModelServer) -> usize {

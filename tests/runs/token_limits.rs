@@ -20,12 +20,8 @@ const RAISED: &str =
 const FLAGS: &str = "--lang en --problems p.jsonl --model m";
 const COMPARISON: &str = "--limit 1 --method mine.py:solve --against-sampling --baseline-samples 2";
 
-fn is_check(request: &Request) -> bool {
-    request.prompt() == "Hi"
-}
-
 fn think(request: &Request) -> ScriptedResponse {
-    let tokens = if is_check(request) { 50 } else { THOUGHT };
+    let tokens = if request.is_check() { 50 } else { THOUGHT };
     ScriptedResponse::Reply(Reply::text(RIGHT).with_reasoning_tokens(tokens))
 }
 
@@ -71,7 +67,7 @@ fn write_inputs(place: &TestDir) {
 
 fn limits_sent(server: &ModelServer) -> Vec<u64> {
     let requests = server.requests();
-    let samples = requests.iter().filter(|request| !is_check(request));
+    let samples = requests.iter().filter(|request| !request.is_check());
     samples.map(|request| request.token_limit().unwrap()).collect()
 }
 
@@ -103,7 +99,11 @@ impl Lab {
     }
 
     fn check_count(&self) -> usize {
-        self.server.requests().into_iter().filter(is_check).count()
+        self.server
+            .requests()
+            .into_iter()
+            .filter(Request::is_check)
+            .count()
     }
 }
 
@@ -161,7 +161,7 @@ fn edited_method_reuses_long_answers_unless_its_limit_differs() {
 #[test]
 fn check_reveals_reasoning_that_has_only_a_closing_mark() {
     let lab = Lab::new(|request| {
-        let tokens = if is_check(request) { 50 } else { 5_000 };
+        let tokens = if request.is_check() { 50 } else { 5_000 };
         unparsed(format!("{}</think>\n{RIGHT}", "Hm. ".repeat(tokens)))
     });
 
@@ -187,7 +187,7 @@ fn model_that_loops_keeps_the_low_limit() {
 
     assert_has(&lab.run("--method direct", 0), "(0/3)");
     assert_eq!(limits_sent(&lab.server), [LOW; 3]);
-    assert_eq!(lab.check_count(), 1);
+    assert_eq!(lab.check_count(), 2, "one greeting and one puzzle");
 }
 
 #[test]
@@ -307,7 +307,7 @@ fn report_names_the_raised_limit() {
 #[test]
 fn reasoning_that_the_check_has_missed_gives_no_win() {
     let lab = Lab::new(|request| {
-        if is_check(request) || request.prompt().ends_with("Be brief.") {
+        if request.is_check() || request.prompt().ends_with("Be brief.") {
             return ScriptedResponse::text(RIGHT);
         }
 

@@ -196,6 +196,11 @@ impl KnownRun {
         }
     }
 
+    /// Whether it has several plain samples of each problem.
+    pub(super) fn may_be_baseline(&self) -> bool {
+        self.is_plain_sampling && self.samples_per_problem > 1
+    }
+
     /// Gives `spec` this source's prices.
     pub fn pass_prices_to(&self, spec: &mut RunSpec, only_judges: bool) {
         spec.calls.inherit_prices(&self.kept.calls.prices, only_judges);

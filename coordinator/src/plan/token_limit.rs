@@ -1,6 +1,6 @@
 //! Chooses the token limit that both sides of a comparison get, if the user has given none.
 //!
-//! The limit depends on whether the model reasons. An experiment checks that once for each model, and then reads it from
+//! The limit depends on whether the model reasons. An experiment checks that once for each set of models, and then reads it from
 //! its stored runs, so a repeated command finds them whatever another check would show.
 
 use std::collections::BTreeMap;
@@ -15,11 +15,11 @@ use roundhouse_text::quote::quoted;
 use super::older_releases::OlderRuns;
 use crate::message_list::MessageList;
 
-/// The parts of a fingerprint that decide whether a run's model reasons.
-const MODEL_PARTS: [&str; 3] = ["model", "model-option", "endpoint"];
+/// The parts of a fingerprint that decide whether one of a run's models reasons.
+const MODEL_PARTS: [&str; 4] = ["model", "model-for", "model-option", "endpoint"];
 
 /// The values of [`MODEL_PARTS`].
-type ModelKey = [Option<String>; 3];
+type ModelKey = [Option<String>; 4];
 
 /// How the token limit of a run is chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,8 +64,8 @@ impl LimitRule {
 
 /// What the check of a comparison's models has shown.
 pub enum ReasoningCheck {
-    /// At least one of them reasons.
-    Reasons,
+    /// This one reasons.
+    Reasons(String),
     /// None does.
     AnswersAtOnce,
     /// The check has failed for this reason.
@@ -76,11 +76,11 @@ pub enum ReasoningCheck {
 
 impl ReasoningCheck {
     /// Combines the answers about several models. One whose check has failed may be the one that reasons.
-    pub fn from_answers(answers: &[Result<bool, String>]) -> Self {
-        if answers.contains(&Ok(true)) {
-            return Self::Reasons;
+    pub fn from_answers(answers: &BTreeMap<&str, Result<bool, String>>) -> Self {
+        if let Some((model, _)) = answers.iter().find(|(_, answer)| **answer == Ok(true)) {
+            return Self::Reasons((*model).to_owned());
         }
-        match answers.iter().find_map(|answer| answer.as_ref().err()) {
+        match answers.values().find_map(|answer| answer.as_ref().err()) {
             Some(error) => Self::Failed(error.clone()),
             None => Self::AnswersAtOnce,
         }
@@ -131,12 +131,18 @@ impl OlderRuns<'_> {
         }
 
         let key = model_key(&RunFingerprints::compute(spec));
+        let mut checked = Vec::new();
         for run in self.all() {
             if let LimitRule::Checked(limit) = run.limit_rule
                 && model_key(&run.fingerprints) == key
             {
-                return Some(limit);
+                checked.push((run.may_be_baseline(), limit));
             }
+        }
+
+        // A baseline has the limit of its method, whose other models may have raised it. So the methods come first.
+        if let Some((_, limit)) = checked.into_iter().min() {
+            return Some(limit);
         }
         self.reason_for_former_limits(spec).map(|_| REASONING_MAX_TOKENS)
     }
@@ -152,7 +158,8 @@ fn limit_after(check: ReasoningCheck, model: &str, messages: &mut MessageList) -
     match check {
         ReasoningCheck::Skipped => None,
         ReasoningCheck::AnswersAtOnce => Some(REASONING_MAX_TOKENS),
-        ReasoningCheck::Reasons => {
+        ReasoningCheck::Reasons(model) => {
+            let model = quoted(&model);
             messages.notice(format!(
                 "{model} reasons, so the calls of both sides get up to {} tokens; to choose the limit yourself, use \
                  `--max-tokens`",

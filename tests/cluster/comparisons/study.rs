@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use roundhouse_tests::fleet::Fleet;
-use roundhouse_tests::model_server::{ModelServer, Reply, ScriptedResponse};
+use roundhouse_tests::model_server::{ModelServer, Reply, Request, ScriptedResponse};
 use roundhouse_tests::wait_until;
 
 use crate::cluster::{assert_code, text_of, write_sums};
@@ -46,7 +46,7 @@ impl Study {
         let model = Arc::<Model>::default();
         let server = ModelServer::start({
             let model = Arc::clone(&model);
-            move |request| model.answer(request.prompt())
+            move |request| model.answer(request)
         });
 
         write_sums(&fleet.place, 1);
@@ -160,14 +160,15 @@ impl Study {
 
 impl Model {
     /// The replies are so long that all calls cost about the same.
-    fn answer(&self, prompt: &str) -> ScriptedResponse {
-        if prompt == "Hi" && self.fails_checks.load(Ordering::SeqCst) {
+    fn answer(&self, request: &Request) -> ScriptedResponse {
+        if request.is_check() && self.fails_checks.load(Ordering::SeqCst) {
             return ScriptedResponse::refusal(400, "odd", "something went wrong");
         }
-        if prompt == "Hi" {
+        if request.is_check() {
             return ScriptedResponse::text("Hello!");
         }
 
+        let prompt = request.prompt();
         let number = self.calls.fetch_add(1, Ordering::SeqCst);
         wait_until("the call is allowed", || {
             number < self.allowed.load(Ordering::SeqCst)

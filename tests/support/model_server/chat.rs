@@ -82,7 +82,7 @@ pub(super) fn finish(kind: &str, request: &Request, reply: &Reply, mut choice: V
     }
     let mut events = data(&object(kind, request, reply, vec![choice]));
     let is_asked = request.body["stream_options"]["include_usage"] == true;
-    if matches!(reply.dialect, UsageDialect::OpenAi | UsageDialect::DeepSeek) && is_asked {
+    if !matches!(reply.dialect, UsageDialect::OnChoice | UsageDialect::Silent) && is_asked {
         let mut event = object(kind, request, reply, Vec::new());
         event["usage"] = usage(request, reply);
         events.push_str(&data(&event));
@@ -98,6 +98,10 @@ fn usage(request: &Request, reply: &Reply) -> Value {
         "total_tokens": tokens.input + tokens.output,
         "completion_tokens_details": {"reasoning_tokens": tokens.reasoning},
     });
+    if reply.dialect == UsageDialect::ReasoningInTotal {
+        usage["completion_tokens"] = json!(tokens.output - tokens.reasoning);
+        usage["completion_tokens_details"] = Value::Null;
+    }
     if reply.dialect == UsageDialect::DeepSeek {
         usage["prompt_cache_hit_tokens"] = json!(tokens.cached);
         usage["prompt_cache_miss_tokens"] = json!(tokens.input - tokens.cached);

@@ -91,6 +91,16 @@ impl Request {
         list.chain([stop]).filter_map(Value::as_str).collect()
     }
 
+    /// Whether this call checks a model with a greeting or a puzzle, and so belongs to no sample.
+    pub fn is_check(&self) -> bool {
+        self.prompt() == "Hi" || self.is_puzzle()
+    }
+
+    /// Whether this call is the puzzle of the check for reasoning.
+    pub fn is_puzzle(&self) -> bool {
+        self.prompt().starts_with("How many integers from 1 to 500")
+    }
+
     /// Returns the text of the last message.
     pub fn prompt(&self) -> &str {
         self.messages().last().map_or("", |(_, content)| content)
@@ -170,6 +180,8 @@ pub enum UsageDialect {
     DeepSeek,
     /// Usage is attached to the last choice, whether requested or not.
     OnChoice,
+    /// Only the total counts the reasoning, as at Gemini.
+    ReasoningInTotal,
     /// Usage is never sent.
     Silent,
 }

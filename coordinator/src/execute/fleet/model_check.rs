@@ -1,7 +1,7 @@
 //! Has the workers check which models answer, before stored answers are used beside new ones, and whether a
 //! comparison's model reasons.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use roundhouse_core::limits::pricing::RunBudget;
@@ -119,7 +119,7 @@ pub(super) async fn check_reasoning(
         return Ok(ReasoningCheck::Skipped);
     }
 
-    let mut answers = Vec::new();
+    let mut answers = BTreeMap::new();
     for model in BTreeSet::from(spec.session.models()) {
         let question = ModelQuestion {
             is_about_reasoning: true,
@@ -132,9 +132,8 @@ pub(super) async fn check_reasoning(
         let error = of_servers()
             .find_map(|answer| answer.error.clone())
             .or(progress.refusal);
-        answers.push(
-            reasons.ok_or_else(|| error.unwrap_or_else(|| "no connected worker can check that".to_owned())),
-        );
+        let error = error.unwrap_or_else(|| "no connected worker can check that".to_owned());
+        answers.insert(model, reasons.ok_or(error));
     }
 
     Ok(ReasoningCheck::from_answers(&answers))

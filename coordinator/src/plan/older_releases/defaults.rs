@@ -104,8 +104,7 @@ fn is_stored(wanted: &WantedRun, stored: &[StoredRun]) -> bool {
 /// Whether a stored run has several plain samples for the problems of `method`, under the same limit of tokens.
 fn has_baseline(method: &KnownRun, stored: &[StoredRun]) -> bool {
     stored.iter().any(|StoredRun { run, .. }| {
-        run.is_plain_sampling
-            && run.samples_per_problem > 1
+        run.may_be_baseline()
             && run.has_subject_of(method)
             && problem_count(run) == problem_count(method)
             && run.fingerprints.part("max-tokens") == method.fingerprints.part("max-tokens")

@@ -73,8 +73,7 @@ impl OlderRuns<'_> {
 /// Whether a stored run passes the former limits on to a run that would have the rule `wanted`. An older comparison has
 /// stored its limit as if the user had given it, so a plain run goes only by what looks like a baseline.
 fn shows_former_limits(stored: &KnownRun, wanted: LimitRule) -> bool {
-    let is_baseline = stored.is_plain_sampling && stored.samples_per_problem > 1;
-    let may_be_compared = is_baseline || !matches!(wanted, LimitRule::Raised(_));
+    let may_be_compared = stored.may_be_baseline() || !matches!(wanted, LimitRule::Raised(_));
     let is_comparison = stored.limit_rule == LimitRule::Fixed(REASONING_MAX_TOKENS) && may_be_compared;
     stored.limit_rule == LimitRule::Former || is_comparison
 }

@@ -1,4 +1,4 @@
-//! Finds out with a trial call whether a model reasons.
+//! Finds out with one or two trial calls whether a model reasons.
 
 use std::time::Duration;
 
@@ -8,14 +8,18 @@ use serde_json::Value;
 use super::RemoteModel;
 use super::check::TRIES_MAX;
 use super::request::EFFORT;
-use super::trial::{self, TrialError, TrialSettings};
+use super::trial::{self, GREETING, TrialError, TrialPrompt, TrialSettings};
 use crate::llm::endpoint::Endpoint;
-use crate::llm::{CallGate, CallKind, ModelCall};
+use crate::llm::{CallGate, CallKind, ModelCall, ModelReply};
 
-/// The call's limit. The model must be able to finish its thoughts on a greeting, since only their end may have a mark.
+/// The limit of each call. The model must be able to finish its thoughts on a greeting, since only their end may have a mark.
 const CHECK_TOKENS: u32 = 1_024;
-/// The call's timeout, which lets a slow server write that many tokens.
+/// The timeout of each call, which lets a slow server write that many tokens.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5 * 60);
+
+/// A model that chooses when to think does so here. Any other answers with a few tokens, right or wrong.
+const PUZZLE: &str = "How many integers from 1 to 500 are divisible by 3 or by 7, and have a digit sum that is prime? \
+    Reply with the number only.";
 
 /// Whether `model` reasons before it answers.
 ///
@@ -36,8 +40,35 @@ pub async fn check_reasoning(
 
     let options = settings.call_options(TRIES_MAX, CHECK_TIMEOUT);
     let server = RemoteModel::new(endpoint.clone(), http.clone(), options);
-    let reply = trial::run_with_limit(&server, model, settings, CHECK_TOKENS, CHECK_TIMEOUT, gate).await?;
-    Ok(reply.shows_reasoning())
+    let ask = |text| {
+        let prompt = TrialPrompt {
+            text,
+            max_tokens: CHECK_TOKENS,
+        };
+        trial::run_with_prompt(&server, model, settings, prompt, CHECK_TIMEOUT, gate)
+    };
+
+    // The greeting comes first, because thoughts on the puzzle may be cut off before their mark.
+    let greeted = ask(GREETING).await?;
+    if greeted.shows_reasoning() {
+        return Ok(true);
+    }
+
+    let solved = ask(PUZZLE).await?;
+    Ok(solved.shows_reasoning() || has_hidden_tokens(&solved, &greeted))
+}
+
+/// Whether an answer has far more tokens than both its text and the answer to a greeting can explain. Anthropic's chat
+/// completions show reasoning in no other way.
+fn has_hidden_tokens(reply: &ModelReply, greeted: &ModelReply) -> bool {
+    const HIDDEN_TOKENS_MIN: u64 = 64;
+    let Some((usage, usual)) = reply.usage.zip(greeted.usage) else {
+        return false;
+    };
+
+    // A token has at least one byte.
+    let explained = reply.text.len() as u64 + usual.output;
+    usage.output >= explained + HIDDEN_TOKENS_MIN
 }
 
 impl RemoteModel {

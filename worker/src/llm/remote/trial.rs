@@ -18,6 +18,15 @@ use crate::llm::{CallGate, CallKind, CallWithheld, ConversationMessage, ModelCal
 
 /// The token limit of a short trial. OpenAI's Responses API accepts no less, and a slow server has time for no more.
 pub(super) const SHORT_TOKENS: u32 = 16;
+/// The prompt of a short trial.
+pub(super) const GREETING: &str = "Hi";
+
+/// What a trial asks, and its first token limit.
+#[derive(Clone, Copy)]
+pub(super) struct TrialPrompt {
+    pub(super) text: &'static str,
+    pub(super) max_tokens: u32,
+}
 
 /// What a trial call has in common with the calls of its run.
 #[derive(Clone, Debug)]
@@ -79,15 +88,19 @@ pub(super) async fn run(
     deadline: Duration,
     gate: &impl CallGate,
 ) -> Result<ModelReply, TrialError> {
-    run_with_limit(server, model, settings, SHORT_TOKENS, deadline, gate).await
+    let prompt = TrialPrompt {
+        text: GREETING,
+        max_tokens: SHORT_TOKENS,
+    };
+    run_with_prompt(server, model, settings, prompt, deadline, gate).await
 }
 
-/// Like [`run`], but the first call has `max_tokens`.
-pub(super) async fn run_with_limit(
+/// Like [`run`], but with any prompt.
+pub(super) async fn run_with_prompt(
     server: &RemoteModel,
     model: &str,
     settings: &TrialSettings,
-    max_tokens: u32,
+    prompt: TrialPrompt,
     deadline: Duration,
     gate: &impl CallGate,
 ) -> Result<ModelReply, TrialError> {
@@ -98,9 +111,9 @@ pub(super) async fn run_with_limit(
         sampling: Sampling {
             temperature: None,
             top_p: None,
-            max_tokens: max_tokens.min(settings.max_tokens),
+            max_tokens: prompt.max_tokens.min(settings.max_tokens),
         },
-        ..ModelCall::from_messages(vec![ConversationMessage::user("Hi".to_owned())])
+        ..ModelCall::from_messages(vec![ConversationMessage::user(prompt.text.to_owned())])
     };
     let mut result = call_within(server, &call, deadline, gate).await;
 

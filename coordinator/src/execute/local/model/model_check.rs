@@ -1,6 +1,6 @@
 //! Checks that a run's models can be called. This happens before the run is created or incurs any cost.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use roundhouse_proto::{ApiFormat, Completion, ReportedModel, Sampling, SessionSettings};
 use roundhouse_results::sentences::fill;
@@ -147,7 +147,7 @@ pub(crate) async fn current_models(
     Ok(current)
 }
 
-/// Asks the servers whether one of the session's models reasons. That takes a short call for each model.
+/// Asks the servers whether one of the session's models reasons. That takes up to two short calls for each model.
 pub(crate) async fn check_reasoning(
     servers: &ModelServers,
     session: &SessionSettings,
@@ -157,16 +157,17 @@ pub(crate) async fn check_reasoning(
     let (endpoints, _) = with_keys(servers.as_slice(), variable)?;
     let trial = &trial_for_session(session, options);
 
-    let mut answers = Vec::new();
+    let mut answers = BTreeMap::new();
     for model in BTreeSet::from(session.models()) {
         // The first answer counts, so that a replica that hangs delays nothing.
         let questions = endpoints.iter().map(|endpoint| {
             Box::pin(async move { anyhow::Ok(models::check_reasoning(endpoint, model, trial).await??) })
         });
-        answers.push(match futures_util::future::select_ok(questions).await {
+        let answer = match futures_util::future::select_ok(questions).await {
             Ok((reasons, _)) => Ok(reasons),
             Err(error) => Err(error.to_string()),
-        });
+        };
+        answers.insert(model, answer);
     }
     Ok(ReasoningCheck::from_answers(&answers))
 }
