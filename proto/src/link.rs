@@ -390,6 +390,8 @@ pub enum CoordMsg {
         call: u64,
         /// Delay before the call may begin, in milliseconds.
         after_ms: u64,
+        /// Whether the request should have `max_completion_tokens` beside `max_tokens`.
+        bounds_reasoning: bool,
     },
     /// Denies a model call, either because the run's budget is exhausted or because the endpoint is unresponsive and
     /// another replica is available. The worker then hands the session's job back to the coordinator.

@@ -16,6 +16,19 @@ impl RemarkForm {
         "the model's reasoning was cut off, so that call is repeated, and its calls now get up to ",
         " tokens; to choose the limit yourself, use `--max-tokens`",
     );
+    /// The subject is empty.
+    pub const EXCEEDED_LIMIT: Self = Self(
+        "an answer has more tokens than its limit allows; the server may leave reasoning out of `max_tokens`",
+        "",
+    );
+    /// The subject is the size of Ollama's context, which the call's prompt and answer have exceeded.
+    pub const OUTGROWN_CONTEXT: Self = Self("an answer has outgrown Ollama's context of ", " tokens");
+    /// The subject is a raised limit that Ollama's context is not known to have room for.
+    pub const SMALL_CONTEXT: Self = Self(
+        "Ollama's context may be too small for answers of ",
+        " tokens, and the model loses its prompt once the context is full; raise `OLLAMA_CONTEXT_LENGTH`, or set a \
+         `--max-tokens` that fits",
+    );
 
     /// The subject is the requested model, then `` ` with ` ``, and then the model that the server has reported.
     pub const ANSWERING_MODEL: Self = Self("the server answers `", "`");

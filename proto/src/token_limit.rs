@@ -11,6 +11,9 @@ use crate::{REASONING_MAX_TOKENS, RemarkForm, RepeatRules, SessionEvent, Session
 /// The limit that a new run gives to a model that reasons. Runs store it, so it can change.
 pub const LONG_REASONING_MAX_TOKENS: u32 = 131_072;
 
+/// How a worker's reason for a refused key begins if a lower limit may help.
+pub const LIMIT_BEYOND_CREDIT: &str = "the account's credit does not cover a call's limit";
+
 /// The names that the APIs have for the limit.
 const PARAMETER_NAMES: [&str; 3] = ["max_tokens", "max_completion_tokens", "max_output_tokens"];
 
@@ -35,6 +38,23 @@ impl SessionEvent {
     pub fn has_raised_limit(&self) -> bool {
         matches!(self, Self::Said { remarks, .. } if RemarkForm::RAISED_LIMIT.is_among(remarks))
     }
+
+    /// Returns the output tokens of this answer, if it has exceeded its limit.
+    pub fn overlong_answer_tokens(&self) -> Option<u64> {
+        match self {
+            Self::Said { remarks, usage, .. } if RemarkForm::EXCEEDED_LIMIT.is_among(remarks) => {
+                usage.map(|usage| usage.output)
+            }
+            _ => None,
+        }
+    }
+}
+
+/// Whether an answer of `tokens` shows that the server does not keep to `limit`. A server may add special tokens, and a
+/// gateway may count with another tokenizer than the model's.
+pub fn exceeds(tokens: u64, limit: u64) -> bool {
+    const MARGIN_MIN: u64 = 32;
+    tokens > limit.saturating_add(MARGIN_MIN.max(limit / 4))
 }
 
 /// Returns the token limit among a request's parameters.

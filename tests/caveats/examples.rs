@@ -58,6 +58,8 @@ impl Records {
             Kind::CutOff => (json!({"cut_off_loss": {"samples": 2}}), "at most 25.0 points"),
             Kind::NoProgram => (json!({"warnings": [{"kind": "refused", "samples": 2}]}), "the model refused"),
             Kind::OlderExtraction => (json!({"warnings": [{"kind": "older_extraction", "samples": 2}]}), "by earlier rules"),
+            Kind::ExceededLimit => (json!({"warnings": [{"kind": "exceeded_limit", "samples": 2, "longest_tokens": 70_200}]}), "up to 70,200 tokens"),
+            Kind::OutgrownContext => (json!({"warnings": [{"kind": "outgrown_context", "samples": 2}]}), "lost its prompt"),
             Kind::JudgedDrafts => (json!({"warnings": [{"kind": "unmarked_reasoning", "samples": 2}]}), "a draft"),
             Kind::UntestedRounds => (json!({"warnings": [{"kind": "no_usable_tests", "samples": 2}]}), "no usable tests"),
             Kind::RedrawnAnswers => (json!({"samples_redrawn": 2}), "drawn again"),

@@ -1,5 +1,7 @@
 //! Tests of the token limit that a model gets if the user gives none.
 
+mod unusual_servers;
+
 use std::fs;
 
 use roundhouse_tests::fleet::Fleet;

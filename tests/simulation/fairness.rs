@@ -141,7 +141,7 @@ impl Lab {
                 CoordMsg::Jobs(grants) => {
                     replies.extend(grants.iter().map(|grant| self.begin(grant.job, grant.lease)));
                 }
-                CoordMsg::CallAllowed { call, after_ms } => {
+                CoordMsg::CallAllowed { call, after_ms, .. } => {
                     let session = self.sessions.get_mut(&call).unwrap();
                     let run = self.runs.get_mut(&session.job.run).unwrap();
                     run.calls.push(self.now_ms + after_ms);

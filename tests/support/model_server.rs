@@ -122,7 +122,7 @@ impl ModelServer {
         *self.shared.listed.lock() = Some(models.iter().map(model).collect());
     }
 
-    /// Sets the whole entries of `/v1/models`. `/props` and `/model_info` repeat the first.
+    /// Sets the whole entries of `/v1/models`. `/props` and `/model_info` repeat the first, and `/api/ps` all.
     pub fn set_model_entries(&self, entries: &[Value]) {
         *self.shared.listed.lock() = Some(entries.to_vec());
     }
@@ -215,7 +215,7 @@ impl Shared {
         let mut reader = std::io::BufReader::new(connection);
         while let Some((path, headers, body)) = http::read(&mut reader)? {
             let route = path.split('?').next().unwrap_or_default();
-            if ["/models", "/props", "/model_info"]
+            if ["/models", "/props", "/model_info", "/api/ps"]
                 .iter()
                 .any(|end| route.ends_with(end))
             {
@@ -250,6 +250,7 @@ impl Shared {
         let (code, body) = match listed {
             None => (503, json!({"error": {"message": "busy"}})),
             Some(models) if ["/props", "/model_info"].contains(&path) => (200, models[0].clone()),
+            Some(models) if path == "/api/ps" => (200, json!({"models": models})),
             Some(_) if path != "/v1/models" => (404, json!({"detail": "Not Found"})),
             Some(models) => (200, json!({"object": "list", "data": models})),
         };

@@ -401,6 +401,11 @@ pub trait CallPermit: Send {
     /// Reports how the try ended.
     fn ended(self, end: CallEnd);
 
+    /// Whether the request should bound the reasoning too, because `max_tokens` alone has failed to.
+    fn bounds_reasoning(&self) -> bool {
+        false
+    }
+
     /// Returns a channel that gets a message if the session must give up its slot before the next try.
     fn dismissal(&self) -> oneshot::Receiver<()> {
         let (_, closed) = oneshot::channel();

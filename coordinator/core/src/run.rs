@@ -321,6 +321,10 @@ pub struct RunSpec {
     /// Whether final programs also run on [`Self::examples_of`]. Older coordinators refuse this field.
     #[serde(default, skip_serializing_if = "is_default")]
     pub judges_examples: bool,
+    /// Whether a model's requests get a second limit once one of its answers has exceeded the first. The requests of a
+    /// comparison never change, or one side could think for longer. Older coordinators refuse this field.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub may_bound_reasoning: bool,
     /// The number of failed attempts after which a job fails permanently.
     pub attempts_max: u32,
     /// The data set.
@@ -393,6 +397,7 @@ impl RunSpec {
             evaluate_rounds: false,
             round_limits_rule: LimitsRule::default(),
             judges_examples: false,
+            may_bound_reasoning: false,
             attempts_max: 3,
             data_set,
             quarantine: None,

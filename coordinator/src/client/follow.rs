@@ -96,7 +96,9 @@ impl<W: Write> RunFollower<W> {
                     return vec![kept(line)];
                 }
             }
-            SeenUpdate::Progress(ProgressEvent::Warning(warning)) => return vec![Message::warning(warning)],
+            SeenUpdate::Progress(ProgressEvent::Warning(warning)) => {
+                return vec![Message::warning(self.printer.texts().notes.notice(&warning))];
+            }
             SeenUpdate::Progress(progress) => {
                 if let ProgressEvent::GenerationEnded { index, .. } | ProgressEvent::Judged { index } =
                     progress

@@ -45,6 +45,8 @@ pub struct CoordinatorAbilities {
     pub accepts_problem_parts: bool,
     /// Whether the coordinator accepts the name of the variant that has checkers for a run's problems.
     pub accepts_variant_with_checkers: bool,
+    /// Whether it accepts a run's `may_bound_reasoning`.
+    pub bounds_reasoning: bool,
 }
 
 /// Returns the user's name from the environment.
@@ -76,6 +78,7 @@ impl CoordinatorConnection {
                 allows_long_reasoning: reply.allows_long_reasoning,
                 accepts_problem_parts: reply.accepts_problem_parts,
                 accepts_variant_with_checkers: reply.accepts_variant_with_checkers,
+                bounds_reasoning: reply.bounds_reasoning,
             },
             Err(ClientError::Unknown { .. }) => CoordinatorAbilities::default(),
             Err(error) => return Err(error),

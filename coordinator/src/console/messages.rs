@@ -13,6 +13,7 @@ use roundhouse_dataset::samples::SamplesError;
 use roundhouse_dataset::{DatasetError, SelectionError};
 use roundhouse_proto::amounts::{counted, plural};
 use roundhouse_proto::diagnostic::Hint;
+use roundhouse_proto::token_limit::LIMIT_BEYOND_CREDIT;
 use roundhouse_proto::{ApiFormat, Language};
 use roundhouse_results::files::recording::RecordingStats;
 use roundhouse_results::files::recording::playback::PlaybackError;
@@ -302,6 +303,11 @@ pub fn stuck_hint(stuck: &StallReason, servers: &[ModelServer], resume: &str) ->
         StallReason::ManyEndpoints { names } => {
             let first = names.first().map_or("NAME", String::as_str);
             format!("press Ctrl-C, then choose an endpoint: `{resume} --endpoint {first}`, for instance")
+        }
+        StallReason::NoKey { reason, .. } if reason.contains(LIMIT_BEYOND_CREDIT) => {
+            format!(
+                "add credit, then resume the run with `{resume}`; or start a new run with a lower `--max-tokens`"
+            )
         }
         StallReason::NoKey { .. } => key_hints::for_paused_run(servers, resume),
         StallReason::NoAnswer {

@@ -73,8 +73,8 @@ pub fn saved(spec: &RunSpec, run_dir: &Path, early: EarlyWarning, texts: &Texts)
 /// Whether a caveat goes to stderr after a run's output, with its hints. The others stand beside the score on stdout.
 pub(super) fn follows_output(kind: CaveatKind) -> bool {
     use CaveatKind::{
-        AuditMismatch, CutOff, EarlyFailures, JudgedDrafts, LenientChecker, MissingLibraries, NoProgram,
-        OlderExtraction, RedrawnAnswers, Unknown, UntestedRounds,
+        AuditMismatch, CutOff, EarlyFailures, ExceededLimit, JudgedDrafts, LenientChecker, MissingLibraries,
+        NoProgram, OlderExtraction, OutgrownContext, RedrawnAnswers, Unknown, UntestedRounds,
     };
     matches!(
         kind,
@@ -88,6 +88,8 @@ pub(super) fn follows_output(kind: CaveatKind) -> bool {
             | UntestedRounds
             | RedrawnAnswers
             | OlderExtraction
+            | ExceededLimit
+            | OutgrownContext
             | Unknown
     )
 }

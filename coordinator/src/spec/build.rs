@@ -445,6 +445,7 @@ impl<'a> RunDraft<'a> {
             Some(_) => BTreeMap::new(),
             None => roundhouse_worker::generate::prompts::hashes(&self.templates.templates),
         };
+        let is_compared = options.baseline_temperature.is_some() || options.method.baseline_of.is_some();
 
         let mut spec = RunSpec {
             version: roundhouse_proto::release::name().to_owned(),
@@ -454,6 +455,7 @@ impl<'a> RunDraft<'a> {
             prompts,
             round_limits_rule: judging.limits_rule,
             judges_examples: layout.has_examples(),
+            may_bound_reasoning: self.model_at != ModelAt::Offline && !is_compared,
             evaluation: EvaluationSettings {
                 execution: options.judging.execution,
                 comparator: self.rules.comparator,

@@ -2349,6 +2349,10 @@ pub struct CallAllowed {
     /// The delay before the call may start, in milliseconds.
     #[prost(uint64, tag = "2")]
     pub after_ms: u64,
+    /// Whether the request should have `max_completion_tokens` beside `max_tokens`, because an answer of the run has
+    /// exceeded its limit.
+    #[prost(bool, tag = "3")]
+    pub bounds_reasoning: bool,
 }
 /// A call must not be made now: either the run's budget is exhausted, or the endpoint is unresponsive while another
 /// replica responds. The worker must return the session.
@@ -2568,6 +2572,9 @@ pub struct ResolveRunReply {
     /// Whether the coordinator accepts the `variant_with_checkers` of a run's benchmark.
     #[prost(bool, tag = "41")]
     pub accepts_variant_with_checkers: bool,
+    /// Whether the coordinator accepts a run's `may_bound_reasoning`.
+    #[prost(bool, tag = "50")]
+    pub bounds_reasoning: bool,
     /// The tokens that deleted runs have taken from the run's shared budget.
     #[prost(uint64, tag = "31")]
     pub deleted_tokens: u64,

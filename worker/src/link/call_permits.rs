@@ -17,13 +17,20 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use crate::llm::progress::{AnswerProgress, ServerActivity};
 use crate::llm::{CallGate, CallOrder, CallPermit, CallWithheld, ModelCall};
 
+/// The terms on which the coordinator has allowed a call.
+#[derive(Debug)]
+pub(super) struct CallTerms {
+    pub(super) after_ms: u64,
+    pub(super) bounds_reasoning: bool,
+}
+
 #[derive(Debug)]
 struct PendingCall {
     lease: LeaseId,
     wanted: CallWanted,
-    /// The channel that tells the session how long to wait before making the call. The sender is dropped if the call is
-    /// refused. The field is `None` once the call has begun.
-    permit: Option<oneshot::Sender<Duration>>,
+    /// The channel that tells the session the terms of its call. The sender is dropped if the call is refused. The
+    /// field is `None` once the call has begun.
+    permit: Option<oneshot::Sender<CallTerms>>,
     orders: mpsc::Sender<CallOrder>,
     progress: Arc<AnswerProgress>,
 }
@@ -81,12 +88,12 @@ impl CallPermits {
         self.changed.notify_one();
     }
 
-    /// Requests a permit. The pass is valid once the receiver has the call's delay.
+    /// Requests a permit. The pass is valid once the receiver has the call's terms.
     fn request(
         self: &Arc<Self>,
         lease: LeaseId,
         model_call: &ModelCall,
-    ) -> (FleetPass, oneshot::Receiver<Duration>) {
+    ) -> (FleetPass, oneshot::Receiver<CallTerms>) {
         let (permit_in, permit) = oneshot::channel();
         let (orders_in, orders) = mpsc::channel(1);
         let progress = Arc::default();
@@ -115,6 +122,7 @@ impl CallPermits {
         let pass = FleetPass {
             permits: Arc::clone(self),
             call: number,
+            bounds_reasoning: false,
             end: CallEnd::default(),
             orders,
             progress,
@@ -133,14 +141,14 @@ impl CallPermits {
         }
     }
 
-    fn take_permit(&self, call: u64) -> Option<oneshot::Sender<Duration>> {
+    fn take_permit(&self, call: u64) -> Option<oneshot::Sender<CallTerms>> {
         self.calls.lock().current.get_mut(&call)?.permit.take()
     }
 
-    pub(super) fn allow(&self, call: u64, after_ms: u64) {
+    pub(super) fn allow(&self, call: u64, terms: CallTerms) {
         if let Some(permit) = self.take_permit(call) {
             // Ignore a failed send, because a session that stopped waiting has already reported the end of its call.
-            let _ = permit.send(Duration::from_millis(after_ms));
+            let _ = permit.send(terms);
         }
     }
 
@@ -237,6 +245,7 @@ pub(crate) struct FleetGate {
 pub(crate) struct FleetPass {
     permits: Arc<CallPermits>,
     call: u64,
+    bounds_reasoning: bool,
     end: CallEnd,
     orders: mpsc::Receiver<CallOrder>,
     progress: Arc<AnswerProgress>,
@@ -254,6 +263,10 @@ impl Drop for FleetPass {
 impl CallPermit for FleetPass {
     fn ended(mut self, end: CallEnd) {
         self.end = end;
+    }
+
+    fn bounds_reasoning(&self) -> bool {
+        self.bounds_reasoning
     }
 
     fn dismissal(&self) -> oneshot::Receiver<()> {
@@ -293,9 +306,10 @@ impl CallGate for FleetGate {
     type CallPermit = FleetPass;
 
     async fn enter(&self, model_call: &ModelCall) -> Result<FleetPass, CallWithheld> {
-        let (pass, permit) = self.permits.request((self.lease)(), model_call);
-        let pause = permit.await.map_err(|_| CallWithheld)?;
-        tokio::time::sleep(pause).await;
+        let (mut pass, permit) = self.permits.request((self.lease)(), model_call);
+        let terms = permit.await.map_err(|_| CallWithheld)?;
+        pass.bounds_reasoning = terms.bounds_reasoning;
+        tokio::time::sleep(Duration::from_millis(terms.after_ms)).await;
         Ok(pass)
     }
 }
@@ -313,6 +327,13 @@ mod tests {
         FleetGate {
             permits: Arc::default(),
             lease: Arc::new(|| LEASE),
+        }
+    }
+
+    fn after(after_ms: u64) -> CallTerms {
+        CallTerms {
+            after_ms,
+            bounds_reasoning: false,
         }
     }
 
@@ -350,7 +371,7 @@ mod tests {
         // The connection is lost before the permit arrives.
         gate.permits.begin_link(|lease| lease);
         assert_eq!(wanted(&gate, false), call);
-        gate.permits.allow(call, 1);
+        gate.permits.allow(call, after(1));
         let pass = entering.await.unwrap().unwrap();
         gate.permits.begin_link(|lease| lease);
         assert_eq!(wanted(&gate, true), call);
@@ -369,7 +390,7 @@ mod tests {
         let gate = gate();
         let (pass, _permit) = gate.permits.request(LEASE, &model_call());
         let call = wanted(&gate, false);
-        gate.permits.allow(call, 0);
+        gate.permits.allow(call, after(0));
         let visibility = roundhouse_proto::link::OutputVisibility::Shown;
         pass.progress.begin(tokio::time::Instant::now(), visibility);
         pass.progress.set_answer_tokens(700);

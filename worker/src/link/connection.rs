@@ -25,6 +25,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 use tracing::Instrument;
 
+use super::call_permits::CallTerms;
 use super::notices::{ConnectionNotices, LinkEvent, cause};
 use super::{Link, LinkState};
 use crate::llm::CallOrder;
@@ -501,7 +502,17 @@ impl Link {
                 self.calls.note_active(&active_endpoints);
                 self.counters.pongs.inc();
             }
-            CoordMsg::CallAllowed { call, after_ms } => self.calls.allow(call, after_ms),
+            CoordMsg::CallAllowed {
+                call,
+                after_ms,
+                bounds_reasoning,
+            } => {
+                let terms = CallTerms {
+                    after_ms,
+                    bounds_reasoning,
+                };
+                self.calls.allow(call, terms);
+            }
             CoordMsg::CallRefused { call } => self.calls.refuse(call),
             CoordMsg::Probe { call, wait_ms } => {
                 let wait = Duration::from_millis(wait_ms);

@@ -4,10 +4,10 @@
 //! way for every API. Only `format` knows how the APIs differ. `request` builds a request and applies the
 //! model-specific adjustments from `adaptation`. `exchange` sends the request once and reads the response. `answer`
 //! and `tool_calls` assemble the answer, and `refusal` interprets an error response. `fault` lists the ways in which a
-//! try can fail, and `prompt_loss` detects a prompt that the server truncated. `identity` finds out which weights answer,
-//! partly from the `model_list`. `check` tests a server before a run, and `supervision` probes a silent one for the
-//! coordinator, both with a `trial` call. `visibility` says what a server's silence means, and `token_wait` how long
-//! it may last.
+//! try can fail, and `prompt_loss` detects a prompt that the server truncated. `ollama` detects an answer that has
+//! displaced its prompt. `identity` finds out which weights answer, partly from the `model_list`. `check` tests a
+//! server before a run, and `supervision` probes a silent one for the coordinator, both with a `trial` call.
+//! `visibility` says what a server's silence means, and `token_wait` how long it may last.
 //!
 //! Invariants: only complete answers are returned, and error messages never contain a key, an address or a prompt.
 
@@ -43,6 +43,7 @@ mod format;
 mod identity;
 mod ignored;
 mod model_list;
+mod ollama;
 mod prompt_loss;
 mod quota;
 mod reasoning_check;
@@ -341,7 +342,9 @@ pub struct GatedModel<'a, G> {
 
 impl<G: CallGate> LanguageModel for GatedModel<'_, G> {
     async fn call(&self, call: &ModelCall) -> Result<ModelReply, CallError> {
-        ActiveCall::new(self.model, call).run(&self.gate).await
+        let mut reply = ActiveCall::new(self.model, call).run(&self.gate).await?;
+        self.model.note_small_context(call, &mut reply).await;
+        Ok(reply)
     }
 }
 

@@ -96,7 +96,11 @@ async fn forward_messages(
         match WorkerMsg::try_from(msg.clone()) {
             Ok(WorkerMsg::CallWanted { wanted, .. }) if !wanted.has_begun => {
                 let call = wanted.call;
-                let allowed = CoordMsg::CallAllowed { call, after_ms: 0 };
+                let allowed = CoordMsg::CallAllowed {
+                    call,
+                    after_ms: 0,
+                    bounds_reasoning: false,
+                };
                 drop(outgoing.send(Ok(allowed.into())).await);
             }
             Ok(WorkerMsg::CallWanted { .. } | WorkerMsg::CallEnded { .. }) => {}

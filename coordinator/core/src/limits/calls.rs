@@ -324,7 +324,13 @@ impl Coordinator {
 
         for (request, after_ms) in self.begin_calls(now, effects) {
             let (_, call) = request.id;
-            effects.send(request.link, CoordMsg::CallAllowed { call, after_ms });
+            let run = request.session.and_then(|session| self.runs.get(&session.run));
+            let permit = CoordMsg::CallAllowed {
+                call,
+                after_ms,
+                bounds_reasoning: run.is_some_and(|run| run.bounds_reasoning(request.speaker)),
+            };
+            effects.send(request.link, permit);
         }
     }
 

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use roundhouse_proto::link::CallEnd;
+use roundhouse_proto::token_limit::exceeds;
 use roundhouse_proto::{JobId, Speaker, Usage};
 
 use crate::limits::limiter::{CallId, CallRequest};
@@ -26,8 +27,10 @@ pub(crate) struct OpenCalls {
     unreported: BTreeMap<JobId, Option<u64>>,
     /// Each step has its own waves, because a short plan says nothing about the length of a program.
     waves: BTreeMap<Step, Waves>,
-    /// The answers of each session that ended before their limit. A cut-off call and its repeat are the same step.
+    /// The answers of each session that their limit did not cut off. A cut-off call and its repeat are the same step.
     whole_answers: BTreeMap<(JobId, Speaker), u32>,
+    /// The tokens of the longest answer that has exceeded its limit, or 0. Any call may be that long.
+    overlong_tokens: u64,
 }
 
 /// A call's position in its session.
@@ -89,10 +92,15 @@ impl OpenCalls {
         });
     }
 
+    /// Notes that the server has counted `tokens` in an answer whose limit was lower.
+    pub(crate) fn note_overlong_answer(&mut self, tokens: u64) {
+        self.overlong_tokens = self.overlong_tokens.max(tokens);
+    }
+
     pub(super) fn progress(&mut self, session: JobId, id: CallId, answer_tokens: u64) {
         let mut calls = self.sessions.get_mut(&session).into_iter().flatten();
         if let Some(call) = calls.find(|call| call.id == id) {
-            call.usage.output = answer_tokens.min(call.limit);
+            call.usage.output = answer_tokens.min(call.limit.max(self.overlong_tokens));
         }
     }
 
@@ -113,14 +121,14 @@ impl OpenCalls {
 
         let Some(tokens) = end.tokens else {
             waves.withdraw(call.place);
-            let output = end.answer_tokens?.min(call.limit);
+            let output = end.answer_tokens?.min(call.limit.max(self.overlong_tokens));
             return Some(usage_of(call.usage.input, output));
         };
 
         let beyond_prompt = tokens.saturating_sub(call.usage.input);
         let output = end.answer_tokens.unwrap_or(beyond_prompt);
         waves.answer(call.place, output, session_count);
-        if output < call.limit {
+        if output < call.limit || exceeds(output, call.limit) {
             *self
                 .whole_answers
                 .entry((session, call.step.speaker))
@@ -232,7 +240,8 @@ impl OpenCalls {
                 CallStage::InProgress => {
                     let expected = self.expected_tokens(call.step, call.limit);
                     // An answer that is already long is no nearer to its end, so the mean is added to what has arrived.
-                    let whole = call.usage.output.saturating_add(expected).min(call.limit);
+                    let longest = call.limit.max(self.overlong_tokens);
+                    let whole = call.usage.output.saturating_add(expected).min(longest);
                     usage_of(call.usage.input, whole.max(expected))
                 }
                 CallStage::Ended { .. } => call.usage,
@@ -268,8 +277,9 @@ impl OpenCalls {
     }
 
     fn expected_tokens(&self, step: Step, limit: u64) -> u64 {
+        let longest = limit.max(self.overlong_tokens);
         let waves = self.waves.get(&step);
-        waves.map_or(limit, |waves| waves.expected_tokens(limit))
+        waves.map_or(longest, |waves| waves.expected_tokens(limit, longest))
     }
 }
 

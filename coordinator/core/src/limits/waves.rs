@@ -73,13 +73,13 @@ impl Waves {
         }
     }
 
-    /// Returns the tokens to reserve for the answer of a call with this limit.
-    pub(super) fn expected_tokens(&self, limit: u64) -> u64 {
+    /// Returns the tokens to reserve for the answer of a call with this limit, which may have `longest` tokens.
+    pub(super) fn expected_tokens(&self, limit: u64, longest: u64) -> u64 {
         match mean_tokens([self]) {
-            Some(mean) if limit < self.limit => mean.min(limit),
+            Some(mean) if limit < self.limit => mean.min(longest),
             // This may exceed the limit, because an older worker raises it without saying so.
             Some(mean) if limit == self.limit => mean,
-            Some(_) | None => limit,
+            Some(_) | None => longest,
         }
     }
 

@@ -294,6 +294,9 @@ impl Run {
         };
 
         let new_remarks = self.calls.add(&self.spec, caller, &event);
+        if let Some(tokens) = event.overlong_answer_tokens() {
+            self.open_calls.note_overlong_answer(tokens);
+        }
         if matches!(event, SessionEvent::Said { .. }) {
             problem.callers.push(caller);
         } else if event.depends_on_host() {

@@ -5,7 +5,7 @@
 
 use roundhouse_proto::link::{CoordMsg, EndpointOffer};
 use roundhouse_proto::wire::NOTES_MAX;
-use roundhouse_proto::{ExtractionVersion, JobId, JobKind, LeaseId, RunId, SessionEvent};
+use roundhouse_proto::{ExtractionVersion, JobId, JobKind, LeaseId, RemarkForm, RunId, SessionEvent};
 
 use crate::clock::EventTime;
 use crate::coordinator::Coordinator;
@@ -140,7 +140,11 @@ impl Coordinator {
         effects.send(link, CoordMsg::Ack { lease, seq });
 
         for remark in new_remarks {
-            effects.notify(id.run, ProgressEvent::Notice(remark));
+            let progress = match RemarkForm::SMALL_CONTEXT.subject_of(&remark) {
+                Some(_) => ProgressEvent::Warning(remark),
+                None => ProgressEvent::Notice(remark),
+            };
+            effects.notify(id.run, progress);
         }
 
         self.close_answered_call(id, &event, effects);

@@ -48,7 +48,14 @@ fn ended(link: u64, call: u64, throttled_ms: Option<u64>) -> Event {
 }
 
 fn allowed(link: u64, call: u64) -> Command {
-    send(link, CoordMsg::CallAllowed { call, after_ms: 0 })
+    send(
+        link,
+        CoordMsg::CallAllowed {
+            call,
+            after_ms: 0,
+            bounds_reasoning: false,
+        },
+    )
 }
 
 pub(crate) fn refused(link: u64, call: u64) -> Command {
@@ -85,6 +92,7 @@ fn overloaded_endpoint_delays_calls() {
     let soon = CoordMsg::CallAllowed {
         call: 8,
         after_ms: 400,
+        bounds_reasoning: false,
     };
     bench.expect(call_request(1, lease(1), 8), &[], &[send(1, soon)]);
     bench.expect_nothing(call_request(1, lease(2), 9));
@@ -96,6 +104,7 @@ fn overloaded_endpoint_delays_calls() {
             CoordMsg::CallAllowed {
                 call: 9,
                 after_ms: 400,
+                bounds_reasoning: false,
             },
         )],
     );

@@ -124,7 +124,11 @@ fn call_of_a_check_waits_for_the_limit() {
         call: 1,
         end: CallEnd::default(),
     };
-    let allowed = CoordMsg::CallAllowed { call: 2, after_ms: 0 };
+    let allowed = CoordMsg::CallAllowed {
+        call: 2,
+        after_ms: 0,
+        bounds_reasoning: false,
+    };
     bench.expect(Event::Received { link: LinkId(1), msg }, &[], &[send(1, allowed)]);
 }
 

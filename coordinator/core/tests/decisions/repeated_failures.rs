@@ -93,7 +93,14 @@ fn late_success_ends_the_outage() {
     let mut sessions = SessionDriver::new(100, 2);
     (0..5).for_each(|_| sessions.end(false));
     assert_eq!(sessions.held, [(generate(1), lease(1))]);
-    let allowed = send(1, CoordMsg::CallAllowed { call: 1, after_ms: 0 });
+    let allowed = send(
+        1,
+        CoordMsg::CallAllowed {
+            call: 1,
+            after_ms: 0,
+            bounds_reasoning: false,
+        },
+    );
     sessions
         .bench
         .expect(call_request(1, lease(1), 1), &[], &[allowed]);

@@ -39,7 +39,11 @@ fn at(problem: u32, replica: u32) -> (u32, String) {
 fn calls(bench: &mut TestBench, of: LeaseId, call: u64, end: CallEnd) {
     assert_eq!(
         wants(bench, of, call),
-        CoordMsg::CallAllowed { call, after_ms: 0 }
+        CoordMsg::CallAllowed {
+            call,
+            after_ms: 0,
+            bounds_reasoning: false
+        }
     );
     let link = LinkId(1);
     bench.expect_nothing(Event::Received {

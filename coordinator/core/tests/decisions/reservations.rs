@@ -7,7 +7,7 @@ use roundhouse_core::limits::reservations::HOLD_NOTICE;
 use roundhouse_core::run::RunSpec;
 use roundhouse_core::{Command, Event, LinkId, ProgressEvent};
 use roundhouse_proto::link::{CallEnd, CallWanted, CoordMsg, WorkerMsg};
-use roundhouse_proto::{LeaseId, Role, Speaker};
+use roundhouse_proto::{LeaseId, RemarkForm, Role, SessionEvent, Speaker};
 
 use crate::broken_answers::grown_to;
 use crate::budgets::{output, refused, tokens, with_budget};
@@ -198,6 +198,44 @@ fn raised_limit_begins_a_new_wave() {
     assert_eq!(bench.coordinator.mean_answer_tokens(run()), Some(70_000));
 }
 
+/// The first session's call ends with 70,000 tokens, although its limit was lower.
+fn overlong_answer() -> [Event; 2] {
+    let mut event = answer(1, 0, Some(output(70_000)), 0);
+    if let SessionEvent::Said { remarks, .. } = &mut event {
+        remarks.push(RemarkForm::EXCEEDED_LIMIT.about(""));
+    }
+    [answered(1, 70_000), session(1, generate(1), lease(1), 1, event)]
+}
+
+#[test]
+fn answer_beyond_its_limit_raises_all_reservations() {
+    let mut bench = TestBench::asking(&with_budget(9, tokens(300_000)), 9);
+    let call = |session| wants_limit(session, session, 8_192);
+    assert_eq!(allowed_by(&mut bench, (1..=2).map(call)), [1, 2]);
+    allowed_by(&mut bench, overlong_answer());
+
+    // The rest covers three such answers, of which one is in progress.
+    assert_eq!(allowed_by(&mut bench, (3..=9).map(call)), [3, 4]);
+}
+
+#[test]
+fn answer_beyond_its_limit_outlasts_a_restart() {
+    let spec = with_budget(2, tokens(200_000));
+    let mut bench = TestBench::asking(&spec, 2);
+    allowed_by(&mut bench, [wants_limit(1, 1, 8_192)]);
+    allowed_by(&mut bench, overlong_answer());
+
+    let mut bench = bench.restart(&spec, 9);
+    let sessions = [running(generate(1), lease(1)), running(generate(2), lease(2))];
+    let returning = [
+        joined(1, local(1, 2)),
+        inventory(1, &sessions),
+        wants_limit(1, 2, 8_192),
+        wants_limit(2, 3, 8_192),
+    ];
+    assert_eq!(allowed_by(&mut bench, returning), [2]);
+}
+
 #[test]
 fn cheap_call_waits_behind_a_repeat() {
     let mut bench = TestBench::asking(&with_budget(3, tokens(50_000)), 3);
@@ -227,7 +265,14 @@ fn discarded_answer_frees_its_reservation() {
         [1]
     );
 
-    let allowed = send(1, CoordMsg::CallAllowed { call: 2, after_ms: 0 });
+    let allowed = send(
+        1,
+        CoordMsg::CallAllowed {
+            call: 2,
+            after_ms: 0,
+            bounds_reasoning: false,
+        },
+    );
     assert_eq!(wait(&mut bench, 60_000), [allowed]);
 }
 
@@ -319,6 +364,13 @@ fn refused_limit_above_the_token_rate_costs_a_minute() {
     let refusal = received(1, WorkerMsg::CallEnded { call: 1, end });
     assert_eq!(allowed_by(&mut bench, [wants(1, 1), refusal, wants(1, 2)]), [1]);
 
-    let allowed = send(1, CoordMsg::CallAllowed { call: 2, after_ms: 0 });
+    let allowed = send(
+        1,
+        CoordMsg::CallAllowed {
+            call: 2,
+            after_ms: 0,
+            bounds_reasoning: false,
+        },
+    );
     assert_eq!(wait(&mut bench, 60_000), [allowed]);
 }

@@ -56,6 +56,9 @@ impl RequestSummary {
             groups.add(parameters, calls);
         }
         changed.extend(count_remarks(run, RemarkForm::IGNORED_PARAMETER).into_keys());
+        if !count_remarks(run, RemarkForm::EXCEEDED_LIMIT).is_empty() {
+            changed.insert("max_tokens".to_owned());
+        }
 
         let mut listed = groups.finish();
         let left_out = listed.split_off(listed.len().min(REQUESTS_MAX));

@@ -257,7 +257,8 @@ pub(crate) fn result(
         had_failed_import: false,
         had_unknown_finish: has_remark(run, problem, RemarkForm::UNKNOWN_FINISH),
         had_redrawn_answer: has_redrawn_answer(run, problem),
-        had_cut_off_answer: super::cut_off::has_costly_answer(problem),
+        had_cut_off_answer: super::cut_off::has_costly_answer(problem)
+            || super::warnings::has_lost_prompt(problem),
         test_count,
         passed_tests,
         stop_reason: stop_reason.map(|reason| reason.to_string()),

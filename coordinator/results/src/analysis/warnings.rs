@@ -1,8 +1,8 @@
 //! Finds the reasons to doubt a score in how a run's sessions ended.
 
-use roundhouse_core::views::summary::{ProblemOutcome, RunSummary};
+use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary, RunSummary};
 use roundhouse_proto::{
-    ExtractionVersion, FinishReason, RepeatRules, Sampling, SessionEvent, StopReason, TesterMode,
+    ExtractionVersion, FinishReason, RemarkForm, RepeatRules, Sampling, SessionEvent, StopReason, TesterMode,
 };
 
 use super::failures::last_answer_of_coder;
@@ -20,6 +20,8 @@ pub(super) fn for_run(run: &RunSummary, failures: &FailureSummary) -> Vec<Sessio
         from_unmarked_reasoning(run),
         without_tests(run),
         from_older_extraction(run),
+        beyond_token_limit(run),
+        beyond_context(run),
     ];
     found.into_iter().flatten().collect()
 }
@@ -118,6 +120,40 @@ fn from_older_extraction(run: &RunSummary) -> Option<SessionWarning> {
         })
         .count();
     (samples > 0).then_some(SessionWarning::OlderExtraction { samples })
+}
+
+/// Counts the samples with an answer that has exceeded its token limit.
+fn beyond_token_limit(run: &RunSummary) -> Option<SessionWarning> {
+    let mut longest_answers = Vec::new();
+    for problem in &run.problems {
+        let lengths = problem
+            .events
+            .iter()
+            .filter_map(SessionEvent::overlong_answer_tokens);
+        longest_answers.extend(lengths.max());
+    }
+
+    Some(SessionWarning::ExceededLimit {
+        samples: longest_answers.len(),
+        longest_tokens: longest_answers.into_iter().max()?,
+    })
+}
+
+/// Counts the samples that may have failed because the model lost its prompt.
+fn beyond_context(run: &RunSummary) -> Option<SessionWarning> {
+    let samples = run
+        .problems
+        .iter()
+        .filter(|problem| has_lost_prompt(problem))
+        .count();
+    (samples > 0).then_some(SessionWarning::OutgrownContext { samples })
+}
+
+/// Whether a sample has not passed, and its method has received an answer that outgrew the server's context.
+pub(super) fn has_lost_prompt(sample: &ProblemSummary) -> bool {
+    let has_outgrown = |event: &SessionEvent| matches!(event, SessionEvent::Said { remarks, .. } if RemarkForm::OUTGROWN_CONTEXT.is_among(remarks));
+    let mut received = sample.events.iter().filter(|event| !event.has_raised_limit());
+    !sample.outcome.is_pass() && received.any(has_outgrown)
 }
 
 /// Counts the sessions that ended after their first program because they had no tests to run.

@@ -2,6 +2,7 @@
 
 use roundhouse_proto::amounts::plural;
 use roundhouse_proto::token_limit::limit_in;
+use roundhouse_text::number::thousands;
 
 use super::{Findings, is_frequent};
 use crate::model::caveat::{CaveatKind, Wording};
@@ -99,6 +100,26 @@ impl Findings {
                     fill(texts.warnings.older_extraction, &[&samples, &total])
                 })
                 .hint(|texts| texts.warnings.older_extraction_hint);
+            }
+            SessionWarning::ExceededLimit {
+                samples,
+                longest_tokens,
+            } => {
+                self.add(CaveatKind::ExceededLimit, |texts| {
+                    fill(
+                        texts.warnings.exceeded_limit,
+                        &[&samples, &total, &thousands(longest_tokens)],
+                    )
+                })
+                .concerning(samples, total)
+                .hint(|texts| texts.warnings.exceeded_limit_hint);
+            }
+            SessionWarning::OutgrownContext { samples } => {
+                self.add(CaveatKind::OutgrownContext, |texts| {
+                    fill(texts.warnings.outgrown_context, &[&samples, &total])
+                })
+                .concerning(samples, total)
+                .hint(|texts| texts.warnings.outgrown_context_hint);
             }
             SessionWarning::Unknown => {
                 self.add(CaveatKind::Unknown, |texts| texts.warnings.unknown);

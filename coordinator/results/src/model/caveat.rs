@@ -63,6 +63,8 @@ pub enum CaveatKind {
     RedrawnAnswers,
     MissingLibraries,
     OlderExtraction,
+    ExceededLimit,
+    OutgrownContext,
 
     // Only comparisons have these.
     DifferentJudges,

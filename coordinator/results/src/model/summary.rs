@@ -462,7 +462,8 @@ pub(crate) struct ProblemResult {
     pub(crate) failure_message: String,
     #[serde(flatten)]
     pub(crate) diagnosis: SampleDiagnosis,
-    /// Whether the sample did not pass, and has a cut-off answer whose call was not repeated with a higher limit.
+    /// Whether the sample did not pass, and has a cut-off answer whose call was not repeated with a higher limit. An
+    /// answer that has outgrown the server's context counts too.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) had_cut_off_answer: bool,
     /// Whether a test failed on an import. The sample need not have crashed, since the import may be in a thread.

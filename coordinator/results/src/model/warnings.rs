@@ -27,6 +27,10 @@ pub enum SessionWarning {
     NoUsableTests { samples: usize },
     /// Workers of an older release have extracted programs by their own rules.
     OlderExtraction { samples: usize },
+    /// Samples have an answer that is longer than its token limit allowed. The longest has `longest_tokens`.
+    ExceededLimit { samples: usize, longest_tokens: u64 },
+    /// Samples did not pass, and have an answer that went on after Ollama's context was full.
+    OutgrownContext { samples: usize },
     /// A warning of a newer release.
     #[serde(other)]
     Unknown,

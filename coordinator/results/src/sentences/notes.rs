@@ -27,6 +27,9 @@ words! {
         judging_with "使用 {} 评测, 沙箱的隔离级别为 `{}`" "judging with {}, in a sandbox with the isolation `{}`",
         and " 和 " " and ",
         raised_limit "模型的推理被截断, 因此该调用已重发, 之后的调用最多可用 {} 个 token; 要自己设定上限, 请使用 `--max-tokens`" "the model's reasoning was cut off, so that call is repeated, and its calls now get up to {} tokens; to choose the limit yourself, use `--max-tokens`",
+        exceeded_limit "有回答的 token 数超出了上限; 服务器可能没有把推理计入 `max_tokens`" "an answer has more tokens than its limit allows; the server may leave reasoning out of `max_tokens`",
+        outgrown_context "有回答超出了 Ollama 的上下文 ({} 个 token)" "an answer has outgrown Ollama's context of {} tokens",
+        small_context "Ollama 的上下文可能容纳不下 {} 个 token 的回答, 而上下文一旦用满, 模型就会丢失题目; 请提高 `OLLAMA_CONTEXT_LENGTH`, 或设置一个放得下的 `--max-tokens`" "Ollama's context may be too small for answers of {} tokens, and the model loses its prompt once the context is full; raise `OLLAMA_CONTEXT_LENGTH`, or set a `--max-tokens` that fits",
         answering_model "请求的是 `{}`, 服务器用 `{}` 作答" "the server answers `{}` with `{}`",
         budget_holds_calls "剩余的预算已预留给进行中的调用, 因此部分进程在等待; 调高预算可以同时进行更多调用" "the budget holds some slots back, because what is left of it is reserved for the calls in progress; a higher budget lets more calls run at once",
         no_program "{} 没有完整的程序 (例如回答被截断), 计为失败; 原因见最终结果" "{} has no complete program, for example because the answer was cut off; it counts as failed, and the results give the cause",
@@ -48,8 +51,15 @@ impl NoteTexts {
         if english == HOLD_NOTICE {
             return self.budget_holds_calls.to_owned();
         }
-        if let Some(limit) = RemarkForm::RAISED_LIMIT.subject_of(english) {
-            return fill(self.raised_limit, &[&limit]);
+        for (form, template) in [
+            (RemarkForm::RAISED_LIMIT, self.raised_limit),
+            (RemarkForm::EXCEEDED_LIMIT, self.exceeded_limit),
+            (RemarkForm::OUTGROWN_CONTEXT, self.outgrown_context),
+            (RemarkForm::SMALL_CONTEXT, self.small_context),
+        ] {
+            if let Some(subject) = form.subject_of(english) {
+                return fill(template, &[&subject]);
+            }
         }
         if let Some(models) = RemarkForm::ANSWERING_MODEL.subject_of(english)
             && let Some((asked, reported)) = models.split_once("` with `")

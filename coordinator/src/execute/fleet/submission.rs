@@ -84,6 +84,8 @@ pub(crate) async fn upload_and_submit(
             rules.variant_with_checkers = None;
         }
 
+        spec.may_bound_reasoning &= client.abilities().await?.bounds_reasoning;
+
         let text = serde_json::to_vec(spec).context("encode the run")?;
         let digest = blobs.put(&text).context("store the settings of the run")?;
         let request = v1::SubmitRequest {

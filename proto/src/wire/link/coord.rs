@@ -33,7 +33,7 @@ oneof! {
     Cancel(Cancel { lease: required, reason: reason }),
     Adopt(Adopt { old: required, new: required }),
     Forget(Forget { lease: required }),
-    CallAllowed(CallAllowed { call, after_ms }),
+    CallAllowed(CallAllowed { call, after_ms, bounds_reasoning }),
     CallRefused(CallRefused { call }),
     Probe(Probe { call, wait_ms }),
     Abandon(Abandon { call }),

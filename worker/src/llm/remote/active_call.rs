@@ -14,7 +14,7 @@ use super::adaptation::OptionalParameter;
 use super::answer::ServerAnswer;
 use super::fault::RequestFailure;
 use super::quota::{self, AccountRoom};
-use super::refusal::{RefusalKind, RoomBound, TokenRoom};
+use super::refusal::{RefusalKind, RoomBound, ServerRefusal, TokenRoom};
 use super::request::ModelRequest;
 use super::supervision::SupervisedTry;
 use super::{CallOptions, RemoteModel, RequestOutcome, check, prompt_loss, visibility};
@@ -97,8 +97,9 @@ impl<'a> ActiveCall<'a> {
                 .await;
             self.began += entering.elapsed();
 
-            let allowed_tokens = self.request.adaptation.tokens(self.account.next_limit());
-            self.request.max_tokens = allowed_tokens.min(self.room.tokens());
+            let limit = self.account.next_limit().min(self.room.tokens());
+            self.request.max_tokens = self.request.adaptation.tokens(limit);
+            self.request.second_limit = permit.bounds_reasoning().then_some(limit);
 
             self.last_fault = None;
             let sent = Instant::now();
@@ -219,6 +220,7 @@ impl<'a> ActiveCall<'a> {
     fn reply(&self, answer: ServerAnswer) -> Result<ModelReply, CallError> {
         let Self { model, request, .. } = self;
         let call = request.call;
+        let exceeds_limit = answer.exceeds(request.output_tokens_max());
         model.calls.record_usage(answer.usage.unwrap_or_default());
 
         if let Some(usage) = answer.usage
@@ -237,6 +239,9 @@ impl<'a> ActiveCall<'a> {
         if self.is_redrawn {
             remarks.push(RemarkForm::REDRAWN.about(""));
         }
+        if exceeds_limit {
+            remarks.push(RemarkForm::EXCEEDED_LIMIT.about(""));
+        }
         remarks.extend(model.remark_on_cut_prompt(call, answer.usage));
 
         let reported = request.expected.reported(&model.endpoint, &answer.model);
@@ -248,7 +253,7 @@ impl<'a> ActiveCall<'a> {
         let is_full = answer
             .usage
             .is_some_and(|usage| usage.output >= request.max_tokens.into());
-        let finish = if answer.may_be_cut_off && is_full {
+        let finish = if answer.may_be_cut_off && is_full && !exceeds_limit {
             FinishReason::Length
         } else {
             answer.finish
@@ -285,10 +290,20 @@ impl<'a> ActiveCall<'a> {
             return Ok(true);
         }
 
+        // The worker does not remember this refusal, since it may depend on the limit or on the run's options.
+        if fault
+            .refusal()
+            .is_some_and(ServerRefusal::may_concern_second_limit)
+            && self.request.leave_out(OptionalParameter::SecondLimit).is_some()
+        {
+            return Ok(true);
+        }
+
         match fault.meaning() {
             Some(RefusalKind::KeyRefused) => {
+                let message = quota::with_advice(fault, sent, message.to_owned());
                 let reason = match &model.endpoint.key {
-                    Some(_) => message.to_owned(),
+                    Some(_) => message,
                     None => format!("{message} (this worker has no key for it)"),
                 };
                 let unaccounted = self.unaccounted;

@@ -18,6 +18,8 @@ pub(super) const FEW_STOPS: usize = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum OptionalParameter {
     MaxTokens,
+    /// `max_completion_tokens` beside `max_tokens`.
+    SecondLimit,
     Temperature,
     TopP,
     StreamOptions,
@@ -62,6 +64,7 @@ impl OptionalParameter {
             Self::TopP => return left_out("top_p"),
             Self::StreamOptions => return left_out("stream_options"),
             Self::Seed => return left_out("seed"),
+            Self::SecondLimit => return left_out("max_completion_tokens"),
             Self::MaxTokens => "`max_tokens` is sent as `max_completion_tokens`: the endpoint asks for it",
             Self::Stream => "the answer came in one piece: the endpoint cannot stream it",
             Self::ManyStops => "the endpoint takes only four stop sequences; the worker applies the others",

@@ -1,10 +1,11 @@
 //! Assembles an answer from the response chunks that a [`WireFormat`] parses.
 //!
-//! Servers use different names for token counts and finish reasons, and some omit the finish reason.
+//! Servers use different names for finish reasons, and some omit the finish reason.
 
 use roundhouse_proto::{FinishReason, RemarkForm, Usage};
 use serde_json::Value;
 
+use self::counts::TokenCounts;
 use self::ending::AnswerEnding;
 use super::fault::{RequestFailure, sanitize_reason};
 use super::format::WireFormat;
@@ -14,12 +15,11 @@ use super::request::DeliveryMode;
 use super::tool_calls::ToolCallBuilder;
 use crate::llm::estimate_tokens;
 
+mod counts;
 pub(super) mod ending;
 
 /// The maximum size of an answer, including reasoning, in bytes.
 pub(super) const ANSWER_BYTES_MAX: usize = 16 << 20;
-/// The maximum token count for one call. A higher count is a server bug, and would exhaust any budget.
-const TOKENS_MAX: u64 = 1 << 32;
 
 /// A complete answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,6 +30,8 @@ pub(super) struct ServerAnswer {
     pub(super) reasoning: Option<String>,
     pub(super) tool_calls: Vec<Value>,
     pub(super) usage: Option<Usage>,
+    /// The output tokens that only the server's total has, unless they are known to be reasoning.
+    excess_tokens: u64,
     pub(super) finish: FinishReason,
     /// Whether [`FinishReason::Stop`] is only an assumption that must still be confirmed by the token count.
     pub(super) may_be_cut_off: bool,
@@ -126,7 +128,7 @@ pub(super) struct AnswerBuilder {
     pub(super) parts: AnswerParts,
     pub(super) tool_calls: ToolCallBuilder,
     pub(super) finished: FinishedItems,
-    usage: Option<Usage>,
+    counts: Option<TokenCounts>,
     finish: Option<String>,
     /// Token counts from the start of a stream. They are not final, so they do not indicate a complete answer.
     pub(super) first_counts: Value,
@@ -153,7 +155,7 @@ impl AnswerBuilder {
 
     /// Estimates the tokens of the answer so far. Some servers count them in every chunk.
     pub(super) fn estimated_tokens(&self) -> u64 {
-        let counted = self.usage.map_or(0, |usage| usage.output);
+        let counted = self.counts.map_or(0, |counts| counts.usage.output);
         estimate_tokens(self.parts.len() + self.tool_calls.bytes).max(counted)
     }
 
@@ -195,7 +197,7 @@ impl AnswerBuilder {
 
     /// Records any token counts in `counts`, replacing earlier ones.
     pub(super) fn count(&mut self, counts: &Value) {
-        self.usage = usage(counts).or(self.usage);
+        self.counts = TokenCounts::from_json(counts).or(self.counts);
     }
 
     /// Parses one JSON chunk and adds it to the answer.
@@ -259,7 +261,7 @@ impl AnswerBuilder {
             None if delivery == DeliveryMode::Whole && !self.has_body => {
                 return Err(RequestFailure::OtherForm);
             }
-            None if self.usage.is_some() || delivery == DeliveryMode::Whole => {
+            None if self.counts.is_some() || delivery == DeliveryMode::Whole => {
                 remarks.push("the server gave no `finish_reason`".to_owned());
                 "stop".to_owned()
             }
@@ -303,7 +305,8 @@ impl AnswerBuilder {
             text,
             reasoning,
             tool_calls,
-            usage: self.usage,
+            usage: self.counts.map(|counts| counts.usage),
+            excess_tokens: self.counts.map_or(0, |counts| counts.excess),
             finish,
             may_be_cut_off: may_be_cut_off && finish == FinishReason::Stop,
             remarks,
@@ -352,66 +355,6 @@ fn cut_off_remark(reason: &str) -> String {
 fn has_code_block(text: &str) -> bool {
     let fences = text.lines().filter(|line| line.trim_start().starts_with("```"));
     fences.count() >= 2
-}
-
-/// Parses token counts, accepting the field names of all known servers. Returns `None` if neither the prompt nor the
-/// answer has a count.
-///
-/// Some servers count reasoning separately, so that the total exceeds the sum of the prompt and answer tokens. In that
-/// case, all tokens outside the prompt are treated as output. `prompt_tokens` includes tokens read from or written to a
-/// cache, but Anthropic's `input_tokens` does not.
-fn usage(value: &Value) -> Option<Usage> {
-    if !value.is_object() {
-        return None;
-    }
-
-    // Some servers count in every chunk, and `Value::pointer` would allocate for each step.
-    let at = |path: &str| path[1..].split('/').try_fold(value, |value, key| value.get(key));
-    let count = |path: &str| at(path)?.as_u64().filter(|tokens| *tokens <= TOKENS_MAX);
-    let first = |paths: &[&str]| paths.iter().find_map(|path| count(path));
-
-    let cache_write = first(&[
-        "/prompt_tokens_details/cache_write_tokens",
-        "/prompt_tokens_details/cache_creation_tokens",
-        "/input_tokens_details/cache_write_tokens",
-        "/cache_creation_input_tokens",
-    ]);
-    let beside_input = ["/cache_read_input_tokens", "/cache_creation_input_tokens"]
-        .into_iter()
-        .filter_map(count)
-        .sum::<u64>();
-    let input = count("/prompt_tokens").or_else(|| Some(count("/input_tokens")? + beside_input));
-    let output = first(&["/completion_tokens", "/output_tokens"]);
-    if input.is_none() && output.is_none() {
-        return None;
-    }
-
-    let input = input.unwrap_or(0);
-    let beyond_prompt = count("/total_tokens").map_or(0, |total| total.saturating_sub(input));
-    let output = output.unwrap_or(0).max(beyond_prompt);
-
-    let cached = first(&[
-        "/prompt_tokens_details/cached_tokens",
-        "/input_tokens_details/cached_tokens",
-        "/prompt_cache_hit_tokens",
-        "/cached_tokens",
-        "/cache_read_input_tokens",
-    ]);
-    let reasoning = first(&[
-        "/completion_tokens_details/reasoning_tokens",
-        "/output_tokens_details/reasoning_tokens",
-        "/output_tokens_details/thinking_tokens",
-        "/reasoning_tokens",
-    ]);
-    let cached_input = cached.unwrap_or(0).min(input);
-
-    Some(Usage {
-        input,
-        cached_input,
-        cache_write: cache_write.unwrap_or(0).min(input - cached_input),
-        output,
-        reasoning: reasoning.unwrap_or(0).min(output),
-    })
 }
 
 #[cfg(test)]

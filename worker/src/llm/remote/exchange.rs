@@ -83,6 +83,7 @@ pub(super) async fn receive(
     };
 
     answer.model.read_headers(&headers, &request.call.model);
+    answer.find_reasoning_in_total(request.call.prompt_tokens());
     Ok(answer)
 }
 

@@ -77,13 +77,7 @@ pub(super) async fn add_weights(http: &Client, endpoint: &Endpoint, list: &mut [
         return;
     };
 
-    let mut url = endpoint.url.join("/");
-    url.set_path(&format!("{}{route}", url.path().trim_end_matches("v1/")));
-    let details = match send(endpoint.authorize(http.get(url))).await {
-        Ok(Some(response)) => read_json(response).await.unwrap_or_default(),
-        Ok(None) | Err(_) => Value::Null,
-    };
-
+    let details = server_details(http, endpoint, route).await;
     let listed = &mut list[at];
     listed.weight_version = weight_version_in(&details);
     let slot_context = details["default_generation_settings"]["n_ctx"].as_u64();
@@ -93,6 +87,17 @@ pub(super) async fn add_weights(http: &Client, endpoint: &Endpoint, list: &mut [
         Some(path) => path.clone_into(&mut listed.root),
         None if listed.root == listed.name => listed.root.clear(),
         None => {}
+    }
+}
+
+/// Reads one of a server's own routes, which lie beside `/v1`. Returns null if that fails.
+pub(super) async fn server_details(http: &Client, endpoint: &Endpoint, route: &str) -> Value {
+    let mut url = endpoint.url.join("/");
+    url.set_path(&format!("{}{route}", url.path().trim_end_matches("v1/")));
+
+    match send(endpoint.authorize(http.get(url))).await {
+        Ok(Some(response)) => read_json(response).await.unwrap_or_default(),
+        Ok(None) | Err(_) => Value::Null,
     }
 }
 

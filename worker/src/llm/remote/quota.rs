@@ -1,10 +1,11 @@
 //! Fits a raised token limit to an account whose quota or credit counts the whole limit, as at Azure and OpenRouter.
 //!
-//! The limit of `--max-tokens` is never lowered here. Nor does a rate limit lower one that the server has accepted
-//! before, because a score must not depend on the load.
+//! The limit of `--max-tokens` is never lowered here. Nor does a refusal without a number lower one that the server has
+//! accepted before, because a score must depend neither on the load nor on a balance that runs out.
 
 use std::time::Duration;
 
+use roundhouse_proto::token_limit::LIMIT_BEYOND_CREDIT;
 use roundhouse_proto::{FinishReason, RemarkForm, Sampling};
 use roundhouse_text::number::thousands;
 use tokio::time::{Instant, timeout};
@@ -107,7 +108,8 @@ impl<'a> AccountRoom<'a> {
         }
 
         let next = power_of_two_below(sent).max(range.former);
-        if !refusal.is_rate_limit() || self.known().accepted_tokens > next {
+        let is_about_account = refusal.is_rate_limit() || refusal.is_lack_of_credit();
+        if !is_about_account || self.known().accepted_tokens > next {
             return false;
         }
 
@@ -131,7 +133,7 @@ impl<'a> AccountRoom<'a> {
     fn refusals_needed(&self, refusal: &ServerRefusal) -> u32 {
         // Azure may tell a request that can never fit to wait for a day.
         let wait_max = self.model.options.retries.requested_wait_max;
-        if refusal.wait().is_some_and(|wait| wait > wait_max) {
+        if refusal.is_lack_of_credit() || refusal.wait().is_some_and(|wait| wait > wait_max) {
             1
         } else if refusal.is_token_quota() {
             QUOTA_REFUSALS_MAX
@@ -153,18 +155,19 @@ pub(crate) fn is_cut_off_by_account(reply: &ModelReply) -> bool {
             .contains(&RemarkForm::LOWERED_TO_FIT.about(LOWERED_TO))
 }
 
-/// Names `--max-tokens` in the message about a rate limit, if the limit `sent` may be its cause. The advice comes first,
-/// because a long message loses its end.
+/// Names `--max-tokens` in the message about a rate limit or a lack of credit, if the limit `sent` may be its cause. The
+/// advice comes first, because a long message loses its end.
 pub(super) fn with_advice(fault: &RequestFailure, sent: u32, message: String) -> String {
     let is_high = sent > Sampling::default().max_tokens;
-    let may_be_cause =
-        |refusal: &ServerRefusal| refusal.is_rate_limit() && (is_high || refusal.is_token_quota());
-    if !fault.refusal().is_some_and(may_be_cause) {
-        return message;
-    }
+    let tokens = thousands(sent.into());
 
-    format!(
-        "the rate limit may count all {} tokens that a call allows, so a lower `--max-tokens` may help: {message}",
-        thousands(sent.into())
-    )
+    match fault.refusal() {
+        Some(refusal) if refusal.is_rate_limit() && (is_high || refusal.is_token_quota()) => format!(
+            "the rate limit may count all {tokens} tokens that a call allows, so a lower `--max-tokens` may help: {message}"
+        ),
+        Some(refusal) if refusal.blames_limit_for_credit() => {
+            format!("{LIMIT_BEYOND_CREDIT} of {tokens} tokens: {message}")
+        }
+        Some(_) | None => message,
+    }
 }

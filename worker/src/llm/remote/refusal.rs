@@ -219,6 +219,9 @@ impl ServerRefusal {
     /// Adds the provider's error from OpenRouter's metadata. That error is a string, which often contains JSON.
     fn take_metadata(&mut self, metadata: &Map<String, Value>, depth: usize) {
         self.take_object(metadata, depth);
+        if let Some(Value::String(reason)) = metadata.get("reason") {
+            self.codes.push(reason.to_ascii_lowercase());
+        }
         let Some(Value::String(raw)) = metadata.get("raw") else {
             return;
         };

@@ -4,6 +4,7 @@
 use reqwest::header::{ACCEPT, CONTENT_TYPE};
 use reqwest::{Client, RequestBuilder};
 use roundhouse_proto::ApiFormat;
+use roundhouse_proto::token_limit::limit_in;
 use roundhouse_proto::wire::PARAMETERS_MAX_BYTES;
 use serde_json::Value;
 
@@ -43,6 +44,9 @@ pub(super) struct ModelRequest<'a> {
     pub(super) call: &'a ModelCall,
     /// The output token limit. It may be lower than the limit that the call asked for.
     pub(super) max_tokens: u32,
+    /// The limit for the reasoning and the text together, if `max_tokens` has failed to bound the reasoning. It may
+    /// be higher, because a model's highest `max_tokens` is then meant for the text alone.
+    pub(super) second_limit: Option<u32>,
     pub(super) adaptation: RequestAdaptation,
     pub(super) expected: ExpectedModel,
     /// The delivery mode that the user requested.
@@ -58,6 +62,7 @@ impl<'a> ModelRequest<'a> {
             endpoint,
             call,
             max_tokens: call.sampling.max_tokens,
+            second_limit: None,
             adaptation: RequestAdaptation::default(),
             expected: ExpectedModel::default(),
             delivery,
@@ -99,6 +104,14 @@ impl<'a> ModelRequest<'a> {
 
     pub(super) fn seed(&self) -> Option<&Value> {
         self.options.get(SEED)
+    }
+
+    /// Returns the most output tokens that the request allows, for all the answers that its option `n` asks for.
+    pub(super) fn output_tokens_max(&self) -> u64 {
+        let parameters = self.parameters();
+        let limit = limit_in(&parameters).unwrap_or(self.max_tokens.into());
+        let answer_count = parameters.get("n").and_then(Value::as_u64);
+        limit.saturating_mul(answer_count.unwrap_or(1))
     }
 
     /// Builds the HTTP request.

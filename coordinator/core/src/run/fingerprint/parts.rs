@@ -51,6 +51,8 @@ impl RunFingerprints {
             problems,
             // `prompts` has the digest of each template in the set.
             prompt_set: _,
+            // This only enforces the token limit. An answer that has exceeded it says so, also in a copy.
+            may_bound_reasoning: _,
             // Observed facts never change an id.
             observed: _,
             checked_models: _,

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use roundhouse_proto::token_limit::sent_limit;
-use roundhouse_proto::{FinishReason, Payload, SessionEvent, Usage};
+use roundhouse_proto::{FinishReason, Payload, RepeatRules, SessionEvent, Speaker, Usage};
 
+use super::Run;
 use crate::limits::pricing::{Money, cost_of};
 use crate::record::AnswerOrigin;
 use crate::run::RunSpec;
@@ -33,7 +34,21 @@ pub(crate) struct RunCallTotals {
     pub(super) broken_tries: u32,
     /// The models whose limit an answer has raised, even a copied one.
     pub(super) raised_models: BTreeSet<String>,
+    /// The models of which an answer has exceeded its limit, even a copied one.
+    pub(super) unbounded_models: BTreeSet<String>,
     remarks: BTreeSet<String>,
+}
+
+impl Run {
+    /// Whether the requests of `speaker` need a second limit, because `max_tokens` has failed to bound the reasoning.
+    pub(crate) fn bounds_reasoning(&self, speaker: Speaker) -> bool {
+        let session = &self.spec.session;
+        // Under the rules of older releases, the run could not raise a default limit that then proves too low.
+        let has_suitable_limit =
+            session.repeat_rules == RepeatRules::FixedLimit || session.raised_limit().is_some();
+        let is_unbounded = self.calls.unbounded_models.contains(session.model_of(speaker));
+        self.spec.may_bound_reasoning && has_suitable_limit && is_unbounded
+    }
 }
 
 impl RunCallTotals {
@@ -60,9 +75,12 @@ impl RunCallTotals {
         else {
             return self.new_remarks(spec.session.remarks_of(event));
         };
+        let model = spec.session.model_of(*speaker);
         if event.has_raised_limit() {
-            self.raised_models
-                .insert(spec.session.model_of(*speaker).to_owned());
+            self.raised_models.insert(model.to_owned());
+        }
+        if event.overlong_answer_tokens().is_some() {
+            self.unbounded_models.insert(model.to_owned());
         }
         if caller.is_some_and(|caller| caller.is_copied) {
             return Vec::new();
@@ -101,7 +119,6 @@ impl RunCallTotals {
             guessed
         };
 
-        let model = spec.session.model_of(*speaker);
         let answered_unix_s = caller.and_then(|caller| caller.answered_unix_s);
         let cost = cost_of(&spec.calls.prices, model, paid, answered_unix_s);
         self.cost = self.cost.plus(cost);

@@ -109,6 +109,7 @@ pub(super) async fn resolve(
             allows_long_reasoning: core.allows_long_reasoning(),
             accepts_problem_parts: true,
             accepts_variant_with_checkers: true,
+            bounds_reasoning: true,
             ..Default::default()
         };
         (reply, view, core.loaded_sample_count())

@@ -5,6 +5,7 @@ use roundhouse_core::record::CancelCause;
 use roundhouse_core::views::status::{PauseCause, RunState, RunView, StallReason, WorkerView};
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::names::alternatives;
+use roundhouse_proto::token_limit::LIMIT_BEYOND_CREDIT;
 use roundhouse_proto::wire::{REASON_MAX_BYTES, split_languages, v1};
 use roundhouse_proto::{ApiFormat, Language, Role};
 use roundhouse_results::model::moment;
@@ -199,6 +200,11 @@ fn hint(stuck: &StallReason, url: &CoordinatorUrl) -> String {
         StallReason::RepeatedFailure { .. } => {
             "fix the cause, then retry the errors with `coordinator retry`; for another model, a changed method or \
              other settings, cancel the run and submit a new one"
+                .to_owned()
+        }
+        StallReason::NoKey { reason, .. } if reason.contains(LIMIT_BEYOND_CREDIT) => {
+            "add credit, or cancel this run and submit it with a lower `--max-tokens`; then restart the generation \
+             workers"
                 .to_owned()
         }
         StallReason::NoKey { endpoint, .. } => with_a_key(endpoint),

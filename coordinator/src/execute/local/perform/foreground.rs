@@ -544,7 +544,11 @@ impl<W: Write> ServerObserver for ForegroundRun<'_, W> {
             }
             ProgressEvent::Stuck(reasons) => reasons.into_iter().for_each(|reason| self.blocked(reason)),
             ProgressEvent::Warning(warning) => {
-                printer.print_line(Message::warning(one_line(&warning, REASON_MAX_BYTES)));
+                let text = printer
+                    .texts()
+                    .notes
+                    .notice(&one_line(&warning, REASON_MAX_BYTES));
+                printer.print_line(Message::warning(text));
             }
             ProgressEvent::Notice(notice) => {
                 let text = printer

@@ -47,6 +47,7 @@ pub(crate) fn messages() -> Vec<CoordMsg> {
         CoordMsg::CallAllowed {
             call: 7,
             after_ms: 250,
+            bounds_reasoning: true,
         },
         CoordMsg::CallRefused { call: 7 },
         CoordMsg::Probe {

@@ -32,6 +32,7 @@ fn plain(text: &str) -> ServerAnswer {
         text: text.to_owned(),
         reasoning: None,
         usage: None,
+        excess_tokens: 0,
         finish: FinishReason::Stop,
         may_be_cut_off: false,
         remarks: Vec::new(),
@@ -205,8 +206,62 @@ fn prompt_tokens_include_tokens_written_to_cache() {
         json!({"input_tokens": 10, "output_tokens": 5, "cache_creation_input_tokens": 60,
             "cache_read_input_tokens": 30}),
     ] {
-        assert_eq!(usage(&counts), Some(expected), "{counts}");
+        assert_eq!(
+            TokenCounts::from_json(&counts).unwrap().usage,
+            expected,
+            "{counts}"
+        );
     }
+}
+
+/// Returns a finished answer with these counts, to a prompt that the worker estimates at 1,000 tokens.
+fn counted(usage: &Value) -> ServerAnswer {
+    let mut answer = answer(&[end("stop"), json!({"choices": [], "usage": usage})]).unwrap();
+    answer.find_reasoning_in_total(1_000);
+    answer
+}
+
+#[test]
+fn only_a_large_unexplained_excess_is_reasoning() {
+    for (prompt, completion, excess, reasoning) in [
+        (1_200, 164, 3_932, 3_932),
+        (1_500, 3, 60, 60),
+        // Special tokens, and a trifle beside a long answer.
+        (1_500, 3, 20, 0),
+        (1_500, 4_096, 500, 0),
+        // The count of the prompt lacks its cached part.
+        (176, 20, 1_024, 0),
+    ] {
+        let total = prompt + completion + excess;
+        let counts = json!({"prompt_tokens": prompt, "completion_tokens": completion, "total_tokens": total});
+
+        let usage = counted(&counts).usage.unwrap();
+        assert_eq!(
+            (usage.output, usage.reasoning),
+            (completion + excess, reasoning),
+            "{counts}"
+        );
+    }
+
+    // A gateway has cached a long prompt of its own, and counts it apart.
+    let counts = json!({"prompt_tokens": 1_200, "completion_tokens": 20, "total_tokens": 9_220, "cached_tokens": 8_000});
+    assert_eq!(counted(&counts).usage.unwrap().reasoning, 0);
+}
+
+#[test]
+fn only_the_count_of_the_answer_can_exceed_a_limit() {
+    let exceeds = |counts: Value| counted(&counts).exceeds(512);
+
+    assert!(exceeds(json!({"prompt_tokens": 1_200, "completion_tokens": 700})));
+    assert!(exceeds(
+        json!({"prompt_tokens": 1_200, "completion_tokens": 90, "total_tokens": 9_000})
+    ));
+    assert!(!exceeds(
+        json!({"prompt_tokens": 1_200, "completion_tokens": 600})
+    ));
+    assert!(!exceeds(
+        json!({"prompt_tokens": 176, "completion_tokens": 512, "total_tokens": 1_712})
+    ));
 }
 
 #[test]

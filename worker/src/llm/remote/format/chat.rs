@@ -32,12 +32,16 @@ impl WireFormat for ChatFormat {
     }
 
     fn write_parameters(&self, request: &ModelRequest<'_>, fields: &mut JsonFields) {
-        let limit_field = if request.sends(OptionalParameter::MaxTokens) {
-            "max_tokens"
+        if request.sends(OptionalParameter::MaxTokens) {
+            set(fields, "max_tokens", request.max_tokens);
+            if request.sends(OptionalParameter::SecondLimit)
+                && let Some(limit) = request.second_limit
+            {
+                set(fields, "max_completion_tokens", limit);
+            }
         } else {
-            "max_completion_tokens"
-        };
-        set(fields, limit_field, request.max_tokens);
+            set(fields, "max_completion_tokens", request.max_tokens);
+        }
         write_usage_and_seed(request, fields);
 
         match request.effort() {

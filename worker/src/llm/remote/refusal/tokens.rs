@@ -104,6 +104,29 @@ impl ServerRefusal {
         number_after(&self.message, "can only afford")?.try_into().ok()
     }
 
+    /// Whether the account lacks credit, which may suffice for a request with a lower limit.
+    pub(in crate::llm::remote) fn is_lack_of_credit(&self) -> bool {
+        self.status == Some(402) && self.meaning() == RefusalKind::KeyRefused
+    }
+
+    /// Whether the server says that the request's limit is too dear for the account's credit.
+    pub(in crate::llm::remote) fn blames_limit_for_credit(&self) -> bool {
+        let has_code = self.codes.iter().any(|code| code == "weight_exceeds_budget");
+        let names_limit = self.message.contains("max_tokens") || self.affordable_tokens().is_some();
+        self.is_lack_of_credit() && (has_code || names_limit)
+    }
+
+    /// Whether `max_completion_tokens` beside `max_tokens` may be the cause. Some servers allow only one of the two.
+    pub(in crate::llm::remote) fn may_concern_second_limit(&self) -> bool {
+        match self.meaning() {
+            RefusalKind::Lasting | RefusalKind::Unsupported(_) => true,
+            RefusalKind::TooManyTokens | RefusalKind::ContextLimit => {
+                self.message.contains("max_completion_tokens")
+            }
+            _ => false,
+        }
+    }
+
     /// Whether this is a rate limit, as opposed to an overload.
     pub(in crate::llm::remote) fn is_rate_limit(&self) -> bool {
         self.status == Some(429) && self.meaning() == RefusalKind::Throttled

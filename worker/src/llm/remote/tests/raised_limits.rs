@@ -1,5 +1,7 @@
 //! Tests what becomes of a token limit that the run has raised, at vendors that count or divide the whole limit.
 
+use roundhouse_proto::RemarkForm;
+
 use super::*;
 use crate::llm::answers::{AnswerCache, CachingModel};
 use crate::llm::reasoning::LimitRange;
@@ -124,6 +126,37 @@ async fn credit_lowers_the_limit_no_further_than_the_former_one() {
         "{error}"
     );
     assert_eq!(limits_sent(&server), [HIGH, 18_000, HIGH]);
+}
+
+#[tokio::test]
+async fn credit_that_runs_out_never_lowers_an_accepted_limit() {
+    let no_credit = ScriptedResponse::refusal(402, "402", "Insufficient Balance");
+    let server = ModelServer::in_sequence([ScriptedResponse::text("yes"), no_credit]);
+    let client = model(&server.url(), call_options());
+
+    client.call(&raised_from(LOW)).await.unwrap();
+    let error = client.call(&raised_from(LOW)).await.unwrap_err();
+
+    assert_eq!(
+        error.to_string(),
+        "the endpoint refuses the key: 402 Payment Required: Insufficient Balance"
+    );
+    assert_eq!(limits_sent(&server), [HIGH; 2]);
+}
+
+#[tokio::test]
+async fn several_answers_may_exceed_the_limit_together() {
+    let server = ModelServer::start(|_| ScriptedResponse::text("Hm. ".repeat(10_000)));
+    let client = model(&server.url(), call_options());
+
+    for (options, is_exceeded) in [(r#"{"n": 3}"#, false), ("", true)] {
+        let call = ModelCall {
+            options: options.to_owned(),
+            ..ask()
+        };
+        let reply = client.call(&call).await.unwrap();
+        assert_eq!(RemarkForm::EXCEEDED_LIMIT.is_among(&reply.remarks), is_exceeded);
+    }
 }
 
 #[test]

@@ -1,0 +1,51 @@
+//! Notices when an answer may not fit into Ollama's context.
+//!
+//! Ollama refuses no token limit. Once the context is full, it drops the older half, which has the prompt, and the answer
+//! goes on to a normal end. Only the route `/api/ps` has the size of the context, and only while the model is loaded.
+
+use roundhouse_proto::{FinishReason, RemarkForm};
+use roundhouse_text::number::thousands;
+
+use super::{RemoteModel, model_list};
+use crate::llm::{ModelCall, ModelReply};
+
+/// The `system_fingerprint` of Ollama's answers.
+const FINGERPRINT: &str = "fp_ollama";
+
+impl RemoteModel {
+    /// Adds a remark if Ollama's context was too small for `reply`, or may be too small for a raised limit.
+    pub(super) async fn note_small_context(&self, call: &ModelCall, reply: &mut ModelReply) {
+        let reported = reply.answered_by.as_deref();
+        if reported.is_none_or(|model| model.system_fingerprint != FINGERPRINT) {
+            return;
+        }
+        let context = self.loaded_context(&call.model).await;
+
+        let is_about_to_rise = reply.finish == FinishReason::Length && reply.shows_reasoning();
+        if let Some(range) = call.limit_range
+            && (is_about_to_rise || call.raised_range().is_some())
+            && context.is_none_or(|context| context < range.high.into())
+        {
+            let limit = thousands(range.high.into());
+            reply.remarks.push(RemarkForm::SMALL_CONTEXT.about(&limit));
+        }
+
+        if let Some((usage, context)) = reply.usage.zip(context)
+            && usage.total() > context
+        {
+            let size = thousands(context);
+            reply.remarks.push(RemarkForm::OUTGROWN_CONTEXT.about(&size));
+        }
+    }
+
+    async fn loaded_context(&self, model: &str) -> Option<u64> {
+        let loaded = model_list::server_details(&self.http, &self.endpoint, "api/ps").await;
+
+        // Ollama ignores the case of a name, and adds the default tag.
+        let names = [model.to_owned(), format!("{model}:latest")];
+        let is_asked = |name: &str| names.iter().any(|asked| asked.eq_ignore_ascii_case(name));
+        let mut entries = loaded["models"].as_array()?.iter();
+        let entry = entries.find(|entry| entry["name"].as_str().is_some_and(is_asked))?;
+        entry["context_length"].as_u64().filter(|tokens| *tokens > 0)
+    }
+}
