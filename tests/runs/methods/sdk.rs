@@ -5,10 +5,10 @@ use std::fs;
 use roundhouse_proto::ApiFormat;
 use roundhouse_tests::model_server::{ModelServer, ScriptedResponse};
 use roundhouse_tests::skip::Need;
-use roundhouse_tests::{TestDir, host, workspace};
+use roundhouse_tests::{ProcessOutput, TestDir, host, workspace};
 use serde_json::{Value, json};
 
-use super::{RIGHT, WRONG, lines, place_with, run, write_executable};
+use super::{RIGHT, WRONG, answering, command, lines, place_with, run, write_executable};
 
 /// Creates a directory whose method is the file at `path`. Returns `None` if Python lacks the package.
 pub(super) fn place_with_sdk(path: &str) -> Option<TestDir> {
@@ -65,6 +65,27 @@ fn agreement_chooses_the_majority() {
         .chain(["```python\nstrlen('ab')\n```".to_owned()]);
     let server = ModelServer::in_sequence(replies.map(ScriptedResponse::text));
     run(&place, &server, &["--fail-under", "100"], 0);
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn socks_proxy_is_kept_and_crashes_no_client() {
+    for scheme in ["socks5", "socks4"] {
+        let Some(place) = place_with_sdk("tests/runs/methods/socks.py") else {
+            return;
+        };
+        let server = answering(RIGHT);
+        let mut command = command(&place, &server, &["--fail-under", "100"]);
+        for name in ["all_proxy", "http_proxy", "no_proxy"] {
+            command.env_remove(name).env_remove(name.to_ascii_uppercase());
+        }
+        command.env("ALL_PROXY", format!("{scheme}://127.0.0.1:1"));
+
+        let ran = ProcessOutput::of(command.output().unwrap());
+
+        assert_eq!(ran.code, Some(0), "{}", ran.stderr);
+        assert_eq!(server.calls_n(), 2, "{scheme}");
+    }
 }
 
 /// Returns a stream in which the model calls the tool `run`.

@@ -37,6 +37,9 @@ use crate::llm::SessionInterruption;
 
 const HOOK: &str = include_str!("reads/sitecustomize.py");
 const HOOK_FILE: &str = "sitecustomize.py";
+/// The hook imports this module if the environment names a SOCKS proxy.
+const SOCKS_MODULE: &str = include_str!("reads/roundhouse_socks.py");
+const SOCKS_FILE: &str = "roundhouse_socks.py";
 /// The most events that an attempt stores while its method runs. One more at its end has the rest.
 const INTERIM_EVENTS_MAX: usize = 8;
 
@@ -69,6 +72,7 @@ impl<'a> FileRecorder<'a> {
             .tempdir_in(std::env::temp_dir().canonicalize()?)?;
 
         fs::write(directory.path().join(HOOK_FILE), HOOK)?;
+        fs::write(directory.path().join(SOCKS_FILE), SOCKS_MODULE)?;
         symlink(place.dir(), directory.path().join("method"))?;
         let trace = File::create_new(directory.path().join("trace"))?;
 

@@ -6,6 +6,8 @@ out, this file is run as a script, and then runs the script that its arguments n
 Each entry is `KIND STAMP PATH` and a zero byte. It is written before the file is opened, so it survives a crash.
 
 If there is a link `locks` beside this file, other runs may overlap with this one. See `WriteLocks`.
+
+As the first code in a method's interpreter, this module also loads `roundhouse_socks.py` if that is needed.
 """
 
 from __future__ import annotations
@@ -459,6 +461,14 @@ def run_script() -> None:
     exec(code, vars(main))  # noqa: S102
 
 
+def has_socks_proxy() -> bool:
+    proxies = [url for name, url in os.environ.items() if name.lower().endswith("_proxy")]
+    return any(url.lower().startswith("socks") for url in proxies)
+
+
+if has_socks_proxy():
+    sys.path.insert(0, HERE)
+    __import__("roundhouse_socks")
 sys.path[:] = [entry for entry in sys.path if entry != HERE]
 if sys.implementation.name == "cpython" and hasattr(sys, "addaudithook"):
     install()
